@@ -1,12 +1,13 @@
-//! Tells the program which commit it was built from, for `klamm --version`.
+//! Embeds the Git commit in the binary, for `klamm --version`.
 
 use std::process::Command;
 
 fn main() {
     let commit = git(&["rev-parse", "--short=12", "HEAD"]).unwrap_or_else(|| "unknown".to_owned());
-    // No name of a setting: `cargo run` hands it on to the program, which takes KLAMM_ for its own.
+    // The name must not start with `KLAMM_`: `cargo run` passes the variable to the program, which
+    // would read it as a setting.
     println!("cargo::rustc-env=BUILT_FROM_COMMIT={commit}");
-    // Built again when the commit changes, not with every build.
+    // Rerun this script when the commit changes, not on every build.
     for file in ["HEAD", "logs/HEAD"] {
         if let Some(path) = git(&["rev-parse", "--git-path", file]) {
             println!("cargo::rerun-if-changed={path}");

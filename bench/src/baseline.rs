@@ -1,5 +1,6 @@
-//! The floor: what any broker must at least do. Receives Produce requests, checks each batch's checksum,
-//! appends it to one file per partition, acknowledges. No metadata, no index, no consumer.
+//! A minimal server that does the least that any broker must do, as a baseline. It receives Produce
+//! requests, verifies each batch's checksum, appends it to one file per partition and acknowledges
+//! it. It has no metadata, indexes or consumers.
 
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -21,10 +22,10 @@ use crate::connection::Connection;
 
 #[derive(clap::Args)]
 pub(crate) struct Args {
-    /// Where to listen.
+    /// Address to listen on.
     #[arg(long, default_value = "127.0.0.1:9399")]
     listen: String,
-    /// Where the files go.
+    /// Directory for the partition files.
     #[arg(long)]
     folder: PathBuf,
 }

@@ -1,4 +1,4 @@
-//! One blocking connection: frames out, frames in.
+//! A blocking Kafka connection that sends and receives frames.
 
 use std::io::{BufReader, Read, Write};
 use std::net::TcpStream;
@@ -7,7 +7,7 @@ use anyhow::{Context, Result, ensure};
 use bytes::Bytes;
 use wire::{Request, frame};
 
-/// A response larger than this is a mistake.
+/// A larger response is treated as an error.
 const FRAME_BYTES_MAX: usize = 128 << 20;
 
 trait Transport: Read + Write + Send {}
@@ -27,7 +27,7 @@ impl Connection {
         Self::from_stream(writer)
     }
 
-    /// Takes a connection that exists.
+    /// Wraps an open TCP stream.
     pub(crate) fn from_stream(writer: TcpStream) -> Result<Self> {
         Ok(Self::with_transport(Box::new(writer.try_clone()?), writer))
     }
@@ -44,7 +44,7 @@ impl Connection {
         Self { reader: BufReader::with_capacity(256 << 10, transport), writer, correlation_id: 0 }
     }
 
-    /// The two halves, for a sender and a receiver on threads of their own.
+    /// Splits the connection into a receiving and a sending half, for use on separate threads.
     pub(crate) fn split(self) -> (Self, TcpStream) {
         let sender = self.writer.try_clone().expect("a socket can be cloned");
         (self, sender)
@@ -61,12 +61,12 @@ impl Connection {
         Ok(response)
     }
 
-    /// Sends a frame.
+    /// Sends an encoded frame.
     pub(crate) fn send(&mut self, frame: &[u8]) -> Result<()> {
         Ok(self.reader.get_mut().write_all(frame)?)
     }
 
-    /// The next frame without its length.
+    /// Reads the next frame and returns it without the length prefix.
     pub(crate) fn receive(&mut self) -> Result<Bytes> {
         let mut length = [0; 4];
         self.reader.read_exact(&mut length)?;

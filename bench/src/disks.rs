@@ -1,4 +1,4 @@
-//! Three brokers, each with a folder in the place of a disk, and how much lies there.
+//! Starts a three-broker cluster with one data directory per broker, and measures its disk usage.
 
 use std::io;
 use std::os::unix::fs::MetadataExt;
@@ -7,12 +7,12 @@ use std::path::{Path, PathBuf};
 use anyhow::Result;
 use e2e::cluster::{Cluster, ClusterSpec, Machine, Product};
 
-/// How many brokers there are, all of them controllers.
+/// The number of brokers, all of which are also controllers.
 pub(crate) const BROKERS: i32 = 3;
-/// What the kernel counts a file's room in.
+/// The unit of `st_blocks`.
 const BLOCK_BYTES: u64 = 512;
 
-/// Starts them, with their disks in `folder`.
+/// Starts the brokers, with their data directories under `dir`.
 pub(crate) fn launch(product: Product, dir: &Path, settings: Vec<String>) -> Result<Cluster> {
     let machine = |id| Machine { data_dir: data_dir(dir, id), boot_id: None };
     Cluster::launch(ClusterSpec {
@@ -25,12 +25,13 @@ pub(crate) fn launch(product: Product, dir: &Path, settings: Vec<String>) -> Res
     })
 }
 
-/// The disk of broker `id`.
+/// Returns the data directory of broker `id`.
 pub(crate) fn data_dir(dir: &Path, id: i32) -> PathBuf {
     dir.join(format!("data-{id}"))
 }
 
-/// Bytes that a topic's logs take of all disks together, as `du` counts them. Fails when a file goes meanwhile.
+/// Returns the bytes that a topic's logs use on all brokers, as `du` counts them. Fails if a file
+/// is deleted meanwhile.
 pub(crate) fn disk_usage(dir: &Path, topic: &str) -> io::Result<u64> {
     let mut bytes = 0;
     for id in 1..=BROKERS {

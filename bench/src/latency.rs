@@ -1,8 +1,9 @@
-//! How long a record takes: from the moment it was due until a consumer has it. What is due within about
-//! a millisecond is sent together, as a producer with `linger.ms=1` does.
+//! Measures end-to-end latency: the time from when a record was due until a consumer has it.
+//! Records that are due within about a millisecond are sent together, as with `linger.ms=1`.
 //!
-//! Open loop: records are due at a fixed rate whether or not the broker keeps up, so a stall counts for
-//! every record that was due meanwhile. One clock, one process.
+//! The load is open-loop: records are due at a fixed rate whether or not the broker keeps up, so a
+//! stall counts against every record that was due during it. Producer and consumers share one
+//! process and one clock.
 
 use std::collections::BTreeMap;
 use std::io::Write;
@@ -26,16 +27,16 @@ pub(crate) struct Args {
     /// Records per second.
     #[arg(long, default_value_t = 9_765)]
     pub(crate) rate: u64,
-    /// Seconds that are measured.
+    /// Seconds to measure.
     #[arg(long, default_value_t = 8)]
     pub(crate) seconds: u64,
-    /// Seconds before that.
+    /// Seconds of warm-up before the measurement.
     #[arg(long, default_value_t = 2)]
     pub(crate) warm_up: u64,
-    /// Bytes of one value.
+    /// Bytes per record value.
     #[arg(long, default_value_t = 1024)]
     pub(crate) record_bytes: usize,
-    /// Records sent together.
+    /// Records per batch.
     #[arg(long, default_value_t = 10)]
     pub(crate) batch_records: u64,
 }
@@ -84,7 +85,8 @@ pub(crate) fn run(args: &Args) -> Result<LatencyStats> {
             if first == warm_up_records {
                 meter = Some(Meter::start(&args.target.pids)?);
             }
-            // Sent when the last of them is due: the first has waited, and that counts.
+            // A batch is sent when its last record is due. The wait of the earlier ones counts as
+            // latency.
             let due = Duration::from_nanos((first + args.batch_records - 1) * interval_ns);
             if let Some(wait) = due.checked_sub(epoch.elapsed()) {
                 std::thread::sleep(wait);
@@ -120,7 +122,8 @@ fn histogram() -> Result<Histogram<u64>> {
     Ok(Histogram::new_with_bounds(1_000, 60_000_000_000, 3)?)
 }
 
-/// How many records are to come, and those that do not count yet.
+/// The start time, the number of records to consume, and the sequence number at which the warm-up
+/// ends.
 #[derive(Clone, Copy)]
 struct ConsumePlan {
     epoch: Instant,
@@ -128,7 +131,7 @@ struct ConsumePlan {
     warm_up_records: u64,
 }
 
-/// Reads until all records of one leader came; every one is checked to come once and in order.
+/// Consumes all records from one leader, checking that each arrives once and in order.
 fn consume(
     args: &Args,
     mut connection: Connection,

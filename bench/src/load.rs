@@ -1,4 +1,4 @@
-//! Bulk: a topic, so many bytes in, and all of them out again.
+//! Bulk load: creates topics, produces a fixed number of bytes and fetches them back.
 
 use std::collections::BTreeMap;
 use std::io::Write;
@@ -22,16 +22,16 @@ use crate::connection::Connection;
 use crate::payload::{self, Template};
 use crate::usage::{Cost, Meter};
 
-/// Versions that every broker of the comparison speaks.
+/// API versions that both Klamm and Kafka support.
 pub(crate) const PRODUCE_VERSION: i16 = 9;
 pub(crate) const FETCH_VERSION: i16 = 12;
 const METADATA_VERSION: i16 = 9;
-/// How often a broker is asked, a hundred times a second, until it serves.
+/// How many times to poll a broker, at 10 ms intervals, before giving up.
 const POLL_ATTEMPTS_MAX: usize = 3_000;
-/// How often nothing new may come, each time after half a second: what is in a bucket takes a while.
+/// The limit on consecutive empty fetches, each of which waits 500 ms. Remote reads can be slow.
 const EMPTY_FETCHES_MAX: usize = 60;
 
-/// Where, and of whom the cost is taken.
+/// The topic under test, and the broker processes to measure.
 #[derive(Clone, clap::Args)]
 pub(crate) struct Target {
     /// The broker, `HOST:PORT`.
@@ -40,18 +40,18 @@ pub(crate) struct Target {
     /// The topic.
     #[arg(long, default_value = "bench")]
     pub(crate) topic: String,
-    /// How many partitions it has.
+    /// Number of partitions.
     #[arg(long, default_value_t = 12)]
     pub(crate) partitions: i32,
-    /// How many replicas each of them has.
+    /// Replication factor.
     #[arg(long, default_value_t = 1)]
     pub(crate) replicas: i16,
-    /// The brokers' processes, to measure what they use.
+    /// Process ids of the brokers, for measuring CPU and memory.
     #[arg(long = "pid", value_delimiter = ',')]
     pub(crate) pids: Vec<u32>,
 }
 
-/// Partitions of one leader, as `HOST:PORT`.
+/// A leader's address (`HOST:PORT`) and partitions that it leads.
 #[derive(Clone, Debug)]
 pub(crate) struct Assignment {
     pub(crate) broker: String,
@@ -59,7 +59,7 @@ pub(crate) struct Assignment {
 }
 
 impl Target {
-    /// A topic of a cluster, with a replica on each broker.
+    /// Describes a topic of `cluster` with a replica on each broker.
     pub(crate) fn for_cluster(cluster: &Cluster, topic: &str, partitions: i32) -> Result<Self> {
         let bootstrap = cluster.bootstrap();
         let broker = bootstrap.split(',').next().context("there is a broker")?.to_owned();
@@ -68,9 +68,10 @@ impl Target {
         Ok(Self { broker, topic, partitions, replicas, pids })
     }
 
-    /// Who leads what, as the broker says.
+    /// Returns the partitions grouped by leader, according to the broker's metadata.
     pub(crate) fn leaders(&self) -> Result<Vec<Assignment>> {
-        // The floor knows one request only, and leads everything.
+        // A single broker leads everything. This also suits the baseline server, which only
+        // supports Produce.
         if self.replicas == 1 {
             let partitions = (0..self.partitions).collect();
             return Ok(vec![Assignment { broker: self.broker.clone(), partitions }]);
@@ -99,7 +100,7 @@ impl Target {
             .collect()
     }
 
-    /// Waits until each partition has a leader and all its replicas in sync.
+    /// Waits until each partition has a leader and a full ISR.
     fn wait_until_in_sync(&self) -> Result<()> {
         let topic = MetadataRequestTopic {
             name: Some(Str::from(self.topic.as_str())),
@@ -136,7 +137,7 @@ impl TopicArgs {
     }
 }
 
-/// Creates the topic, with settings as `key=value`, and waits until every partition answers.
+/// Creates the topic, with settings as `key=value`, and waits until every partition can be fetched.
 pub(crate) fn prepare_topic(target: &Target, settings: &[String]) -> Result<()> {
     create_topic(target, settings)?;
     target.wait_until_in_sync()?;
@@ -187,10 +188,10 @@ fn create_topic(target: &Target, settings: &[String]) -> Result<()> {
     Ok(())
 }
 
-/// Writes one record to every partition from `written` on, and creates the topic if need be.
+/// Writes one record to each partition from `written` on, creating the topic if needed.
 pub(crate) fn write_one_per_partition(target: &Target, written: &mut i32) -> Result<()> {
     let mut connection = Connection::open(&target.broker)?;
-    // It may be there, or not yet be possible: the first record tells.
+    // Creation fails if the topic exists or the broker is not ready, so the produce result decides.
     let created = create_topic(target, &[]);
     let mut template = Template::new(1, payload::HEADER_BYTES);
     while *written < target.partitions {
@@ -206,7 +207,7 @@ pub(crate) fn write_one_per_partition(target: &Target, written: &mut i32) -> Res
     Ok(())
 }
 
-/// Waits until somebody listens there.
+/// Waits until the broker accepts connections.
 pub(crate) fn wait_until_listening(target: &Target) -> Result<()> {
     for _ in 0..POLL_ATTEMPTS_MAX {
         if Connection::open(&target.broker).is_ok() {
@@ -232,22 +233,22 @@ pub(crate) fn delete_topic(target: &Target) -> Result<()> {
 pub(crate) struct ProduceArgs {
     #[command(flatten)]
     pub(crate) target: Target,
-    /// Bytes of values to send in all.
+    /// Total bytes of record values to send.
     #[arg(long)]
     pub(crate) bytes: u64,
-    /// Records of one batch.
+    /// Records per batch.
     #[arg(long, default_value_t = 64)]
     pub(crate) batch_records: usize,
-    /// Bytes of one value.
+    /// Bytes per record value.
     #[arg(long, default_value_t = 1024)]
     pub(crate) record_bytes: usize,
-    /// Requests on their way per connection.
+    /// Requests in flight per connection.
     #[arg(long, default_value_t = 5)]
     pub(crate) inflight: usize,
-    /// Connections; partitions are dealt out to them.
+    /// Number of connections. The partitions are divided among them.
     #[arg(long, default_value_t = 4)]
     pub(crate) connections: u32,
-    /// Records per second in all; as fast as it goes without.
+    /// Total records per second. Unlimited by default.
     #[arg(long)]
     pub(crate) rate: Option<u64>,
 }
@@ -260,7 +261,7 @@ pub(crate) struct ProduceStats {
     pub(crate) cost: Cost,
 }
 
-/// Sends, and tells what it cost once the last acknowledgement is here.
+/// Produces the load and returns its cost, measured until the last acknowledgement.
 pub(crate) fn produce(args: &ProduceArgs) -> Result<ProduceStats> {
     let per_batch = (args.batch_records * args.record_bytes) as u64;
     let producers = assign_connections(&args.target.leaders()?, args.connections)?;
@@ -285,7 +286,7 @@ pub(crate) fn produce(args: &ProduceArgs) -> Result<ProduceStats> {
     Ok(ProduceStats { records, bytes: batches * per_batch, cost })
 }
 
-/// Deals the partitions out to `connections`, or to one connection per leader if those are more.
+/// Divides the partitions among `connections`, rounded up to the same number for each leader.
 fn assign_connections(leaders: &[Assignment], connections: u32) -> Result<Vec<Assignment>> {
     let per_leader = usize::try_from(connections)?.div_ceil(leaders.len().max(1));
     let mut producers = Vec::new();
@@ -304,7 +305,7 @@ fn assign_connections(leaders: &[Assignment], connections: u32) -> Result<Vec<As
     Ok(producers)
 }
 
-/// What a lane has to send, and as which of how many.
+/// A producer thread's index, the number of such threads, and how many batches each sends.
 #[derive(Clone, Copy)]
 struct ProducerPlan {
     number: u32,
@@ -339,7 +340,8 @@ fn run_producer(args: &ProduceArgs, producer: &Assignment, plan: ProducerPlan) -
             let first = number * template.records() as u64;
             let batch = Bytes::copy_from_slice(template.stamp(producer, first, 0, 0));
             let frame = produce_frame(&args.target.topic, partition, batch)?;
-            // Full: wait for an answer, or learn from the receiver why there is none.
+            // Blocks at the in-flight limit. Fails if the receiver has exited, whose error is
+            // returned below.
             if slot.send(()).is_err() {
                 break;
             }
@@ -349,7 +351,7 @@ fn run_producer(args: &ProduceArgs, producer: &Assignment, plan: ProducerPlan) -
     })
 }
 
-/// A Produce request with acks=all, as bytes.
+/// Encodes a Produce request with acks=all.
 pub(crate) fn produce_frame(topic: &str, partition: i32, batch: Bytes) -> Result<Bytes> {
     let data = PartitionProduceData {
         index: partition,
@@ -385,13 +387,13 @@ pub(crate) fn check_produced(frame: Bytes) -> Result<()> {
 pub(crate) struct FetchArgs {
     #[command(flatten)]
     pub(crate) target: Target,
-    /// How many records there must be.
+    /// Expected number of records.
     #[arg(long)]
     pub(crate) records: u64,
-    /// Check every byte, that nothing is missing, doubled or out of order.
+    /// Verify every byte, and that no record is missing, duplicated or out of order.
     #[arg(long)]
     pub(crate) verify: bool,
-    /// Bytes asked for at a time.
+    /// Maximum bytes per fetch.
     #[arg(long, default_value_t = 16 << 20)]
     pub(crate) max_bytes: i32,
 }
@@ -405,7 +407,7 @@ pub(crate) struct FetchStats {
     pub(crate) cost: Cost,
 }
 
-/// Reads every partition from its start, and tells what it cost.
+/// Reads every partition from its start, and returns the cost.
 pub(crate) fn fetch(args: &FetchArgs) -> Result<FetchStats> {
     let mut sources = Vec::new();
     for leader in args.target.leaders()? {
@@ -419,7 +421,7 @@ pub(crate) fn fetch(args: &FetchArgs) -> Result<FetchStats> {
     let (mut turn, mut empty_fetches) = (0, 0);
     while records < args.records {
         let before = records;
-        // Who has nothing more to give would wait for something new.
+        // Skip leaders whose partitions are fully read: a fetch would only wait for new records.
         sources.retain(|(_, next_offsets)| !next_offsets.is_empty());
         ensure!(!sources.is_empty(), "only {records} of {} records are there", args.records);
         let source_index = turn % sources.len();
@@ -458,7 +460,7 @@ pub(crate) fn fetch(args: &FetchArgs) -> Result<FetchStats> {
             }
             let position = end.max(from);
             next_offsets.insert(index, position);
-            // A leader that has just begun does not tell yet how far it goes: -1.
+            // A newly elected leader reports a high watermark of -1.
             if (0..=position).contains(&partition.high_watermark) {
                 next_offsets.remove(&index);
             }
@@ -474,7 +476,8 @@ pub(crate) fn fetch(args: &FetchArgs) -> Result<FetchStats> {
     Ok(FetchStats { records, bytes, verified: args.verify, cost: meter.stop()? })
 }
 
-/// Has `each` look at all records of a topic, whoever sent them, with their partitions. Offsets may have gaps.
+/// Calls `visit` with the partition and each record of a topic, from any producer. Offsets may have
+/// gaps.
 pub(crate) fn read_all(
     target: &Target,
     mut visit: impl FnMut(i32, &Record<'_>) -> Result<()>,
@@ -494,12 +497,12 @@ pub(crate) fn read_all(
                 ensure!(partition.error_code == 0, "fetch: error {}", partition.error_code);
                 let (chunk, from) = (partition.records.unwrap_or_default(), before[&index]);
                 let end = payload::records(&chunk.into_bytes(), true, |record| {
-                    // The first batch may begin earlier.
+                    // The first batch may start before the fetch offset.
                     if record.offset < from { Ok(()) } else { visit(index, record) }
                 })?;
                 let position = end.max(from);
                 next_offsets.insert(index, position);
-                // A leader that has just begun does not tell yet how far it goes: -1.
+                // A newly elected leader reports a high watermark of -1.
                 if (0..=position).contains(&partition.high_watermark) {
                     next_offsets.remove(&index);
                 }
@@ -515,7 +518,8 @@ pub(crate) fn read_all(
     Ok(())
 }
 
-/// Counts the records of whole batches by their headers alone.
+/// Returns the next offset (-1 if there is no complete batch) and the record count, from the batch
+/// headers only.
 pub(crate) fn count_records(chunk: &[u8]) -> Result<(i64, u64)> {
     let (mut end, mut count) = (-1, 0);
     for batch in wire::record::Batches::new(chunk) {
@@ -526,7 +530,7 @@ pub(crate) fn count_records(chunk: &[u8]) -> Result<(i64, u64)> {
     Ok((end, count))
 }
 
-/// Asks for everything from these offsets on.
+/// Builds a Fetch request for the given offset of each partition.
 pub(crate) fn fetch_request(
     topic: &str,
     from: &BTreeMap<i32, i64>,

@@ -1,9 +1,10 @@
-//! Load and latency against any broker that speaks Kafka. `cargo xtask bench` runs it; alone it answers
-//! one question at a time, as one line of JSON.
+//! A load generator and benchmarks for any Kafka-compatible broker, run by
+//! `cargo xtask bench NAME`. The `produce`, `fetch` and `latency` subcommands take a single
+//! measurement and print one line of JSON.
 //!
-//! Blocking sockets and threads: the generator must cost little and do nothing clever. Batches are built
-//! once and stamped per send (sequence numbers and checksum), so that every record is different and can
-//! be verified, and the broker is what is measured.
+//! The generator uses blocking sockets and threads to stay cheap and simple. Batches are built once
+//! and stamped with sequence numbers and a checksum for each send, so that every record is unique
+//! and verifiable, and the generator is not the bottleneck.
 
 #![allow(
     clippy::print_stdout,
@@ -45,19 +46,21 @@ enum Command {
     Topic(load::TopicArgs),
     /// Send a fixed number of bytes in batches.
     Produce(load::ProduceArgs),
-    /// Read all of a topic, checking every record if asked.
+    /// Read a whole topic, optionally verifying every record.
     Fetch(load::FetchArgs),
-    /// Single records at a fixed rate, timed from when each was due until a consumer has it.
+    /// Send records at a fixed rate, and measure the time from when each was due until it is
+    /// consumed.
     Latency(latency::Args),
-    /// Be the floor: receive, check, append, acknowledge, and nothing else.
+    /// Run the baseline server, which only receives, verifies, appends and acknowledges batches.
     Floor(baseline::Args),
     /// Compare Klamm with Apache Kafka, in one run.
     Compare(compare::Args),
-    /// Compare reads of old segments from a bucket with reads from disks.
+    /// Compare remote reads from a bucket with local disk reads.
     Tiers(tiers::Args),
-    /// Kill brokers while keys of a compacted topic are updated; none may have another value than its newest.
+    /// Kill brokers while a compacted topic is updated, and check that each key keeps its latest
+    /// value.
     Compaction(compaction::Args),
-    /// Tell what `/metrics` costs with very many partitions and groups.
+    /// Measure the cost of `/metrics` with many partitions and groups.
     Metrics(metrics::Args),
     /// Compare with Apache Kafka how fast a large consumer group admits one more member.
     Rebalance(rebalance::Args),

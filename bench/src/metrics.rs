@@ -1,5 +1,6 @@
-//! What `/metrics` costs with very many partitions and groups: its size, its time, and brokers' memory. As many topics and
-//! groups have labels of their own as may by default, so no page is much larger.
+//! Measures the cost of `/metrics` with many partitions and groups: response size, scrape time and
+//! broker memory. The number of topics and groups with their own labels is at the default limit, so
+//! no response can be much larger.
 
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
@@ -14,17 +15,16 @@ use crate::compare::median;
 use crate::disks::launch;
 use crate::usage::{peak_memory, reset_peak_memory, total_cpu_seconds};
 
-/// Partitions of each topic.
+/// Partitions per topic.
 const PARTITIONS: usize = 10;
-/// Topics that each group reads.
 const TOPICS_PER_GROUP: usize = 3;
-/// How often each broker is scraped in a half of the measurement, and the pause between: thirty times as often as usual.
+/// Scrapes of each broker in each of the two rounds. The interval is a thirtieth of the usual one.
 const SCRAPES: usize = 30;
 const SCRAPE_INTERVAL: Duration = Duration::from_secs(1);
 const TIMEOUT: Duration = Duration::from_secs(60);
-/// A page takes no longer, in the median.
+/// The limit for the median scrape time.
 const TIME_MAX_MS: f64 = 50.0;
-/// All of it takes no more of a broker's memory.
+/// The limit for the memory that metrics add to a broker.
 const MEMORY_MAX: u64 = 32 << 20;
 
 #[derive(clap::Args)]
@@ -35,7 +35,7 @@ pub(crate) struct Args {
     /// Topics, of ten partitions with three replicas each.
     #[arg(long, default_value_t = 1000)]
     topics: usize,
-    /// Groups, each of which is behind in three topics.
+    /// Groups, each with lag in three topics.
     #[arg(long, default_value_t = 1000)]
     groups: usize,
 }
@@ -58,7 +58,7 @@ pub(crate) fn run(args: &Args) -> Result<()> {
     wait_until_every(SCRAPE_INTERVAL, "the lag of all groups is told", TIMEOUT, || {
         Ok((sum(&cluster.metrics()?, "klamm_group_lag_records") == Some(lag)).then_some(()))
     })?;
-    // Twice: what grows with each scrape shows in the difference.
+    // Two rounds, so that memory that grows with each scrape shows up as a difference.
     for _ in 0..2 {
         let median_ms = scrape(&cluster)?;
         let peak = peak_memory(&brokers)?;
@@ -71,7 +71,7 @@ pub(crate) fn run(args: &Args) -> Result<()> {
     Ok(())
 }
 
-/// Makes the topics, with a record in each partition, and the groups, which have read none.
+/// Creates the topics, with one record per partition, and the groups, with committed offsets of 0.
 fn populate(cluster: &Cluster, args: &Args) -> Result<()> {
     let topics: Vec<String> = (0..args.topics).map(|number| format!("orders-{number}")).collect();
     for topic in &topics {
@@ -94,7 +94,7 @@ fn populate(cluster: &Cluster, args: &Args) -> Result<()> {
     Ok(())
 }
 
-/// Scrapes all brokers again and again; gives the median of the times, in milliseconds.
+/// Scrapes all brokers repeatedly, and returns the median scrape time in milliseconds.
 fn scrape(cluster: &Cluster) -> Result<f64> {
     let cpu = || total_cpu_seconds(&cluster.pids()).map(|(user, system)| user + system);
     let (before, start) = (cpu()?, Instant::now());

@@ -1,7 +1,8 @@
-//! Records that prove themselves: each value holds who sent it, which one it is, and when it was due.
+//! Self-verifying records: each value holds its producer, its sequence number and the time when it
+//! was due.
 //!
 //! ```text
-//! value   lane u32 │ sequence u64 │ due ns u64 │ filling, the same in every record and not packable
+//! value   producer u32 │ sequence u64 │ due ns u64 │ incompressible filler, the same in every record
 //! ```
 
 use anyhow::{Result, ensure};
@@ -9,10 +10,10 @@ use wire::record::{BatchBuilder, Batches, Codec, Limits, NewRecord, Record};
 
 pub(crate) const HEADER_BYTES: usize = 20;
 
-/// A batch that is built once and stamped per send.
+/// A batch that is built once and stamped for each send.
 pub(crate) struct Template {
     batch: Vec<u8>,
-    /// Where each record's value begins in the batch.
+    /// The position of each record's value in the batch.
     value_positions: Vec<usize>,
 }
 
@@ -44,8 +45,8 @@ impl Template {
         self.value_positions.len()
     }
 
-    /// Numbers the records from `first` on, the first due at `due_ns` and each next one `every_ns` later,
-    /// and makes the checksum right.
+    /// Numbers the records from `first`, sets their due times to `due_ns` plus multiples of
+    /// `interval_ns`, and updates the checksum.
     pub(crate) fn stamp(
         &mut self,
         producer: u32,
@@ -65,7 +66,7 @@ impl Template {
     }
 }
 
-/// One record as it came back.
+/// The offset and stamped fields of a fetched record.
 pub(crate) struct RecordStamp {
     pub(crate) offset: i64,
     pub(crate) producer: u32,
@@ -73,7 +74,8 @@ pub(crate) struct RecordStamp {
     pub(crate) due_ns: u64,
 }
 
-/// Reads our own records of whole batches; `verify` checks checksums and every byte.
+/// Calls `visit` with the stamp of each record in the complete batches. `verify` checks checksums
+/// and every byte.
 pub(crate) fn read(bytes: &[u8], verify: bool, mut visit: impl FnMut(RecordStamp)) -> Result<i64> {
     let mut expected = Vec::new();
     records(bytes, verify, |record| {
@@ -95,8 +97,8 @@ pub(crate) fn read(bytes: &[u8], verify: bool, mut visit: impl FnMut(RecordStamp
     })
 }
 
-/// Has `each` look at all records of whole batches, whoever sent them; `verify` checks checksums. Gives the offset that
-/// comes next, -1 without a whole batch.
+/// Calls `visit` for each record in the complete batches, from any producer. `verify` checks
+/// checksums. Returns the next offset, or -1 if there is no complete batch.
 pub(crate) fn records(
     bytes: &[u8],
     verify: bool,
@@ -104,7 +106,7 @@ pub(crate) fn records(
 ) -> Result<i64> {
     let mut next = -1;
     for batch in Batches::new(bytes) {
-        // A response may end in a cut batch.
+        // A response may end with a partial batch.
         let Ok(batch) = batch else { break };
         if verify {
             batch.verify()?;
@@ -117,7 +119,7 @@ pub(crate) fn records(
     Ok(next)
 }
 
-/// Bytes without a pattern, the same each time (a 64-bit linear congruence).
+/// Returns deterministic pseudo-random bytes, from a 64-bit linear congruential generator.
 fn filler(len: usize) -> Vec<u8> {
     let mut state = 0x9e37_79b9_7f4a_7c15_u64;
     (0..len.max(HEADER_BYTES))

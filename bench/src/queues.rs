@@ -54,7 +54,7 @@ pub(crate) struct Args {
 #[derive(Clone, Copy)]
 struct Measurement {
     per_second: f64,
-    /// Of all brokers together.
+    /// CPU microseconds per job, summed over all brokers.
     cpu_micros: f64,
 }
 
@@ -183,7 +183,7 @@ struct Round {
     brokers: Vec<u32>,
     limit: (Duration, u64),
     joined: Barrier,
-    /// The start, the brokers' CPU time then, and the jobs since.
+    /// The start time, the brokers' CPU time at the start, and the jobs accepted since.
     progress: RefCell<Option<(Instant, f64, u64)>>,
     result: Cell<Option<Measurement>>,
 }

@@ -46,7 +46,7 @@ pub(crate) struct Args {
 
 #[derive(Default)]
 struct Measurement {
-    /// Sorted.
+    /// The time to settle after each join, in ascending order.
     settle_times: Vec<Duration>,
     /// Partitions that went to a joining member.
     moved: usize,

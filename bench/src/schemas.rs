@@ -28,7 +28,7 @@ pub(crate) struct Args {
     /// The `klamm` binary, built for release.
     #[arg(long)]
     klamm: PathBuf,
-    /// Measurements of each case. The median counts.
+    /// Measurements per case. The median is reported.
     #[arg(long, default_value_t = 5)]
     rounds: usize,
     /// Batches of 64 records of about 1 KiB in each measurement.

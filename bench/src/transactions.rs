@@ -161,7 +161,7 @@ fn memory_of_ids(product: Product) -> Result<u64> {
     Ok(resident()?.saturating_sub(before))
 }
 
-/// The id has 50 bytes, about as many as one of Kafka Streams.
+/// Returns options with an id of 50 bytes, about the length that Kafka Streams uses.
 fn options(index: i32) -> TransactionOptions {
     TransactionOptions { id: format!("benchmark-{index:040}"), timeout_ms: 60_000, is_v2: true }
 }

@@ -1,17 +1,18 @@
-//! What a broker's process has used, and what others took meanwhile, as the kernel counts them.
+//! Measures the CPU and memory use of broker processes, and the CPU use of other processes, from
+//! `/proc`.
 
 use std::collections::BTreeMap;
 
 use anyhow::{Context, Result};
 use e2e::process::memory_bytes;
 
-/// Linux counts a process's time in hundredths of a second.
+/// Linux reports process CPU time in hundredths of a second.
 const TICKS_PER_SECOND: f64 = 100.0;
 
-/// The kernel thread that is the parent of all kernel threads.
+/// The pid of the parent of all kernel threads.
 const KTHREADD: u32 = 2;
 
-/// What `/proc/PID/stat` tells of a process.
+/// Fields of `/proc/PID/stat`.
 struct Stat {
     parent: u32,
     user: f64,
@@ -20,7 +21,7 @@ struct Stat {
 
 impl Stat {
     fn parse(line: &str) -> Result<Self> {
-        // The name may hold spaces; fields are counted from behind it.
+        // The command name may contain spaces, so fields are counted from its end.
         let rest = line.rsplit_once(") ").context("the kernel's format")?.1;
         let fields: Vec<&str> = rest.split(' ').collect();
         let field = |number: usize| fields.get(number).copied().context("a short line");
@@ -32,13 +33,13 @@ impl Stat {
     }
 }
 
-/// User and system seconds that a process has used so far.
+/// Returns the user and system CPU seconds that a process has used.
 pub(crate) fn cpu_seconds(pid: u32) -> Result<(f64, f64)> {
     let stat = Stat::parse(&std::fs::read_to_string(format!("/proc/{pid}/stat"))?)?;
     Ok((stat.user, stat.system))
 }
 
-/// The same of several processes together.
+/// Returns the total user and system CPU seconds of several processes.
 pub(crate) fn total_cpu_seconds(pids: &[u32]) -> Result<(f64, f64)> {
     pids.iter().try_fold((0.0, 0.0), |(user, system), pid| {
         let (process_user, process_system) = cpu_seconds(*pid)?;
@@ -46,32 +47,32 @@ pub(crate) fn total_cpu_seconds(pids: &[u32]) -> Result<(f64, f64)> {
     })
 }
 
-/// Resident bytes of a process.
+/// Returns the resident memory of a process, in bytes.
 pub(crate) fn resident_bytes(pid: u32) -> Result<u64> {
     memory_bytes(pid, "VmRSS")
 }
 
-/// Has the [`peaks`] of these processes count from now on.
+/// Resets the [`peak_memory`] of these processes to their current resident memory.
 pub(crate) fn reset_peak_memory(pids: &[u32]) -> Result<()> {
     pids.iter().try_for_each(|pid| {
         let file = format!("/proc/{pid}/clear_refs");
-        // 5 is the peak, says proc(5).
+        // Writing 5 resets the peak resident set size; see proc(5).
         std::fs::write(&file, "5").with_context(|| format!("cannot write to {file}"))
     })
 }
 
-/// The most resident bytes that each of these processes has had.
+/// Returns the peak resident memory of each process, in bytes.
 pub(crate) fn peak_memory(pids: &[u32]) -> Result<Vec<u64>> {
     pids.iter().map(|pid| memory_bytes(*pid, "VmHWM")).collect()
 }
 
-/// CPU seconds so far of every process on the machine.
+/// The CPU seconds used so far by every process on the machine.
 struct CpuSnapshot {
-    /// User processes, by id.
+    /// User processes, by pid.
     processes: BTreeMap<u32, f64>,
-    /// Kernel threads together: writing back what brokers wrote is billed to nobody else.
+    /// All kernel threads. Writeback of the brokers' data is accounted only here.
     kernel: f64,
-    /// What a hypervisor gave to others.
+    /// Steal time: CPU that the hypervisor gave to other guests.
     stolen: f64,
 }
 
@@ -82,7 +83,7 @@ impl CpuSnapshot {
             let Some(pid) = entry?.file_name().to_str().and_then(|name| name.parse().ok()) else {
                 continue;
             };
-            // A process may end between the listing and here.
+            // The process may have exited since the directory was listed.
             let Ok(stat) = std::fs::read_to_string(format!("/proc/{pid}/stat")) else { continue };
             let stat = Stat::parse(&stat)?;
             if pid == KTHREADD || stat.parent == KTHREADD {
@@ -99,7 +100,7 @@ impl CpuSnapshot {
         Ok(snapshot)
     }
 
-    /// What processes other than `ours` used since `before`.
+    /// Returns the CPU seconds that processes other than `own_pids` used since `before`.
     fn foreign_cpu_since(&self, before: &Self, own_pids: &[u32]) -> f64 {
         let used = |(pid, now): (&u32, &f64)| now - before.processes.get(pid).unwrap_or(&0.0);
         let others = self.processes.iter().filter(|(pid, _)| !own_pids.contains(pid));
@@ -107,7 +108,7 @@ impl CpuSnapshot {
     }
 }
 
-/// Measures what happens between two calls.
+/// Measures resource usage between `start` and `stop`.
 pub(crate) struct Meter {
     pids: Vec<u32>,
     server: (f64, f64),
@@ -116,20 +117,20 @@ pub(crate) struct Meter {
     start_time: std::time::Instant,
 }
 
-/// What a stretch of work has cost. CPU in seconds.
+/// The resource usage of one measurement. CPU times are in seconds.
 #[derive(Clone, Debug, serde::Serialize)]
 pub(crate) struct Cost {
     pub(crate) seconds: f64,
     pub(crate) server_user: f64,
     pub(crate) server_system: f64,
     pub(crate) client_cpu: f64,
-    /// Of kernel threads, most of it writing back.
+    /// CPU time of kernel threads, mostly writeback.
     pub(crate) kernel_cpu: f64,
     /// Time in which a virtual CPU waited for its host. It grows with the wake-ups that the workload itself causes.
     pub(crate) stolen_cpu: f64,
-    /// Of processes that take no part.
+    /// CPU time of processes that are not part of the benchmark.
     pub(crate) foreign_cpu: f64,
-    /// Bytes, of all processes together.
+    /// Total resident bytes of the broker processes.
     pub(crate) server_resident: u64,
 }
 
@@ -138,7 +139,7 @@ impl Cost {
         self.server_user + self.server_system
     }
 
-    /// Which part of the whole machine was taken by others.
+    /// Returns the fraction of the machine's CPU that unrelated processes used.
     pub(crate) fn foreign_share(&self) -> f64 {
         let cores = std::thread::available_parallelism().map_or(1.0, |cores| cores.get() as f64);
         self.foreign_cpu / (self.seconds * cores)
@@ -146,7 +147,7 @@ impl Cost {
 }
 
 impl Meter {
-    /// Of these processes together.
+    /// Starts measuring the combined usage of these processes.
     pub(crate) fn start(pids: &[u32]) -> Result<Self> {
         let snapshot = CpuSnapshot::now()?;
         let server = total_cpu_seconds(pids)?;

@@ -1,4 +1,4 @@
-//! The data directory: whose it is, which format it has, and that nobody else uses it.
+//! The data directory: its identity, format version and exclusive lock.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -11,21 +11,22 @@ use wire::Uuid;
 use world::disk::LockGuard;
 use world::{Disk, World};
 
-/// Layout of the data directory; a higher one comes from a newer Klamm and is refused.
+/// The format version of the data directory. A higher version comes from a newer Klamm and is
+/// rejected.
 const FORMAT: u32 = 1;
-/// How often it is looked whether another process has left it.
+/// How often to retry the lock while another process holds it.
 const LOCK_RETRY_INTERVAL: Duration = Duration::from_millis(250);
 
-/// Why a data directory cannot be used.
+/// The reason why a data directory cannot be used.
 #[derive(Debug, thiserror::Error)]
 pub enum DataDirError {
-    /// Another process holds it.
+    /// Another process holds the lock.
     #[error("{path} is in use by another klamm; hint: stop it, or choose another directory")]
     InUse {
         /// The directory.
         path: PathBuf,
     },
-    /// It belongs to somebody else.
+    /// The directory belongs to another broker or cluster.
     #[error(
         "{path} belongs to {key} {found}, this broker has {expected}; hint: it is another broker's \
          directory, or the configuration has changed"
@@ -33,14 +34,14 @@ pub enum DataDirError {
     IdentityMismatch {
         /// The directory.
         path: PathBuf,
-        /// What differs.
+        /// The property that differs.
         key: &'static str,
-        /// What the directory says.
+        /// The value in the directory.
         found: String,
-        /// What the configuration says.
+        /// The configured value.
         expected: String,
     },
-    /// It was written by a newer version.
+    /// The directory was written by a newer version.
     #[error(
         "{path} has format {found}, but this version supports up to {FORMAT}; hint: run a newer \
          version of klamm"
@@ -48,10 +49,10 @@ pub enum DataDirError {
     UnsupportedFormat {
         /// The directory.
         path: PathBuf,
-        /// Its format.
+        /// The directory's format version.
         found: String,
     },
-    /// Nobody has ever used it.
+    /// The directory has never been used by a broker.
     #[error(
         "{path} is not a broker data directory: it has no meta.properties; hint: use the path in \
          the broker's log.dirs"
@@ -60,7 +61,7 @@ pub enum DataDirError {
         /// The directory.
         path: PathBuf,
     },
-    /// It was written by Apache Kafka.
+    /// The directory was written by Apache Kafka.
     #[error(
         "{path} looks like an Apache Kafka data directory: its meta.properties has no klamm.format; \
          hint: set log.dirs to an empty directory, and copy the topics with MirrorMaker 2"
@@ -69,12 +70,12 @@ pub enum DataDirError {
         /// The directory.
         path: PathBuf,
     },
-    /// The identity file is damaged.
+    /// The identity file is corrupt.
     #[error("{path}: {problem}; hint: restore meta.properties from a backup")]
     CorruptIdentity {
         /// The file.
         path: PathBuf,
-        /// What is wrong.
+        /// A description of the problem.
         problem: String,
     },
     /// The directory was used before, and the quorum's files are gone.
@@ -86,12 +87,12 @@ pub enum DataDirError {
         /// The metadata directory.
         path: PathBuf,
     },
-    /// The system refused.
+    /// An I/O operation failed.
     #[error("cannot use {path}: {source}{}", hint(source))]
     Io {
         /// The directory.
         path: PathBuf,
-        /// The system's answer.
+        /// The underlying error.
         source: io::Error,
     },
 }
@@ -105,18 +106,18 @@ fn hint(error: &io::Error) -> &'static str {
     }
 }
 
-/// A directory that is ours until this is dropped.
+/// A data directory that stays locked until this is dropped.
 pub(crate) struct DataDir {
     pub(crate) path: PathBuf,
     pub(crate) cluster_id: String,
-    /// Drawn when the directory was made: a replaced disk has another one.
+    /// The random ID assigned when the directory was created. A replaced disk has a different one.
     pub(crate) directory: Uuid,
     _lock: Box<dyn LockGuard>,
 }
 
 impl DataDir {
-    /// Takes the directory, making it and its identity if it is new. Another process that has it is waited for, at
-    /// most for `patience`.
+    /// Locks the directory, and creates it and its identity if it is new. Waits up to `timeout` for
+    /// another process to release it.
     pub(crate) async fn acquire(
         world: &World,
         path: &Path,
@@ -158,7 +159,8 @@ impl DataDir {
         let (cluster_id, directory) = if disk.exists(&file) || has_copy {
             let identity = Identity::read(disk, path, &file)?;
             identity.check(path, node, cluster_id)?;
-            // It would vote again in terms in which it has voted, or form a cluster without topics.
+            // Without the quorum's files, the node could vote twice in a term or form a cluster
+            // without topics.
             if LogDir::was_used(disk, path) && !disk.exists(&path.join(METADATA_DIR)) {
                 return Err(DataDirError::NoMetadata { path: path.join(METADATA_DIR) });
             }
@@ -178,7 +180,7 @@ impl DataDir {
         Ok(Self { path: path.to_owned(), cluster_id, directory, _lock: lock })
     }
 
-    /// Takes the directory that a broker has left; says which.
+    /// Locks the existing directory of a stopped broker, and returns it with that broker's ID.
     pub(crate) fn open_existing(
         world: &World,
         path: &Path,
@@ -197,13 +199,13 @@ impl DataDir {
         Ok((Self { path: path.to_owned(), cluster_id, directory, _lock: lock }, node))
     }
 
-    /// Where the quorum's files are.
+    /// Returns the directory of the quorum's files.
     pub(crate) fn metadata_dir(&self) -> PathBuf {
         self.path.join(METADATA_DIR)
     }
 }
 
-/// Whether nobody has used a directory yet.
+/// Whether the directory has no identity file yet.
 pub(crate) fn is_new(disk: &dyn Disk, path: &Path) -> bool {
     !disk.exists(&path.join(IDENTITY_FILE))
 }
@@ -226,7 +228,7 @@ fn restore_identity(disk: &dyn Disk, path: &Path) -> io::Result<()> {
     Ok(())
 }
 
-/// Makes that copy, unless it is current or the disk is full.
+/// Writes the checksummed copy of the identity file, unless it is current or the disk is full.
 fn copy_identity(disk: &dyn Disk, path: &Path) -> io::Result<()> {
     let copy = path.join(IDENTITY_COPY_FILE);
     let text = sealed::seal(&String::from_utf8_lossy(&disk.read(&path.join(IDENTITY_FILE))?));
@@ -252,13 +254,13 @@ fn fresh_id(world: &World) -> Uuid {
     Uuid(id)
 }
 
-/// Says whose the directory is.
+/// The file that identifies the directory's cluster, node and disk.
 const IDENTITY_FILE: &str = "meta.properties";
-/// The same with a checksum.
+/// A copy of the identity file with a checksum.
 const IDENTITY_COPY_FILE: &str = "meta.properties.copy";
 const METADATA_DIR: &str = "__cluster_metadata";
 
-/// What that file says.
+/// The contents of the identity file.
 struct Identity {
     node: String,
     cluster_id: String,
@@ -296,7 +298,7 @@ impl Identity {
         Ok(Self { node: get("node.id")?, cluster_id: get("cluster.id")?, directory })
     }
 
-    /// Whether it is that of this broker.
+    /// Checks that the identity matches this broker's configuration.
     fn check(
         &self,
         path: &Path,

@@ -14,7 +14,7 @@ use storage::{AppendError, ReadError};
 use wire::ErrorCode;
 use wire::record::{BatchError, CompressError};
 
-/// The code by which a client is told of this failure.
+/// Maps an error to the Kafka error code that clients receive.
 pub(crate) trait KafkaCode {
     fn code(&self) -> ErrorCode;
 }
@@ -35,7 +35,7 @@ impl KafkaCode for AppendError {
 impl KafkaCode for AdmitError {
     fn code(&self) -> ErrorCode {
         match self {
-            // A client that hears it splits the batch.
+            // This code makes the client split the batch.
             Self::Compression(CompressError::TooLarge { .. }) => ErrorCode::MessageTooLarge,
             // Clients retry CORRUPT_MESSAGE, which helps only if the bytes were damaged in transit.
             Self::Corrupt(BatchError::Truncated { .. }) | Self::Compression(_) | Self::Magic(_) => {
@@ -65,9 +65,10 @@ impl KafkaCode for ReadError {
     fn code(&self) -> ErrorCode {
         match self {
             Self::OutOfRange { .. } => ErrorCode::OffsetOutOfRange,
-            // The segment went away between look-up and read: the client asks again.
+            // The segment was removed between lookup and read, so the client retries.
             Self::SegmentChanged(_) | Self::WouldBlock => ErrorCode::NotLeaderOrFollower,
-            // Told to whoever reads, where a storage error is tried again in silence.
+            // Clients surface this code to the application, whereas they silently retry a storage
+            // error.
             Self::Corrupt { .. } => ErrorCode::CorruptMessage,
             Self::Io { .. } => ErrorCode::KafkaStorageError,
         }
@@ -93,7 +94,7 @@ impl KafkaCode for TxnError {
 
 impl KafkaCode for GroupError {
     fn code(&self) -> ErrorCode {
-        // The engine's enum carries Kafka's numbers.
+        // The engine's enum uses Kafka's error numbers as discriminants.
         ErrorCode::from_number(*self as i16).unwrap_or(ErrorCode::UnknownServerError)
     }
 }

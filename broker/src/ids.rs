@@ -2,7 +2,7 @@
 
 use engine::TopicId;
 
-/// Names a partition for routing: the same on every shard.
+/// Identifies a partition by topic ID and index, on every shard.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct PartitionId {
     pub(crate) topic: TopicId,
@@ -10,7 +10,8 @@ pub(crate) struct PartitionId {
 }
 
 impl PartitionId {
-    /// The shard, of `shards`, that owns this partition. Neighbours lie on different shards.
+    /// Returns the index of the shard that owns this partition. Consecutive partitions go to
+    /// consecutive shards.
     pub(crate) fn shard(self, shards: usize) -> usize {
         let low: [u8; 8] = self.topic.0[8..].try_into().expect("eight of sixteen bytes");
         let hash = u64::from_be_bytes(low).wrapping_add(u64::from(self.index.unsigned_abs()));

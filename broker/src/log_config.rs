@@ -1,4 +1,4 @@
-//! What a log obeys, from the settings of its topic and broker.
+//! Builds a log's configuration from its topic's and broker's settings.
 
 use config::{BrokerConfig, Compression, TopicConfig};
 use engine::log::{LogConfig, TieringConfig};
@@ -6,12 +6,12 @@ use wire::record::{Codec, CompressionConfig};
 
 use crate::ids::PartitionId;
 
-/// What the log of a partition obeys.
+/// Returns the log configuration of a partition.
 pub(crate) fn log_config(topic: &TopicConfig, broker: &BrokerConfig, id: PartitionId) -> LogConfig {
     let unsigned = |value: i32| u32::try_from(value).unwrap_or(0);
     LogConfig {
         segment_bytes: unsigned(topic.segment_bytes),
-        // What has to be looked at after a while must not wait in the active segment.
+        // The active segment is never compacted, so it must roll within the maximum compaction lag.
         segment_ms: match topic.cleanup_policy.compact {
             true => topic.segment_ms.min(topic.max_compaction_lag_ms),
             false => topic.segment_ms,
@@ -48,7 +48,7 @@ pub(crate) fn log_config(topic: &TopicConfig, broker: &BrokerConfig, id: Partiti
     }
 }
 
-/// How the broker packs what producers sent in another way; `None` if it keeps that.
+/// Returns the compression that the broker applies to batches, or `None` to keep the producer's.
 fn compression(topic: &TopicConfig) -> Option<CompressionConfig> {
     let (codec, level) = match topic.compression_type {
         Compression::Producer => return None,
@@ -58,18 +58,18 @@ fn compression(topic: &TopicConfig) -> Option<CompressionConfig> {
         Compression::Lz4 => (Codec::Lz4, None),
         Compression::Zstd => (Codec::Zstd, Some(topic.compression_zstd_level)),
     };
-    // -1 leaves gzip's to the codec; zstd has negative ones.
+    // For gzip, -1 selects the default level. zstd has real negative levels.
     let level = level.filter(|level| codec != Codec::Gzip || *level > 0);
     Some(CompressionConfig { codec, level })
 }
 
-/// A part of `segment.jitter.ms`: another one for each partition, the same whenever it is asked for.
+/// Returns a deterministic fraction of `segment.jitter.ms` that differs between partitions.
 fn jitter_ms(topic: &TopicConfig, id: PartitionId) -> i64 {
     let bound = topic.segment_jitter_ms.min(topic.segment_ms).unsigned_abs();
     let [high, low] = [0, 8].map(|at| {
         u64::from_be_bytes(id.topic.0[at..at + 8].try_into().expect("eight of sixteen bytes"))
     });
-    // Fibonacci hashing: neighbours end up far from each other.
+    // Fibonacci hashing spreads consecutive partitions far apart.
     let index = u64::from(id.index.unsigned_abs());
     let mixed = (high ^ low ^ index).wrapping_mul(0x9e37_79b9_7f4a_7c15);
     let scaled = (u128::from(mixed) * u128::from(bound)) >> 64;

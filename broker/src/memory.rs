@@ -1,21 +1,24 @@
-//! The memory governor: budgets for every byte that a client can make us hold, of requests and of records that wait for
-//! one who does not read them.
+//! Memory budgets for all data that a client can make the broker hold, including responses that it
+//! does not read.
 //!
-//! A request frame is admitted before its buffer is bought. When the budget is spent, the connection
-//! stops reading, its TCP window closes, and the client waits: nothing is refused, nothing grows.
+//! A request frame reserves memory before its buffer is allocated. When the pool is exhausted, the
+//! connection stops reading and TCP backpressure makes the client wait. No request is rejected, and
+//! memory use does not grow.
 //!
-//! A Produce is held until followers have copied it, and what they ask with are frames as well, as are heartbeats
-//! and the quorum's messages. So producers have a part of the budget of their own: what they fill up holds up no
-//! request that would empty it. And so has what comes in by internal listeners: a client that announces a frame and
-//! does not send it holds up no broker's heartbeat.
+//! A Produce request is held until followers have replicated it, and their fetches, heartbeats and
+//! quorum messages need memory too. Produce therefore has a separate sub-pool, so that it cannot
+//! block the requests that would drain it. Internal listeners have another, so that a client that
+//! announces a frame and never sends it cannot block a broker's heartbeat.
 //!
-//! An answer to a consumer is never waited for: it gets a part of what is left of the budget of answers, so that the next
-//! one finds something, and one batch in any case. Followers are few, and get what they ask for.
+//! A response to a consumer never waits for memory. It gets a fraction of the free response budget,
+//! which leaves some for the next one, and always at least one batch. Followers are few, and get as
+//! much as they request.
 //!
-//! What members of groups have brought stays for as long as they do. When that is spent, who wants to join is told to
-//! try again.
+//! A group member's metadata is held for as long as it is a member. When that budget is exhausted,
+//! joining members get a retriable error.
 //!
-//! What logs remember of idempotent producers stays for a day. When that is spent, those silent for longest are forgotten.
+//! The state of an idempotent producer is held for a day. When that budget is exhausted, the
+//! longest idle producers are evicted.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -34,31 +37,33 @@ const CGROUPS: [(&str, &str, &str); 2] = [
     ("", "/sys/fs/cgroup", "memory.max"),
     ("memory", "/sys/fs/cgroup/memory", "memory.limit_in_bytes"),
 ];
-/// What requests, caches and queues share at most, if nobody says how much.
+/// The upper limit of the default budget that requests, caches and queues share.
 const DEFAULT_MEMORY_MAX: i64 = 512 << 20;
 
-/// What requests may hold, in bytes: a share of the memory that the process may use.
+/// Returns the budget for request frames: `queued.max.request.bytes`, or else half of the total
+/// budget.
 pub(crate) fn request_budget(broker: &BrokerConfig, disk: &dyn Disk) -> usize {
     let configured = broker.queued_max_request_bytes;
-    // 0 is no bound in Kafka. Taken at its word, one request at a time would wait for others that are not read.
+    // In Kafka, 0 means unbounded. Taken literally, it would admit one request at a time, which
+    // could wait for others that are never read.
     let bytes = if configured > 0 { configured } else { total_budget(broker, disk) / 2 };
     usize::try_from(bytes).unwrap_or(usize::MAX)
 }
 
-/// What records in answers to consumers may hold.
+/// Returns the budget for records in responses to consumers.
 pub(crate) fn response_budget(broker: &BrokerConfig, disk: &dyn Disk) -> usize {
     usize::try_from(total_budget(broker, disk) / 4).unwrap_or(usize::MAX)
 }
 
-/// What the caches of recent records may hold: `klamm.tail.cache.bytes`, scaled down on a small broker. A cached batch
-/// can keep a request of four times its size in memory.
+/// Returns the budget for the tail caches: `klamm.tail.cache.bytes`, scaled down on a small broker.
+/// A cached batch can keep a request of four times its size in memory.
 pub(crate) fn tail_budget(broker: &BrokerConfig, disk: &dyn Disk) -> usize {
     let memory = total_budget(broker, disk);
     let limit = if memory < DEFAULT_MEMORY_MAX { memory / 8 } else { i64::MAX };
     usize::try_from(broker.tail_cache_bytes.min(limit)).unwrap_or(0)
 }
 
-/// What members of groups may bring, which is little, but for those who mean harm.
+/// Returns the budget for group members' metadata, which is small unless clients are malicious.
 pub(crate) fn member_budget(broker: &BrokerConfig, disk: &dyn Disk) -> usize {
     usize::try_from(total_budget(broker, disk) / 8).unwrap_or(usize::MAX)
 }
@@ -68,7 +73,8 @@ pub(crate) fn offset_budget(broker: &BrokerConfig, disk: &dyn Disk) -> usize {
     usize::try_from(total_budget(broker, disk) / 2).unwrap_or(usize::MAX)
 }
 
-/// What the table of keys of a log may take that is compacted: one on disk at a time, and one in the bucket.
+/// Returns the budget for one compaction offset map. A local and a remote pass may run at the same
+/// time.
 pub(crate) fn cleaner_budget(broker: &BrokerConfig, disk: &dyn Disk) -> usize {
     let tables = 1 + i64::from(broker.tier_bucket.is_some());
     usize::try_from(total_budget(broker, disk) / 8 / tables).unwrap_or(usize::MAX)
@@ -83,7 +89,8 @@ fn total_budget(broker: &BrokerConfig, disk: &dyn Disk) -> i64 {
     if broker.memory_bytes > 0 { broker.memory_bytes } else { default_budget(disk) }
 }
 
-/// What requests, caches and queues share, if nobody says how much: half of what a container may use.
+/// Returns the total budget if none is configured: half of the container's memory limit, up to
+/// [`DEFAULT_MEMORY_MAX`].
 fn default_budget(disk: &dyn Disk) -> i64 {
     budget_for_limit(cgroup_limit(disk))
 }
@@ -126,19 +133,20 @@ fn budget_for_limit(limit: Option<i64>) -> i64 {
     limit.map_or(DEFAULT_MEMORY_MAX, |limit| (limit / 2).clamp(1, DEFAULT_MEMORY_MAX))
 }
 
-/// Bytes are counted in units, so that a 32-bit permit count reaches past any budget.
+/// Memory is counted in units of this size, so that a 32-bit permit count covers any budget.
 const UNIT_BYTES: usize = 1024;
-/// One part of so many is for what is no Produce, and another for what is none on internal listeners.
+/// Requests other than Produce get `1 / NON_PRODUCE_DIVISOR` of the pool, and as much again on
+/// internal listeners.
 const NON_PRODUCE_DIVISOR: usize = 8;
-/// One part of so many of what is free is for one answer.
+/// One response may reserve `1 / RESPONSE_DIVISOR` of the free budget.
 const RESPONSE_DIVISOR: i64 = 4;
 
-/// Hands out the budget for request frames.
+/// The memory pool for request frames.
 #[derive(Clone)]
 pub(crate) struct MemoryPool {
     produce: SubPool,
     non_produce: SubPool,
-    /// Takes the place of `others` on internal listeners.
+    /// Replaces `non_produce` on internal listeners.
     internal: SubPool,
     waits: Arc<Counter>,
 }
@@ -147,32 +155,32 @@ pub(crate) struct MemoryPool {
 struct SubPool {
     units: Arc<Semaphore>,
     total: usize,
-    /// What one frame is charged at most.
+    /// The maximum number of units that one frame is charged.
     frame_max: usize,
 }
 
-/// A part of the budget, given back when dropped.
+/// Memory from the pool, released on drop.
 pub(crate) struct MemoryPermit {
     _permit: OwnedSemaphorePermit,
 }
 
 impl MemoryPool {
-    /// A budget of `bytes`.
+    /// Creates a pool of `bytes`.
     pub(crate) fn new(bytes: usize) -> Self {
         let share = bytes / NON_PRODUCE_DIVISOR;
-        // Long polls keep their part for as long as they wait: whoever waits for all of it may wait for ever, and with it
-        // everybody behind.
+        // Long polls hold their memory while they wait. A frame that needed the whole sub-pool
+        // could wait forever, and block all frames behind it.
         let non_produce = || SubPool::new(share).with_concurrent_frames(2);
         let produce = SubPool::new(bytes - 2 * share);
         Self { produce, non_produce: non_produce(), internal: non_produce(), waits: Arc::default() }
     }
 
-    /// The same, as internal listeners see it.
+    /// Returns the view of this pool for internal listeners.
     pub(crate) fn internal(&self) -> Self {
         Self { non_produce: self.internal.clone(), ..self.clone() }
     }
 
-    /// Admits `bytes` of a request at once, or not at all.
+    /// Acquires `bytes` for a request if they are available immediately.
     pub(crate) fn try_acquire(&self, api: i16, bytes: usize) -> Option<MemoryPermit> {
         let sub_pool = self.sub_pool(api);
         match Arc::clone(&sub_pool.units).try_acquire_many_owned(sub_pool.units_for(bytes)) {
@@ -181,7 +189,7 @@ impl MemoryPool {
         }
     }
 
-    /// Waits, in order of asking, until `bytes` of a request fit.
+    /// Waits, in FIFO order, until `bytes` are available for a request.
     pub(crate) async fn acquire(self, api: i16, bytes: usize) -> MemoryPermit {
         self.waits.inc();
         let sub_pool = self.sub_pool(api);
@@ -190,17 +198,17 @@ impl MemoryPool {
         MemoryPermit { _permit: permit.expect("the semaphore is never closed") }
     }
 
-    /// Bytes of the budget that are in use.
+    /// Returns the bytes in use.
     pub(crate) fn used(&self) -> usize {
         self.produce.used() + self.non_produce.used() + self.internal.used()
     }
 
-    /// Bytes that it has.
+    /// Returns the capacity in bytes.
     pub(crate) fn total(&self) -> usize {
         (self.produce.total + self.non_produce.total + self.internal.total) * UNIT_BYTES
     }
 
-    /// How many requests had to wait for memory, since the start.
+    /// Returns the number of requests that have had to wait for memory since startup.
     pub(crate) fn waits(&self) -> u64 {
         self.waits.get()
     }
@@ -210,27 +218,28 @@ impl MemoryPool {
     }
 }
 
-/// A budget that nobody waits for: whoever has one asks for less, or later.
+/// A non-blocking memory budget. When it runs low, callers use less or retry later.
 #[derive(Clone)]
 pub(crate) struct MemoryBudget {
     total: i64,
     free: Arc<AtomicI64>,
 }
 
-/// A part of the budget, given back when dropped.
+/// A part of a [`MemoryBudget`], released on drop.
 pub(crate) struct Reservation {
     bytes: i64,
     free: Arc<AtomicI64>,
 }
 
 impl MemoryBudget {
-    /// A budget of `bytes`.
+    /// Creates a budget of `bytes`.
     pub(crate) fn new(bytes: usize) -> Self {
         let total = i64::try_from(bytes).unwrap_or(i64::MAX);
         Self { total, free: Arc::new(AtomicI64::new(total)) }
     }
 
-    /// As much of `wanted` as one may have now who does not need it all, maybe nothing.
+    /// Reserves up to `requested` bytes, limited to a fraction of the free budget. The reservation
+    /// may be empty.
     pub(crate) fn reserve(&self, requested: usize) -> Reservation {
         let mut reservation = Reservation { bytes: 0, free: Arc::clone(&self.free) };
         let limit = self.free.load(Ordering::Relaxed).max(0) / RESPONSE_DIVISOR;
@@ -238,17 +247,17 @@ impl MemoryBudget {
         reservation
     }
 
-    /// Bytes that are not in use.
+    /// Returns the bytes that are not in use.
     pub(crate) fn free(&self) -> usize {
         usize::try_from(self.free.load(Ordering::Relaxed)).unwrap_or(0)
     }
 
-    /// Bytes that it has.
+    /// Returns the capacity in bytes.
     pub(crate) fn total(&self) -> usize {
         usize::try_from(self.total).unwrap_or(0)
     }
 
-    /// Bytes of the budget that are in use.
+    /// Returns the bytes in use.
     pub(crate) fn used(&self) -> usize {
         let free = self.free.load(Ordering::Relaxed);
         usize::try_from(self.total.saturating_sub(free)).unwrap_or(0)
@@ -270,12 +279,13 @@ impl Reservation {
         Bytes::from_owner(Charged { bytes, _reservation: self })
     }
 
-    /// How many bytes it is.
+    /// Returns the size of the reservation in bytes.
     pub(crate) fn bytes(&self) -> usize {
         usize::try_from(self.bytes).unwrap_or(0)
     }
 
-    /// It was less that was needed; or more, by a batch that is larger than what was left.
+    /// Changes the reservation to the actual size. This may overdraw the budget, for a batch that
+    /// is larger than the free space.
     pub(crate) fn resize(&mut self, bytes: usize) {
         let bytes = i64::try_from(bytes).unwrap_or(i64::MAX);
         self.free.fetch_add(self.bytes - bytes, Ordering::Relaxed);
@@ -295,12 +305,13 @@ impl SubPool {
         Self { units: Arc::new(Semaphore::new(total)), total, frame_max: total }
     }
 
-    /// As many of the largest frames run at once.
+    /// Caps the charge per frame so that `count` of the largest frames fit at once.
     fn with_concurrent_frames(self, count: usize) -> Self {
         Self { frame_max: (self.total / count).max(1), ..self }
     }
 
-    /// A frame larger than may be charged is charged that: it waits for room, but it runs.
+    /// Returns the units to charge, capped at `frame_max`. An oversized frame waits for that much,
+    /// but does run.
     fn units_for(&self, bytes: usize) -> u32 {
         let units = bytes.div_ceil(UNIT_BYTES).clamp(1, self.frame_max);
         u32::try_from(units).unwrap_or(u32::MAX)
@@ -336,7 +347,7 @@ mod tests {
     #[test]
     fn default_budget_is_half_of_the_container_limit() {
         assert_eq!(budget_for_limit(Some(128 << 20)), 64 << 20);
-        // Version 1 says that there is no limit by a number that no machine has.
+        // cgroup v1 reports the absence of a limit as a very large number.
         for unlimited in [None, Some(i64::MAX - 4095), Some(64 << 30)] {
             assert_eq!(budget_for_limit(unlimited), DEFAULT_MEMORY_MAX);
         }

@@ -32,7 +32,7 @@ impl Node {
         Now { wall_ms: self.world.clock.wall_ms(), tick: self.world.clock.tick() }
     }
 
-    /// The newest state.
+    /// Returns the latest metadata state.
     pub(crate) fn state(&self) -> Arc<State> {
         Arc::clone(&self.states.borrow())
     }
@@ -47,7 +47,7 @@ impl Node {
         self.states.clone()
     }
 
-    /// Who the active controller is, as far as this node knows.
+    /// Returns the active controller, as far as this node knows.
     pub(crate) fn leadership(&self) -> Leadership {
         self.leaderships.borrow().clone()
     }
@@ -63,7 +63,8 @@ impl Node {
     pub(crate) fn advertised_controller(&self) -> BrokerId {
         let preferred = self.leadership().leader.unwrap_or(self.id);
         let image = &self.state().image;
-        // The first live one, unless the known one is among them.
+        // Prefer the active controller if it is a live broker, otherwise take the first live
+        // broker.
         image
             .live_brokers()
             .map(|(id, _)| id)

@@ -1,18 +1,20 @@
-//! Stores the epoch of the broker's last registration and the host's boot id. Together they show whether the
-//! logs are complete (KIP-966).
+//! Stores the epoch of the broker's last registration and the host's boot ID. Together they show
+//! whether the logs are complete (KIP-966).
 //!
-//! What a process has written is there for the next one as long as the machine stays up, flushed or not.
-//! So the epoch proves something if the last process stopped cleanly, or in the same boot. After a crash of
-//! the machine the unflushed tail may be gone, and the broker may not lead before it has caught up. So it may be
-//! after a disk has failed: a system that could not write a page forgets that it should.
+//! Unflushed writes survive a process restart as long as the machine stays up. The epoch is
+//! therefore valid if the last process stopped cleanly or ran in the same boot. After a machine
+//! crash, the unflushed tail may be lost, and the broker must catch up before it leads. The same
+//! holds after a disk error, because the kernel marks pages that it failed to write as clean.
 //!
 //! ```text
-//! begin(epoch that is proved, incarnation) ─▶ registers ─▶ opens its logs ─▶ keep(new epoch) ─▶ serves
+//! write_pending(previous epoch, incarnation) ─▶ register ─▶ open the logs
+//!                                            ─▶ write_registered(new epoch) ─▶ serve
 //! ```
 //!
-//! The registration is decided before the broker knows of it. One that is killed before it has kept the new epoch could
-//! prove the one before only, and would count as one that has lost something. So it says beforehand as whom it registers,
-//! and the next process goes on as that: it gets the same epoch again.
+//! A registration is committed before the broker learns of it. A broker that is killed before it
+//! stores the new epoch could report only the old one, and would be treated as having lost data. It
+//! therefore stores its incarnation ID before registering. The next process reuses that ID and gets
+//! the same epoch again.
 
 use std::io;
 use std::path::Path;
@@ -22,12 +24,13 @@ use world::Disk;
 
 const FILE: &str = "broker.epoch";
 
-/// What the last process left.
+/// The registration state that the last process stored.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct PreviousBrokerEpoch {
-    /// The epoch under which the logs are whole; -1 if they may have lost something.
+    /// The broker epoch under which the logs are complete, or -1 if they may have lost data.
     pub(crate) epoch: i64,
-    /// As whom it registered, if it did not live to keep the answer.
+    /// The incarnation ID of the last process, if it died before storing the result of its
+    /// registration.
     pub(crate) incarnation: Option<Uuid>,
 }
 
@@ -35,7 +38,8 @@ impl PreviousBrokerEpoch {
     const NONE: Self = Self { epoch: -1, incarnation: None };
 }
 
-/// What the logs in `dir` can prove.
+/// Reads the previous broker epoch in `dir`. It is -1 unless the shutdown was clean or the boot ID
+/// is unchanged.
 pub(crate) fn read(disk: &dyn Disk, dir: &Path, was_clean: bool) -> PreviousBrokerEpoch {
     let Ok(bytes) = disk.read(&dir.join(FILE)) else { return PreviousBrokerEpoch::NONE };
     let text = String::from_utf8_lossy(&bytes);
@@ -58,14 +62,16 @@ pub(crate) fn read(disk: &dyn Disk, dir: &Path, was_clean: bool) -> PreviousBrok
     PreviousBrokerEpoch::NONE
 }
 
-/// The disk has failed: nothing is proved any more, if it can still be told so.
+/// Removes the file after a disk failure, if that is still possible, so that the next start treats
+/// the logs as incomplete.
 pub(crate) fn remove(disk: &dyn Disk, dir: &Path) {
     if let Err(error) = disk.remove_file(&dir.join(FILE)).and_then(|()| disk.sync_dir(dir)) {
         tracing::warn!(%error, "cannot remove the broker epoch file after a disk failure");
     }
 }
 
-/// The broker is about to register as `incarnation`, with logs that are whole under `epoch`.
+/// Records that the broker is about to register as `incarnation`, with logs that are complete under
+/// `epoch`.
 pub(crate) fn write_pending(
     disk: &dyn Disk,
     dir: &Path,
@@ -75,7 +81,7 @@ pub(crate) fn write_pending(
     write(disk, dir, epoch, &format!("{incarnation}\n"))
 }
 
-/// Keeps the epoch of a new registration.
+/// Stores the epoch of a new registration.
 pub(crate) fn write_registered(disk: &dyn Disk, dir: &Path, epoch: i64) -> io::Result<()> {
     write(disk, dir, epoch, "")
 }

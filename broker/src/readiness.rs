@@ -1,8 +1,9 @@
-//! The readiness check behind `/readyz`. Kubernetes uses it to decide whether another broker may be disrupted.
+//! The readiness check behind `/readyz`. Kubernetes uses it to decide whether another broker may be
+//! disrupted.
 //!
-//! Ready is a broker that the controller has let in and that is in sync for each partition that it is to hold.
-//! Small gaps do not count, for whatever reads this reacts with a delay itself. What the quorum cannot be asked for is
-//! unknown, and stays as it was: when the controllers are away, no broker is worse than before.
+//! A broker is ready if it is unfenced and in sync for all its partitions. Short lapses are
+//! ignored, because consumers of the check react with a delay anyway. While no controller responds,
+//! the last result stands: a controller outage makes no broker less healthy.
 
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
@@ -13,10 +14,10 @@ use crate::log_manager::DiskFailure;
 use crate::node::Node;
 use crate::tier::TieredStorage;
 
-/// So long ago may a broker that is ready have been whole.
+/// How long a broker stays ready after it was last healthy.
 const GRACE_PERIOD: Duration = Duration::from_secs(10);
 
-/// What was seen of the broker so far.
+/// The broker's readiness check.
 pub(crate) struct Readiness {
     pub(crate) node: Arc<Node>,
     membership: Arc<BrokerLifecycle>,
@@ -28,7 +29,7 @@ pub(crate) struct Readiness {
 #[derive(Clone, Debug, Default)]
 struct ReadinessState {
     last_healthy_at: Option<Duration>,
-    /// What was told last; before that, nothing is known.
+    /// The last reported result, if there has been one.
     last_result: Option<Result<(), String>>,
 }
 
@@ -47,7 +48,7 @@ impl Readiness {
         }
     }
 
-    /// Whether clients are to come here; if not, why.
+    /// Returns `Ok` if the broker is ready for clients, and otherwise the reason.
     pub(crate) fn is_ready(&self) -> Result<(), String> {
         if let Some(reason) = self.disk_failure.reason() {
             return Err(format!("the log dir has failed: {reason}"));
@@ -61,7 +62,7 @@ impl Readiness {
         }
     }
 
-    /// What the quorum says of this broker.
+    /// Checks in the metadata that this broker is unfenced, not blocked by a restore, and in sync.
     fn check_health(&self) -> Result<(), String> {
         if !self.membership.status().borrow().is_unfenced {
             return Err("fenced: waiting for the controller to unfence this broker".to_owned());
@@ -79,17 +80,18 @@ impl Readiness {
         }
     }
 
-    /// Looks, and says what is missing if the broker is not ready.
+    /// Checks the broker's health and applies the grace period.
     fn evaluate(&self) -> Result<(), String> {
         let now = self.node.now().tick;
         let health = self.membership.has_controller_contact(now).then(|| self.check_health());
-        // Whoever panicked in between left times that are whole.
+        // Poisoning is harmless: a panic leaves the state valid.
         self.state.lock().unwrap_or_else(PoisonError::into_inner).update(now, health)
     }
 }
 
 impl ReadinessState {
-    /// `found` is what the quorum says now, if it can be asked.
+    /// Returns the readiness for the current `health`, which is `None` if no controller has
+    /// responded recently.
     fn update(&mut self, now: Duration, health: Option<Result<(), String>>) -> Result<(), String> {
         let result = match health {
             None => {
@@ -114,7 +116,8 @@ impl ReadinessState {
 mod tests {
     use super::*;
 
-    /// `+` whole, `-` not, `?` nobody can be asked: a character for each second, answered by `y` or `n`.
+    /// Runs one check per second: `+` is healthy, `-` unhealthy and `?` no controller. Returns `y`
+    /// or `n` for each.
     fn run_checks(health: &str) -> String {
         let mut state = ReadinessState::default();
         let results = health.chars().enumerate().map(|(second, health)| {

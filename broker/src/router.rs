@@ -23,7 +23,7 @@ impl<T> Mailbox<T> {
         (self.0)(job);
     }
 
-    /// Runs `work` on the shard and brings back its result; `None` if the shard has ended.
+    /// Runs `work` on the shard and returns its result, or `None` if the shard has stopped.
     pub(crate) async fn call<R: Send + 'static>(
         &self,
         work: impl FnOnce(&Rc<T>) -> R + Send + 'static,

@@ -1,11 +1,11 @@
-//! What is told of single requests: their ids, a line in the log for slow ones, spans for a collector (ADR 0014).
+//! Request tracing: trace IDs, a log line for slow requests, and spans for a collector (ADR 0014).
 //!
 //! ```text
-//! header's trace, or a new one ─► Tracer::begin ─► the handler, and what it asks of other brokers ─► Tracer::end
-//!                                                    slow ─► a line      slow, failed or sampled ─► Running::spans
+//! trace from the header, or new ─► Tracer::begin ─► handler and its peer requests ─► Tracer::end
+//!     slow ─► log line              slow, failed or sampled ─► Running::spans
 //! ```
 //!
-//! A request that is none of these costs some arithmetic: no allocation, no lock, no system call.
+//! Any other request costs only some arithmetic, with no allocation, lock or system call.
 
 use std::cell::Cell;
 use std::net::SocketAddr;
@@ -17,60 +17,62 @@ use tracing::Level;
 use wire::{ApiKey, ErrorCode, Str, TraceContext};
 use world::Rng;
 
-/// So many spans wait for a collector; more are dropped.
+/// The maximum number of spans that are queued for the collector. Further spans are dropped.
 pub(crate) const SPANS_MAX: usize = 2048;
-/// A shard writes so many lines about slow requests in so long: when a disk hangs, all are slow.
+/// The maximum number of slow request log lines per shard and interval. When a disk hangs, every
+/// request is slow.
 const SLOW_LOG_LIMIT: (u32, Duration) = (10, Duration::from_secs(10));
-/// A client's id may have 32 KiB.
+/// The length to which client IDs are truncated. They can be up to 32 KiB long.
 const CLIENT_ID_MAX: usize = 255;
 
-/// A request that a broker is done with.
+/// A completed request.
 #[derive(Clone, Debug)]
 pub struct Span {
-    /// Its ids.
+    /// The trace and span IDs.
     pub trace: TraceContext,
-    /// The span on whose behalf it was asked, if a broker did so.
+    /// The parent span, if another broker sent the request.
     pub parent_id: Option<u64>,
-    /// What was asked.
+    /// The API key.
     pub api: ApiKey,
-    /// At which version.
+    /// The API version.
     pub version: i16,
-    /// By which the client's own log knows it.
+    /// The correlation ID, which also appears in the client's log.
     pub correlation_id: i32,
-    /// Who the client says it is.
+    /// The client ID from the request header.
     pub client_id: String,
-    /// Where the client is.
+    /// The client's address.
     pub peer: SocketAddr,
-    /// When it was there as a whole, by [`world::Clock::tick`].
+    /// When the request was fully received, by [`world::Clock::tick`].
     pub started_at: Duration,
-    /// How it ended.
+    /// The duration and result.
     pub outcome: Outcome,
 }
 
-/// How a request ended.
+/// The duration and result of a request.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Outcome {
-    /// How long it took, without `waited`.
+    /// The processing time, excluding `wait_time`.
     pub took: Duration,
-    /// How long it waited as it is meant to: for records, or for others to join a group.
+    /// The time spent in intended waits, such as for records or for other members to join a group.
     pub wait_time: Duration,
-    /// The worst code in its answer.
+    /// The most severe error code in the response.
     pub error: Option<ErrorCode>,
-    /// Whether that is the broker's fault.
+    /// Whether the error is the broker's fault.
     pub is_failed: bool,
 }
 
-/// As much of a client's id as is told.
+/// Returns the client ID, truncated for logs and spans.
 pub(crate) fn client_id(full_id: Option<&Str>) -> String {
     let full_id: &str = full_id.map_or("", |id| id);
     full_id[..full_id.floor_char_boundary(CLIENT_ID_MAX)].to_owned()
 }
 
-/// Of one shard.
+/// The request tracer of one shard.
 pub(crate) struct Tracer {
-    /// Whence ids come. Dice are thrown once: on a machine that is a system call.
+    /// The state of the ID generator. It is seeded once, because real randomness needs a system
+    /// call.
     id_state: Cell<u64>,
-    /// The first half of all trace ids that begin here.
+    /// The upper half of all trace IDs that start on this shard.
     trace_id_prefix: u64,
     slow_threshold: Cell<Option<Duration>>,
     sample_every: Cell<u64>,
@@ -90,14 +92,14 @@ impl Tracer {
         tracer
     }
 
-    /// Settings may change while it runs.
+    /// Applies the settings, which may change at run time.
     pub(crate) fn configure(&self, broker: &BrokerConfig) {
         self.slow_threshold
             .set(u64::try_from(broker.slow_request_ms).ok().map(Duration::from_millis));
         self.sample_every.set(broker.trace_sample_every.unsigned_abs());
     }
 
-    /// The ids of a request that has come, on behalf of another one or not.
+    /// Returns the trace context for a new request, as a child of `parent` if there is one.
     pub(crate) fn begin(&self, parent: Option<TraceContext>) -> TraceContext {
         let span_id = self.next_id();
         match parent {
@@ -110,7 +112,8 @@ impl Tracer {
         }
     }
 
-    /// SplitMix64: none comes twice, and collectors that sample by an id's last bytes find them evenly spread.
+    /// Returns the next SplitMix64 value. IDs never repeat, and are uniform for collectors that
+    /// sample by their last bytes.
     fn next_id(&self) -> u64 {
         self.id_state.set(self.id_state.get().wrapping_add(0x9e37_79b9_7f4a_7c15));
         let mix = |id: u64, shift: u32, factor: u64| (id ^ id >> shift).wrapping_mul(factor);
@@ -118,7 +121,7 @@ impl Tracer {
         mix(mix(id, 27, 0x94d0_49bb_1331_11eb), 31, 1)
     }
 
-    /// A request is done. Its `span` is made only if somebody is told of it.
+    /// Ends a request's trace. `span` is called only if the request is logged or collected.
     pub(crate) fn end(
         &self,
         trace: TraceContext,
@@ -135,13 +138,14 @@ impl Tracer {
         let now = span.started_at + outcome.took + outcome.wait_time;
         log(&span, is_slow.then(|| self.log_limiter.try_acquire(now)).flatten());
         if let Some(collector) = collector {
-            // No request waits for a collector.
+            // Drop the span if the queue is full: requests never wait for the collector.
             let _ = collector.try_send(span);
         }
     }
 }
 
-/// Writes a request's line; as a warning if it is a slow one, before which so many others were `left_out`.
+/// Logs a request. If `suppressed` is set, logs a slow request warning with the number of warnings
+/// suppressed before it.
 fn log(span: &Span, left_out: Option<u64>) {
     macro_rules! line {
         ($level:expr, $message:literal) => {
@@ -166,7 +170,7 @@ fn log(span: &Span, left_out: Option<u64>) {
     }
 }
 
-/// Keeps to [`LINES_MAX`].
+/// Enforces [`SLOW_LOG_LIMIT`].
 #[derive(Default)]
 struct LogLimiter {
     window_end: Cell<Duration>,
@@ -175,7 +179,7 @@ struct LogLimiter {
 }
 
 impl LogLimiter {
-    /// If a line may be written now: how many could not since the last one.
+    /// If a line may be logged now, returns the number of lines suppressed since the last one.
     fn try_acquire(&self, now: Duration) -> Option<u64> {
         if now >= self.window_end.get() {
             self.remaining.set(SLOW_LOG_LIMIT.0);

@@ -28,7 +28,7 @@ pub(crate) struct Args {
     pub(crate) command: Command,
 }
 
-/// What to do.
+/// The subcommands.
 #[derive(Debug, Subcommand)]
 pub(crate) enum Command {
     /// Run a local cluster, optionally from YAML manifests
@@ -86,7 +86,7 @@ pub(crate) enum Command {
     Completions(commands::completions::CompletionsArgs),
 }
 
-/// Runs what the command line names.
+/// Starts logging and runs the subcommand.
 pub(crate) fn run(args: Args) -> Result<(), Failure> {
     let default_level = match &args.command {
         Command::Broker(_) | Command::Operator(_) => "info",
@@ -129,7 +129,7 @@ mod tests {
 
     #[test]
     fn build_variables_do_not_use_the_settings_prefix() {
-        // `cargo run` hands a build script's variables on to the program.
+        // `cargo run` passes a build script's environment variables to the program.
         let build = include_str!("../build.rs");
         assert!(build.contains("rustc-env=") && !build.contains("rustc-env=KLAMM_"));
     }

@@ -1,4 +1,4 @@
-//! A look at a live cluster, as the command line says.
+//! Collects facts from the live cluster given on the command line.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -11,7 +11,7 @@ use crate::failure::Failure;
 use crate::options::{self, Connect};
 use crate::{output, session, status_file};
 
-/// Which cluster is looked at, and for how long.
+/// The cluster to inspect, and how long to sample it.
 #[derive(Clone, Debug, clap::Args)]
 pub(crate) struct CollectArgs {
     /// How long to sample throughput and group progress
@@ -22,12 +22,12 @@ pub(crate) struct CollectArgs {
 }
 
 impl CollectArgs {
-    /// The same, with other brokers to begin with.
+    /// Returns a copy with different bootstrap servers.
     pub(crate) fn with_bootstrap(&self, bootstrap: Vec<String>) -> Self {
         Self { connect: Connect { bootstrap, ..self.connect.clone() }, ..self.clone() }
     }
 
-    /// What brokers tell by the Kafka protocol.
+    /// Collects the facts that are available through the Kafka protocol.
     pub(crate) fn query_brokers(&self) -> Result<Facts, Failure> {
         let bar =
             output::progress(self.watch.as_secs(), "s: sampling throughput and group progress");
@@ -39,7 +39,8 @@ impl CollectArgs {
         facts
     }
 
-    /// All that can be known on this machine: what brokers tell, their metrics, and what is declared here.
+    /// Collects the facts from the brokers, their metrics and the local `klamm up`. Also returns
+    /// the metrics pages.
     pub(crate) fn collect_all(&self) -> Result<(Facts, BTreeMap<i32, String>), Failure> {
         let mut facts = self.query_brokers()?;
         add_resources(&mut facts);

@@ -8,7 +8,8 @@ pub(crate) fn variables() -> impl Iterator<Item = (String, String)> {
         .map(|(name, value)| (name.to_string_lossy().into(), value.to_string_lossy().into()))
 }
 
-/// Logs the names of `KAFKA_*` variables that have no effect. `are_read` is `--kafka-env`.
+/// Logs the names of `KAFKA_*` variables that have no effect. `kafka_env_enabled` is the value of
+/// `--kafka-env`.
 pub(crate) fn warn_about_kafka_variables(kafka_env_enabled: bool) {
     let environment = KafkaEnvironment::read(variables());
     let (names, reason) = match kafka_env_enabled {

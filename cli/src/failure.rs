@@ -1,10 +1,10 @@
-//! What a command says when it fails: `error: …`, `hint: …`, and an exit code.
+//! The error of a command: an `error: …` line, an optional `hint: …` line, and an exit code.
 //!
-//! | code | when |
+//! | Code | Meaning |
 //! | --- | --- |
-//! | 0 | done; also when whoever read our output closed it |
-//! | 1 | it was tried, and failed |
-//! | 2 | it was not tried: the command line is wrong |
+//! | 0 | Success, or the reader closed standard output |
+//! | 1 | The command ran and failed |
+//! | 2 | The command line is invalid |
 
 use std::fmt;
 use std::io;
@@ -12,7 +12,7 @@ use std::process::ExitCode;
 
 use client::admin::schemas::RegistryError;
 
-/// Why a command failed.
+/// The reason why a command failed.
 #[derive(Debug)]
 pub(crate) struct Failure {
     message: String,
@@ -24,14 +24,14 @@ pub(crate) struct Failure {
 enum Kind {
     Failed,
     Usage,
-    /// Nobody reads what we write: nothing to say, and no failure.
+    /// The reader closed the output. This is not reported as a failure.
     OutputClosed,
 }
 
 impl Failure {
-    /// It was tried, and failed.
+    /// Returns a runtime failure, with exit code 1.
     pub(crate) fn new(message: impl fmt::Display) -> Self {
-        // Errors of other rooms carry their hint in the text.
+        // Errors from other crates include their hint in the message.
         let text = message.to_string();
         match text.split_once("; hint: ") {
             Some((message, hint)) => Self::failed(message).hint(hint),
@@ -43,25 +43,25 @@ impl Failure {
         Self { message: message.to_owned(), hint: None, kind: Kind::Failed }
     }
 
-    /// The command line is wrong.
+    /// Returns a usage error, with exit code 2.
     pub(crate) fn usage(message: impl fmt::Display) -> Self {
         Self { kind: Kind::Usage, ..Self::new(message) }
     }
 
-    /// With what to do about it.
+    /// Sets the hint.
     #[must_use]
     pub(crate) fn hint(mut self, hint: impl Into<String>) -> Self {
         self.hint = Some(hint.into());
         self
     }
 
-    /// The same, unless it says already what to do.
+    /// Sets the hint, unless there already is one.
     #[must_use]
     pub(crate) fn or_hint(self, hint: &str) -> Self {
         if self.hint.is_some() { self } else { self.hint(hint) }
     }
 
-    /// What went wrong, without what to do about it.
+    /// Returns the message without the hint.
     pub(crate) fn message(&self) -> &str {
         &self.message
     }
@@ -100,7 +100,6 @@ impl From<client::Error> for Failure {
     }
 }
 
-/// From writing our output.
 impl From<RegistryError> for Failure {
     fn from(error: RegistryError) -> Self {
         match error {

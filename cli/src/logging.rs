@@ -1,4 +1,4 @@
-//! Logs: to standard error, as text or as JSON lines, filtered by `KLAMM_LOG`.
+//! Logging to standard error, as text or JSON lines, filtered by `KLAMM_LOG`.
 
 use std::io::{self, IsTerminal};
 use std::sync::{Arc, OnceLock};
@@ -24,7 +24,7 @@ pub(crate) enum LogFormat {
 static FORMAT: OnceLock<LogFormat> = OnceLock::new();
 static LEVELS: OnceLock<Arc<LogLevels>> = OnceLock::new();
 
-/// The levels that brokers of this process may change, once logging has started.
+/// Returns the levels that brokers of this process may change, once logging has started.
 pub(crate) fn levels() -> Option<Arc<LogLevels>> {
     LEVELS.get().cloned()
 }
@@ -37,7 +37,7 @@ pub(crate) fn announce(text: impl std::fmt::Display) {
     }
 }
 
-/// Starts logging. `KLAMM_LOG` (`info`, `debug`, `broker=debug,info`, …) wins over `default`.
+/// Starts logging. `KLAMM_LOG`, such as `debug` or `broker=debug,info`, overrides `default`.
 pub(crate) fn start(format: LogFormat, default: &str) -> Result<(), Failure> {
     let configured = std::env::var("KLAMM_LOG").ok().filter(|it| !it.is_empty());
     let text = configured.as_deref().unwrap_or(default);
@@ -64,7 +64,8 @@ pub(crate) fn start(format: LogFormat, default: &str) -> Result<(), Failure> {
     started.map_err(|error| Failure::new(format!("cannot start logging: {error}")))
 }
 
-/// What the quorum's library tells of itself is for its authors, unless somebody asks for it by name.
+/// Silences the internal logs of the Avro and Raft libraries, unless `filter` names them
+/// explicitly.
 fn with_quiet_dependencies(filter: &str) -> String {
     format!("apache_avro=off,openraft=error,{filter}")
 }

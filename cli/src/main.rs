@@ -1,15 +1,14 @@
-//! `klamm`: the one binary. Reads the command line, runs what it names, says what went wrong.
+//! The `klamm` binary: parses the command line, runs the subcommand and reports errors.
 //!
-//! | folder | what is there |
+//! | Directory | Content |
 //! | --- | --- |
-//! | `commands/` | one file or folder per subcommand |
-//! | `facts/` | what is known of a cluster, for those who show and judge it |
+//! | `commands/` | One file or directory per subcommand |
+//! | `facts/` | Cluster state, collected for the commands that display and diagnose it |
 //! | `security/` | TLS and SASL settings from flags, profiles and properties files |
-//! | `up/` | `klamm up`: the laptop's platform under the operator's planners |
+//! | `up/` | `klamm up`: the local platform for the operator's reconcilers |
 //! | `kubectl/` | `kubectl klamm`: the same binary under another name |
 //!
-//! What is absent: everything that a command does to brokers is asked of `client`, and what brokers do
-//! is in `broker`.
+//! Requests to brokers are implemented in `client`, and the broker itself in `broker`.
 
 use std::process::ExitCode;
 
@@ -33,7 +32,7 @@ mod status_file;
 mod up;
 mod user_file;
 
-/// Brokers allocate from many threads, and idle ones should give memory back.
+/// Brokers allocate from many threads, and idle brokers should return memory to the OS.
 #[cfg(not(feature = "system-allocator"))]
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
@@ -53,33 +52,35 @@ fn main() -> ExitCode {
     }
 }
 
-/// Whether kubectl has started us, or somebody in its way.
+/// Whether the binary was invoked under the name of the kubectl plugin.
 fn is_plugin() -> bool {
     let path = std::env::args_os().next().map(std::path::PathBuf::from).unwrap_or_default();
     path.file_stem().is_some_and(|name| name == kubectl::PLUGIN_NAME)
 }
 
-/// A huge page counts whole for the one byte of it that was touched: an idle broker would take twice
-/// the memory, and one under hostile frames half as much again. Throughput is the same without.
+/// Disables transparent huge pages. Touching one byte makes a whole huge page resident, which would
+/// double an idle broker's memory, and add half under hostile frames. Throughput is the same
+/// without them.
 fn disable_huge_pages() {
-    // Where it cannot be had, the process takes more memory and works as well.
+    // If this fails, the process only uses more memory.
     #[cfg(target_os = "linux")]
     let _ = rustix::thread::disable_transparent_huge_pages(true);
 }
 
-/// The number of mimalloc's option `purge_delay`, which has no name in Rust.
+/// The index of mimalloc's `purge_delay` option, for which the Rust bindings have no constant.
 const PURGE_DELAY: libmimalloc_sys::mi_option_t = 15;
 
-/// Freed memory would be kept for a second: of a broker that reads hundreds of megabytes in one, a third of its
-/// size. Throughput is the same with ten milliseconds.
+/// Makes mimalloc return freed memory after 10 ms instead of one second. For a broker that reads
+/// hundreds of megabytes per second, the default retains a third of its resident size. Throughput
+/// is the same.
 fn shorten_purge_delay() {
-    // Whoever sets it by mimalloc's own variable knows why.
+    // Respect an explicit setting in mimalloc's own environment variable.
     if std::env::var_os("MIMALLOC_PURGE_DELAY").is_none() {
         #[expect(
             unsafe_code,
             reason = "the allocator can be told in no other way, but before the process begins"
         )]
-        // SAFETY: it stores a number, and no other thread is there yet.
+        // SAFETY: the call only stores a number, and no other thread exists yet.
         unsafe {
             libmimalloc_sys::mi_option_set(PURGE_DELAY, 10);
         }
@@ -88,11 +89,11 @@ fn shorten_purge_delay() {
 
 #[cfg(test)]
 mod tests {
-    /// It has another number if this changes with mimalloc.
+    /// Fails if a mimalloc upgrade changes the option's index.
     #[test]
     fn purge_delay_index_matches_mimalloc() {
         #[expect(unsafe_code, reason = "it is not to be had otherwise")]
-        // SAFETY: it reads a number.
+        // SAFETY: the call only reads a number.
         let milliseconds = unsafe { libmimalloc_sys::mi_option_get(super::PURGE_DELAY) };
         assert_eq!(milliseconds, 1000);
     }

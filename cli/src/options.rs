@@ -100,7 +100,7 @@ pub(crate) fn with_default_port(address: &str) -> Result<String, std::convert::I
     Ok(if lacks_port { format!("{address}:9092") } else { address.to_owned() })
 }
 
-/// Whether to wait for what goes on by itself, and how long.
+/// Whether and how long to wait for a background operation.
 #[derive(Clone, Debug, clap::Args)]
 pub(crate) struct Wait {
     /// Wait for the operation to finish
@@ -111,7 +111,7 @@ pub(crate) struct Wait {
     pub(crate) within: Duration,
 }
 
-/// Reads `5s`, `200ms`, `1m`.
+/// Parses a duration such as `5s`, `200ms` or `1m`.
 pub(crate) fn duration(text: &str) -> Result<Duration, String> {
     crds::Span(text.to_owned()).duration().map_err(|error| error.to_string())
 }

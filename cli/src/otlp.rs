@@ -1,5 +1,5 @@
-//! Carries a broker's spans to a collector, as OTLP over HTTP. What becomes of them is nothing to the broker: with a
-//! collector that is slow or away it serves as ever, and spans are dropped.
+//! Exports a broker's spans to a collector, as OTLP over HTTP. A slow or unavailable collector does
+//! not affect the broker; spans are dropped instead.
 
 use std::error::Error;
 use std::sync::Arc;
@@ -17,17 +17,18 @@ use tokio::sync::mpsc;
 use world::tasks::spawn_local;
 use world::{Clock, World};
 
-/// Where a collector takes traces.
+/// The collector's path for traces.
 const TRACES_PATH: &str = "/v1/traces";
 const EXPORT_TIMEOUT: Duration = Duration::from_secs(10);
-/// So many spans are sent at once, with this pause in between: the quorum runs on the same thread.
+/// The maximum number of spans per request. Requests are spaced by `EXPORT_INTERVAL`, because the
+/// quorum runs on the same thread.
 const MAX_BATCH_SIZE: usize = 512;
 const EXPORT_INTERVAL: Duration = Duration::from_millis(250);
 
-/// Sends the spans of the broker with this node id to `endpoint`, until it has ended.
+/// Exports the spans of the broker with this node ID to `endpoint`, until the broker stops.
 ///
 /// # Errors
-/// When that is no address, or this machine trusts no authority and it is one of HTTPS.
+/// If `endpoint` is not a valid URL, or it uses HTTPS and the host has no root certificates.
 pub(crate) fn export(
     world: &World,
     running: &RunningBroker,
@@ -79,7 +80,8 @@ async fn export_loop(
     }
 }
 
-/// With the names of OpenTelemetry's semantic conventions, where they have one.
+/// Converts a span, using attribute names from OpenTelemetry's semantic conventions where they
+/// exist.
 fn to_span_data(span: Span, clock_origin: SystemTime) -> SpanData {
     let Span { trace, outcome, .. } = span;
     let mut attributes = vec![

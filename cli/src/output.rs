@@ -1,4 +1,4 @@
-//! What goes to standard output: tables for people, JSON for programs.
+//! Command output: human-readable tables and machine-readable JSON.
 
 use std::io::{self, IsTerminal, Write};
 
@@ -21,7 +21,7 @@ pub(crate) enum Format {
     Json,
 }
 
-/// Reads [`Format`], with a hint for those who know kcat and rpk, where `-o` is an offset.
+/// Parses [`Format`], with a hint for users of kcat and rpk, where `-o` is an offset.
 #[derive(Clone, Copy)]
 pub(crate) struct FormatParser;
 
@@ -63,15 +63,15 @@ pub(crate) fn json(value: &impl Serialize) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Writes one line.
+/// Writes one line to standard output.
 pub(crate) fn line(text: impl std::fmt::Display) -> Result<(), Failure> {
     writeln!(io::stdout().lock(), "{}", printable_lines(text))?;
     Ok(())
 }
 
-/// Writes one line to standard error: what a person wants to see and a program does not.
+/// Writes one line to standard error, for messages that are not part of the result.
 pub(crate) fn note(text: impl std::fmt::Display) {
-    // If standard error is closed, nobody wants to see it.
+    // If standard error is closed, there is nowhere to report that.
     let _ = writeln!(io::stderr().lock(), "{}", printable_lines(text));
 }
 
@@ -85,7 +85,8 @@ pub(crate) fn printable_lines(text: impl std::fmt::Display) -> String {
     text.to_string().replace(|c: char| c.is_control() && c != '\n', " ")
 }
 
-/// A bar that shows how many of `count` are done, and a message; nobody sees it but a person.
+/// Returns a progress bar for `count` items, with a message. It is hidden unless standard error is
+/// a terminal.
 pub(crate) fn progress(count: u64, unit: &str) -> ProgressBar {
     if !io::stderr().is_terminal() {
         return ProgressBar::hidden();
@@ -106,16 +107,16 @@ pub(crate) fn prompt(question: impl std::fmt::Display) -> Result<Option<String>,
     Ok(Some(answer.trim().to_owned()))
 }
 
-/// What is left of a long name at least.
+/// The minimum width to which a long name is truncated.
 const MIN_NAME_WIDTH: usize = 12;
 
-/// Rows under a heading, in aligned columns as `kubectl get` writes them.
+/// A table with a header and aligned columns, in the style of `kubectl get`.
 pub(crate) struct Table {
     rows: Vec<Vec<String>>,
 }
 
 impl Table {
-    /// A table with these columns.
+    /// Creates a table with these column headers.
     pub(crate) fn new(heading: &[&str]) -> Self {
         Self { rows: vec![heading.iter().map(|cell| (*cell).to_owned()).collect()] }
     }
@@ -125,12 +126,12 @@ impl Table {
         self.rows.push(cells.into_iter().map(|cell| printable(&cell.to_string())).collect());
     }
 
-    /// Whether there is nothing below the heading.
+    /// Whether the table has no rows besides the header.
     pub(crate) fn is_empty(&self) -> bool {
         self.rows.len() < 2
     }
 
-    /// The lines, without trailing spaces.
+    /// Returns the formatted lines, without trailing spaces.
     pub(crate) fn lines(&self) -> Vec<String> {
         let columns = self.rows.iter().map(Vec::len).max().unwrap_or(0);
         let widths: Vec<usize> = (0..columns)
@@ -146,7 +147,8 @@ impl Table {
         self.rows.iter().map(line).collect()
     }
 
-    /// As [`Table::lines`]; where they would be longer than `columns`, names in the first column are shortened.
+    /// Like [`Table::lines`], but truncates the first column if the lines would be wider than
+    /// `columns`.
     pub(crate) fn lines_within(&self, columns: usize) -> Vec<String> {
         let lines = self.lines();
         let excess = lines.iter().map(|line| line.chars().count()).max().unwrap_or(0);
@@ -166,7 +168,7 @@ impl Table {
         Self { rows }.lines()
     }
 
-    /// Writes it.
+    /// Writes the table to standard output.
     pub(crate) fn print(&self) -> Result<(), Failure> {
         let mut out = io::stdout().lock();
         for text in self.lines() {
@@ -176,7 +178,7 @@ impl Table {
     }
 }
 
-/// Milliseconds since the Unix epoch as RFC 3339.
+/// Formats milliseconds since the Unix epoch as RFC 3339.
 pub(crate) fn time(ms: i64) -> String {
     match jiff::Timestamp::from_millisecond(ms) {
         Ok(timestamp) => timestamp.to_string(),

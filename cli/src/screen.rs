@@ -1,5 +1,5 @@
-//! One screen of a terminal that is drawn anew in its place, as `klamm up` and `klamm top` do. Where nobody looks,
-//! there is none.
+//! A terminal screen that is redrawn in place, for `klamm up` and `klamm top`. It is not used
+//! without a terminal.
 
 use std::io::{self, IsTerminal, Write};
 
@@ -11,19 +11,19 @@ use crossterm::terminal::{self, Clear, ClearType};
 use crate::failure::Failure;
 use crate::output::printable;
 
-/// Lines of a screen whose size cannot be told.
+/// The height to assume if the terminal's size is unknown.
 const DEFAULT_LINES: u16 = 24;
-/// Columns of such a screen.
+/// The width to assume if the terminal's size is unknown.
 const DEFAULT_COLUMNS: u16 = 100;
 
-/// How a line looks. NO_COLOR in the environment takes the colours away.
+/// The style of a line. The `NO_COLOR` environment variable disables colors.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum LineStyle {
-    /// As all others.
+    /// Normal text.
     Plain,
-    /// What names the lines below.
+    /// A heading, in bold.
     Heading,
-    /// What a person should look at.
+    /// A line that needs attention, in red.
     Alert,
 }
 
@@ -35,12 +35,12 @@ pub(crate) struct Line {
 }
 
 impl Line {
-    /// A line that looks like this.
+    /// Creates a line with this style.
     pub(crate) fn new(style: LineStyle, text: impl Into<String>) -> Self {
         Self { text: text.into(), style }
     }
 
-    /// The lines of a table, of which the first one is its heading.
+    /// Styles the lines of a table, the first of which is its heading.
     pub(crate) fn from_table(lines: Vec<String>) -> impl Iterator<Item = Self> {
         let styles = std::iter::once(LineStyle::Heading).chain(std::iter::repeat(LineStyle::Plain));
         styles.zip(lines).map(|(style, text)| Self { text, style })
@@ -53,7 +53,7 @@ impl From<String> for Line {
     }
 }
 
-/// What was drawn last.
+/// The state of the screen: how many lines were last drawn.
 #[derive(Debug, Default)]
 pub(crate) struct Screen {
     drawn_lines: u16,
@@ -65,16 +65,17 @@ impl Screen {
         io::stdout().is_terminal()
     }
 
-    /// How many columns and lines can be drawn. The last line of a terminal stays free, or it would scroll.
+    /// Returns the number of usable columns and lines. The last line stays empty, or the terminal
+    /// would scroll.
     pub(crate) fn size() -> (usize, usize) {
-        // A terminal that was never told its size says 0.
+        // A terminal whose size was never set reports 0.
         let size = terminal::size().ok().filter(|(columns, lines)| *columns > 0 && *lines > 0);
         let (columns, lines) = size.unwrap_or((DEFAULT_COLUMNS, DEFAULT_LINES));
         (usize::from(columns.max(20) - 1), usize::from(lines.max(4) - 1))
     }
 
-    /// Draws these lines in the place of those before. If there are too many, the last one says how many are left, and
-    /// where they are: `elsewhere`.
+    /// Replaces the previous screen with `lines`. If they do not fit, the last line gives the
+    /// number of omitted lines, followed by `overflow_hint`.
     pub(crate) fn draw(&mut self, lines: &[Line], overflow_hint: &str) -> Result<(), Failure> {
         let (columns, max_lines) = Self::size();
         let mut out = io::stdout().lock();
@@ -94,7 +95,7 @@ impl Screen {
             if *style != LineStyle::Plain {
                 queue!(out, SetAttribute(Attribute::Reset))?;
             }
-            // Also where a terminal takes every byte as it is, and does not go back to the left by itself.
+            // In raw mode, a line feed alone does not return the cursor to the first column.
             queue!(out, Print("\r\n"))?;
         }
         if overflow > 0 {

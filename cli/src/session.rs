@@ -1,4 +1,5 @@
-//! Runs a command's work on one thread, and connects it to brokers.
+//! Shared setup for commands: the single-threaded runtime, broker startup, client connections and
+//! signals.
 
 use std::cell::RefCell;
 use std::collections::BTreeSet;
@@ -23,10 +24,10 @@ use crate::{output, security};
 
 /// The default of `--timeout`.
 const TIMEOUT: Duration = Duration::from_secs(10);
-/// How long a question is put again by who only looks.
+/// How long a read-only diagnostic command retries a request.
 const OBSERVER_RETRY_TIME: Duration = Duration::from_secs(1);
 
-/// Runs `work` to its end on this thread, with everything that it starts.
+/// Runs `work` to completion on this thread, which also runs any tasks that it spawns.
 pub(crate) fn run<T>(work: impl Future<Output = Result<T, Failure>>) -> Result<T, Failure> {
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
@@ -35,12 +36,12 @@ pub(crate) fn run<T>(work: impl Future<Output = Result<T, Failure>>) -> Result<T
     LocalSet::new().block_on(&runtime, work)
 }
 
-/// The machine.
+/// Returns the real `World`: this host's clock, disk and network.
 pub(crate) fn world() -> World {
     World::real(RealOptions::default())
 }
 
-/// Starts a broker that serves, on this machine, with the bucket that its settings name.
+/// Starts a broker on this host with the configured bucket, and waits until it is serving.
 pub(crate) async fn start_broker(
     host: &World,
     settings: Settings,
@@ -48,7 +49,8 @@ pub(crate) async fn start_broker(
     start_with(host, settings, Broker::start).await
 }
 
-/// As [`start_broker`], for who may want it to stop before it serves ([`Broker::enter`]).
+/// Like [`start_broker`], but returns before the broker is serving, so that the caller can stop it
+/// during startup ([`Broker::launch`]).
 pub(crate) async fn launch_broker(
     host: &World,
     settings: Settings,
@@ -56,7 +58,7 @@ pub(crate) async fn launch_broker(
     start_with(host, settings, Broker::launch).await
 }
 
-/// Has a broker `start` with the disk, the bucket and the collector that its settings name.
+/// Calls `start` with the configured disk and bucket, then sets up log levels and trace export.
 async fn start_with<F: Future<Output = Result<RunningBroker, StartError>>>(
     host: &World,
     settings: Settings,
@@ -65,7 +67,7 @@ async fn start_with<F: Future<Output = Result<RunningBroker, StartError>>>(
     let disk = RealDisk::new((&settings.broker.boot_id_path).into());
     let world = World { disk: Arc::new(disk), ..host.clone() };
     let bucket = bucket::connect(&settings.broker, &world).await.map_err(StartError::Bucket)?;
-    // A read-only copy writes nothing there, not even to try it.
+    // The probe writes to the bucket, which a read-only copy must never do.
     let may_write = settings.broker.tier_restore != Restore::ReadOnly;
     if let Some(bucket) = bucket.as_ref().filter(|_| may_write) {
         spawn_local(probe_bucket(Arc::clone(bucket), Arc::clone(&world.rng)));
@@ -75,7 +77,7 @@ async fn start_with<F: Future<Output = Result<RunningBroker, StartError>>>(
     if let Some(levels) = crate::logging::levels() {
         running.serve_log_levels(levels);
     }
-    // No broker is missed for the sake of its traces.
+    // A trace export error must not prevent the broker from running.
     if let Some(Err(error)) = endpoint.map(|url| export(host, &running, node, &url)) {
         tracing::error!(%error, "klamm.trace.endpoint cannot be used");
     }
@@ -87,7 +89,8 @@ fn export(_: &World, _: &RunningBroker, _: i32, _: &str) -> Result<(), &'static 
     Err("this binary was built without the otlp feature")
 }
 
-/// Says early what is wrong with a bucket. The broker starts all the same: a person may put it right while it runs.
+/// Logs bucket problems early. The broker starts regardless, because they can be fixed while it
+/// runs.
 async fn probe_bucket(bucket: Arc<dyn Bucket>, rng: Arc<dyn Rng>) {
     match bucket::probe(&*bucket, &*rng).await {
         Ok(Capabilities { conditional_writes: true }) => {
@@ -103,7 +106,7 @@ async fn probe_bucket(bucket: Arc<dyn Bucket>, rng: Arc<dyn Rng>) {
     }
 }
 
-/// The cluster that the command line names.
+/// Returns a client for the cluster given on the command line.
 pub(crate) fn cluster(connect: &Connect) -> Result<Cluster, Failure> {
     let reported = RefCell::new(BTreeSet::new());
     Ok(Cluster::new(world(), options(connect)?).on_retry(move |error| {
@@ -114,12 +117,12 @@ pub(crate) fn cluster(connect: &Connect) -> Result<Cluster, Failure> {
     }))
 }
 
-/// As [`cluster`], to administer it.
+/// Returns an admin client for the cluster given on the command line.
 pub(crate) fn admin(connect: &Connect) -> Result<Admin, Failure> {
     cluster(connect).map(Admin::new)
 }
 
-/// As [`admin`], to look at a cluster that may be unwell: what is not answered soon is passed over.
+/// Like [`admin`], but with a short retry time, for inspecting a cluster that may be unhealthy.
 pub(crate) fn observer(connect: &Connect) -> Result<Admin, Failure> {
     let retry_for = connect.timeout.unwrap_or(TIMEOUT).min(OBSERVER_RETRY_TIME);
     Ok(Admin::new(Cluster::new(world(), ClusterOptions { retry_for, ..options(connect)? })))
@@ -148,7 +151,7 @@ pub(crate) fn properties(connect: &Connect) -> Result<config::Properties, Failur
     Ok(properties)
 }
 
-/// Completes when the person, or the system, wants us to stop: Ctrl-C or SIGTERM.
+/// Completes on Ctrl-C or SIGTERM.
 pub(crate) async fn shutdown_signal() -> Result<(), Failure> {
     use tokio::signal::unix::{SignalKind, signal};
     let to_failure = |error| Failure::new(format!("cannot listen for signals: {error}"));
@@ -162,7 +165,7 @@ pub(crate) async fn shutdown_signal() -> Result<(), Failure> {
     Ok(())
 }
 
-/// Reads `key=value`.
+/// Parses `key=value`.
 pub(crate) fn key_value(text: &str) -> Result<(String, String), String> {
     let (key, value) = text.split_once('=').ok_or("expected KEY=VALUE")?;
     if key.trim().is_empty() {

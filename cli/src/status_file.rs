@@ -1,4 +1,5 @@
-//! `status.json` in the data directory: what `klamm up` knows, for `klamm get` and for its next start.
+//! `status.json` in the data directory: the state of `klamm up`, saved for `klamm get` and for the
+//! next start.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -11,21 +12,21 @@ use world::Disk;
 
 use crate::failure::Failure;
 
-/// The file's name.
+/// The name of the status file.
 pub(crate) const FILE_NAME: &str = "status.json";
 /// The directory that holds the data of all brokers except the first.
 pub(crate) const BROKERS_DIR: &str = "brokers";
-/// Where data directories are, unless the command line says otherwise.
+/// The default parent of the data directories.
 const DEFAULT_DATA_ROOT: &str = ".klamm";
 
-/// What is in the file.
+/// The contents of the status file.
 #[derive(Debug, Default)]
 pub(crate) struct StatusFile {
     /// All resources, with their status.
     pub(crate) resources: Vec<Resource>,
-    /// Those that were deleted and are still declared.
+    /// Resources that were deleted but are still declared in a file.
     pub(crate) deleted: Vec<Resource>,
-    /// Keys of those that no file declares.
+    /// Keys of the resources that no file declares.
     pub(crate) unmanaged: Vec<String>,
     /// Why declared changes were rejected.
     pub(crate) problems: Vec<String>,
@@ -46,7 +47,7 @@ struct StatusJson {
     file_errors: Vec<String>,
 }
 
-/// A resource from JSON, if it is one.
+/// Parses a resource from JSON. Returns `None` if the value is not a valid resource.
 pub(crate) fn from_value(value: Value) -> Option<Resource> {
     let kind = value.get("kind")?.as_str()?.to_owned();
     let kind = Kind::ALL.into_iter().find(|it| it.as_str() == kind)?;
@@ -54,7 +55,7 @@ pub(crate) fn from_value(value: Value) -> Option<Resource> {
 }
 
 impl StatusFile {
-    /// The file's text.
+    /// Serializes the status as JSON.
     pub(crate) fn to_bytes(&self) -> Vec<u8> {
         let stored = StatusJson {
             resources: self.resources.iter().map(Resource::to_json).collect(),
@@ -67,7 +68,7 @@ impl StatusFile {
     }
 }
 
-/// Reads the file of the data directory `dir`; `None` if there is none.
+/// Reads the status file of the data directory `dir`. Returns `None` if there is none.
 pub(crate) fn read(disk: &dyn Disk, dir: &Path) -> Result<Option<StatusFile>, Failure> {
     let path = dir.join(FILE_NAME);
     let bytes = match disk.read(&path) {
@@ -92,7 +93,8 @@ pub(crate) fn read(disk: &dyn Disk, dir: &Path) -> Result<Option<StatusFile>, Fa
     }))
 }
 
-/// The status files of `dir`, or of every data directory here whose `klamm up` runs.
+/// Reads the status file of `dir` or, without one, of every default data directory in which
+/// `klamm up` is running.
 pub(crate) fn find(disk: &dyn Disk, dir: Option<&Path>) -> Result<Vec<StatusFile>, Failure> {
     if let Some(dir) = dir {
         let file = read(disk, dir)?.ok_or_else(|| {
@@ -114,7 +116,7 @@ pub(crate) fn find(disk: &dyn Disk, dir: Option<&Path>) -> Result<Vec<StatusFile
     Ok(files)
 }
 
-/// The data directories here whose `klamm up` runs.
+/// Returns the data directories under `.klamm` in which `klamm up` is running.
 fn running_dirs(disk: &dyn Disk) -> Result<Vec<PathBuf>, Failure> {
     let root = Path::new(DEFAULT_DATA_ROOT);
     let entries = match disk.read_dir(root) {
@@ -128,7 +130,8 @@ fn running_dirs(disk: &dyn Disk) -> Result<Vec<PathBuf>, Failure> {
     Ok(dirs.filter(|dir| is_running(disk, dir)).collect())
 }
 
-/// The data directory of the one `klamm up` that runs here.
+/// Returns the data directory of the running `klamm up`. Fails unless exactly one is running under
+/// `.klamm`.
 pub(crate) fn single_running_dir(disk: &dyn Disk) -> Result<PathBuf, Failure> {
     let mut running_dirs = running_dirs(disk)?;
     match (running_dirs.pop(), running_dirs.len()) {
@@ -142,7 +145,7 @@ pub(crate) fn single_running_dir(disk: &dyn Disk) -> Result<PathBuf, Failure> {
     }
 }
 
-/// Whether one of its brokers holds the data directory.
+/// Whether a broker holds the lock of `dir` or of one of its broker directories.
 pub(crate) fn is_running(disk: &dyn Disk, dir: &Path) -> bool {
     let broker_dirs = disk.read_dir(&dir.join(BROKERS_DIR)).unwrap_or_default();
     let broker_dirs = broker_dirs.iter().map(|entry| dir.join(BROKERS_DIR).join(&entry.name));
@@ -152,7 +155,8 @@ pub(crate) fn is_running(disk: &dyn Disk, dir: &Path) -> bool {
     })
 }
 
-/// Status, reason and message of the condition `Ready`; empty where nothing was said yet.
+/// Returns the status, reason and message of the `Ready` condition, or empty strings if it is not
+/// set yet. A settled resource has a message only if it carries a warning condition.
 pub(crate) fn ready_columns(resource: &Resource) -> (String, String, String) {
     let ready = conditions::get(resource.conditions(), conditions::READY);
     let Some(ready) = ready else { return Default::default() };

@@ -1,6 +1,7 @@
-//! The Cluster: brokers, their storage, where clients connect, and their settings.
+//! The Cluster resource: brokers, storage, listeners and settings.
 //!
-//! What is about pods and volumes acts on Kubernetes; a laptop checks it and goes on without.
+//! Fields about pods and volumes take effect only on Kubernetes. `klamm up` validates and then
+//! ignores them.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -131,7 +132,7 @@ pub struct ClusterSpec {
     pub deletion_protection: bool,
 }
 
-/// The disk of each broker.
+/// Persistent storage of each broker.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct Storage {
@@ -180,13 +181,13 @@ fn default_scale_down_policy() -> VolumePolicy {
     VolumePolicy::Delete
 }
 
-/// What happens to volumes that are not used any more.
+/// What happens to volumes that are no longer used.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub enum VolumePolicy {
-    /// They stay, and are taken up again by whoever comes under the same name in the same namespace.
+    /// Keep the volumes for reuse under the same name and namespace.
     #[default]
     Retain,
-    /// They are deleted, with all that is on them.
+    /// Delete the volumes and their data.
     Delete,
 }
 
@@ -221,7 +222,7 @@ pub struct NodePool {
     pub template: Option<Template>,
 }
 
-/// Which ordinals pods have, as in a StatefulSet: so many in a row.
+/// Numbering of pods, which have consecutive ordinals as in a StatefulSet.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct Ordinals {
@@ -233,13 +234,13 @@ pub struct Ordinals {
 }
 
 impl Ordinals {
-    /// Those of so many pods.
+    /// Returns the ordinals of `replicas` pods.
     fn to_range(declared: Option<Self>, replicas: i32) -> Range<i32> {
         let start = declared.map_or(0, |it| it.start);
         start..start.saturating_add(replicas)
     }
 
-    /// How they are declared, and how many there are.
+    /// Converts a range of ordinals into the `ordinals` and `replicas` fields.
     fn from_range(ordinals: &Range<i32>) -> (Option<Self>, i32) {
         let start = ordinals.start;
         ((start != 0).then_some(Self { start }), ordinals.end - start)
@@ -247,30 +248,30 @@ impl Ordinals {
 }
 
 impl NodePool {
-    /// The ordinals of its pods.
+    /// Returns the ordinals of the pool's pods.
     pub fn pods(&self) -> Range<i32> {
         Ordinals::to_range(self.ordinals, self.replicas)
     }
 
-    /// Gives it these pods.
+    /// Sets `ordinals` and `replicas` to cover this range.
     pub fn set_pods(&mut self, ordinals: &Range<i32>) {
         (self.ordinals, self.replicas) = Ordinals::from_range(ordinals);
     }
 }
 
-/// What the nodes of a pool are.
+/// The roles of a pool's nodes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub enum PoolRoles {
-    /// Brokers, of which the first may vote on the metadata.
+    /// Brokers, the first of which may also vote in the metadata quorum.
     #[default]
     Combined,
     /// Brokers that never vote.
     Broker,
-    /// Voters on the metadata that hold no partitions.
+    /// Voters in the metadata quorum that hold no partitions.
     Controller,
 }
 
-/// Where brokers stand.
+/// Rack awareness settings.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct Rack {
@@ -280,7 +281,7 @@ pub struct Rack {
     pub topology_key: TopologyKey,
 }
 
-/// A label of nodes that says where they stand.
+/// The node label that provides a broker's rack.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub enum TopologyKey {
     /// The zone.
@@ -293,7 +294,7 @@ pub enum TopologyKey {
 }
 
 impl TopologyKey {
-    /// The label.
+    /// Returns the label's key.
     pub fn label(self) -> &'static str {
         match self {
             Self::Zone => "topology.kubernetes.io/zone",
@@ -302,7 +303,7 @@ impl TopologyKey {
     }
 }
 
-/// What the cluster bears of evictions.
+/// Handling of pod evictions and lost nodes.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct Disruption {
@@ -325,7 +326,7 @@ fn node_loss_timeout() -> Span {
     Span("10m".to_owned())
 }
 
-/// How an upgrade of the brokers ends.
+/// Finalization of broker upgrades.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct Upgrade {
@@ -336,12 +337,12 @@ pub struct Upgrade {
     pub finalize_after: SpanOrManual,
 }
 
-/// A day has its busiest hour, and a night in which nobody looks.
+/// The default covers a full day, including its peak load and an unattended night.
 fn finalize_after() -> SpanOrManual {
     SpanOrManual("24h".to_owned())
 }
 
-/// In which namespaces a Cluster may be named.
+/// The namespaces whose resources may reference a Cluster.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct AllowedNamespaces {
@@ -355,20 +356,20 @@ pub struct AllowedNamespaces {
     pub names: Vec<String>,
 }
 
-/// Which namespaces.
+/// How the allowed namespaces are selected.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub enum NamespacesFrom {
-    /// The Cluster's own.
+    /// Only the Cluster's namespace.
     #[default]
     Same,
-    /// All.
+    /// Every namespace.
     All,
-    /// Those that are listed.
+    /// The Cluster's namespace and those in `names`.
     Names,
 }
 
 impl AllowedNamespaces {
-    /// Whether a resource in `namespace` may name a Cluster that lies in `own`.
+    /// Whether a resource in `namespace` may reference a Cluster in `cluster_namespace`.
     pub fn allows(&self, namespace: &str, cluster_namespace: &str) -> bool {
         namespace == cluster_namespace
             || match self.from {
@@ -379,11 +380,11 @@ impl AllowedNamespaces {
     }
 }
 
-/// How many brokers run if nobody says how many.
+/// The number of brokers if `replicas` is omitted.
 const DEFAULT_REPLICAS: i32 = 3;
 
 impl ClusterSpec {
-    /// The size and StorageClass of a pool's volumes.
+    /// Returns the size and StorageClass of a pool's volumes.
     pub fn storage_of(&self, pool: Option<&str>) -> (&Quantity, Option<&String>) {
         let pool = self.node_pools.iter().find(|it| Some(it.name.as_str()) == pool);
         let pool_storage = pool.and_then(|it| it.storage.as_ref());
@@ -395,7 +396,7 @@ impl ClusterSpec {
         )
     }
 
-    /// The declared listeners, or the default one.
+    /// Returns the declared listeners, or the default one.
     pub fn client_listeners(&self) -> Vec<Listener> {
         match self.listeners.as_slice() {
             [] => vec![Listener { name: "client".to_owned(), port: 9092, ..Listener::default() }],
@@ -408,7 +409,8 @@ impl ClusterSpec {
         self.listeners.iter().any(|it| it.tls || it.authentication.is_some())
     }
 
-    /// Whether the internal listener is to use mutual TLS; `None` if the spec leaves that open.
+    /// Whether the internal listener should use mutual TLS; `None` if the spec does not determine
+    /// it.
     pub fn desired_internal_tls(&self) -> Option<bool> {
         match self.security.as_ref().and_then(|it| it.internal) {
             Some(protocol) => Some(protocol == InternalProtocol::MutualTls),
@@ -421,7 +423,7 @@ impl ClusterSpec {
         self.has_secured_listener() || self.desired_internal_tls() == Some(true)
     }
 
-    /// How many nodes there are, over all pools.
+    /// Returns the total number of nodes in all pools.
     pub fn node_count(&self) -> i32 {
         match self.node_pools.as_slice() {
             [] => self.replicas.unwrap_or(DEFAULT_REPLICAS),
@@ -429,12 +431,13 @@ impl ClusterSpec {
         }
     }
 
-    /// What is said of the bucket, as settings of brokers by their names. See [`TieredStorage::settings`].
+    /// Returns the broker settings for `tieredStorage` and `bootstrap`. See
+    /// [`TieredStorage::settings`].
     pub fn bucket_settings(&self) -> BTreeMap<String, String> {
         let tiered_settings = self.tiered_storage.as_ref().map(TieredStorage::settings);
         let mut settings = tiered_settings.unwrap_or_default();
         if let Some(Bootstrap { from_bucket }) = &self.bootstrap {
-            // Only a new cluster looks at it.
+            // Only a new cluster uses this setting.
             let restore = match from_bucket.mode {
                 FromBucketMode::TakeOver => "true",
                 FromBucketMode::ReadOnly => "read-only",
@@ -448,18 +451,19 @@ impl ClusterSpec {
         settings
     }
 
-    /// The ordinals of the pods, where there are no pools.
+    /// Returns the pod ordinals of a Cluster without pools.
     pub fn pods(&self) -> Range<i32> {
         Ordinals::to_range(self.ordinals, self.node_count())
     }
 
-    /// Gives a Cluster without pools these pods.
+    /// Sets `ordinals` and `replicas` of a Cluster without pools to cover this range.
     pub fn set_pods(&mut self, ordinals: &Range<i32>) {
         let (ordinals, replicas) = Ordinals::from_range(ordinals);
         (self.ordinals, self.replicas) = (ordinals, Some(replicas));
     }
 
-    /// How long all brokers run a new version before it is final; `None` if a person says when.
+    /// Returns how long all brokers must run a new version before it is finalized; `None` for
+    /// manual finalization.
     pub fn finalize_after(&self) -> Option<Duration> {
         let declared = self.upgrade.as_ref().map(|it| it.finalize_after.clone());
         declared.unwrap_or_else(finalize_after).duration()
@@ -508,7 +512,7 @@ pub struct ClusterStatus {
     pub conditions: Vec<Condition>,
 }
 
-/// An upgrade that is not final yet.
+/// An upgrade that has not been finalized.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct UpgradeStatus {
@@ -535,18 +539,18 @@ pub struct BrokerStatus {
     pub pod: Option<String>,
 }
 
-/// What a broker is doing.
+/// The state of a broker.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub enum BrokerState {
-    /// It serves clients.
+    /// Serving clients.
     Ready,
-    /// It is on its way: opening logs, registering.
+    /// Opening logs or registering.
     Starting,
-    /// It does not run.
+    /// Not running.
     Down,
-    /// It gives away what it holds, and is stopped then.
+    /// Draining before removal.
     Leaving,
-    /// It is kept stopped, as somebody asked; its pod and its volume are there.
+    /// Kept stopped on request, with its pod and volume in place.
     Fenced,
 }
 
@@ -562,32 +566,33 @@ pub struct ListenerStatus {
     pub bootstrap: String,
 }
 
-/// Brokers run with settings or an image that the spec no longer declares, or somebody wants them restarted.
+/// Condition: brokers run with outdated settings or an outdated image, or a restart was requested.
 pub const RESTART_PENDING: &str = "RestartPending";
 
-/// Nodes have to be restarted, and none can be missed now.
+/// Condition: nodes need a restart, but none can safely be stopped now.
 pub const ROLLOUT_BLOCKED: &str = "RolloutBlocked";
 
-/// The operator comes with another image than the brokers run, which go on with theirs until `image` says otherwise.
+/// Condition: the operator's default image differs from the brokers', which keep theirs until
+/// `image` is changed.
 pub const UPGRADE_AVAILABLE: &str = "UpgradeAvailable";
 
-/// All brokers run a new version, and it is not final yet: the way back is open.
+/// Condition: all brokers run a new version that is not finalized, so rollback is still possible.
 pub const FINALIZE_PENDING: &str = "FinalizePending";
 
-/// The bucket of `tieredStorage` does what the brokers ask of it.
+/// Condition: the brokers' requests to the bucket in `tieredStorage` succeed.
 pub const TIERED_STORAGE_READY: &str = "TieredStorageReady";
 
-/// Volumes are smaller than `storage.size` says.
+/// Condition: volumes are smaller than `storage.size`.
 pub const STORAGE_PENDING: &str = "StoragePending";
 
-/// `rack` is set, but a broker has none.
+/// Condition: `rack` is set, but a broker has no rack.
 pub const RACK_UNKNOWN: &str = "RackUnknown";
 
-/// The Cluster accepts resources from a namespace that its operator does not watch.
+/// Condition: the Cluster accepts resources from a namespace that its operator does not watch.
 pub const NAMESPACE_UNWATCHED: &str = "NamespaceUnwatched";
 
 reasons! {
-    /// Why a Cluster is, or is not, `Ready`.
+    /// The reasons in a Cluster's conditions and Events.
     ClusterReason {
         Available: "All requested brokers are ready.",
         Creating: "Brokers are starting.",

@@ -1,4 +1,4 @@
-//! Which Cluster a Topic or a ConsumerGroup belongs to.
+//! The reference from a resource to its Cluster.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};

@@ -1,29 +1,29 @@
-//! Conditions in the standard form, so that `kubectl wait` and GitOps tools (kstatus) understand them.
+//! Standard status conditions, as understood by `kubectl wait` and GitOps tools (kstatus).
 //!
-//! `Ready` says whether the resource is as declared. `Reconciling` is present and true while work is
-//! going on, `Stalled` is present and true when only a person can help. Reasons come from the closed
-//! set of each kind, never from a format string.
+//! `Ready` reports whether the resource matches its spec. `Reconciling` is present and true while
+//! work is in progress, and `Stalled` is present and true when manual intervention is needed.
+//! Reasons come from a fixed set for each kind, never from a format string.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-/// The resource is as declared.
+/// Condition: the resource matches its spec.
 pub const READY: &str = "Ready";
-/// Work is going on; Klamm goes on by itself (kstatus).
+/// Condition: reconciliation is in progress and needs no intervention (kstatus).
 pub const RECONCILING: &str = "Reconciling";
-/// Klamm cannot go on without a person (kstatus).
+/// Condition: reconciliation cannot continue without manual intervention (kstatus).
 pub const STALLED: &str = "Stalled";
 
-/// What a condition says.
+/// The status of a condition.
 #[derive(
     Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema,
 )]
 pub enum ConditionStatus {
-    /// It holds.
+    /// The condition is true.
     True,
-    /// It does not hold.
+    /// The condition is false.
     False,
-    /// It cannot be told at present.
+    /// The condition cannot currently be determined.
     Unknown,
 }
 
@@ -58,7 +58,7 @@ pub struct Condition {
     pub last_transition_time: String,
 }
 
-/// Declares the closed set of reasons of one kind: the enum, its words and what they mean.
+/// Declares the condition reasons of one kind, as an enum with a description of each.
 macro_rules! reasons {
     ($(#[$doc:meta])* $name:ident { $($reason:ident: $meaning:literal,)* }) => {
         $(#[$doc])*
@@ -71,14 +71,14 @@ macro_rules! reasons {
             /// All reasons, for the reference.
             pub const ALL: &[Self] = &[$(Self::$reason,)*];
 
-            /// The word in the condition.
+            /// Returns the value of the condition's `reason` field.
             pub fn as_str(self) -> &'static str {
                 match self {
                     $(Self::$reason => stringify!($reason),)*
                 }
             }
 
-            /// What the word means, in a sentence.
+            /// Returns the reason's description.
             pub fn meaning(self) -> &'static str {
                 match self {
                     $(Self::$reason => $meaning,)*
@@ -89,8 +89,8 @@ macro_rules! reasons {
 }
 pub(crate) use reasons;
 
-/// Sets `new` in `conditions`, kept sorted by type. A condition whose status did not change keeps its
-/// `lastTransitionTime`.
+/// Inserts or replaces a condition, keeping the list sorted by type. If the status did not change,
+/// the existing `lastTransitionTime` is kept.
 pub fn set(conditions: &mut Vec<Condition>, mut condition: Condition) {
     match conditions.binary_search_by(|c| c.type_.cmp(&condition.type_)) {
         Ok(index) => {
@@ -103,12 +103,12 @@ pub fn set(conditions: &mut Vec<Condition>, mut condition: Condition) {
     }
 }
 
-/// Takes the condition `type_` away.
+/// Removes the condition of type `type_`.
 pub fn clear(conditions: &mut Vec<Condition>, type_: &str) {
     conditions.retain(|c| c.type_ != type_);
 }
 
-/// The condition `type_`, if it is there.
+/// Returns the condition of type `type_`, if present.
 pub fn get<'a>(conditions: &'a [Condition], type_: &str) -> Option<&'a Condition> {
     conditions.iter().find(|c| c.type_ == type_)
 }

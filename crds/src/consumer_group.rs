@@ -1,7 +1,7 @@
-//! The ConsumerGroup: a window onto a group, and a journal of offset resets.
+//! The ConsumerGroup resource, which reports a group's state and lag and records its offset resets.
 //!
-//! It creates a group only for `spec.queue`. Deleting the resource leaves the group alone
-//! unless it says otherwise.
+//! It creates a group only for `spec.queue`. Deleting the resource keeps the group, unless
+//! `deletionPolicy` is `DeleteGroup`.
 
 use kube::{CustomResource, ResourceExt};
 use schemars::JsonSchema;
@@ -95,7 +95,7 @@ pub struct Queue {
     pub start_from: Option<Position>,
 }
 
-/// Moves the group's committed offsets, once per token.
+/// A reset of the group's committed offsets, applied once per token.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct Reset {
@@ -130,7 +130,7 @@ pub struct Reset {
     pub out_of_range: OutOfRange,
 }
 
-/// Where a reset goes: exactly one of the fields.
+/// The target of a reset. Exactly one field must be set.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 #[schemars(extend("minProperties" = 1, "maxProperties" = 1))]
@@ -166,9 +166,9 @@ pub struct ResetTo {
 /// One end of a log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub enum Position {
-    /// The first record that is still there.
+    /// The oldest retained record.
     Earliest,
-    /// Behind the last record.
+    /// The end of the log.
     Latest,
 }
 
@@ -185,29 +185,29 @@ pub struct ResetTopic {
     pub partitions: Vec<i32>,
 }
 
-/// What happens while the group has members.
+/// What a reset does if the group has members.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub enum WhenActive {
-    /// Wait until they left, or until the deadline.
+    /// Wait until the members leave or the deadline passes.
     #[default]
     Wait,
-    /// Refuse.
+    /// Reject the reset.
     Fail,
-    /// Move the offsets at once; the members must join again, and their late commits are refused.
+    /// Reset immediately, force the members to rejoin, and reject their late commits.
     Fence,
 }
 
-/// What happens when the target lies outside of the log.
+/// What a reset does if its target is out of range.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub enum OutOfRange {
-    /// Take the nearest offset that is there.
+    /// Use the nearest valid offset.
     #[default]
     Clamp,
-    /// Refuse.
+    /// Reject the reset.
     Fail,
 }
 
-/// When the group's lag counts as unhealthy.
+/// Thresholds for the `LagHealthy` condition.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct LagLimits {
@@ -228,10 +228,10 @@ pub struct LagLimits {
 /// What happens to the group when its resource is deleted.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub enum GroupDeletionPolicy {
-    /// It stays, with its offsets.
+    /// Keep the group and its offsets.
     #[default]
     Retain,
-    /// It is deleted with its offsets, once it has no members.
+    /// Delete the group and its offsets once it has no members.
     DeleteGroup,
 }
 
@@ -292,7 +292,7 @@ pub enum GroupState {
     PreparingRebalance,
     /// The leader is assigning partitions.
     CompletingRebalance,
-    /// The members have their partitions.
+    /// The members have their assignments.
     Stable,
     /// The group is being deleted.
     Dead,
@@ -320,7 +320,7 @@ pub enum GroupType {
     Streams,
 }
 
-/// How far the group is behind.
+/// Consumer lag of a group.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct Lag {
@@ -346,14 +346,14 @@ pub struct Lag {
     pub progressed_at: Option<String>,
 }
 
-/// Which way the lag goes.
+/// The direction in which lag is changing.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub enum Trend {
-    /// The group falls behind.
+    /// Lag is increasing.
     Growing,
-    /// The group catches up.
+    /// Lag is decreasing.
     Draining,
-    /// Neither.
+    /// Lag is steady.
     #[default]
     Flat,
 }
@@ -373,7 +373,7 @@ pub struct GroupTopic {
     pub lag: i64,
 }
 
-/// The reset that was seen last, kept as history.
+/// The most recent offset reset.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct LastReset {
@@ -405,22 +405,22 @@ pub struct LastReset {
     pub plan: Vec<ResetMove>,
 }
 
-/// How far a reset came.
+/// The progress of a reset.
 #[derive(
     Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema,
 )]
 pub enum ResetPhase {
-    /// It waits for the members to leave.
+    /// Waiting for the members to leave.
     Pending,
-    /// It was shown, not done (`dryRun`).
+    /// The dry run finished; no offsets were changed.
     Planned,
-    /// It is being carried out.
+    /// The reset is being applied.
     Applying,
-    /// It is done, and was read back.
+    /// The reset was applied and verified.
     Complete,
-    /// It was refused; nothing moved. Another token tries again.
+    /// The reset was rejected and nothing changed. Retrying needs a new token.
     Rejected,
-    /// It was done, and a member has since committed an old position again.
+    /// The reset was applied, but a member then committed its old offsets.
     Overwritten,
 }
 
@@ -443,7 +443,7 @@ pub struct ResetMove {
 }
 
 reasons! {
-    /// Why a ConsumerGroup's conditions are what they are.
+    /// The reasons in a ConsumerGroup's conditions and Events.
     GroupReason {
         Observed: "The group is being monitored, and no reset is in progress.",
         GroupNotFound: "The group does not exist. It is created when its first member joins.",
@@ -478,7 +478,7 @@ reasons! {
 }
 
 impl ConsumerGroup {
-    /// The group's id in Kafka.
+    /// Returns the Kafka group ID.
     pub fn group_id(&self) -> String {
         self.spec.group_id.clone().unwrap_or_else(|| self.name_any())
     }

@@ -1,16 +1,16 @@
-//! Spans of time as people write them: `7d`, `1h30m`, `500ms`.
+//! Human-readable durations, such as `7d`, `1h30m` and `500ms`.
 
 use std::time::Duration;
 
 use schemars::{JsonSchema, Schema, SchemaGenerator, json_schema};
 use serde::{Deserialize, Serialize};
 
-/// A span of time, as text. The text is kept as it was written; [`Span::millis`] reads it.
+/// A duration string, stored as written. [`Span::millis`] parses it.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct Span(pub String);
 
-/// A text is not a [`Span`].
+/// The error returned when a string is not a valid [`Span`].
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
     "{0:?} is not a valid duration; hint: numbers with w, d, h, m, s or ms, for example 7d or \
@@ -21,19 +21,19 @@ pub struct SpanError(String);
 const PATTERN: &str = r"^([0-9]{1,9}(ms|s|m|h|d|w))+$";
 
 impl Span {
-    /// The span in milliseconds.
+    /// Parses the duration into milliseconds.
     ///
     /// # Errors
-    /// When the text is not a span. At most 32 characters of nine-digit numbers fit 64 bits, so there
-    /// is no overflow.
+    /// If the string is malformed. A valid one has at most 32 characters and nine digits per
+    /// number, which cannot overflow 64 bits.
     pub fn millis(&self) -> Result<i64, SpanError> {
         parse(&self.0).ok_or_else(|| SpanError(self.0.clone()))
     }
 
-    /// The span as a [`Duration`].
+    /// Parses the string into a [`Duration`].
     ///
     /// # Errors
-    /// As [`Span::millis`].
+    /// The errors of [`Span::millis`].
     pub fn duration(&self) -> Result<Duration, SpanError> {
         self.millis().map(|ms| Duration::from_millis(ms.unsigned_abs()))
     }
@@ -53,18 +53,19 @@ impl JsonSchema for Span {
     }
 }
 
-/// A [`Span`], or `Manual`: then a person says when. The text is kept as it was written.
+/// A [`Span`], or `Manual` to wait for a manual action. Stored as written.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct SpanOrManual(pub String);
 
-/// As that of a [`Span`], with one word more.
+/// The pattern of a [`Span`], extended with `Manual`.
 const PATTERN_OR_MANUAL: &str = r"^(Manual|([0-9]{1,9}(ms|s|m|h|d|w))+)$";
 
 impl SpanOrManual {
-    /// The span; `None` if a person says when.
+    /// Returns the duration, or `None` for `Manual`.
     pub fn duration(&self) -> Option<Duration> {
-        // What is neither is refused by the schema: nobody has said that it may happen by itself.
+        // The schema rejects other strings. Treat them as `Manual`, so that nothing happens
+        // automatically.
         Span(self.0.clone()).duration().ok()
     }
 }

@@ -26,7 +26,8 @@ pub trait ResourcePolicy {
     fn has_managed(&self) -> bool;
     /// Whether deleting the resource deletes that object's data.
     fn deletes_data(&self) -> bool;
-    /// Its `spec.deletionProtection`. `None` if it leaves that to its Cluster, or holds no data.
+    /// Returns `spec.deletionProtection`. `None` if the resource inherits its Cluster's protection,
+    /// or holds no data.
     fn deletion_protection(&self) -> Option<bool>;
 }
 

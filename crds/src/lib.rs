@@ -1,25 +1,26 @@
-//! Cluster, Topic and ConsumerGroup as Rust types: the two bytes of truth for Kubernetes.
+//! The custom resource types and their validation.
 //!
-//! The same structs make the CRD YAML (`manifests/crds`), are read by the operator, and are parsed from
-//! files by `klamm up`. What the API server checks on Kubernetes is checked here for a laptop:
-//! [`parse()`] walks the generated schema, and [`validate`] evaluates the rules that the CRD carries as CEL.
+//! The same structs generate the CRD YAML (`manifests/crds`), are read by the operator, and are
+//! parsed from files by `klamm up`. Outside Kubernetes, this crate performs the API server's
+//! checks: [`parse()`] validates against the generated schema, and [`validate`] evaluates the Rust
+//! equivalents of the CRD's CEL rules.
 //!
-//! | file | what it holds |
+//! | Module | Contents |
 //! | --- | --- |
-//! | [`cluster`], [`topic`], [`consumer_group`], [`user`] | the kinds: spec, status, reasons |
-//! | [`listener`], [`security`] | client listeners; certificates, authentication and authorization |
-//! | [`names`] | the fields that name topics, groups and subjects, and the grants that cover them |
-//! | [`template`] | what a person adds to the brokers' pods |
-//! | [`tiering`] | where old segments go, and what stays on disk |
-//! | [`conditions`] | conditions in the standard form, shared by all |
-//! | [`quantity`], [`duration`] | `10Gi` and `1h30m` |
-//! | [`rules`] | each cross-field rule once, as CEL and as Rust |
-//! | [`scalar`], [`admission`] | values of several types, and the admission policies that check them |
-//! | [`schema`] | the structural half: types, bounds, patterns, unknown fields |
-//! | [`parse`](mod@parse) | YAML text → resources, with file, line, column and hint in errors |
-//! | [`yaml`](mod@yaml) | the CRDs and their reference page as text |
+//! | [`cluster`], [`topic`], [`consumer_group`], [`user`] | The kinds: spec, status and condition reasons |
+//! | [`listener`], [`security`] | Client listeners; certificates, authentication and authorization |
+//! | [`names`] | The fields that name topics, groups and subjects, and the grants that cover them |
+//! | [`template`] | Pod template overrides for the brokers |
+//! | [`tiering`] | Tiered storage and local retention |
+//! | [`conditions`] | Standard status conditions, shared by all kinds |
+//! | [`quantity`], [`duration`] | Sizes and durations, such as `10Gi` and `1h30m` |
+//! | [`rules`] | Cross-field rules, each in CEL and in Rust |
+//! | [`scalar`], [`admission`] | Values of several types, and the admission policies that check them |
+//! | [`schema`] | Structural validation: types, bounds, patterns and unknown fields |
+//! | [`parse`](mod@parse) | Parsing YAML into resources, with file, line, column and hint in errors |
+//! | [`yaml`](mod@yaml) | Generating the CRDs and their reference page |
 //!
-//! What it is not: it talks to no API server and no broker, and it decides nothing.
+//! This crate does not contact an API server or a broker, and has no reconciliation logic.
 
 pub mod admission;
 pub mod cluster;
@@ -62,5 +63,5 @@ pub use user::{User, UserSpec, UserStatus};
 pub const GROUP: &str = "klamm.io";
 /// The only served version.
 pub const VERSION: &str = "v1alpha1";
-/// `apiVersion` in a document.
+/// The `apiVersion` of all kinds.
 pub const API_VERSION: &str = "klamm.io/v1alpha1";

@@ -173,10 +173,10 @@ impl Listener {
     }
 }
 
-/// From where a listener can be reached.
+/// How a listener is exposed.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub enum ListenerType {
-    /// From pods.
+    /// Inside the Kubernetes cluster only.
     #[default]
     Internal,
     /// On a port of the nodes.

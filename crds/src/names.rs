@@ -15,13 +15,13 @@ pub enum Target {
     Topic,
     /// A group of any type.
     Group,
-    /// A subject of the schema registry. It has the rights of its topic.
+    /// A subject of the schema registry. It has the permissions of its topic.
     Subject,
     /// A transactional id.
     TransactionalId,
 }
 
-/// What a resource does with the object that it names.
+/// How a resource uses the object that it names.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Usage {
     /// It changes or deletes the object, or has the brokers write to it.
@@ -37,9 +37,9 @@ pub struct NameField {
     pub kind: Kind,
     /// The keys from the spec to the field. [`EACH`] stands for every item of a list.
     pub path: &'static [&'static str],
-    /// What it names.
+    /// The type of object that the field names.
     pub target: Target,
-    /// What the resource does with it.
+    /// How the resource uses that object.
     pub usage: Usage,
     /// Whether it defaults to the resource's name.
     pub is_identity: bool,
@@ -97,7 +97,7 @@ impl NameField {
             let is_read = self.target == Target::Topic && self.usage == Usage::Read;
             return grant.covers(name, false, is_read);
         }
-        // A subject has the same rights in every named context.
+        // A subject has the same permissions in every named context.
         let qualified = name.strip_prefix(":.").and_then(|it| it.split_once(':'));
         let name = qualified.filter(|(context, _)| !context.is_empty()).map_or(name, |it| it.1);
         // Validation takes a prefix of subjects. Elsewhere `*` is an ordinary character.

@@ -1,12 +1,12 @@
-//! YAML text → resources, for a laptop: what `kubectl apply` and the API server would say, with file,
-//! line and column.
+//! Parses YAML into resources outside Kubernetes, with the checks of `kubectl apply` and the API
+//! server. Errors have a file, line and column.
 //!
 //! ```text
-//! text → documents (value + place of each field) → kind → schema → struct (defaults) → rules
+//! text → documents (values and field locations) → kind → schema → struct (defaults) → rules
 //! ```
 //!
-//! A text that is not YAML yields one error and no resource. What replaces an older version of itself is
-//! checked with [`crate::validate`] once more, by the caller, who knows the older version.
+//! Invalid YAML yields one error and no resources. For an update, the caller must also run
+//! [`crate::validate`] with the previous version of the resource.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -20,25 +20,25 @@ use crate::rules::{FieldError, HasRules, rule_violations};
 use crate::schema::{self, field_path, item_path, nearest};
 use crate::{API_VERSION, GROUP, Kind, Resource};
 
-/// The most YAML documents in one text.
+/// Maximum number of YAML documents in one input.
 const DOCUMENTS_MAX: usize = 20_000;
-/// The most keys and values in one text.
+/// Maximum number of keys and values in one input.
 const NODES_MAX: usize = 1_000_000;
-/// The deepest nesting.
+/// Maximum nesting depth.
 const DEPTH_MAX: usize = 64;
 
-/// Why a document is not a resource.
+/// An error in parsing or validating a resource.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ParseError {
-    /// The file, or whatever the caller named.
+    /// The file name, or another label from the caller.
     pub source: String,
-    /// The line, from 1; 0 if it cannot be told.
+    /// The line, starting at 1; 0 if unknown.
     pub line: u64,
-    /// The column, from 1; 0 if it cannot be told.
+    /// The column, starting at 1; 0 if unknown.
     pub column: u64,
-    /// The resource, for example `Topic orders`, if the document came that far.
+    /// The resource, such as `Topic orders`, if the document has a kind and a name.
     pub parse_resource: Option<String>,
-    /// What is wrong. The path is empty if the text is not YAML.
+    /// The error. Its path is empty if the input is not valid YAML.
     pub error: Box<FieldError>,
 }
 
@@ -64,10 +64,10 @@ impl fmt::Display for ParseError {
 
 impl std::error::Error for ParseError {}
 
-/// Reads all resources of a text of one or more YAML documents. A document with three mistakes yields
-/// three errors; empty documents yield nothing. `source` is the file's name, for the errors.
+/// Parses all resources in one or more YAML documents. Each problem in a document yields its own
+/// error, and empty documents are skipped. `source` is the file name to use in errors.
 ///
-/// Like kubectl, it also reads a `List`, and JSON objects that follow each other.
+/// Like kubectl, this also accepts a `List` and a sequence of JSON objects.
 pub fn parse(text: &str, source: &str) -> Vec<Result<Resource, ParseError>> {
     let Some(objects) = json_objects(text) else { return parse_yaml(text, source) };
     let (mut results, mut lines_before) = (Vec::new(), 0);
@@ -95,7 +95,7 @@ fn json_objects(text: &str) -> Option<Vec<&str>> {
     Some(objects)
 }
 
-/// The items of a `List` or `TopicList`, or else the document itself.
+/// Returns the items of a `List` or `TopicList`, or else the document itself.
 fn items(mut document: Spanned<Node>) -> Vec<Spanned<Node>> {
     let is_list = |(key, node): &(Spanned<String>, Spanned<Node>)| {
         key.value == "kind"
@@ -153,7 +153,7 @@ fn parse_yaml(text: &str, source: &str) -> Vec<Result<Resource, ParseError>> {
     results
 }
 
-/// A YAML value with the place of each of its parts.
+/// A YAML value with the source location of each child.
 enum Node {
     Leaf(Value),
     List(Vec<Spanned<Node>>),
@@ -188,7 +188,8 @@ impl<'de> Visitor<'de> for NodeVisitor {
     }
 
     fn visit_f64<E: de::Error>(self, it: f64) -> Result<Node, E> {
-        // Infinity and NaN have no JSON form; as text they fail wherever a number is expected.
+        // JSON cannot represent infinity or NaN. As strings, they fail wherever a number is
+        // expected.
         let value = Number::from_f64(it).map_or(Value::String(it.to_string()), Value::Number);
         Ok(Node::Leaf(value))
     }
@@ -228,7 +229,8 @@ impl<'de> Visitor<'de> for NodeVisitor {
 
 type Locations = BTreeMap<String, (u64, u64)>;
 
-/// Splits a node into its value and the places of its fields; a field's place is that of its key.
+/// Converts a node to a JSON value and records the location of each field, which is that of its
+/// key.
 fn split_locations(node: Spanned<Node>, path: &str, locations: &mut Locations) -> Value {
     let location = (node.referenced.line(), node.referenced.column());
     locations.entry(path.to_owned()).or_insert(location);
@@ -253,7 +255,7 @@ fn split_locations(node: Spanned<Node>, path: &str, locations: &mut Locations) -
     }
 }
 
-/// The place of the field at `path`, or of its nearest parent that is there.
+/// Returns the location of the field at `path`, or of its nearest existing parent.
 fn location_of(locations: &Locations, path: &str) -> (u64, u64) {
     let mut path = path;
     loop {
@@ -309,7 +311,7 @@ where
     T: HasRules + DeserializeOwned,
 {
     let mut errors = check_metadata(value);
-    // The status in a file is somebody's copy; the truth is the reconciler's.
+    // Ignore a status in the file, because only the reconciler sets it.
     let mut value = value.clone();
     if let Some(object) = value.as_object_mut() {
         object.remove("status");
@@ -337,7 +339,7 @@ fn remove_nulls(value: &mut Value) {
     }
 }
 
-/// What the API server checks of `metadata`, which no CRD's schema may describe.
+/// Validates `metadata` as the API server does. A CRD's schema is not allowed to describe it.
 fn check_metadata(value: &Value) -> Vec<FieldError> {
     const KNOWN_FIELDS: [&str; 14] = [
         "annotations",
@@ -409,7 +411,8 @@ fn yaml_error(error: &serde_saphyr::Error, source: &str) -> ParseError {
     let (line, column) =
         error.location().map_or((0, 0), |location| (location.line(), location.column()));
     let text = error.without_snippet().to_string();
-    // The place is said already, and the library's options are not the reader's.
+    // Strip the location, which is reported separately, and advice about parser options that the
+    // user cannot set.
     let first = text.lines().next().unwrap_or_default();
     let first = first.split(" at line ").next().unwrap_or_default();
     let first = first.split(", set ").next().unwrap_or_default();

@@ -1,14 +1,14 @@
-//! Amounts of bytes as Kubernetes writes them: `10Gi`, `500M`, `1.5Gi`.
+//! Sizes in Kubernetes quantity notation, such as `10Gi`, `500M` and `1.5Gi`.
 
 use schemars::{JsonSchema, Schema, SchemaGenerator, json_schema};
 use serde::{Deserialize, Serialize};
 
-/// An amount of bytes, as text. The text is kept as it was written; [`Quantity::bytes`] reads it.
+/// A size string, stored as written. [`Quantity::bytes`] parses it.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct Quantity(#[serde(deserialize_with = "crate::scalar::text")] pub String);
 
-/// A text is not a [`Quantity`].
+/// The error returned when a string is not a valid [`Quantity`].
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{0:?} is not a valid size; hint: a number and a unit, for example 10Gi or 500M")]
 pub struct QuantityError(String);
@@ -16,10 +16,10 @@ pub struct QuantityError(String);
 const PATTERN: &str = r"^[0-9]{1,15}(\.[0-9]{1,3})?(Ki|Mi|Gi|Ti|Pi|Ei|k|M|G|T|P|E)?$";
 
 impl Quantity {
-    /// The amount in bytes; a fraction of a byte counts as a whole one.
+    /// Parses the size into bytes, rounding fractions up.
     ///
     /// # Errors
-    /// When the text is not an amount, or above `i64::MAX` bytes.
+    /// If the string is malformed, or the size exceeds `i64::MAX` bytes.
     pub fn bytes(&self) -> Result<i64, QuantityError> {
         parse(&self.0).ok_or_else(|| QuantityError(self.0.clone()))
     }
@@ -67,7 +67,8 @@ fn parse(text: &str) -> Option<i64> {
         "E" => 1_000_000_000_000_000_000,
         _ => return None,
     };
-    // In thousandths, so that three decimal places are exact; 18 digits times 2^60 fit 128 bits.
+    // Compute in thousandths, so that three decimal places are exact. 18 digits times 2^60 fit in
+    // 128 bits.
     let thousandths = format!("{integer}{fraction:0<3}").parse::<i128>().ok()?;
     let bytes = (thousandths * factor + 999) / 1000;
     i64::try_from(bytes).ok()

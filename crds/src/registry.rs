@@ -228,7 +228,7 @@ pub struct SchemaStatus {
 }
 
 reasons! {
-    /// Why a Schema is, or is not, `Ready`.
+    /// The reasons in a Schema's conditions and Events.
     SchemaReason {
         InSync: "The schema is registered.",
         ClusterNotFound: "The Cluster does not exist.",

@@ -194,25 +194,25 @@ impl fmt::Display for Kind {
     }
 }
 
-/// Names one resource.
+/// The unique identifier of a resource.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Key {
-    /// Its kind.
+    /// The resource's kind.
     pub kind: Kind,
-    /// Its namespace; `default` if the document names none.
+    /// The namespace; `default` if the document has none.
     pub namespace: String,
-    /// Its name.
+    /// The resource's name.
     pub name: String,
 }
 
 impl fmt::Display for Key {
-    /// `Topic default/orders`.
+    /// Formats the key, for example as `Topic default/orders`.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{} {}/{}", self.kind, self.namespace, self.name)
     }
 }
 
-/// The key of a resource of `kind` with this metadata.
+/// Builds the key of a resource from its kind and metadata.
 pub fn key(kind: Kind, meta: &ObjectMeta) -> Key {
     Key {
         kind,

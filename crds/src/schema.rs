@@ -1,8 +1,8 @@
-//! Checks a document against the generated schema, as the API server would: types, required and unknown
-//! fields, bounds, patterns, closed sets.
+//! Validates a document against the generated schema, as the API server would: types, required and
+//! unknown fields, bounds, patterns and enums.
 //!
-//! The schema is the one that goes into the CRD, so a bound is written once, at its field. Only the
-//! keywords that our schemas use are read; `tests/agreement.rs` fails if another one turns up.
+//! This is the schema in the CRD, so each bound is declared once, on its field. Only the keywords
+//! that Klamm's schemas use are supported; `tests/agreement.rs` fails if another one appears.
 
 use kube::CustomResourceExt;
 use regex_lite::Regex;
@@ -10,7 +10,7 @@ use serde_json::{Map, Value, json};
 
 use crate::rules::FieldError;
 
-/// The keywords that [`check`] reads, and those that constrain nothing.
+/// The keywords that [`check`] supports, and those that impose no constraint.
 pub const KEYWORDS: [&str; 24] = [
     "additionalProperties",
     "default",
@@ -38,7 +38,7 @@ pub const KEYWORDS: [&str; 24] = [
     "x-kubernetes-validations",
 ];
 
-/// The schema of one kind, as the CRD holds it, with the three fields that every kind has.
+/// Returns a kind's schema from its CRD, with `apiVersion`, `kind` and `metadata` added.
 pub fn for_kind<T: CustomResourceExt>() -> Value {
     let crd = serde_json::to_value(T::crd()).expect("a CRD is made of strings, numbers and maps");
     let schema = crd.pointer("/spec/versions/0/schema/openAPIV3Schema");
@@ -49,14 +49,14 @@ pub fn for_kind<T: CustomResourceExt>() -> Value {
     schema
 }
 
-/// What is wrong with `value` by `schema`; empty if nothing is.
+/// Validates `value` against `schema` and returns all errors.
 pub fn check(schema: &Value, value: &Value) -> Vec<FieldError> {
     let mut errors = Vec::new();
     check_node(schema, value, "", &mut errors);
     errors
 }
 
-/// The path of the field `key` of the object at `path`.
+/// Returns the path of field `key` in the object at `path`.
 pub fn field_path(path: &str, key: &str) -> String {
     let is_identifier = key.bytes().all(|b| b.is_ascii_alphanumeric() || b == b'-' || b == b'_');
     match (path.is_empty(), is_identifier && !key.is_empty()) {
@@ -66,7 +66,7 @@ pub fn field_path(path: &str, key: &str) -> String {
     }
 }
 
-/// The path of item `at` of the list at `path`.
+/// Returns the path of item `index` in the list at `path`.
 pub fn item_path(path: &str, index: usize) -> String {
     format!("{path}[{index}]")
 }
@@ -120,7 +120,8 @@ fn check_object(
     let no_fields = Map::new();
     let properties = schema.get("properties").and_then(Value::as_object);
     let additional = schema.get("additionalProperties").filter(|it| it.is_object());
-    // Neither fields nor a map: `metadata` and parts of pods, which the API server checks by itself.
+    // An object with no declared properties, such as `metadata` or part of a pod spec, is validated
+    // by the API server itself.
     let is_free_form = properties.is_none() && additional.is_none();
     let properties = properties.unwrap_or(&no_fields);
     for required in schema.get("required").and_then(Value::as_array).into_iter().flatten() {
@@ -232,7 +233,7 @@ fn check_string(schema: &Map<String, Value>, text: &str, path: &str, errors: &mu
             return;
         }
     }
-    // The pattern has settled the shape; what is left is whether there is such a day and time.
+    // The pattern checked the format. Check that the date and time exist.
     if schema.get("format").and_then(Value::as_str) == Some("date-time")
         && text.parse::<jiff::Timestamp>().is_err()
     {
@@ -307,7 +308,8 @@ fn describe(value: &Value) -> String {
     }
 }
 
-/// The candidate that `word` was probably meant to be: at most a third of its letters differ.
+/// Returns the candidate most similar to `word`, if the edit distance is at most a third of its
+/// length.
 pub fn nearest<'a>(word: &str, candidates: impl IntoIterator<Item = &'a str>) -> Option<&'a str> {
     let lower = word.to_lowercase();
     candidates
@@ -318,7 +320,7 @@ pub fn nearest<'a>(word: &str, candidates: impl IntoIterator<Item = &'a str>) ->
         .map(|(_, candidate)| candidate)
 }
 
-/// The edit distance of the first 64 characters, which bounds the work.
+/// Returns the edit distance of the first 64 characters. The limit bounds the work.
 fn distance(a: &str, b: &str) -> usize {
     let [a, b] = [a, b].map(|word| word.chars().take(64).collect::<String>());
     strsim::levenshtein(&a, &b)

@@ -11,9 +11,9 @@ use crate::quantity::Quantity;
 use crate::rules;
 use crate::user::Quotas;
 
-/// Every port authenticates its clients, and ACLs are enforced.
+/// Condition: every port authenticates its clients, and ACLs are enforced.
 pub const SECURED: &str = "Secured";
-/// A change of the internal protocol, of authorization or of a CA is in progress.
+/// Condition: a change of the internal protocol, of authorization or of a CA is in progress.
 pub const SECURITY_PENDING: &str = "SecurityPending";
 
 /// Internal TLS and certificate authorities.

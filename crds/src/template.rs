@@ -1,6 +1,8 @@
-//! What a person may add to the brokers' pods. What Kubernetes has types for keeps Kubernetes' names and shapes;
-//! the long ones (affinity and its kin) pass through unread, so that the CRD stays small: the API server checks them
-//! when the pods are made.
+//! Pod template overrides for the brokers.
+//!
+//! Fields keep the names and shapes of their Kubernetes types. Large types such as affinity are
+//! passed through without a schema, to keep the CRD small. The API server validates them when the
+//! pods are created.
 
 use std::collections::BTreeMap;
 
@@ -10,7 +12,7 @@ use serde_json::Value;
 
 use crate::rules;
 
-/// What the brokers' pods have besides.
+/// Overrides for the broker pods.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct Template {
@@ -144,7 +146,7 @@ pub enum PullPolicy {
     Never,
 }
 
-/// CPU and memory, by Kubernetes' names and in its units.
+/// CPU and memory, with Kubernetes resource names and units.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct Resources {
@@ -160,8 +162,9 @@ pub struct Resources {
     pub limits: BTreeMap<String, String>,
 }
 
-/// For lease and hand-over. Kubernetes looks at a namespace that is deleted again after half of what its pods have, so
-/// longer ones would have people wait for minutes (ADR 0010).
+/// The default termination grace period, which covers acquiring the disruption lease and
+/// transferring leadership. Kubernetes rechecks a terminating namespace after half of its pods'
+/// grace period, so a longer one would delay namespace deletion by minutes (ADR 0010).
 pub const DEFAULT_GRACE_PERIOD_SECONDS: i64 = 60;
 
 fn default_grace_period() -> i64 {

@@ -1,4 +1,4 @@
-//! Where old segments go, and how much of a topic stays on the brokers' disks.
+//! The tiered storage fields of a Cluster and a Topic, and restoring from a bucket.
 
 use std::collections::BTreeMap;
 
@@ -49,8 +49,8 @@ pub struct TieredStorage {
 }
 
 impl TieredStorage {
-    /// The same as settings of brokers, by their names; without what depends on where the brokers run: the files with
-    /// keys and certificates.
+    /// Converts these fields to broker settings. Omits the credential and certificate paths, which
+    /// depend on where the brokers run.
     pub fn settings(&self) -> BTreeMap<String, String> {
         let path_style = self.path_style.map(|it| it.to_string());
         let enabled_by_default = Some(self.enabled_by_default.to_string());
@@ -65,7 +65,7 @@ impl TieredStorage {
     }
 }
 
-/// Who the brokers are to the store: one of the two.
+/// The brokers' credentials for the object store. Exactly one field must be set.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct BucketCredentials {
@@ -80,7 +80,7 @@ pub struct BucketCredentials {
     pub service_account_name: Option<String>,
 }
 
-/// What a new Cluster begins with.
+/// The initial data of a new Cluster.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct Bootstrap {
@@ -89,7 +89,7 @@ pub struct Bootstrap {
     pub from_bucket: FromBucket,
 }
 
-/// The Cluster that a new one begins with.
+/// The source Cluster to restore from the bucket.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct FromBucket {
@@ -109,18 +109,19 @@ pub struct FromBucket {
     pub takeover: Option<String>,
 }
 
-/// What becomes of the other Cluster's bucket.
+/// Whether a restored Cluster takes over the source Cluster's bucket.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub enum FromBucketMode {
-    /// It is this one's from then on, and groups go on where they were. The other Cluster may not write there any more.
+    /// This Cluster becomes the bucket's owner and restores committed offsets. The source can no
+    /// longer write to the bucket.
     #[default]
     TakeOver,
-    /// It stays the other one's, which may live on: this Cluster follows it, takes no records, and writes nothing
-    /// there.
+    /// The source keeps the bucket and may keep running. This Cluster follows it, rejects writes
+    /// and never modifies the bucket.
     ReadOnly,
 }
 
-/// Whether a topic's old segments go to the Cluster's bucket, and what stays on the brokers' disks.
+/// Tiered storage and local retention of a topic.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct Tiering {

@@ -1,4 +1,4 @@
-//! The Topic: partitions, replicas and settings of one Kafka topic.
+//! The Topic resource: partitions, replicas and settings of one Kafka topic.
 
 use std::collections::BTreeMap;
 
@@ -117,7 +117,7 @@ pub struct TopicSpec {
     pub paused: bool,
 }
 
-/// How long, or how much of, the log is kept.
+/// Retention limits by time and size.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct Retention {
@@ -133,56 +133,56 @@ pub struct Retention {
 /// How record batches are compressed on the broker.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub enum Compression {
-    /// As the producer sent them.
+    /// Keep the producer's codec.
     Producer,
-    /// Not at all.
+    /// No compression.
     Uncompressed,
-    /// With gzip.
+    /// Compress with gzip.
     Gzip,
-    /// With snappy.
+    /// Compress with Snappy.
     Snappy,
-    /// With LZ4.
+    /// Compress with LZ4.
     Lz4,
-    /// With Zstandard.
+    /// Compress with Zstandard.
     Zstd,
 }
 
-/// When a record counts as acknowledged.
+/// When a write is acknowledged.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub enum Durability {
-    /// The in-sync replicas hold it.
+    /// After the in-sync replicas have it in memory.
     Replicated,
-    /// It is on the disks of the in-sync replicas.
+    /// After `min.insync.replicas` replicas have also flushed it to disk.
     Fsync,
 }
 
-/// What happens to settings that are listed nowhere.
+/// How to treat topic settings that the resource does not list.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub enum ConfigPolicy {
-    /// They stay as they are.
+    /// Leave them unchanged.
     #[default]
     Merge,
-    /// They go back to their default.
+    /// Reset them to their defaults.
     Strict,
 }
 
-/// What happens when the topic exists already.
+/// What to do if the topic already exists.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub enum ExistingPolicy {
-    /// It is taken over and corrected.
+    /// Manage the topic and update it to match the spec.
     #[default]
     Adopt,
-    /// It is left alone, and the resource says `Conflict`.
+    /// Leave the topic unchanged and report `Conflict`.
     Fail,
 }
 
 /// What happens to the topic when its resource is deleted.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub enum TopicDeletionPolicy {
-    /// It is deleted, with its records. Retained all the same if the Cluster is gone.
+    /// Delete the topic and its records, unless the Cluster no longer exists.
     #[default]
     Delete,
-    /// It stays.
+    /// Keep the topic.
     Retain,
 }
 
@@ -238,7 +238,7 @@ fn is_false(it: &bool) -> bool {
     !it
 }
 
-/// Changes from elsewhere that Klamm put right.
+/// External changes that the operator reverted.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct Drift {
@@ -254,11 +254,11 @@ pub struct Drift {
     pub keys: Vec<String>,
 }
 
-/// The topic was deleted outside of Klamm and created again without its records. The condition stays, and its
-/// `lastTransitionTime` is the latest occurrence.
+/// Condition: the topic was deleted outside of Klamm and created again without its records. The
+/// condition stays, and its `lastTransitionTime` is the latest occurrence.
 pub const RECORDS_LOST: &str = "RecordsLost";
 
-/// Settings that were removed from the spec are still in effect.
+/// Condition: settings that were removed from the spec are still in effect.
 pub const CONFIG_LEFTOVER: &str = "ConfigLeftover";
 
 /// The topics in which brokers keep their own state.
@@ -271,7 +271,7 @@ pub const INTERNAL_TOPICS: [&str; 5] = [
 ];
 
 reasons! {
-    /// Why a Topic is, or is not, `Ready`.
+    /// The reasons in a Topic's conditions and Events.
     TopicReason {
         Created: "The topic was created.",
         Adopted: "An existing topic was adopted and now matches the spec.",
@@ -307,7 +307,7 @@ reasons! {
 }
 
 impl Topic {
-    /// The topic's name in Kafka.
+    /// Returns the Kafka topic name.
     pub fn topic_name(&self) -> String {
         self.spec.topic_name.clone().unwrap_or_else(|| self.name_any())
     }

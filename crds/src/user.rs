@@ -252,7 +252,7 @@ pub struct UserStatus {
 }
 
 reasons! {
-    /// Why a User is, or is not, `Ready`.
+    /// The reasons in a User's conditions and Events.
     UserReason {
         InSync: "The credential, ACLs and quotas match the spec.",
         Syncing: "Changes are being applied.",

@@ -1,4 +1,4 @@
-//! The CRDs, and their reference page, as text: what `manifests/crds` and `docs/reference` hold.
+//! Generates the CRDs in `manifests/crds` and their reference page in `docs/reference`.
 
 use std::fmt::Write;
 
@@ -7,14 +7,14 @@ use serde_json::{Map, Number, Value};
 use crate::API_VERSION;
 use crate::Kind;
 
-/// Kubernetes' client-side apply keeps a copy of the object in an annotation of at most 256 KiB; half of
-/// that is our limit for one CRD.
+/// The size limit for one CRD. Client-side apply stores a copy of the object in an annotation of at
+/// most 256 KiB, and this is half of that.
 pub const MAX_BYTES: usize = 128 * 1024;
 
 pub(crate) const GENERATED: &str =
     "# Generated from crds/src; hint: KLAMM_UPDATE=1 cargo test -p crds --test generated\n";
 
-/// Every CRD, as a JSON value.
+/// Returns every CRD as a JSON value.
 pub fn definitions() -> Vec<Value> {
     Kind::ALL
         .map(Kind::crd)
@@ -39,7 +39,8 @@ fn remove_nullable(schema: &mut Value) {
     }
 }
 
-/// Bounds are floats in Kubernetes' types; ours are all whole, and read better so.
+/// Converts whole floats to integers, for readability. Kubernetes' types store schema bounds as
+/// floats.
 fn floats_to_integers(value: &mut Value) {
     match value {
         Value::Number(number) => {
@@ -54,7 +55,7 @@ fn floats_to_integers(value: &mut Value) {
     }
 }
 
-/// Every CRD: its file name under `manifests/crds/` and its YAML.
+/// Returns the file name under `manifests/crds/` and the YAML of every CRD.
 pub fn yaml() -> Vec<(String, String)> {
     definitions()
         .into_iter()
@@ -66,7 +67,7 @@ pub fn yaml() -> Vec<(String, String)> {
         .collect()
 }
 
-/// The reference of all fields and reasons, as Markdown: `docs/reference/resources.md`.
+/// Renders `docs/reference/resources.md`, the reference of all fields and reasons.
 pub fn reference() -> String {
     let mut page = format!(
         "# Resources\n\n\

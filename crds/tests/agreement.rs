@@ -1,6 +1,6 @@
-//! One table of good and bad objects (`objects.yaml`), two judges: `validate`, which a laptop asks, and
-//! the CRD's own schema and CEL, which the API server asks. They must agree on every object, and on the
-//! field that is to blame.
+//! Checks that local validation (`validate`) agrees with the CRD's schema and CEL rules, which the
+//! API server evaluates. Both must accept the same objects in `objects.yaml`, and report the same
+//! invalid fields.
 
 use std::collections::BTreeSet;
 
@@ -31,7 +31,7 @@ fn object(kind: &str, spec: &Value) -> Value {
     })
 }
 
-/// The CRD's schema, with the rules of the admission policy added.
+/// Returns the CRD's schema, with the rules of the admission policy added.
 fn with_policy_rules<T: HasRules>() -> Value {
     let mut schema = schema::for_kind::<T>();
     let rules =
@@ -45,7 +45,7 @@ fn with_policy_rules<T: HasRules>() -> Value {
     schema
 }
 
-/// What the API server says.
+/// Returns the paths of the fields that the API server would reject.
 fn crd_errors<T: HasRules>(old: Option<&Value>, new: &Value) -> Vec<String> {
     let schema = with_policy_rules::<T>();
     let structural = schema::check(&schema, new);
@@ -66,7 +66,8 @@ fn crd_errors<T: HasRules>(old: Option<&Value>, new: &Value) -> Vec<String> {
     }
 }
 
-/// What a laptop says: the walk over the document, then the typed rules.
+/// Returns the paths of the fields that local validation rejects: the structural check first, then
+/// the typed rules.
 fn local_errors<T>(old: Option<&Value>, new: &Value) -> Vec<String>
 where
     T: HasRules + DeserializeOwned,
@@ -89,7 +90,8 @@ where
     let validate_errors = crds::validate(old.map(deserialize).as_ref(), &deserialize(new));
     let validate_errors: Vec<String> =
         validate_errors.into_iter().map(|error| error.path).collect();
-    // The parser knows no older version; what it blames, `validate` must blame as well.
+    // The parser does not see the old object, so its errors must be a subset of those from
+    // `validate`.
     assert!(
         parse_errors.iter().all(|it| validate_errors.contains(it)),
         "{parse_errors:?} but {validate_errors:?}"
@@ -168,8 +170,8 @@ fn violated_rules<T: HasRules>(old: Option<&Value>, new: &Value) -> Vec<(String,
     }
 }
 
-/// The API server refuses a CRD whose rules might cost too much; the bounds in the schema keep them
-/// cheap.
+/// The API server rejects a CRD whose rules exceed the CEL cost budget. The bounds in the schema
+/// keep the estimates low.
 #[test]
 fn no_rule_exceeds_the_cel_cost_budget() {
     check_costs::<Cluster>();

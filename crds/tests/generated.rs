@@ -1,6 +1,6 @@
-//! What is generated from the types is fresh, small and bounded.
+//! Checks that the files generated from the resource types are up to date, small and bounded.
 //!
-//! `KLAMM_UPDATE=1 cargo test -p crds` writes the files anew.
+//! `KLAMM_UPDATE=1 cargo test -p crds` regenerates them.
 
 use std::path::PathBuf;
 
@@ -48,7 +48,7 @@ fn manifests_are_up_to_date_and_within_the_size_limit() {
     for (name, text) in crds::yaml::yaml() {
         assert!(text.len() < crds::yaml::MAX_BYTES, "{name} has {} bytes", text.len());
         check_file(&format!("manifests/crds/{name}"), &text);
-        // A release that goes must not take all Clusters with it.
+        // Uninstalling the Helm release must not delete the CRDs, and all Clusters with them.
         let keep_policy = "metadata:\n  annotations:\n    helm.sh/resource-policy: keep\n";
         let text = text.replacen("metadata:\n", keep_policy, 1);
         check_file(&format!("charts/klamm-crds/templates/{name}"), &text);
@@ -57,7 +57,7 @@ fn manifests_are_up_to_date_and_within_the_size_limit() {
     check_file("charts/klamm-operator/files/crds.yaml", &bundle.join("---\n"));
 }
 
-/// What protects the kinds goes wherever they go, by Helm or by kubectl.
+/// The policies that protect the CRDs must be installed with them, by Helm or by kubectl.
 #[test]
 fn files_listed_in_the_kustomization_exist() {
     let manifests = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("../manifests");
@@ -90,7 +90,8 @@ fn every_field_is_described_and_bounded_and_never_null() {
         let schema = &crd["spec"]["versions"][0]["schema"]["openAPIV3Schema"];
         for part in ["spec", "status"] {
             let mut schema = schema["properties"][part].clone();
-            // The derive makes the status as a whole nullable; it is absent until it is written.
+            // The derive macro makes the whole status nullable, because it is absent until first
+            // written.
             schema.as_object_mut().and_then(|it| it.remove("nullable"));
             check_schema(&schema, part);
         }
@@ -121,7 +122,7 @@ fn check_schema(schema: &Value, path: &str) {
                 assert!(has("maxProperties"), "{path} is not bounded");
                 check_schema(values, &format!("{path}{{}}"));
             }
-            // A part of a pod, which the API server checks when the pod is made.
+            // Part of a pod spec, which the API server validates when the pod is created.
             (None, None) if has("x-kubernetes-preserve-unknown-fields") => {}
             _ => panic!("{path} is neither fields nor a map"),
         },

@@ -1,4 +1,4 @@
-//! The table of name fields is complete, and grants cover what they should.
+//! Checks that the table of name fields is complete, and which names a namespace grant covers.
 
 use std::collections::BTreeSet;
 

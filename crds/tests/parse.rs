@@ -1,8 +1,9 @@
-//! What a person sees when a file is wrong: file, line, column, field, and the next step.
+//! Tests of manifest parsing and its error messages: file, line, column, field and hint.
 
 use expect_test::{Expect, expect};
 
-/// Parses `text` as `orders.yaml` and shows each resource, or error, on a line.
+/// Parses `text` as `orders.yaml` and compares the result, one line per resource or error, with
+/// `expected`.
 fn check(text: &str, expected: &Expect) {
     let lines: Vec<String> = crds::parse(text, "orders.yaml")
         .into_iter()
@@ -31,7 +32,8 @@ metadata: {name: inventory-service}
 spec: {clusterRef: {name: demo}}
 ";
 
-/// A Topic with `spec` under `spec:`, indented by two.
+/// Returns a Topic manifest with `spec`, which must be indented by two spaces, appended under
+/// `spec:`.
 fn topic(spec: &str) -> String {
     format!(
         "apiVersion: klamm.io/v1alpha1\nkind: Topic\nmetadata:\n  name: orders\nspec:\n  clusterRef:\n    \

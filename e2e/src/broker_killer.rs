@@ -1,4 +1,4 @@
-//! Kills the brokers of a server one after another, as long as nobody asks for peace.
+//! Kills and restarts the brokers of a server in turn, except while a test pauses it.
 
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
@@ -10,22 +10,22 @@ use anyhow::{Result, anyhow};
 use crate::process::wait_until;
 use crate::server::KlammCli;
 
-/// How long a broker is away.
+/// How long a killed broker stays down.
 const DOWNTIME: Duration = Duration::from_secs(1);
-/// How long the brokers may take until all are in sync again.
+/// The timeout for all brokers to be in sync again.
 const SYNC_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// A thread that kills brokers and starts them again.
+/// A thread that kills and restarts brokers.
 pub struct BrokerKiller {
     stop_flag: Arc<AtomicBool>,
     kills: Arc<AtomicUsize>,
-    /// Held while a broker is away.
+    /// Held while a broker is down or catching up.
     downtime_lock: Arc<Mutex<()>>,
     thread: JoinHandle<Result<()>>,
 }
 
 impl BrokerKiller {
-    /// Begins with broker 1, and lets all be there for `calm` before the next one goes.
+    /// Starts with broker 1. All brokers stay up for `interval` before each kill.
     pub fn start(cli: KlammCli, brokers: u16, interval: Duration) -> Self {
         let (stop_flag, kills) = (Arc::new(AtomicBool::new(false)), Arc::new(AtomicUsize::new(0)));
         let downtime_lock = Arc::new(Mutex::new(()));
@@ -51,16 +51,16 @@ impl BrokerKiller {
         Self { stop_flag, kills, downtime_lock, thread }
     }
 
-    /// Does something while all brokers are there.
+    /// Runs `f` while all brokers are up.
     pub fn while_paused<R>(&self, f: impl FnOnce() -> R) -> R {
         let _guard = self.downtime_lock.lock().unwrap_or_else(PoisonError::into_inner);
         f()
     }
 
-    /// Waits until one broker more was killed.
+    /// Waits until another broker has been killed.
     ///
     /// # Errors
-    /// When that takes too long.
+    /// On timeout.
     pub fn wait_for_next_kill(&self) -> Result<()> {
         let before = self.kills.load(Ordering::Relaxed);
         wait_until("a broker is killed", SYNC_TIMEOUT, || {
@@ -68,10 +68,10 @@ impl BrokerKiller {
         })
     }
 
-    /// Ends it; gives how many brokers it killed.
+    /// Stops the thread and returns the number of kills.
     ///
     /// # Errors
-    /// When a broker did not come back.
+    /// If a broker did not recover.
     pub fn stop(self) -> Result<usize> {
         self.stop_flag.store(true, Ordering::Relaxed);
         self.thread.join().map_err(|_| anyhow!("the reaper panicked"))??;

@@ -1,4 +1,4 @@
-//! Where built and fetched things are kept between runs, and what a suite does that cannot run.
+//! The cache of builds and downloads that test runs share, and skipping of suites that cannot run.
 
 use std::collections::hash_map::DefaultHasher;
 use std::fs::{self, File};
@@ -8,10 +8,10 @@ use std::process::Command;
 
 use anyhow::{Context, Result, bail, ensure};
 
-/// `$KLAMM_CACHE`, or `~/.cache/klamm`.
+/// Returns `$KLAMM_CACHE`, or `~/.cache/klamm`.
 ///
 /// # Errors
-/// When neither `KLAMM_CACHE` nor `HOME` is set.
+/// If neither `KLAMM_CACHE` nor `HOME` is set.
 pub fn dir() -> Result<PathBuf> {
     if let Some(cache) = std::env::var_os("KLAMM_CACHE") {
         return Ok(cache.into());
@@ -20,11 +20,11 @@ pub fn dir() -> Result<PathBuf> {
     Ok(Path::new(&home).join(".cache/klamm"))
 }
 
-/// The right to put something into the cache, until it is dropped: tests that want the same thing at the same time would
-/// write the same files, and two Mavens spoil each other's repository.
+/// Locks the cache for writing until the file is dropped. Without the lock, concurrent tests would
+/// write the same files, and two Maven processes would corrupt their shared repository.
 ///
 /// # Errors
-/// When the cache cannot be written to.
+/// If the cache is not writable.
 pub fn lock() -> Result<File> {
     let dir = dir()?;
     fs::create_dir_all(&dir)?;
@@ -34,11 +34,11 @@ pub fn lock() -> Result<File> {
     Ok(file)
 }
 
-/// The folder that `build` made from the files in `source`, made now if there is none of these very
-/// files yet. `build` gets a copy of `source`, and leaves its results in it.
+/// Returns the directory that `build` produced from the files in `source`, and builds it unless the
+/// same files were built before. `build` gets a copy of `source` and leaves its output there.
 ///
 /// # Errors
-/// When files cannot be copied, or `build` fails.
+/// If the files cannot be copied, or `build` fails.
 pub fn build_cached(
     name: &str,
     source: &Path,
@@ -65,8 +65,8 @@ pub fn build_cached(
         return Ok(target);
     }
     println!("building {name} into {}", target.display());
-    // Beside its final place, then renamed: an interrupted build is never taken for a whole one. Some
-    // builds write down where they are, so the final name is what a link points to.
+    // Build in a sibling directory, so that an interrupted build is never mistaken for a complete
+    // one. Some builds record their own path, so publish with a symlink instead of a rename.
     let scratch = base.join(format!("{name}-{:016x}.{}", hasher.finish(), std::process::id()));
     fs::create_dir_all(&scratch)?;
     for file in &files {
@@ -78,10 +78,10 @@ pub fn build_cached(
     Ok(target)
 }
 
-/// Runs a command to its end; its output is shown only if it failed.
+/// Runs a command to completion and returns its standard output.
 ///
 /// # Errors
-/// When it cannot be started, or fails.
+/// If the command cannot be started or fails. The error includes its output.
 pub fn run(command: &mut Command) -> Result<String> {
     let output = command.output().with_context(|| format!("running {command:?}"))?;
     let stdout = String::from_utf8_lossy(&output.stdout).into_owned();
@@ -90,7 +90,7 @@ pub fn run(command: &mut Command) -> Result<String> {
     Ok(stdout)
 }
 
-/// The tools that are missing on this machine.
+/// Returns the tools that are not installed.
 pub fn missing_tools<'a>(tools: &[&'a str]) -> Vec<&'a str> {
     let paths = std::env::var_os("PATH").unwrap_or_default();
     let dirs: Vec<PathBuf> = std::env::split_paths(&paths).collect();
@@ -102,10 +102,10 @@ pub fn missing_tools<'a>(tools: &[&'a str]) -> Vec<&'a str> {
     tools.iter().copied().filter(is_missing).collect()
 }
 
-/// Whether a suite must be skipped because `tools` are not all there; says so.
+/// Whether a suite must be skipped because one of `tools` is missing. Prints the reason.
 ///
 /// # Errors
-/// With `CI=true`: a check that did not run proves nothing.
+/// With `CI=true`, where a skipped suite is a failure.
 pub fn is_skipped(suite: &str, tools: &[&str]) -> Result<bool> {
     let missing = missing_tools(tools);
     match missing.is_empty() {
@@ -114,10 +114,10 @@ pub fn is_skipped(suite: &str, tools: &[&str]) -> Result<bool> {
     }
 }
 
-/// Skips a suite, and says why.
+/// Skips a suite and prints the reason.
 ///
 /// # Errors
-/// With `CI=true`: a check that did not run proves nothing.
+/// With `CI=true`, where a skipped suite is a failure.
 pub fn skip(suite: &str, reason: &str) -> Result<bool> {
     if std::env::var("CI").is_ok_and(|ci| ci == "true") {
         bail!("{suite} cannot run: {reason}");
@@ -149,7 +149,7 @@ mod tests {
         let (barrier, builds) = (Barrier::new(2), AtomicUsize::new(0));
         let build = |dir: &Path| {
             builds.fetch_add(1, Ordering::Relaxed);
-            // As Maven does: an error if another one was here.
+            // Like Maven, this fails if another build has used the directory.
             Ok(fs::create_dir(dir.join("oven"))?)
         };
         let request_build = || {

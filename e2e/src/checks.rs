@@ -1,22 +1,23 @@
-//! Claims about what was read, as pure functions: each gives what it counted, or what is wrong.
+//! Pure checks of consumed records. Each returns a summary or a description of the violation.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::event::ConsumedRecord;
 use crate::order::Order;
 
-/// What a claim came to: what was counted, or what is wrong.
+/// The result of a check: a summary, or a description of the violation.
 pub type CheckResult = Result<String, String>;
 
-/// Where a record is: partition and offset.
+/// A record's partition and offset.
 pub type Position = (i32, i64);
 
-/// Every order was read exactly once, as it was sent, from where it was acknowledged.
+/// Checks that every order was read exactly once, unchanged, at the position where it was
+/// acknowledged.
 ///
-/// `acked` says where, by number; it may be empty if the client does not tell.
+/// `acked` maps order numbers to positions. It is empty if the client does not report them.
 ///
 /// # Errors
-/// Names the first that is missing, read twice, changed, or elsewhere.
+/// Describes the first order that is missing, duplicated, changed or misplaced.
 pub fn exactly_once(
     sent: &[Order],
     acked: &BTreeMap<u64, Position>,
@@ -52,13 +53,13 @@ pub fn exactly_once(
     }
 }
 
-/// Every order was read, perhaps more than once, as it was sent, and stands where it was acknowledged. Of clients that
-/// promise no more: what they send again stands in two places.
+/// Checks that every order was read at least once, unchanged, and is at the position where it was
+/// acknowledged. This is for clients without idempotence, whose retries are stored twice.
 ///
-/// `acked` says where, by number.
+/// `acked` maps order numbers to positions.
 ///
 /// # Errors
-/// Names the first that is missing, changed, or not where it was acknowledged.
+/// Describes the first order that is missing, changed or misplaced.
 pub fn at_least_once(
     sent: &[Order],
     acked: &BTreeMap<u64, Position>,
@@ -86,7 +87,7 @@ pub fn at_least_once(
     Ok(format!("{summary}, {duplicates} came again"))
 }
 
-/// The first that was read of each order.
+/// Returns the first read of each order.
 pub fn first_reads(read: &[ConsumedRecord]) -> Vec<ConsumedRecord> {
     let mut seen = BTreeSet::new();
     let is_first = |record: &&ConsumedRecord| {
@@ -95,10 +96,10 @@ pub fn first_reads(read: &[ConsumedRecord]) -> Vec<ConsumedRecord> {
     read.iter().filter(is_first).cloned().collect()
 }
 
-/// No partition was read by two members, and every member read something.
+/// Checks that no partition was read by two members, and that every member read a record.
 ///
 /// # Errors
-/// Names the partition, or the idle member.
+/// Names the partition or the idle member.
 pub fn one_reader_per_partition(members: &[Vec<ConsumedRecord>], partitions: i32) -> CheckResult {
     let mut reader: BTreeMap<i32, usize> = BTreeMap::new();
     for (member, records) in members.iter().enumerate() {
@@ -119,7 +120,7 @@ pub fn one_reader_per_partition(members: &[Vec<ConsumedRecord>], partitions: i32
     }
 }
 
-/// The orders of each key were read in the order in which they were sent. Gives how many keys.
+/// Checks that the records of each key were read in send order. Returns the number of keys.
 ///
 /// # Errors
 /// Names the key.
@@ -135,10 +136,10 @@ pub fn in_order_per_key(members: &[Vec<ConsumedRecord>]) -> CheckResult {
     Ok(format!("{} keys", last.len()))
 }
 
-/// Offsets of each partition were read one by one, without a gap, first to last.
+/// Checks that `after` continues each partition where `before` ended, with consecutive offsets.
 ///
 /// # Errors
-/// Names the place of the gap.
+/// Names the position of the gap.
 pub fn resumes_exactly(before: &[ConsumedRecord], after: &[ConsumedRecord]) -> CheckResult {
     let mut next: BTreeMap<i32, i64> = BTreeMap::new();
     for record in before {
@@ -156,11 +157,11 @@ pub fn resumes_exactly(before: &[ConsumedRecord], after: &[ConsumedRecord]) -> C
     Ok(format!("{} orders went on", after.len()))
 }
 
-/// As [`without_gap`], of a client that may repeat what it did not commit: nothing was skipped, and nothing came again
-/// that the brokers had acknowledged as `committed`, which says where each partition goes on.
+/// Like [`resumes_exactly`], for a client that may reread uncommitted records. No offset may be
+/// skipped, and none below its partition's entry in `committed` may be read again.
 ///
 /// # Errors
-/// Names the place.
+/// Names the position.
 pub fn resumes_without_skipping(
     before: &[ConsumedRecord],
     committed: &BTreeMap<i32, i64>,
@@ -191,7 +192,7 @@ pub fn resumes_without_skipping(
     Ok(format!("{new} orders went on, {} came again", duplicates.len()))
 }
 
-/// Headers, and timestamps if `with_timestamps`, came back as they were sent.
+/// Checks that headers, and timestamps if `with_timestamps` is set, are unchanged.
 ///
 /// # Errors
 /// Names the order.
@@ -214,10 +215,11 @@ pub fn headers_and_timestamps_match(
     Ok(format!("{} records", read.len()))
 }
 
-/// Each partition's offsets begin at 0 and have no gap, and its orders stand in the order of sending.
+/// Checks that each partition's offsets start at 0 without gaps, and that its records are in send
+/// order.
 ///
 /// # Errors
-/// Names the place.
+/// Names the position.
 pub fn partitions_are_contiguous(read: &[ConsumedRecord]) -> CheckResult {
     let mut last: BTreeMap<i32, (i64, u64)> = BTreeMap::new();
     for record in read {
@@ -234,7 +236,7 @@ pub fn partitions_are_contiguous(read: &[ConsumedRecord]) -> CheckResult {
     Ok(format!("{} partitions", last.len()))
 }
 
-/// How many records each partition has; none may be empty.
+/// Checks that no partition is empty. Returns the smallest and largest record count.
 ///
 /// # Errors
 /// Names the empty partition.

@@ -1,96 +1,97 @@
-//! The lines that the client programs print (`clients/README.md`).
+//! The events that the client programs print, one per line (`clients/README.md`).
 
 use std::collections::BTreeMap;
 
 use serde::Deserialize;
 
-/// One line of a client program.
+/// One output line of a client program.
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
 #[serde(tag = "event", rename_all = "lowercase")]
 pub enum Event {
     /// The brokers acknowledged a record.
     Acked {
-        /// Which one, if the client tells.
+        /// The record's number, if the client reports it.
         n: Option<u64>,
-        /// Where it is.
+        /// The record's partition.
         partition: i32,
-        /// Where in the partition.
+        /// The record's offset.
         offset: i64,
     },
-    /// The client gave up on a record.
+    /// The client failed to deliver a record.
     Failed {
-        /// Which one, if the client tells.
+        /// The record's number, if the client reports it.
         n: Option<u64>,
-        /// Why.
+        /// The client's error message.
         error: String,
     },
-    /// All partitions that this member has now.
+    /// The member's complete current assignment.
     #[serde(rename = "owns")]
     Assigned {
-        /// Their indexes.
+        /// The assigned partitions.
         partitions: Vec<i32>,
     },
-    /// This member is none any more, and was not asked: what it had not committed is read again.
+    /// The member lost its membership without a revocation. Its uncommitted records are consumed
+    /// again.
     Lost {
-        /// Indexes of the partitions that it had.
+        /// The partitions that were lost.
         partitions: Vec<i32>,
     },
-    /// A record was read.
+    /// A record was consumed.
     Record(ConsumedRecord),
-    /// The brokers acknowledged that this group is to go on there, if the client tells.
+    /// An offset commit succeeded. Not every client reports this.
     Committed {
-        /// In which partition.
+        /// The partition of the commit.
         partition: i32,
-        /// From which offset on.
+        /// The committed offset.
         offset: i64,
     },
-    /// A batch came from a broker, if the client was asked to tell.
+    /// A batch arrived from a broker. Reported only on request.
     Fetched {
-        /// Which one.
+        /// The broker's ID.
         broker: i32,
-        /// Of which partition.
+        /// The batch's partition.
         partition: i32,
-        /// How many records.
+        /// The number of records.
         records: usize,
     },
-    /// This member's coordinator answered it, if the client tells.
+    /// The coordinator responded to a heartbeat. Not every client reports this.
     Heartbeat,
-    /// All of a partition was read, without a group.
+    /// A partition was read completely, without a group.
     Digest {
-        /// Which one.
+        /// The partition's index.
         partition: i32,
-        /// How many records it has.
+        /// The number of records.
         records: u64,
-        /// The CRC-32 (as in zlib) over the offset of each, eight bytes, and its value.
+        /// The CRC-32 (as in zlib) over each record's eight-byte offset and its value.
         crc: u64,
     },
-    /// Committed offsets were moved to the beginning.
+    /// Committed offsets were reset to the beginning.
     Rewound {
-        /// Of how many partitions.
+        /// The number of partitions that were reset.
         partitions: usize,
     },
 }
 
-/// A record as a client gave it to its program.
+/// A record as the client library delivered it.
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
 pub struct ConsumedRecord {
-    /// The partition it came from.
+    /// The record's partition.
     pub partition: i32,
-    /// Its offset there.
+    /// The record's offset.
     pub offset: i64,
-    /// Its key, if it has one.
+    /// The key, if any.
     pub key: Option<String>,
-    /// Its value.
+    /// The value.
     pub value: String,
-    /// Its headers by name.
+    /// The headers, by name.
     #[serde(default)]
     pub headers: BTreeMap<String, String>,
-    /// Its timestamp in milliseconds since 1970.
+    /// The timestamp in Unix milliseconds.
     pub timestamp: i64,
 }
 
 impl Event {
-    /// Reads a line; `None` if it is not one of ours.
+    /// Parses a line. Returns `None` if it is not an event.
     pub fn parse(line: &str) -> Option<Self> {
         serde_json::from_str(line).ok()
     }

@@ -1,7 +1,8 @@
-//! Carries connections on, late: what was read is written after a delay, which can be changed at any time.
+//! A TCP proxy that delays data by an adjustable time.
 //!
-//! It is a process of its own, where a broker is (`network.rs`): its arguments are pairs `LISTEN=TARGET`, each line
-//! of its input is the delay from now on, in milliseconds. It ends with its input.
+//! It runs as a separate process in a broker's network namespace (`network.rs`). Its arguments are
+//! `LISTEN=TARGET` pairs. Each line of standard input sets the delay in milliseconds, and the
+//! process exits when its input is closed.
 
 use std::io::{Read, Write, stdin};
 use std::net::{Shutdown, SocketAddr, TcpListener, TcpStream};
@@ -13,16 +14,16 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
 
-/// How long a target may take to accept a connection.
+/// The timeout for connecting to a target.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
-/// How many pieces may be on their way in one direction; beyond it, nothing more is read.
+/// The number of chunks buffered per direction. Reading pauses at this limit.
 const CHUNKS_MAX: usize = 256;
 const CHUNK_BYTES: usize = 64 << 10;
 
-/// Forwards until the input ends.
+/// Forwards connections until standard input is closed.
 ///
 /// # Errors
-/// When it cannot listen, or does not understand.
+/// If an address cannot be bound, or an argument or input line is invalid.
 pub fn run(links: impl Iterator<Item = String>) -> Result<()> {
     let delay = Arc::new(AtomicU64::new(0));
     for link in links {
@@ -35,7 +36,7 @@ pub fn run(links: impl Iterator<Item = String>) -> Result<()> {
     Ok(())
 }
 
-/// Carries on all connections that come here, as long as this process lives; the delay is in milliseconds.
+/// Forwards every accepted connection until the process exits. `delay` is in milliseconds.
 pub fn forward_all(listener: TcpListener, target: SocketAddr, delay: Arc<AtomicU64>) {
     thread::spawn(move || {
         for client in listener.incoming().flatten() {
@@ -45,9 +46,9 @@ pub fn forward_all(listener: TcpListener, target: SocketAddr, delay: Arc<AtomicU
     });
 }
 
-/// Both ways, until one of them ends.
+/// Forwards both directions until one side closes.
 pub(crate) fn forward(client: &TcpStream, target: SocketAddr, delay: &Arc<AtomicU64>) {
-    // Whoever cannot be reached is as good as one that closes at once.
+    // To the client, an unreachable target looks like one that closes immediately.
     let Ok(server) = TcpStream::connect_timeout(&target, CONNECT_TIMEOUT) else { return };
     let clone_streams = || Some((client.try_clone().ok()?, server.try_clone().ok()?));
     let (Some((from, to)), Some((back_to, back_from))) = (clone_streams(), clone_streams()) else {
@@ -69,7 +70,7 @@ fn copy_delayed(mut from: TcpStream, mut to: TcpStream, delay: &AtomicU64) {
                 break;
             }
         }
-        // It may have ended already.
+        // The socket may already be closed.
         let _ = to.shutdown(Shutdown::Both);
     });
     let mut buffer = vec![0; CHUNK_BYTES];

@@ -1,5 +1,5 @@
-//! The client whose every word is judged: what it sent, what was acknowledged, what it read, what it
-//! committed (`clients/history`, in franz-go).
+//! The franz-go client in `clients/history`, which reports everything that it sends, reads and
+//! commits, and every acknowledgement, for the history checker.
 
 use std::ffi::OsString;
 use std::path::{Path, PathBuf};
@@ -12,187 +12,187 @@ use serde::Deserialize;
 use crate::library::go;
 use crate::process::{Process, wrap_command};
 
-/// What it needs to be built.
+/// The tools needed to build the client.
 pub const TOOLS: &[&str] = &["go"];
-/// How it is set, for reports.
+/// The client's settings, for reports.
 pub const SETTINGS: &str = "franz-go, acks=all, idempotent, uncompressed, no linger, MetadataMinAge and \
      RetryBackoff 50 ms, MetadataMaxAge 250 ms, ProduceRequestTimeout 1 s, RequestTimeoutOverhead \
      100 ms, DialTimeout 20 ms";
 
-/// A line of the program. Moments are microseconds since 1970.
+/// An output line of the client. Times are Unix microseconds.
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
 #[serde(tag = "event", rename_all = "lowercase")]
 pub enum HistoryEvent {
     /// A record was acknowledged.
     Acked {
-        /// When.
+        /// The time of the acknowledgement.
         at: i64,
-        /// Where.
+        /// The record's partition.
         partition: i32,
-        /// The how-manieth of this producer there, from 0.
+        /// The record's sequence number for this producer and partition, from 0.
         number: u64,
-        /// Where it is.
+        /// The record's offset.
         offset: i64,
-        /// How long after the client was given it, in microseconds, if that is told.
+        /// The produce latency in microseconds, if reported.
         #[serde(default)]
         #[serde(rename = "waited")]
         latency_us: u32,
     },
-    /// The client gave up on a record: it may be there or not.
+    /// The client failed to deliver a record, which may or may not be stored.
     Failed {
-        /// Of which partition.
+        /// The record's partition.
         partition: i32,
-        /// Which one.
+        /// The record's sequence number.
         number: u64,
-        /// Why.
+        /// The client's error message.
         error: String,
     },
-    /// The brokers said that a record is too large.
+    /// The brokers rejected a record as too large.
     Refused {
-        /// Of which partition.
+        /// The record's partition.
         partition: i32,
-        /// Which one.
+        /// The record's sequence number.
         number: u64,
     },
-    /// The end of a producer: how many records it sent to each partition.
+    /// A producer finished, and reports how many records it sent to each partition.
     Sent {
-        /// The numbers that come next.
+        /// The next sequence number of each partition.
         next: Vec<u64>,
     },
-    /// All that a line told a writer to write is acknowledged.
+    /// All updates that an input line requested are acknowledged.
     Updated {
-        /// How many updates that makes so far.
+        /// The total number of updates so far.
         updates: u64,
     },
-    /// Where a partition ended when reading began.
+    /// The end offset of a partition when reading began.
     End {
-        /// Which.
+        /// The partition's index.
         partition: i32,
-        /// The offset after its last record.
+        /// The offset after the last record.
         offset: i64,
     },
-    /// A poll gave records of a partition.
+    /// A poll returned records of a partition.
     Read {
-        /// When.
+        /// The time of the poll.
         at: i64,
-        /// Which.
+        /// The partition's index.
         partition: i32,
-        /// Offsets and values.
+        /// The offsets and values.
         records: Vec<(i64, Value)>,
     },
-    /// The client says that records are gone that it had not read.
+    /// The client reports that records disappeared before it read them.
     Loss {
-        /// Of which partition.
+        /// The partition's index.
         partition: i32,
-        /// In its words.
+        /// The client's message.
         detail: String,
     },
-    /// A member was given partitions.
+    /// Partitions were assigned to a member.
     Assigned {
-        /// When.
+        /// The time of the assignment.
         at: i64,
-        /// Which.
+        /// The assigned partitions.
         partitions: Vec<i32>,
     },
-    /// A member gave partitions back, or lost them.
+    /// A member's partitions were revoked or lost.
     Revoked {
-        /// Which.
+        /// The revoked partitions.
         partitions: Vec<i32>,
     },
-    /// The coordinator took a commit.
+    /// The coordinator accepted an offset commit.
     Committed {
-        /// When.
+        /// The time of the commit.
         at: i64,
-        /// Of which partition.
+        /// The partition's index.
         partition: i32,
-        /// The offset that comes next.
+        /// The committed offset, which is the next one to read.
         offset: i64,
     },
 }
 
-/// What a record holds: who sent it, to which partition, and as the how-manieth there.
+/// A record's value, which encodes its producer, partition and sequence number.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Deserialize)]
 #[serde(transparent)]
 pub struct Value(pub u64);
 
 impl Value {
-    /// The record of a producer.
+    /// Encodes a value.
     pub fn new(producer: u8, partition: i32, number: u64) -> Self {
         let partition = u64::try_from(partition).expect("partitions begin with 0");
         Self(u64::from(producer) << 56 | partition << 40 | number)
     }
 
-    /// Who sent it.
+    /// Returns the producer's number.
     pub fn producer(self) -> u8 {
         (self.0 >> 56) as u8
     }
 
-    /// To which partition.
+    /// Returns the partition that the record was sent to.
     pub fn partition(self) -> i32 {
         (self.0 >> 40) as i32 & 0xffff
     }
 
-    /// As which record there.
+    /// Returns the sequence number within that partition.
     pub fn number(self) -> u64 {
         self.0 & 0xff_ffff_ffff
     }
 }
 
-/// How a producer sends.
+/// The options of a producer.
 #[derive(Clone, Copy, Debug)]
 pub struct ProducerOptions {
-    /// Its number, in every value.
+    /// The producer's number, which is encoded in every value.
     pub producer: u8,
     /// Records per second, over all partitions.
     pub rate: u32,
-    /// Whether it waits for all in sync, and is idempotent; else for the leader alone.
+    /// Whether to use `acks=all` with idempotence, instead of `acks=1`.
     pub acks_all: bool,
 }
 
-/// The program, built.
+/// The built client, configured for one topic.
 pub struct HistoryClient {
     program: PathBuf,
     brokers: String,
     topic: String,
     partitions: i32,
-    /// A program and its first arguments, by which this one is run.
+    /// A wrapper program and its arguments, placed before the client's command line.
     prefix: Vec<OsString>,
 }
 
 impl HistoryClient {
-    /// Builds it, or finds the one that was built from the same files.
+    /// Builds the client, or returns the cached build of the same files.
     ///
     /// # Errors
-    /// When it cannot be built.
+    /// If the build fails.
     pub fn build() -> Result<PathBuf> {
         go("history", &Path::new(env!("CARGO_MANIFEST_DIR")).join("clients/history"))
     }
 
-    /// For this topic.
+    /// Creates a client for a topic.
     ///
     /// # Errors
-    /// When it cannot be built.
+    /// If the build fails.
     pub fn new(brokers: String, topic: &str, partitions: i32) -> Result<Self> {
         let (program, topic) = (Self::build()?, topic.to_owned());
         Ok(Self { program, brokers, topic, partitions, prefix: Vec::new() })
     }
 
-    /// The same, run by `prefix`: where pods are reached, for one.
+    /// Runs the client through the wrapper command `prefix`, for example to reach pods.
     #[must_use]
     pub fn with_prefix(mut self, prefix: &[OsString]) -> Self {
         self.prefix = prefix.to_vec();
         self
     }
 
-    /// How many partitions there are.
+    /// Returns the number of partitions.
     pub fn partitions(&self) -> i32 {
         self.partitions
     }
 
-    /// Starts a producer, which ends when its input is closed.
+    /// Starts a producer, which exits when its input is closed.
     ///
     /// # Errors
-    /// When it cannot be started.
+    /// If the process cannot be started.
     pub fn start_producer(&self, options: ProducerOptions) -> Result<Process<HistoryEvent>> {
         let ProducerOptions { producer, rate, acks_all } = options;
         let acks = if acks_all { "all" } else { "1" };
@@ -201,10 +201,11 @@ impl HistoryClient {
         self.start(&format!("producer {producer}"), "send", &extra_args)
     }
 
-    /// Starts a producer of records that must be refused for their size, which ends when its input is closed.
+    /// Starts a producer of records that must be rejected as too large. It exits when its input is
+    /// closed.
     ///
     /// # Errors
-    /// When it cannot be started.
+    /// If the process cannot be started.
     pub fn start_oversized_producer(&self, producer: u8) -> Result<Process<HistoryEvent>> {
         let extra_args = [self.partitions.to_string(), producer.to_string()];
         self.start(
@@ -214,45 +215,46 @@ impl HistoryClient {
         )
     }
 
-    /// Starts a producer that sends one record to each partition whenever it is told a line; the topic may be
-    /// several, separated by commas, whose partitions are counted through.
+    /// Starts a producer that sends one record to each partition per input line. The topic may be a
+    /// comma-separated list, whose partitions are then numbered consecutively.
     ///
     /// # Errors
-    /// When it cannot be started.
+    /// If the process cannot be started.
     pub fn start_round_producer(&self) -> Result<Process<HistoryEvent>> {
         self.start("producer", "each", &[&self.partitions.to_string()])
     }
 
-    /// Starts a writer of a compacted topic, with values of so many bytes. It writes what it is told line by line, as
-    /// `clients/README.md` has it.
+    /// Starts a producer for a compacted topic, with values of `value_bytes`. It takes commands
+    /// line by line, as described in `clients/README.md`.
     ///
     /// # Errors
-    /// When it cannot be started.
+    /// If the process cannot be started.
     pub fn start_updater(&self, value_bytes: usize) -> Result<Process<HistoryEvent>> {
         let extra_args = [self.partitions.to_string(), value_bytes.to_string()];
         self.start("writer", "update", &extra_args.each_ref().map(String::as_str))
     }
 
-    /// Starts a reader of all partitions, from their beginning on, which ends when its input is closed.
+    /// Starts a consumer of all partitions from the beginning, which exits when its input is
+    /// closed.
     ///
     /// # Errors
-    /// When it cannot be started.
+    /// If the process cannot be started.
     pub fn start_reader(&self) -> Result<Process<HistoryEvent>> {
         self.start("reader", "read", &[&self.partitions.to_string()])
     }
 
-    /// Starts a reader of all that is there, which ends by itself.
+    /// Starts a consumer that reads up to the current end offsets and then exits.
     ///
     /// # Errors
-    /// When it cannot be started.
+    /// If the process cannot be started.
     pub fn start_final_reader(&self) -> Result<Process<HistoryEvent>> {
         self.start("last reader", "read-to-end", &[&self.partitions.to_string()])
     }
 
-    /// Starts a member of `group`, which leaves it at SIGTERM.
+    /// Starts a member of `group`, which leaves the group on SIGTERM.
     ///
     /// # Errors
-    /// When it cannot be started.
+    /// If the process cannot be started.
     pub fn start_member(&self, group: &str, member: usize) -> Result<Process<HistoryEvent>> {
         self.start(&format!("{group} {member}"), "group", &[group])
     }
@@ -267,13 +269,13 @@ impl HistoryClient {
     }
 }
 
-/// Microseconds since 1970, as the program counts them.
+/// Returns the current time in Unix microseconds, the unit of the client's events.
 pub fn now_us() -> i64 {
     let since_epoch = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     i64::try_from(since_epoch.as_micros()).unwrap_or(i64::MAX)
 }
 
-/// The same in milliseconds, as records have it.
+/// Returns the current time in Unix milliseconds, the unit of record timestamps.
 pub fn now_ms() -> i64 {
     now_us() / 1000
 }

@@ -1,8 +1,8 @@
-//! Apache Kafka as a judge: its tools, and a broker of one node, from jars in the cache.
+//! Apache Kafka as a reference: its tools and a single-node broker, run from cached jars.
 //!
-//! The jars come from Maven, pinned, into `$KLAMM_CACHE/kafka-<version>/lib` (default `~/.cache/klamm`).
-//! Where Java or Maven are missing, [`Kafka::find`] says so and the suite is skipped, except with
-//! `CI=true`, where that is a failure.
+//! Maven downloads the pinned jars into `$KLAMM_CACHE/kafka-<version>/lib` (default
+//! `~/.cache/klamm`). If Java or Maven is missing, [`Kafka::find`] prints a message and the suite
+//! is skipped. With `CI=true` it fails instead.
 
 use std::net::{SocketAddr, TcpStream};
 use std::path::{Path, PathBuf};
@@ -16,7 +16,7 @@ use world::real::RealDisk;
 use crate::cache;
 use crate::server::free_port;
 
-/// The newest Kafka whose broker resolves whole from Maven.
+/// The newest Kafka version whose broker dependencies all resolve from Maven.
 pub const KAFKA_VERSION: &str = "4.3.1";
 
 const POM: &str = r#"<project xmlns="http://maven.apache.org/POM/4.0.0">
@@ -41,26 +41,26 @@ pub struct Kafka {
     home: PathBuf,
 }
 
-/// A Kafka broker of one node, killed when dropped.
+/// A single-node Kafka broker, killed when dropped.
 pub struct KafkaBroker {
     child: Child,
-    /// Where clients connect.
+    /// The address for clients.
     pub address: SocketAddr,
-    /// Its log dir.
+    /// The log directory.
     pub data: PathBuf,
 }
 
-/// The disk that tests prepare files on.
+/// Returns the real disk, on which tests prepare files.
 pub fn disk() -> RealDisk {
     RealDisk::new(PathBuf::from("/proc/sys/kernel/random/boot_id"))
 }
 
 impl Kafka {
-    /// Finds the jars, fetching them if they are not there yet. `None`, with a message, where that
-    /// cannot be done.
+    /// Finds the jars, and downloads them if needed. Prints a message and returns `None` if that
+    /// fails.
     ///
     /// # Errors
-    /// With `CI=true`, when it cannot be done.
+    /// With `CI=true`, instead of returning `None`.
     #[expect(clippy::print_stdout, reason = "whoever runs the tests must see what was not run")]
     pub fn find() -> anyhow::Result<Option<Self>> {
         match Self::fetch() {
@@ -105,18 +105,18 @@ impl Kafka {
         command
     }
 
-    /// Runs one of Kafka's tools and gives what it printed, whether or not it succeeded.
+    /// Runs one of Kafka's tools and returns its output, whatever its exit status.
     ///
     /// # Errors
-    /// When it cannot be started.
+    /// If the process cannot be started.
     pub fn run_tool(&self, class: &str, arguments: &[&str]) -> anyhow::Result<String> {
         self.run_tool_with_input(class, arguments, "")
     }
 
-    /// As [`Kafka::tool`], with `input` on its standard input.
+    /// Like [`Kafka::run_tool`], with `input` on standard input.
     ///
     /// # Errors
-    /// When it cannot be started or fed.
+    /// If the input cannot be written or the process cannot be started.
     pub fn run_tool_with_input(
         &self,
         class: &str,
@@ -133,7 +133,8 @@ impl Kafka {
         Ok(text)
     }
 
-    /// Runs a tool with the space-separated `words`. Its output must contain `expected`, with any spacing.
+    /// Runs a tool with the space-separated arguments in `command_line`. Its output must contain
+    /// `expected`, with any spacing.
     pub fn expect_output(
         &self,
         class: &str,
@@ -149,16 +150,16 @@ impl Kafka {
         Ok(())
     }
 
-    /// All jars, as Java's `-cp` takes them.
+    /// Returns the class path of all jars, for Java's `-cp`.
     pub fn classpath(&self) -> PathBuf {
         self.home.join("lib/*")
     }
 
-    /// Writes `base/server.properties` for a broker of one node on free ports, with `extra` lines, and
-    /// formats its log dir, `base/data`, unless that is done. Gives the file and where it will listen.
+    /// Writes `base/server.properties` for a single-node broker on free ports, with `extra` lines,
+    /// and formats `base/data` if needed. Returns the file and the broker's address.
     ///
     /// # Errors
-    /// When the folder cannot be written or formatted.
+    /// If the directory cannot be written or formatted.
     pub fn prepare(&self, base: &Path, extra: &str) -> anyhow::Result<(PathBuf, SocketAddr)> {
         let free_address = || free_port().map(|port| SocketAddr::from(([127, 0, 0, 1], port)));
         let (address, controller) = (free_address()?, free_address()?);
@@ -192,10 +193,11 @@ impl Kafka {
         Ok((config, address))
     }
 
-    /// Starts a broker whose log dir is `base/data`, made and formatted if it is not there.
+    /// Starts a broker with the log directory `base/data`, which is created and formatted if
+    /// needed.
     ///
     /// # Errors
-    /// When it does not accept connections within a minute.
+    /// If the broker does not accept connections within a minute.
     pub fn start(&self, base: &Path, extra: &str) -> anyhow::Result<KafkaBroker> {
         let (config, address) = self.prepare(base, extra)?;
         let data = base.join("data");
@@ -223,10 +225,10 @@ impl Kafka {
 }
 
 impl KafkaBroker {
-    /// Stops it as its operator would, and waits.
+    /// Sends SIGTERM and waits for the broker to exit.
     ///
     /// # Errors
-    /// When the signal cannot be sent.
+    /// If the signal cannot be sent.
     pub fn stop(mut self) -> anyhow::Result<()> {
         let status = Command::new("kill").arg(self.child.id().to_string()).status()?;
         ensure!(status.success(), "cannot signal kafka");
@@ -234,10 +236,10 @@ impl KafkaBroker {
         Ok(())
     }
 
-    /// Kills it.
+    /// Kills the broker.
     ///
     /// # Errors
-    /// When it cannot be waited for.
+    /// If the process cannot be killed or waited for.
     pub fn kill(mut self) -> anyhow::Result<()> {
         self.child.kill()?;
         self.child.wait()?;
@@ -247,7 +249,7 @@ impl KafkaBroker {
 
 impl Drop for KafkaBroker {
     fn drop(&mut self) {
-        // Already gone after `stop` and `kill`.
+        // The process has already exited after `stop` or `kill`.
         let _ = self.child.kill();
         let _ = self.child.wait();
     }

@@ -1,5 +1,4 @@
-//! Reads what kcat prints: records as JSON on standard output, everything else as sentences on standard
-//! error.
+//! Parses kcat's output: records as JSON on standard output, and status messages on standard error.
 
 use std::collections::BTreeMap;
 
@@ -18,7 +17,7 @@ struct Envelope {
     payload: String,
 }
 
-/// Reads a line of either stream; `None` if it says nothing that matters here.
+/// Parses a line of either stream. Returns `None` if it is not an event.
 pub fn parse(line: &str) -> Option<Event> {
     if line.starts_with('{') {
         return parse_record(line);
@@ -35,7 +34,7 @@ pub fn parse(line: &str) -> Option<Event> {
     if let Some((_, partitions)) = line.split_once("): assigned: ") {
         return Some(Event::Assigned { partitions: parse_partitions(partitions) });
     }
-    // With kcat's assignors a revocation takes everything.
+    // With kcat's assignors, a revocation removes all partitions.
     line.contains("): revoked: ").then(|| Event::Assigned { partitions: Vec::new() })
 }
 
@@ -53,7 +52,7 @@ fn parse_record(line: &str) -> Option<Event> {
     }))
 }
 
-/// The indexes in `orders [0], orders [1]`.
+/// Parses the partition indexes in `orders [0], orders [1]`.
 fn parse_partitions(text: &str) -> Vec<i32> {
     text.split('[').skip(1).filter_map(|part| part.split(']').next()?.parse().ok()).collect()
 }

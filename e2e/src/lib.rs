@@ -1,34 +1,36 @@
-//! Real processes, real clients, judged from outside.
+//! Black-box tests with real processes and real clients.
 //!
-//! | file | what is there |
+//! | Path | Content |
 //! | --- | --- |
-//! | `ask.rs` | one request to one broker |
-//! | `cache.rs` | where built and fetched things are kept; suites that cannot run |
-//! | `process.rs` | a child process, and what it says line by line |
-//! | `event.rs` | the lines that the client programs print |
-//! | `library.rs` | the six clients: how each is built and run (`clients/README.md`); `kcat.rs` reads kcat's own lines |
-//! | `history.rs` | the client whose every word is judged |
-//! | `cluster/` | several brokers as processes, Klamm's or Kafka's, harmed one by one, or with more than is usual |
-//! | `room.rs`, `network.rs` | namespaces of a run's own, and cuts between brokers |
-//! | `forwarder.rs` | carries connections on, late |
-//! | `failover/` | how long acknowledgements pause when a broker goes |
-//! | `nemesis/` | faults from a seed, and a judge of every word |
-//! | `power/` | all brokers killed at once, on disks that can lose their power |
-//! | `volume.rs` | a small disk for one broker |
-//! | `server.rs` | the broker under test: `klamm up`, or Apache Kafka as the control |
-//! | `order.rs` | what is sent; `load.rs` sends it without a pause |
-//! | `judge.rs` | claims about what was read, as pure functions |
-//! | `story.rs` | the order story, told by one client |
-//! | `reaper.rs` | kills brokers meanwhile |
-//! | `report.rs` | a verdict per client and line |
-//! | `frames/` | mutated frames, sent to a broker that must live on |
+//! | `requests.rs` | Single Kafka and HTTP requests to one broker |
+//! | `cache.rs` | The cache of builds and downloads; skipping suites |
+//! | `process.rs` | Child processes and their parsed output |
+//! | `event.rs` | The events that the client programs print |
+//! | `library.rs` | Building and running the six clients (`clients/README.md`) |
+//! | `kcat.rs` | The parser for kcat's output |
+//! | `history.rs` | The client that records a history for the checker |
+//! | `cluster/` | Multi-process clusters of Klamm or Kafka, for fault and scale tests |
+//! | `sandbox.rs`, `network.rs` | Linux namespaces for a run, and network partitions |
+//! | `forwarder.rs` | A TCP proxy that adds latency |
+//! | `failover/` | The gap in acknowledgements when a broker fails |
+//! | `nemesis/` | Seeded fault injection and the history checker |
+//! | `power/` | Killing all brokers, on disks that simulate power loss |
+//! | `volume.rs` | A small disk for one broker |
+//! | `server.rs` | The server under test: `klamm up`, or Apache Kafka as the control |
+//! | `order.rs`, `load.rs` | Test records, and a continuous producer |
+//! | `checks.rs` | Pure checks of consumed records |
+//! | `order_scenario.rs` | The order-processing scenario for one client |
+//! | `broker_killer.rs` | Kills brokers during that scenario |
+//! | `report.rs` | Results per client and check |
+//! | `frames/` | Mutated frames, which a broker must survive |
 //! | `kafka.rs` | Apache Kafka's jars, tools and broker |
-//! | `security/` | certificates, tokens, and a broker that requires them |
-//! | `s3/` | a real S3 server, and a proxy that does harm on the way to it |
-//! | `monitoring/` | a real Prometheus, and what dashboards and alerts ask of it |
-//! | `kube/` | a real Kubernetes, the operator in it, and what people do with kubectl and Helm |
+//! | `security/` | Certificates, tokens, and a broker that requires them |
+//! | `s3/` | A real S3 server and a fault-injecting proxy |
+//! | `monitoring/` | Tests of dashboards and alerts with a real Prometheus |
+//! | `kube/` | Tests of the operator on a real Kubernetes, with kubectl and Helm |
 //!
-//! `KLAMM_E2E_SERVER=kafka` runs the same stories against Apache Kafka: what fails there is no fault of ours.
+//! `KLAMM_E2E_SERVER=kafka` runs the same scenarios against Apache Kafka. A failure that also
+//! occurs there is not a bug in Klamm.
 
 #![allow(
     clippy::print_stdout,

@@ -1,7 +1,8 @@
-//! The six client libraries: what each needs, how its program is built and run, and what it cannot do.
+//! The six client libraries: their required tools, how their programs are built and run, and their
+//! limitations.
 //!
-//! The programs are in `clients/`, pinned by the lock files there; what they are built into is in the
-//! cache, keyed by their files.
+//! The programs are in `clients/`, pinned by lock files. Builds are cached under a hash of their
+//! sources.
 
 use std::ffi::OsString;
 use std::path::{Path, PathBuf};
@@ -16,14 +17,13 @@ use crate::kcat;
 use crate::order::Order;
 use crate::process::{Parse, Process};
 
-/// The version of kcat that the story is told with; it is installed, not fetched.
+/// The required version of kcat, which must be installed because it is not downloaded.
 const KCAT_VERSION: &str = "Version 1.7.1";
-/// kafka-go's own, by default.
+/// kafka-go's default `JoinGroupBackoff`.
 const JOIN_GROUP_BACKOFF: Duration = Duration::from_secs(5);
-/// kafkajs's own, by default: 5 retries, after 300 ms, 600 ms, and so on.
+/// The total time of kafkajs's default retries: five, after 300 ms, 600 ms and so on.
 const KAFKAJS_RETRIES: Duration = Duration::from_millis(300 * 31);
-/// As `pom.xml` says what is needed, this copies it.
-/// The Maven goal that downloads the dependencies of a project.
+/// The Maven goal that downloads the dependencies listed in a `pom.xml`.
 pub const COPY_JARS: &str =
     "org.apache.maven.plugins:maven-dependency-plugin:3.8.1:copy-dependencies";
 
@@ -34,17 +34,17 @@ pub enum Library {
     KafkaGo,
     /// `twmb/franz-go`.
     FranzGo,
-    /// `kafka-clients`, Kafka's own.
+    /// Apache Kafka's `kafka-clients`.
     Java,
-    /// `confluent-kafka`, on librdkafka.
+    /// `confluent-kafka`, based on librdkafka.
     Python,
     /// `kafkajs`.
     Node,
-    /// `kcat`, on an older librdkafka.
+    /// `kcat`, based on an older librdkafka.
     Kcat,
 }
 
-/// How long a member may be silent, and how often it speaks, in milliseconds.
+/// The session timeout and heartbeat interval of a group member, in milliseconds.
 #[derive(Clone, Copy, Debug)]
 pub struct Timeouts {
     /// The group's session timeout.
@@ -53,20 +53,20 @@ pub struct Timeouts {
     pub heartbeat_ms: u64,
 }
 
-/// A library's program, built.
+/// The built test program of a library.
 pub struct Program {
     library: Library,
-    /// Program and first arguments.
+    /// The program and its leading arguments.
     command: Vec<String>,
     parse: Parse,
 }
 
 impl Library {
-    /// All of them.
+    /// All libraries.
     pub const ALL: [Self; 6] =
         [Self::KafkaGo, Self::FranzGo, Self::Java, Self::Python, Self::Node, Self::Kcat];
 
-    /// Its name in the table; also the name of its folder in `clients/`.
+    /// Returns the name used in reports and for the library's directory in `clients/`.
     pub fn name(self) -> &'static str {
         match self {
             Self::KafkaGo => "kafka-go",
@@ -78,7 +78,7 @@ impl Library {
         }
     }
 
-    /// What must be installed to build and run it.
+    /// Returns the tools needed to build and run the program.
     pub fn tools(self) -> &'static [&'static str] {
         match self {
             Self::KafkaGo | Self::FranzGo => &["go"],
@@ -89,17 +89,17 @@ impl Library {
         }
     }
 
-    /// Why it cannot rewind a group itself, if it cannot.
+    /// Returns the reason if the library cannot reset a group's offsets.
     pub fn cannot_rewind(self) -> Option<&'static str> {
         (self == Self::Kcat).then_some("kcat cannot move committed offsets")
     }
 
-    /// Why it cannot say when a record happened, if it cannot.
+    /// Returns the reason if the library cannot set record timestamps.
     pub fn cannot_set_timestamps(self) -> Option<&'static str> {
         (self == Self::Kcat).then_some("kcat cannot set timestamps")
     }
 
-    /// Why it may send and read again what it did before, when a broker goes; nothing where it does not.
+    /// Returns the reason if the library may resend or reread records when a broker fails.
     pub fn duplicates_reason(self) -> Option<&'static str> {
         match self {
             Self::KafkaGo => Some("kafka-go sends again without idempotence, and joins anew"),
@@ -108,25 +108,27 @@ impl Library {
         }
     }
 
-    /// How much longer than others it needs to go on when a broker goes, by its own constants, with members whose session
-    /// is so many milliseconds.
+    /// Returns the extra time that the library's own constants add to a failover, for members with
+    /// the given session timeout.
     pub fn failover_delay(self, session_ms: u64) -> Duration {
         match self {
-            // Where it asks before there is a new coordinator, it cannot leave, forgets who it was, and comes back after its
-            // JoinGroupBackoff; the group waits until the session of the forgotten one ends (segmentio/kafka-go#1215).
+            // If kafka-go looks up the coordinator before there is a new one, it cannot leave,
+            // forgets its member ID and rejoins after `JoinGroupBackoff`. The group then waits for
+            // the old member's session to expire (segmentio/kafka-go#1215).
             Self::KafkaGo => JOIN_GROUP_BACKOFF + Duration::from_millis(session_ms),
-            // Its producer looks who leads now when a try fails, not when it tries again, and gives up with the sixth:
-            // some tries have to fall into the time in which nothing changes.
+            // The producer refreshes metadata when an attempt fails, not before the retry, and
+            // gives up after the sixth attempt. Some attempts must therefore fall into a period
+            // without leader changes.
             Self::Node => KAFKAJS_RETRIES,
             _ => Duration::ZERO,
         }
     }
 
-    /// How long it may take to find its coordinator again once all brokers are there, if it does not tell and leaves a
-    /// group but once.
+    /// Returns how long the library may take to rediscover its coordinator once all brokers are up.
+    /// This applies to clients that do not report heartbeats and try only once to leave a group.
     pub fn coordinator_discovery_time(self) -> Duration {
         match self {
-            // A refused heartbeat tells it, and it asks once a second.
+            // A rejected heartbeat triggers the lookup, which repeats once per second.
             Self::Java | Self::Kcat => Duration::from_secs(3),
             _ => Duration::ZERO,
         }
@@ -136,10 +138,10 @@ impl Library {
         Path::new(env!("CARGO_MANIFEST_DIR")).join("clients").join(self.name())
     }
 
-    /// Builds its program, or finds the one that was built from the same files.
+    /// Builds the library's program, or returns the cached build of the same files.
     ///
     /// # Errors
-    /// When something that it needs cannot be fetched or compiled.
+    /// If a download or the compilation fails.
     pub fn build(self) -> Result<Program> {
         let source = self.source();
         let command = match self {
@@ -160,7 +162,7 @@ impl Library {
         Ok(Program { library: self, command, parse })
     }
 
-    /// Builds its program for the security tests, and returns the first words of its command line.
+    /// Builds the program for the security tests, and returns the start of its command line.
     ///
     /// # Errors
     /// As [`Self::build`].
@@ -191,7 +193,7 @@ fn path_string(path: &Path) -> Result<String> {
 /// Builds the Go program in `source`.
 ///
 /// # Errors
-/// When it cannot be built.
+/// If the build fails.
 pub fn go(name: &str, source: &Path) -> Result<PathBuf> {
     let build = |dir: &Path| {
         let arguments = ["build", "-trimpath", "-o", "orders", "."];
@@ -215,7 +217,7 @@ fn java(source: &Path) -> Result<Vec<String>> {
     Ok(jvm.into_iter().chain(rest).map(str::to_owned).collect())
 }
 
-/// The command that runs a script of `source` in its virtual environment.
+/// Returns the command that runs a script of `source` in its virtual environment.
 ///
 /// # Errors
 /// If the environment cannot be built.
@@ -228,19 +230,19 @@ pub fn python(source: &Path, script: &str) -> Result<Vec<String>> {
     Ok(vec![path_string(&dir.join("venv/bin/python"))?, path_string(&dir.join(script))?])
 }
 
-/// Does with `confluent-kafka`'s `AdminClient` what people do with it; gives what it said.
+/// Runs common operations with `confluent-kafka`'s `AdminClient`, and returns the output.
 ///
 /// # Errors
-/// When something is refused, or comes to something else than it should.
+/// If an operation is rejected or has an unexpected result.
 pub fn administer(brokers: &str) -> Result<String> {
     let command = python(&Library::Python.source(), "admin.py")?;
     cache::run(Command::new(&command[0]).args(&command[1..]).arg(brokers))
 }
 
-/// Starts who takes brokers' traces: it says its `endpoint`, and then each span.
+/// Starts a trace collector, which prints its `endpoint` and then each span.
 ///
 /// # Errors
-/// When it cannot be built or started.
+/// If the collector cannot be built or started.
 pub fn collector() -> Result<Process<serde_json::Value>> {
     let command = python(&Library::Python.source(), "collector.py")?;
     Process::start("collector", Command::new(&command[0]).args(&command[1..]), |line| {
@@ -248,10 +250,10 @@ pub fn collector() -> Result<Process<serde_json::Value>> {
     })
 }
 
-/// Builds the Java programs that use Avro and Protobuf, and returns their folder.
+/// Builds the Java programs that use Avro and Protobuf, and returns their directory.
 ///
 /// # Errors
-/// When they cannot be built.
+/// If the build fails.
 pub fn schema_libraries() -> Result<PathBuf> {
     let source = Path::new(env!("CARGO_MANIFEST_DIR")).join("clients/schemas-java");
     let platform = format!("{}-{}", std::env::consts::OS, std::env::consts::ARCH)
@@ -275,15 +277,15 @@ fn node(source: &Path) -> Result<Vec<String>> {
 }
 
 impl Program {
-    /// Which library it shows.
+    /// Returns the program's library.
     pub fn library(&self) -> Library {
         self.library
     }
 
-    /// The same program, run by `prefix`: a program and its first arguments.
+    /// Runs the program through the wrapper command `prefix`.
     ///
     /// # Errors
-    /// When a word of it is not UTF-8.
+    /// If an argument is not UTF-8.
     pub fn with_prefix(mut self, prefix: &[OsString]) -> Result<Self> {
         let args = prefix.iter().map(|arg| path_string(Path::new(arg)));
         let args = args.collect::<Result<Vec<_>>>()?;
@@ -291,15 +293,16 @@ impl Program {
         Ok(self)
     }
 
-    /// Starts to send; feed it with [`Program::feed`], then close its input.
+    /// Starts a producer. Pass it records with [`Program::feed`], then close its input.
     ///
     /// # Errors
-    /// When it cannot be started.
+    /// If the process cannot be started.
     pub fn produce(&self, broker: &str, topic: &str, first: &Order) -> Result<Process> {
         let mut command = self.command();
         if self.library == Library::Kcat {
             command.args(["-P", "-b", broker, "-t", topic, "-vvv"]);
-            // Else a burst of records without a key goes to a few partitions only.
+            // Disable sticky partitioning, or a burst of keyless records reaches only a few
+            // partitions.
             command.args([
                 "-X",
                 "enable.idempotence=true",
@@ -318,10 +321,10 @@ impl Program {
         Process::start(format!("{} producer", self.library.name()), &mut command, self.parse)
     }
 
-    /// Gives a producer an order to send.
+    /// Passes an order to a producer.
     ///
     /// # Errors
-    /// When it does not read any more.
+    /// If the producer no longer reads its input.
     pub fn feed(&self, producer: &mut Process, order: &Order) -> Result<()> {
         if self.library == Library::Kcat {
             return producer.write(&match &order.key {
@@ -335,7 +338,7 @@ impl Program {
     /// Starts a member of `group`.
     ///
     /// # Errors
-    /// When it cannot be started.
+    /// If the process cannot be started.
     pub fn consume(
         &self,
         broker: &str,
@@ -348,7 +351,7 @@ impl Program {
         if self.library == Library::Kcat {
             command.args(["-b", broker, "-G", group, topic, "-J", "-u"]);
             command.args(["-X", "auto.offset.reset=earliest"]);
-            // It connects again to a broker that was away before its coordinator's `silence` ends.
+            // Reconnect to a restarted broker within `coordinator_discovery_time`.
             command.args(["-X", "reconnect.backoff.max.ms=500"]);
             command.arg("-X").arg(format!("session.timeout.ms={session_ms}"));
             command.arg("-X").arg(format!("heartbeat.interval.ms={heartbeat_ms}"));
@@ -359,10 +362,11 @@ impl Program {
         Process::start(format!("{} {group}", self.library.name()), &mut command, self.parse)
     }
 
-    /// Starts a member of `group` that says in which rack it is, and tells which broker it reads from: franz-go.
+    /// Starts a franz-go member of `group` with a client rack. It reports which broker it fetches
+    /// from.
     ///
     /// # Errors
-    /// When it cannot be started.
+    /// If the process cannot be started.
     pub fn consume_in_rack(
         &self,
         broker: &str,
@@ -379,10 +383,10 @@ impl Program {
         Process::start(format!("{} in {rack}", self.library.name()), &mut command, self.parse)
     }
 
-    /// Starts to move `group` to the beginning of `topic`.
+    /// Starts a process that resets `group` to the beginning of `topic`.
     ///
     /// # Errors
-    /// When it cannot be started, or cannot do such a thing.
+    /// If the process cannot be started, or the library cannot reset offsets.
     pub fn rewind(&self, broker: &str, topic: &str, group: &str) -> Result<Process> {
         if let Some(reason) = self.library.cannot_rewind() {
             anyhow::bail!("{reason}");
@@ -392,11 +396,11 @@ impl Program {
         Process::start(format!("{} rewind", self.library.name()), &mut command, self.parse)
     }
 
-    /// Starts to read all of `topic`, and tells what each partition comes to ([`Event::Digest`]); ends by itself. Java,
-    /// Python and franz-go.
+    /// Starts a process that reads all of `topic`, prints an [`Event::Digest`] per partition and
+    /// exits. Supported for Java, Python and franz-go.
     ///
     /// # Errors
-    /// When it cannot be started.
+    /// If the process cannot be started.
     pub fn digest(&self, broker: &str, topic: &str) -> Result<Process> {
         let mut command = self.command();
         command.args(["digest", broker, topic]);
@@ -406,7 +410,7 @@ impl Program {
     fn command(&self) -> Command {
         let mut command = Command::new(&self.command[0]);
         command.args(&self.command[1..]);
-        // kafkajs greets everyone with a page about partitioners, and node warns of its timers.
+        // Suppress kafkajs's partitioner warning and Node's timer warnings.
         command.env("KAFKAJS_NO_PARTITIONER_WARNING", "1").env("NODE_NO_WARNINGS", "1");
         command
     }

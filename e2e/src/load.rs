@@ -1,5 +1,5 @@
-//! A real client that sends without a pause, with idempotence and acks=all, while the brokers are harmed;
-//! and the question afterwards whether all that it was told is true.
+//! A real client that produces continuously with idempotence and `acks=all` during faults, and the
+//! final check of all its acknowledgements.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -15,22 +15,22 @@ use crate::library::{Program, Timeouts};
 use crate::order::Order;
 use crate::process::{Process, wait_until};
 
-/// How many orders may wait for their acknowledgement.
+/// The maximum number of unacknowledged orders.
 const WINDOW: usize = 3000;
-/// How many orders are sent at once, and the pause after them.
+/// The number of orders per burst. `PAUSE` follows each burst.
 const BURST: usize = 50;
 const PAUSE: Duration = Duration::from_millis(10);
-/// What the last acknowledgements, and reading all of it, may take.
+/// The timeout for the last acknowledgements, and for reading everything back.
 const TIMEOUT: Duration = Duration::from_secs(120);
-/// A duplicate may come last.
+/// The extra wait after the last expected record, in case a duplicate follows.
 const DUPLICATE_WAIT: Duration = Duration::from_millis(500);
-/// Of who reads all of it at the end.
+/// The timeouts of the consumer that reads everything back.
 const READER_TIMEOUTS: Timeouts = Timeouts { session_ms: 10_000, heartbeat_ms: 500 };
 
-/// The `n`th of all orders.
+/// Creates the `n`th order.
 type OrderFactory = Box<dyn Fn(u64) -> Order + Send>;
 
-/// A producer under way.
+/// A running producer.
 pub struct Load {
     program: Program,
     producer: Process,
@@ -41,10 +41,10 @@ pub struct Load {
 }
 
 impl Load {
-    /// Starts a producer, which has sent nothing yet.
+    /// Starts a producer without sending anything yet.
     ///
     /// # Errors
-    /// When it cannot be started.
+    /// If the process cannot be started.
     pub fn start(
         program: Program,
         bootstrap: &str,
@@ -63,20 +63,20 @@ impl Load {
         })
     }
 
-    /// How many orders it was given.
+    /// Returns the number of orders passed to the producer.
     pub fn sent(&self) -> usize {
         self.sent.len()
     }
 
-    /// The producer: what it says is acknowledgements.
+    /// Returns the producer's process, whose events are acknowledgements.
     pub fn producer(&self) -> &Process {
         &self.producer
     }
 
-    /// Sends a few more, unless too many wait.
+    /// Sends one burst, unless too many orders are unacknowledged.
     ///
     /// # Errors
-    /// When the producer has ended.
+    /// If the producer has exited.
     pub fn send_burst(&mut self) -> Result<()> {
         let acked = self.producer.with_events(<[_]>::len);
         if self.sent.len() - acked <= WINDOW {
@@ -90,10 +90,10 @@ impl Load {
         Ok(())
     }
 
-    /// Sends for so long.
+    /// Sends bursts for `duration`.
     ///
     /// # Errors
-    /// As [`Load::go_on`].
+    /// As [`Load::send_burst`].
     pub fn send_for(&mut self, duration: Duration) -> Result<()> {
         let deadline = Instant::now() + duration;
         while Instant::now() < deadline {
@@ -102,7 +102,7 @@ impl Load {
         Ok(())
     }
 
-    /// Goes on by itself while something else is done.
+    /// Keeps sending on a background thread.
     pub fn in_background(mut self) -> BackgroundLoad {
         let stop_flag = Arc::new(AtomicBool::new(false));
         let thread_stop_flag = Arc::clone(&stop_flag);
@@ -115,11 +115,11 @@ impl Load {
         BackgroundLoad { stop_flag, thread }
     }
 
-    /// Ends it, reads all of it, and judges: every order was acknowledged once, and stands once where it was
-    /// acknowledged, in the order of sending. Gives what was counted.
+    /// Stops the producer and reads everything back. Every order must be acknowledged once and
+    /// stored once, at its acknowledged position and in send order. Returns a summary.
     ///
     /// # Errors
-    /// When something of that is not so.
+    /// If a check fails.
     pub fn finish(mut self) -> Result<String> {
         self.producer.close_input();
         let status = self.producer.wait(TIMEOUT)?;
@@ -136,7 +136,7 @@ impl Load {
             .map_err(|error| anyhow!(error))
     }
 
-    /// Where each order was acknowledged. None may have failed.
+    /// Returns the acknowledged position of each order. Fails if any delivery failed.
     fn acked(&self) -> Result<BTreeMap<u64, Position>> {
         self.producer.with_events(|events| {
             let mut acked = BTreeMap::new();
@@ -165,7 +165,7 @@ impl Load {
             })
         };
         let is_complete = |reader: &Process| {
-            // Owns and records; the records are what counts, and there are few others.
+            // The events are records and a few assignments, so their total is a cheap first check.
             reader.with_events(<[_]>::len) >= self.sent.len()
                 && records(reader).len() >= self.sent.len()
         };
@@ -179,17 +179,17 @@ impl Load {
     }
 }
 
-/// A [`Load`] that goes on by itself.
+/// A [`Load`] that runs on a background thread.
 pub struct BackgroundLoad {
     stop_flag: Arc<AtomicBool>,
     thread: JoinHandle<Result<Load>>,
 }
 
 impl BackgroundLoad {
-    /// Stops it from sending more.
+    /// Stops sending and returns the load.
     ///
     /// # Errors
-    /// When the producer has ended by itself.
+    /// If the producer exited unexpectedly.
     pub fn stop(self) -> Result<Load> {
         self.stop_flag.store(true, Ordering::Relaxed);
         self.thread.join().map_err(|_| anyhow!("the load's thread panicked"))?

@@ -1,7 +1,7 @@
-//! A network of its own: one namespace per broker, all on one bridge, and cuts between them.
+//! A private network with one namespace per broker, all on one bridge, that can be partitioned.
 //!
-//! Only inside of a room (`room.rs`). Whoever runs in the room itself, such as clients, is at
-//! 10.77.0.254, broker 3 at 10.77.0.3.
+//! It works only inside a sandbox (`sandbox.rs`). Processes in the sandbox's own namespace, such as
+//! clients, are at 10.77.0.254, and broker 3 is at 10.77.0.3.
 
 use std::collections::BTreeMap;
 use std::ffi::OsString;
@@ -16,53 +16,53 @@ use crate::cache::run;
 use crate::process::{Process, wrap_command};
 use crate::sandbox;
 
-/// What it needs beside root.
+/// The tools needed, in addition to root privileges.
 pub const TOOLS: &[&str] = &["nft"];
 const BRIDGE: &str = "bridge";
-/// Who runs in the room itself has an address as if it were this broker.
+/// The pseudo broker ID that determines the address of the sandbox's own namespace.
 const HOST_ID: i32 = 254;
-/// Where brokers listen for each other and for clients.
+/// The port on which brokers listen for clients and for each other.
 pub const BROKER_PORT: u16 = 9092;
-/// Where they are reached by forwarders.
+/// The port to which forwarders connect.
 const FORWARDED_PORT: u16 = 19_092;
-/// How a program is told to be a forwarder.
+/// The argument that makes the test program run as a forwarder.
 pub const FORWARD_COMMAND: &str = "forward";
 
-/// Brokers' namespaces, and what is cut.
+/// The network namespaces of the brokers.
 pub struct Network {
     brokers: Vec<i32>,
-    /// What connections between brokers pass through, where they begin.
+    /// The forwarder of each broker, which carries its outgoing connections to other brokers.
     forwarders: BTreeMap<i32, Process>,
 }
 
-/// What a broker is cut off from.
+/// The traffic of a broker that a network partition drops.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Isolation {
-    /// Everybody, both ways.
+    /// All traffic, in both directions.
     All,
-    /// The other brokers, both ways; clients still reach it.
+    /// Traffic with other brokers, in both directions. Clients are unaffected.
     Peers,
-    /// It hears nothing from the other brokers; they hear it.
+    /// Only packets from other brokers.
     FromPeers,
-    /// The other brokers hear nothing from it; it hears them.
+    /// Only packets to other brokers.
     ToPeers,
 }
 
 impl Isolation {
-    /// Whether it keeps what comes in, and what goes out.
+    /// Returns whether inbound packets and outbound packets are dropped.
     fn blocked_directions(self) -> (bool, bool) {
         (self != Self::ToPeers, self != Self::FromPeers)
     }
 }
 
 impl Network {
-    /// Makes namespaces for these brokers.
+    /// Creates a namespace for each broker.
     ///
     /// # Errors
-    /// Outside of a room, or when the system refuses.
+    /// Outside a sandbox, or if a system command fails.
     pub fn create(brokers: &[i32]) -> Result<Self> {
         ensure!(sandbox::is_inside(), "a network is laid inside of a room only");
-        // Names of namespaces are files below.
+        // Named namespaces are files under `/run`, so use a private one.
         run(Command::new("mount").args(["-t", "tmpfs", "none", "/run"]))?;
         ip("link set lo up")?;
         ip(&format!("link add {BRIDGE} type bridge"))?;
@@ -80,27 +80,27 @@ impl Network {
         Ok(Self { brokers: brokers.to_vec(), forwarders: BTreeMap::new() })
     }
 
-    /// Where broker `id` is.
+    /// Returns the address of broker `id`.
     pub fn address(&self, id: i32) -> IpAddr {
         address(id)
     }
 
-    /// Where brokers find who runs in the room itself.
+    /// Returns the address at which brokers reach the sandbox's own namespace.
     pub fn host_address(&self) -> IpAddr {
         address(HOST_ID)
     }
 
-    /// `command`, to be run where broker `id` is.
+    /// Wraps `command` to run in the namespace of broker `id`.
     pub fn in_namespace(&self, id: i32, command: &Command) -> Command {
         let namespace = namespace_name(id);
         wrap_command(&["ip", "netns", "exec", &namespace].map(OsString::from), command)
     }
 
-    /// Has connections from broker to broker pass through forwarders, which can delay them: this program,
-    /// told to `forward`.
+    /// Routes connections between brokers through forwarders, which can delay them. Each forwarder
+    /// is the current executable, run with `forward`.
     ///
     /// # Errors
-    /// When the system refuses.
+    /// If a system command fails.
     pub fn add_forwarders(&mut self) -> Result<()> {
         if !self.forwarders.is_empty() {
             return Ok(());
@@ -118,7 +118,7 @@ impl Network {
                 );
                 command.arg(format!("127.0.0.1:{local_port}={peer_address}:{FORWARDED_PORT}"));
             }
-            // What a forwarder sends arrives where it was meant to.
+            // Redirect forwarded connections to their original port.
             let _ = write!(
                 rules,
                 "}}; chain in {{ type nat hook prerouting priority -100; \
@@ -132,19 +132,19 @@ impl Network {
         Ok(())
     }
 
-    /// Delays all connections that broker `id` made to others, both ways.
+    /// Delays both directions of all connections that broker `id` opened to other brokers.
     ///
     /// # Errors
-    /// Without forwarders.
+    /// If there are no forwarders.
     pub fn delay(&mut self, id: i32, delay: Duration) -> Result<()> {
         let forwarder = self.forwarders.get_mut(&id).context("there are no forwarders")?;
         forwarder.write(&delay.as_millis().to_string())
     }
 
-    /// Drops all packets on these ways from now on.
+    /// Starts dropping the selected packets of broker `id`.
     ///
     /// # Errors
-    /// When the system refuses.
+    /// If a system command fails.
     pub fn isolate(&self, id: i32, isolation: Isolation) -> Result<()> {
         let peers: Vec<String> = self
             .brokers
@@ -163,7 +163,7 @@ impl Network {
             }
             let blocked_addresses =
                 if isolation == Isolation::All { "10.77.0.0/24" } else { &peers };
-            // Itself is never cut off.
+            // A broker can always reach itself.
             let _ = write!(
                 rules,
                 "chain {hook} {{ type filter hook {hook} priority 0; \
@@ -176,10 +176,10 @@ impl Network {
         run(&mut self.in_namespace(id, Command::new("nft").arg(rules))).map(drop)
     }
 
-    /// Undoes the cuts of broker `id`.
+    /// Removes the network partition of broker `id`.
     ///
     /// # Errors
-    /// When the system refuses.
+    /// If a system command fails.
     pub fn heal(&self, id: i32) -> Result<()> {
         let delete_rules = "add table ip cut; delete table ip cut";
         run(&mut self.in_namespace(id, Command::new("nft").arg(delete_rules))).map(drop)

@@ -1,33 +1,35 @@
-//! What is sent: orders with a key, and page views without.
+//! Test records: orders with a key, and page views without one.
 
 use std::collections::BTreeMap;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use serde::Serialize;
 
-/// How many steps an order goes through, each a record with the order's id as key.
+/// The number of steps per order. Each step is a record keyed by the order's ID.
 const STEPS: u64 = 12;
 
 /// A record to send.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Order {
-    /// Its number, from 0, in the order of sending.
+    /// The record's number in send order, from 0.
     pub n: u64,
-    /// The order's id; none for a page view.
+    /// The order's ID, or `None` for a page view.
     pub key: Option<String>,
-    /// What happened, as JSON with the number in it.
+    /// The event as JSON, including the record's number.
     pub value: String,
-    /// Its headers by name.
+    /// The headers, by name.
     pub headers: BTreeMap<String, String>,
-    /// Its timestamp in milliseconds since 1970; none for a page view, which happens when it is sent.
+    /// The timestamp in Unix milliseconds. `None` for a page view, which gets the time of sending.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub timestamp: Option<i64>,
 }
 
 impl Order {
-    /// The `n`th step of all orders, a millisecond after the one before: interleaved, each order's steps in
-    /// sequence. The first is from `since_ms`, which is not now, so that a client's or broker's own clock
-    /// cannot be taken for what was sent; nor so long ago that retention would drop it.
+    /// Returns record `n` of `total`. Orders are interleaved, each with its steps in sequence.
+    ///
+    /// Timestamps start at `since_ms` and increase by a millisecond. Pass a past time, so that a
+    /// client's or broker's own clock cannot be mistaken for the sent timestamp, but one that is
+    /// within retention.
     pub fn placed(n: u64, total: u64, since_ms: i64) -> Self {
         let orders = (total / STEPS).max(1);
         let (id, step) = (n % orders, n / orders);
@@ -43,20 +45,20 @@ impl Order {
         Self { n, key: Some(key), value, headers, timestamp: Some(since_ms + n.cast_signed()) }
     }
 
-    /// The `n`th page view: no key, and large enough that clients which fill one batch after the other
-    /// fill many.
+    /// Returns the `n`th page view. It has no key, and is large enough that sticky partitioners
+    /// fill many batches.
     pub fn page_view(n: u64) -> Self {
         let value = format!(r#"{{"n":{n},"page":"{}"}}"#, "/alpspitze".repeat(60));
         Self { n, key: None, value, headers: BTreeMap::new(), timestamp: None }
     }
 
-    /// A day ago, for [`Order::placed`].
+    /// Returns the time one day ago, for [`Order::placed`].
     pub fn yesterday_ms() -> i64 {
         let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
         i64::try_from(now.as_millis()).unwrap_or(i64::MAX) - 24 * 3600 * 1000
     }
 
-    /// The number in a value that was read.
+    /// Parses the record's number from a consumed value.
     pub fn parse_number(value: &str) -> Option<u64> {
         value.strip_prefix(r#"{"n":"#)?.split(',').next()?.parse().ok()
     }
@@ -68,7 +70,7 @@ mod tests {
 
     #[test]
     fn page_view_has_no_timestamp() {
-        // A broker would be right to drop it at once.
+        // With a timestamp of 0, retention could delete the record immediately.
         let sent = serde_json::to_string(&Order::page_view(3)).unwrap();
         assert!(!sent.contains("timestamp"), "{sent}");
     }

@@ -1,8 +1,9 @@
-//! The order story, told by one client against one server.
+//! The order-processing scenario, run with one client against one server.
 //!
-//! Three groups read the topic `order-placed`; the inventory's has three members. The story restarts it,
-//! kills one of its members, rewinds it, and lets a fourth group come late. Every line of it is judged by
-//! what the client's processes printed; a line that fails does not stop the story.
+//! Three groups consume the topic `order-placed`, and the inventory group has three members. The
+//! scenario restarts that group, kills one of its members, resets its offsets and adds a fourth
+//! group. Each check uses the output of the client processes. A failed check does not stop the
+//! scenario.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::thread;
@@ -25,51 +26,52 @@ const PAGE_VIEWS: Topic = Topic { name: "page-viewed", partitions: 12 };
 const INVENTORY: &str = "inventory-service";
 const NOTIFICATION: &str = "notification-service";
 const ANALYTICS: &str = "analytics-service";
-/// The topics that have to be there.
+/// The topics that must exist.
 pub const TOPICS: &[Topic] = &[ORDERS, PAGE_VIEWS];
-/// The groups that have to be declared.
+/// The groups that must be declared.
 pub const GROUPS: &[&str] = &[INVENTORY, NOTIFICATION, ANALYTICS];
-/// The group that comes when everything has been said.
+/// The group that starts after all orders were sent.
 const RETURNS: &str = "returns-service";
 
-/// How many orders are sent while all is well, while the inventory is away, and after one of its members
-/// was killed.
+/// The number of orders sent in the steady state, while the inventory group is stopped, and after
+/// one of its members was killed.
 const ORDER_COUNTS: [u64; 3] = [600, 180, 180];
 const PAGE_VIEW_COUNT: u64 = 10_000;
-/// Of those who are not killed: so long that no session ends because a busy machine held its member up.
+/// For members that are not killed: long enough that no session expires on a busy machine.
 const LONG_SESSION: Timeouts = Timeouts { session_ms: 30_000, heartbeat_ms: 500 };
-/// Of the one who is: the shortest session that Kafka's brokers allow by default.
+/// For the member that is killed: the shortest session that Kafka allows by default.
 const SHORT_SESSION: Timeouts = Timeouts { session_ms: 6000, heartbeat_ms: 500 };
-/// How much earlier than a heartbeat interval before its death a member may have been heard last, on a
-/// busy machine.
+/// How much a busy machine may delay the victim's heartbeats beyond their interval.
 const HEARTBEAT_SLACK: Duration = Duration::from_millis(300);
-/// How long all brokers are there before the next one is killed, beside what the client needs to go on.
+/// How long all brokers stay up between kills, in addition to the client's failover delay.
 const KILL_INTERVAL: Duration = Duration::from_secs(2);
-/// How long anything may take that nothing delays but the machine.
+/// The timeout for steps that only machine load can delay.
 const TIMEOUT: Duration = Duration::from_secs(90);
-/// How long we listen for orders that must not come.
+/// How long to wait for duplicates after the last expected record.
 const DUPLICATE_WAIT: Duration = Duration::from_millis(500);
 
-/// Whom the story is told to. Each of these fails when it is refused, or not done in time.
+/// The server that the scenario runs against. Its operations fail if they are rejected or time out.
 pub trait ScenarioServer {
-    /// Where clients begin.
+    /// Returns the bootstrap servers.
     fn address(&self) -> String;
-    /// What brokers said last.
+    /// Returns the brokers' most recent output.
     fn recent_output(&self) -> String;
-    /// Moves `group` to the beginning of `topic` by the server's own tools; says by which.
+    /// Resets `group` to the beginning of `topic` with the server's own tool, and returns the
+    /// tool's name.
     fn rewind(&self, topic: &str, group: &str) -> Result<&'static str>;
-    /// The same by an edit of its YAML. `None` where there is none.
+    /// Resets `group` by editing its YAML resource. Returns `None` if the server has no resources.
     fn rewind_by_yaml(&self, group: &str) -> Result<Option<String>>;
-    /// If it has a bucket: waits until so many records of a topic are there alone.
+    /// Waits until `records` records of a topic are only in the bucket, if the server has one.
     fn wait_until_tiered(&self, topic: &str, records: u64) -> Result<()>;
 }
 
-/// Builds the library's program, tells the story to a server of so many brokers, and gives what failed.
-/// Where there are several they are killed one after another meanwhile. With a `store`, who reads everything once
-/// more gets most of it from there.
+/// Builds the library's program, runs the scenario on a new server and returns the failures.
+///
+/// With several brokers, they are killed in turn during the run. With a `store`, replays read
+/// mostly from the bucket.
 ///
 /// # Errors
-/// When the story cannot be told at all, or its report not be written.
+/// If the scenario cannot be run, or its report cannot be written.
 pub fn run(library: Library, brokers: u16, store: Option<&S3Server>) -> Result<Vec<String>> {
     let program = library.build()?;
     let server = Server::launch(&ServerOptions { topics: TOPICS, groups: GROUPS, brokers, store })?;
@@ -82,10 +84,10 @@ pub fn run(library: Library, brokers: u16, store: Option<&S3Server>) -> Result<V
     run_on(&server, program, brokers, killer)
 }
 
-/// The same where so many brokers are there already, with [`TOPICS`] and [`GROUPS`].
+/// Runs the scenario on an existing server that has [`TOPICS`] and [`GROUPS`].
 ///
 /// # Errors
-/// As [`tell`].
+/// As [`run`].
 pub fn run_on(
     server: &dyn ScenarioServer,
     program: Program,
@@ -128,14 +130,14 @@ struct OrderScenario<'a> {
     program: Program,
     server: &'a dyn ScenarioServer,
     kills_brokers: bool,
-    /// Who kills its brokers, if it has several.
+    /// Kills the brokers, if there are several.
     killer: Option<BrokerKiller>,
     report: Report,
-    /// When the first order was placed, in milliseconds since 1970.
+    /// The timestamp of the first order, in Unix milliseconds.
     first_timestamp_ms: i64,
-    /// All orders that were sent so far.
+    /// All orders sent so far.
     sent: Vec<Order>,
-    /// Where they were acknowledged, if the client tells.
+    /// The acknowledged position of each order, if the client reports it.
     acked: BTreeMap<u64, Position>,
 }
 
@@ -151,7 +153,7 @@ impl OrderScenario<'_> {
         let before = self.leave(&mut inventory)?;
         let survivors = self.check_resume(&before)?;
         self.check_failover(survivors)?;
-        // The others heard of all that as well.
+        // The other two groups must have received every order too.
         let other_groups = self.check_all_orders(&[&notification, &analytics]);
         self.record(Check::EveryOrder, &other_groups)?;
         self.leave(&mut notification)?;
@@ -161,11 +163,11 @@ impl OrderScenario<'_> {
         self.check_keyless_spread()
     }
 
-    /// Lines 1, 2, 3 and 9: three groups, and nobody dies.
+    /// Runs the checks with three groups whose members all stay alive.
     fn check_steady_state(&mut self, groups: &[&Vec<Process>]) -> Result<()> {
         self.place_orders(ORDER_COUNTS[0])?;
         let result = self.check_all_orders(groups);
-        // The line is told once, at the end of the story, unless it is lost already.
+        // This check is recorded once, later in the scenario, unless it has already failed.
         if result.is_err() {
             self.record(Check::EveryOrder, &result)?;
             bail!("the groups did not get what was sent");
@@ -200,7 +202,8 @@ impl OrderScenario<'_> {
         }
     }
 
-    /// Line 5. Gives the group's members, of which there are three then; the second is the one to be killed.
+    /// Checks that the restarted group resumes. Returns its three members, of which the second is
+    /// to be killed.
     fn check_resume(&mut self, before: &StoppedGroup) -> Result<Vec<Process>> {
         let newest = self.place_orders(ORDER_COUNTS[1])?;
         let mut inventory = self.join(&ORDERS, INVENTORY, &[LONG_SESSION])?;
@@ -218,7 +221,8 @@ impl OrderScenario<'_> {
         Ok(inventory)
     }
 
-    /// Line 6. In peace: a coordinator that takes over gives every member its whole session again.
+    /// Checks a member failure. Broker kills are paused, because a new coordinator restarts every
+    /// member's session.
     fn check_failover(&mut self, inventory: Vec<Process>) -> Result<()> {
         let killer = self.killer.take();
         let result = match &killer {
@@ -241,7 +245,7 @@ impl OrderScenario<'_> {
         let moved = wait_until(description, session * 3, || {
             Ok(reassignment_times(&inventory, &victim_partitions, killed))
         })?;
-        // The last heartbeat was at most one interval before the kill; the session runs from there.
+        // The session runs from the last heartbeat, which was at most one interval before the kill.
         let (first, last) = (moved.0 - killed, moved.1 - killed);
         let is_timed = crate::cache::checks_time_limits();
         let slack = if is_timed { HEARTBEAT_SLACK } else { session / 2 };
@@ -253,7 +257,7 @@ impl OrderScenario<'_> {
             Ok(format!("{} partitions after {last:.2?}", victim_partitions.len()))
         };
         wait_until_stable(&inventory)?;
-        // What is sent now is read by those who are left; they may read the victim's last ones again.
+        // The survivors must read new orders. They may also reread the victim's last ones.
         let newest = self.place_orders(ORDER_COUNTS[2])?;
         let result = wait_for_orders(&inventory, &newest).and(result);
         let result = with_diagnostics(result, &inventory);
@@ -261,13 +265,13 @@ impl OrderScenario<'_> {
         self.leave(&mut inventory).map(drop)
     }
 
-    /// Lines 7 and 8: what was read comes back for who asks for it, and for who was not there.
+    /// Checks that groups with reset offsets, and a new group, read all orders.
     fn check_replay(&mut self) -> Result<()> {
         let (address, library) = (self.server.address(), self.program.library());
         let method = if library.cannot_rewind().is_some() {
             self.server.rewind(ORDERS.name, INVENTORY)?
         } else {
-            // In peace: kafkajs leaves it to whoever asks to ask again.
+            // Pause kills, because kafkajs leaves retries of this request to the caller.
             self.without_kills(|| {
                 let mut rewind = self.program.rewind(&address, ORDERS.name, INVENTORY)?;
                 let status = rewind.wait(TIMEOUT)?;
@@ -304,7 +308,7 @@ impl OrderScenario<'_> {
         Ok(())
     }
 
-    /// Line 4.
+    /// Checks that keyless records reach every partition.
     fn check_keyless_spread(&mut self) -> Result<()> {
         let views: Vec<Order> = (0..PAGE_VIEW_COUNT).map(Order::page_view).collect();
         let acked = self.send(&PAGE_VIEWS, &views)?;
@@ -317,7 +321,7 @@ impl OrderScenario<'_> {
         self.leave(&mut readers).map(drop)
     }
 
-    /// Starts members of a group, one for each of these.
+    /// Starts one group member per entry of `member_timeouts`.
     fn join(
         &self,
         topic: &Topic,
@@ -331,7 +335,8 @@ impl OrderScenario<'_> {
         if self.duplicates_reason().is_none() {
             return start_all();
         }
-        // In peace until each has something: kafkajs ends if it meets no broker at its start.
+        // Pause kills until every member has an assignment, because kafkajs exits if a broker is
+        // down when it starts.
         self.without_kills(|| {
             let members = start_all()?;
             let all_assigned = || members.iter().all(|member| !assignment(member).is_empty());
@@ -342,12 +347,13 @@ impl OrderScenario<'_> {
         })
     }
 
-    /// Why this client may send and read again what it did before; nothing where all brokers live.
+    /// Returns the reason if this client may resend or reread records. That is allowed only if
+    /// brokers are killed.
     fn duplicates_reason(&self) -> Option<&'static str> {
         self.program.library().duplicates_reason().filter(|_| self.kills_brokers)
     }
 
-    /// Writes a line down, of which a client that repeats shows a part.
+    /// Records a result, as partial if the client may produce duplicates.
     fn record(&mut self, check: Check, result: &CheckResult) -> Result<()> {
         match self.duplicates_reason() {
             Some(reason) => self.report.record_partial(check, result, reason),
@@ -355,13 +361,15 @@ impl OrderScenario<'_> {
         }
     }
 
-    /// Waits until a group has settled, in peace: some clients join anew whenever a broker goes.
+    /// Waits until a group is stable. Kills are paused, because some clients rejoin after every
+    /// broker failure.
     fn wait_for_rebalance(&self, members: &[Process]) -> Result<()> {
         self.without_kills(|| wait_until_stable(members))
     }
 
-    /// Lets members leave the group, in peace: most clients do not try again where they do not know their coordinator,
-    /// and are members until their session ends, which begins anew with each new coordinator.
+    /// Makes the members leave their group, with kills paused. Most clients do not retry the
+    /// request if they do not know their coordinator. They would remain members until their session
+    /// expires, and each new coordinator restarts it.
     fn leave(&self, members: &mut Vec<Process>) -> Result<StoppedGroup> {
         self.without_kills(|| {
             wait_until_stable(members)?;
@@ -372,7 +380,7 @@ impl OrderScenario<'_> {
         })
     }
 
-    /// Does something while all brokers are there.
+    /// Runs `f` while all brokers are up.
     fn without_kills<R>(&self, f: impl FnOnce() -> R) -> R {
         match &self.killer {
             Some(killer) => killer.while_paused(f),
@@ -380,7 +388,7 @@ impl OrderScenario<'_> {
         }
     }
 
-    /// Places that many more orders; gives their numbers.
+    /// Sends more orders and returns their numbers.
     fn place_orders(&mut self, orders: u64) -> Result<BTreeSet<u64>> {
         let from = self.sent.len() as u64;
         let placed: Vec<Order> = (from..from + orders)
@@ -393,7 +401,8 @@ impl OrderScenario<'_> {
         Ok(numbers)
     }
 
-    /// Sends, half of it before a broker is killed and half of it after, and waits until all is acknowledged.
+    /// Sends half of the orders before a broker is killed and half after, and waits for all
+    /// acknowledgements.
     fn send(&self, topic: &Topic, orders: &[Order]) -> Result<BTreeMap<u64, Position>> {
         let first = orders.first().context("nothing to send")?;
         let mut producer = self.program.produce(&self.server.address(), topic.name, first)?;
@@ -422,7 +431,7 @@ impl OrderScenario<'_> {
         Ok(positions)
     }
 
-    /// Whether each of these groups reads all orders that were sent so far.
+    /// Checks that each group reads all orders sent so far.
     fn check_all_orders(&self, groups: &[&Vec<Process>]) -> CheckResult {
         let mut summary = String::new();
         for group in groups {
@@ -431,7 +440,8 @@ impl OrderScenario<'_> {
         Ok(summary)
     }
 
-    /// Whether a group reads all that was sent, exactly once if the client does not repeat.
+    /// Checks that a group reads all of `sent`, exactly once unless the client may produce
+    /// duplicates.
     fn check_consumed(
         &self,
         group: &[Process],
@@ -440,26 +450,26 @@ impl OrderScenario<'_> {
     ) -> CheckResult {
         wait_for_count(group, sent.len())?;
         if self.duplicates_reason().is_some() {
-            // What is sent again is acknowledged at its last place, which is read after its first.
+            // A resent record is acknowledged at its last position, which is read after its first.
             let check = || checks::at_least_once(sent, acked, &records(group).concat());
             let result =
                 wait_until("it is read where it was acknowledged", TIMEOUT, || Ok(check().ok()));
             return result.or_else(|_| check());
         }
-        // Nothing may come twice, also not a little later.
+        // Wait for late duplicates.
         thread::sleep(DUPLICATE_WAIT);
         checks::exactly_once(sent, acked, &records(group).concat())
     }
 }
 
-/// What a group did that is no more.
+/// The history of a group whose members have stopped.
 struct StoppedGroup {
     read: Vec<ConsumedRecord>,
-    /// Where each partition goes on, if the client tells.
+    /// The committed offset of each partition, if the client reports it.
     committed: BTreeMap<i32, i64>,
 }
 
-/// Where each partition goes on by what was acknowledged last.
+/// Returns the last acknowledged commit of each partition.
 fn committed_offsets(members: &[Process]) -> BTreeMap<i32, i64> {
     let commit = |timed: &TimedEvent| match timed.event {
         Event::Committed { partition, offset } => Some((timed.at, (partition, offset))),
@@ -473,8 +483,8 @@ fn committed_offsets(members: &[Process]) -> BTreeMap<i32, i64> {
     all.into_iter().map(|(_, commit)| commit).collect()
 }
 
-/// What each member read so far. What it read again counts once, if it had told that it lost its place in the group meanwhile:
-/// nobody promises more of what was not committed.
+/// Returns the records that each member has read. A record that was reread after its member
+/// reported a lost assignment counts once, because uncommitted records have no stronger guarantee.
 fn records(members: &[Process]) -> Vec<Vec<ConsumedRecord>> {
     let mut latest: BTreeMap<Position, Instant> = BTreeMap::new();
     for member in members {
@@ -514,7 +524,7 @@ fn records(members: &[Process]) -> Vec<Vec<ConsumedRecord>> {
     members.iter().map(of_member).collect()
 }
 
-/// What the members read so far, in the order of reading.
+/// Returns the records of all members, in the order in which they were read.
 fn records_by_time(members: &[Process]) -> Vec<ConsumedRecord> {
     let of_member = |member: &Process| {
         member.with_events(|events| {
@@ -530,7 +540,7 @@ fn records_by_time(members: &[Process]) -> Vec<ConsumedRecord> {
     all.into_iter().map(|(_, read)| read).collect()
 }
 
-/// Which partitions a member has now.
+/// Returns a member's current assignment.
 fn assignment(member: &Process) -> Vec<i32> {
     member.with_events(|events| {
         let latest = events.iter().rev().find_map(|timed| match &timed.event {
@@ -541,12 +551,13 @@ fn assignment(member: &Process) -> Vec<i32> {
     })
 }
 
-/// What is wrong, if something is, with all that may explain it.
+/// Adds the members' diagnostics to a failure.
 fn with_diagnostics<T>(result: Result<T, String>, members: &[Process]) -> Result<T, String> {
     result.map_err(|error| format!("{error}\n{}", diagnostics(members)))
 }
 
-/// What each member had and when, in seconds since the first had something, and what it said beside.
+/// Formats each member's assignments, with times relative to the group's first assignment, and its
+/// recent output.
 fn diagnostics(members: &[Process]) -> String {
     let assigned = |event: &Event| match event {
         Event::Assigned { partitions } => Some(partitions.clone()),
@@ -576,8 +587,8 @@ fn diagnostics(members: &[Process]) -> String {
     text
 }
 
-/// Waits until the members have all partitions, each something, none is had by two, and those who tell were answered
-/// by their coordinator since.
+/// Waits until every partition has exactly one owner and every member has a partition. Members that
+/// report heartbeats must also have had new ones.
 fn wait_until_stable(members: &[Process]) -> Result<()> {
     let since = Instant::now();
     let all_partitions: Vec<i32> = (0..ORDERS.partitions).collect();
@@ -594,8 +605,8 @@ fn wait_until_stable(members: &[Process]) -> Result<()> {
     result.with_context(|| diagnostics(members))
 }
 
-/// Whether a member's coordinator answered it since, if it tells such things: twice, as the first answer may be that it is
-/// the coordinator no longer.
+/// Whether a member got two heartbeat responses after `since`, or does not report heartbeats. One
+/// is not enough, because it may be a `NOT_COORDINATOR` error.
 fn has_heartbeat_since(member: &Process, since: Instant) -> bool {
     member.with_events(|events| {
         let mut heartbeats = events.iter().rev().filter(|timed| timed.event == Event::Heartbeat);
@@ -606,7 +617,8 @@ fn has_heartbeat_since(member: &Process, since: Instant) -> bool {
     })
 }
 
-/// When the first of `orphans` was adopted after `since`, and when the last, if all were.
+/// Returns when the first and the last of `victim_partitions` were reassigned after `since`, once
+/// all are.
 fn reassignment_times(
     members: &[Process],
     victim_partitions: &BTreeSet<i32>,
@@ -629,14 +641,14 @@ fn reassignment_times(
     is_complete.then_some((*first, *last))
 }
 
-/// Waits until the members have read that many orders together.
+/// Waits until the members have together read `expected` distinct orders.
 fn wait_for_count(members: &[Process], expected: usize) -> Result<(), String> {
     let read_count = || checks::first_reads(&records(members).concat()).len();
     let read = wait_until("all is read", TIMEOUT, || Ok((read_count() >= expected).then_some(())));
     read.map_err(|_| format!("{} of {expected} were read in {TIMEOUT:?}", read_count()))
 }
 
-/// Waits until the members have read these, and perhaps more.
+/// Waits until the members have read at least the `expected` orders.
 fn wait_for_orders(members: &[Process], expected: &BTreeSet<u64>) -> Result<(), String> {
     let missing = || {
         let seen: BTreeSet<u64> = records(members)
@@ -650,7 +662,7 @@ fn wait_for_orders(members: &[Process], expected: &BTreeSet<u64>) -> Result<(), 
     read.map_err(|_| format!("{} of {} were not read", missing(), expected.len()))
 }
 
-/// Lets all leave the group. Gives what they did.
+/// Stops all members and returns their history.
 fn stop(members: &mut Vec<Process>) -> Result<StoppedGroup> {
     for member in members.iter_mut() {
         member.terminate()?;

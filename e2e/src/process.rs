@@ -1,6 +1,6 @@
-//! A child process, and what it says line by line, with the time at which it said it.
+//! A child process and its output, parsed line by line and timestamped.
 //!
-//! A process is ended by its id, never by its name, and never outlives its [`Process`].
+//! A process is signalled by its ID, never by name, and does not outlive its [`Process`].
 
 use std::collections::VecDeque;
 use std::ffi::OsString;
@@ -14,22 +14,22 @@ use anyhow::{Context, Result, anyhow, bail, ensure};
 
 use crate::event::Event;
 
-/// How many lines that are no events are kept, the latest.
+/// The number of recent non-event lines to keep.
 const RECENT_LINES_MAX: usize = 200;
-/// How long a process may take to end once it was told to.
+/// The time that a process has to exit after SIGTERM.
 const STOP_TIMEOUT: Duration = Duration::from_secs(20);
-/// How often conditions are looked at.
+/// The interval at which conditions are polled.
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
-/// How a line becomes an event.
+/// Parses an output line into an event.
 pub type Parse<E = Event> = fn(&str) -> Option<E>;
 
-/// An event, and when it was heard.
+/// An event with its arrival time.
 #[derive(Clone, Debug)]
 pub struct TimedEvent<E = Event> {
-    /// When.
+    /// The time at which the line was read.
     pub at: Instant,
-    /// What.
+    /// The parsed event.
     pub event: E,
 }
 
@@ -47,7 +47,7 @@ pub struct Process<E = Event> {
     readers: Vec<thread::JoinHandle<()>>,
 }
 
-/// The command that `prefix`, a program and its first arguments, runs `command` by.
+/// Returns a command that runs `command` through `prefix`, a wrapper program and its arguments.
 pub fn wrap_command(prefix: &[OsString], command: &Command) -> Command {
     let mut args = prefix.iter().map(OsString::as_os_str).chain([command.get_program()]);
     let mut wrapped = Command::new(args.next().unwrap_or_default());
@@ -62,10 +62,10 @@ pub fn wrap_command(prefix: &[OsString], command: &Command) -> Command {
 }
 
 impl<E: Send + 'static> Process<E> {
-    /// Starts `command`; both its output streams are parsed.
+    /// Starts `command` and parses both its output streams.
     ///
     /// # Errors
-    /// When it cannot be started.
+    /// If the process cannot be started.
     pub fn start(name: impl Into<String>, command: &mut Command, parse: Parse<E>) -> Result<Self> {
         let name = name.into();
         command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
@@ -80,52 +80,52 @@ impl<E: Send + 'static> Process<E> {
         Ok(Self { name, child, input: Some(input), output, readers })
     }
 
-    /// What it is called in messages.
+    /// Returns the name used in messages.
     pub fn name(&self) -> &str {
         &self.name
     }
 
-    /// Its process id.
+    /// Returns the process ID.
     pub fn id(&self) -> u32 {
         self.child.id()
     }
 
-    /// Looks at all that it said so far.
+    /// Calls `f` with the buffered events.
     pub fn with_events<R>(&self, f: impl FnOnce(&[TimedEvent<E>]) -> R) -> R {
         f(&lock(&self.output).events)
     }
 
-    /// Takes what it said since the last time.
+    /// Removes and returns the buffered events.
     pub fn take_events(&self) -> Vec<TimedEvent<E>> {
         std::mem::take(&mut lock(&self.output).events)
     }
 
-    /// The latest lines that were no events.
+    /// Returns the most recent output lines that were not events.
     pub fn recent_output(&self) -> String {
         let output = lock(&self.output);
         output.recent_lines.iter().map(|line| format!("  {}| {line}\n", self.name)).collect()
     }
 
-    /// Gives it a line to read. Never waits until it did: whoever gives much bounds it by what came
-    /// back.
+    /// Queues a line for standard input. This never blocks, so a caller that writes a lot must
+    /// limit itself by the events it receives.
     ///
     /// # Errors
-    /// When it does not read any more.
+    /// If the process no longer reads its input.
     pub fn write(&mut self, line: &str) -> Result<()> {
         let input = self.input.as_ref().context("its input was closed")?;
         let result = input.send(line.to_owned() + "\n");
         result.map_err(|_| anyhow!("{} reads no more\n{}", self.name, self.recent_output()))
     }
 
-    /// Tells it that there is no more to read.
+    /// Closes standard input.
     pub fn close_input(&mut self) {
         self.input = None;
     }
 
-    /// Waits for its end, and for its last line.
+    /// Waits until the process has exited and all its output is read.
     ///
     /// # Errors
-    /// When it has not ended after `limit`.
+    /// If the process is still running after `timeout`.
     pub fn wait(&mut self, timeout: Duration) -> Result<ExitStatus> {
         let deadline = Instant::now() + timeout;
         loop {
@@ -142,35 +142,35 @@ impl<E: Send + 'static> Process<E> {
         }
     }
 
-    /// Whether it is still there.
+    /// Whether the process is still running.
     ///
     /// # Errors
-    /// When the system does not tell.
+    /// If its status cannot be read.
     pub fn is_running(&mut self) -> Result<bool> {
         Ok(self.child.try_wait()?.is_none())
     }
 
-    /// Asks it to end (SIGTERM) and waits until it did.
+    /// Sends SIGTERM and waits for the process to exit.
     ///
     /// # Errors
-    /// When it does not end.
+    /// If it does not exit in time.
     pub fn stop(&mut self) -> Result<ExitStatus> {
         self.terminate()?;
         self.wait(STOP_TIMEOUT)
     }
 
-    /// Asks it to end (SIGTERM).
+    /// Sends SIGTERM.
     ///
     /// # Errors
-    /// When the signal cannot be sent.
+    /// If the signal cannot be sent.
     pub fn terminate(&mut self) -> Result<()> {
         self.signal("TERM")
     }
 
-    /// Sends it a signal, if it is still there.
+    /// Sends a signal if the process is still running.
     ///
     /// # Errors
-    /// When that is refused.
+    /// If the signal cannot be sent.
     pub fn signal(&mut self, signal: &str) -> Result<()> {
         if self.is_running()? {
             send_signal(self.id(), signal).with_context(|| self.name.clone())?;
@@ -178,10 +178,10 @@ impl<E: Send + 'static> Process<E> {
         Ok(())
     }
 
-    /// Kills it (SIGKILL) and gives the moment at which that was done.
+    /// Sends SIGKILL and returns the time at which it was sent.
     ///
     /// # Errors
-    /// When the signal cannot be sent.
+    /// If the signal cannot be sent.
     pub fn kill(&mut self) -> Result<Instant> {
         self.child.kill().with_context(|| format!("killing {}", self.name))?;
         let killed_at = Instant::now();
@@ -192,7 +192,7 @@ impl<E: Send + 'static> Process<E> {
 
 impl<E> Drop for Process<E> {
     fn drop(&mut self) {
-        // It may have ended already, which is all that is wanted.
+        // Errors are harmless: the process may already have exited.
         let _ = self.child.kill();
         let _ = self.child.wait();
     }
@@ -239,10 +239,10 @@ fn spawn_reader<E: Send + 'static>(
     })
 }
 
-/// Sends a signal, as `KILL`, to a process by its id.
+/// Sends a signal such as `KILL` to a process.
 ///
 /// # Errors
-/// When there is none, or it is refused.
+/// If the process does not exist or the signal is not permitted.
 pub fn send_signal(pid: u32, signal: &str) -> Result<()> {
     let status = Command::new("sh")
         .args(["-c", r#"kill "$@""#, "sh"])
@@ -252,10 +252,11 @@ pub fn send_signal(pid: u32, signal: &str) -> Result<()> {
     Ok(())
 }
 
-/// A line of `/proc/PID/status` that counts KiB, in bytes: `VmRSS` is now, `VmHWM` was the most.
+/// Returns a memory field of `/proc/PID/status` in bytes, such as `VmRSS` (current) or `VmHWM`
+/// (peak).
 ///
 /// # Errors
-/// When the system does not tell.
+/// If the field cannot be read.
 pub fn memory_bytes(pid: u32, field: &str) -> Result<u64> {
     let status = std::fs::read_to_string(format!("/proc/{pid}/status"))?;
     let value = status.lines().find_map(|text| text.strip_prefix(field)?.strip_prefix(':'));
@@ -263,10 +264,10 @@ pub fn memory_bytes(pid: u32, field: &str) -> Result<u64> {
     Ok(kib.parse::<u64>()? * 1024)
 }
 
-/// Looks until `found` gives something.
+/// Calls `poll` until it returns a value.
 ///
 /// # Errors
-/// When it has given nothing after `limit`, or failed.
+/// If `poll` fails, or returns no value within `timeout`.
 pub fn wait_until<T>(
     description: &str,
     timeout: Duration,
@@ -275,10 +276,10 @@ pub fn wait_until<T>(
     wait_until_every(POLL_INTERVAL, description, timeout, poll)
 }
 
-/// The same, with a pause of one's own between two looks: a look may cost more than what is waited for.
+/// Like [`wait_until`] with a custom interval, for polls that are expensive.
 ///
 /// # Errors
-/// As [`until`].
+/// As [`wait_until`].
 pub fn wait_until_every<T>(
     interval: Duration,
     description: &str,

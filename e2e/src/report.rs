@@ -1,4 +1,5 @@
-//! A verdict per client and line of the story, for a person and for `cargo xtask clients`.
+//! The result of each check of the order scenario per client, printed and written for
+//! `cargo xtask clients`.
 
 use std::fs::OpenOptions;
 use std::io::Write;
@@ -9,36 +10,37 @@ use serde::Serialize;
 use crate::checks::CheckResult;
 use crate::library::Library;
 
-/// Where the rows go as JSON lines, if anywhere.
+/// The environment variable that names an optional file for the results as JSON lines.
 const REPORT_ENV: &str = "KLAMM_E2E_REPORT";
 
-/// A line of the order story.
+/// A check of the order scenario.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Check {
     /// Each of three groups gets every order, exactly once.
     EveryOrder,
     /// Each partition is read by exactly one member of a group.
     OneReader,
-    /// Order per key holds.
+    /// Records with the same key stay in order.
     KeyOrder,
     /// 10,000 records without a key leave no partition empty.
     KeylessSpread,
-    /// A restarted group goes on exactly where it left off.
+    /// A restarted group resumes exactly where it stopped.
     Resume,
-    /// A killed member's partitions move when its session ends, not before and not much later.
+    /// A killed member's partitions are reassigned when its session expires, not earlier and not
+    /// much later.
     Failover,
-    /// A rewind replays everything.
+    /// An offset reset replays all records.
     Rewind,
-    /// A rewind by YAML replays everything.
+    /// An offset reset declared in YAML replays all records.
     RewindByYaml,
-    /// A late new group reads from the beginning.
+    /// A group that is created later reads from the beginning.
     LateGroup,
-    /// Headers and timestamps come back.
+    /// Headers and timestamps are preserved.
     HeadersAndTimestamps,
 }
 
 impl Check {
-    /// All of them, in the order of the table.
+    /// All checks, in the order of the table.
     pub const ALL: [Self; 10] = [
         Self::EveryOrder,
         Self::OneReader,
@@ -52,7 +54,7 @@ impl Check {
         Self::HeadersAndTimestamps,
     ];
 
-    /// What it claims.
+    /// Returns the check's description.
     pub fn description(self) -> &'static str {
         match self {
             Self::EveryOrder => "three groups get every order, exactly once",
@@ -79,7 +81,7 @@ struct Row<'a> {
     detail: &'a str,
 }
 
-/// What one client's story came to.
+/// The results of one client's run.
 pub struct Report {
     library: Library,
     brokers: u16,
@@ -88,15 +90,15 @@ pub struct Report {
 }
 
 impl Report {
-    /// Nothing told yet.
+    /// Creates an empty report.
     pub fn new(library: Library, brokers: u16) -> Self {
         Self { library, brokers, recorded: Vec::new(), failures: Vec::new() }
     }
 
-    /// Writes down what a line came to.
+    /// Records the result of a check.
     ///
     /// # Errors
-    /// When the report file cannot be written.
+    /// If the report file cannot be written.
     pub fn record(&mut self, check: Check, result: &CheckResult) -> Result<()> {
         if let Err(error) = result {
             self.failures.push(format!("{}: {error}", check.description()));
@@ -107,10 +109,10 @@ impl Report {
         }
     }
 
-    /// Writes down what a line came to of which only a part can be shown, and why.
+    /// Records the result of a check that applies only in part, with the reason.
     ///
     /// # Errors
-    /// When the report file cannot be written.
+    /// If the report file cannot be written.
     pub fn record_partial(
         &mut self,
         check: Check,
@@ -123,18 +125,18 @@ impl Report {
         }
     }
 
-    /// Writes down that this cannot be shown, and why.
+    /// Records that a check does not apply, with the reason.
     ///
     /// # Errors
-    /// When the report file cannot be written.
+    /// If the report file cannot be written.
     pub fn record_unsupported(&mut self, check: Check, reason: &str) -> Result<()> {
         self.write(check, "n/a", reason)
     }
 
-    /// Ends the story: what failed, also the lines that were never reached.
+    /// Returns all failures, including the checks that were never reached.
     ///
     /// # Errors
-    /// When the report file cannot be written.
+    /// If the report file cannot be written.
     pub fn finish(mut self, abort_reason: Option<&str>) -> Result<Vec<String>> {
         for check in Check::ALL {
             if !self.recorded.contains(&check) {

@@ -1,5 +1,5 @@
-//! One request to one broker, on a connection of its own: for questions that no client library should
-//! answer from what it remembers.
+//! Sends single requests to one broker on a new connection, for queries that a client library would
+//! answer from its cache.
 
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpStream};
@@ -8,10 +8,10 @@ use std::time::Duration;
 use anyhow::{Context, Result};
 use wire::{Request, frame};
 
-/// Asks at the newest version of that API.
+/// Sends a request with the newest version of its API.
 ///
 /// # Errors
-/// When there is no answer within `limit`, or none that can be read.
+/// If no response arrives within `timeout`, or it cannot be decoded.
 pub fn send_request<R: Request>(
     address: SocketAddr,
     request: &R,
@@ -28,10 +28,10 @@ pub fn send_request<R: Request>(
     Ok(frame::decode_response(response.into(), version)?.1)
 }
 
-/// A page of an HTTP port.
+/// Returns the body of an HTTP GET response.
 ///
 /// # Errors
-/// When it is not served within `limit`.
+/// If the request does not succeed within `timeout`.
 pub fn get(address: SocketAddr, path: &str, timeout: Duration) -> Result<String> {
     let response = block_on_with_timeout(timeout, async {
         client::http::get(tokio::net::TcpStream::connect(address).await?, "broker", path).await
@@ -43,7 +43,7 @@ pub fn get(address: SocketAddr, path: &str, timeout: Duration) -> Result<String>
 /// Sends a JSON body, unless it is null, and returns the JSON response.
 ///
 /// # Errors
-/// When the request does not succeed within `limit`.
+/// If the request does not succeed within `timeout`.
 pub fn send_json(
     address: SocketAddr,
     method: &str,
@@ -64,7 +64,7 @@ pub fn send_json(
     Ok(serde_json::from_str(response.body())?)
 }
 
-/// Blocks until `request` completes, for at most `limit`.
+/// Blocks until `request` completes, for at most `timeout`.
 pub(crate) fn block_on_with_timeout<T>(
     timeout: Duration,
     request: impl Future<Output = std::io::Result<T>>,

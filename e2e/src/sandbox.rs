@@ -1,5 +1,5 @@
-//! A room of its own for a run: namespaces for network, mounts and processes. Whatever a run makes there
-//! ends with it, also when it is killed: bridges, mounts, brokers.
+//! A sandbox of network, mount and PID namespaces for one run. Its bridges, mounts and brokers
+//! disappear when the run ends, even if it is killed.
 
 use std::path::PathBuf;
 use std::process::{Command, ExitStatus};
@@ -8,29 +8,29 @@ use anyhow::{Context, Result};
 
 use crate::cache;
 
-/// Set inside.
+/// The environment variable that is set inside the sandbox.
 const INSIDE_ENV: &str = "KLAMM_E2E_ROOM";
-/// The shell is the first process, so that the program takes signals as it does elsewhere.
+/// The shell is PID 1, so that the program handles signals as it does outside.
 const INIT_SCRIPT: &str = r#""$@"; exit $?"#;
 
-/// Whether this is a run inside.
+/// Whether this process runs inside a sandbox.
 pub fn is_inside() -> bool {
     std::env::var_os(INSIDE_ENV).is_some()
 }
 
-/// A room that can be entered.
+/// A sandbox that can be entered.
 pub struct Sandbox {
-    /// This program's file, as it was named at the start: a build may replace it meanwhile, and then the
-    /// process itself knows only that its file was deleted.
+    /// The path of this executable, resolved at startup. If a build replaces the file later, the
+    /// process only sees that its executable was deleted.
     program: PathBuf,
 }
 
 impl Sandbox {
-    /// Finds out whether there can be one; `None` if `what` must do without, because this is not root or
-    /// `tools` are missing, and says so.
+    /// Checks that a sandbox can be created. Without root privileges or one of `tools`, reports
+    /// `suite` as skipped and returns `None`.
     ///
     /// # Errors
-    /// With `CI=true`, instead of `None`: a check that did not run proves nothing.
+    /// With `CI=true`, where a skipped suite is a failure.
     pub fn find(suite: &str, tools: &[&str]) -> Result<Option<Self>> {
         let is_skipped = if cache::run(Command::new("id").arg("-u"))?.trim() == "0" {
             cache::is_skipped(suite, &[&["setpriv", "unshare", "ip", "mount"], tools].concat())?
@@ -41,12 +41,14 @@ impl Sandbox {
         Ok((!is_skipped).then_some(Self { program }))
     }
 
-    /// Runs this program again inside, with the same arguments and these variables.
+    /// Runs this program again inside the sandbox, with the same arguments and these environment
+    /// variables.
     ///
     /// # Errors
-    /// When there can be no such room.
+    /// If the sandbox cannot be created.
     pub fn enter(&self, variables: &[(&str, &str)]) -> Result<ExitStatus> {
-        // `unshare` ignores what asks it to end. So it goes with whoever began it, and all inside with it.
+        // `unshare` ignores termination signals. The parent-death signal kills it, and everything
+        // inside, when this process exits.
         let mut command = Command::new("setpriv");
         command.args(["--pdeathsig", "KILL", "unshare"]);
         command.args(["--net", "--mount", "--pid", "--fork", "--kill-child", "--mount-proc"]);

@@ -1,6 +1,6 @@
-//! The broker under test: `klamm up` on a YAML of its own, or Apache Kafka as the control.
+//! The server under test: `klamm up` with generated YAML, or Apache Kafka as the control.
 //!
-//! Both keep their data when they are killed, and start again at the same address.
+//! Both keep their data when killed, and restart at the same address.
 
 use std::collections::VecDeque;
 use std::fs;
@@ -22,45 +22,46 @@ use crate::order_scenario::ScenarioServer;
 use crate::process::{Process, wait_until};
 use crate::s3::{OWNER, S3Server};
 
-/// How long a server may take until it answers.
+/// The timeout for a server to start responding.
 const READY_TIMEOUT: Duration = Duration::from_secs(90);
-/// How long a reset may take, once its group has no members.
+/// The timeout for an offset reset, once the group is empty.
 const RESET_TIMEOUT: Duration = Duration::from_secs(30);
 /// An ApiVersions request of version 0: size, key 18, version 0, correlation id 1, client id "e2e".
 const API_VERSIONS: &[u8] = b"\0\0\0\x0d\0\x12\0\0\0\0\0\x01\0\x03e2e";
 
-/// The bucket of a server that has one.
+/// The bucket of a server with tiered storage.
 pub const BUCKET: &str = "tier";
 
 /// A topic that the server must have.
 #[derive(Clone, Debug)]
 pub struct Topic {
-    /// Its name.
+    /// The topic's name.
     pub name: &'static str,
-    /// How many partitions.
+    /// The number of partitions.
     pub partitions: i32,
 }
 
-/// Which server a test is to have.
+/// The configuration of a test server.
 pub struct ServerOptions<'a> {
-    /// Topics that it must have, with a replica on each broker.
+    /// The topics to create, with a replica on each broker.
     pub topics: &'a [Topic],
-    /// Groups that are declared where there is a way to.
+    /// The groups to declare, if the server supports that.
     pub groups: &'a [&'static str],
-    /// How many brokers; Apache Kafka has one.
+    /// The number of brokers, which must be 1 for Apache Kafka.
     pub brokers: u16,
-    /// Where records go within a second, and soon stay alone: a store with the bucket [`BUCKET`]. Only for Klamm.
+    /// An object store with the bucket [`BUCKET`]. Records are uploaded within a second and soon
+    /// deleted locally. Klamm only.
     pub store: Option<&'a S3Server>,
 }
 
-/// A server process with its folder: one broker, or several on ports that follow each other.
+/// A server process and its directory: one broker, or several on consecutive ports.
 pub struct Server {
     dir: TempDir,
     port: u16,
     brokers: u16,
     topics: Vec<Topic>,
     groups: Vec<&'static str>,
-    /// That of its store.
+    /// The endpoint of the object store.
     endpoint: Option<String>,
     launch: LaunchTarget,
     process: Option<Process>,
@@ -71,21 +72,21 @@ enum LaunchTarget {
     Kafka { tools: Kafka, controller_port: u16 },
 }
 
-/// Where the `klamm` binary is: `$KLAMM_BIN`, or built now beside this test.
+/// Returns the `klamm` binary: `$KLAMM_BIN`, or a fresh build in this test's target directory.
 ///
 /// # Errors
-/// When it cannot be built.
+/// If the build fails.
 pub fn klamm_binary() -> Result<PathBuf> {
     if let Some(binary) = std::env::var_os("KLAMM_BIN") {
         return Ok(binary.into());
     }
-    // target/debug/deps/clients-0123 or target/debug/record-frames → target
+    // Find `target` from `target/debug/deps/clients-0123` or `target/debug/record-frames`.
     let executable = std::env::current_exe()?;
     let dir = executable.parent().context("a program lies in a folder")?;
     let profile = if dir.ends_with("deps") { dir.parent() } else { Some(dir) };
     let profile = profile.context("a test lies in target/debug/deps")?;
     let target = profile.parent().context("target/debug has a parent")?;
-    // As `cargo xtask test build` does it, so that it is not built twice with other features.
+    // Match `cargo xtask test build`, to avoid a second build with other features.
     let mut cargo = Command::new("cargo");
     cargo
         .args(["build", "--quiet", "--workspace", "--bins", "--examples", "--target-dir"])
@@ -94,23 +95,23 @@ pub fn klamm_binary() -> Result<PathBuf> {
     Ok(profile.join("klamm"))
 }
 
-/// Whether the stories run against Apache Kafka instead.
+/// Whether the tests run against Apache Kafka as the control.
 pub fn is_control() -> bool {
     std::env::var("KLAMM_E2E_SERVER").is_ok_and(|server| server == "kafka")
 }
 
-/// A port that was free a moment ago.
+/// Returns a port that was free a moment ago.
 ///
 /// # Errors
-/// When there is none.
+/// If no port is free.
 pub fn free_port() -> Result<u16> {
     free_ports(1)
 }
 
-/// The first of `count` ports in a row that were free a moment ago. None of them is handed out by the system:
-/// a client's connection could take it as its own while a broker that was killed is away.
+/// Returns the first of `count` consecutive ports that were free a moment ago. They are outside the
+/// ephemeral range, so that no client connection takes one while a killed broker is down.
 fn free_ports(count: u16) -> Result<u16> {
-    // Others look for ports at the same time.
+    // Start at a varying position, because other tests search concurrently.
     let nanos = SystemTime::now().duration_since(UNIX_EPOCH)?.subsec_nanos();
     let skipped = usize::try_from((nanos / 1000).wrapping_add(std::process::id() * 7919) % 9000)?;
     let ports = (10_000..19_000).cycle().skip(skipped).take(9000);
@@ -131,10 +132,10 @@ fn reserve(port: u16) -> bool {
 }
 
 impl Server {
-    /// Starts a server of one broker with these topics.
+    /// Starts a single broker with these topics.
     ///
     /// # Errors
-    /// When it does not answer in time.
+    /// If the server does not respond in time.
     pub fn start(topics: &[Topic]) -> Result<Self> {
         Self::launch(&ServerOptions { topics, groups: &[], brokers: 1, store: None })
     }
@@ -142,7 +143,7 @@ impl Server {
     /// Starts a server.
     ///
     /// # Errors
-    /// When it does not answer in time.
+    /// If the server does not respond in time.
     pub fn launch(options: &ServerOptions<'_>) -> Result<Self> {
         let dir = tempfile::Builder::new().prefix("klamm-e2e-").tempdir()?;
         let launch = if is_control() {
@@ -164,61 +165,60 @@ impl Server {
         Ok(server)
     }
 
-    /// `host:port` of each broker for clients, separated by commas.
+    /// Returns the comma-separated `host:port` of all brokers.
     pub fn address(&self) -> String {
         let addresses =
             (self.port..self.port + self.brokers).map(|port| format!("127.0.0.1:{port}"));
         addresses.collect::<Vec<_>>().join(",")
     }
 
-    /// Where its data is.
+    /// Returns the data directory.
     pub fn data_dir(&self) -> PathBuf {
         self.dir.path().join("data")
     }
 
-    /// What it said last.
+    /// Returns the server's most recent output.
     pub fn recent_output(&self) -> String {
         self.process.as_ref().map(Process::recent_output).unwrap_or_default()
     }
 
-    /// Kills it (SIGKILL).
+    /// Kills the server with SIGKILL.
     ///
     /// # Errors
-    /// When it does not run.
+    /// If the server is not running.
     pub fn kill(&mut self) -> Result<()> {
         let mut process = self.process.take().context("the server does not run")?;
         ensure!(process.is_running()?, "the server ended by itself\n{}", process.recent_output());
         process.kill().map(drop)
     }
 
-    /// Stops it (SIGTERM).
+    /// Stops the server with SIGTERM.
     ///
     /// # Errors
-    /// When it does not stop, or not cleanly.
+    /// If the server does not stop cleanly.
     pub fn stop(&mut self) -> Result<()> {
         let mut process = self.process.take().context("the server does not run")?;
         let status = process.stop()?;
-        // Java ends with 143 when it was asked to.
+        // The JVM exits with 143 on SIGTERM.
         let is_clean = status.success() || is_control();
         ensure!(is_clean, "the server ended with {status}\n{}", process.recent_output());
         Ok(())
     }
 
-    /// Starts it again, at the same address and with the same data. Gives how long it took until it
-    /// answered.
+    /// Starts the server with the same address and data. Returns the time until it responded.
     ///
     /// # Errors
-    /// When it does not answer in time.
+    /// If the server does not respond in time.
     pub fn restart(&mut self) -> Result<Duration> {
         let started_at = Instant::now();
         self.process = Some(launch::start("server", &mut self.command(), || responds(self.port))?);
         Ok(started_at.elapsed())
     }
 
-    /// A hand that does things to its brokers meanwhile.
+    /// Returns a handle that runs `klamm` commands against this server.
     ///
     /// # Errors
-    /// When it is the control.
+    /// If the server is Apache Kafka.
     pub fn cli(&self) -> Result<KlammCli> {
         let LaunchTarget::Klamm { binary } = &self.launch else {
             bail!("the control has no klamm")
@@ -226,10 +226,10 @@ impl Server {
         Ok(KlammCli { binary: binary.clone(), address: self.address(), data_dir: self.data_dir() })
     }
 
-    /// Runs `klamm` with these arguments against this server; gives its output.
+    /// Runs `klamm` against this server and returns its output.
     ///
     /// # Errors
-    /// When it fails.
+    /// If the command fails.
     pub fn klamm(&self, arguments: &[&str]) -> Result<String> {
         self.cli()?.klamm(arguments)
     }
@@ -239,7 +239,7 @@ impl Server {
         let data_dir = data_dir.to_str().context("the folder's path is not UTF-8")?;
         let output = self.klamm(&["get", "groups", group, "--data-dir", data_dir, "-o", "json"])?;
         let output: Value = serde_json::from_str(&output).with_context(|| output.clone())?;
-        // One resource, or a list of one.
+        // The output is a resource or a list with one resource.
         let resource = output.get("items").and_then(|items| items.get(0)).or_else(|| output.get(0));
         Ok(resource.unwrap_or(&output)["status"].clone())
     }
@@ -248,7 +248,8 @@ impl Server {
         self.dir.path().join("resources.yaml")
     }
 
-    /// What a person would write down for this story; `rewound` is a group with a reset.
+    /// Returns the resources for the scenario. `reset_group` names a group that gets an offset
+    /// reset.
     fn yaml(&self, reset_group: Option<&str>) -> String {
         let head = |kind: &str, name: &str| {
             format!(
@@ -326,7 +327,7 @@ impl Server {
                 let first = format!("127.0.0.1:{}", self.port);
                 command.args(["--listen", &first, "--http", "off"]);
                 command.current_dir(self.dir.path());
-                // Requests cross from shard to shard, on a small machine as well.
+                // Make requests cross shards, even on a small machine.
                 command.env("KLAMM_SHARDS", "2");
                 command.envs([("AWS_ACCESS_KEY_ID", OWNER.0), ("AWS_SECRET_ACCESS_KEY", OWNER.1)]);
                 command
@@ -346,7 +347,7 @@ impl Server {
     fn create_topics(&self) -> Result<()> {
         for Topic { name, partitions } in &self.topics {
             match &self.launch {
-                // Declared in the YAML: they come by themselves.
+                // The topics are declared in the YAML, so only wait for them.
                 LaunchTarget::Klamm { .. } => {
                     let description = format!("topic {name} exists");
                     let describe = ["topic", "describe", name];
@@ -410,7 +411,7 @@ impl ScenarioServer for Server {
         Ok(Some(format!("{} partitions", status["lastReset"]["partitions"])))
     }
 
-    /// Looks after the bucket as a person would, too: nothing there may be damaged, or for nobody.
+    /// Also checks that the bucket has no corrupt or orphaned objects.
     fn wait_until_tiered(&self, topic: &str, records: u64) -> Result<()> {
         if self.endpoint.is_none() {
             return Ok(());
@@ -429,7 +430,7 @@ impl ScenarioServer for Server {
     }
 }
 
-/// Runs `klamm` against a server.
+/// Runs `klamm` commands against a server.
 pub struct KlammCli {
     binary: PathBuf,
     address: String,
@@ -437,19 +438,19 @@ pub struct KlammCli {
 }
 
 impl KlammCli {
-    /// With these arguments; gives its output.
+    /// Runs `klamm` and returns its output.
     ///
     /// # Errors
-    /// When it fails.
+    /// If the command fails.
     pub fn klamm(&self, arguments: &[&str]) -> Result<String> {
         let mut command = launch::isolated(&self.binary);
         cache::run(command.args(arguments).args(["--bootstrap", &self.address]))
     }
 
-    /// `kill`s, `stop`s or `start`s a broker of a `klamm up`.
+    /// Runs `kill`, `stop` or `start` for one broker of `klamm up`.
     ///
     /// # Errors
-    /// When that is refused.
+    /// If the command fails.
     pub fn control_broker(&self, action: &str, id: u16) -> Result<()> {
         let mut command = launch::isolated(&self.binary);
         command.args(["cluster", action, &id.to_string(), "--data-dir"]).arg(&self.data_dir);
@@ -466,7 +467,7 @@ impl KlammCli {
     }
 }
 
-/// Whether whoever listens there answers ApiVersions without an error.
+/// Whether the server on `port` responds to ApiVersions without an error.
 fn responds(port: u16) -> bool {
     let exchange = || -> std::io::Result<[u8; 10]> {
         let mut connection = TcpStream::connect(("127.0.0.1", port))?;

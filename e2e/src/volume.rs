@@ -1,6 +1,6 @@
-//! A small disk for one broker: a file system of its own in a file (loop device), which can be filled.
+//! A small disk for one broker: a file system on a loop device, which a test can fill.
 //!
-//! Only inside of a room (`room.rs`), which unmounts what a killed run left.
+//! It works only inside a sandbox (`sandbox.rs`), which cleans up the mounts of a killed run.
 
 use std::fs::{self, File, OpenOptions};
 use std::io::Write;
@@ -12,22 +12,22 @@ use anyhow::{Context, Result, bail, ensure};
 use crate::cache::run;
 use crate::sandbox;
 
-/// What it needs beside root.
+/// The tools needed, in addition to root privileges.
 pub const TOOLS: &[&str] = &["mkfs.ext4", "losetup", "fallocate", "df"];
-/// Only what is written takes room on the disk below.
+/// The size of the image, which is a sparse file.
 const BYTES: u64 = 512 << 20;
 const FILLER: &str = "filler";
 
-/// The disk, unmounted when dropped.
+/// A mounted disk, unmounted when dropped.
 pub struct Volume {
     mount_point: PathBuf,
 }
 
 impl Volume {
-    /// Makes one at `at`, which must not be there yet.
+    /// Creates and mounts a disk at `mount_point`, which must not exist yet.
     ///
     /// # Errors
-    /// Outside of a room, or when the system refuses.
+    /// Outside a sandbox, or if a system command fails.
     pub fn mount(mount_point: &Path) -> Result<Self> {
         ensure!(sandbox::is_inside(), "a disk is mounted inside of a room only");
         let image = mount_point.with_extension("image");
@@ -38,22 +38,22 @@ impl Volume {
         Ok(Self { mount_point: mount_point.to_owned() })
     }
 
-    /// A folder on it for a broker's data.
+    /// Returns the directory for a broker's data.
     pub fn data_dir(&self) -> PathBuf {
         self.mount_point.join("data")
     }
 
-    /// Takes all the room that is left.
+    /// Uses up all free space.
     ///
     /// # Errors
-    /// When that cannot be done.
+    /// If the disk cannot be filled.
     pub fn fill(&self) -> Result<()> {
         let filler = self.mount_point.join(FILLER);
         let available =
             run(Command::new("df").args(["--output=avail", "-B1"]).arg(&self.mount_point))?;
         let available = available.lines().last().context("df says nothing")?.trim().to_owned();
         if available != "0" {
-            // What is left meanwhile may be less than it was.
+            // This may fail if the free space has shrunk since `df` ran.
             let _ = run(Command::new("fallocate").args(["-l", &available]).arg(&filler));
         }
         let mut file = OpenOptions::new().create(true).append(true).open(&filler)?;
@@ -66,10 +66,10 @@ impl Volume {
         bail!("{} does not fill up", self.mount_point.display())
     }
 
-    /// Gives the room back.
+    /// Frees the space that [`Self::fill`] used.
     ///
     /// # Errors
-    /// When that cannot be done.
+    /// If the filler file cannot be removed.
     pub fn free(&self) -> Result<()> {
         Ok(fs::remove_file(self.mount_point.join(FILLER))?)
     }
@@ -77,7 +77,7 @@ impl Volume {
 
 impl Drop for Volume {
     fn drop(&mut self) {
-        // Otherwise it goes with the room.
+        // If this fails, the mount disappears with the sandbox.
         let _ = Command::new("umount").arg(&self.mount_point).status();
     }
 }

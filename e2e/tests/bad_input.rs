@@ -1,5 +1,5 @@
-//! What a person, a disk or a neighbour gets wrong: a clear message with the place and a hint, and
-//! nothing lost.
+//! Invalid input, disk faults and resource conflicts must give a clear error with a location and a
+//! hint, and lose no data.
 
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on has failed")]
 #![allow(
@@ -21,15 +21,15 @@ use e2e::process::{Process, wait_until};
 use e2e::server::{free_port, klamm_binary};
 
 const TIMEOUT: Duration = Duration::from_secs(30);
-/// How long a single command may take, in seconds.
+/// The timeout for a single command, in seconds.
 const COMMAND_TIMEOUT_S: &str = "10";
 const CLUSTER: &str = "apiVersion: klamm.io/v1alpha1\nkind: Cluster\nmetadata: {name: shop}\n";
 const TOPIC: &str = "---\napiVersion: klamm.io/v1alpha1\nkind: Topic\nmetadata: {name: orders}\n";
 const SMALL_SPEC: &str = "spec: {replicas: 1, storage: {size: 1Gi}}\n";
-/// How long the one line of a batch's value is, about.
+/// The approximate size of a record's value.
 const VALUE_BYTES: usize = 500;
 
-/// A person at a terminal, with a folder of their own.
+/// A temporary working directory and a port for running `klamm`.
 struct Fixture {
     dir: tempfile::TempDir,
     klamm: PathBuf,
@@ -69,7 +69,7 @@ impl Fixture {
         Process::start("klamm up", &mut command, |_| None).unwrap()
     }
 
-    /// Starts, and waits until the topic is there.
+    /// Starts `klamm up` and waits until the topic exists.
     fn up_and_ready(&self, data_dir: &str) -> Process {
         let process = self.up(data_dir);
         let ready = wait_until("the topic is there", TIMEOUT, || {
@@ -83,29 +83,31 @@ impl Fixture {
         format!("127.0.0.1:{}", self.port)
     }
 
-    /// Runs a command against the broker: whether it succeeded, and all that it said.
+    /// Runs a command against the broker. Returns whether it succeeded, and all its output.
     fn run(&self, arguments: &[&str], input: &str) -> (bool, String) {
-        // A producer tries for two minutes; nobody here waits for that long.
+        // A producer retries for two minutes, which is too long for these tests.
         let mut command = self.command_for("timeout");
         command.args(["--signal=KILL", COMMAND_TIMEOUT_S]).arg(&self.klamm);
         command.args(arguments).args(["--bootstrap", &self.address(), "--timeout", "3s"]);
         command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
         let mut child = command.spawn().unwrap();
-        // It may end without having read all.
+        // The command may exit without reading all its input.
         let _ = child.stdin.take().unwrap().write_all(input.as_bytes());
         let output = child.wait_with_output().unwrap();
         let combined = [output.stdout, output.stderr].concat();
         (output.status.success(), String::from_utf8_lossy(&combined).into_owned())
     }
 
-    /// Sends `count` numbered records to partition 1; whether all were acknowledged.
+    /// Sends `count` numbered records to partition 1. Returns whether all were acknowledged, and
+    /// the output.
     fn produce(&self, from: usize, count: usize) -> (bool, String) {
         let filler = "x".repeat(VALUE_BYTES);
         let lines: String = (from..from + count).map(|n| format!("{n:06} {filler}\n")).collect();
         self.run(&["produce", "orders", "--partition", "1"], &lines)
     }
 
-    /// The numbers of the records in partition 1, in their order.
+    /// Consumes partition 1. Returns whether that succeeded, the record numbers in order, and the
+    /// output.
     fn consume(&self) -> (bool, Vec<usize>, String) {
         let all = ["consume", "orders", "--partition", "1", "--from", "beginning", "--exit-at-end"];
         let (succeeded, output) = self.run(&all, "");
@@ -113,7 +115,7 @@ impl Fixture {
         (succeeded, output.lines().filter_map(number).collect(), output)
     }
 
-    /// What `klamm up` says before it ends by itself, with a failure.
+    /// Runs `klamm up`, which must exit with an error, and returns its output.
     fn up_expecting_failure(&self, data_dir: &str) -> String {
         let mut process = self.up(data_dir);
         let status = process.wait(TIMEOUT).unwrap();
@@ -122,7 +124,7 @@ impl Fixture {
     }
 }
 
-/// Waits until a running `klamm up` says all of this.
+/// Waits until the output of a running `klamm up` contains all of `expected`.
 fn wait_for_output(process: &Process, expected: &[&str]) {
     let result = wait_until("it says so", TIMEOUT, || {
         let output = process.recent_output();
@@ -235,7 +237,7 @@ fn corrupt_index_is_rebuilt_without_data_loss() {
     let mut up = fixture.up_and_ready("data");
     assert_eq!(fixture.consume().1, (0..2000).collect::<Vec<_>>());
     up.kill().unwrap();
-    // And after a crash.
+    // The index is also rebuilt after a crash.
     fs::write(&index, b"half").unwrap();
     let mut up = fixture.up_and_ready("data");
     assert_eq!(fixture.consume().1, (0..2000).collect::<Vec<_>>());
@@ -254,7 +256,7 @@ fn corrupt_batch_is_reported_and_never_served() {
     let log = fixture.path("data/orders-1/00000000000000000000.log");
     let before = fs::metadata(&log).unwrap().len();
     let mut file = OpenOptions::new().write(true).open(&log).unwrap();
-    // Within the value of a record, far from any header.
+    // Corrupt a record's value, far from any header.
     file.seek(SeekFrom::Start(before / 2 + 1000)).unwrap();
     file.write_all(b"rotten").unwrap();
     assert_contains(&doctor(&fixture, "data/orders-1"), &["isvalid: false"]);
@@ -291,14 +293,14 @@ fn full_disk_rejects_records_without_data_loss() {
     let (_, read, output) = fixture.consume();
     assert!(is_prefix(&read), "{acked} were acknowledged, {} read: {output}", read.len());
     up.kill().unwrap();
-    // Whatever room the last write did not need.
+    // Use up the space that the last write left.
     let filler = fs::write(disk.mount_point.join("filler"), vec![1; 6 << 20]);
     assert_eq!(filler.unwrap_err().kind(), ErrorKind::StorageFull);
     let mut up = fixture.up_and_ready("disk/data");
     let (_, read, output) = fixture.consume();
     assert!(is_prefix(&read), "after a kill: {acked}, {} read: {output}", read.len());
     wait_for_output(&up, &["cannot write disk/data/status.json"]);
-    // Room again: it goes on by itself.
+    // With free space, the broker recovers by itself.
     disk.remount("size=64m");
     let result = wait_until("records are taken again", TIMEOUT, || {
         Ok(fixture.produce(0, 1).0.then_some(()))
@@ -318,7 +320,7 @@ fn unwritable_log_stops_klamm_up_with_an_error() {
     fixture.write(SMALL_SPEC, "partitions: 4, config: {segment.bytes: '1048576'}");
     let mut up = fixture.up_and_ready("data");
     assert!(fixture.produce(0, 500).0);
-    // The next segment has no folder.
+    // Remove the directory, so that the next segment cannot be created.
     fs::remove_dir_all(fixture.path("data/orders-1")).unwrap();
     let was_rejected = (0..20).any(|_| !fixture.produce(0, 500).0);
     assert!(was_rejected, "5 MB were written to nowhere");
@@ -330,20 +332,20 @@ fn unwritable_log_stops_klamm_up_with_an_error() {
     );
 }
 
-/// What `klamm doctor log` says of a folder with something wrong in it.
+/// Returns the output of `klamm doctor log` for a directory with a problem.
 fn doctor(fixture: &Fixture, dir: &str) -> String {
     let output = fixture.command().args(["doctor", "log", dir, "--problems"]).output().unwrap();
     assert_eq!(output.status.code(), Some(1), "doctor finds nothing");
     String::from_utf8_lossy(&output.stdout).into_owned()
 }
 
-/// A file system of its own, as small as we want it. Needs to be root, or sudo without a password.
+/// A small tmpfs. Mounting it needs root privileges.
 struct SmallDisk {
     mount_point: PathBuf,
 }
 
 impl SmallDisk {
-    /// `None`, with a message, where that may not be done.
+    /// Mounts the disk. Prints a message and returns `None` if that is not permitted.
     fn mount(mount_point: &Path, size: &str) -> Option<Self> {
         fs::create_dir(mount_point).unwrap();
         let mount_point = mount_point.to_owned();

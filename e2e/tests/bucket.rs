@@ -1,5 +1,5 @@
-//! A real S3 server keeps the promises of a bucket, what is set up wrongly is told with its remedy, and what networks
-//! and overloaded stores do has an honest answer. Clients cannot tell that old records come from there.
+//! Tests of the bucket client against a real S3 server: the bucket contract, error messages with
+//! remedies, behaviour under network and server faults, and transparent reads of tiered records.
 
 #![allow(
     clippy::unwrap_used,
@@ -34,7 +34,7 @@ fn path_string(path: &Path) -> String {
     path.to_str().unwrap().to_owned()
 }
 
-/// What brokers with these settings make of it.
+/// Opens the bucket as a broker with these settings would.
 async fn open(settings: &[(&str, &str)]) -> Arc<dyn Bucket> {
     let pairs = settings.iter().map(|(key, value)| ((*key).to_owned(), (*value).to_owned()));
     let settings = Settings::resolve(pairs.collect::<Properties>()).unwrap();
@@ -164,7 +164,7 @@ fn store_faults_are_retried_and_never_misinterpreted() {
     let server = S3Server::start(&["tier"], false).unwrap();
     let proxy = Proxy::start(Ipv4Addr::LOCALHOST.into(), server.address()).unwrap();
     let keys = path_string(&server.write_credentials("keys", OWNER).unwrap());
-    // The next requests whose first line has this in it suffer this.
+    // Injects a fault into the next `count` requests whose request line contains `pattern`.
     let inject_next = |count: usize, pattern: &'static str, fault: Fault| {
         let mut remaining = count;
         proxy.inject(move |line| {
@@ -182,7 +182,7 @@ fn store_faults_are_retried_and_never_misinterpreted() {
         ])
         .await;
 
-        // What may be done twice is tried again, but not for ever.
+        // Idempotent requests are retried, but not forever.
         inject_next(2, "PUT", Fault::Status(503));
         bucket.put("a", bytes("one"), Condition::None).await.unwrap();
         inject_next(1, "PUT", Fault::LostResponse);
@@ -191,24 +191,24 @@ fn store_faults_are_retried_and_never_misinterpreted() {
         let unavailable = bucket.get("a").await;
         assert!(matches!(unavailable, Err(BucketError::Unavailable(_))), "{unavailable:?}");
 
-        // Half an answer is none.
+        // A truncated response is never returned as data.
         inject_next(1, "GET", Fault::TruncatedResponse);
         let truncated = bucket.get("a").await;
         assert!(truncated.is_err() || truncated.unwrap().bytes == bytes("two"));
         assert_eq!(bucket.get("a").await.unwrap().bytes, bytes("two"));
 
-        // A conditional write that may have happened is not one that came too late.
+        // A conditional write with an unknown outcome is not reported as a conflict.
         inject_next(1, "PUT", Fault::LostResponse);
         let lost = bucket.put("b", bytes("mine"), Condition::Absent).await;
         assert!(matches!(lost, Err(BucketError::Unavailable(_))), "{lost:?}");
         assert_eq!(bucket.get("b").await.unwrap().bytes, bytes("mine"));
 
-        // A store that refuses conditions is as one that passes over them.
+        // A store that rejects conditions is treated like one that ignores them.
         inject_next(1, "PUT", Fault::Status(501));
         bucket.put("b", bytes("yours"), Condition::Absent).await.unwrap();
         assert_eq!(bucket.get("b").await.unwrap().bytes, bytes("yours"));
 
-        // A large object is whole although nobody said so.
+        // A multipart upload completes even if responses are lost.
         let part = Bytes::from(vec![7; PART_BYTES_MIN]);
         let mut upload = bucket.upload("c");
         inject_next(1, "partNumber=1", Fault::LostResponse);
@@ -217,7 +217,7 @@ fn store_faults_are_retried_and_never_misinterpreted() {
         upload.finish(bytes("end")).await.unwrap();
         assert!(bucket.get("c").await.unwrap().bytes == [&part[..], b"end"].concat());
 
-        // A list may be old.
+        // A list may be stale.
         inject_next(0, "", Fault::StaleList);
         let before = bucket.list("", None, 10).await.unwrap();
         bucket.put("d", bytes("x"), Condition::None).await.unwrap();
@@ -238,7 +238,7 @@ fn store_faults_are_retried_and_never_misinterpreted() {
             Err(BucketError::Conflict(_))
         ));
 
-        // Who does not wait any more does not hold up others.
+        // A cancelled request does not block later ones.
         inject_next(1, "GET", Fault::Slow(Duration::from_secs(5)));
         let started_at = Instant::now();
         let result = tokio::time::timeout(Duration::from_millis(300), bucket.get("a")).await;
@@ -248,7 +248,7 @@ fn store_faults_are_retried_and_never_misinterpreted() {
     });
 }
 
-/// By `klamm up`, whose topics keep a byte on disk.
+/// Uses `klamm up` with a local retention of one byte.
 #[test]
 fn order_scenario_passes_with_its_records_in_a_bucket() {
     for library in [Library::Java, Library::Python, Library::FranzGo] {

@@ -1,5 +1,5 @@
-//! The order story in six clients, each against a server of its own: one broker, and three that are killed
-//! one after another. And what people do with a client to administer a cluster.
+//! Runs the order scenario with six clients, each on its own server: one broker, and three that are
+//! killed in turn. Also tests the admin client and schema serializers.
 
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on has failed")]
 

@@ -1,9 +1,9 @@
-//! Three brokers, three replicas, two of which must have what is acknowledged; a real client sends to twelve
-//! partitions without a pause while brokers are killed and stopped one after another. Nothing
-//! acknowledged is lost, doubled or reordered, and the gap in the acknowledgements is told.
+//! Three brokers with three replicas and `min.insync.replicas=2` are killed and stopped in turn,
+//! while a real client produces continuously to twelve partitions. No acknowledged record may be
+//! lost, duplicated or reordered. The gaps in acknowledgements are printed.
 //!
-//! `KLAMM_E2E_KILLS` says how often (3 by default). The client is franz-go with `MetadataMinAge` and
-//! `RetryBackoff` of 50 ms, everything else by default.
+//! `KLAMM_E2E_KILLS` sets the number of failures (default 3). The client is franz-go with default
+//! settings, except `MetadataMinAge` and `RetryBackoff` of 50 ms.
 
 #![allow(
     clippy::disallowed_methods,
@@ -27,7 +27,7 @@ use e2e::process::wait_until;
 const TOPIC: &str = "order-placed";
 const PARTITIONS: i32 = 12;
 const TIMEOUT: Duration = Duration::from_secs(60);
-/// How long the load runs before a broker goes, and after it.
+/// How long the load runs before and after each failure.
 const LOAD_TIME: Duration = Duration::from_secs(2);
 
 #[derive(Clone, Copy, Debug)]
@@ -36,8 +36,8 @@ enum StopKind {
     Stopped,
 }
 
-/// The longest time after `from` in which one of `partitions` acknowledged nothing; `None` until all
-/// of them have acknowledged something a second later.
+/// Returns the longest gap in the acknowledgements of `partitions` after `from`, or `None` until
+/// each has one that is over a second after `from`.
 fn gap(load: &Load, from: Instant, partitions: &BTreeSet<i32>) -> Option<Duration> {
     load.producer().with_events(|events| {
         let mut last: BTreeMap<i32, Instant> = partitions.iter().map(|id| (*id, from)).collect();
@@ -68,7 +68,7 @@ fn no_acknowledged_record_is_lost_across_broker_restarts() -> Result<()> {
     cluster.create_topic(TOPIC, PARTITIONS)?;
     cluster.wait_until_in_sync(TOPIC)?;
     let program = Library::FranzGo.build()?;
-    // Without a key: the client picks partitions, all of them over time.
+    // The records have no key, so the client reaches all partitions over time.
     let mut load = Load::start(program, &cluster.bootstrap(), TOPIC, Order::page_view)?;
     load.send_for(LOAD_TIME)?;
     let mut gaps = Vec::new();
@@ -120,7 +120,7 @@ fn unregistered_broker_resets_connections() -> Result<()> {
     for id in cluster.ids() {
         cluster.kill(id)?;
     }
-    // Alone it cannot register.
+    // Without a quorum, the broker cannot register.
     cluster.start_broker(1)?;
     let error_kind = wait_until("its listener is open", TIMEOUT, || {
         let result = cluster.partition_states(1, TOPIC);
@@ -128,9 +128,9 @@ fn unregistered_broker_resets_connections() -> Result<()> {
         let kind = error.downcast_ref::<std::io::Error>().map(std::io::Error::kind);
         Ok(kind.filter(|kind| *kind != ErrorKind::ConnectionRefused))
     })?;
-    // At an end in order, franz-go would not try again.
+    // franz-go would not retry after an orderly close.
     ensure!(error_kind == ErrorKind::ConnectionReset, "{error_kind:?}");
-    // It can be stopped all the same.
+    // The unregistered broker can still be stopped cleanly.
     cluster.terminate(1)?;
     cluster.wait_for_exit(1)
 }

@@ -1,4 +1,4 @@
-//! Kafka's own `kafka-features` against Klamm: what it shows, and what it may change.
+//! Runs Kafka's `kafka-features` tool against Klamm to describe and change feature levels.
 
 use anyhow::{Result, ensure};
 use e2e::kafka::Kafka;
@@ -18,7 +18,7 @@ impl Tool<'_> {
         self.kafka.run_tool("org.apache.kafka.tools.FeatureCommand", &arguments)
     }
 
-    /// The line about our feature.
+    /// Returns the line of `describe` for Klamm's feature.
     fn finalized(&self) -> Result<String> {
         let output = self.run("describe")?;
         let line = output.lines().find(|line| line.contains(FEATURE)).map(str::to_owned);

@@ -1,4 +1,5 @@
-//! Apache Kafka's own tools against three brokers: topics, reassignments, elections, the quorum.
+//! Runs Apache Kafka's tools against three brokers: topics, reassignments, elections, the quorum,
+//! share groups, transactions and client metrics.
 
 #![allow(
     clippy::disallowed_methods,
@@ -23,7 +24,7 @@ const QUORUM: &str = "org.apache.kafka.tools.MetadataQuorumCommand";
 const TOPIC: &str = "order-placed";
 const TIMEOUT: Duration = Duration::from_secs(60);
 
-/// Kafka's tools and who they talk to.
+/// Kafka's tools and the cluster that they run against.
 struct Tools {
     kafka: Kafka,
     cluster: Cluster,
@@ -45,14 +46,14 @@ impl Tools {
         Ok(output)
     }
 
-    /// A file to be named to a tool.
+    /// Writes a file for a tool and returns its path.
     fn file(&self, name: &str, text: &str) -> Result<String> {
         let path = self.scratch.path().join(name);
         fs::write(&path, text)?;
         path.to_str().map(str::to_owned).context("the folder's path is not UTF-8")
     }
 
-    /// What `kafka-topics --describe` says of each partition: its fields by their names.
+    /// Returns the partitions that `kafka-topics --describe` lists.
     fn describe_partitions(&self) -> Result<Vec<PartitionDescription>> {
         let output = self.run(TOPICS, &["--describe", "--topic", TOPIC])?;
         let lines = output.lines().filter(|line| line.contains("\tPartition: "));
@@ -62,7 +63,7 @@ impl Tools {
     }
 }
 
-/// A line of `kafka-topics --describe`.
+/// A partition line of `kafka-topics --describe`.
 #[derive(Debug, PartialEq, Eq)]
 struct PartitionDescription {
     leader: String,

@@ -1,8 +1,8 @@
-//! A real client sends with idempotence and acks=all while the server is killed, again and again:
-//! nothing that was acknowledged is lost, duplicated or reordered.
+//! A real client produces with idempotence and `acks=all` while the server is killed repeatedly. No
+//! acknowledged record may be lost, duplicated or reordered.
 //!
-//! `KLAMM_E2E_KILLS` says how often (8 by default), `KLAMM_E2E_CLIENT` who sends (`java`, `franz-go` or
-//! `python`).
+//! `KLAMM_E2E_KILLS` sets the number of kills (default 8), and `KLAMM_E2E_CLIENT` the client
+//! (`java`, `franz-go` or `python`).
 
 #![allow(
     clippy::disallowed_methods,
@@ -21,7 +21,7 @@ use e2e::process::wait_until;
 use e2e::server::{Server, Topic};
 
 const TOPIC: Topic = Topic { name: "order-placed", partitions: 6 };
-/// What the first acknowledgement after a start may take.
+/// The timeout for the first acknowledgement after a start.
 const TIMEOUT: Duration = Duration::from_secs(120);
 
 #[test]
@@ -39,7 +39,7 @@ fn run_with_kills(library: Library, kills: usize) -> Result<()> {
     let program = library.build()?;
     let mut server = Server::start(&[TOPIC])?;
     let yesterday = Order::yesterday_ms();
-    // Each key's orders are one sequence; so are each partition's, in the order of sending.
+    // The records of each key, and so of each partition, form a sequence in send order.
     let make_order = move |n| Order::placed(n, 768, yesterday);
     let mut load = Load::start(program, &server.address(), TOPIC.name, make_order)?;
     wait_until("the first order is acknowledged", TIMEOUT, || {
@@ -49,13 +49,13 @@ fn run_with_kills(library: Library, kills: usize) -> Result<()> {
     let mut restart_times = Vec::new();
     for kill in 0..kills {
         let acked = load.producer().with_events(<[_]>::len);
-        // Anywhere between the first request and the rhythm of the background flusher.
+        // Vary the time of the kill between the first request and the background flush interval.
         load.send_for(Duration::from_millis(100 + (kill as u64 * 373) % 1400))?;
         server.kill()?;
         load.send_for(Duration::from_millis((kill as u64 * 59) % 300))?;
         restart_times.push(server.restart().with_context(|| format!("start after kill {kill}"))?);
         println!("kill {}: {} sent, {acked} acknowledged", kill + 1, load.sent());
-        // A kill counts when the load was alive again before it.
+        // The next kill is meaningful only after the load has resumed.
         let result = wait_until("an order is acknowledged again", TIMEOUT, || {
             load.send_burst()?;
             Ok(load.producer().with_events(|events| (events.len() > acked).then_some(())))
@@ -64,7 +64,8 @@ fn run_with_kills(library: Library, kills: usize) -> Result<()> {
             format!("{}{}", load.producer().recent_output(), server.recent_output())
         })?;
     }
-    // Who starts again says "not yet", never "no such topic": clients would make it anew, or give up.
+    // A restarting broker must never report an unknown topic, because clients would recreate it or
+    // give up.
     let producer_output = load.producer().recent_output();
     ensure!(!producer_output.contains("UNKNOWN_TOPIC"), "{producer_output}");
     let summary = load.finish().with_context(|| server.recent_output())?;

@@ -14,7 +14,7 @@ use e2e::cluster::{Cluster, ClusterSpec, Product};
 use e2e::process::wait_until;
 use e2e::sandbox::Sandbox;
 
-/// One broker, started by a shell that first runs `setup`.
+/// Starts one broker from a shell that first runs `setup`.
 fn start_after(setup: &str, settings: &[&str]) -> Result<Cluster> {
     let prefix = ["sh", "-c", &format!("{setup} && exec \"$@\""), "sh"].map(Into::into).into();
     let settings = settings.iter().map(ToString::to_string).collect();

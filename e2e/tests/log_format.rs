@@ -1,4 +1,5 @@
-//! Kafka's own tool reads our logs, and we read Kafka's: codecs, idempotent and transactional producers.
+//! Tests that Kafka's `DumpLogSegments` reads Klamm's logs and that Klamm reads Kafka's, with all
+//! codecs and with idempotent and transactional producers.
 
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on has failed")]
 
@@ -38,7 +39,8 @@ fn append(log: &mut PartitionLog, batch: &BatchBuilder) {
     log.advance_high_watermark(log.state().end());
 }
 
-/// All codecs, an idempotent producer, an aborted and a committed transaction, over several segments.
+/// Writes several segments with all codecs, an idempotent producer, and aborted and committed
+/// transactions.
 fn fill(log: &mut PartitionLog) {
     let mut sequence = 0;
     for round in 0..60i64 {
@@ -160,7 +162,7 @@ fn produce(kafka: &Kafka, address: &str, codec: Codec) {
     assert!(!output.contains("xception"), "{output}");
 }
 
-/// Everything in the log: how many records there are, and how many are user records.
+/// Counts the records in the log, excluding control records.
 fn count_records(log: &mut PartitionLog) -> usize {
     let (mut offset, end) = (log.state().start(), log.state().end());
     let mut total = 0;
@@ -284,7 +286,7 @@ fn klamm_and_kafka_open_each_others_logs() {
     assert!(output.contains("was here") && output.contains("1501 messages"), "{output}");
     broker.kill().unwrap();
 
-    // After a crash Kafka leaves space set aside in its indexes, and no marker.
+    // After a crash, Kafka leaves preallocated index files and no clean shutdown marker.
     let (_, mut log) = open(&data, &partition, topic_id.unwrap());
     assert_eq!(count_records(&mut log), 1501);
 }

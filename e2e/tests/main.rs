@@ -1,4 +1,4 @@
-//! Real processes and real clients. The tests share one executable, because each one costs a link.
+//! Tests with real processes and real clients. They share one executable, to save link time.
 
 mod bad_input;
 mod bucket;

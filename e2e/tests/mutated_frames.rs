@@ -1,7 +1,7 @@
-//! Frames that no client would send, over real connections to a real broker: it lives on, keeps its
-//! memory, and serves who comes next.
+//! Fuzzes a real broker with mutated request frames. The broker must keep running, stay within its
+//! memory bound and serve later clients.
 //!
-//! `KLAMM_E2E_FRAMES` says how many (20,000 by default), `KLAMM_E2E_SEED` which.
+//! `KLAMM_E2E_FRAMES` sets the number of frames (20,000 by default) and `KLAMM_E2E_SEED` the seed.
 
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on has failed")]
 #![allow(
@@ -30,11 +30,12 @@ use wire::{
     FetchRequest, ProduceRequest, Str, Uuid,
 };
 
-/// All as it comes, but that groups gather at once: else most joins would do nothing but wait.
+/// Defaults, except for the initial rebalance delay, with which most JoinGroup requests would only
+/// wait.
 const SETTINGS: [&str; 1] = ["group.initial.rebalance.delay.ms=0"];
-/// How much more memory the broker may ever have taken than when it was ready.
+/// How far the broker's peak memory may exceed its memory at startup.
 const MEMORY_GROWTH_MAX: u64 = 64 << 20;
-/// Of all frames that name an API, so many of a hundred must have been read to the end of their body.
+/// The percentage of each API's frames whose body must be fully decoded.
 const DECODED_PERCENT_MIN: u64 = 30;
 
 #[test]
@@ -67,7 +68,7 @@ fn mutated_frames_do_not_crash_a_broker_or_exhaust_its_memory() -> Result<()> {
     check_partition_limit(&broker)?;
     let peak = broker.memory_bytes("VmHWM")?;
     let mut counts = broker.request_counts()?;
-    // What only brokers ask each other has no frames.
+    // There are no frames for inter-broker APIs.
     counts.retain(|key, _| frames.iter().any(|frame| frame.key == *key));
     println!(
         "{count} frames (seed {seed}) from {} valid ones in {elapsed:.0?}: {} answered, {} ended their \
@@ -92,7 +93,8 @@ fn env_number(variable: &str, default: u64) -> u64 {
     std::env::var(variable).map_or(default, |text| text.parse().unwrap())
 }
 
-/// What ApiVersions tells is what is mutated; but for Produce below 3, which no broker of today reads.
+/// Checks that there is a frame for every version that ApiVersions advertises, except Produce below
+/// v3, which current brokers do not accept.
 fn check_version_coverage(broker: &Broker, frames: &[Frame]) -> Result<()> {
     let covered: BTreeSet<(i16, i16)> =
         frames.iter().map(|frame| (frame.key.number(), frame.version)).collect();
@@ -115,7 +117,7 @@ fn check_version_coverage(broker: &Broker, frames: &[Frame]) -> Result<()> {
     Ok(())
 }
 
-/// Prints a row per API; gives those of which too few were read.
+/// Prints a row per API, and returns the APIs for which too few frames were decoded.
 fn print_table(
     sent: &send::SendStats,
     before: &BTreeMap<ApiKey, RequestCounts>,
@@ -148,7 +150,7 @@ fn print_table(
     undertested
 }
 
-/// 2^31-1 partitions are refused with a reason, at once.
+/// Checks that a request for 2^31-1 partitions is rejected immediately, with an error message.
 fn check_partition_limit(broker: &Broker) -> Result<()> {
     let check_rejected = |code: i16, message: Option<Str>| {
         ensure!(code == ErrorCode::PolicyViolation.number(), "{code} {message:?}");
@@ -176,7 +178,7 @@ fn check_partition_limit(broker: &Broker) -> Result<()> {
     check_rejected(response.error_code, response.error_message)
 }
 
-/// A record is taken, and comes back as it was.
+/// Produces a record and checks that it is fetched unchanged.
 fn check_round_trip(broker: &Broker, topic_id: Uuid, offset: i64) -> Result<()> {
     let value = Bytes::from(format!("order {offset}"));
     let mut batch = BatchBuilder::new(Codec::None);

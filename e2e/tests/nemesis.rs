@@ -1,5 +1,5 @@
-//! A short run of the nemesis, failover trials of two kinds, and losses of power, by the programs behind
-//! `cargo xtask check nemesis`, `cargo xtask check failover` and `cargo xtask check power`.
+//! Short runs of the fault-injection programs behind `cargo xtask check nemesis`,
+//! `cargo xtask check failover` and `cargo xtask check power`.
 
 #![allow(clippy::disallowed_methods, reason = "real processes run in real time")]
 

@@ -1,6 +1,6 @@
-//! Three brokers, each in a rack of its own, under the load of a real client; another one says in which rack it is
-//! (`client.rack`, KIP-392). It reads from the broker there, goes on elsewhere while that broker is away, comes back
-//! to it, and gets every record.
+//! Tests fetching from the closest replica (`client.rack`, KIP-392), with three brokers in separate
+//! racks and real clients. The consumer must read from the broker in its rack, fail over while that
+//! broker is down, return to it, and receive every record.
 
 #![allow(
     clippy::disallowed_methods,
@@ -33,10 +33,10 @@ const LOCAL_BROKER: i32 = 2;
 const MEMBER_TIMEOUTS: Timeouts = Timeouts { session_ms: 30_000, heartbeat_ms: 500 };
 const TIMEOUT: Duration = Duration::from_secs(60);
 const PHASE_DURATION: Duration = Duration::from_secs(2);
-/// A duplicate may come last.
+/// How long to wait for duplicates after the last record.
 const DUPLICATE_WAIT: Duration = Duration::from_millis(500);
 
-/// How many records of each partition came from each broker since.
+/// Counts the records fetched since `since`, by partition and broker.
 fn fetch_counts(consumer: &Process, since: Instant) -> BTreeMap<(i32, i32), usize> {
     let mut counts = BTreeMap::new();
     consumer.with_events(|events| {
@@ -49,7 +49,8 @@ fn fetch_counts(consumer: &Process, since: Instant) -> BTreeMap<(i32, i32), usiz
     counts
 }
 
-/// Sends on until records of every partition came from a broker that is as asked.
+/// Keeps producing until every partition has been fetched from a broker that satisfies
+/// `is_expected`.
 fn wait_for_fetches_from(
     description: &str,
     load: &mut Load,

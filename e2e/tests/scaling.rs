@@ -1,5 +1,6 @@
-//! The number of brokers, of replicas, and a broker's disk change under the load of a real client: it
-//! notices nothing, nothing is lost, and one disruption at a time is allowed.
+//! Tests changing the number of brokers, changing the replication factor and replacing disks, under
+//! load from a real client. The client must see no errors, no record may be lost, and only one
+//! disruption is allowed at a time.
 
 #![allow(
     clippy::disallowed_methods,
@@ -23,7 +24,7 @@ const TOPIC: &str = "order-placed";
 const PARTITIONS: i32 = 12;
 const TIMEOUT: Duration = Duration::from_secs(90);
 
-/// A cluster of three under load, or `None` where there is no client.
+/// Starts three brokers and a background load. Returns `None` if the client is not available.
 fn start_under_load() -> Result<Option<(Cluster, BackgroundLoad)>> {
     if cache::is_skipped("scaling", Library::FranzGo.tools())? {
         return Ok(None);
@@ -55,7 +56,7 @@ fn scale_out_and_in(cluster: &mut Cluster) -> Result<()> {
     let new_brokers = [cluster.add_broker()?, cluster.add_broker()?];
     let all_brokers: BTreeSet<i32> = cluster.ids().into_iter().collect();
     wait_for_voters(cluster, &all_brokers)?;
-    // Every broker gets its share.
+    // Spread the replicas over all five brokers.
     let partitions: Vec<i32> = (0..PARTITIONS).collect();
     for partition in &partitions {
         let replicas = (0..3).map(|next| ((partition + next) % 5 + 1).to_string());
@@ -78,7 +79,7 @@ fn scale_out_and_in(cluster: &mut Cluster) -> Result<()> {
         cluster.klamm(&["cluster", "drain", &broker, "--wait", "--within", "90s"])?;
         cluster.klamm(&["cluster", "lease", "release", &broker, "--holder", "scaling"])?;
         ensure!(cluster.remove_broker()? == id);
-        // It is taken for running until its session ends.
+        // The broker counts as running until its session expires.
         let unregister = ["cluster", "unregister", &broker];
         wait_until("it is forgotten", TIMEOUT, || Ok(cluster.klamm(&unregister).ok().map(drop)))?;
     }
@@ -87,7 +88,7 @@ fn scale_out_and_in(cluster: &mut Cluster) -> Result<()> {
     wait_for_voters(cluster, &cluster.ids().into_iter().collect())
 }
 
-/// Waits until just these vote.
+/// Waits until the quorum's voters are exactly `expected`.
 fn wait_for_voters(cluster: &Cluster, expected: &BTreeSet<i32>) -> Result<()> {
     let current_voters =
         || cluster.voters().map(|voters| voters.into_iter().collect::<BTreeSet<i32>>());
@@ -124,7 +125,7 @@ fn broker_rejoins_with_an_empty_disk() {
 }
 
 fn replace_all_disks(cluster: &mut Cluster) -> Result<()> {
-    // Also the disk of whoever is the active controller, at some time.
+    // One of these brokers is the active controller when its disk is replaced.
     for id in cluster.ids() {
         let check = ["cluster", "restart-check", &id.to_string()];
         wait_until("it may go", TIMEOUT, || Ok(cluster.klamm(&check).ok().map(drop)))?;

@@ -1,17 +1,18 @@
-//! Makes the brokers match the resources: observe, plan, apply, status.
+//! The operator: reconciles brokers with the declared resources.
 //!
-//! Each kind is a room of the same four files. `observe.rs` reads through [`kafka::Admin`] and
-//! [`platform::Platform`] into plain data; `plan.rs` is pure and decides every step; `apply.rs` carries
-//! the steps out one by one, each safe to repeat; `status.rs` is pure and says what a person reads.
+//! Each resource kind has a module with the same four stages. `observe.rs` reads the current state
+//! into plain data, through [`kafka::Admin`] and [`platform::Platform`]. `plan.rs` is pure and
+//! computes the steps. `apply.rs` executes the steps in order; each is idempotent. `status.rs` is
+//! pure and computes the resource's status.
 //!
 //! ```text
-//! Platform::resources ─▶ reconcile/   ─▶ cluster/ | topic/ | consumer_group/
-//!                          observe ─▶ plan ─▶ apply ─▶ status ─▶ Platform::write_status
+//! Platform::resources ─▶ reconcile/ ─▶ cluster/ | topic/ | consumer_group/
+//!                        observe ─▶ plan ─▶ apply ─▶ status ─▶ Platform::write_status
 //! ```
 //!
-//! What it is not: but for [`kubernetes`] it runs no task and owns no clock. `klamm up` and
-//! [`kubernetes::run()`] call [`Reconciler`] when something changed or its time has come. Kubernetes and a
-//! laptop differ only behind [`Platform`].
+//! Except for [`kubernetes`], this crate spawns no tasks and owns no clock. `klamm up` and
+//! [`kubernetes::run()`] call [`Reconciler`] when a resource changes or is due. All differences
+//! between Kubernetes and `klamm up` are behind [`Platform`].
 
 pub mod cluster;
 pub mod consumer_group;

@@ -1,37 +1,39 @@
-//! Time as a value: the operator never asks for it, it is told.
+//! The current time as a value. Reconcilers receive it as an argument and never read a clock.
 
 use std::time::Duration;
 
 use jiff::{Timestamp, Unit};
 
-/// One instant, by both clocks.
+/// One instant, on both the wall clock and the monotonic clock.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Now {
-    /// Wall clock, milliseconds since the Unix epoch: what people see, and what must outlive a restart.
+    /// Wall-clock time in milliseconds since the Unix epoch, for times that users see or that must
+    /// survive a restart.
     pub wall_ms: i64,
-    /// Monotonic time since the process started: how long ago a status was written.
+    /// Monotonic time since the process started, for intervals such as the age of the last status
+    /// update.
     pub tick: Duration,
 }
 
 impl Now {
-    /// What `clock` shows.
+    /// Reads `clock`.
     pub fn from_clock(clock: &dyn world::Clock) -> Self {
         Self { wall_ms: clock.wall_ms(), tick: clock.tick() }
     }
 
-    /// The wall clock as RFC 3339 in whole seconds, as Kubernetes writes times.
+    /// Formats the wall-clock time as RFC 3339 in whole seconds, as Kubernetes does.
     pub fn rfc3339(self) -> String {
         rfc3339(self.wall_ms)
     }
 }
 
-/// `ms` since the Unix epoch as RFC 3339, in whole seconds.
+/// Formats `ms` since the Unix epoch as RFC 3339, in whole seconds.
 pub(crate) fn rfc3339(ms: i64) -> String {
     let timestamp = Timestamp::from_millisecond(ms).unwrap_or(Timestamp::UNIX_EPOCH);
     timestamp.round(Unit::Second).unwrap_or(timestamp).to_string()
 }
 
-/// Milliseconds since the Unix epoch of an RFC 3339 text.
+/// Parses an RFC 3339 timestamp into milliseconds since the Unix epoch.
 pub(crate) fn parse_rfc3339(text: &str) -> Option<i64> {
     text.parse::<Timestamp>().ok().map(Timestamp::as_millisecond)
 }

@@ -5,16 +5,16 @@ use std::pin::Pin;
 /// What a platform gives back for work that takes time.
 pub type PlatformFuture<'a, T> = Pin<Box<dyn Future<Output = Result<T, PlatformError>> + 'a>>;
 
-/// Why the platform did not do what was asked. It is tried again.
+/// The error of a platform operation. The operation is retried.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum PlatformError {
-    /// A right is missing.
+    /// A permission is missing.
     #[error("{0}")]
     Forbidden(String),
-    /// What is declared cannot be had here: a name is somebody else's, or a value is refused.
+    /// This platform cannot satisfy the spec: a name is taken, or a value is rejected.
     #[error("{0}")]
     Invalid(String),
-    /// Anything else.
+    /// Any other error.
     #[error("{0}")]
     Failed(String),
 }

@@ -1,25 +1,25 @@
-//! The settings that a Topic declares, under Kafka's names.
+//! Maps a Topic's spec to Kafka topic settings.
 
 use std::collections::BTreeMap;
 
 use crds::TopicSpec;
 use crds::topic::{Compression, Durability, TopicReason};
 
-/// Something that was declared and is not done.
+/// A part of the spec that cannot be applied.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Rejection {
-    /// In one word.
+    /// The condition reason.
     pub reason: TopicReason,
-    /// In a sentence, with a hint.
+    /// The condition message, with a hint.
     pub message: String,
 }
 
-/// The settings of a Topic: those that have a field of their own, and `config`; without those that
-/// `unmanagedConfig` leaves alone.
+/// Returns a Topic's settings from its typed fields and `config`, without those in
+/// `unmanagedConfig`.
 ///
 /// # Errors
-/// `InvalidSpec` if an amount or a span cannot be read, `InvalidConfig` if the table of settings
-/// (`config::topic`) does not know a key or takes no such value.
+/// `InvalidSpec` if a quantity or duration does not parse, and `InvalidConfig` if `config::topic`
+/// does not know a key or rejects its value.
 pub fn settings(spec: &TopicSpec) -> Result<BTreeMap<String, String>, Rejection> {
     let mut settings = spec.config.clone();
     let mut set = |key: &str, value: String| settings.insert(key.to_owned(), value);
@@ -75,7 +75,8 @@ pub fn settings(spec: &TopicSpec) -> Result<BTreeMap<String, String>, Rejection>
     if let Err(error) = config::validate_topic_config(&settings) {
         return Err(Rejection { reason: TopicReason::InvalidConfig, message: error.to_string() });
     }
-    // As brokers tell them: `compact, delete` would count as changed by somebody, at each look.
+    // Use the canonical form that brokers report. Otherwise, `compact, delete` would count as drift
+    // in every reconcile.
     for (key, value) in &mut settings {
         if let Ok(setting) = config::rows::topic::find(key) {
             *value = setting.canonical(value);

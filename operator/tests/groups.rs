@@ -1,4 +1,4 @@
-//! ConsumerGroups: what they show, and resets that are carried out exactly once.
+//! Tests of ConsumerGroup reconciliation: the reported status, and exactly-once offset resets.
 
 use std::collections::BTreeMap;
 use std::rc::Rc;
@@ -16,7 +16,8 @@ fn group(spec: &str) -> String {
     )
 }
 
-/// `orders` has 2 partitions of offsets 10 to 100; the group stands at 50 and 60.
+/// Returns a platform on which `orders` has 2 partitions with offsets 10 to 100, and the group has
+/// committed 50 and 60.
 fn setup(spec: &str, members: i32) -> Rc<FakePlatform> {
     let platform = FakePlatform::from_yaml(&group(spec));
     {
@@ -67,7 +68,7 @@ fn status_shows_state_members_and_lag() {
     assert_eq!((status.state, status.members), (Some(GroupState::Stable), 3));
     let lag = status.lag.clone().expect("it has committed offsets");
     assert_eq!((lag.total, lag.max, lag.uncommitted), (90, 50, 0));
-    // In the model a record is written each second.
+    // In the model, one record is written per second.
     assert_eq!(lag.behind_since.as_deref(), Some("1970-01-01T00:00:50Z"));
     assert_eq!(status.topics[0].lag, 90);
     assert_eq!(ready(&status.conditions), "True Observed");
@@ -218,7 +219,7 @@ fn reset_runs_once_per_token_even_if_the_status_is_lost() {
     }
     let now = settle(&platform, now);
     assert_eq!(committed(&platform), [77, 10], "the group read on");
-    // The operator's memory is gone: statuses and all.
+    // Discard the operator's state, including all statuses.
     platform.resources.borrow_mut().clear();
     let empty_status =
         FakePlatform::from_yaml(&group("reset: {token: a, to: {position: Earliest}}"));
@@ -231,8 +232,8 @@ fn reset_runs_once_per_token_even_if_the_status_is_lost() {
     assert_eq!((committed(&platform), resets(&platform)), (vec![50, 60], 2), "undone");
 }
 
-/// The heart of it: each call of each pass fails once, before or after it took effect, with or without
-/// the loss of every status of that pass, and with a group that reads on afterwards.
+/// The main property. Each call of a pass fails once, before or after it takes effect, with and
+/// without losing that pass's status updates.
 #[test]
 fn a_fault_at_any_call_resets_exactly_once() {
     for fault in [Fault::Request, Fault::Response] {

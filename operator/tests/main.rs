@@ -1,4 +1,5 @@
-//! The reconcilers, against a model of the brokers. The tests share one executable, because each one costs a link.
+//! Tests of the reconcilers against a model of the brokers. They share one executable to save link
+//! time.
 
 mod groups;
 mod model;

@@ -135,7 +135,7 @@ fn a_resource_outside_its_grant_gets_no_claim_and_deletes_nothing() {
     assert_eq!(reason(&platform, "taken"), "False GrantExceeded");
     assert_eq!(reason(&platform, "ungranted"), "False GrantExceeded");
     assert_eq!(reason(&platform, "a.orders"), "True Adopted");
-    // It is no successor either.
+    // The resource outside its grant does not take over the topic either.
     delete(&platform, "a.orders");
     assert!(topics(&platform).is_empty());
     apply(&platform, &resource("Topic", "a", "a.orders", "deletionPolicy: Retain"));

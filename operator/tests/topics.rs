@@ -1,4 +1,5 @@
-//! Topics, from YAML to the brokers: created, grown, corrected, refused, adopted, deleted by policy.
+//! Tests of Topic reconciliation, from YAML to the brokers: creation, expansion, drift correction,
+//! rejection, adoption and deletion.
 
 use std::collections::BTreeMap;
 use std::rc::Rc;
@@ -105,7 +106,8 @@ fn external_change_is_reverted_and_counted_as_drift() {
     assert_eq!(platform.writes.get(), writes, "nothing to do writes nothing");
 }
 
-/// Brokers tell it in their own spelling: it would be corrected at each look, for ever.
+/// Brokers report values in canonical form, so a different spelling would otherwise be corrected in
+/// every reconcile.
 #[test]
 fn config_values_are_compared_in_canonical_form() {
     let platform = setup("config: {cleanup.policy: \"compact, delete\", preallocate: \"True\"}");
@@ -132,7 +134,8 @@ fn rejections_report_their_reason_and_change_nothing() {
     }
 }
 
-/// What is noted before a creation is no claim on what somebody else creates when that was refused.
+/// If the creation is rejected, `status.creating` must not claim a topic that another client
+/// creates later.
 #[test]
 fn rejected_resource_does_not_adopt_a_topic_created_later() {
     let platform = setup("existing: Fail");
@@ -225,7 +228,7 @@ fn each_external_deletion_is_a_warning_and_stays_in_the_status() {
     }
 }
 
-/// A broker that hears nothing of the others tells what was before.
+/// A broker that is cut off from the others reports stale metadata.
 #[test]
 fn topic_briefly_missing_from_metadata_stays_managed() {
     for policy in ["Adopt", "Fail"] {
@@ -280,7 +283,7 @@ fn a_topic_outlives_its_cluster() {
     assert!(platform.resources.borrow().is_empty(), "nothing waits for anything");
 }
 
-/// What two watches show has no order.
+/// Events from two watches arrive in no fixed order.
 #[test]
 fn topic_outlives_its_cluster_even_if_its_deletion_is_observed_first() {
     let platform = setup("partitions: 3");
@@ -292,7 +295,7 @@ fn topic_outlives_its_cluster_even_if_its_deletion_is_observed_first() {
     assert_eq!(platform.topic("orders"), None);
 }
 
-/// With seconds for each, whatever is to be done for the Cluster itself would wait for hours.
+/// With a timeout of seconds for each Topic, the Cluster's own reconcile would wait for hours.
 #[test]
 fn unreachable_brokers_are_not_called_once_per_topic() {
     let manifests: Vec<String> =
@@ -387,8 +390,8 @@ fn broker_count_is_capped_at_the_platform_limit() {
     assert_eq!(platform.running.borrow().values().map(|it| it.count).sum::<i32>(), 1);
 }
 
-/// Each call of a pass fails once, before or after it took effect, and statuses get lost on top: in the
-/// end all is as if nothing had happened.
+/// Each call of a pass fails once, before or after it takes effect, and status updates are lost as
+/// well. The final state must be the same as without faults.
 #[test]
 fn a_fault_at_any_call_leaves_the_same_topic() {
     let topic_state = |platform: &FakePlatform| {
@@ -400,8 +403,8 @@ fn a_fault_at_any_call_leaves_the_same_topic() {
     let now = settle(&baseline, 0);
     baseline.apply(&topic("orders", spec));
     settle(&baseline, now);
-    // Where one that exists is not adopted, the first pass notes that there is none and the second creates it: then what
-    // is there after a crash is its own.
+    // With `existing: Fail`, the first pass records that the topic does not exist and the second
+    // creates it, so a topic found after a crash is the resource's own.
     for (extra, creating_pass) in [("", 0), (", existing: Fail", 1)] {
         for fault in [Fault::Request, Fault::Response] {
             for lose_statuses in [false, true] {
@@ -468,8 +471,8 @@ mod convergence {
     proptest! {
         #![proptest_config(ProptestConfig { failure_persistence: None, ..ProptestConfig::with_cases(128) })]
 
-        /// Whatever is there and whatever is declared, one after the other: a plan that was carried out
-        /// leaves nothing to plan.
+        /// For any initial topic and sequence of specs, applying a plan leaves nothing more to
+        /// plan.
         #[test]
         fn applied_plan_leaves_nothing_to_plan(
             initial in proptest::option::of((1i32..9, settings())),
@@ -499,7 +502,8 @@ fn idle_topics_are_reconciled_only_after_a_change() {
     let platform = setup(SPEC);
     (1..10).for_each(|number| platform.apply(&topic(&format!("other-{number}"), SPEC)));
     let (mut now, mut reconciler) = (settle(&platform, 0), Reconciler::new(platform.clone()));
-    // How many of the ten are looked at in the next passes, the first of which comes so late.
+    // Returns how many of the ten Topics are reconciled in each of four passes, the first of which
+    // runs after `seconds`.
     let mut reconciled = |seconds| {
         [seconds, 5, 5, 5].map(|seconds| {
             now += seconds;
@@ -534,7 +538,8 @@ fn new_resource_does_not_wait_for_the_backlog() {
         .map(|number| topic(&format!("other-{number}"), "partitions: 1"));
     others.for_each(|it| platform.apply(&it));
     let mut reconciler = Reconciler::new(platform.clone());
-    // Of so many passes at one moment: how many each looks at, how many it leaves, and whether the next is due.
+    // Runs `count` passes at one instant. Returns how many resources each reconciled and deferred,
+    // and whether the next pass is due.
     let mut passes = |now, count| {
         let passes = (0..count).map(|_| run(reconciler.reconcile_due(at(now))));
         passes.map(|it| (it.looked_at, it.left, it.next.is_zero())).collect::<Vec<_>>()

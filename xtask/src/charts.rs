@@ -1,8 +1,10 @@
-//! The README of each chart: what it is, how it is installed, and its values as `values.yaml` describes them.
+//! Generates each Helm chart's README: its description, install command and the values documented
+//! in `values.yaml`.
 //!
-//! A comment that begins with `# --` is about the value below it; the lines that follow it go on.
+//! A comment that starts with `# --` documents the value below it, and may continue on further
+//! comment lines.
 
-/// A value of a chart.
+/// A documented chart value.
 #[derive(Debug, PartialEq, Eq)]
 struct ChartValue {
     name: String,
@@ -10,10 +12,10 @@ struct ChartValue {
     description: String,
 }
 
-/// The values of a chart that are described, by their names in full.
+/// Parses the documented values of `values.yaml`, with their full dotted names.
 fn documented_values(values: &str) -> Vec<ChartValue> {
     let (mut documented, mut description) = (Vec::new(), String::new());
-    // The keys above, each with how far it is indented.
+    // The enclosing keys, each with its indentation.
     let mut parents: Vec<(usize, &str)> = Vec::new();
     for line in values.lines() {
         let text = line.trim_start();
@@ -41,7 +43,7 @@ fn documented_values(values: &str) -> Vec<ChartValue> {
     documented
 }
 
-/// The README of a chart.
+/// Renders a README from the contents of `Chart.yaml` and `values.yaml`.
 fn readme(chart: &str, values: &str) -> String {
     let field = |name: &str| {
         let value = chart.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(": "));

@@ -1,5 +1,5 @@
-//! `cargo xtask clients`: the order story in real clients, as a table of client × line, and the server
-//! killed under load.
+//! `cargo xtask clients`: runs the order-processing scenario with real clients and prints a table
+//! of results by client and step. Can also kill the server under load.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -27,7 +27,7 @@ pub(crate) struct Args {
 #[derive(Deserialize)]
 struct Row {
     client: String,
-    /// How many, of which all were killed one after another if there were several.
+    /// The number of brokers. If there were several, each was killed in turn.
     brokers: u16,
     line: usize,
     claim: String,
@@ -35,10 +35,10 @@ struct Row {
     detail: String,
 }
 
-/// The table's columns.
+/// The clients, in the order of the table's columns.
 const CLIENTS: [&str; 6] = ["kafka-go", "franz-go", "java", "python", "node", "kcat"];
 
-/// Runs the stories; fails if a line failed.
+/// Runs the scenario for each selected client, and fails if any step fails.
 pub(crate) fn run(root: &Path, args: &Args) -> Result<()> {
     for name in &args.clients {
         ensure!(CLIENTS.contains(&name.as_str()), "no client {name}; there are {CLIENTS:?}");
@@ -79,9 +79,9 @@ fn cargo(root: &Path, args: &Args, report: &Path, tests: &[&str]) -> Result<()> 
     Ok(())
 }
 
-/// Prints the table, and below it what the cells counted or why they are empty.
+/// Prints a table for each cluster size, followed by the details of each cell.
 fn print(report: &Path) -> Result<()> {
-    // Without it every client was skipped, and has said so.
+    // There is no report if every client was skipped, which the tests have already printed.
     let Ok(text) = std::fs::read_to_string(report) else { return Ok(()) };
     let rows: Vec<Row> = text.lines().map(serde_json::from_str).collect::<Result<_, _>>()?;
     let brokers: BTreeSet<u16> = rows.iter().map(|row| row.brokers).collect();

@@ -1,5 +1,6 @@
-//! `cargo xtask e2e`: what is promised on Kubernetes, tried on a real one. The scenarios are in `e2e/src/kube`; here
-//! the image is built, for `--smoke` of the binary that other tests use, and what they need is looked for.
+//! `cargo xtask e2e`: runs the Kubernetes end-to-end scenarios of `e2e/src/kube`. This module
+//! builds the testbed and the image; with `--smoke`, the image contains the debug binary that other
+//! tests use.
 
 use std::os::unix::process::CommandExt as _;
 use std::path::Path;
@@ -9,17 +10,17 @@ use anyhow::{Context, Result};
 
 use crate::programs::{self, ProgramArgs};
 
-/// With these nothing is tried, so nothing is built.
+/// Flags that only print information, so that no testbed or image is needed.
 const INFO_FLAGS: [&str; 3] = ["--help", "-h", "--list"];
 
 /// No smoke scenario needs the StorageClass `local-path`, whose provisioner takes minutes to compile.
 const BUILD_FOR_SMOKE: &[&str] = &["build", "base", "helm"];
 
-/// The testbed's programs, while they are built.
+/// A running build of the testbed's programs. It is killed on drop.
 pub(crate) struct BackgroundBuild(Child);
 
-/// Builds the testbed's programs as long as nobody else needs the processor; who needs them before waits for this. Those that
-/// are there cost nothing.
+/// Builds the testbed's programs at idle CPU priority. A command that needs them earlier waits for
+/// this build. Programs that already exist are not rebuilt.
 pub(crate) fn build_testbed_in_background(root: &Path) -> Result<BackgroundBuild> {
     let build = Command::new("chrt")
         .args(["--idle", "0", "e2e/kube/testbed"])
@@ -42,7 +43,7 @@ impl Drop for BackgroundBuild {
     }
 }
 
-/// Tries what is promised on a real Kubernetes: the testbed of `e2e/kube`, or the one that kubectl reaches.
+/// Runs the scenarios on the testbed of `e2e/kube`, or in the current kubectl context.
 pub(crate) fn run(root: &Path, mut args: ProgramArgs) -> Result<()> {
     let has_flag = |name: &str| {
         let is_flag = |it: &String| it.split('=').next() == Some(name);
@@ -59,7 +60,7 @@ pub(crate) fn run(root: &Path, mut args: ProgramArgs) -> Result<()> {
         crate::suite::command(root, testbed, if is_smoke { BUILD_FOR_SMOKE } else { &["build"] })?;
     }
     if !has_flag("--image") {
-        // What every change is tried with waits for no build for release.
+        // The smoke test runs for every change, so it avoids a release build.
         let build = if is_smoke { crate::image::build_dev } else { crate::image::build_default };
         args.arguments.push(format!("--image={}", build(root)?.display()));
     }

@@ -1,5 +1,5 @@
-//! `cargo xtask frames`: frames that no client would send, against a real broker; or the valid ones that
-//! they are made from, taken anew from real clients.
+//! `cargo xtask frames`: fuzzes a real broker with mutated request frames, or records the valid
+//! seed frames from real clients.
 
 use std::path::Path;
 use std::process::Command;

@@ -1,8 +1,9 @@
-//! `cargo xtask image`: the image that pods run, as an archive, without a daemon and without a registry.
+//! `cargo xtask image`: builds the container image as an archive, without a container daemon or a
+//! registry.
 //!
-//! One layer FROM scratch: the static binary, the authorities that clients of the outside trust, a user, a place for
-//! temporary files. The archive is read by everything that loads images: it holds an OCI index, and the manifest that
-//! `docker load` (and with it kind and minikube) looks for. The same inputs give the same bytes.
+//! The image has one layer, FROM scratch, with the static binary, the CA certificates, a user and a
+//! directory for temporary files. The archive contains both an OCI index and the manifest that
+//! `docker load` (and therefore kind and minikube) needs. The build is reproducible.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -12,9 +13,9 @@ use anyhow::{Context, Result, bail, ensure};
 use serde_json::{Value, json};
 use sha2::{Digest as _, Sha256};
 
-/// Where Debian keeps the authorities.
+/// Debian's bundle of CA certificates.
 const CA_BUNDLE: &str = "/etc/ssl/certs/ca-certificates.crt";
-/// The user that pods run as, and everybody else.
+/// The image's `/etc/passwd`: root, and the user that pods run as.
 const PASSWD: &str = "root:x:0:0:root:/:/sbin/nologin\nklamm:x:65532:65532:klamm:/:/sbin/nologin\n";
 
 /// Build the container image as an archive.
@@ -41,7 +42,7 @@ pub(crate) struct Args {
     binary: Option<PathBuf>,
 }
 
-/// The profile of what is tested, and the only one whose binary is not static.
+/// The Cargo profile of the tests, and the only one whose binary is not static.
 const DEV: &str = "dev";
 
 /// This machine's architecture, as images name it.
@@ -54,12 +55,12 @@ impl Default for Args {
     }
 }
 
-/// Builds the image for this machine; gives its archive.
+/// Builds the image for this machine, and returns the archive's path.
 pub(crate) fn build_default(root: &Path) -> Result<PathBuf> {
     build_archive(root, &Args::default())
 }
 
-/// Builds the image of the binary that tests use; gives its archive.
+/// Builds an image with the binary that tests use, and returns the archive's path.
 pub(crate) fn build_dev(root: &Path) -> Result<PathBuf> {
     let output = crate::programs::target_dir(root).join("klamm-dev.tar");
     build_archive(root, &Args { profile: DEV.into(), output: Some(output), ..Args::default() })
@@ -120,7 +121,7 @@ pub(crate) fn package(name: &str, arch: &str, program: &str, binary: &Path) -> R
         "{} is not a Linux binary for {arch}",
         binary.display()
     );
-    // It lists nothing for a static binary.
+    // `ldd` lists nothing for a static binary.
     let ldd_output =
         std::process::Command::new("ldd").arg(binary).output().context("cannot run ldd")?;
     let program = format!("usr/bin/{program}");
@@ -137,7 +138,7 @@ pub(crate) fn target(arch: &str) -> &'static str {
     if arch == "arm64" { "aarch64-unknown-linux-gnu" } else { "x86_64-unknown-linux-gnu" }
 }
 
-/// A static binary: an image FROM scratch has no libraries.
+/// Builds a static binary, because an image FROM scratch has no libraries.
 pub(crate) fn build(root: &Path, arch: &str, profile: &str) -> Result<PathBuf> {
     if !cfg!(target_os = "linux") {
         bail!("this needs Linux; hint: run `docker build -f Containerfile .` or scripts/demo.sh");
@@ -160,7 +161,7 @@ pub(crate) fn build(root: &Path, arch: &str, profile: &str) -> Result<PathBuf> {
     Ok(binary)
 }
 
-/// The binary that tests use, without what only a debugger reads.
+/// Builds the binary that tests use, and strips its debug information.
 fn build_debug(root: &Path, arch: &str) -> Result<PathBuf> {
     let is_host_arch =
         matches!((arch, std::env::consts::ARCH), ("amd64", "x86_64") | ("arm64", "aarch64"));
@@ -174,12 +175,13 @@ fn build_debug(root: &Path, arch: &str) -> Result<PathBuf> {
     Ok(binary)
 }
 
-/// The files among what `ldd` tells, as `libm.so.6 => /lib/x86_64-linux-gnu/libm.so.6 (0x…)`.
+/// Extracts the paths from `ldd` output such as
+/// `libm.so.6 => /lib/x86_64-linux-gnu/libm.so.6 (0x…)`.
 fn libraries(ldd_output: &str) -> Vec<PathBuf> {
     ldd_output.split_whitespace().filter(|word| word.starts_with('/')).map(PathBuf::from).collect()
 }
 
-/// The example, as static as Klamm.
+/// Builds the Go example as a static binary.
 fn build_go(root: &Path, arch: &str) -> Result<PathBuf> {
     let binary = crate::programs::target_dir(root).join(format!("klamm-orders-go-{arch}"));
     let status = std::process::Command::new("go")
@@ -194,7 +196,7 @@ fn build_go(root: &Path, arch: &str) -> Result<PathBuf> {
     Ok(binary)
 }
 
-/// What the image holds, by path.
+/// Returns the mode and contents of the image's files, by path.
 fn files(
     program: &str,
     binary: &Path,
@@ -215,7 +217,7 @@ fn files(
     Ok(files)
 }
 
-/// The archive.
+/// Builds the tar archive of an image with one layer.
 fn archive(
     name: &str,
     arch: &str,
@@ -252,7 +254,7 @@ fn archive(
     entry["platform"] = json!({ "architecture": arch, "os": "linux" });
     let (_, tag) = name.rsplit_once(':').context("an image's name ends with :TAG")?;
     entry["annotations"] = json!({
-        // What containerd and docker call it.
+        // The image name for containerd and Docker.
         "io.containerd.image.name": reference(name),
         "org.opencontainers.image.ref.name": tag,
     });
@@ -278,7 +280,7 @@ fn archive(
     Ok(tar.into_inner()?)
 }
 
-/// The name with the host and the folder that docker leaves out.
+/// Expands an image name with Docker's default registry and namespace.
 fn reference(name: &str) -> String {
     match name.split_once('/') {
         Some((host, _)) if host.contains(['.', ':']) => name.to_owned(),

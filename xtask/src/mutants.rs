@@ -1,21 +1,23 @@
-//! `cargo xtask mutants`: breaks the broker on purpose, one patch at a time, and asks the storm to notice.
+//! `cargo xtask mutants`: mutation testing. Applies one known bug at a time and checks that the
+//! simulator or a test detects it.
 //!
-//! A mutant is a patch in `crates/sim/mutants/`. The lines above it say in which of its ways the broker is
-//! broken, and what must notice:
+//! A mutant is a patch in `crates/sim/mutants/`. The lines above the diff describe the bug and how
+//! it must be detected:
 //!
-//! | line | means |
+//! | Header | Meaning |
 //! | --- | --- |
-//! | `Property: no_acked_loss` | this must fail, and nothing else counts |
-//! | `Brokers: 3` | with so many brokers in the storm; else with one |
-//! | `Bucket: true` | only in the seeds in which old segments go to a bucket: the others cannot notice |
-//! | `Workload: transactions` | with this workload; else with `records` |
-//! | `Tests: engine` | the property is a test of this package: the storm would need too much luck |
+//! | `Property: no_acked_loss` | This property must fail; other failures do not count |
+//! | `Brokers: 3` | The number of simulated brokers; the default is 1 |
+//! | `Bucket: true` | Run only seeds with tiered storage, since others cannot detect the bug |
+//! | `Workload: transactions` | The workload; the default is `records` |
+//! | `Tests: engine` | The property is a test of this package, since the simulator is unlikely to hit the bug |
 //!
-//! It is caught if the property fails within so many seeds, on all of which the tree without it passes.
-//! Patches are applied in a work tree outside of the repository, at the commit that is checked out here.
+//! A mutant is caught if the property fails within the seed limit, and the unpatched code passes
+//! the same seeds. Patches are applied to the current commit in a git worktree outside the
+//! repository.
 //!
-//! With `--resume` each that was caught becomes a line of a file and is not tried again while it is the same patch
-//! to the same code.
+//! With `--resume`, each caught mutant is recorded in a file and skipped as long as the patch and
+//! the code are unchanged.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -28,7 +30,7 @@ use serde::{Deserialize, Serialize};
 use crate::results;
 use crate::suite::command;
 
-/// Where the patches are, from the root.
+/// The directory of the patches, relative to the repository root.
 const PATCHES: &str = "crates/sim/mutants";
 /// Apply known bugs one patch at a time and check that the simulator or tests catch each.
 #[derive(clap::Args)]
@@ -53,27 +55,27 @@ struct Mutant {
     detector: Detector,
 }
 
-/// What must notice a mutant.
+/// The check that must detect a mutant.
 enum Detector {
-    /// The storm, with so many brokers; in all seeds, or in those with a bucket.
+    /// The simulator, with all seeds or only those with a bucket.
     Simulator { brokers: usize, needs_bucket: bool, workload: String },
-    /// A test of a package.
+    /// A test in a package.
     Tests { package: String },
 }
 
-/// A mutant that was caught, as a line of the campaign's file.
+/// A caught mutant, stored as one line of the `--resume` file.
 #[derive(Serialize, Deserialize)]
 struct CaughtMutant {
     commit: String,
     mutant: String,
-    /// The patch, by git's hash of it.
+    /// The git hash of the patch.
     patch: String,
     property: String,
     #[serde(rename = "by")]
     detection: Detection,
 }
 
-/// Where the property failed.
+/// The simulator run or test in which the property failed.
 #[derive(Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 enum Detection {
@@ -93,16 +95,16 @@ fn default_workload() -> String {
     "records".to_owned()
 }
 
-/// What the tree without a mutant has to pass.
+/// The runs that the unpatched code must pass.
 #[derive(Default)]
 struct ControlRuns {
     /// How many seeds, by the number of brokers and the workload.
     seeds: BTreeMap<(usize, String), u64>,
-    /// Tests, by package.
+    /// Pairs of package and test name.
     tests: BTreeSet<(String, String)>,
 }
 
-/// Tries all mutants, then the tree as it is with as many seeds as the slowest of them took.
+/// Runs all mutants, then runs the unpatched code with as many seeds as the slowest mutant needed.
 pub(crate) fn run(root: &Path, args: &Args) -> Result<()> {
     let mutants = find(root, &args.mutants)?;
     let worktree = Worktree::create(root)?;
@@ -217,7 +219,7 @@ impl ControlRuns {
     }
 }
 
-/// A work tree of its own, with its own target folder, which stays for the next time.
+/// A separate git worktree and target directory, which are reused by later runs.
 struct Worktree {
     tree: PathBuf,
     target: PathBuf,
@@ -231,7 +233,7 @@ impl Worktree {
         let (tree, target) = (cache.join("mutants/tree"), cache.join("mutants/target"));
         let commit = git(root, &["rev-parse", "HEAD"])?;
         let text = tree.to_str().context("the cache's path is not text")?;
-        // Work trees that are gone, and one of another clone at the same place, are forgotten.
+        // Prune deleted worktrees, and replace one that belongs to another clone.
         command(root, "git", &["worktree", "prune"])?;
         if !belongs_to(&tree, root) {
             if tree.exists() {
@@ -244,7 +246,7 @@ impl Worktree {
         Ok(Self { tree, target, commit })
     }
 
-    /// The tree as it was committed. Only files that differ are touched, so that little is built again.
+    /// Restores the committed files. Only changed files are touched, which keeps rebuilds small.
     fn reset(&self) -> Result<()> {
         command(&self.tree, "git", &["reset", "--quiet", "--hard", &self.commit])
     }
@@ -260,7 +262,7 @@ impl Worktree {
         command(&self.tree, "cargo", &arguments)
     }
 
-    /// Applies the mutant, and says where its property fails.
+    /// Applies the mutant, and returns the run in which its property fails.
     fn run_mutant(&self, mutant: &Mutant, args: &Args) -> Result<Detection> {
         self.reset()?;
         let patch = mutant.patch.to_str().context("the patch's path is not text")?;
@@ -286,7 +288,7 @@ impl Worktree {
         }
     }
 
-    /// The first seed in which the property fails.
+    /// Returns the first seed in which the property fails.
     fn first_failing_seed(
         &self,
         property: &str,
@@ -337,7 +339,7 @@ impl Worktree {
         })
     }
 
-    /// The tree as it is passes all that the mutants needed to be caught.
+    /// Checks that the unpatched code passes all seeds and tests that caught a mutant.
     fn run_control(&self, args: &Args, control: &ControlRuns) -> Result<()> {
         self.build()?;
         for ((brokers, workload), seeds) in &control.seeds {
@@ -358,7 +360,7 @@ impl Worktree {
     }
 }
 
-/// What became of a test.
+/// The result of running a test.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum TestResult {
     Failed,
@@ -366,7 +368,8 @@ enum TestResult {
     NotRun,
 }
 
-/// Whether a summary such as `test result: ok. 1 passed; 0 failed; …` counts one at least.
+/// Whether a summary such as `test result: ok. 1 passed; 0 failed; …` counts at least one test with
+/// this outcome.
 fn has_nonzero_count(line: &str, outcome: &str) -> bool {
     let Some(summary) = line.strip_prefix("test result: ") else { return false };
     let words: Vec<&str> = summary.split([' ', ';']).filter(|word| !word.is_empty()).collect();
@@ -374,7 +377,7 @@ fn has_nonzero_count(line: &str, outcome: &str) -> bool {
     number.is_some_and(|number| number.parse::<u32>().is_ok_and(|count| count > 0))
 }
 
-/// What git says.
+/// Runs git and returns its trimmed output.
 fn git(dir: &Path, arguments: &[&str]) -> Result<String> {
     let output = Command::new("git").args(arguments).current_dir(dir).output()?;
     ensure!(output.status.success(), "git {}: {}", arguments.join(" "), output.status);

@@ -5,7 +5,7 @@ use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
 
-/// What is passed on.
+/// Arguments that are passed through to a program.
 #[derive(clap::Args)]
 #[command(disable_help_flag = true)]
 pub(crate) struct ProgramArgs {
@@ -15,13 +15,13 @@ pub(crate) struct ProgramArgs {
 }
 
 impl ProgramArgs {
-    /// Whether nothing is tried with these, so that nobody has to wait for a release build.
+    /// Whether the arguments only print information, so that no release build is needed.
     pub(crate) fn is_info_only(&self) -> bool {
         self.arguments.iter().any(|it| ["--help", "-h", "--report", "--rules"].contains(&&**it))
     }
 }
 
-/// Runs a part of `bench` that starts brokers.
+/// Runs a subcommand of `bench` that starts its own brokers.
 pub(crate) fn run_benchmark(root: &Path, name: &str, args: &ProgramArgs) -> Result<()> {
     crate::suite::command(root, "cargo", &["build", "--release", "-p", "klamm", "-p", "bench"])?;
     let programs = target_dir(root).join("release");
@@ -46,9 +46,10 @@ pub(crate) fn run_check(root: &Path, program: &str, args: &ProgramArgs) -> Resul
     run_check_with(root, &klamm, program, args)
 }
 
-/// Runs a program of `e2e` against this binary of Klamm.
+/// Runs a program of `e2e` against the given Klamm binary.
 ///
-/// Built like all that tests use: `cargo run -p e2e` would compile the dependencies with other features.
+/// The program is built like the tests, because `cargo run -p e2e` would recompile the dependencies
+/// with other features.
 pub(crate) fn run_check_with(
     root: &Path,
     klamm: &Path,
@@ -68,14 +69,15 @@ pub(crate) fn run_check_with(
     Ok(())
 }
 
-/// Where cargo builds.
+/// Returns Cargo's target directory.
 pub(crate) fn target_dir(root: &Path) -> PathBuf {
-    // As cargo decides it.
+    // Honour `CARGO_TARGET_DIR`, as Cargo does.
     let dir = std::env::var_os("CARGO_TARGET_DIR").map_or_else(|| "target".into(), PathBuf::from);
     root.join(dir)
 }
 
-/// Where what is built or fetched is kept beyond a clone: `$KLAMM_CACHE`, or `~/.cache/klamm`.
+/// Returns the cache for builds and downloads that all clones share: `$KLAMM_CACHE`, or
+/// `~/.cache/klamm`.
 pub(crate) fn cache_dir() -> Result<PathBuf> {
     if let Some(dir) = std::env::var_os("KLAMM_CACHE") {
         return Ok(dir.into());

@@ -1,8 +1,8 @@
-//! `cargo xtask readme`: does what README says, in a fresh clone, and believes only what comes out.
+//! `cargo xtask readme`: runs the README's commands in a fresh clone and checks their output.
 //!
-//! On a laptop: the first block starts the system and goes on running; each later `sh` block of the same section is run
-//! beside it. On Kubernetes: the blocks one after the other, on the testbed of `e2e/kube`.
-//! Each succeeds if every order arrived in all three groups.
+//! Locally, the first block starts Klamm and keeps running while the section's later `sh` blocks
+//! run. On Kubernetes, the blocks run in order on the testbed of `e2e/kube`. A run succeeds if all
+//! three consumer groups received every order.
 
 use std::io::BufRead as _;
 use std::path::{Path, PathBuf};
@@ -11,19 +11,19 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail, ensure};
 
-/// How long the system may take to listen, once it is built.
+/// How long the built binary may take to start listening.
 const START_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// The section whose blocks are run on a laptop.
+/// The section whose blocks are run locally.
 const LOCAL_SECTION: &str = "## Try it";
 /// The section whose blocks are run on Kubernetes.
 const KUBERNETES_SECTION: &str = "## On Kubernetes";
-/// The block that goes on running beside those that follow.
+/// The block that keeps running in the background.
 const FORWARD_COMMAND: &str = "kubectl klamm forward";
-/// Three services read every order.
+/// The consumer groups that must receive every order.
 const GROUPS: [&str; 3] = ["inventory-service", "notification-service", "analytics-service"];
 
-/// What to try.
+/// Where to run the README's commands.
 #[derive(clap::Args)]
 pub(crate) struct Args {
     /// Run on the Kubernetes testbed.
@@ -34,7 +34,7 @@ pub(crate) struct Args {
     image: Option<PathBuf>,
 }
 
-/// Clones the commit that is checked out, and tries its README.
+/// Clones the current commit and runs the commands of its README.
 pub(crate) fn run(root: &Path, args: &Args) -> Result<()> {
     let dir = tempfile::tempdir()?;
     let clone = dir.path().join("klamm");
@@ -46,7 +46,7 @@ pub(crate) fn run(root: &Path, args: &Args) -> Result<()> {
         let plugin = std::env::var_os("KLAMM_BIN").context("KLAMM_BIN names no binary")?;
         return on_kubernetes(&clone, &readme, image.clone(), plugin.as_ref());
     }
-    // As the first command would, which is then held to a start within seconds.
+    // Build first, so that the start timeout does not include the first command's compilation.
     crate::suite::command(&clone, "cargo", &["build", "--release"])?;
     if args.kubernetes {
         let plugin = crate::programs::target_dir(&clone).join("release/klamm");
@@ -70,8 +70,8 @@ pub(crate) fn run(root: &Path, args: &Args) -> Result<()> {
     check_all_orders_arrived(&output)
 }
 
-/// On the testbed, from where names of the cluster are known: what a laptop with kind has is a kubectl that reaches it,
-/// and the plugin.
+/// Runs the blocks inside the testbed, where cluster DNS names resolve. As on a laptop with kind,
+/// they get a configured kubectl and the plugin.
 fn on_kubernetes(clone: &Path, readme: &str, image: PathBuf, plugin: &Path) -> Result<()> {
     let blocks = shell_blocks(readme, KUBERNETES_SECTION);
     let testbed = clone.join("e2e/kube/testbed");
@@ -109,7 +109,7 @@ fn on_kubernetes(clone: &Path, readme: &str, image: PathBuf, plugin: &Path) -> R
     check_all_orders_arrived(&output?)
 }
 
-/// What a block says, which is shown as well.
+/// Runs a block, and prints and returns its output.
 fn run_block(mut block: Command) -> Result<String> {
     let result = block.stdout(Stdio::piped()).output()?;
     let text = String::from_utf8_lossy(&result.stdout);
@@ -118,7 +118,7 @@ fn run_block(mut block: Command) -> Result<String> {
     Ok(text.into_owned())
 }
 
-/// Each group was told to have seen all orders.
+/// Checks that the output reports all orders for each group, exactly once.
 fn check_all_orders_arrived(output: &str) -> Result<()> {
     for group in GROUPS {
         let matches =
@@ -142,7 +142,7 @@ fn shell(dir: &Path, script: &str) -> Command {
     command
 }
 
-/// The `sh` blocks of one section.
+/// Returns the `sh` blocks of one section.
 fn shell_blocks(readme: &str, section: &str) -> Vec<String> {
     let mut blocks = Vec::new();
     let (mut in_section, mut block) = (false, None::<String>);
@@ -166,11 +166,11 @@ fn shell_blocks(readme: &str, section: &str) -> Vec<String> {
     blocks
 }
 
-/// The system of the first block; ended with us.
+/// A long-running README command. It is killed on drop.
 struct BackgroundProcess(Child);
 
 impl BackgroundProcess {
-    /// Starts it, and waits for its first line.
+    /// Starts the command and waits for its first line of output.
     fn spawn_until_output(mut command: Command) -> Result<Self> {
         let mut process = Self(command.stdout(Stdio::piped()).spawn()?);
         let mut line = String::new();
@@ -181,7 +181,7 @@ impl BackgroundProcess {
         Ok(process)
     }
 
-    /// As Ctrl-C would: a clean stop is part of what README promises.
+    /// Sends SIGINT, like Ctrl-C, and checks for the clean exit that the README promises.
     fn interrupt(&mut self) -> Result<()> {
         let id = self.0.id().to_string();
         crate::suite::command(Path::new("."), "kill", &["-INT", &id])?;
@@ -199,7 +199,7 @@ impl BackgroundProcess {
 
 impl Drop for BackgroundProcess {
     fn drop(&mut self) {
-        // It has ended already, or something failed and it must not stay behind.
+        // The process has already exited, unless a failure left it running.
         let _ = self.0.kill();
         let _ = self.0.wait();
     }

@@ -1,12 +1,13 @@
-//! `cargo xtask simulate`: the storm, built for nothing but speed, for campaigns of thousands of seeds. For a few,
-//! `cargo run -p sim --bin simulate` is sooner done.
+//! `cargo xtask simulate`: builds the simulator with profile-guided optimization, for runs of
+//! thousands of seeds. For a few seeds, `cargo run -p sim --bin simulate` finishes sooner.
 //!
 //! ```text
-//! built so that it counts its branches ─► some seeds ─► profile ─► built by that profile ─► the campaign
+//! instrumented build ─► training seeds ─► profile ─► optimized build ─► the requested run
 //! ```
 //!
-//! The storm's time is spread over all of the brokers' code, so it is the compiler that can save some. A seed tells the
-//! same story however the program is built. The profile is kept: one of older code makes the program slower, never wrong.
+//! The simulator's time is spread over all of the broker's code, so compiler optimization is what
+//! speeds it up. A seed produces the same run with any build. The profile is cached: a stale one
+//! can make the program slower, but never wrong.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -16,10 +17,10 @@ use anyhow::{Context, Result, ensure};
 
 use crate::programs::{self, ProgramArgs};
 
-/// What the profile is made of: every fourth of these has a bucket.
+/// The seeds that the profile is collected from. Every fourth one uses a bucket.
 const TRAINING_ARGS: [&str; 4] = ["--brokers", "3", "--seeds", "0..16"];
 
-/// Builds the storm, and passes the arguments on.
+/// Builds the simulator and runs it with the given arguments.
 pub(crate) fn run(root: &Path, args: &ProgramArgs) -> Result<()> {
     if args.is_info_only() {
         return programs::run_check(root, "simulate", args);
@@ -49,33 +50,34 @@ pub(crate) fn run(root: &Path, args: &ProgramArgs) -> Result<()> {
     }
     let pgo_flag = profile.exists().then(|| format!("-Cprofile-use={}", profile.display()));
     let simulator = build(&pgo_flag.unwrap_or_default())?;
-    // Each seed would give its memory back to the system, and the next one have it cleared again.
+    // Otherwise each seed returns its memory to the OS, which must zero it again for the next.
     let keep_memory = ("MIMALLOC_PURGE_DELAY", "-1");
     run_checked(Command::new(simulator).args(&args.arguments).envs([keep_memory]).current_dir(root))
 }
 
-/// Builds it as one piece, for this machine's processor; gives the program.
+/// Builds the simulator with fat LTO for this machine's CPU, and returns the binary's path.
 fn build(root: &Path, target: &Path, host: &str, flags: &str) -> Result<PathBuf> {
     let mut cargo = Command::new("cargo");
-    // With `--target`, macros and build scripts are not given the flags.
+    // With `--target`, the flags do not apply to proc macros and build scripts.
     cargo.args(["build", "--release", "-p", "sim", "--bin", "simulate", "--target", host]);
     cargo.env("CARGO_TARGET_DIR", target).current_dir(root);
     cargo.env("CARGO_PROFILE_RELEASE_LTO", "fat");
     cargo.env("CARGO_PROFILE_RELEASE_CODEGEN_UNITS", "1");
     cargo.env("CARGO_PROFILE_RELEASE_DEBUG", "0");
-    // Unlike `RUSTFLAGS`, this bears a path with spaces.
+    // Unlike `RUSTFLAGS`, this variable supports paths with spaces.
     let flags = ["-Ctarget-cpu=native", flags].join("\x1f");
     cargo.env("CARGO_ENCODED_RUSTFLAGS", flags.trim_end_matches('\x1f'));
     run_checked(&mut cargo)?;
     Ok(target.join(host).join("release/simulate"))
 }
 
-/// Has the program that counts its branches leave them in the folder `counts`, and nothing else there.
+/// Empties `profile_dir`, and runs the instrumented binary, which writes its counters there.
 fn train(root: &Path, instrumented: &Path, profile_dir: &Path) -> Result<()> {
     if profile_dir.exists() {
         fs::remove_dir_all(profile_dir).with_context(|| profile_dir.display().to_string())?;
     }
-    // How it ends is the campaign's business: so few seeds do not meet each kind of fault, which it takes for a failure.
+    // Ignore the exit status: so few seeds do not cover every kind of fault, which the simulator
+    // reports as a failure.
     let null = Stdio::null;
     let mut simulator = Command::new(instrumented);
     simulator.args(TRAINING_ARGS).current_dir(root).stdout(null()).stderr(null());
@@ -89,9 +91,9 @@ fn run_checked(command: &mut Command) -> Result<()> {
     Ok(())
 }
 
-/// What the compiler says of itself.
+/// Information about the Rust compiler.
 struct Rustc {
-    /// The target that it runs on.
+    /// The host target triple.
     host: String,
     /// The major version of its LLVM.
     llvm: String,
@@ -116,7 +118,8 @@ impl Rustc {
         })
     }
 
-    /// The tool that makes a profile of counts: rustup's, or the system's of the same LLVM, as others cannot read them.
+    /// Finds `llvm-profdata`: rustup's, or the system's for the same LLVM version, because other
+    /// versions cannot read the counters.
     fn profdata(&self) -> Option<PathBuf> {
         let rustup_tool =
             self.sysroot.join("lib/rustlib").join(&self.host).join("bin/llvm-profdata");

@@ -1,6 +1,8 @@
-//! A compacted topic whose brokers are killed one after another while keys are updated, of Klamm and of Apache Kafka:
-//! the newest value of each key must be left, and what that costs is told. Then old segments of Klamm's go to a bucket,
-//! other brokers lead, one loses its disk, and in the end all do: what was deleted never comes back.
+//! Kills each broker in turn while the keys of a compacted topic are updated, for Klamm and for
+//! Apache Kafka. Checks that each key keeps its latest value, and reports the disk and CPU cost.
+//!
+//! For Klamm, the topic is then tiered, leadership moves, one broker loses its disk, and finally
+//! all do. Deleted keys must never reappear.
 
 mod table;
 
@@ -26,24 +28,24 @@ const SETTINGS: [(&str, &str); 5] = [
     ("cleanup.policy", "compact"),
     ("segment.bytes", "4194304"),
     ("min.cleanable.dirty.ratio", "0.1"),
-    // What was compacted does not count for long.
+    // Replaced segments soon stop counting toward disk usage.
     ("file.delete.delay.ms", "1000"),
-    // Soon nothing tells any more that a key was deleted: if an older value is left anywhere, it shows.
+    // Tombstones expire quickly, so an older value that survives anywhere becomes visible.
     ("delete.retention.ms", "1000"),
 ];
-/// What is in the bucket stays on no disk.
+/// Topic settings that delete local segments as soon as they are uploaded.
 const TIERED_SETTINGS: [&str; 3] =
     ["remote.storage.enable=true", "local.retention.ms=1", "klamm.remote.copy.max.lag.ms=2000"];
-/// How long records are sent before a broker is killed, and how long that is away.
+/// How long the writer runs before a broker is killed.
 const KILL_DELAY: Duration = Duration::from_secs(1);
 const DOWNTIME: Duration = Duration::from_secs(2);
-/// How often disks and the bucket are looked at.
+/// How often to check disk usage and the tiering status.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
-/// Who compacts looks every 15 s whether there is something to do, by default: then there was nothing twice.
+/// Covers two idle runs of the log cleaner, which by default checks for work every 15 s.
 const SETTLE_TIME: Duration = Duration::from_secs(35);
-/// The state of a cluster is in its bucket after a minute.
+/// The cluster's metadata is backed up to the bucket within a minute.
 const METADATA_BACKUP_WAIT: Duration = Duration::from_secs(70);
-/// How long anything may take.
+/// The timeout of each wait.
 const TIMEOUT: Duration = Duration::from_secs(900);
 
 #[derive(clap::Args)]
@@ -51,19 +53,19 @@ pub(crate) struct Args {
     /// The `klamm` binary, built for release.
     #[arg(long)]
     klamm: PathBuf,
-    /// Updates while brokers are killed.
+    /// Number of updates while brokers are killed.
     #[arg(long, default_value_t = 10_000_000)]
     updates: u64,
-    /// Keys that they are about. The last tenth of these is deleted then.
+    /// Number of keys. The last tenth is deleted after the updates.
     #[arg(long, default_value_t = 100_000)]
     keys: u64,
-    /// Without Apache Kafka beside it.
+    /// Skip the comparison with Apache Kafka.
     #[arg(long)]
     alone: bool,
 }
 
 impl Args {
-    /// So many keys are not deleted, the first ones.
+    /// Returns the number of keys that are not deleted, which are the lowest ones.
     fn live_keys(&self) -> u64 {
         self.keys - self.keys / 10
     }
@@ -75,7 +77,7 @@ pub(crate) fn run(args: &Args) -> Result<()> {
     }
     let dir = tempfile::Builder::new().prefix("klamm-compaction-").tempdir()?;
     let dir = |name: &str| dir.path().join(name);
-    // Leaders move when they are to.
+    // Leadership moves only when the benchmark moves it.
     let mut settings = vec!["auto.leader.rebalance.enable=false".to_owned()];
     if !args.alone
         && let Some(kafka) = Kafka::find()?
@@ -100,14 +102,14 @@ pub(crate) fn run(args: &Args) -> Result<()> {
     check(&cluster, &expected, "all disks are new, the bucket is not")
 }
 
-/// Brokers of one product, who writes, and what is to be left of it.
+/// A Klamm or Kafka cluster, the writer process, and the expected contents of the topic.
 struct TestContext {
     cluster: Cluster,
-    /// Where the brokers' disks are.
+    /// The parent of the brokers' data directories.
     dir: PathBuf,
     writer: Process<HistoryEvent>,
     expected: Table,
-    /// CPU seconds of brokers that were killed.
+    /// CPU seconds used by brokers that were killed.
     killed_cpu_seconds: f64,
 }
 
@@ -122,8 +124,8 @@ impl TestContext {
         Ok(Self { cluster, dir, writer, expected, killed_cpu_seconds: 0.0 })
     }
 
-    /// Updates all keys while each broker is killed once, and deletes a tenth of them. Once nothing more is compacted,
-    /// tells how much is left, and what that took.
+    /// Updates all keys while each broker is killed once, then deletes a tenth of them. When
+    /// compaction has finished, prints the remaining size and the CPU cost, and verifies the topic.
     fn run_with_kills(&mut self, name: &str, args: &Args) -> Result<()> {
         let before = self.cpu()?;
         let ids = self.cluster.ids();
@@ -153,7 +155,8 @@ impl TestContext {
         check(&self.cluster, &self.expected, name)
     }
 
-    /// Has old segments go to the bucket, other brokers lead, and one of them lose its disk, while `keys` are updated.
+    /// Enables tiering, kills each broker in turn and replaces one disk. Updates the first `keys`
+    /// keys in between, and verifies the topic after each step.
     fn run_tiered_failovers(&mut self, keys: u64) -> Result<()> {
         let settings = TIERED_SETTINGS.iter().flat_map(|setting| ["--config", *setting]);
         let alter: Vec<&str> = ["topic", "alter", TOPIC].into_iter().chain(settings).collect();
@@ -175,13 +178,14 @@ impl TestContext {
         check(&self.cluster, &self.expected, "a broker leads that had an empty disk")
     }
 
-    /// Updates each of the first keys about once, so that there is something to compact again.
+    /// Updates each of the first `keys` keys about once, so that there is something to compact
+    /// again.
     fn update_keys(&mut self, keys: u64) -> Result<()> {
         self.writer.write(&self.expected.update(keys, keys))?;
         self.wait_for_acks()
     }
 
-    /// Waits until all that was to be written is acknowledged.
+    /// Waits until all of the writer's records are acknowledged.
     fn wait_for_acks(&mut self) -> Result<()> {
         let finished = wait_until("all is acknowledged", TIMEOUT, || {
             ensure!(self.writer.is_running()?, "the writer has ended");
@@ -201,7 +205,7 @@ impl TestContext {
         })
     }
 
-    /// Kills a broker; all others run.
+    /// Kills a broker and records its CPU time. All brokers must be running.
     fn kill(&mut self, id: i32) -> Result<()> {
         let mut running = self.cluster.ids().into_iter().zip(self.cluster.pids());
         let (_, pid) = running.find(|(running, _)| *running == id).context("it runs")?;
@@ -210,24 +214,25 @@ impl TestContext {
         self.cluster.kill(id).map(drop)
     }
 
-    /// Starts it again after a while.
+    /// Restarts a broker after `DOWNTIME`.
     fn start(&mut self, id: i32) -> Result<()> {
         std::thread::sleep(DOWNTIME);
         self.cluster.start_broker(id)?;
         self.cluster.wait_until_ready(id)
     }
 
-    /// CPU seconds of all brokers so far.
+    /// Returns the CPU seconds used by all brokers so far.
     fn cpu(&self) -> Result<f64> {
         let (user, system) = total_cpu_seconds(&self.cluster.pids())?;
         Ok(self.killed_cpu_seconds + user + system)
     }
 
-    /// Waits until nothing more is compacted: bytes on all disks together, and the CPU seconds by then.
+    /// Waits until disk usage stops changing. Returns the bytes on all disks, and the CPU seconds
+    /// at the last change.
     fn wait_until_compacted(&self) -> Result<(u64, f64)> {
         let (mut remaining_bytes, mut cpu, mut since) = (0, 0.0, Instant::now());
         wait_until_every(POLL_INTERVAL, "nothing more is compacted", TIMEOUT, || {
-            // Files go while they are counted.
+            // A file may be deleted during the count.
             let Ok(bytes) = disk_usage(&self.dir, TOPIC) else { return Ok(None) };
             if bytes != remaining_bytes {
                 (remaining_bytes, cpu, since) = (bytes, self.cpu()?, Instant::now());
@@ -236,7 +241,7 @@ impl TestContext {
         })
     }
 
-    /// Waits until all records are in the bucket, and nowhere else.
+    /// Waits until all records are in the bucket and none are on local disks.
     fn wait_for_bucket(&self) -> Result<()> {
         wait_until_every(POLL_INTERVAL, "the bucket alone has all records", TIMEOUT, || {
             let status = self.cluster.klamm(&["tier", "status", TOPIC, "--output", "json"])?;
@@ -249,7 +254,7 @@ impl TestContext {
     }
 }
 
-/// Reads all that is left, from the beginning, and compares it with what there is to be.
+/// Reads the topic from the beginning and compares it with the expected contents.
 fn check(cluster: &Cluster, expected: &Table, phase: &str) -> Result<()> {
     let (mut actual, mut records) = (Table::default(), 0);
     load::read_all(&Target::for_cluster(cluster, TOPIC, PARTITIONS)?, |_, record| {

@@ -1,4 +1,4 @@
-//! What is left of a compacted topic if all is well: the newest update of each key that was not deleted.
+//! The expected contents of a compacted topic: the latest update of each key that was not deleted.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -6,19 +6,20 @@ use std::ops::Range;
 use anyhow::{Context, Result, bail, ensure};
 use wire::record::Record;
 
-/// Bytes of a value: the number of its update, again and again.
+/// The size of a value, which is its update number repeated.
 pub(super) const VALUE_BYTES: usize = 96;
 
-/// Keys, and the number of the newest update of each.
+/// The number of the latest update of each key.
 #[derive(Default)]
 pub(super) struct Table {
     latest: BTreeMap<u64, u64>,
-    /// How many updates there were.
+    /// The number of updates so far.
     updates: u64,
 }
 
 impl Table {
-    /// Updates the first `keys` keys so many times, and gives the line that has a writer do so (`Historian::update`).
+    /// Records `count` updates of the first `keys` keys, and returns the command that makes the
+    /// writer send them (`HistoryClient::start_updater`).
     pub(super) fn update(&mut self, count: u64, keys: u64) -> String {
         for update in self.updates..self.updates + count {
             self.latest.insert(key_for_update(update, keys), update);
@@ -27,13 +28,13 @@ impl Table {
         format!("update {count} {keys}")
     }
 
-    /// The same for keys that are deleted.
+    /// Records the deletion of `keys`, and returns the command for the writer.
     pub(super) fn delete(&mut self, keys: Range<u64>) -> String {
         self.latest.retain(|key, _| !keys.contains(key));
         format!("delete {} {}", keys.start, keys.end)
     }
 
-    /// Takes a record that was read, behind those that were written before it.
+    /// Applies a fetched record. Records must be applied in offset order.
     pub(super) fn apply(&mut self, record: &Record<'_>) -> Result<()> {
         let key = u64::from_be_bytes(record.key.context("a record without a key")?.try_into()?);
         let Some(value) = record.value else {
@@ -47,7 +48,7 @@ impl Table {
         Ok(())
     }
 
-    /// Compares what was read with what there is to be; says how many keys that are.
+    /// Compares the fetched contents with this table, and returns the number of keys.
     pub(super) fn check(&self, actual: &Self) -> Result<usize> {
         for (key, update) in &actual.latest {
             match self.latest.get(key) {
@@ -62,7 +63,7 @@ impl Table {
     }
 }
 
-/// The key of an update, as `e2e/clients/history/update.go` has it.
+/// Returns the key of an update. Must match `e2e/clients/history/update.go`.
 fn key_for_update(update: u64, keys: u64) -> u64 {
     ((update.wrapping_mul(0x9e37_79b9_7f4a_7c15) >> 32) * keys) >> 32
 }

@@ -1,20 +1,22 @@
-//! A memory limit for a process and the page cache that it fills, the same for every contestant.
+//! Limits the memory of a process, including its page cache, so that each system under test gets
+//! the same amount.
 
 use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, ensure};
 
-/// A control group with a memory limit. Removed when dropped; its processes must have ended by then.
+/// A cgroup with a memory limit. It is removed when dropped; its processes must have exited by
+/// then.
 pub(crate) struct MemoryCgroup {
     dir: PathBuf,
 }
 
 impl MemoryCgroup {
-    /// Makes one for `name` with `bytes` of memory, under version 1 or 2 of the kernel's interface.
+    /// Creates a cgroup (v1 or v2) for `name`, limited to `bytes`.
     ///
     /// # Errors
-    /// Without the right to: a comparison without equal limits is none.
+    /// Fails without root privileges, because a comparison without equal limits is meaningless.
     pub(crate) fn new(name: &str, bytes: u64) -> Result<Self> {
         let root = Path::new("/sys/fs/cgroup");
         let v1_root = root.join("memory");
@@ -33,9 +35,10 @@ impl MemoryCgroup {
         Ok(group)
     }
 
-    /// What is put before a command so that it runs inside.
+    /// Returns the command prefix that runs a program in this cgroup.
     pub(crate) fn prefix(&self) -> Vec<OsString> {
-        // The shell moves itself, then becomes the program: not a page is billed elsewhere.
+        // The shell joins the cgroup before it execs the program, so that all of its pages are
+        // charged there.
         let shell = ["sh", "-c", r#"echo $$ > "$0" && exec "$@""#].map(OsString::from);
         shell.into_iter().chain([self.dir.join("cgroup.procs").into()]).collect()
     }
@@ -43,7 +46,7 @@ impl MemoryCgroup {
 
 impl Drop for MemoryCgroup {
     fn drop(&mut self) {
-        // Only an empty one can be removed; one that stays behind holds nothing.
+        // Fails unless the cgroup is empty. A leftover one is harmless.
         let _ = std::fs::remove_dir(&self.dir);
     }
 }

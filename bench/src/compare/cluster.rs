@@ -1,6 +1,7 @@
-//! Three brokers of one product as a contestant, in one memory group.
+//! A three-broker Klamm or Kafka cluster under test, in one memory cgroup.
 //!
-//! They are halted between their turns: three of Kafka's take a tenth of a slow machine while they rest.
+//! The brokers are paused between rounds, because three idle Kafka brokers use a tenth of a slow
+//! machine.
 
 use std::path::Path;
 use std::time::Duration;
@@ -12,21 +13,21 @@ use super::SystemUnderTest;
 use super::cgroup::MemoryCgroup;
 use crate::load::Target;
 
-/// Brokers, all of them controllers, and as many replicas.
+/// The number of brokers and the replication factor. All brokers are also controllers.
 const BROKERS: i32 = 3;
-/// Each broker gets what a contestant of one broker gets.
+/// Each broker gets as much memory as in the single-broker comparison.
 const MEMORY_FACTOR: u64 = 3;
-/// A topic that stays, and shows whether all brokers take part.
+/// A permanent topic whose ISRs show whether all brokers are up.
 const PROBE_TOPIC: &str = "witness";
-/// Brokers that were halted find all their timers run out. By then they have said so, and elected a controller: before,
-/// they would tell that all is as they left it.
+/// After a pause, all of a broker's timers have expired. This delay lets the brokers react and
+/// elect a controller; until then they would report the state from before the pause.
 const RESUME_DELAY: Duration = Duration::from_secs(10);
 
-/// Three brokers, which rest at first.
+/// Three brokers, initially paused.
 pub(crate) struct BenchCluster {
     name: &'static str,
     cluster: Cluster,
-    // After the processes: a group is removed once it is empty.
+    // Dropped after the processes, because only an empty cgroup can be removed.
     _cgroup: MemoryCgroup,
 }
 

@@ -1,10 +1,10 @@
-//! Klamm and Apache Kafka side by side, in one run, with the floor beside them.
+//! Compares Klamm with Apache Kafka and a baseline server, in one run.
 //!
-//! Both are started once, in memory groups of equal size, and take turns in the order ABBA: the same
-//! generator, the same fixed bytes, each record verified when it is read back. What Kafka's virtual
-//! machine still has to compile is paid for by a warm-up. A pair during which others used more than a
-//! twentieth of the machine does not count (a tenth with three brokers each),
-//! and fewer than three pairs give no ratio.
+//! Both systems are started once, in cgroups with equal memory limits, and alternate in ABBA order.
+//! They get the same generator and the same bytes, and each record is verified when it is read
+//! back. A warm-up keeps the JVM's JIT compilation out of the results. A pair of rounds is
+//! discarded if other processes used more than 5% of the machine (10% with three brokers each), and
+//! no ratio is reported for fewer than three pairs.
 
 pub(crate) mod cgroup;
 mod cluster;
@@ -29,17 +29,17 @@ use crate::usage::{Cost, resident_bytes};
 
 const GB: u64 = 1_000_000_000;
 const MIB: f64 = 1_048_576.0;
-/// What a virtual machine needs until its code is compiled: its cost fell for 5 GB.
+/// The load that warms up the JVM: its CPU cost keeps falling for the first 5 GB.
 const WARM_UP_BYTES: u64 = 5 * GB;
 const WARM_UP_SECONDS: u64 = 25;
 pub(crate) const RECORD_BYTES: usize = 1024;
 /// Consumers that read the bulk topic at the same time.
 const CONSUMERS: u64 = 3;
-/// How often a start is timed.
+/// How many times startup is timed.
 const STARTUP_SAMPLES: usize = 5;
-/// How long a broker rests until its idle memory is taken.
+/// How long a broker idles before its memory is measured.
 const IDLE_TIME: Duration = Duration::from_secs(10);
-/// How long deleted files take to be gone, in both.
+/// How long both systems take to remove deleted files.
 const DELETE_DELAY: Duration = Duration::from_secs(2);
 
 #[derive(clap::Args)]
@@ -53,13 +53,13 @@ pub(crate) struct Args {
     /// Seconds of each measurement at a fixed rate.
     #[arg(long, default_value_t = 8, default_value_if("quick", "true", "2"))]
     seconds: u64,
-    /// Pairs that must count, per mode.
+    /// Valid pairs of rounds required per mode.
     #[arg(long, default_value_t = 5, default_value_if("quick", "true", "3"))]
     pairs: usize,
-    /// Bytes of values per round.
+    /// Bytes of record values per round.
     #[arg(long, default_value_t = 2 * GB)]
     bytes: u64,
-    /// Memory of each contestant, its page cache included.
+    /// Memory limit of each system, including its page cache.
     #[arg(long, default_value_t = 4 << 30)]
     memory: u64,
     /// Partitions of the topic.
@@ -71,24 +71,26 @@ pub(crate) struct Args {
     /// Only these parts: start, replicated, fsync, restart, topics, backlog, cluster.
     #[arg(long, value_delimiter = ',')]
     only: Vec<String>,
-    /// Also write each round there, as a line of JSON.
+    /// Also append each round to this file, as a line of JSON.
     #[arg(long)]
     out: Option<PathBuf>,
 }
 
-/// When a record is acknowledged, and the settings that say so.
+/// A durability mode: its Klamm topic setting and its load parameters.
 #[derive(Clone, Copy)]
 struct Mode {
     name: &'static str,
     klamm_setting: &'static str,
 
-    /// Single records per second: what both can carry.
+    /// Records per second in the fixed-rate measurements, which both systems can sustain.
     rate: u64,
-    /// A pair counts while others, the one that waits for its turn among them, took at most this part of the machine.
+    /// The largest fraction of the machine that other processes, including the idle system, may use
+    /// during a valid pair.
     foreign_cpu_max: f64,
 }
 
-/// What can be compared. The last one is three brokers each: three replicas, of which two must be in sync.
+/// The parts of the comparison. `cluster` uses three brokers each, with three replicas and a
+/// minimum ISR of two.
 const PARTS: [&str; 7] =
     ["start", "replicated", "fsync", "restart", "topics", "backlog", "cluster"];
 
@@ -109,7 +111,7 @@ const MODES: [Mode; 2] = [
     },
 ];
 
-/// Three replicas at the defaults of both.
+/// Three replicas, with the default durability of both systems.
 const CLUSTER_MODE: Mode = Mode {
     name: "cluster",
     klamm_setting: "klamm.durability=replicated",
@@ -118,20 +120,20 @@ const CLUSTER_MODE: Mode = Mode {
     foreign_cpu_max: 2.0 * FOREIGN_CPU_MAX,
 };
 
-/// Who is compared: brokers that run.
+/// A running broker or cluster that takes part in the comparison.
 trait SystemUnderTest {
-    /// In tables.
+    /// Returns the name used in reports.
     fn name(&self) -> &'static str;
 
-    /// A topic of theirs.
+    /// Returns a load target for one of its topics.
     fn target(&self, topic: &str, partitions: i32) -> Result<Target>;
 
-    /// Before their turn; once this ends, they serve.
+    /// Prepares for a round. The brokers are serving when this returns.
     fn resume(&mut self) -> Result<()> {
         Ok(())
     }
 
-    /// After their turn.
+    /// Called after each round.
     fn pause(&mut self) -> Result<()> {
         Ok(())
     }
@@ -147,21 +149,22 @@ impl SystemUnderTest for BrokerProcess {
     }
 }
 
-/// What one contestant did in one turn.
+/// The results of one round of one system.
 #[derive(Debug, Serialize)]
 pub(crate) struct Round {
     mode: &'static str,
     peer: &'static str,
     produce: ProduceStats,
     fetch: FetchStats,
-    /// Single records, a request each, read by nobody meanwhile.
+    /// One record per request, without concurrent consumers.
     small: ProduceStats,
     latency: LatencyStats,
     after_delete: LatencyStats,
 }
 
 impl Round {
-    /// The largest part of the machine that others used during one of its stretches.
+    /// Returns the largest fraction of the machine that other processes used during any
+    /// measurement.
     fn foreign_share(&self) -> f64 {
         self.costs().map(Cost::foreign_share).fold(0.0, f64::max)
     }
@@ -242,7 +245,7 @@ fn print_ratio(name: &str, klamm_result: f64, kafka_result: f64, target: f64) {
     );
 }
 
-/// Three brokers each.
+/// Runs the comparison with three brokers each.
 fn compare_clusters(args: &Args) -> Result<()> {
     let mut klamm = BenchCluster::klamm(&args.klamm, args.memory)?;
     let mut kafka = BenchCluster::kafka(args.memory)?;
@@ -254,7 +257,7 @@ fn compare_clusters(args: &Args) -> Result<()> {
     Ok(())
 }
 
-/// From nothing to the first acknowledged record, each on an empty folder.
+/// Times startup on an empty directory, until the first record is acknowledged.
 fn compare_startup(args: &Args, jars: &Kafka, dir: &Path) -> Result<()> {
     let (mut klamm_result, mut kafka_result) = (Vec::new(), Vec::new());
     for _ in 0..STARTUP_SAMPLES {
@@ -294,7 +297,7 @@ fn warm_up(args: &Args, system: &mut impl SystemUnderTest) -> Result<()> {
     system.pause()
 }
 
-/// Takes turns until enough pairs count.
+/// Alternates between the systems until there are enough valid pairs.
 fn run_pairs<C: SystemUnderTest>(
     args: &Args,
     mode: Mode,
@@ -337,7 +340,8 @@ fn run_pairs<C: SystemUnderTest>(
     )
 }
 
-/// One turn: latency, single records, bulk produce and fetch, and latency again after the bulk topic is deleted.
+/// Runs one round: latency, single records, bulk produce and fetch, and latency again after the
+/// bulk topic is deleted.
 fn run_round(
     args: &Args,
     mode: Mode,
@@ -416,7 +420,7 @@ fn run_baseline(args: &Args, dir: &Path) -> Result<()> {
         baseline.start()?;
         let target = baseline.target("bench", args.partitions)?;
         load::wait_until_listening(&target)?;
-        // As in a broker's turn, the pages of the previous round have been free for a while.
+        // As in a broker's round, the pages of the previous round have been free for a while.
         std::thread::sleep(3 * DELETE_DELAY);
         let small = load::produce(&unbatched(&target, MODES[0], args.seconds))?;
         let ProduceStats { bytes, cost, .. } = load::produce(&pipelined(&target, args.bytes))?;
@@ -430,7 +434,8 @@ fn run_baseline(args: &Args, dir: &Path) -> Result<()> {
     Ok(())
 }
 
-/// Killed with much on disk: how long until every partition takes records again, and is all still there.
+/// Kills a broker with a large log, and returns the seconds until every partition accepts records
+/// again. Verifies that none were lost.
 fn measure_restart(args: &Args, system: &mut BrokerProcess) -> Result<f64> {
     system.start_and_write("first", 1)?;
     let target = system.target("large", args.partitions)?;
@@ -447,11 +452,11 @@ fn measure_restart(args: &Args, system: &mut BrokerProcess) -> Result<f64> {
 }
 
 fn settings(extra: Option<&str>) -> Vec<String> {
-    // Deleted at once, so that both give their pages back before the next turn.
+    // Delete files quickly, so that both systems free their page cache before the next round.
     ["file.delete.delay.ms=1000"].into_iter().chain(extra).map(str::to_owned).collect()
 }
 
-/// Sends so many bytes of values.
+/// Returns the arguments for producing `bytes` of record values.
 pub(crate) fn bulk_produce(target: &Target, bytes: u64) -> ProduceArgs {
     let target = target.clone();
     ProduceArgs {
@@ -465,7 +470,7 @@ pub(crate) fn bulk_produce(target: &Target, bytes: u64) -> ProduceArgs {
     }
 }
 
-/// Reads all of a topic, and checks every byte.
+/// Returns the arguments for reading a whole topic and verifying every byte.
 pub(crate) fn verified_fetch(target: &Target, records: u64) -> FetchArgs {
     FetchArgs { target: target.clone(), records, verify: true, max_bytes: 16 << 20 }
 }

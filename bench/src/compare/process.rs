@@ -1,4 +1,5 @@
-//! The contestants as processes: Klamm, Apache Kafka as its start script runs it, and the floor.
+//! Runs a single broker under test: Klamm, Apache Kafka with the options of its start script, or
+//! the baseline server.
 
 use std::net::TcpListener;
 use std::path::{Path, PathBuf};
@@ -13,12 +14,12 @@ use e2e::process::wrap_command;
 use super::cgroup::MemoryCgroup;
 use crate::load::{self, Target};
 
-/// How long a broker may take until it acknowledges something.
+/// How long a broker may take to acknowledge its first records.
 const START_TIMEOUT: Duration = Duration::from_secs(180);
-/// How often it is asked meanwhile.
+/// How often to retry until then.
 const POLL_INTERVAL: Duration = Duration::from_millis(2);
 
-/// Java as Kafka's own start scripts run it, and the heap that they give it.
+/// The JVM options and heap size of Kafka's start scripts.
 pub(crate) const JVM_OPTIONS: [&str; 7] = [
     "-Xms1G",
     "-Xmx1G",
@@ -29,14 +30,14 @@ pub(crate) const JVM_OPTIONS: [&str; 7] = [
     "-Djava.awt.headless=true",
 ];
 
-/// A contestant: how to start it, its folder and its limits. Ended when dropped.
+/// A broker's command, directory and memory limit. The process is killed on drop.
 pub(crate) struct BrokerProcess {
     pub(crate) name: &'static str,
     address: String,
     dir: PathBuf,
     command: Command,
     child: Option<Child>,
-    // After the child: a group is removed once it is empty.
+    // Dropped after the child, because only an empty cgroup can be removed.
     _cgroup: MemoryCgroup,
 }
 
@@ -79,7 +80,7 @@ impl BrokerProcess {
         Ok(Self { name, address, dir, command, child: None, _cgroup: cgroup })
     }
 
-    /// Starts the process. Whether it answers is another question.
+    /// Starts the process without waiting for it to be ready.
     pub(crate) fn start(&mut self) -> Result<()> {
         ensure!(self.child.is_none(), "{} runs already", self.name);
         let output = self.dir.join("said.txt");
@@ -90,8 +91,8 @@ impl BrokerProcess {
         Ok(())
     }
 
-    /// Starts it, and gives how long it took until every partition of `topic` had acknowledged a record.
-    /// The topic is created if need be.
+    /// Starts the broker, and returns the time until every partition of `topic` has acknowledged a
+    /// record. Creates the topic if needed.
     pub(crate) fn start_and_write(&mut self, topic: &str, partitions: i32) -> Result<Duration> {
         let start_time = Instant::now();
         self.start()?;
@@ -115,7 +116,7 @@ impl BrokerProcess {
         Ok(self.child.as_ref().context("it does not run")?.id())
     }
 
-    /// A topic of it.
+    /// Returns a load target for a topic on this broker.
     pub(crate) fn target(&self, topic: &str, partitions: i32) -> Result<Target> {
         Ok(Target {
             broker: self.address.clone(),
@@ -126,7 +127,7 @@ impl BrokerProcess {
         })
     }
 
-    /// Kills it (SIGKILL).
+    /// Kills the process with SIGKILL.
     pub(crate) fn kill(&mut self) -> Result<()> {
         let mut child = self.child.take().context("it does not run")?;
         child.kill()?;
@@ -134,7 +135,7 @@ impl BrokerProcess {
         Ok(())
     }
 
-    /// Kills it and forgets its data.
+    /// Kills the process and deletes its data.
     pub(crate) fn erase(&mut self) -> Result<()> {
         self.kill()?;
         Ok(std::fs::remove_dir_all(self.dir.join("data"))?)
@@ -150,7 +151,7 @@ impl BrokerProcess {
 impl Drop for BrokerProcess {
     fn drop(&mut self) {
         if let Some(child) = &mut self.child {
-            // It may have ended by itself.
+            // The process may have exited already.
             let _ = child.kill();
             let _ = child.wait();
         }

@@ -1,4 +1,4 @@
-//! From rounds to ratios: the median of per-pair ratios with an interval, or a refusal.
+//! Summarizes rounds as the median of the per-pair ratios, with a confidence interval.
 
 use std::fmt::Write as _;
 
@@ -7,9 +7,9 @@ use anyhow::{Result, ensure};
 use self::Target::{AtLeast, AtMost};
 use super::Round;
 
-/// What others take at most of a machine that is quiet.
+/// The largest fraction of the CPU that other processes may use on an idle machine.
 pub(crate) const FOREIGN_CPU_MAX: f64 = 0.05;
-/// Fewer pairs say nothing.
+/// The fewest pairs for which a ratio is reported.
 pub(crate) const PAIRS_MIN: usize = 3;
 const RESAMPLES: usize = 10_000;
 /// A higher median latency measures a growing backlog.
@@ -37,7 +37,7 @@ struct Metric {
     name: &'static str,
     unit: &'static str,
     value: fn(&Round) -> f64,
-    /// By mode.
+    /// Targets, by mode name.
     targets: &'static [(&'static str, Target)],
 }
 
@@ -120,10 +120,10 @@ fn per_gb(seconds: f64, bytes: u64) -> f64 {
     seconds * 1e9 / bytes as f64
 }
 
-/// The table of one mode, as Markdown.
+/// Renders the results of one mode as a Markdown table.
 ///
 /// # Errors
-/// When too few pairs count: then there is no ratio.
+/// Fails if there are too few valid pairs for a ratio.
 pub(crate) fn table(pairs: &[(Round, Round)]) -> Result<String> {
     ensure!(
         pairs.len() >= PAIRS_MIN,
@@ -166,7 +166,7 @@ pub(crate) fn table(pairs: &[(Round, Round)]) -> Result<String> {
     Ok(text)
 }
 
-/// The middle value; of an even number, the mean of the two.
+/// Returns the median; for an even count, the mean of the two middle values.
 pub(crate) fn median(values: impl Iterator<Item = f64>) -> f64 {
     let mut values: Vec<f64> = values.collect();
     values.sort_by(f64::total_cmp);
@@ -178,7 +178,7 @@ pub(crate) fn median(values: impl Iterator<Item = f64>) -> f64 {
     }
 }
 
-/// Between what the median lies in 95 of 100 resamplings (a bootstrap; its dice are always the same).
+/// Returns the 95% bootstrap confidence interval of the median, using a fixed seed.
 fn confidence_interval(values: &[f64]) -> (f64, f64) {
     let mut state = 1_u64;
     let mut pick = || {

@@ -27,7 +27,7 @@ pub(super) fn run(klamm: &mut BrokerProcess) -> Result<()> {
     klamm.erase()
 }
 
-/// Returns the broker's CPU seconds.
+/// Creates the topics, and returns the CPU seconds that the broker used.
 fn create(klamm: &BrokerProcess, numbers: Range<usize>, per_request: usize) -> Result<f64> {
     let target = klamm.target("", 1)?;
     let mut connection = Connection::open(&target.broker)?;

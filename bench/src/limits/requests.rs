@@ -1,4 +1,5 @@
-//! The requests that create and delete each kind of state. They are sent once, because clients retry a refusal.
+//! The requests that create and delete each kind of state. They are sent only once, because clients
+//! would retry a rejection.
 
 use std::time::Duration;
 
@@ -124,7 +125,7 @@ pub(super) async fn create(admin: &Admin, kind: Kind, index: usize) -> Result<i1
     }
 }
 
-/// Deletes what [`create`] made, as an administrator would. It need not exist.
+/// Deletes the state that [`create`] made, as an administrator would. The state need not exist.
 pub(super) async fn delete(admin: &Admin, kind: Kind, index: usize) -> Result<()> {
     let id = name(index);
     let code = match kind {

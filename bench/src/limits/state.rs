@@ -1,5 +1,5 @@
-//! Fills each kind of state on a broker with 256 MiB until it is refused. The broker must survive, restart, and accept
-//! new state once an administrator has deleted the old.
+//! Creates each kind of state on a broker with 256 MiB until the broker rejects it. The broker must
+//! survive, restart, and accept new state once an administrator has deleted the old.
 
 use std::cell::Cell;
 use std::rc::Rc;
@@ -24,7 +24,7 @@ const SETTINGS: [&str; 4] = [
     "klamm.schema.registry.enable=true",
     "klamm.schema.registry.listener=",
 ];
-/// The errors of a full budget.
+/// The errors returned when a memory budget is exhausted.
 const REJECTIONS: [ErrorCode; 2] = [ErrorCode::CoordinatorNotAvailable, ErrorCode::PolicyViolation];
 
 /// State that clients can create.
@@ -127,7 +127,8 @@ fn check(args: &Args, kind: Kind) -> Result<()> {
     Ok(())
 }
 
-/// Coordinators refuse requests with the same error until their topic exists.
+/// Retries until a request succeeds, because coordinators return the same error as for a full
+/// budget until their topic exists.
 fn await_acceptance(cluster: &Cluster, kind: Kind, index: usize) -> Result<()> {
     wait_until("the state is accepted", Duration::from_secs(60), || {
         let codes = with_clients(cluster, 1, |client, _| async move {
@@ -137,7 +138,7 @@ fn await_acceptance(cluster: &Cluster, kind: Kind, index: usize) -> Result<()> {
     })
 }
 
-/// Returns the number of requests that were sent until each client was refused.
+/// Creates state until every client is rejected. Returns the number of requests sent.
 fn fill(cluster: &Cluster, kind: Kind) -> Result<usize> {
     let next = Rc::new(Cell::new(1));
     with_clients(cluster, CLIENTS, |client, _| {

@@ -20,7 +20,7 @@ pub(super) const RECORD_BYTES: usize = 1024;
 const PARTITIONS: i32 = 4;
 const IN_FLIGHT: usize = 5;
 
-/// A broker, as the user `alice` reaches it.
+/// A broker's addresses, and the TLS configuration of the user `alice`.
 pub(super) struct Endpoint {
     plaintext: SocketAddr,
     tls: SocketAddr,

@@ -43,7 +43,7 @@ pub(crate) struct Args {
     connections: u32,
 }
 
-/// Prints each figure beside its target, and fails if one is missed.
+/// Prints each measurement beside its target, and fails if a target is missed.
 pub(crate) fn run(args: &Args) -> Result<()> {
     let maximum = getrlimit(Resource::Nofile).maximum;
     setrlimit(Resource::Nofile, Rlimit { current: maximum, maximum })?;
@@ -80,7 +80,8 @@ impl Args {
         [0.4, 0.6].map(|share| Duration::from_secs(self.seconds).mul_f64(share))
     }
 
-    /// Runs rounds on two brokers in alternating order, and judges the first one's CPU time relative to the second's.
+    /// Runs rounds on two brokers in alternating order, and checks the ratio of the first one's CPU
+    /// time to the second's against `limit`.
     fn compare(
         &self,
         description: &str,

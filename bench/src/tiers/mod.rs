@@ -1,6 +1,9 @@
-//! Old segments, read from a bucket and from disks in turns: three brokers with a topic of each kind, a real S3 server
-//! beside them, and nothing in the page cache before a read. Clients of three languages must find every byte. A broker
-//! loses its disk before there is anything in the bucket, and in the end: what is there does not have to come back.
+//! Compares remote reads from a bucket with local disk reads. Three brokers have one topic of each
+//! kind and use a real S3 server, and the page cache is dropped before each read. Clients in three
+//! languages must read every byte correctly.
+//!
+//! A broker also loses its disk, once before any upload and once at the end, to check that tiered
+//! data is not replicated again.
 
 mod segments;
 mod tail;
@@ -25,17 +28,19 @@ use crate::disks::{BROKERS, disk_usage, launch};
 use crate::load::{self, FetchArgs, FetchStats, ProduceArgs, Target};
 use crate::usage::{peak_memory, reset_peak_memory};
 
-/// The topics, by where their old segments are.
+/// The topics, named after where their closed segments are stored.
 const DISK_TOPIC: &str = "disk";
 const BUCKET_TOPIC: &str = "bucket";
-/// Bytes of values on disks at most: so many tell how fast disks are, and each is there three times.
+/// The limit for record values in the local topic. It is enough to measure disk speed, and is
+/// stored three times.
 const DISK_BYTES_MAX: u64 = 2_000_000_000;
-/// Records per second that are sent: no more than the one disk takes of all brokers and the store, and leaders copy
-/// meanwhile.
+/// Records produced per second. One disk must absorb the writes of all brokers and the object
+/// store, while leaders upload.
 const RATE: u64 = 50_000;
-/// What disks alone have when one of them is filled again: as much as is usual beside a bucket.
+/// The data that is only on local disks when a broker is rebuilt: a typical amount with tiered
+/// storage.
 const RECENT_BYTES: u64 = 200_000_000;
-/// How often that is done, each time.
+/// Rebuilds per measurement.
 const REBUILDS: usize = 3;
 const SEGMENT_BYTES: u64 = 64 << 20;
 const TIERED_SETTINGS: [&str; 4] = [
@@ -44,17 +49,17 @@ const TIERED_SETTINGS: [&str; 4] = [
     "klamm.remote.copy.max.lag.ms=2000",
     "file.delete.delay.ms=0",
 ];
-/// Who reads all of it beside our own reader; Python does by librdkafka.
+/// The clients that read both topics, besides the built-in consumer. Python uses librdkafka.
 const CLIENTS: [Library; 3] = [Library::Java, Library::Python, Library::FranzGo];
-/// Disks on which nothing has changed for so long have let go of all that they will.
+/// Local retention is considered finished when disk usage is unchanged for this long.
 const SETTLE_TIME: Duration = Duration::from_secs(10);
-/// How long segments may take until they are in the bucket alone, and a client until it has read them.
+/// The timeout for tiering a topic, and for a client to read one.
 const TIMEOUT: Duration = Duration::from_secs(1800);
-/// Of the speed of disks, the bucket has this much at least.
+/// The minimum ratio of remote to local read speed.
 const SPEED_RATIO_MIN: f64 = 0.5;
-/// With all that is in the bucket, a disk is filled in so many times the time without it, at most.
+/// The maximum ratio of a broker's rebuild time with tiered data to that without.
 const REBUILD_RATIO_MAX: f64 = 2.0;
-/// Old segments take no more of a broker's memory, however many there are.
+/// The limit for the memory that remote segments add to a broker, regardless of their number.
 const MEMORY_MAX: u64 = 128 << 20;
 const MIB: f64 = 1_048_576.0;
 
@@ -63,19 +68,20 @@ pub(crate) struct Args {
     /// The `klamm` binary, built for release.
     #[arg(long)]
     klamm: PathBuf,
-    /// How often each topic is read, by each client.
+    /// How many times each client reads each topic.
     #[arg(long, default_value_t = 5)]
     pairs: usize,
-    /// Bytes of values in the topic whose old segments are in the bucket.
+    /// Bytes of record values in the tiered topic.
     #[arg(long, default_value_t = 2_000_000_000)]
     bytes: u64,
-    /// Partitions of each topic.
+    /// Partitions per topic.
     #[arg(long, default_value_t = 12)]
     partitions: i32,
-    /// Instead, tell what so many segments in the bucket take of brokers; nobody reads them, so they need no room.
+    /// Instead, measure the broker overhead of this many remote segments. They are never read, so
+    /// they need no disk space.
     #[arg(long, value_name = "COUNT")]
     segments: Option<u32>,
-    /// Instead, tell how long new records take while old ones are read.
+    /// Instead, measure the latency of new records while old ones are read from the bucket.
     #[arg(long, conflicts_with = "segments")]
     tail: bool,
 }
@@ -123,7 +129,7 @@ pub(crate) fn run(args: &Args) -> Result<()> {
     load::fetch(&verified_fetch(&bucket, records))?;
     println!("every byte of it is right");
     slowest = slowest.min(read_by_clients(&cluster, args.pairs, topics)?);
-    // All of it is due at once.
+    // All segments become due for upload at once.
     alter_topic(&cluster, DISK_TOPIC, &TIERED_SETTINGS)?;
     wait_until_tiered(dir.path(), DISK_TOPIC, args)?;
     let extra = peak_memory(&brokers)?;
@@ -156,10 +162,10 @@ fn settings(store: &S3Server) -> Result<Vec<String>> {
         "klamm.tier.bucket=s3://tier".to_owned(),
         format!("klamm.tier.endpoint={}", store.endpoint()),
         format!("klamm.tier.credentials.dir={}", store.write_credentials("keys", OWNER)?.display()),
-        // Who reads a second time reads from the bucket again.
+        // Without a cache, repeated reads go to the bucket again.
         "klamm.tier.cache.bytes=0".to_owned(),
         "log.retention.check.interval.ms=1000".to_owned(),
-        // Our own writer and reader ask once who leads.
+        // The built-in producer and consumer look up leaders only once.
         "auto.leader.rebalance.enable=false".to_owned(),
     ])
 }
@@ -176,20 +182,21 @@ fn alter_topic(cluster: &Cluster, topic: &str, settings: &[&str]) -> Result<()> 
     cluster.klamm(&alter_topic).map(drop)
 }
 
-/// Sends so many bytes of values to a topic; gives how many records these are.
+/// Produces `bytes` of record values to a topic, and returns the number of records.
 fn fill(cluster: &Cluster, topic: &str, args: &Args, bytes: u64) -> Result<u64> {
     let target = Target::for_cluster(cluster, topic, args.partitions)?;
     let produced = load::produce(&ProduceArgs { rate: Some(RATE), ..bulk_produce(&target, bytes) });
     Ok(produced.with_context(|| cluster.recent_output())?.records)
 }
 
-/// Waits until disks have let go of a topic. Its newest byte stays there, with all of its segment.
+/// Waits until local retention has deleted a topic's uploaded segments. The segment with the newest
+/// byte stays on disk.
 fn wait_until_tiered(dir: &Path, topic: &str, args: &Args) -> Result<()> {
     let active_bytes_max = SEGMENT_BYTES * u64::try_from(args.partitions * BROKERS)?;
     let mut before = u64::MAX;
     let local_bytes =
         wait_until_every(SETTLE_TIME, "the bucket alone has old segments", TIMEOUT, || {
-            // Files go while they are counted.
+            // A file may be deleted during the count.
             let Ok(local_bytes) = disk_usage(dir, topic) else { return Ok(None) };
             Ok((std::mem::replace(&mut before, local_bytes) == local_bytes
                 && local_bytes <= active_bytes_max)
@@ -204,14 +211,14 @@ fn drop_page_cache() -> Result<()> {
     fs::write("/proc/sys/vm/drop_caches", "3").context("only root can empty the page cache")
 }
 
-/// Reads all of a topic, none of which is in the page cache.
+/// Drops the page cache and reads a whole topic.
 fn cold_fetch(target: &Target, records: u64) -> Result<FetchStats> {
     drop_page_cache()?;
     load::fetch(&FetchArgs { verify: false, ..verified_fetch(target, records) })
 }
 
-/// Has both topics read in turns, which come with their records, and gives how fast the bucket is, with disks as 1.
-/// `read` says how many seconds it took.
+/// Reads both topics alternately, and returns the median ratio of remote to local read speed. Each
+/// topic comes with its record count; `read` returns the seconds that a read took.
 fn compare(
     client: &str,
     pairs: usize,
@@ -234,7 +241,8 @@ fn compare(
     Ok(ratio)
 }
 
-/// The same with each client, which must come to the same as our own reader each time; gives the least.
+/// Runs the comparison with each client, and returns the lowest ratio. Every read must match the
+/// built-in consumer's checksums.
 fn read_by_clients(cluster: &Cluster, pairs: usize, topics: [(&Target, u64); 2]) -> Result<f64> {
     let expected = topics.map(|(target, _)| Ok((&target.topic, digests(target)?)));
     let expected: BTreeMap<_, _> = expected.into_iter().collect::<Result<_>>()?;
@@ -265,7 +273,7 @@ fn read_by_clients(cluster: &Cluster, pairs: usize, topics: [(&Target, u64); 2])
     Ok(slowest)
 }
 
-/// How many records each partition has, and the checksum of [`Event::Digest`].
+/// Returns each partition's record count and checksum, as in [`Event::Digest`].
 fn digests(target: &Target) -> Result<BTreeMap<i32, (u64, u64)>> {
     let mut partitions: BTreeMap<i32, (u64, Digest)> = BTreeMap::new();
     load::read_all(target, |partition, record| {
@@ -281,7 +289,8 @@ fn digests(target: &Target) -> Result<BTreeMap<i32, (u64, u64)>> {
     Ok(partitions.into_iter().map(digest).collect())
 }
 
-/// Gives a broker an empty disk, several times, and tells how many seconds it takes until it is in sync for a topic.
+/// Replaces a broker's disk several times, and returns the median seconds until it is back in the
+/// topic's ISRs.
 fn measure_rebuild(cluster: &mut Cluster, topic: &str) -> Result<f64> {
     let mut seconds = Vec::new();
     for _ in 0..REBUILDS {
@@ -293,15 +302,15 @@ fn measure_rebuild(cluster: &mut Cluster, topic: &str) -> Result<f64> {
         cluster.wait_until_in_sync(topic)?;
         seconds.push(start.elapsed().as_secs_f64());
     }
-    // Whoever is measured next has all brokers lead.
+    // Spread leadership over all brokers for the next measurement.
     cluster.elect_preferred(topic)?;
     Ok(median(seconds.into_iter()))
 }
 
-/// Tells the most memory that each broker has had, without old segments in a bucket and with them.
+/// Prints each broker's peak memory without and with remote segments.
 ///
 /// # Errors
-/// When they have taken too much of one.
+/// Fails if a broker's peak grew by more than `MEMORY_MAX`.
 fn check_memory(baseline: &[u64], peak: &[u64]) -> Result<()> {
     let mib = |values: &[u64]| values.iter().map(|bytes| bytes >> 20).collect::<Vec<_>>();
     println!(

@@ -1,5 +1,5 @@
-//! What many old segments in a bucket take of brokers: memory, and room in the quorum's log. Only their manifests are
-//! real (`e2e/src/cluster/segments.rs`): the segments would be terabytes.
+//! Measures the broker memory and metadata log space used by many remote segments. Only their
+//! manifests exist (`e2e/src/cluster/segments.rs`), because the segments would take terabytes.
 
 use std::path::Path;
 use std::time::Duration;
@@ -13,16 +13,16 @@ use crate::disks::{data_dir, launch};
 use crate::usage::{peak_memory, reset_peak_memory};
 
 const TOPIC: &str = "archive";
-/// How long brokers are left alone before it is looked at them.
+/// How long the brokers idle before a measurement.
 const SETTLE_TIME: Duration = Duration::from_secs(20);
 
-/// Measures it with so many segments, a thousand in each partition.
+/// Runs the measurement with `count` segments, a thousand per partition.
 pub(super) fn run(klamm: &Path, count: u32) -> Result<()> {
     let dir = tempfile::Builder::new().prefix("klamm-segments-").tempdir()?;
     let (dir, bucket) = (dir.path(), dir.path().join("bucket"));
     let settings = vec![
         format!("klamm.tier.bucket=file://{}", bucket.display()),
-        // Leaders look through their manifests as often.
+        // Also sets how often leaders scan their manifests.
         "log.retention.check.interval.ms=1000".to_owned(),
     ];
     let cluster = launch(Product::Klamm(klamm.to_owned()), dir, settings)?;
@@ -50,7 +50,7 @@ pub(super) fn run(klamm: &Path, count: u32) -> Result<()> {
     check_memory(&memory, &peak_memory(&brokers)?)
 }
 
-/// Bytes of the quorum's log, and of the snapshot that stands for its beginning, on a broker's disk.
+/// Returns the size of the metadata log and its snapshot on one broker.
 fn quorum_bytes(dir: &Path) -> Result<u64> {
     let mut bytes = 0;
     for file in std::fs::read_dir(data_dir(dir, 1).join("__cluster_metadata"))? {

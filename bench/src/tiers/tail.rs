@@ -1,7 +1,9 @@
-//! How long new records take to their reader while another one catches up from the bucket.
+//! Measures the end-to-end latency of new records while another consumer catches up from the
+//! bucket.
 //!
-//! Store, reader and brokers share one machine here. So a second cluster is measured at the same time, of which nobody
-//! reads anything old: what it suffers is the machine's doing, and the rest is the brokers'.
+//! The object store, the consumer and the brokers share one machine. A control cluster without
+//! remote reads is therefore measured at the same time: its slowdown is caused by the machine, and
+//! only the difference by the brokers.
 
 use std::path::Path;
 use std::thread::ScopedJoinHandle;
@@ -21,18 +23,19 @@ use crate::disks::launch;
 use crate::latency;
 use crate::load::{self, FetchArgs, Target};
 
-/// For what is written and read at once.
+/// The topic whose records are consumed as soon as they are produced.
 const TAIL_TOPIC: &str = "tail";
-/// How the bucket is read in turns, and the bytes per second that each broker may take of it then.
+/// The remote read modes, each with its limit in bytes per second and broker. `None` means no
+/// remote reads.
 const READ_MODES: [(&str, Option<i64>); 3] = [
     ("not", None),
     ("at 30 MB/s by each broker", Some(30_000_000)),
     ("at default settings", Some(i64::MAX)),
 ];
-/// The kind of resource whose settings are brokers'.
+/// The config resource type of brokers.
 const BROKER_RESOURCE: i8 = 4;
 
-/// Measures it with a cluster that has a bucket, and its disks in `folder`.
+/// Runs the measurement on a cluster with tiered storage, whose data directories are under `dir`.
 pub(super) fn run(cluster: &Cluster, dir: &Path, args: &Args) -> Result<()> {
     let bucket = Target::for_cluster(cluster, BUCKET_TOPIC, args.partitions)?;
     create_topic(&bucket, &TIERED_SETTINGS)?;
@@ -68,10 +71,11 @@ pub(super) fn run(cluster: &Cluster, dir: &Path, args: &Args) -> Result<()> {
     Ok(())
 }
 
-/// Sends records to both topics at once while something is read again and again, or nothing.
+/// Returns the p99 latency of both topics, measured concurrently, while `catch_up`, if given, is
+/// fetched repeatedly.
 fn p99_ms(tails: &[Target; 2], catch_up: Option<&FetchArgs>) -> Result<[f64; 2]> {
     tails.iter().try_for_each(|tail| create_topic(tail, &[]))?;
-    // Programs, too, have to come back from disk then: that is over when the warm-up is.
+    // This also evicts the executables, which are paged in again during the warm-up.
     drop_page_cache()?;
     let measure = |target| {
         let (rate, record_bytes) = (200, RECORD_BYTES);
@@ -97,7 +101,7 @@ fn p99_ms(tails: &[Target; 2], catch_up: Option<&FetchArgs>) -> Result<[f64; 2]>
     Ok([tiered_p99?.p99_ms, control_p99?.p99_ms])
 }
 
-/// Has each broker read no more of the bucket than so many bytes in a second.
+/// Limits each broker's remote reads to `rate` bytes per second.
 fn set_remote_fetch_rate(target: &Target, rate: i64) -> Result<()> {
     let setting = AlterableConfig {
         name: Str::from("remote.log.manager.fetch.max.bytes.per.second"),

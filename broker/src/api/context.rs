@@ -64,28 +64,31 @@ impl Apis {
     }
 }
 
-/// One client connection, as its handlers see it.
+/// The state of one client connection.
 pub(crate) struct ConnectionContext {
     pub(super) apis: Arc<Apis>,
     /// The shard that serves the connection.
     pub(crate) shard: Rc<Shard>,
-    /// The listener that it came in by: addresses are told as this listener advertises them.
+    /// The listener that accepted the connection. Responses contain the addresses advertised for
+    /// it.
     pub(crate) listener: Arc<str>,
-    /// Where the client is.
+    /// The client's address.
     pub(crate) peer: SocketAddr,
     pub(crate) session: Session,
     pub(crate) throttle: Throttle,
     /// Whether another broker forwarded the request in an Envelope.
     pub(super) is_forwarded: bool,
-    /// The broker whose heartbeats come by this connection.
+    /// The broker that sends heartbeats over this connection, if any.
     pub(crate) heartbeat_broker: Cell<Option<BrokerId>>,
-    /// What the client runs, once it has said so.
+    /// The connection's entry in the client software metrics, once ApiVersions has named the
+    /// software.
     pub(crate) client: OnceCell<ClientGuard>,
     /// The name and version of that software, unless they are very long. Metrics may count it under another name.
     pub(super) software: OnceCell<(Box<str>, Box<str>)>,
-    /// Who it is, once it has asked at an old version.
+    /// The connection's entry in the old client metrics, once it has used an old API version.
     pub(crate) old_client: OnceCell<ClientGuard>,
-    /// Producers that will begin once their topic is known here.
+    /// Producers whose first batches were rejected because this broker did not know their topic
+    /// yet.
     pub(crate) early_rejections: RefCell<EarlyRejections>,
     pub(crate) validation_work: Arc<ConnectionWork>,
     /// Set by the first ShareFetch.
@@ -160,21 +163,22 @@ impl ConnectionContext {
     }
 }
 
-/// One request.
+/// The context of one request.
 #[derive(Clone)]
 pub(crate) struct RequestContext {
     pub(crate) context: Rc<ConnectionContext>,
     pub(crate) key: ApiKey,
-    /// The version of request and response.
+    /// The API version of the request and its response.
     pub(crate) version: i16,
     pub(crate) correlation_id: i32,
-    /// Who the client says it is.
+    /// The client ID from the request header.
     pub(crate) client_id: Option<Str>,
-    /// Monotonic time at which it was there as a whole.
+    /// The monotonic time at which the request was fully received.
     pub(crate) received_at: Duration,
-    /// Its ids, which go with what other brokers are asked on its behalf.
+    /// The trace context, which is propagated to requests sent to other brokers on this request's
+    /// behalf.
     pub(crate) trace: TraceContext,
-    /// The span on whose behalf it was asked itself.
+    /// The ID of the parent span, if any.
     pub(crate) parent_id: Option<u64>,
 }
 
@@ -207,7 +211,7 @@ impl RequestContext {
         &self.context.apis.controller
     }
 
-    /// The newest state of the cluster.
+    /// Returns the latest cluster state.
     pub(crate) fn state(&self) -> Arc<State> {
         self.node().state()
     }
@@ -216,20 +220,20 @@ impl RequestContext {
         self.node().now()
     }
 
-    /// Where this client reaches a broker: as the listener that it came in by advertises it. `None` if the broker has
-    /// none of this name: what others are for is none of the client's business.
+    /// Returns the address that `broker` advertises for this client's listener. Returns `None` if
+    /// it has no listener of that name, because other listeners are not meant for this client.
     pub(crate) fn address_of(&self, broker: &Broker) -> Option<(Str, i32)> {
         let name = &self.context.listener;
         let listener = broker.listeners.iter().find(|it| *it.name == **name);
         if listener.is_none() && self.state().settings.broker.is_controller_listener(name) {
-            // No broker has one of the controllers' own.
+            // Brokers have no controller listener, so fall back to their inter-broker address.
             return first_address(broker);
         }
         listener.map(host_and_port)
     }
 }
 
-/// Where other brokers reach a broker.
+/// Returns the inter-broker address of `broker`, which is its first listener.
 pub(crate) fn first_address(broker: &Broker) -> Option<(Str, i32)> {
     broker.listeners.first().map(host_and_port)
 }
@@ -238,7 +242,7 @@ fn host_and_port(listener: &Listener) -> (Str, i32) {
     (Str::from(listener.host.as_str()), i32::from(listener.port))
 }
 
-/// Finds a topic by whichever of name and id the request's version has.
+/// Looks up a topic by ID if the request has one, otherwise by name.
 pub(crate) fn topic_by_name_or_id<'s>(
     state: &'s State,
     name: &str,

@@ -1,8 +1,8 @@
-//! Requests of clients that only the active controller can answer. On a broker that is not it they go there
-//! whole, in an Envelope (KIP-590), and the answer comes back as it is.
+//! Forwarding of requests that only the active controller can handle. Any other node sends the
+//! whole request in an Envelope (KIP-590) and returns the response unchanged.
 //!
-//! No client hears `NOT_CONTROLLER`, as with Kafka's own quorum: some hand it to their application. Where a node ceases to
-//! be the controller before it has answered, the next one is looked for.
+//! As with KRaft, clients never see `NOT_CONTROLLER`, because some pass it to the application. If
+//! the controller changes before it responds, the request is retried on the new one.
 
 use std::rc::Rc;
 use std::time::Duration;
@@ -15,12 +15,12 @@ use super::context::RequestContext;
 use super::{Body, dispatch, error_number};
 use crate::net::Reply;
 
-/// How long a request may look for a controller.
+/// How long a request may wait for a controller.
 const FORWARD_TIMEOUT: Duration = Duration::from_secs(10);
-/// Pause before it looks again.
+/// The delay between attempts.
 const RETRY_BACKOFF: Duration = Duration::from_millis(50);
 
-/// Has the active controller answer a request, whichever node that is.
+/// Runs a request on the active controller, locally or by forwarding it.
 pub(super) async fn to_controller(ctx: RequestContext, body: Body) -> Reply {
     let shard = Rc::clone(ctx.shard());
     let clock = &shard.replicas.node.world.clock;
@@ -39,7 +39,7 @@ pub(super) async fn to_controller(ctx: RequestContext, body: Body) -> Reply {
     loop {
         let is_local = ctx.node().leadership().is_active;
         let error = if is_local {
-            // A copy, for it may have to go elsewhere: such requests are small.
+            // Copy the body, in case it must be forwarded later. These requests are small.
             let body = Body { frame: BytesMut::from(&*request.request_data), body_start: at };
             match dispatch(ctx.clone(), body).await {
                 Reply::NotController => ErrorCode::NotController.name().to_owned(),
@@ -62,26 +62,26 @@ pub(super) async fn to_controller(ctx: RequestContext, body: Body) -> Reply {
                 Err(error) => error.to_string(),
             }
         };
-        // A controller that stops has handed over: its successor is asked all the same.
+        // A stopping controller has transferred leadership, so it still tries its successor.
         let should_stop = !is_local && ctx.node().lifecycle.is_stopping();
         if should_stop || clock.tick() >= deadline {
             ctx.record_completion([error_number(ErrorCode::RequestTimedOut)], Duration::ZERO);
-            // The client asks again, here or elsewhere: whether it was done, nobody knows.
+            // The outcome is unknown. Closing the connection makes the client retry.
             return Reply::Close(format!("no response from the active controller: {error}"));
         }
-        // An election is under way; it takes less than a second.
+        // An election is probably in progress, and takes less than a second.
         clock.sleep(RETRY_BACKOFF).await;
     }
 }
 
-/// An answer with its length in front.
+/// Returns a reply of `data` with its length prefix.
 pub(crate) fn framed(data: &Bytes) -> Reply {
     let mut length = BytesMut::with_capacity(4);
     length.put_u32(u32::try_from(data.len()).expect("an answer is far below 4 GiB"));
     Reply::Send(vec![length.freeze(), data.clone()])
 }
 
-/// What an answer is without its length: how an Envelope carries it.
+/// Returns a response without its length prefix, as an Envelope carries it.
 pub(super) fn unframed(chunks: Vec<Bytes>) -> Bytes {
     let mut frame = BytesMut::new();
     for chunk in chunks {
@@ -91,7 +91,7 @@ pub(super) fn unframed(chunks: Vec<Bytes>) -> Bytes {
     frame.freeze()
 }
 
-/// An Envelope that was not opened.
+/// Returns the response to a rejected Envelope.
 pub(super) fn error_response(code: ErrorCode) -> EnvelopeResponse {
     EnvelopeResponse { response_data: None, error_code: error_number(code), ..Default::default() }
 }

@@ -43,10 +43,10 @@ pub(crate) use context::{Apis, ConnectionContext};
 pub(crate) use forward::framed;
 pub(crate) use pipeline::start;
 
-/// The list of what this broker answers. One row, one file.
+/// Declares the APIs that this broker serves, with one handler file per row.
 ///
-/// What is Klamm's own ([`ApiKey::is_private`]) and what brokers ask each other is privileged: answered on
-/// internal listeners, advertised on none.
+/// Klamm's private APIs ([`ApiKey::is_private`]) and the inter-broker APIs are privileged: they are
+/// served only on internal listeners and never advertised.
 macro_rules! api_table {
     (
         raw { $($raw_api:ident => $raw_room:ident::$raw_file:ident,)* }
@@ -54,12 +54,12 @@ macro_rules! api_table {
         controller { $($controller_api:ident => $controller_room:ident::$controller_file:ident,)* }
         brokers { $($broker_api:ident => $broker_room:ident::$broker_file:ident,)* }
     ) => {
-        /// Every API that clients are answered, and so advertised.
+        /// The APIs that are served to clients, and so advertised.
         pub(crate) const SERVED: &[ApiKey] =
             &[$(ApiKey::$raw_api,)* $(ApiKey::$api,)* $(ApiKey::$controller_api,)*];
-        /// What brokers ask each other.
+        /// The inter-broker APIs.
         pub(crate) const BETWEEN_BROKERS: &[ApiKey] = &[$(ApiKey::$broker_api,)*];
-        /// What only the active controller answers.
+        /// The APIs that only the active controller serves.
         const CONTROLLER: &[ApiKey] = &[$(ApiKey::$controller_api,)*];
 
         fn dispatch(call: RequestContext, body: Body) -> LocalFuture<Reply> {
@@ -182,23 +182,23 @@ api_table! {
     }
 }
 
-/// A request's frame, and where its body begins.
+/// A request frame and the position at which its body starts.
 pub(crate) struct Body {
     pub(crate) frame: BytesMut,
     pub(crate) body_start: usize,
 }
 
-/// The versions that are answered. Equal to Kafka's stable ones, but for what stands here.
+/// Returns the supported versions. They equal Kafka's stable versions, with these notes:
 ///
-/// | API | answered | why |
+/// | API | Supported | Reason |
 /// | --- | --- | --- |
-/// | Produce | 3 to 13, advertised from 0 | older librdkafka stops compressing if 0 is missing (KAFKA-18659) |
-/// | InitProducerId | 0 to 5 | version 6 is unstable in Kafka 4.4 |
+/// | Produce | 3 to 13, advertised from 0 | Older librdkafka disables compression if 0 is missing (KAFKA-18659) |
+/// | InitProducerId | 0 to 5 | Version 6 is unstable in Kafka 4.4 |
 fn versions(key: ApiKey) -> std::ops::RangeInclusive<i16> {
     key.versions()
 }
 
-/// What ApiVersions tells: [`versions`], and the one exception.
+/// Returns the versions that ApiVersions reports: [`versions`], except that Produce starts at 0.
 pub(crate) fn advertised(key: ApiKey) -> std::ops::RangeInclusive<i16> {
     let versions = versions(key);
     if key == ApiKey::Produce { 0..=*versions.end() } else { versions }
@@ -216,7 +216,8 @@ where
     F: Future<Output = R::Response> + 'static,
 {
     let mut bytes = body.frame.freeze();
-    // What follows a request is let be, as by Kafka: librdkafka 2.16 leaves three bytes behind a Metadata for all topics.
+    // Trailing bytes are ignored, as in Kafka. librdkafka 2.16 sends three after a Metadata request
+    // for all topics.
     let request = R::decode(&mut Reader::new(bytes.split_off(body.body_start)), ctx.version);
     match request {
         Ok(mut request) => {
@@ -241,22 +242,23 @@ where
     }
 }
 
-/// The answer, once the partitions of this broker obey what was decided: a client that then uses what it
-/// has asked for finds it so.
+/// Delays the response until this broker's partitions have applied the latest metadata, so that the
+/// client can immediately use its change.
 async fn after_metadata_applied(node: Arc<Node>, response_future: LocalFuture<Reply>) -> Reply {
     let reply = response_future.await;
-    // One that opens its logs obeys nothing yet, for minutes maybe, and other brokers pass on what they are asked.
+    // A broker that is loading its logs applies nothing, possibly for minutes, but still gets
+    // forwarded requests.
     if node.lifecycle.is_serving() {
         node.applied.wait_for(node.state().version).await;
     }
     reply
 }
 
-/// A response as the connection sends it.
+/// Encodes a response for the connection.
 fn encode<R: Response>(response: &R, version: i16, correlation_id: i32) -> Reply {
     match frame::response(response, version, correlation_id) {
         Ok(segments) => Reply::Send(segments.into_iter().collect()),
-        // A handler has filled a field that the version lacks: our bug, told loudly.
+        // A handler set a field that this version lacks. That is a broker bug, so fail loudly.
         Err(error) => Reply::Close(format!("cannot write {} v{version}: {error}", R::NAME)),
     }
 }
@@ -265,12 +267,12 @@ fn reject(ctx: &RequestContext, reason: String) -> LocalFuture<Reply> {
     Box::pin(std::future::ready(ctx.reject(reason)))
 }
 
-/// A code's number, which is what messages hold.
+/// Returns the wire value of an error code.
 fn error_number(code: ErrorCode) -> i16 {
     code.number()
 }
 
-/// A message for the client.
+/// Formats an error as a response's error message.
 fn error_message(error: &impl std::fmt::Display) -> Option<Str> {
     Some(Str::from(error.to_string().as_str()))
 }

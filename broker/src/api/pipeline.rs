@@ -1,4 +1,4 @@
-//! The stages that every request passes, whether a client sent it or a broker forwarded it.
+//! The stages that every request passes through, whether a client sent it or a broker forwarded it.
 //!
 //! | Stage | Code |
 //! | --- | --- |
@@ -10,10 +10,10 @@
 //! | Apply quotas | [`RequestContext::metered`] |
 //! | Forward it to the controller, with its principal | [`run`] |
 //! | Decode it, apply ACLs and run its handler | [`super::authorize`], [`dispatch`] |
-//! | Record metrics and encode the response | [`RequestContext::answer`] |
+//! | Record metrics and encode the response | [`RequestContext::encode_response`] |
 //!
-//! Everything up to the handler runs synchronously, so a connection's requests start in arrival order. As in
-//! Kafka, a request that cannot be parsed closes its connection.
+//! Everything up to the handler runs synchronously, so a connection's requests start in arrival
+//! order. As in Kafka, a request that cannot be parsed closes its connection.
 
 use std::future::ready;
 use std::rc::Rc;
@@ -161,16 +161,18 @@ fn check_available(ctx: &RequestContext) -> Result<(), Reply> {
     Ok(())
 }
 
-/// Whether records are written or read as before Kafka 2.1, which brought zstd (KIP-110) and leader epochs for consumers
-/// (KIP-320), and is the oldest that Kafka 4 promises to serve (KIP-896).
+/// Whether this is a Produce or Fetch version from before Kafka 2.1. That release added zstd
+/// (KIP-110) and leader epochs for consumers (KIP-320), and is the oldest that Kafka 4 supports
+/// (KIP-896).
 fn is_old_version(key: ApiKey, version: i16) -> bool {
     matches!((key, version), (ApiKey::Produce, ..7) | (ApiKey::Fetch, ..10))
 }
 
-/// Reads the header off a copy of the frame's first bytes: the frame must stay the only owner of its
-/// buffer, so that Produce can stamp batches in place. Returns where the body begins.
+/// Parses the request header, and returns it with the position of the body. It reads from a copy of
+/// the first bytes, because the frame must remain the only owner of its buffer so that Produce can
+/// assign offsets in place.
 pub(super) fn parse_header(frame: &[u8]) -> Result<(RequestHead, usize), RequestHeadError> {
-    /// Enough for any header but one with a very long client id or with tagged fields that nobody uses.
+    /// Enough for any header without a very long client ID or unusual tagged fields.
     const INITIAL_BYTES: usize = 128;
     let read = |bytes: &[u8]| {
         let mut reader = Reader::new(Bytes::copy_from_slice(bytes));
@@ -180,7 +182,8 @@ pub(super) fn parse_header(frame: &[u8]) -> Result<(RequestHead, usize), Request
     let mut bytes = INITIAL_BYTES;
     loop {
         match read(&frame[..frame.len().min(bytes)]) {
-            // Kafka Streams makes long client ids. The records behind them may be a hundred megabytes.
+            // Kafka Streams uses long client IDs. Grow the copy gradually, because the frame may
+            // hold a hundred megabytes of records.
             Err(RequestHeadError::Decode(DecodeError::UnexpectedEnd { needed, .. }))
                 if bytes < frame.len() =>
             {

@@ -1,4 +1,4 @@
-//! Answers are written here, counted and traced: how long their requests took, and how they ended.
+//! Encodes responses, and records each request's duration and errors in metrics and traces.
 
 use std::iter::{empty, once};
 use std::time::Duration;
@@ -11,7 +11,8 @@ use crate::metrics::FailureClass;
 use crate::net::Reply;
 use crate::trace::{self, Outcome, Span};
 
-/// These take as long as others do, who are to join a group, or to change something: that says nothing of this broker.
+/// APIs that wait for other clients to join a group, or for a metadata change. Their latency says
+/// nothing about this broker.
 const LONG_WAIT_APIS: [ApiKey; 4] =
     [ApiKey::JoinGroup, ApiKey::SyncGroup, ApiKey::FetchMetadata, ApiKey::WatchMetadata];
 
@@ -22,13 +23,14 @@ impl RequestContext {
         Reply::Close(reason)
     }
 
-    /// As [`Self::answer`], with the throttle time set.
+    /// Like [`Self::encode_response`], with the throttle time set.
     pub(super) fn respond<R: Response + Codes>(&self, mut response: R) -> Reply {
         response.set_throttle_time(self.throttle_time_ms());
         self.encode_response(&response, Duration::ZERO)
     }
 
-    /// The answer as the connection sends it. For so long its request `waited` for what is not there yet.
+    /// Records and encodes a response. `wait_time` is how long the request waited intentionally, as
+    /// in a long poll.
     pub(super) fn encode_response<R: Response + Codes>(
         &self,
         response: &R,
@@ -36,14 +38,14 @@ impl RequestContext {
     ) -> Reply {
         let is_not_controller = |code: i16| code == error_number(ErrorCode::NotController);
         if CONTROLLER.contains(&self.key) && response.codes().any(is_not_controller) {
-            // The request goes on, and is counted once it is answered.
+            // The request is forwarded, and is recorded when it gets its final response.
             return Reply::NotController;
         }
         self.record_completion(response.codes(), wait_time);
         encode(response, self.version, self.correlation_id)
     }
 
-    /// The request is done, with these error codes.
+    /// Records a completed request with these error codes.
     pub(super) fn record_completion(
         &self,
         codes: impl IntoIterator<Item = i16>,
@@ -65,7 +67,7 @@ impl RequestContext {
         self.end_trace(outcome);
     }
 
-    /// Another broker has answered the request, and counted it.
+    /// Ends the trace of a forwarded request, which the other broker has counted in its metrics.
     pub(super) fn record_forwarded(&self) {
         self.end_trace(Outcome { took: self.elapsed(), ..Outcome::default() });
     }
@@ -89,7 +91,7 @@ impl RequestContext {
     }
 }
 
-/// What kind of failure a code tells of, if of any.
+/// Classifies an error code. Returns `None` for success.
 fn classify_error(code: i16) -> Option<FailureClass> {
     let Some(code) = ErrorCode::from_number(code) else { return Some(FailureClass::Failed) };
     match code {
@@ -100,7 +102,7 @@ fn classify_error(code: i16) -> Option<FailureClass> {
         | ErrorCode::NotEnoughReplicas
         | ErrorCode::NotEnoughReplicasAfterAppend
         | ErrorCode::BrokerNotAvailable => Some(FailureClass::Failed),
-        // Steps of joining a group, and of a follower's way.
+        // These are normal steps in a rebalance or in replication.
         ErrorCode::RebalanceInProgress
         | ErrorCode::MemberIdRequired
         | ErrorCode::StaleMemberEpoch
@@ -110,16 +112,16 @@ fn classify_error(code: i16) -> Option<FailureClass> {
     }
 }
 
-/// An answer's error codes.
+/// Access to the error codes of a response.
 pub(super) trait Codes {
-    /// All of them, also those that say that there is none.
+    /// Returns all error codes, including `NONE`.
     fn codes(&self) -> impl Iterator<Item = i16>;
 
     /// Sets the throttle time, if the response has the field.
     fn set_throttle_time(&mut self, _ms: i32) {}
 }
 
-/// The codes at the end of a path of fields, each of which is a list.
+/// Iterates over the error codes at the end of a path of list fields.
 macro_rules! along {
     ($it:expr;) => { once($it.error_code) };
     ($it:expr; $field:ident $($rest:ident)*) => {
@@ -136,7 +138,7 @@ macro_rules! throttle_time {
     (no_throttle_time) => {};
 }
 
-/// Where each answer has its codes: `[]` is at the top.
+/// Implements [`Codes`] from the paths to each response's error codes. `[]` is the top level.
 macro_rules! codes {
     ($($response:ident { $([$($field:ident)*])+ $($flag:ident)? })*) => {
         $(impl Codes for wire::$response {

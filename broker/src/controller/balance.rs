@@ -1,5 +1,6 @@
-//! The balancer on the active controller, and the return of preferred leaders: when, and with what they are
-//! told. What is done decide [`engine::metadata::Controller::carry_on_balance`] and `return_leaders` there.
+//! The active controller's tasks for partition balancing and preferred leader election. They
+//! schedule the work and gather its inputs, and [`engine::metadata::Controller::advance_balance`]
+//! and `restore_preferred_leaders` make the decisions.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -16,9 +17,9 @@ use crate::ids::PartitionId;
 use crate::metadata::State;
 use crate::peer::Purpose;
 
-/// Pause between two rounds, and before it is looked again whether one may begin.
+/// The delay between rounds while balancing is in progress or blocked.
 const ROUND_INTERVAL: Duration = Duration::from_secs(1);
-/// How long a broker may take to tell how large its partitions are.
+/// How long a broker may take to report its partition sizes.
 const SIZES_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Gives the balancer the sizes of this node's own partitions, which need no request.
@@ -27,7 +28,7 @@ pub(crate) trait LocalSizes {
     async fn partition_sizes(&self) -> BTreeMap<PartitionId, u64>;
 }
 
-/// Balances when it is asked for, or by itself if it may. Goes on for ever.
+/// Runs the balancer forever, on request or automatically if that is enabled.
 pub(crate) async fn run_balancer(active: Arc<ActiveController>, local: impl LocalSizes) {
     let (mut leaderships, mut states) = (active.node.leaderships(), active.node.states());
     loop {
@@ -47,12 +48,12 @@ pub(crate) async fn run_balancer(active: Arc<ActiveController>, local: impl Loca
     }
 }
 
-/// Whether somebody has asked for it, and whether it may begin by itself.
+/// Returns whether balancing was requested, and whether automatic balancing is enabled.
 fn triggers(state: &State) -> (bool, bool) {
     (state.image.is_balance_requested(), state.settings.broker.balance_enable)
 }
 
-/// Completes when something else is wanted.
+/// Completes when the triggers differ from `previous`.
 async fn triggers_changed(states: &mut watch::Receiver<Arc<State>>, previous: (bool, bool)) {
     while triggers(&states.borrow_and_update()) == previous {
         if states.changed().await.is_err() {
@@ -61,12 +62,12 @@ async fn triggers_changed(states: &mut watch::Receiver<Arc<State>>, previous: (b
     }
 }
 
-/// Begins what may be begun; says whether nothing is left to do.
+/// Starts the next moves. Returns whether nothing is left to do.
 async fn run_round(active: &Arc<ActiveController>, local: &impl LocalSizes) -> bool {
     let state = active.node.state();
     let controller = state.controller();
     if let Some(blocker) = controller.balance_blocker() {
-        // Nobody is asked for sizes that are not needed yet.
+        // Check this first, to avoid requesting sizes that are not needed yet.
         tracing::debug!(hold = %blocker, "balancing is paused");
         return false;
     }
@@ -91,8 +92,7 @@ async fn run_round(active: &Arc<ActiveController>, local: &impl LocalSizes) -> b
     }
 }
 
-/// How large partitions are: of each, what that replica says that has most of it. Those of brokers that do
-/// not answer are not known.
+/// Returns the size of each partition's largest replica. Brokers that do not respond are left out.
 pub(crate) async fn partition_sizes(
     active: &Arc<ActiveController>,
     local: &impl LocalSizes,
@@ -140,8 +140,7 @@ async fn describe_log_dirs(
         .ok()
 }
 
-/// Gives brokers back what they are preferred to lead, at an interval (`auto.leader.rebalance.enable`). Goes
-/// on for ever.
+/// Periodically elects preferred leaders (`auto.leader.rebalance.enable`). Runs forever.
 pub(crate) async fn run_preferred_leader_election(active: Arc<ActiveController>) {
     loop {
         let seconds = active.node.state().settings.broker.leader_imbalance_check_interval_seconds;
@@ -149,7 +148,7 @@ pub(crate) async fn run_preferred_leader_election(active: Arc<ActiveController>)
         let state = active.node.state();
         let percentage = state.settings.broker.leader_imbalance_per_broker_percentage;
         let is_enabled = state.settings.broker.auto_leader_rebalance_enable;
-        // One decision after the other returns some; the last returns none.
+        // Each decision moves some of the leaderships. Repeat until one moves none.
         while is_enabled && active.node.leadership().is_active {
             match active.control.decide(move |c| c.restore_preferred_leaders(percentage)).await {
                 Ok(0) => break,

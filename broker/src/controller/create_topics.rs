@@ -10,7 +10,7 @@ use super::ActiveController;
 use crate::errors::KafkaCode;
 use crate::node::Node;
 
-/// Has the controller, which is here, create topics.
+/// Creates topics through this node's controller.
 pub(crate) async fn create(
     active: &ActiveController,
     request: CreateTopicsRequest,

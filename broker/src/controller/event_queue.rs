@@ -1,8 +1,9 @@
-//! The controller's event queue. Decides requests in order, proposes their records to the quorum, and replies
-//! once the records are committed and published.
+//! The controller's event queue. Decides requests in order, proposes their records to the quorum,
+//! and replies once the records are committed and published.
 //!
-//! Only the active controller decides; elsewhere the answer is who that is. Requests that have gathered
-//! meanwhile are decided together and share one proposal. What changes nothing need not wait for that.
+//! Only the active controller decides; other nodes reply with an error that names it. Requests that
+//! queue up are decided together and share one proposal. Read events do not wait for a proposal in
+//! flight.
 
 use std::sync::{Arc, Mutex};
 
@@ -16,22 +17,24 @@ use crate::memory::MetadataBudget;
 use crate::metadata::{CommitError, State, encode_records};
 use crate::quorum::Quorum;
 
-/// Requests that share one proposal.
+/// The maximum number of requests in one proposal.
 const BATCH_MAX: usize = 256;
 
 type Completion = Box<dyn FnOnce(Result<(), CommitError>) + Send>;
-/// What is decided on, and what is counted of it.
+/// The state that an event decides on, and the counters that it may update.
 type DecisionContext<'a> = (&'a Controller<'a>, &'a mut PartitionChangeCounts);
-/// What is to be decided; asked with an error, it passes that on and decides nothing.
+/// An event that may write records. If it is given an error, it passes that to its caller and
+/// decides nothing.
 type WriteEvent = Box<
     dyn FnOnce(Result<DecisionContext<'_>, CommitError>) -> Option<(Vec<Record>, Completion)>
         + Send,
 >;
 
-/// Looks at all states that may hold now, and tells who asked.
+/// A read-only event. It evaluates every state that may currently be the committed one, and replies
+/// to its caller.
 type ReadEvent = Box<dyn FnOnce(&[&State]) + Send>;
 
-/// Asks the controller. Cheap to clone.
+/// A handle for submitting events to the controller. Cheap to clone.
 #[derive(Clone)]
 pub(crate) struct EventQueueRef {
     writes: mpsc::UnboundedSender<WriteEvent>,
@@ -40,8 +43,9 @@ pub(crate) struct EventQueueRef {
 }
 
 impl EventQueueRef {
-    /// Has `decide` look at the newest state; the reply comes back once its records are committed. Asked
-    /// without waiting, so that requests of one connection are decided in their order (ADR 0006).
+    /// Runs `decide` on the latest state, and returns its reply once its records are committed. The
+    /// event is enqueued without waiting, so that the requests of one connection are decided in
+    /// order (ADR 0006).
     pub(crate) async fn decide<R: Send + 'static>(
         &self,
         decide: impl FnOnce(&Controller<'_>) -> Decision<R> + Send + 'static,
@@ -49,7 +53,8 @@ impl EventQueueRef {
         self.decide_and_count(move |controller, _| decide(controller)).await
     }
 
-    /// The same where the records do not show all that is to be counted.
+    /// Like [`Self::decide`], for decisions whose records do not show every change that should be
+    /// counted.
     pub(crate) async fn decide_and_count<R: Send + 'static>(
         &self,
         decide: impl FnOnce(&Controller<'_>, &mut PartitionChangeCounts) -> Decision<R> + Send + 'static,
@@ -59,14 +64,14 @@ impl EventQueueRef {
             let (controller, changes) = match context {
                 Ok(context) => context,
                 Err(error) => {
-                    // The asker may have gone.
+                    // The caller may have stopped waiting.
                     let _ = reply_tx.send(Err(error));
                     return None;
                 }
             };
             let Decision { records, reply } = decide(controller, changes);
             let complete: Completion = Box::new(move |committed| {
-                // The asker may have gone; the decision stands.
+                // The caller may have stopped waiting. The decision stands regardless.
                 let _ = reply_tx.send(committed.map(|()| reply));
             });
             Some((records, complete))
@@ -75,8 +80,8 @@ impl EventQueueRef {
         reply_rx.await.map_err(|_| CommitError::Stopping)?
     }
 
-    /// What the reply would be, if nothing had to be changed for it and whatever is being committed made no difference. It
-    /// is told at once, however long disks take.
+    /// Returns the reply of `decide` without waiting for the disk, if it writes no records and is
+    /// the same whether or not the proposal in flight commits. Otherwise returns `None`.
     pub(crate) async fn try_read<R: PartialEq + Send + 'static>(
         &self,
         decide: impl Fn(&Controller<'_>) -> Decision<R> + Send + 'static,
@@ -89,32 +94,33 @@ impl EventQueueRef {
             });
             let first = replies.next().flatten();
             let reply = first.filter(|first| replies.all(|other| other.as_ref() == Some(first)));
-            // The asker may have gone.
+            // The caller may have stopped waiting.
             let _ = reply_tx.send(reply);
         });
         self.reads.send(read).ok()?;
         reply_rx.await.ok().flatten()
     }
 
-    /// What was decided here about partitions since the start.
+    /// Returns the partition changes that this node has decided since it started.
     pub(crate) fn changes(&self) -> PartitionChangeCounts {
         *self.changes.lock().expect("no panic while it is held")
     }
 }
 
-/// The controller, until it runs.
+/// The receiving side of the event queue, which decides and proposes.
 pub(crate) struct EventQueue {
     quorum: Quorum,
     states: watch::Receiver<Arc<State>>,
     writes: mpsc::UnboundedReceiver<WriteEvent>,
     reads: mpsc::UnboundedReceiver<ReadEvent>,
-    /// The version on which something was decided that may be committed yet.
+    /// The base version of a failed proposal that may still be committed.
     in_doubt: Option<u64>,
     budget: MetadataBudget,
     changes: Arc<Mutex<PartitionChangeCounts>>,
 }
 
-/// What some brokers could not read is not decided: the engine refuses what needs a higher level.
+/// Asserts that every broker can read the records. The engine must reject changes that need a
+/// higher `metadata.version` than the finalized one.
 fn assert_readable(records: &[Record], image: &Image) {
     let mut level = image.metadata_version();
     for record in records {
@@ -146,7 +152,7 @@ fn warn_of_ignored_settings(records: &[Record]) {
 }
 
 impl EventQueue {
-    /// A controller that reads the quorum's states.
+    /// Creates a queue that decides on the states that the quorum publishes.
     #[expect(clippy::disallowed_methods, reason = "its bound is what may arrive (ADR 0006)")]
     pub(crate) fn new(
         quorum: Quorum,
@@ -161,13 +167,13 @@ impl EventQueue {
         (Self { quorum, states, writes, reads, in_doubt: None, budget, changes }, control_ref)
     }
 
-    /// Decides until the last [`EventQueueRef`] is gone.
+    /// Processes events until the last [`EventQueueRef`] is dropped.
     pub(crate) async fn run(mut self) {
         let mut writes = Vec::with_capacity(BATCH_MAX);
         loop {
             tokio::select! {
                 biased;
-                // Few, and soon done. Behind the others they would wait as long as there are others.
+                // Reads are few and fast. At a lower priority, writes could starve them.
                 Some(read) = self.reads.recv() => {
                     let state = Arc::clone(&self.states.borrow());
                     if self.quorum.is_active_controller() && self.in_doubt != Some(state.version) {
@@ -192,10 +198,10 @@ impl EventQueue {
         let base_version = next.version;
         let mut encoded = Vec::new();
         let mut completions = Vec::new();
-        // Nobody else writes it.
+        // Only this task writes the counters, so it can work on a copy.
         let mut changes = *self.changes.lock().expect("no panic while it is held");
         for write in writes {
-            // The quorum's heartbeats are sent by this thread as well.
+            // Yield, because this thread also sends the quorum's heartbeats.
             tokio::task::yield_now().await;
             let decision = write(Ok((&next.controller(), &mut changes)));
             let Some((records, complete)) = decision else { continue };
@@ -211,8 +217,8 @@ impl EventQueue {
             next.apply(&records, self.quorum.node());
             completions.push(complete);
         }
-        // Where something may be decided yet, an answer that needs no change is true only once that is settled: a
-        // broker that is about to be fenced would be told that it is not.
+        // While an earlier proposal may still commit, even a reply without records needs a proposal
+        // to settle it. Otherwise a broker that is about to be fenced could be told that it is not.
         let is_certain = self.in_doubt != Some(base_version);
         let committed = match encoded.is_empty() && is_certain {
             true => Ok(()),

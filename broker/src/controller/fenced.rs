@@ -1,8 +1,9 @@
-//! What a fenced broker has to know before it is let in: noted by the active controller, which hears in heartbeats how far
-//! each broker is.
+//! Tracks the metadata version that a fenced broker must apply before it is unfenced. Heartbeats
+//! report each broker's applied version.
 //!
-//! One that was cut off may still take itself for a leader, until it obeys the metadata that fenced it and gave what it led
-//! to others. What has changed since is no matter: else nobody came in while topics are created one after the other.
+//! An isolated broker may still consider itself a leader until it applies the metadata that fenced
+//! it and moved its leaderships. Later changes are not required, or no broker could be unfenced
+//! while topics are created continuously.
 
 use std::collections::BTreeMap;
 use std::sync::PoisonError;
@@ -11,23 +12,24 @@ use engine::BrokerId;
 
 use super::ActiveController;
 
-/// Since when brokers are fenced.
+/// The point at which each fenced broker was first observed as fenced.
 #[derive(Debug, Default)]
 pub(crate) struct FencedBrokers(BTreeMap<BrokerId, FencedAt>);
 
-/// A broker was seen fenced.
+/// An observation of a fenced broker.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct FencedAt {
-    /// Its registration.
+    /// The broker epoch.
     epoch: i64,
-    /// The term of this controller: in another somebody else may have let it in meanwhile.
+    /// This controller's term. In another term, a different controller may have unfenced the
+    /// broker.
     term: u64,
-    /// The version of the metadata.
+    /// The metadata version.
     version: u64,
 }
 
 impl FencedBrokers {
-    /// The version in which that was seen first.
+    /// Returns the version at which this fencing was first observed.
     fn first_observed(&mut self, id: BrokerId, observed: FencedAt) -> u64 {
         let first = self.0.entry(id).or_insert(observed);
         if (first.epoch, first.term) != (observed.epoch, observed.term) {
@@ -37,7 +39,8 @@ impl FencedBrokers {
     }
 }
 
-/// Whether a broker is fenced, and has obeyed the metadata that did it. What is decided now is not known to anybody yet.
+/// Whether the broker is fenced and has applied the metadata that fenced it. Uses the published
+/// state, because no broker can know a pending decision.
 pub(super) fn has_applied_fencing(
     active: &ActiveController,
     id: BrokerId,
@@ -53,7 +56,7 @@ pub(super) fn has_applied_fencing(
         >= active.fenced.lock().unwrap_or_else(PoisonError::into_inner).first_observed(id, observed)
 }
 
-/// A broker is not fenced, or will not be: if it is later, that is another time.
+/// Forgets a broker that is unfenced or about to be, so that a later fencing is tracked afresh.
 pub(super) fn clear(active: &ActiveController, id: BrokerId) {
     active.fenced.lock().unwrap_or_else(PoisonError::into_inner).0.remove(&id);
 }

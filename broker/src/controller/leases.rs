@@ -1,6 +1,6 @@
-//! The disruption lease on the active controller: asked for, renewed, given back, and ended when its time
-//! has run out. The rules are those of [`engine::metadata::LeaseClock`] and the decisions beside it; here
-//! is the clock.
+//! The disruption lease on the active controller: acquisition, renewal, release and expiry. The
+//! rules are in [`engine::metadata::LeaseClock`] and the engine's lease decisions; this module
+//! supplies the time.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,21 +13,21 @@ use super::{ActiveController, ControllerRequest, stopping_brokers, voters};
 use crate::errors::KafkaCode;
 use crate::metadata::CommitError;
 
-/// What a request is for, as its number says.
+/// The operation codes of the request.
 pub(crate) const ACQUIRE: i8 = 0;
 pub(crate) const RENEW: i8 = 1;
 pub(crate) const RELEASE: i8 = 2;
 const DESCRIBE: i8 = 3;
 
-/// Why a request was refused, as its number says.
+/// The codes for the reason of a rejection.
 const HELD: i8 = 1;
 const UNSAFE: i8 = 2;
 const NOT_HELD: i8 = 3;
 
-/// Pause after the end of a lease could not be decided.
+/// The delay after a failed attempt to expire the lease.
 const RETRY_BACKOFF: Duration = Duration::from_millis(100);
 
-/// What a decision about the lease sees of the time.
+/// The locked lease clock, with access to the current time and term.
 struct LeaseContext<'a> {
     active: &'a ActiveController,
     clock: std::sync::MutexGuard<'a, LeaseClock>,
@@ -84,7 +84,7 @@ impl ControllerRequest for DisruptionLeaseRequest {
     }
 }
 
-/// Adds who has the lease, and for how long.
+/// Adds the lease's holder and remaining time to a response.
 fn with_lease(
     active: &ActiveController,
     response: DisruptionLeaseResponse,
@@ -152,7 +152,7 @@ async fn release(active: &Arc<ActiveController>, requested: Lease) -> Rejection 
     to_rejection(active.control.decide(release).await)
 }
 
-/// Makes sure that what this node knows of the lease is what holds.
+/// Runs a no-op decision, to confirm that this node's view of the lease is current.
 async fn confirm_leadership(active: &Arc<ActiveController>) -> Rejection {
     let no_op = |_: &Controller<'_>| Decision { records: Vec::new(), reply: () };
     let error = active.control.decide(no_op).await.err()?;
@@ -167,7 +167,7 @@ fn to_rejection(outcome: Result<Result<(), NotHeld>, CommitError>) -> Rejection 
     }
 }
 
-/// Ends the lease when its time has run out, for ever. Only the active controller counts.
+/// Releases the lease whenever it expires. Runs forever, but acts only on the active controller.
 pub(crate) async fn run_lease_expiry(active: Arc<ActiveController>) {
     let clock = Arc::clone(&active.node.world.clock);
     let (mut leaderships, mut states) = (active.node.leaderships(), active.node.states());
@@ -191,7 +191,7 @@ pub(crate) async fn run_lease_expiry(active: Arc<ActiveController>) {
 async fn expire(active: &Arc<ActiveController>) {
     let ctx = Arc::clone(active);
     let outcome = active.control.decide(move |controller| {
-        // It may have been renewed meanwhile.
+        // The lease may have been renewed in the meantime.
         let is_expired = LeaseContext::lock(&ctx).is_expired(controller);
         let no_op = Decision { records: Vec::new(), reply: () };
         if is_expired { controller.clear_lease() } else { no_op }

@@ -1,5 +1,5 @@
-//! Partitions follow `min.insync.replicas`. The setting and what follows from it are two decisions; whoever becomes the
-//! active controller between them makes the second.
+//! Re-evaluates partitions after `min.insync.replicas` changes. The setting and its effect are
+//! separate decisions, so a newly elected controller repeats the second one.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -8,13 +8,13 @@ use world::tasks::spawn_local;
 
 use super::ActiveController;
 
-/// Pause after it could not be decided.
+/// The delay after a failed attempt.
 const RETRY_BACKOFF: Duration = Duration::from_millis(500);
 
-/// Has partitions go on that waited for more replicas than the setting now asks for.
+/// Unblocks partitions that were waiting for more replicas than the new setting requires.
 pub(crate) async fn apply_min_isr(active: &Arc<ActiveController>) {
     let active = Arc::clone(active);
-    // Whoever changed the setting may go before this is done.
+    // Use a separate task, because the client may disconnect before this completes.
     let task = spawn_local(async move {
         if !try_apply(&active).await {
             tracing::warn!(
@@ -22,11 +22,11 @@ pub(crate) async fn apply_min_isr(active: &Arc<ActiveController>) {
             );
         }
     });
-    // A panic of it has been told.
+    // A panic in the task has already been reported.
     let _ = task.await;
 }
 
-/// The same whenever this node becomes the active controller, for ever.
+/// Re-evaluates the partitions whenever this node becomes the active controller. Runs forever.
 pub(crate) async fn apply_min_isr_on_election(active: Arc<ActiveController>) {
     let mut leaderships = active.node.leaderships();
     let mut applied_term = None;

@@ -44,9 +44,9 @@ pub(crate) use stopping_brokers::lease_holder;
 pub(crate) use unclean_recovery::{LocalLogs, elect_unclean};
 pub(crate) use voters::voters;
 
-/// What brokers ask of the active controller.
+/// A request that brokers send to the active controller.
 pub(crate) trait ControllerRequest: Request + Sized {
-    /// Answers it on the node that is the active controller.
+    /// Handles the request on the active controller's node.
     fn handle(self, active: &Arc<ActiveController>) -> impl Future<Output = Self::Response>;
 }
 

@@ -1,5 +1,5 @@
 //! Tracks replicas that leave the ISR once their heartbeats show that they know the new leader.
-//! [`engine::metadata::Controller::departures`] decides which removals are due.
+//! [`engine::metadata::Controller::pending_isr_removals`] decides which removals are due.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, PoisonError};
@@ -10,11 +10,12 @@ use engine::{BrokerId, TopicId};
 use super::ActiveController;
 use crate::metadata::State;
 
-/// Departures that are due, each with the version of the metadata in which that was first seen: whoever has obeyed
-/// that one does not lead. A new controller has seen nothing, and counts from its first look.
+/// The ISR removals that are due, each with the metadata version in which it was first observed. A
+/// broker that has applied that version no longer acts as the leader. A new controller starts from
+/// its first observation.
 #[derive(Default)]
 pub(crate) struct PendingIsrRemovals {
-    /// What was looked at last.
+    /// The version of the last state that was examined.
     version: u64,
     image: Image,
     /// The topics in that image from which a replica is being removed.
@@ -23,7 +24,7 @@ pub(crate) struct PendingIsrRemovals {
 }
 
 impl PendingIsrRemovals {
-    /// Looks at the newest state. Nothing is done where nothing has changed.
+    /// Recomputes the due removals, if the state has changed.
     fn update(&mut self, state: &State) {
         if state.version == self.version {
             return;
@@ -39,7 +40,8 @@ impl PendingIsrRemovals {
             controller.pending_isr_removals().into_iter().map(|it| (it, since(it))).collect();
     }
 
-    /// Whether a broker is stopping or a replica is moving. Unlike finding the departures, this costs what has changed.
+    /// Whether a broker is stopping or a replica is being reassigned. Unlike computing the
+    /// removals, this visits only changed topics.
     fn may_have_removals(&mut self, image: &Image) -> bool {
         for change in image.changed_topics(&self.image) {
             match change {
@@ -58,7 +60,8 @@ impl PendingIsrRemovals {
             || image.live_brokers().any(|(id, _)| !image.is_active(id))
     }
 
-    /// Those of all who have obeyed them, where `broker` is among them; up to which version, that is `obeyed`.
+    /// Returns the ready removals of each partition in which `broker` has one. A removal is ready
+    /// once its broker's entry in `applied` has reached its version.
     fn ready_with(
         &self,
         broker: BrokerId,
@@ -78,7 +81,8 @@ impl PendingIsrRemovals {
     }
 }
 
-/// A broker has obeyed the metadata up to `obeyed`: lets it go where it is to, and those that were to wait for it.
+/// Records that `broker` has applied the metadata up to `applied`. Then removes it from the ISRs
+/// that it must leave, together with the replicas that were waiting for it.
 pub(super) async fn remove_from_isr(active: Arc<ActiveController>, broker: BrokerId, applied: u64) {
     let removals = {
         let mut broker_offsets =
@@ -103,7 +107,7 @@ pub(super) async fn remove_from_isr(active: Arc<ActiveController>, broker: Broke
     }
 }
 
-/// Notes what became due, so that the next heartbeat finds it.
+/// Records the removals that have become due, for the next heartbeat.
 pub(super) fn refresh(active: &ActiveController) {
     active
         .pending_isr_removals

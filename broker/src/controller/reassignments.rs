@@ -1,5 +1,5 @@
-//! Advances broker drains and adds missing replicas to internal topics after each metadata change. See
-//! [`Controller::carry_on_drains`] and [`Controller::complete_internal_topics`].
+//! Advances broker drains and adds missing replicas to internal topics after each metadata change.
+//! See [`Controller::advance_drains`] and [`Controller::expand_internal_topics`].
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,10 +12,10 @@ use crate::metadata::{CommitError, State};
 #[cfg(doc)]
 use engine::metadata::Controller;
 
-/// Pause between two steps, in which changes gather.
+/// The delay between steps, which lets changes accumulate.
 const STEP_INTERVAL: Duration = Duration::from_millis(100);
 
-/// Goes on for ever.
+/// Runs forever, taking a step whenever one is due on the active controller.
 pub(crate) async fn run_reassignments(active: Arc<ActiveController>) {
     let (mut leaderships, mut states) = (active.node.leaderships(), active.node.states());
     loop {

@@ -1,5 +1,5 @@
-//! What brokers ask of the active controller, answered where that is. Each is a decision of the engine;
-//! here are only the names on the wire.
+//! The active controller's handlers for broker requests. They translate between wire messages and
+//! the engine's decisions.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -61,7 +61,7 @@ impl ControllerRequest for BrokerRegistrationRequest {
         let cluster_id = Arc::clone(&active.node.cluster_id);
         let outcome = active.control.decide_and_count(move |controller, changes| {
             let registered = controller.image.broker(registration.id);
-            // Whoever is not fenced was heard of within its session.
+            // An unfenced broker has sent a heartbeat within its session timeout.
             let predecessor_is_alive = registered.is_some_and(|registered| !registered.fenced);
             let registration = Registration { predecessor_is_alive, ..registration };
             let unclean = controller.count_unclean_leaderships(&registration);
@@ -113,14 +113,16 @@ impl ControllerRequest for BrokerHeartbeatRequest {
         if is_registered {
             let removal =
                 pending_isr_removals::remove_from_isr(Arc::clone(active), id, applied_version);
-            // Whoever is about to stop is told whether that was all. Others lead on, while it is decided.
+            // A stopping broker's response must reflect the removals. Other brokers do not wait,
+            // because they continue to lead meanwhile.
             if self.want_shut_down {
                 removal.await;
             } else {
                 spawn_local(removal);
             }
         }
-        // Its lease to lead must not end because something else takes long to commit.
+        // Bypass the queue if possible, so that a slow unrelated commit cannot make the broker's
+        // leader lease expire.
         let outcome = match active.control.try_read(move |it| it.heartbeat(heartbeat)).await {
             Some(reply) => Ok(reply),
             None => {
@@ -156,7 +158,8 @@ impl ControllerRequest for BrokerHeartbeatRequest {
     }
 }
 
-/// The field of a heartbeat's answer that tells the controller's `broker.session.timeout.ms`. Kafka has none for that.
+/// The tagged field of a heartbeat response that carries the controller's
+/// `broker.session.timeout.ms`. Kafka has no such field.
 const SESSION_TAG: u32 = 10_000;
 
 fn session_field(active: &ActiveController) -> TaggedFields {
@@ -166,15 +169,16 @@ fn session_field(active: &ActiveController) -> TaggedFields {
     fields
 }
 
-/// How long a broker that was answered this may be silent before it is fenced; `None` if an older version answered.
+/// Returns the session timeout that a heartbeat response grants, or `None` if the controller runs
+/// an older version.
 pub(crate) fn granted_session_timeout(response: &BrokerHeartbeatResponse) -> Option<Duration> {
     let field = response.unknown.as_slice().iter().find(|field| field.tag == SESSION_TAG)?;
     let timeout_ms = u32::from_be_bytes(field.bytes[..].try_into().ok()?);
     Some(Duration::from_millis(u64::from(timeout_ms)))
 }
 
-/// A broker that waits for the answer to its heartbeat is not silent. Whatever the answer is, and if the connection ends
-/// before there is any, the next word is the broker's.
+/// A guard that counts a broker as alive while its heartbeat awaits a response. The session timer
+/// resumes on drop, whatever the response is, and also if the connection closes first.
 struct InFlightHeartbeat<'a> {
     active: &'a ActiveController,
     id: BrokerId,

@@ -1,5 +1,5 @@
-//! Which brokers are heard of. Lives on the control thread; acts only while this node is the active
-//! controller. What a silence means is decided by [`engine::sessions`].
+//! Broker liveness tracking. It runs on the control thread, and acts only while this node is the
+//! active controller. [`engine::sessions`] decides when a session expires.
 
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
@@ -13,11 +13,12 @@ use world::tasks::spawn_local;
 
 use super::ActiveController;
 
-/// Pause after a fence could not be decided.
+/// The delay after a failed attempt to fence a broker.
 const RETRY_BACKOFF: Duration = Duration::from_millis(100);
-/// When to look whether anybody listens where a connection came from that has ended: each after the one before.
+/// The delays between successive probes of a broker's port after its heartbeat connection closes.
 const PROBE_DELAYS_MS: [u64; 4] = [0, 30, 100, 300];
-/// Who does not answer a knock by then is cut off, and waited for.
+/// A broker that does not respond to a probe within this time may be partitioned, so its session
+/// runs to its end.
 const PROBE_TIMEOUT: Duration = Duration::from_millis(400);
 /// A longer delay after the end of a session means that this node was stalled.
 const STALL_MIN: Duration = Duration::from_millis(100);
@@ -28,11 +29,11 @@ pub(crate) trait LocalShards {
     async fn poll_sockets(&self);
 }
 
-/// Whom this node hears of. Told from any thread.
+/// The sessions of the brokers that send heartbeats to this node. Any thread may update it.
 #[derive(Default)]
 pub(crate) struct HeartbeatTracker {
     sessions: Mutex<BrokerSessions>,
-    /// Another session may be the next to end.
+    /// Signals that the next session deadline may have changed.
     changed: Notify,
 }
 
@@ -42,19 +43,20 @@ impl HeartbeatTracker {
     }
 }
 
-/// Takes what was heard of a broker. It counts once this node is the active controller.
+/// Records a liveness event of a broker. It takes effect only while this node is the active
+/// controller.
 pub(crate) fn record_event(active: &ActiveController, event: Event) {
     let _ = step(active, event);
     active.heartbeats.changed.notify_one();
 }
 
-/// Whom to fence.
+/// Applies an event, and returns the brokers to fence.
 fn step(active: &ActiveController, event: Event) -> Vec<Effect> {
     let config = session_config(active);
     active.heartbeats.sessions().step(event, &config, active.node.now())
 }
 
-/// Fences the silent, for ever.
+/// Fences brokers whose sessions expire. Runs forever.
 pub(crate) async fn run_session_expiry(
     active: Arc<ActiveController>,
     longest_session: impl Fn() -> Duration,
@@ -91,12 +93,14 @@ pub(crate) async fn run_session_expiry(
     }
 }
 
-/// Forgets what was heard before this node became the active controller.
+/// Discards what was recorded before this node became the active controller, and gives every
+/// unfenced broker a new session.
 fn reset_sessions(active: &ActiveController, longest_session: Duration) {
     let mut config = session_config(active);
     // The previous controller may have had a longer session timeout, and its leases still run.
     config.timeout = config.timeout.max(longest_session);
-    // Held before the state is read: whoever is let in meanwhile is heard of behind it.
+    // Lock before reading the state, so that the event of a broker that is unfenced concurrently is
+    // applied after the reset.
     let mut sessions = active.heartbeats.sessions();
     let state = active.node.state();
     let unfenced = state.image.brokers().filter(|(_, broker)| !broker.fenced);
@@ -104,8 +108,8 @@ fn reset_sessions(active: &ActiveController, longest_session: Duration) {
     let _ = sessions.step(Event::BecameController(unfenced), &config, active.node.now());
 }
 
-/// Tries once to reach every broker that may lead. An election often has a reason: where nobody listens
-/// any more, nobody has to be waited for.
+/// Probes every other live broker once. An election often follows a crash, and a broker whose port
+/// refuses connections can be fenced without waiting for its session to expire.
 fn probe_all(active: &Arc<ActiveController>) {
     let state = active.node.state();
     let peers = state.image.live_brokers().map(|(id, _)| id).filter(|id| *id != active.node.id);
@@ -117,8 +121,8 @@ fn probe_all(active: &Arc<ActiveController>) {
     }
 }
 
-/// The connection that a broker's heartbeats came by has ended. That may be the end of its process, of which some
-/// sockets go before others: looks a few times whether anybody listens there.
+/// Handles the closing of a broker's heartbeat connection. Its process may be exiting, and sockets
+/// close in no fixed order, so this probes its port several times.
 pub(crate) fn connection_lost(active: &Arc<ActiveController>, id: BrokerId) {
     let active = Arc::clone(active);
     spawn_local(async move {
@@ -132,7 +136,7 @@ pub(crate) fn connection_lost(active: &Arc<ActiveController>, id: BrokerId) {
     });
 }
 
-/// Whether nobody listens at a broker's address, which is taken note of.
+/// Whether the broker's port refuses connections. If so, records that event.
 async fn probe(active: &Arc<ActiveController>, id: BrokerId) -> bool {
     let Some((host, port)) = active.node.address_of(id) else { return false };
 
@@ -147,8 +151,8 @@ async fn probe(active: &Arc<ActiveController>, id: BrokerId) -> bool {
     is_refused
 }
 
-/// Has all be fenced whose sessions have ended; whether that could be decided. Asked together, they share a
-/// proposal.
+/// Fences all brokers whose sessions have expired, and returns whether every decision succeeded.
+/// The requests are submitted together, so that they share a proposal.
 async fn fence_expired(active: &Arc<ActiveController>, term: u64) -> bool {
     let expired = step(active, Event::Tick).into_iter();
     let fences = expired.map(|Effect::Fence { id, epoch }| fence(active, term, id, epoch));
@@ -165,7 +169,8 @@ async fn fence(active: &Arc<ActiveController>, term: u64, id: BrokerId, epoch: i
         .broker(id)
         .is_some_and(|it| it.fenced || it.in_controlled_shutdown);
     let outcome = active.control.decide(move |controller| {
-        // It may have been heard of meanwhile, here or by a controller between two terms of this one.
+        // A heartbeat may have arrived in the meantime, here or at another controller between two
+        // terms of this one.
         let is_alive = shared.heartbeats.sessions().is_alive(id, shared.node.now());
         if is_alive || shared.node.leadership().active_term() != Some(term) {
             return Decision { records: Vec::new(), reply: Ok(false) };

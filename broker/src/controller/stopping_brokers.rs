@@ -10,13 +10,13 @@ use super::ActiveController;
 /// A broker that requested shutdown within this window counts as stopping.
 const REQUEST_WINDOW: Duration = Duration::from_secs(3);
 
-/// On the active controller: a broker has asked whether it may stop.
+/// Records that a broker has requested the disruption lease in order to stop.
 pub(super) fn record_request(active: &ActiveController, broker: BrokerId) {
     let mut requests = active.stopping_brokers.lock().unwrap_or_else(PoisonError::into_inner);
     requests.insert(broker, active.node.world.clock.tick());
 }
 
-/// On the active controller: whether everybody who is there is told to stop.
+/// Whether every unfenced broker is stopping or waiting to stop.
 pub(super) fn all_are_stopping(active: &ActiveController) -> bool {
     let now = active.node.world.clock.tick();
     let requests = active.stopping_brokers.lock().unwrap_or_else(PoisonError::into_inner);
@@ -28,7 +28,7 @@ pub(super) fn all_are_stopping(active: &ActiveController) -> bool {
     unfenced.all(|(id, broker)| broker.in_controlled_shutdown || has_requested(&id))
 }
 
-/// Under which name a broker holds the lease for its own restart.
+/// Returns the holder name under which a broker acquires the lease for its own restart.
 pub(crate) fn lease_holder(id: BrokerId) -> String {
     format!("broker-{id}")
 }

@@ -1,4 +1,5 @@
-//! What of a partition is in the bucket: said by its leader, compared and set by the controller.
+//! Handles CommitTier on the controller: a compare-and-set of the manifest pointer that a
+//! partition's leader sends.
 
 use std::sync::Arc;
 

@@ -1,5 +1,5 @@
-//! Asks replicas for their logs when no live one is in the ISR or ELR. [`engine::metadata::Controller::recover`] and
-//! `elect_unclean` choose among them.
+//! Queries replicas for their logs when no live one is in the ISR or ELR.
+//! [`engine::metadata::Controller::recover`] and `elect_unclean` choose among them.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -23,7 +23,7 @@ const RETRY_INTERVAL: Duration = Duration::from_millis(200);
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
 /// How long an automatic election waits for a replica whose broker does not respond.
 const UNRESPONSIVE_WAIT: Duration = Duration::from_secs(3);
-/// How long it waits for one whose broker is starting.
+/// How long an automatic election waits for a replica whose broker is starting.
 const STARTING_WAIT: Duration = Duration::from_secs(300);
 /// How long a requested election keeps asking replicas that have not caught up with the metadata.
 const REPORT_WAIT: Duration = Duration::from_secs(1);

@@ -8,11 +8,11 @@ use engine::metadata::Voter;
 use super::ActiveController;
 use crate::quorum::VoterProgress;
 
-/// How many entries of the metadata log may be on their way to a voter that is there.
+/// How many metadata log entries a voter may lag by and still count as caught up.
 const LAG_MAX: u64 = 100;
 
-/// The voters of the quorum, and those that the settings name beside; nobody once this node takes part no
-/// more.
+/// Returns the quorum's voters, plus the nodes that are configured as voters or are being added or
+/// removed. The list is empty once this node's quorum has stopped.
 pub(crate) async fn voters(active: &Arc<ActiveController>) -> Vec<Voter> {
     let Some(progress) = active.quorum.progress().await else { return Vec::new() };
     let needed = progress.high_watermark.saturating_sub(LAG_MAX);

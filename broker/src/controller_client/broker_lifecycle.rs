@@ -25,36 +25,38 @@ use crate::log_manager::DiskFailure;
 use crate::node::Node;
 use crate::previous_broker_epoch;
 
-/// How long the controller may take to answer.
+/// The timeout of a request to the controller.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
-/// Pause after it did not.
+/// The delay before a retry.
 const RETRY_BACKOFF: Duration = Duration::from_millis(50);
 
-/// What this broker wants of the controller, and what that has answered. Shared by all threads.
+/// This broker's registration, its requested state and the controller's latest response. Shared by
+/// all threads.
 pub(crate) struct BrokerLifecycle {
     pub(crate) node: Arc<Node>,
     /// The incarnation id with which this process registers.
     incarnation: Uuid,
     epoch: AtomicI64,
-    /// Until when the last answered heartbeat lets it lead: monotonic milliseconds.
+    /// The end of the leader lease from the last acknowledged heartbeat, in monotonic milliseconds.
     lease_until_ms: AtomicU64,
-    /// Until when what the controller has answered last is believed: monotonic milliseconds.
+    /// The time until which the controller's last response is valid, in monotonic milliseconds.
     contact_until_ms: AtomicU64,
     /// The longest session timeout that a controller granted recently, and when that grant ends.
     longest_session: Mutex<(Duration, Duration)>,
     is_ready_to_unfence: AtomicBool,
     wants_shutdown: AtomicBool,
     status: watch::Sender<BrokerStatus>,
-    /// The next heartbeat is wanted now.
+    /// Triggers the next heartbeat immediately.
     heartbeat_now: Notify,
 }
 
-/// What the controller said last.
+/// The broker's status in the last heartbeat response.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct BrokerStatus {
-    /// Whether it may lead and be in sync.
+    /// Whether the broker may lead partitions and join ISRs.
     pub(crate) is_unfenced: bool,
-    /// Whether it may stop: nobody needs it to lead any more, and nobody waits for it.
+    /// Whether the controlled shutdown is complete: no partition needs this broker as its leader or
+    /// waits for it.
     pub(crate) may_stop: bool,
 }
 
@@ -86,50 +88,53 @@ impl BrokerLifecycle {
         self.longest_session.lock().expect("no panic while it is held").0
     }
 
-    /// The epoch of the registration; -1 before.
+    /// Returns the broker epoch, or -1 before registration.
     pub(crate) fn epoch(&self) -> i64 {
         self.epoch.load(Ordering::Acquire)
     }
 
-    /// Whether the controller has heard of this broker so lately that it cannot have fenced it.
+    /// Whether the leader lease is valid, which means that the controller cannot have fenced this
+    /// broker yet.
     pub(crate) fn may_lead(&self, now: Now) -> bool {
         millis(now.tick) < self.lease_until_ms.load(Ordering::Acquire)
     }
 
-    /// Whether the controller has answered lately, whatever it said.
+    /// Whether the controller has responded recently, even if it reported this broker as fenced.
     pub(crate) fn has_controller_contact(&self, now: Duration) -> bool {
         millis(now) < self.contact_until_ms.load(Ordering::Acquire)
     }
 
-    /// The logs are open: the controller may unfence this broker.
+    /// Lets the controller unfence this broker. Call it once the logs are open.
     pub(crate) fn set_ready_to_unfence(&self) {
         self.is_ready_to_unfence.store(true, Ordering::Release);
     }
 
-    /// The broker is about to stop: the controller is to give its leaderships away.
+    /// Requests a controlled shutdown, in which the controller moves this broker's leaderships.
     pub(crate) fn begin_controlled_shutdown(&self) {
         self.wants_shutdown.store(true, Ordering::Release);
         self.heartbeat_now.notify_one();
     }
 
-    /// Whether the broker is about to stop.
+    /// Whether a controlled shutdown has been requested.
     pub(crate) fn is_shutting_down(&self) -> bool {
         self.wants_shutdown.load(Ordering::Acquire)
     }
 
-    /// This broker obeys newer metadata. While it is about to stop others wait until the controller knows that.
+    /// Notes that newer metadata has been applied. During a controlled shutdown this triggers a
+    /// heartbeat, because other brokers wait for the controller to learn of it.
     pub(crate) fn on_metadata_applied(&self) {
         if self.is_shutting_down() {
             self.heartbeat_now.notify_one();
         }
     }
 
-    /// What the controller said last.
+    /// Subscribes to the status that heartbeat responses report.
     pub(crate) fn status(&self) -> watch::Receiver<BrokerStatus> {
         self.status.subscribe()
     }
 
-    /// The controller has answered; that counts `until` then, whatever the one before has said.
+    /// Applies a heartbeat response that is valid up to `until`, even if the previous one was valid
+    /// for longer.
     fn on_heartbeat_response(&self, response: &BrokerHeartbeatResponse, until: Duration) {
         if !response.is_fenced {
             self.lease_until_ms.store(millis(until), Ordering::Release);
@@ -145,16 +150,17 @@ fn millis(tick: Duration) -> u64 {
     u64::try_from(tick.as_millis()).unwrap_or(u64::MAX)
 }
 
-/// What a broker says of itself when it registers.
+/// The details that a broker sends when it registers.
 pub(crate) struct RegistrationInfo {
     pub(crate) directory: Uuid,
     pub(crate) listeners: Vec<config::Listener>,
     pub(crate) rack: Option<String>,
-    /// The epoch under which its logs were known to be whole; -1 if they may have lost something.
+    /// The broker epoch under which its logs were known to be complete, or -1 if they may have lost
+    /// records.
     pub(crate) previous_epoch: i64,
 }
 
-/// Registers, trying until it is done; gives the epoch.
+/// Registers the broker, retrying until it succeeds. Returns the broker epoch.
 pub(crate) async fn register(
     lifecycle: &BrokerLifecycle,
     channel: &ControllerChannel,
@@ -192,7 +198,7 @@ pub(crate) async fn register(
     }
 }
 
-/// What a person can do about it.
+/// Explains a rejected registration, with a hint for the operator where there is one.
 fn rejection_reason(lifecycle: &BrokerLifecycle, code: Option<ErrorCode>) -> String {
     match code {
         Some(ErrorCode::UnsupportedVersion) => {
@@ -253,7 +259,7 @@ fn registration_request(
     }
 }
 
-/// Says that the broker is there, for ever; registers again when the controller has forgotten it.
+/// Sends heartbeats forever, and registers again if the broker epoch becomes stale.
 pub(crate) async fn run_heartbeats(
     lifecycle: Arc<BrokerLifecycle>,
     channel: ControllerChannel,
@@ -269,9 +275,11 @@ pub(crate) async fn run_heartbeats(
                 let local_timeout =
                     lifecycle.node.state().settings.broker.broker_session_timeout_ms;
                 let local_timeout = Duration::from_millis(u64::from(local_timeout.unsigned_abs()));
-                // The controller's may be shorter, while brokers are restarted with another one.
+                // The controller's timeout takes precedence. It can be shorter during a rolling
+                // restart that changes the setting.
                 let session = granted_session_timeout(&response).unwrap_or(local_timeout);
-                // From when it was asked: the controller's own count began later.
+                // Count from when the request was sent, because the controller starts counting
+                // later.
                 lifecycle.session_granted(session, sent_at);
                 lifecycle.on_heartbeat_response(&response, sent_at + session);
                 if response.is_fenced {
@@ -280,12 +288,13 @@ pub(crate) async fn run_heartbeats(
                 }
             }
             Ok(response) if response.error_code == ErrorCode::StaleBrokerEpoch.number() => {
-                // Fenced brokers keep their epoch; only a registration by another process, or a quorum
-                // that lost its past, makes it stale.
+                // Fenced brokers keep their epoch. It becomes stale only if another process
+                // registers, or if the quorum has lost metadata.
                 tracing::warn!("the broker epoch is stale; registering again");
                 if let Err(error) = register_again(&lifecycle, &channel, &mut info, &data_dir).await
                 {
-                    // Who serves without having kept its epoch would be taken for one that never served.
+                    // A broker that served without storing its epoch would later be mistaken for
+                    // one that never served.
                     return disk_failure.report(&error);
                 }
                 continue;
@@ -311,7 +320,7 @@ async fn register_again(
     data_dir: &Path,
 ) -> io::Result<()> {
     let disk = &*lifecycle.node.world.disk;
-    // Its logs are open: they are what this very process left.
+    // The logs are open, so they are complete as of this process's last epoch.
     info.previous_epoch = lifecycle.epoch();
     previous_broker_epoch::write_pending(
         disk,
@@ -328,11 +337,13 @@ async fn send_heartbeat(
     channel: &ControllerChannel,
 ) -> Result<BrokerHeartbeatResponse, ChannelError> {
     let state = lifecycle.node.state();
-    // What shards have yet to obey does not count: it may say who leads.
+    // Report only metadata that every shard has applied, because newer metadata may change
+    // leadership.
     let version = lifecycle.node.applied.lowest();
     let epoch = lifecycle.epoch();
     let is_ready_to_unfence = lifecycle.is_ready_to_unfence.load(Ordering::Acquire);
-    // Until then it would act on a state in which it is another process.
+    // Stay fenced until the local image has this registration. Before that, the image describes a
+    // previous process.
     let is_registration_applied =
         state.image.broker(lifecycle.node.id).is_some_and(|broker| broker.epoch == epoch);
     let request = BrokerHeartbeatRequest {

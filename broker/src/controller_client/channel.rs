@@ -13,10 +13,10 @@ use crate::peer::Purpose;
 use crate::peer_connections::{ConnectionKey, PeerConnections, PeerError};
 use crate::quorum::Leadership;
 
-/// Why there is no answer.
+/// The reason why a request got no response.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum ChannelError {
-    /// An election is under way, or there is no majority.
+    /// An election is in progress, or the quorum has no majority.
     #[error("no active controller is known")]
     NoController,
     #[error(transparent)]
@@ -64,12 +64,12 @@ impl ControllerChannel {
     ) -> Result<R::Response, ChannelError> {
         let mut leaderships = self.local.node.leaderships();
         let leader = leaderships.borrow_and_update().leader.ok_or(ChannelError::NoController)?;
-        // What brokers ask each other is advertised to nobody.
+        // Inter-broker APIs are not advertised, so the version is not negotiated.
         let version = *R::API_KEY.versions().end();
         let response = async {
             Ok(self.connection(leader).await?.send_with_version(request, version, timeout).await?)
         };
-        // One that is cut off may never answer: once there is another, nobody waits for it.
+        // An isolated controller may never respond, so stop waiting when the leader changes.
         tokio::select! {
             biased;
             response = response => response,
@@ -80,7 +80,7 @@ impl ControllerChannel {
         }
     }
 
-    /// A connection to the active controller, which is another node.
+    /// Returns a connection to the active controller on another node.
     async fn connection(&self, leader: BrokerId) -> Result<Connection, ChannelError> {
         self.connections.retain(|key| key.broker == leader);
         let connection =

@@ -14,13 +14,13 @@ use super::{BrokerLifecycle, ChannelError, ControllerChannel};
 use crate::controller::{ACQUIRE, RELEASE, RENEW, lease_holder};
 use crate::node::Node;
 
-/// How long the controller may take to answer.
+/// The timeout of a request to the controller.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
-/// Pause before it is asked again.
+/// The delay before a retry.
 const RETRY_BACKOFF: Duration = Duration::from_millis(250);
 
-/// How long those who went have to come back, when all others are told to stop as well. A process that is started
-/// again at once is registered within seconds.
+/// How long to wait for stopped brokers to return when all remaining brokers are stopping too. A
+/// process that is restarted immediately registers within seconds.
 const RESTART_GRACE: Duration = Duration::from_secs(15);
 
 fn request(node: &Node, operation: i8) -> DisruptionLeaseRequest {
@@ -33,21 +33,25 @@ fn request(node: &Node, operation: i8) -> DisruptionLeaseRequest {
     }
 }
 
-/// Waits until the cluster can miss this broker and everybody knows that it goes, for a bounded time.
+/// Waits, for a bounded time, until the cluster can do without this broker and the disruption lease
+/// is held for it.
 pub(crate) async fn wait_until_safe(node: &Node, channel: &ControllerChannel) {
     if node.state().image.brokers().count() < 2 {
         return;
     }
     let clock = &node.world.clock;
-    // It may change meanwhile: who knows that the whole cluster ends has nobody wait any more.
+    // Read the setting each time. It is set to 0 to end the wait when the whole cluster is being
+    // stopped.
     let wait_limit =
         || Duration::from_millis(node.state().settings.broker.stop_wait_ms.unsigned_abs());
     let started_at = clock.tick();
     let mut last_reason = String::new();
-    // Since when there is nobody to wait for, as far as is known: all others are told to stop too, or nobody answers.
+    // The time since which waiting appears pointless: all other brokers are stopping too, or no
+    // controller responds.
     let mut stalled_since = None;
     while clock.tick() < started_at.saturating_add(wait_limit()) {
-        // Where the controller is here, and its majority has stopped, nothing is decided any more.
+        // A local controller that has lost its majority never completes a decision, so the timeout
+        // is enforced here.
         let result = tokio::select! {
             biased;
             response = channel.send(request(node, ACQUIRE), REQUEST_TIMEOUT) => response,
@@ -92,8 +96,8 @@ pub(crate) async fn wait_until_safe(node: &Node, channel: &ControllerChannel) {
     }
 }
 
-/// Gives the lease of this broker's own restart back once it is in sync; keeps it until then, and for the next stop if that
-/// has begun.
+/// Renews the lease for this broker's own restart until the broker is in sync, and then releases
+/// it. Keeps the lease if another shutdown has begun.
 pub(crate) async fn release_lease_when_in_sync(
     lifecycle: &BrokerLifecycle,
     channel: &ControllerChannel,
@@ -114,7 +118,7 @@ pub(crate) async fn release_lease_when_in_sync(
             clock.sleep(RETRY_BACKOFF).await;
             continue;
         }
-        // What was released is seen as a change of the state.
+        // A release shows up as a state change.
         let renewal = Duration::from_millis(lease.ttl_ms.unsigned_abs()) / 3;
         tokio::select! {
             biased;
@@ -128,8 +132,9 @@ fn is_in_sync(image: &Image, id: BrokerId) -> bool {
     lagging_partitions(image, id).0 == 0 && image.broker(id).is_some_and(|broker| !broker.fenced)
 }
 
-/// How many partitions the broker is behind in, and the first of them. If those that nobody leads counted, one lost
-/// partition would make all its brokers unready, and with them the way in for everybody.
+/// Returns the number of partitions in which the broker lags, and the name of the first. Leaderless
+/// partitions do not count: otherwise one lost partition would make all its brokers unready, and
+/// cut off every client's bootstrap.
 pub(crate) fn lagging_partitions(image: &Image, id: BrokerId) -> (usize, String) {
     let (mut count, mut first) = (0, String::new());
     for topic in image.topics() {

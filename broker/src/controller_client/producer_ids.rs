@@ -14,7 +14,7 @@ struct ProducerIdBlock {
     remaining: i64,
 }
 
-/// Why no producer id can be given now.
+/// The reason why no producer ID is available.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum ProducerIdError {
     #[error(transparent)]
@@ -51,7 +51,8 @@ impl ProducerIdManager {
                 return Err(ProducerIdError::Rejected(block.error_code));
             }
             let mut ids = self.producer_ids.lock().expect("no panic while it is held");
-            // Two askers may have asked at once: the later block wins, ids of the other are skipped.
+            // Two callers may each have fetched a block. The later one wins, and the rest of the
+            // other is skipped.
             *ids = ProducerIdBlock {
                 next: block.producer_id_start,
                 remaining: block.producer_id_len.into(),

@@ -10,7 +10,7 @@ use wire::{CreateTopicsRequest, ErrorCode, Str};
 use super::ControllerChannel;
 use crate::metadata::State;
 
-/// How long the controller may take.
+/// The timeout of a request to the controller.
 const TIMEOUT: Duration = Duration::from_secs(10);
 
 impl ControllerChannel {
@@ -39,7 +39,7 @@ impl ControllerChannel {
         let response = match self.send(request, TIMEOUT).await {
             Ok(response) => response,
             Err(error) => {
-                // The client asks again: it was told that they do not exist.
+                // The client retries, because the topics are reported as unavailable.
                 let failed = (ErrorCode::LeaderNotAvailable, error.to_string());
                 return topics.iter().map(|it| (it.name.to_string(), failed.clone())).collect();
             }
@@ -54,7 +54,7 @@ impl ControllerChannel {
     }
 }
 
-/// With everything by default, or as an internal topic has to be.
+/// Returns a topic with default settings, or with the required ones if it is internal.
 fn default_topic(state: &State, name: &str) -> CreatableTopic {
     let mut topic = CreatableTopic {
         name: Str::from(name),

@@ -238,7 +238,7 @@ impl GroupCoordinator {
 fn group_config(broker: &BrokerConfig, log: &LogConfig) -> GroupConfig {
     let millis = |value: i32| Duration::from_millis(u64::from(value.unsigned_abs()));
     let minutes = u64::from(broker.offsets_retention_minutes.unsigned_abs());
-    // No log takes a batch that is larger than a segment.
+    // A batch must also fit into a segment.
     let batch_bytes = log.max_message_bytes.min(log.segment_bytes) as usize;
     GroupConfig {
         min_session_timeout: millis(broker.group_min_session_timeout_ms),

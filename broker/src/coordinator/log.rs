@@ -26,7 +26,7 @@ use crate::partition::{Acks, AppendOutcome, AppendRejection, FetchIsolation, Fet
 use crate::replica_manager::ReplicaManager;
 use crate::tier::TieredStorage;
 
-/// Bytes of log read at a time.
+/// The number of bytes to read from the log at a time.
 const CHUNK_BYTES: usize = 1 << 20;
 
 /// Everything that a runtime needs from its broker.
@@ -146,7 +146,7 @@ impl InternalPartition {
     }
 }
 
-/// Applies the records of whole batches; returns the offset behind the last one.
+/// Applies the records of complete batches, and returns the offset after the last one.
 fn replay<S: CoordinatorShard>(
     state: &mut S,
     chunk: &[u8],

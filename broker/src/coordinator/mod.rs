@@ -35,19 +35,19 @@ use crate::tier::TieredStorage;
 pub(crate) use self::group::{GroupCoordinator, SHARE_WRITE_TIMEOUT};
 pub(crate) use self::runtime::{CoordinatorRuntime, Term};
 
-/// Why a group cannot be asked here and now.
+/// The reason why a coordinator cannot serve a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum Unavailable {
-    /// The coordinator reads its log.
+    /// The coordinator is replaying its log.
     #[error("the coordinator is loading")]
     Loading,
-    /// There is no coordinator for it on this broker, or not any more, or its log cannot be read.
+    /// This broker is not, or is no longer, the coordinator, or its log is unreadable.
     #[error("this broker is not the group's coordinator")]
     NotCoordinator,
-    /// What it would decide could not be stored: nothing has changed.
+    /// The partition is below its minimum ISR, so the request was rejected without any change.
     #[error("the group's offsets partition has too few in-sync replicas")]
     TooFewReplicas,
-    /// What it decided was not stored in time. It may be yet.
+    /// The write was not committed in time. It may still be committed.
     #[error("timed out writing the group's state")]
     TimedOut,
 }
@@ -57,13 +57,14 @@ impl KafkaCode for Unavailable {
         match self {
             Self::Loading => ErrorCode::CoordinatorLoadInProgress,
             Self::NotCoordinator => ErrorCode::NotCoordinator,
-            // As in Kafka, and not REQUEST_TIMED_OUT: clients look for the coordinator again, and then ask it again.
+            // As in Kafka, use this instead of `REQUEST_TIMED_OUT`, so that clients rediscover the
+            // coordinator and retry.
             Self::TooFewReplicas | Self::TimedOut => ErrorCode::CoordinatorNotAvailable,
         }
     }
 }
 
-/// The coordinators of one shard.
+/// One shard's coordinator runtimes of one kind.
 pub(crate) struct Coordinator<S: CoordinatorShard> {
     replicas: Rc<ReplicaManager>,
     tiers: Arc<TieredStorage>,
@@ -132,17 +133,17 @@ impl<S: CoordinatorShard> Coordinator<S> {
         self.on_runtime(key, move |runtime| runtime.read(read)).await
     }
 
-    /// The runtime of one partition of the internal topic, if this broker leads that; it starts to load
-    /// if it is new.
+    /// Returns the runtime of a partition of the internal topic, if this broker leads it. A new
+    /// runtime starts loading.
     pub(crate) fn runtime(
         &self,
         id: PartitionId,
     ) -> Result<Rc<CoordinatorRuntime<S>>, Unavailable> {
-        // To open a partition is to take its role: a leader's runtime begins then.
+        // Opening a partition applies its role, which starts the runtime on a leader.
         let partition = self.replicas.partition(id).map_err(|_| Unavailable::NotCoordinator)?;
         let runtime = self.runtimes.borrow().get(&id).cloned();
         let runtime = runtime.ok_or(Unavailable::NotCoordinator)?;
-        // One that the controller has not heard lately may have been replaced, and its groups be older.
+        // A leader whose lease has expired may have been replaced, so its state may be stale.
         if !partition.borrow().is_leader()
             || !self.replicas.membership.may_lead(self.replicas.now())
         {
@@ -175,8 +176,9 @@ impl<S: CoordinatorShard> Coordinator<S> {
         self.runtimes.borrow().values().cloned().collect()
     }
 
-    /// Whether every runtime that was started has read its log, or cannot. One that is damaged is copied from another
-    /// broker, which has to be served for that.
+    /// Whether every started runtime has finished loading or has failed to. A failure must not
+    /// block startup, because a corrupt log can only be replicated again once the broker is
+    /// serving.
     pub(crate) fn is_loaded(&self) -> bool {
         !self.runtimes.borrow().values().any(|runtime| runtime.is_first_load())
     }
@@ -202,7 +204,7 @@ impl<S: CoordinatorShard> Coordinator<S> {
         }
     }
 
-    /// Answers everybody who waits, and coordinates nothing more.
+    /// Fails all pending requests and stops every runtime.
     pub(crate) fn close(&self) {
         for runtime in self.runtimes.take().into_values() {
             runtime.close();
@@ -214,10 +216,11 @@ impl<S: CoordinatorShard> Coordinator<S> {
         self.runtimes.borrow().keys().copied().collect()
     }
 
-    /// What `look` sees in every runtime whose log can be read.
+    /// Applies `read` to the state of every runtime whose log is readable.
     ///
     /// # Errors
-    /// While one is being read.
+    ///
+    /// Fails if a runtime is still loading.
     pub(crate) fn read_all<R>(&self, read: impl Fn(&S) -> R) -> Result<Vec<R>, Unavailable> {
         let all = self.all();
         let results = all.iter().map(|runtime| runtime.read(|state| read(state)));
@@ -225,7 +228,8 @@ impl<S: CoordinatorShard> Coordinator<S> {
     }
 }
 
-/// The partition of `__consumer_offsets` that keeps a group; `None` while there is no such topic.
+/// Returns the `__consumer_offsets` partition that stores a group, or `None` if the topic does not
+/// exist yet.
 pub(crate) fn group_partition(state: &State, group: &str) -> Option<PartitionId> {
     partition_for(state, CONSUMER_OFFSETS, group)
 }
@@ -238,8 +242,8 @@ pub(crate) fn partition_for(state: &State, topic: &str, key: &str) -> Option<Par
     Some(PartitionId { topic: topic.id, index })
 }
 
-/// `String.hashCode` of Java, by which Kafka places groups: the same group lies in the same partition
-/// of a log that moves between the two.
+/// Java's `String.hashCode`, which Kafka uses to assign groups to partitions. A group therefore
+/// keeps its partition if the log moves between Kafka and Klamm.
 fn java_hash(text: &str) -> i32 {
     text.encode_utf16().fold(0i32, |hash, unit| hash.wrapping_mul(31).wrapping_add(i32::from(unit)))
 }
@@ -251,7 +255,7 @@ async fn committed<T>(
     pending.await.unwrap_or(Err(Unavailable::NotCoordinator))
 }
 
-/// The answer, unless it takes longer than `limit`.
+/// Awaits `result` for at most `timeout`.
 pub(crate) async fn with_timeout<T>(
     clock: &dyn Clock,
     timeout: Duration,
@@ -286,7 +290,7 @@ mod tests {
 
     #[test]
     fn hash_matches_java_string_hash_code() {
-        // "inventory-service".hashCode() and friends, printed by a JVM.
+        // The expected values were printed by a JVM.
         assert_eq!(java_hash(""), 0);
         assert_eq!(java_hash("a"), 97);
         assert_eq!(java_hash("polygenelubricants"), i32::MIN);

@@ -27,7 +27,7 @@ use crate::ids::PartitionId;
 use crate::memory::{MemoryBudget, Reservation};
 use crate::partition::{AppendOutcome, FetchWait};
 
-/// Pause before a log that could not be read or written is tried again.
+/// The delay before retrying a log that could not be read or written.
 const RETRY_BACKOFF: Duration = Duration::from_secs(1);
 const MEMORY_WARNING_INTERVAL: Duration = Duration::from_secs(600);
 /// How often an idle coordinator rereads its expiry interval.
@@ -58,7 +58,7 @@ pub(crate) struct CoordinatorRuntime<S: CoordinatorShard> {
     memory: MemoryBudget,
     retained_memory: MemoryBudget,
     on_action: ActionHandler<S>,
-    /// `None` while loading.
+    /// The loaded state, or `None` while loading.
     active: RefCell<Option<Active<S>>>,
     load_state: Cell<LoadState>,
     /// Since when timers are paused because the log rejects writes.
@@ -74,10 +74,10 @@ pub(crate) struct CoordinatorRuntime<S: CoordinatorShard> {
 /// The result of the last attempt to load the log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum LoadState {
-    /// Nobody has tried yet.
+    /// No attempt has completed yet.
     NotLoaded,
     Loaded,
-    /// The last attempt has failed.
+    /// The last attempt failed.
     Failed,
 }
 
@@ -93,7 +93,7 @@ struct Active<S: CoordinatorShard> {
     next_token: u64,
     /// Requests that the state machine has not answered yet.
     waiters: BTreeMap<Token, oneshot::Sender<CoordinatorResult<S::Reply>>>,
-    /// Replies in the order of the steps, each behind the append that it rests on.
+    /// Replies in step order, each waiting for the append that it depends on.
     pending_replies: VecDeque<PendingReply>,
 }
 
@@ -124,7 +124,8 @@ impl<S: CoordinatorShard> CoordinatorRuntime<S> {
             wakeup: Notify::new(),
             replies_due: Notify::new(),
         });
-        // Partitions are opened by their first request, which must not be refused for that.
+        // Activate an empty log synchronously. A partition is opened by its first request, which
+        // must not be rejected as loading.
         if let Some(state) = runtime.log.empty_state() {
             runtime.load_state.set(LoadState::Loaded);
             runtime.activate(state);
@@ -134,12 +135,12 @@ impl<S: CoordinatorShard> CoordinatorRuntime<S> {
         runtime
     }
 
-    /// Whether it is about to read its log for the first time.
+    /// Whether the first attempt to load the log has not completed yet.
     pub(super) fn is_first_load(&self) -> bool {
         self.load_state.get() == LoadState::NotLoaded
     }
 
-    /// Why it cannot be asked while it is not active.
+    /// Returns the error for requests that arrive while the state is not loaded.
     fn unavailable(&self) -> Unavailable {
         match self.load_state.get() {
             LoadState::NotLoaded | LoadState::Loaded => Unavailable::Loading,
@@ -147,7 +148,7 @@ impl<S: CoordinatorShard> CoordinatorRuntime<S> {
         }
     }
 
-    /// Whether the log would take records now.
+    /// Checks that the log accepts writes, and pauses the timers if it does not.
     fn check_log(&self) -> CoordinatorResult<()> {
         self.log.check_writable().inspect_err(|_| self.pause_timers(self.log.now()))
     }
@@ -168,7 +169,7 @@ impl<S: CoordinatorShard> CoordinatorRuntime<S> {
         }
     }
 
-    /// Takes a request; the answer comes through the channel.
+    /// Submits a request, and returns the receiver for its reply.
     pub(crate) fn submit(
         &self,
         request: S::Request,
@@ -240,7 +241,7 @@ impl<S: CoordinatorShard> CoordinatorRuntime<S> {
         let (reply_tx, reply_rx) = oneshot::channel();
         let send: Box<dyn FnOnce(CoordinatorResult<()>)> =
             Box::new(move |committed: CoordinatorResult<()>| {
-                // The asker may have gone.
+                // The caller may have stopped waiting.
                 let _ = reply_tx.send(committed);
             });
         if is_stable(&active.state) {
@@ -278,7 +279,7 @@ impl<S: CoordinatorShard> CoordinatorRuntime<S> {
         }
     }
 
-    /// Appends the records as one batch, and queues the replies behind it.
+    /// Appends the records as one batch, and queues the replies until it is committed.
     fn execute(&self, active: &mut Active<S>, effects: Effects<S>) {
         active.memory.resize(active.state.memory_bytes());
         active.retained.resize(active.state.retained_bytes());
@@ -305,7 +306,7 @@ impl<S: CoordinatorShard> CoordinatorRuntime<S> {
                 .collect();
             let send = Box::new(move |committed: CoordinatorResult<()>| {
                 for (reply_tx, reply) in replies {
-                    // The asker may have gone.
+                    // The caller may have stopped waiting.
                     let _ = reply_tx.send(committed.map(|()| reply));
                 }
                 if committed.is_ok() {
@@ -319,7 +320,7 @@ impl<S: CoordinatorShard> CoordinatorRuntime<S> {
         self.wakeup.notify_one();
     }
 
-    /// At once if nothing has to be waited for.
+    /// Queues a reply behind the pending appends, or sends it immediately if there are none.
     fn queue(
         &self,
         active: &mut Active<S>,
@@ -334,7 +335,7 @@ impl<S: CoordinatorShard> CoordinatorRuntime<S> {
         self.replies_due.notify_one();
     }
 
-    /// Sends replies in order, each when what it rests on is committed.
+    /// Sends the queued replies in order, each once its append is committed.
     async fn send_replies(self: Rc<Self>) {
         while !self.closed.get() {
             let next = self

@@ -1,6 +1,6 @@
 //! Measures the lag of the groups that this broker coordinates, in the background.
 //!
-//! What is counted, and what is not, [`engine::group::Lag`] says.
+//! [`engine::group::Lag`] defines which records count as lag.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -22,24 +22,26 @@ use super::lag_refresh_schedule::LagRefreshSchedule;
 use crate::metrics::OTHERS;
 use crate::peer::Purpose;
 
-/// What is older is not told.
+/// Measurements older than this are not reported.
 const AGE_MAX: Duration = Duration::from_secs(120);
-/// So many committed offsets are looked at. Groups beyond have no lag.
+/// The maximum number of committed offsets to measure. The lag of further groups is reported as
+/// unknown.
 const POSITIONS_MAX: usize = 100_000;
-/// So many partitions are asked for in one request: a leader's shard looks at all of them before it serves anybody else.
+/// The maximum number of partitions in one request. The leader's shard processes all of them before
+/// it serves other requests.
 const PARTITIONS_PER_REQUEST: usize = 250;
-/// After so many, others on this thread have a turn: the quorum, probes and scrapes.
+/// How often to yield to the other tasks of this thread: the quorum, probes and scrapes.
 const GROUPS_PER_YIELD: u32 = 16;
 const POSITIONS_PER_YIELD: u32 = 500;
-/// How long a leader may take to answer.
+/// The timeout of a request to a partition leader.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
-/// Longer names have no labels: Kafka allows for 32 KiB.
+/// Groups with longer names get no label of their own. Kafka allows up to 32 KiB.
 const NAME_MAX: usize = 255;
 
 const LATEST: i64 = -1;
 const EARLIEST: i64 = -2;
 
-/// What was found last, and whether somebody wants to know.
+/// The latest lag measurement, and the schedule for the next one.
 #[derive(Default)]
 pub(crate) struct GroupLagCache {
     inner: Mutex<Inner>,
@@ -52,26 +54,28 @@ struct Inner {
     latest: Option<(Duration, Arc<GroupLag>)>,
 }
 
-/// The groups of this broker.
+/// One measurement of this broker's groups.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(super) struct GroupLag {
-    /// When that was, by the wall clock. What was unread then may have been read since.
+    /// The wall-clock time of the measurement. Records that were unread then may have been consumed
+    /// since.
     pub(super) at_ms: i64,
     pub(super) by_state: BTreeMap<GroupState, u64>,
-    /// Each group with labels of its own, up to a bound.
+    /// The groups that have their own label, up to `klamm.metrics.groups.max`.
     pub(super) groups: Vec<GroupProgress>,
-    /// Members of all others.
+    /// The total number of members in all other groups.
     pub(super) other_members: Option<u64>,
-    /// Group, topic, and how far behind; up to the same bound.
+    /// The lag by group and topic, up to the same limit.
     pub(super) lags: Vec<(Arc<str>, Arc<str>, Lag)>,
-    /// All others together.
+    /// The combined lag of all other groups and topics.
     pub(super) other_lags: Option<Lag>,
-    /// Of so many groups and topics the lag is not known.
+    /// The number of group and topic pairs whose lag is unknown.
     pub(super) unknown: u64,
 }
 
 impl GroupLagCache {
-    /// What is known, for a scrape. It will be fresh from now on.
+    /// Returns the latest measurement unless it is too old, and records the scrape so that
+    /// measurements continue.
     pub(super) fn on_scrape(&self, now: Duration) -> Option<Arc<GroupLag>> {
         let mut inner = self.inner();
         inner.schedule.record_scrape(now);
@@ -81,12 +85,12 @@ impl GroupLagCache {
     }
 
     fn inner(&self) -> MutexGuard<'_, Inner> {
-        // Whoever panicked in between left parts that are whole.
+        // A panic cannot leave the state inconsistent, so poisoning is ignored.
         self.inner.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-/// Keeps [`Groups`] fresh as long as somebody scrapes, for ever.
+/// Refreshes the [`GroupLagCache`] while the broker is being scraped. Runs forever.
 pub(crate) async fn run_lag_monitor(exporter: Arc<Exporter>) {
     let (cache, clock) = (&exporter.group_lag, &exporter.node.world.clock);
     loop {
@@ -139,13 +143,14 @@ async fn measure(exporter: &Exporter) -> GroupLag {
     GroupLag { at_ms, unknown: unmeasured, ..GroupLag::default() }.with_groups(groups, lags, max)
 }
 
-/// How far all groups have come, by name; and of how many that is too much to be looked at.
+/// Returns the committed offsets of all groups, sorted by name, and the number of groups that
+/// exceed [`POSITIONS_MAX`].
 async fn collect_progress(exporter: &Exporter) -> (Vec<GroupProgress>, u64) {
     let mut groups = Vec::new();
     for index in 0..exporter.shards.len() {
         let shard = exporter.shards.shard(index);
         let partitions = shard.call(|shard| shard.groups.partitions()).await;
-        // One after the other: whoever is served there has a turn in between.
+        // One call per partition, so that the shard can serve requests in between.
         for id in partitions.unwrap_or_default() {
             let chunk = shard.call(move |shard| shard.groups.progress(id)).await;
             groups.extend(chunk.unwrap_or_default());
@@ -166,12 +171,12 @@ async fn collect_progress(exporter: &Exporter) -> (Vec<GroupProgress>, u64) {
 }
 
 impl GroupLag {
-    /// How old the oldest record was that was yet to be read, in milliseconds; 0 if there was none.
+    /// Returns the age of the oldest unread record in milliseconds, or 0 if there is none.
     pub(super) fn age_ms(&self, lag: Lag) -> i64 {
         lag.oldest_unread_at_ms.map_or(0, |since_ms| (self.at_ms - since_ms).max(0))
     }
 
-    /// Adds groups, and their lags by topic. Those beyond `max` are told together.
+    /// Adds groups and their lag by topic. Those beyond `max` are combined.
     fn with_groups(
         mut self,
         groups: Vec<GroupProgress>,
@@ -191,7 +196,7 @@ impl GroupLag {
                 }
             }
             if has_label && self.groups.len() < max {
-                // Nobody asks for them any more.
+                // The positions are no longer needed.
                 self.groups.push(GroupProgress { positions: Vec::new(), ..group });
             } else {
                 *self.other_members.get_or_insert_default() += group.members as u64;
@@ -201,16 +206,16 @@ impl GroupLag {
     }
 }
 
-/// What leaders say of their logs.
+/// The offset ranges and timestamps that partition leaders have reported.
 #[derive(Debug, Default)]
 struct LeaderOffsets {
     readable: BTreeMap<TopicPartition, ReadableRange>,
-    /// When the first record from an offset on was written, as ListTimestamps reports it.
+    /// The timestamp of the first record at or after an offset, as ListTimestamps reports it.
     timestamps: BTreeMap<(TopicPartition, Offset), i64>,
 }
 
 impl LeaderOffsets {
-    /// What one leader says, as far as it does.
+    /// Queries one leader. After an error, returns the results so far.
     async fn fetch(exporter: &Exporter, leader: BrokerId, positions: &[&Position]) -> Self {
         let mut logs = Self::default();
         if let Err(error) = logs.query(exporter, leader, positions).await {
@@ -264,7 +269,8 @@ impl LeaderOffsets {
     }
 }
 
-/// The offsets at a time, in the order of `partitions`, which are sorted; `None` where the leader refuses.
+/// Returns the offset for `timestamp` in each of the sorted `partitions`, with `None` where the
+/// leader returns an error.
 async fn list_offsets(
     connection: &Connection,
     partitions: &[TopicPartition],
@@ -287,7 +293,8 @@ async fn list_offsets(
     Ok(result.map(|result| (result.error_code == 0).then_some(result.offset)).collect())
 }
 
-/// When the first record at each place or behind it was written, negative if unknown; `None` where the leader refuses.
+/// Returns the timestamp of the first record at or after each position. It is negative if unknown,
+/// and `None` where the leader returns an error.
 async fn list_timestamps(
     connection: &Connection,
     positions: &[(TopicPartition, Offset)],

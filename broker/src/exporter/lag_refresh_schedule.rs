@@ -3,21 +3,23 @@
 use std::ops::Range;
 use std::time::Duration;
 
-/// Leaders are asked again after this time, unless a scrape is to come within as long again.
+/// The default time between refreshes. It can be up to twice as long, to align a refresh with the
+/// next scrape.
 const INTERVAL: Duration = Duration::from_secs(10);
-/// Nobody scrapes any more who has not for so long.
+/// Refreshes stop after this long without a scrape.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(300);
-/// By so much a scrape may come early.
+/// How much earlier than predicted a scrape may arrive.
 const MARGIN: Duration = Duration::from_millis(250);
-/// However often somebody scrapes, there is a rest so many times as long as the asking took.
+/// However frequent the scrapes, the pause after a refresh is this many times its duration, up to
+/// [`INTERVAL`].
 const IDLE_FACTOR: u32 = 10;
 
-/// All times are those of [`world::Clock::tick`].
+/// The recent scrapes and the last refresh. All times come from [`world::Clock::tick`].
 #[derive(Default)]
 pub(super) struct LagRefreshSchedule {
-    /// The last ones, the newest first.
+    /// The times of the last scrapes, newest first.
     scrapes: [Option<Duration>; 3],
-    /// From when to when leaders were asked last.
+    /// The start and end of the last refresh.
     pub(super) last_refresh: Option<Range<Duration>>,
 }
 
@@ -26,7 +28,8 @@ impl LagRefreshSchedule {
         self.scrapes = [Some(now), self.scrapes[0], self.scrapes[1]];
     }
 
-    /// When to ask next, unless a scrape comes first; `None` while nobody wants to know.
+    /// Returns when to refresh next, unless a scrape changes that. Returns `None` if there has been
+    /// no recent scrape.
     pub(super) fn due(&self, now: Duration) -> Option<Duration> {
         self.scrapes[0].filter(|at| now.saturating_sub(*at) <= IDLE_TIMEOUT)?;
         let Some(last) = &self.last_refresh else { return Some(now) };
@@ -38,7 +41,8 @@ impl LagRefreshSchedule {
         Some(before_scrape.filter(|at| allowed.contains(at)).unwrap_or(last.end + INTERVAL))
     }
 
-    /// By the gap before the last one: that is right for two servers that take turns as well.
+    /// Predicts the next scrape from the gap before the previous one, which also works for two
+    /// servers that scrape alternately.
     fn next_scrape(&self) -> Option<Duration> {
         let [last, second, third] = self.scrapes;
         Some(last? + second?.saturating_sub(third?))
@@ -51,7 +55,8 @@ mod tests {
 
     const REFRESH_DURATION: Duration = Duration::from_millis(200);
 
-    /// How old at most what a hundred scrapes with these gaps are told is, from the fourth on; how often it is asked.
+    /// Simulates 100 scrapes with these gaps. Returns the maximum age of the data from the fourth
+    /// scrape on, and the number of refreshes.
     fn simulate(gaps_ms: &[u64]) -> (Duration, usize) {
         let (mut schedule, mut next) = (LagRefreshSchedule::default(), Duration::ZERO);
         let (mut max_age, mut refreshes) = (Duration::ZERO, Vec::new());

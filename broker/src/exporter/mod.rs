@@ -50,7 +50,7 @@ pub(crate) struct Exporter {
     pub(crate) group_lag: GroupLagCache,
 }
 
-/// All that a broker tells at `/metrics`, for the reference.
+/// Returns the definitions of all broker metrics, for the generated reference.
 pub fn metrics() -> Program {
     Program {
         name: "Broker",

@@ -7,18 +7,18 @@ use engine::{Now, Offset, TopicPartition};
 use crate::partition::{Partition, UploadBacklog};
 use crate::replica_manager::ReplicaManager;
 
-/// What is led here, added up.
+/// Totals over the partitions that this broker leads, and lists of its unhealthy logs.
 #[derive(Debug, Default)]
 pub(super) struct PartitionStats {
     /// By the index of their topic in the counters.
     pub(super) topics: BTreeMap<usize, LogTotals>,
-    /// How many records the follower lacks that is furthest behind.
+    /// The maximum follower lag, in records.
     pub(super) replica_lag: i64,
     /// Logs that could not be opened.
     pub(super) offline_logs: Vec<TopicPartition>,
     /// Logs in which a read found a corrupt batch.
     pub(super) corrupt_logs: Vec<TopicPartition>,
-    /// What is yet to be copied to the bucket.
+    /// The data that has not been uploaded to the bucket yet.
     pub(super) backlog: UploadBacklog,
     pub(super) transactions: Vec<OpenTransaction>,
 }
@@ -31,7 +31,7 @@ pub(super) struct OpenTransaction {
     pub(super) idle_ms: i64,
 }
 
-/// The logs of a topic's partitions.
+/// Totals over the logs of a topic's partitions.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct LogTotals {
     pub(super) bytes: u64,
@@ -41,7 +41,7 @@ pub(super) struct LogTotals {
 }
 
 impl PartitionStats {
-    /// Looks at all that is open.
+    /// Collects the statistics of a shard's open partitions.
     pub(super) fn collect(replicas: &ReplicaManager) -> Self {
         let mut stats = Self { offline_logs: replicas.offline_logs(), ..Self::default() };
         let now = replicas.now();
@@ -75,7 +75,7 @@ impl PartitionStats {
         self.backlog.add(partition.upload_backlog(now).unwrap_or_default());
     }
 
-    /// Takes in what another shard has.
+    /// Merges the statistics of another shard.
     pub(super) fn add(&mut self, other: Self) {
         for (topic, logs) in other.topics {
             self.topics.entry(topic).or_default().add(logs);

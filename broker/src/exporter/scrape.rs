@@ -18,9 +18,9 @@ use crate::metrics::{Metrics, OTHERS};
 use crate::quorum::Progress;
 use crate::share::ShareStats;
 
-/// What there is to tell at one moment.
+/// A snapshot of the values that one scrape reports.
 pub(super) struct Scrape {
-    /// For what can be read at any time.
+    /// The source of values that can be read synchronously.
     pub(super) exporter: Arc<Exporter>,
     pub(super) state: Arc<State>,
     pub(super) now: Now,
@@ -36,25 +36,25 @@ pub(super) struct Scrape {
     pub(super) usage: Option<ResourceUsage>,
 }
 
-/// A topic, or all that have no labels of their own.
+/// The statistics of one topic, or of all topics without their own label.
 pub(super) struct TopicStats {
     pub(super) name: Arc<str>,
     pub(super) received_bytes: u64,
     pub(super) received_records: u64,
     pub(super) sent_bytes: u64,
     pub(super) sent_records: u64,
-    /// Of what is led here.
+    /// Totals over the partitions that this broker leads.
     pub(super) logs: LogTotals,
 }
 
-/// Says what `/metrics` is to say to each who asks, one after the other: there is memory for one page at a time.
+/// Renders `/metrics` for one request at a time, which bounds the memory to one page.
 pub(crate) async fn serve_scrapes(
     exporter: Arc<Exporter>,
     mut requests: mpsc::Receiver<oneshot::Sender<String>>,
 ) {
     while let Some(reply_tx) = requests.recv().await {
         let scrape = Scrape::collect(&exporter).await;
-        // Who asked may have left.
+        // The client may have disconnected.
         let _ = reply_tx.send(collectors::encode(SECTIONS, &scrape));
     }
 }
@@ -63,7 +63,7 @@ impl Scrape {
     async fn collect(exporter: &Arc<Exporter>) -> Self {
         let mut logs = PartitionStats::default();
         for index in 0..exporter.shards.len() {
-            // A shard that has ended has no partitions.
+            // A stopped shard has no partitions.
             let shard_stats = exporter
                 .shards
                 .shard(index)

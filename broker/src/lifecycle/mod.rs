@@ -52,7 +52,7 @@ impl Lifecycle {
         }
     }
 
-    /// Whether clients are answered.
+    /// Whether the broker serves clients. It continues to do so while stopping.
     pub(crate) fn is_serving(&self) -> bool {
         self.phase() != Phase::Starting
     }
@@ -74,17 +74,17 @@ impl Lifecycle {
         self.killed.send(true);
     }
 
-    /// Becomes `true` when the broker ends as in a crash.
+    /// Returns a receiver that becomes `true` when the broker is killed.
     pub(crate) fn killed(&self) -> watch::Receiver<bool> {
         self.killed.subscribe()
     }
 
-    /// Whether the broker stops.
+    /// Whether shutdown has begun.
     pub(crate) fn is_stopping(&self) -> bool {
         *self.stopping().borrow()
     }
 
-    /// Becomes `true` when the broker stops.
+    /// Returns a receiver that becomes `true` when shutdown begins.
     pub(crate) fn stopping(&self) -> watch::Receiver<bool> {
         self.stopping.subscribe()
     }

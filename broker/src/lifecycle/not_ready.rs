@@ -23,7 +23,7 @@ impl NotReadyReason {
     }
 
     fn lock(&self) -> MutexGuard<'_, Option<String>> {
-        // Whoever panicked in between left a text that is whole.
+        // A panic cannot leave the reason inconsistent, so poisoning is ignored.
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

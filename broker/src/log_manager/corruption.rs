@@ -11,10 +11,10 @@ use storage::ReadError;
 /// What to do about a corrupt log.
 pub(crate) const REPAIR_HINT: &str = "if no other replica has the records, stop the broker and run \
     `klamm repair log` on the partition's directory";
-/// Places that are remembered; more are not told.
+/// The maximum number of remembered positions. Further ones are counted but not logged.
 const POSITIONS_MAX: usize = 1000;
 
-/// What reads have met.
+/// The corrupt batches that reads have found.
 #[derive(Default)]
 pub(crate) struct CorruptReads {
     positions: Mutex<BTreeSet<(PathBuf, u64)>>,
@@ -22,7 +22,7 @@ pub(crate) struct CorruptReads {
 }
 
 impl CorruptReads {
-    /// Takes note of a read that failed; says whether somebody should hear of it.
+    /// Records a failed read, and returns whether it should be logged.
     pub(crate) fn record(&self, error: &ReadError) -> bool {
         match error {
             ReadError::Corrupt { path, position, .. } => {
@@ -31,14 +31,14 @@ impl CorruptReads {
                 positions.len() < POSITIONS_MAX && positions.insert((path.clone(), *position))
             }
             ReadError::Io { .. } => true,
-            // The asker's mistake, or a matter of trying again.
+            // These are client errors, or go away on retry.
             ReadError::OutOfRange { .. } | ReadError::SegmentChanged(_) | ReadError::WouldBlock => {
                 false
             }
         }
     }
 
-    /// Reads that met a damaged batch.
+    /// Returns the number of reads that found a corrupt batch.
     pub(crate) fn reads(&self) -> u64 {
         self.reads.load(Ordering::Relaxed)
     }

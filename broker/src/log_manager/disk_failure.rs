@@ -6,7 +6,7 @@ use std::sync::{Arc, OnceLock};
 
 use tokio::sync::Notify;
 
-/// The first failure, for all who ask. Cheap to clone.
+/// A shared record of the first disk failure. Cheap to clone.
 #[derive(Clone, Default)]
 pub(crate) struct DiskFailure {
     inner: Arc<Inner>,
@@ -20,30 +20,31 @@ struct Inner {
 }
 
 impl DiskFailure {
-    /// The disk has failed. The first failure is the one to tell.
+    /// Reports a disk failure that may have lost writes. Only the first reason is kept.
     pub(crate) fn report(&self, error: &(impl ToString + ?Sized)) {
         self.inner.may_have_lost_writes.store(true, Ordering::Relaxed);
         self.report_full(error);
     }
 
-    /// There is no room for what has to be written before anything else can be. What was written is there.
+    /// Reports that the disk is too full for a write that the broker cannot continue without.
+    /// Earlier writes are intact.
     pub(crate) fn report_full(&self, error: &(impl ToString + ?Sized)) {
-        // A later one follows from the first.
+        // Later failures are consequences of the first.
         let _ = self.inner.first_error.set(error.to_string());
         self.inner.failed.notify_waiters();
     }
 
-    /// Why, if it has.
+    /// Returns the first failure, if any.
     pub(crate) fn reason(&self) -> Option<&str> {
         self.inner.first_error.get().map(String::as_str)
     }
 
-    /// Whether what was written may be gone, though the machine stays up.
+    /// Whether writes may have been lost even though the machine stays up.
     pub(crate) fn may_have_lost_writes(&self) -> bool {
         self.inner.may_have_lost_writes.load(Ordering::Relaxed)
     }
 
-    /// Completes when it has.
+    /// Waits for a failure, and returns its reason.
     pub(crate) async fn wait(&self) -> String {
         loop {
             let notified = self.inner.failed.notified();

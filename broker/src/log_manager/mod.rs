@@ -44,7 +44,7 @@ pub(crate) struct LogManager {
     pub(crate) cleaner_permit: Semaphore,
     /// The memory budget for compaction.
     cleaner_budget: usize,
-    /// Bytes of recent records that each shard keeps in memory.
+    /// The size of each shard's tail cache, in bytes.
     pub(crate) tail_budget: usize,
     pub(crate) write_offload_min_bytes: usize,
     /// All bytes that leaders and followers have appended.
@@ -103,7 +103,7 @@ impl LogManager {
         Ok(())
     }
 
-    /// Takes the folder of a partition for a topic; `false` while another topic still holds it.
+    /// Claims a partition's directory for a topic. Returns `false` while another topic owns it.
     pub(crate) fn claim_dir(&self, name: &TopicPartition, topic: TopicId) -> bool {
         let mut owners = self.dir_owners.lock().expect("no panic while it is held");
         *owners.entry(self.dir_key(name)).or_insert(topic) == topic

@@ -2,18 +2,18 @@
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
-/// Bytes that all logs take, against `klamm.storage.limit.bytes`.
+/// The total size of all logs, and its limit (`klamm.storage.limit.bytes`).
 #[derive(Default)]
 pub(crate) struct StorageUse {
     used: AtomicU64,
-    /// What was set aside, and is of no log any more.
+    /// The size of stray directories, which belong to no log.
     stray_bytes: AtomicU64,
-    /// 0 is none.
+    /// The limit in bytes, or 0 for none.
     limit: AtomicU64,
 }
 
 impl StorageUse {
-    /// The limit that holds from now on: a volume may grow under a broker.
+    /// Sets the limit. It can change at runtime, because a volume may be expanded.
     pub(crate) fn set_limit(&self, bytes: i64) {
         self.limit.store(u64::try_from(bytes).unwrap_or(0), Ordering::Relaxed);
     }
@@ -23,13 +23,13 @@ impl StorageUse {
     }
 
     pub(crate) fn remove(&self, bytes: u64) {
-        // Never below zero, whatever was counted twice.
+        // Saturate at zero, in case some bytes are subtracted twice.
         let _ = self.used.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |used| {
             Some(used.saturating_sub(bytes))
         });
     }
 
-    /// So many bytes are in folders that were set aside.
+    /// Sets the total size of stray directories.
     pub(crate) fn set_stray_bytes(&self, bytes: u64) {
         self.stray_bytes.store(bytes, Ordering::Relaxed);
     }
@@ -38,7 +38,7 @@ impl StorageUse {
         self.limit().is_some_and(|limit| self.used() >= limit)
     }
 
-    /// How much they may take, if there is a limit.
+    /// Returns the limit in bytes, if there is one.
     pub(crate) fn limit(&self) -> Option<u64> {
         Some(self.limit.load(Ordering::Relaxed)).filter(|limit| *limit > 0)
     }

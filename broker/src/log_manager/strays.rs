@@ -1,13 +1,15 @@
-//! Moves aside partition directories that belong to no replica of this broker, and deletes them after a week.
+//! Moves aside partition directories that belong to no replica of this broker, and deletes them
+//! after a week.
 //!
-//! ```text
-//! found at the start ─┬─ of a replica of this broker ──► its log is opened
-//!                     └─ of no replica, or no topic ───► set aside
-//! a log that is damaged, and copied anew ──────────────► set aside ──► removed after a week
-//! ```
+//! | Directory | Action |
+//! | --- | --- |
+//! | Found at startup, and assigned to this broker | Its log is opened |
+//! | Found at startup, but unassigned or of an unknown topic | Moved aside |
+//! | A corrupt log that is replicated again | Moved aside |
 //!
-//! That a replica was moved to others while this broker was away is no order to delete what is here: a person may have had
-//! an empty one lead, and this is the only copy. A missing record is no order either.
+//! A directory is not deleted immediately just because its replica was reassigned while this broker
+//! was down. An administrator may have elected an empty replica, which makes this the only copy.
+//! The same applies to a topic that is missing from the metadata.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -18,13 +20,13 @@ use world::tasks::{Pool, blocking};
 
 use super::LogManager;
 
-/// How long what was set aside stays: long enough for somebody to miss it.
+/// How long a stray directory is kept, so that an administrator has time to notice missing data.
 const STRAY_RETENTION_MS: i64 = 7 * 24 * 60 * 60 * 1000;
-/// How often it is looked whether some of it is to go.
+/// How often to check for expired stray directories.
 const CLEANUP_INTERVAL: Duration = Duration::from_secs(60 * 60);
 
-/// Looks at all folders that a start has found, and sets those aside that are of no replica here. Gives what is known of the
-/// logs that stay: the checkpoints do not name the others any more.
+/// Moves aside the directories found at startup that belong to no replica of this broker. Returns
+/// the checkpoints of the remaining logs.
 pub(crate) async fn move_strays_aside(logs: &LogManager, image: &Image) -> Vec<Checkpoint> {
     let (log_dir, mut checkpoints, mut strays) = (logs.log_dir.clone(), Vec::new(), Vec::new());
     for discovered in log_dir.discovered_partitions() {
@@ -39,14 +41,14 @@ pub(crate) async fn move_strays_aside(logs: &LogManager, image: &Image) -> Vec<C
         }
     }
     if !strays.is_empty() {
-        // There may be thousands, and the quorum's messages are sent by this thread.
+        // There may be thousands, and this thread also sends the quorum's messages.
         let work = move || strays.iter().for_each(|discovered| move_aside(&log_dir, discovered));
         blocking(&*logs.node.world.tasks, Pool::Files, work).await;
     }
     checkpoints
 }
 
-/// Blocks.
+/// Renames one directory. This blocks on disk I/O.
 fn move_aside(log_dir: &LogDir, discovered: &DiscoveredPartition) {
     let partition = &discovered.partition;
     match log_dir.mark_as_stray(discovered) {
@@ -54,7 +56,7 @@ fn move_aside(log_dir: &LogDir, discovered: &DiscoveredPartition) {
             path = %path.display(),
             "moved a stray partition directory aside; it will be deleted after a week"
         ),
-        // Only the checkpoints knew it.
+        // The partition had a checkpoint but no directory.
         Err(error) if error.kind() == std::io::ErrorKind::NotFound => {}
         Err(error) => {
             tracing::error!(%partition, %error, "cannot move a stray partition directory aside");
@@ -62,7 +64,7 @@ fn move_aside(log_dir: &LogDir, discovered: &DiscoveredPartition) {
     }
 }
 
-/// Looks after what was set aside, for ever.
+/// Periodically deletes expired stray directories. Runs forever.
 pub(crate) async fn run_cleanup(logs: Arc<LogManager>) {
     loop {
         delete_expired(&logs).await;
@@ -70,7 +72,7 @@ pub(crate) async fn run_cleanup(logs: Arc<LogManager>) {
     }
 }
 
-/// Removes what was set aside long ago. The rest takes room as logs do.
+/// Deletes expired stray directories. The remaining ones count toward the storage limit.
 pub(crate) async fn delete_expired(logs: &LogManager) {
     if !logs.log_dir.has_strays() {
         return;

@@ -16,28 +16,28 @@ use crate::metrics::ReadOrigin;
 use crate::partition::Location;
 use crate::replica_manager::ReplicaManager;
 
-/// So much is read from files before the owner does something else, though the page cache has it: a consumer that catches
-/// up asks for 50 times as much.
+/// How many bytes a shard reads from files before it yields, even if they are in the page cache. A
+/// consumer that is catching up requests 50 times as much.
 const FILE_BYTES_PER_STEP: usize = 1 << 20;
 
-/// The partitions of one owner, and how far it has come.
+/// The partitions to read on one shard, and the progress so far.
 pub(super) struct ShardRead {
     pub(super) reads: Vec<PartitionRead>,
     pub(super) reader: Reader,
-    /// What was found in the first of them.
+    /// The results for the leading elements of `reads`.
     pub(super) results: Vec<LogReadResult>,
-    /// Bytes that there is room for yet.
+    /// The remaining byte budget.
     pub(super) budget: usize,
-    /// Of those, what is kept for the bucket.
+    /// The part of the budget that remote reads may still reserve.
     pub(super) remote_budget: usize,
     pub(super) at_least_one: bool,
     /// The smallest read that may be returned as a file range.
     pub(super) zero_copy_min: Option<usize>,
 }
 
-/// Runs on the owner, until all is read or it is the others' turn. What needs the disk is left to the asker, and so is what
-/// is in the bucket. For that half of the answer is kept, and no more: when the bucket does not give it, others are read
-/// all the same.
+/// Reads on the owning shard until all partitions are done or it must yield. Disk and remote reads
+/// are left to the caller. Remote reads reserve at most half of the budget, so that other
+/// partitions are still served if the bucket is unavailable.
 pub(super) fn read_on_shard(replicas: &Rc<ReplicaManager>, mut batch: ShardRead) -> ShardRead {
     let (mut file_bytes, now) = (0, replicas.now());
     for request in &batch.reads[batch.results.len()..] {
@@ -93,15 +93,16 @@ fn read_one(
     }
     if let Reader::Replica { id, dirty_partitions: dirty, .. } = reader {
         if !partition.assignment().replicas.contains(id) {
-            // It will hear from the metadata that it is none.
+            // The broker is not a replica, and will learn that from the metadata.
             return LogReadResult::with_error(*slot, ErrorCode::NotLeaderOrFollower);
         }
-        // Before anything is read: what comes later is news.
+        // Register before reading, so that any later append marks the partition dirty.
         partition.watch_session(dirty);
     }
-    // An earlier leader may have told later marks, and what consumers were told never goes back (KIP-207 says so of
-    // ListOffsets). So they are told none until the followers have asked once, or enough are in sync again. What is
-    // known to be committed they read all the same.
+    // An earlier leader may have reported a higher watermark, and consumers must never see it go
+    // back (KIP-207 requires this of ListOffsets). So no watermark is reported until every follower
+    // has fetched once, or the ISR is large enough again. Records that are known to be committed
+    // are still returned.
     let report_watermarks =
         reader.is_replica() || is_follower_read || partition.is_watermark_current();
     let reported = |offset: i64| if report_watermarks { offset } else { -1 };
@@ -146,12 +147,12 @@ fn read_one(
         ..LogReadResult::with_error(*slot, ErrorCode::None)
     };
     if is_follower_read && outcome.result.is_ok() && params.fetch_offset > offsets.high_watermark {
-        // The leader may have told that it is committed; here that is not known yet.
+        // The leader may have reported this offset as committed before this follower learned of it.
         result.error = ErrorCode::OffsetNotAvailable.number();
         result.is_transient = true;
         return result;
     }
-    // What a follower lacks, it may just not have yet.
+    // A follower cannot detect divergence, because it may simply be lagging.
     if params.last_fetched_epoch >= 0 && !is_follower_read {
         let requested = LeaderEpoch(params.last_fetched_epoch);
         result.diverging = match partition.end_offset_for_epoch(requested) {
@@ -171,12 +172,14 @@ fn read_one(
         && outcome.result.is_ok()
     {
         let is_in_sync = partition.is_in_sync(*id);
-        // One that has no room asks for no bytes. If it joined, whoever writes would wait for it in vain.
+        // A follower that is out of disk space requests zero bytes. If it joined the ISR, producers
+        // would wait for it in vain.
         if is_in_sync || params.max_bytes > 0 {
             let may_join = is_in_sync || replicas.node.state().image.is_active(*id);
             partition.on_follower_fetch((*id, *epoch), params, may_join, replicas.now());
         }
-        // What this very request has let move: the follower learns it one round earlier.
+        // This request may have advanced the high watermark. Reporting it now saves the follower a
+        // round trip.
         result.high_watermark = partition.offsets().high_watermark;
         let is_at_end = params.fetch_offset == offsets.end;
         result.is_quiet = is_at_end && partition.is_in_sync(*id);
@@ -196,7 +199,7 @@ fn read_one(
                 }
             }
         }
-        // A follower begins behind it.
+        // The follower resets its log to the end of remote storage.
         Ok(Location::Remote(_)) if reader.is_replica() => {
             result.error = ErrorCode::OffsetMovedToTieredStorage.number();
         }
@@ -205,7 +208,7 @@ fn read_one(
             let remote_request = ReadRequest { from, limit, max_bytes, at_least_one };
             let has_budget = max_bytes > 0 || at_least_one;
             result.remote_read = tier.filter(|_| has_budget).map(|tier| (tier, remote_request));
-            // Its turn comes when the bucket gives something.
+            // The partition has had its turn only once the bucket returns data.
             result.had_turn &= result.remote_read.is_none();
         }
         Err(error) => result.set_records(replicas, *id, Err(error)),

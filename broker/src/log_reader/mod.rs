@@ -30,17 +30,17 @@ pub(crate) use self::reader::{
 };
 pub(crate) use self::result::LogReadResult;
 
-/// So many partitions of one Fetch are looked for in the bucket at a time: what is loaded for more would make room for
-/// itself.
+/// The maximum number of remote loads that one Fetch starts at a time. With more, the loads would
+/// evict each other from the cache.
 const REMOTE_LOADS_MAX: usize = 8;
 
 /// Reads of one Fetch that may follow ones that found only empty batches.
 const EMPTY_READS_MAX: usize = 256;
 
-/// One partition to read, sent to its owner.
+/// The read of one partition, which is sent to its owning shard.
 #[derive(Clone)]
 pub(crate) struct PartitionRead {
-    /// Its place in the plan.
+    /// The partition's index in the fetch plan.
     pub(crate) slot: usize,
     pub(crate) id: PartitionId,
     pub(crate) params: PartitionFetch,
@@ -61,8 +61,8 @@ pub(crate) struct LogReader<'a> {
 }
 
 impl LogReader<'_> {
-    /// Reads up to `max_bytes` without waiting for new records, and adds the results to `found`.
-    /// A result of at least `zero_copy_min` bytes may be a file range.
+    /// Reads up to `max_bytes` without waiting for new records, and appends to `results`. A result
+    /// of at least `zero_copy_min` bytes may be a file range.
     pub(crate) async fn read(
         &self,
         reads: &[PartitionRead],
@@ -100,8 +100,9 @@ impl LogReader<'_> {
             .unwrap_or_else(|| LogReadResult::with_error(0, ErrorCode::NotLeaderOrFollower))
     }
 
-    /// Asks all owners concurrently if the budget covers every partition. Returns `None` if they have to take turns,
-    /// which is also the case for an oversized batch or a remote read.
+    /// Reads on all owning shards concurrently if the budget covers every partition. Returns `None`
+    /// if they must be read in sequence, which is also the case for an oversized batch or a remote
+    /// read.
     async fn read_shards_concurrently(
         &self,
         reads: &[PartitionRead],
@@ -141,7 +142,7 @@ impl LogReader<'_> {
             .then_some(results)
     }
 
-    /// Reads every partition once, each on its owner, within the request's bytes.
+    /// Reads every partition once, shard by shard, within the request's byte budget.
     async fn read_round(
         &self,
         reads: &[PartitionRead],
@@ -153,7 +154,7 @@ impl LogReader<'_> {
         let shards = self.replicas.router.len();
         let used: usize = results.iter().map(|result| result.bytes).sum();
         let (mut budget, mut is_empty, mut loads) = (max_bytes.saturating_sub(used), used == 0, 0);
-        // The owner of the partition that waited longest goes first.
+        // Start with the shard of the partition that has waited longest.
         let first = reads.first().map_or(0, |request| request.id.shard(shards));
         for owner in (0..shards).map(|step| (first + step) % shards) {
             let owned: Vec<PartitionRead> =
@@ -175,7 +176,7 @@ impl LogReader<'_> {
                 is_empty &= result.bytes == 0;
                 results.push(result);
             }
-            // These get what the others have left them.
+            // Remote reads get the budget that the local reads have left.
             for result in &mut results[first_new..] {
                 let Some((tier, remote_request)) =
                     result.remote_read.take().filter(|_| loads < REMOTE_LOADS_MAX)
@@ -202,7 +203,8 @@ impl LogReader<'_> {
         }
     }
 
-    /// Reads on in partitions that gave only empty batches. A read ends with its segment, and compaction can empty many in a row.
+    /// Continues reading in partitions that returned only empty batches. A read stops at the end of
+    /// its segment, and compaction can empty many consecutive segments.
     async fn skip_empty_segments(
         &self,
         reads: &[PartitionRead],
@@ -234,7 +236,8 @@ impl LogReader<'_> {
         }
     }
 
-    /// Reads all partitions of one owner, and gives others their turn in between. `None` if the broker is stopping.
+    /// Reads all requested partitions of one shard, yielding between steps. Returns `None` if the
+    /// broker is stopping.
     async fn read_on_owner(
         &self,
         id: PartitionId,
@@ -257,8 +260,8 @@ impl LogReader<'_> {
         }
     }
 
-    /// Has every partition wake `wait` when it grows. A partition that has grown since it was read does at
-    /// once.
+    /// Registers `wait` with every partition, to be woken when it grows. A partition that has grown
+    /// since it was read wakes it immediately.
     pub(crate) fn watch(
         &self,
         reads: &[PartitionRead],

@@ -9,12 +9,13 @@ use wire::ErrorCode;
 use crate::partition::{DirtyPartitions, FetchIsolation, Partition};
 use crate::replica_manager::ReplicaManager;
 
-/// Who asks.
+/// The kind of client that reads.
 #[derive(Clone)]
 pub(crate) enum Reader {
     Consumer {
         read_committed: bool,
-        /// Where it is; empty if it does not say. `None`: its version does not know of followers.
+        /// The consumer's rack, or empty if it has none. `None` if its Fetch version cannot read
+        /// from followers.
         rack: Option<Arc<str>>,
     },
     /// A tool that compares replicas (replica id -2). Any replica serves it the records that it knows to be committed.
@@ -25,11 +26,11 @@ pub(crate) enum Reader {
         /// The read fails in any other epoch, unless this is -1.
         leader_epoch: i32,
     },
-    /// A follower, and the epoch of its registration.
+    /// A follower, with its broker epoch.
     Replica {
         id: BrokerId,
         epoch: i64,
-        /// What its session has to look at.
+        /// The partitions that have changed for its fetch session.
         dirty_partitions: Arc<DirtyPartitions>,
     },
 }
@@ -64,7 +65,7 @@ impl Reader {
         }
     }
 
-    /// Where a consumer is that may be sent to followers.
+    /// Returns the rack of a consumer that may be redirected to followers.
     pub(crate) fn rack(&self) -> Option<&str> {
         match self {
             Self::Consumer { rack, .. } => rack.as_deref(),
@@ -81,7 +82,7 @@ pub(crate) fn is_readable_follower(partition: &Partition) -> bool {
     !partition.is_leader() && !partition.is_truncating()
 }
 
-/// Why this broker does not answer for the partition, if it does not.
+/// Returns an error code if this broker may not serve the partition as its leader.
 pub(crate) fn check_leader_read(
     replicas: &ReplicaManager,
     partition: &Partition,
@@ -94,21 +95,22 @@ pub(crate) fn check_leader_read(
     })
 }
 
-/// Why this broker does not answer for a partition that it follows, if it does not.
+/// Returns an error code if this broker may not serve the partition as a follower.
 pub(crate) fn check_follower_read(
     replicas: &ReplicaManager,
     partition: &Partition,
     request_epoch: i32,
 ) -> Option<ErrorCode> {
-    // One that the controller has not heard lately may be behind, and not know. That a consumer has a newer epoch is no
-    // answer then: Java's would stay with this broker for minutes, and ask again at once.
+    // A broker without a controller session may be unaware that it lags. Check this before the
+    // epoch: after `UNKNOWN_LEADER_EPOCH`, the Java consumer would stay with this broker for
+    // minutes, retrying without delay.
     if !replicas.membership.may_lead(replicas.now()) {
         return Some(ErrorCode::NotLeaderOrFollower);
     }
     check_epoch(request_epoch, partition.leader_epoch())
 }
 
-/// The follower that a consumer should rather ask.
+/// Returns the follower that a consumer should fetch from instead, if any.
 pub(crate) fn preferred_read_replica(
     replicas: &ReplicaManager,
     partition: &Partition,
@@ -121,7 +123,7 @@ pub(crate) fn preferred_read_replica(
     partition.preferred_read_replica(rack, params.fetch_offset, rack_of)
 }
 
-/// The client's idea of the leader epoch against ours (KIP-320).
+/// Compares the client's leader epoch with the current one (KIP-320).
 pub(super) fn check_epoch(requested: i32, current: LeaderEpoch) -> Option<ErrorCode> {
     match requested {
         ..0 => None,

@@ -23,22 +23,24 @@ use crate::metrics::{ReadOrigin, ShardCounters};
 use crate::replica_manager::ReplicaManager;
 use crate::tier::{self, Load, RemoteReadError, TieredStorage};
 
-/// The reader waits for something else than the partition's end.
+/// The `visible_end` of a read that waits for remote storage instead of for appends.
 pub(crate) const NOT_WATCHED: i64 = i64::MAX;
 
-/// What a partition's owner found.
+/// The result of reading one partition on its owning shard.
 pub(crate) struct LogReadResult {
-    /// The partition's place in the plan.
+    /// The partition's index in the fetch plan.
     pub(crate) slot: usize,
     pub(crate) error: i16,
     pub(crate) high_watermark: i64,
     pub(crate) last_stable: i64,
     pub(crate) log_start: i64,
-    /// The end of what the reader may see: when that moves, there is more; [`NO_NEWS`] if that changes nothing.
+    /// The end offset that the reader may see. There is more to read when it advances.
+    /// [`NOT_WATCHED`] if appends make no difference.
     pub(crate) visible_end: i64,
-    /// What it may read, from where it asks.
+    /// The offsets that the reader may read, starting at its fetch offset.
     pub(crate) readable: Range<i64>,
-    /// Nobody before it had taken the room, and it does not wait for the bucket.
+    /// Whether no earlier partition had used up the budget, and the read is not waiting for the
+    /// bucket.
     pub(crate) had_turn: bool,
     pub(crate) records: Records,
     /// Replaces `records` in a zero-copy read.
@@ -48,27 +50,29 @@ pub(crate) struct LogReadResult {
     /// Set when records were read.
     pub(super) id: Option<PartitionId>,
     pub(crate) bytes: usize,
-    /// Where they were.
+    /// Where the records were read from.
     pub(crate) source: ReadOrigin,
     /// The index of its topic's counters.
     pub(crate) metrics_slot: usize,
-    /// Where the records are, if the disk has to be waited for.
+    /// A file read that would block, for the caller to run.
     pub(crate) disk_read: Option<Box<FileRead>>,
-    /// What to look for in the bucket.
+    /// A read from remote storage, for the caller to run.
     pub(crate) remote_read: Option<(ManifestPointer, ReadRequest)>,
-    /// What is on its way from there.
+    /// The remote load in progress, if any.
     pub(crate) load: Option<Arc<Load>>,
     pub(crate) diverging: Option<(LeaderEpoch, i64)>,
-    /// Who should rather be asked.
+    /// The follower that the consumer should fetch from instead.
     pub(crate) preferred_read_replica: Option<BrokerId>,
     pub(super) aborted: Option<AbortedSearch>,
-    /// Those that are known already.
+    /// Aborted transactions that need no search.
     pub(super) known_aborted: Vec<storage::AbortedTransaction>,
-    /// What the follower gets is throttled, and when it may get more, if nothing now.
+    /// Set if the follower is throttled. An error means that its quota is used up, and holds the
+    /// time at which it may read again.
     pub(crate) throttle: Option<Result<(), Duration>>,
-    /// The follower has everything, and is in sync: it need not be looked at before there is more.
+    /// Whether the follower is in sync and at the log end, so that the partition can be skipped
+    /// until it changes.
     pub(crate) is_quiet: bool,
-    /// The error passes by itself soon.
+    /// Whether the error is expected to clear soon, so that the Fetch keeps waiting.
     pub(crate) is_transient: bool,
 }
 
@@ -103,7 +107,7 @@ impl LogReadResult {
         }
     }
 
-    /// Whether there is something to tell that waiting does not change.
+    /// Whether the result should be returned immediately, because waiting would not change it.
     pub(crate) fn is_final(&self) -> bool {
         self.diverging.is_some()
             || self.preferred_read_replica.is_some()
@@ -115,20 +119,20 @@ impl LogReadResult {
         self.error == 0 && self.high_watermark >= 0 && self.readable.is_empty()
     }
 
-    /// Whether there is more than was read: there was no room for it. What the bucket has yet to give is another
-    /// matter.
+    /// Whether the byte budget left readable records out. Records that are still being loaded from
+    /// the bucket do not count.
     pub(crate) fn has_more(&self) -> bool {
         self.visible_end != NOT_WATCHED && self.next_offset() < self.readable.end
     }
 
-    /// The offset behind what was read.
+    /// Returns the offset after the records that were read.
     pub(crate) fn next_offset(&self) -> i64 {
         let last = self.records.chunks().last().and_then(|chunk| Batches::new(chunk).last());
         let offset = last.and_then(Result::ok).map(|batch| batch.header().next_offset());
         offset.or(self.range_end).unwrap_or(self.readable.start)
     }
 
-    /// Counts what is about to be sent.
+    /// Records the metrics of a result that is about to be sent.
     pub(crate) fn record_metrics(&self, counters: &ShardCounters, is_replica: bool) {
         if is_replica {
             counters.replication_sent_bytes.add(self.bytes as u64);
@@ -145,7 +149,7 @@ impl LogReadResult {
         self.range = Some(range);
     }
 
-    /// Takes what a read gave.
+    /// Stores the records or the error of a read.
     pub(crate) fn set_records(
         &mut self,
         replicas: &ReplicaManager,
@@ -163,7 +167,7 @@ impl LogReadResult {
                 }
             }
             Err(error) => {
-                // Whoever leads next has what is damaged here: clients find it in silence.
+                // The next leader has an intact copy, so use a code that clients retry silently.
                 let is_transient =
                     error.corrupt_segment_base().is_some() && has_in_sync_followers(replicas, id);
                 let code = if is_transient { ErrorCode::KafkaStorageError } else { error.code() };
@@ -172,13 +176,14 @@ impl LogReadResult {
                     let hint = error.corrupt_segment_base().map(|_| REPAIR_HINT);
                     tracing::error!(%error, hint, "cannot read a partition");
                 }
-                // Kafka tells offsets with OFFSET_OUT_OF_RANGE as well; clients look at log_start only.
+                // Kafka also returns offsets with `OFFSET_OUT_OF_RANGE`, but clients use only the
+                // log start.
                 (self.high_watermark, self.last_stable) = (-1, -1);
             }
         }
     }
 
-    /// Reads what the disk has to be waited for.
+    /// Runs a blocking file read in the read pool.
     pub(crate) async fn read_from_disk(
         &mut self,
         replicas: &ReplicaManager,
@@ -211,7 +216,7 @@ impl LogReadResult {
             Err(RemoteReadError::Segment(error)) => self.set_records(replicas, id, Err(error)),
             Err(error @ (RemoteReadError::Bucket(_) | RemoteReadError::TimedOut)) => {
                 tiers.report_missing(&error);
-                // It may pass. Until the Fetch is answered it is tried again.
+                // The error may be transient, so the read is retried until the Fetch completes.
                 self.error = error.code().number();
                 self.is_transient = true;
                 self.visible_end = NOT_WATCHED;
@@ -219,7 +224,7 @@ impl LogReadResult {
         }
     }
 
-    /// What the session needs to know.
+    /// Returns the summary that the fetch session needs.
     pub(crate) fn outcome(&self) -> ReadSummary {
         ReadSummary {
             has_records: self.bytes > 0,
@@ -279,7 +284,7 @@ impl LogReadResult {
             .collect())
     }
 
-    /// The answer, with the aborted transactions for who wants only what is committed.
+    /// Converts the result to a response, with the aborted transactions if `read_committed` is set.
     pub(crate) async fn into_partition_data(
         mut self,
         replicas: &ReplicaManager,
@@ -287,7 +292,8 @@ impl LogReadResult {
         read_committed: bool,
     ) -> PartitionData {
         let aborted = self.aborted_transactions(replicas).await.unwrap_or_else(|code| {
-            // Without them, the consumer would take what was aborted for committed.
+            // Without the aborted transactions, the consumer would treat aborted records as
+            // committed.
             self.records = Records::EMPTY;
             self.error = code.number();
             Vec::new()

@@ -4,7 +4,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use tokio::sync::Notify;
 
-/// Which state the partitions of each shard obey.
+/// The metadata version that each shard has applied.
 pub(crate) struct AppliedMetadataOffset {
     versions: Vec<AtomicU64>,
     advanced: Notify,
@@ -15,19 +15,19 @@ impl AppliedMetadataOffset {
         Self { versions: (0..shards).map(|_| AtomicU64::new(0)).collect(), advanced: Notify::new() }
     }
 
-    /// A shard obeys this version.
+    /// Records that a shard has applied `version`.
     pub(crate) fn set(&self, shard: usize, version: u64) {
         self.versions[shard].store(version, Ordering::Release);
         self.advanced.notify_waiters();
     }
 
-    /// The version that all shards obey, or a later one.
+    /// Returns the lowest version that any shard has applied.
     pub(crate) fn lowest(&self) -> u64 {
         let versions = self.versions.iter().map(|it| it.load(Ordering::Acquire));
         versions.min().unwrap_or(0)
     }
 
-    /// Completes when all shards obey `version` or a later one.
+    /// Waits until every shard has applied at least `version`.
     pub(crate) async fn wait_for(&self, version: u64) {
         loop {
             let notified = self.advanced.notified();

@@ -5,20 +5,20 @@ use wire::ErrorCode;
 
 use crate::errors::KafkaCode;
 
-/// Why a change is not committed, or not known to be.
+/// The reason why a change was not committed, or is not known to be.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum CommitError {
-    /// This node is not the active controller, or ceased to be it meanwhile: then the change may still
-    /// come about.
+    /// This node is not the active controller. If it lost leadership during the proposal, the
+    /// change may still be committed.
     #[error(
         "this node is not the active controller{}",
         leader.map_or(String::new(), |leader| format!("; node {leader} is"))
     )]
     NotController { leader: Option<BrokerId> },
-    /// It is not known whether the change is on disk.
+    /// The metadata log failed, so it is unknown whether the change is on disk.
     #[error("the metadata log cannot be written: {0}")]
     Log(String),
-    /// Nobody decides any more.
+    /// The event queue has stopped.
     #[error("the broker is stopping")]
     Stopping,
     /// Nothing was changed.
@@ -32,7 +32,8 @@ pub(crate) enum CommitError {
 impl KafkaCode for CommitError {
     fn code(&self) -> ErrorCode {
         match self {
-            // As in Kafka, also for what may still come about: a client asks the next one.
+            // As in Kafka, this code is used even if the change may still be committed. The client
+            // retries with the next controller.
             Self::NotController { .. } => ErrorCode::NotController,
             Self::Log(_) | Self::Stopping => ErrorCode::KafkaStorageError,
             Self::MemoryLimit { .. } => ErrorCode::PolicyViolation,

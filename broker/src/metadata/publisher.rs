@@ -1,5 +1,5 @@
-//! Where a node makes states known. Two speak here, and what they say is the same: the state machine of
-//! the quorum, and on a node without a vote whoever follows those that have one.
+//! Publishes metadata states on a node. The quorum's state machine and the observer both publish
+//! here, and they produce the same state for a given version.
 
 use std::rc::Rc;
 use std::sync::Arc;
@@ -8,7 +8,7 @@ use world::watch;
 
 use super::{RecentDecisions, State};
 
-/// Makes newer states known, and none that is older than what was.
+/// Publishes states in increasing version order.
 #[derive(Clone)]
 pub(crate) struct Publisher {
     states: Rc<watch::Sender<Arc<State>>>,
@@ -16,24 +16,24 @@ pub(crate) struct Publisher {
 }
 
 impl Publisher {
-    /// Begins with `state`.
+    /// Creates a publisher whose initial state is `state`.
     pub(crate) fn new(state: State) -> (Self, watch::Receiver<Arc<State>>, Arc<RecentDecisions>) {
         let (states, receiver) = watch::channel(Arc::new(state));
         let recent = Arc::new(RecentDecisions::default());
         (Self { states: Rc::new(states), recent: Arc::clone(&recent) }, receiver, recent)
     }
 
-    /// The newest that was made known.
+    /// Returns the latest published state.
     pub(crate) fn latest(&self) -> Arc<State> {
         Arc::clone(&self.states.borrow())
     }
 
-    /// Keeps the records that made `version`, for those who follow this node.
+    /// Retains the records that produced `version`, for observers that fetch from this node.
     pub(crate) fn retain_records(&self, version: u64, records: &[u8]) {
         self.recent.push(version, records);
     }
 
-    /// Makes a state known, if it is newer.
+    /// Publishes a state, unless it is no newer than the current one.
     pub(crate) fn publish(&self, state: &Arc<State>) {
         self.states.send_if_modified(|latest| {
             let is_newer = state.version > latest.version;

@@ -1,14 +1,14 @@
-//! The newest decisions, for brokers that follow without a vote: `FetchMetadata` answers from here.
+//! A buffer of the latest metadata decisions, from which `FetchMetadata` serves observers.
 
 use std::collections::VecDeque;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use bytes::Bytes;
 
-/// How much is kept. Who is further behind gets the whole state.
+/// The size of the buffer. An observer that is further behind gets a snapshot.
 const BYTES_MAX: usize = 1 << 20;
 
-/// Decisions without a gap between them, the oldest in front.
+/// Consecutive decisions, oldest first.
 #[derive(Default)]
 pub(crate) struct RecentDecisions(Mutex<Inner>);
 
@@ -19,7 +19,7 @@ struct Inner {
 }
 
 impl RecentDecisions {
-    /// Keeps the records that made `version`; one that is known already changes nothing.
+    /// Adds the records that produced `version`. Ignores a version that is already present.
     pub(crate) fn push(&self, version: u64, records: &[u8]) {
         let mut inner = self.lock();
         match inner.entries.back() {
@@ -27,7 +27,7 @@ impl RecentDecisions {
             Some((last, _)) if version > last + 1 => *inner = Inner::default(),
             _ => {}
         }
-        // Of its own: a slice would keep the whole message alive that it came in.
+        // Copy the records, because a slice would keep the whole incoming message in memory.
         inner.entries.push_back((version, Bytes::copy_from_slice(records)));
         inner.bytes += records.len();
         while inner.bytes > BYTES_MAX
@@ -37,8 +37,8 @@ impl RecentDecisions {
         }
     }
 
-    /// What was decided behind `version`: the first decision, and more as long as `bytes_max` allows.
-    /// `None` if it is not kept any more, or not known yet.
+    /// Returns the decisions after `version`: at least one, and more up to `bytes_max`. Returns
+    /// `None` if the next one has been evicted or does not exist yet.
     pub(crate) fn entries_after(
         &self,
         version: u64,
@@ -60,7 +60,7 @@ impl RecentDecisions {
     }
 
     fn lock(&self) -> MutexGuard<'_, Inner> {
-        // Whoever panicked in between left entries that are all true.
+        // A panic cannot leave invalid entries, so poisoning is ignored.
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

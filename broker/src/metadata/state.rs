@@ -1,4 +1,5 @@
-//! The cluster's state after some prefix of the metadata log, and the bytes of what changes it.
+//! The cluster state after a prefix of the metadata log, and the encoding of log entries and
+//! snapshots.
 
 use bytes::{Buf, BufMut, Bytes};
 use config::Settings;
@@ -6,14 +7,14 @@ use engine::BrokerId;
 use engine::group::ClusterView;
 use engine::metadata::{Controller, DecodeRecordError, Image, Record, Resource};
 
-/// The state after some prefix of the metadata log. Everybody reads it, nobody changes it.
+/// The state after a prefix of the metadata log. It is immutable once published.
 #[derive(Clone, Debug)]
 pub(crate) struct State {
-    /// Topics, brokers, settings.
+    /// The topics, brokers and dynamic settings.
     pub(crate) image: Image,
-    /// This broker's settings, dynamic layers included.
+    /// This broker's settings, including the dynamic ones.
     pub(crate) settings: Settings,
-    /// How many decisions have changed it; brokers report it as their metadata offset.
+    /// The number of decisions applied. Brokers report it as their metadata offset.
     pub(crate) version: u64,
 }
 
@@ -28,17 +29,17 @@ impl ClusterView for State {
 }
 
 impl State {
-    /// The state before the first decision.
+    /// Returns the state before the first decision.
     pub(crate) fn new(settings: &Settings) -> Self {
         Self { image: Image::default(), settings: settings.clone(), version: 0 }
     }
 
-    /// Decides on this state.
+    /// Returns a controller that decides on this state.
     pub(crate) fn controller(&self) -> Controller<'_> {
         Controller { image: &self.image, settings: &self.settings }
     }
 
-    /// Carries out one decision, as broker `node` sees it.
+    /// Applies the records of one decision. `node` selects the per-broker settings.
     pub(crate) fn apply(&mut self, records: &[Record], node: BrokerId) {
         for record in records {
             self.image.apply(record);
@@ -49,7 +50,7 @@ impl State {
         self.version += 1;
     }
 
-    /// The whole state: its version, then the records that make it from nothing.
+    /// Encodes the whole state: its version, followed by the records that rebuild it.
     pub(crate) fn to_snapshot(&self) -> Bytes {
         let mut out = Vec::new();
         out.put_u64(self.version);
@@ -57,7 +58,7 @@ impl State {
         out.into()
     }
 
-    /// Becomes the state that [`Self::to_snapshot`] has written.
+    /// Replaces the state with one that [`Self::to_snapshot`] has encoded.
     pub(crate) fn restore(
         &mut self,
         mut snapshot: Bytes,
@@ -67,14 +68,15 @@ impl State {
         let records = decode_records(&snapshot)?;
         self.image = Image::default();
         self.apply(&records, node);
-        // Also where none of the records is a setting: there may have been one before.
+        // Recompute the settings even if the snapshot has none, because the previous state may have
+        // had some.
         self.settings = dynamic_settings(&self.settings, &self.image, node);
         self.version = version;
         Ok(())
     }
 }
 
-/// Why records cannot be read.
+/// The reason why records cannot be decoded.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum RecordsError {
     #[error("cannot decode a metadata record: {0}; hint: run a newer version of klamm")]
@@ -83,7 +85,7 @@ pub(crate) enum RecordsError {
     Truncated,
 }
 
-/// Records lie in an entry as length and bytes.
+/// Appends each record to `out`, with a 4-byte length prefix.
 pub(crate) fn encode_records(records: &[Record], out: &mut Vec<u8>) {
     for record in records {
         let start = out.len();
@@ -94,7 +96,7 @@ pub(crate) fn encode_records(records: &[Record], out: &mut Vec<u8>) {
     }
 }
 
-/// What [`encode_records`] has written.
+/// Decodes the output of [`encode_records`].
 pub(crate) fn decode_records(mut entry: &[u8]) -> Result<Vec<Record>, RecordsError> {
     let mut records = Vec::new();
     while !entry.is_empty() {
@@ -111,8 +113,8 @@ fn is_broker_config(record: &Record) -> bool {
     matches!(record, Record::Config { resource: Resource::Broker(_) | Resource::AllBrokers, .. })
 }
 
-/// The static layers below the dynamic ones of the image. Values were checked when they were set; what only a newer
-/// version takes is passed over.
+/// Layers the image's dynamic settings over the static ones. Values were validated when they were
+/// set, and those that only a newer version accepts are skipped.
 fn dynamic_settings(settings: &Settings, image: &Image, node: BrokerId) -> Settings {
     let cluster = image.config(&Resource::AllBrokers);
     let broker = image.config(&Resource::Broker(node));

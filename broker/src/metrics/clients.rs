@@ -1,34 +1,34 @@
-//! How many connections clients have, by a name and a version that they have told. There is room for so many; the rest
-//! are counted together.
+//! Counts connections by the name and version that their clients report. The number of distinct
+//! labels is bounded, and the excess is combined.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use super::topics::OTHERS;
 
-/// So many are told apart.
+/// The maximum number of distinct labels.
 const SOFTWARE_MAX: usize = 100;
-/// Whose name or version is longer is one of the others.
+/// A client with a longer name or version is counted under the combined label.
 const TEXT_MAX: usize = 255;
-/// What Kafka calls a client that does not say it.
+/// Kafka's label for a client that does not identify itself.
 const UNKNOWN: &str = "unknown";
 
-/// A name and a version.
+/// A software name and version.
 type Software = (Arc<str>, Arc<str>);
 type ConnectionCounts = BTreeMap<Software, usize>;
 
-/// Connections whose clients have said what they run.
+/// The connection counts of clients that have identified themselves.
 #[derive(Default)]
 pub(crate) struct ClientCounts(Arc<Mutex<ConnectionCounts>>);
 
-/// One of them, until this is dropped.
+/// Counts one connection until it is dropped.
 pub(crate) struct ClientGuard {
     counts: Arc<Mutex<ConnectionCounts>>,
     label: Software,
 }
 
 impl ClientCounts {
-    /// A client has said it.
+    /// Counts a connection under the name and version that its client reported.
     pub(crate) fn register(&self, name: &str, version: &str) -> ClientGuard {
         let mut counts = lock(&self.0);
         let key = software(name, version);
@@ -40,12 +40,12 @@ impl ClientCounts {
         ClientGuard { counts: Arc::clone(&self.0), label }
     }
 
-    /// The connections of those who have.
+    /// Returns the counts of identified connections.
     pub(crate) fn registered(&self) -> ConnectionCounts {
         lock(&self.0).clone()
     }
 
-    /// All connections that are `open`, by what their clients run.
+    /// Returns the counts for `open` connections in total, with the unidentified ones as `unknown`.
     pub(crate) fn with_unknown(&self, open: usize) -> ConnectionCounts {
         let mut counts = self.registered();
         let unidentified = open.saturating_sub(counts.values().sum());
@@ -73,7 +73,7 @@ fn software(name: &str, version: &str) -> Software {
 }
 
 fn lock(connections: &Mutex<ConnectionCounts>) -> MutexGuard<'_, ConnectionCounts> {
-    // Whoever panicked in between left counts that are whole.
+    // A panic cannot leave the counts inconsistent, so poisoning is ignored.
     connections.lock().unwrap_or_else(PoisonError::into_inner)
 }
 

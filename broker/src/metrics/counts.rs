@@ -1,5 +1,5 @@
-//! What a shard counts while it serves. Each has counters of its own: none waits for memory that another one writes. A
-//! scrape adds them up.
+//! The counters that a shard updates while it serves. Each shard has its own, so that shards do not
+//! contend for cache lines. A scrape sums them.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -7,7 +7,7 @@ use std::time::Duration;
 use collectors::{Histogram, HistogramSnapshot};
 use wire::ApiKey;
 
-/// Counts what happens, since the start.
+/// A counter of events since the process started.
 #[derive(Debug, Default)]
 pub(crate) struct Counter(AtomicU64);
 
@@ -29,12 +29,12 @@ impl Counter {
     }
 }
 
-/// Counts who is somewhere now.
+/// A gauge of the operations in progress.
 #[derive(Debug, Default)]
 pub(crate) struct Gauge(AtomicU64);
 
 impl Gauge {
-    /// One more, until what this gives is dropped.
+    /// Increments the gauge until the returned guard is dropped.
     pub(crate) fn enter(&self) -> GaugeGuard<'_> {
         self.0.fetch_add(1, Ordering::Relaxed);
         GaugeGuard(self)
@@ -45,7 +45,7 @@ impl Gauge {
     }
 }
 
-/// Counts one less when it is dropped.
+/// Decrements its gauge when dropped.
 pub(crate) struct GaugeGuard<'a>(&'a Gauge);
 
 impl Drop for GaugeGuard<'_> {
@@ -54,16 +54,17 @@ impl Drop for GaugeGuard<'_> {
     }
 }
 
-/// What kind of failure a request ended with; the later ones are worse.
+/// The class of a failed request, in increasing order of severity.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum FailureClass {
-    /// It was not read, and its connection ended: its bytes make no sense, or its API or version is not served there.
+    /// The request was not parsed and its connection was closed: it is malformed, or its API or
+    /// version is not served on that listener.
     Unreadable,
-    /// The client is to try again, here or elsewhere.
+    /// The client should retry, on this broker or another.
     Retriable,
-    /// It asks for what cannot be.
+    /// The request is invalid.
     Refused,
-    /// The broker did not do what it should.
+    /// The broker failed to process the request.
     Failed,
 }
 
@@ -71,7 +72,7 @@ impl FailureClass {
     pub(crate) const ALL: [Self; 4] =
         [Self::Unreadable, Self::Retriable, Self::Refused, Self::Failed];
 
-    /// How a label names it.
+    /// Returns the metric label value.
     pub(crate) fn name(self) -> &'static str {
         match self {
             Self::Unreadable => "unreadable",
@@ -82,7 +83,7 @@ impl FailureClass {
     }
 }
 
-/// Where records were that consumers have read.
+/// Where the records for a consumer were read from.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum ReadOrigin {
     Memory,
@@ -92,30 +93,30 @@ pub(crate) enum ReadOrigin {
 }
 
 impl ReadOrigin {
-    /// How labels name them, in their order.
+    /// The metric label values, in variant order.
     pub(crate) const NAMES: [&str; 4] = ["memory", "page_cache", "disk", "bucket"];
 }
 
-/// What one shard counts. The alignment keeps others out of its cache lines.
+/// The counters of one shard. The alignment prevents false sharing.
 #[repr(align(128))]
 pub(crate) struct ShardCounters {
     pub(crate) requests: RequestCounters,
     pub(crate) share: super::ShareCounts,
-    /// Fetches that wait for records.
+    /// Fetch requests that are waiting for records.
     pub(crate) waiting_fetches: Gauge,
-    /// Produces that wait until they are committed.
+    /// Produce requests that are waiting for their batches to be committed.
     pub(crate) waiting_produces: Gauge,
-    /// Bytes that were copied from other brokers.
+    /// Bytes replicated from other brokers.
     pub(crate) replication_received_bytes: Counter,
-    /// Bytes that other brokers were sent.
+    /// Bytes replicated to other brokers.
     pub(crate) replication_sent_bytes: Counter,
-    /// Answers to consumers, by [`ReadFrom`].
+    /// Partition reads for consumers, indexed by [`ReadOrigin`].
     pub(crate) reads: [Counter; ReadOrigin::NAMES.len()],
-    /// By [`super::Topics::counted_as`].
+    /// Indexed by [`super::Topics::slot`].
     topics: Box<[TopicTraffic]>,
 }
 
-/// What clients write to a topic, and read.
+/// The bytes and records that clients produce to and consume from a topic.
 #[derive(Debug, Default)]
 pub(crate) struct TopicTraffic {
     pub(crate) received_bytes: Counter,
@@ -125,7 +126,7 @@ pub(crate) struct TopicTraffic {
 }
 
 impl TopicTraffic {
-    /// Begins anew, for another topic.
+    /// Resets the counters, so that another topic can use the slot.
     pub(crate) fn clear(&self) {
         let Self { received_bytes, received_records, sent_bytes, sent_records } = self;
         for counter in [received_bytes, received_records, sent_bytes, sent_records] {
@@ -135,7 +136,7 @@ impl TopicTraffic {
 }
 
 impl ShardCounters {
-    /// With counters for so many topics.
+    /// Creates the counters, with `topics` topic slots.
     pub(crate) fn new(topics: usize) -> Self {
         Self {
             requests: RequestCounters::new(),
@@ -149,13 +150,13 @@ impl ShardCounters {
         }
     }
 
-    /// Clients have written to a topic.
+    /// Counts records that were produced to a topic.
     pub(crate) fn record_received(&self, slot: usize, bytes: u64, records: u64) {
         self.topics[slot].received_bytes.add(bytes);
         self.topics[slot].received_records.add(records);
     }
 
-    /// They have read from it.
+    /// Counts records that were consumed from a topic.
     pub(crate) fn record_sent(&self, slot: usize, bytes: u64, records: u64) {
         self.topics[slot].sent_bytes.add(bytes);
         self.topics[slot].sent_records.add(records);
@@ -166,7 +167,7 @@ impl ShardCounters {
     }
 }
 
-/// Requests, by API.
+/// The request counters, by API.
 pub(crate) struct RequestCounters(Box<[ApiCounters]>);
 
 #[derive(Debug, Default)]
@@ -185,17 +186,17 @@ impl RequestCounters {
         &self.0[ApiKey::ALL.binary_search(&key).expect("all keys are there, in order")]
     }
 
-    /// A request's header was read.
+    /// Counts a request whose header was parsed.
     pub(crate) fn record_request(&self, key: ApiKey) {
         self.api(key).count.inc();
     }
 
-    /// A request has failed.
+    /// Counts a failed request.
     pub(crate) fn record_failure(&self, key: ApiKey, failure: FailureClass) {
         self.api(key).failures[failure as usize].inc();
     }
 
-    /// A request was carried out in this time.
+    /// Records the duration of a completed request.
     pub(crate) fn record_duration(&self, key: ApiKey, duration: Duration) {
         self.api(key).duration.observe(duration);
     }

@@ -1,4 +1,4 @@
-//! How long flushes take, and how long the one that hangs has been taking.
+//! Tracks flush durations, and the age of the oldest flush in progress.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -8,21 +8,22 @@ use collectors::Histogram;
 
 /// A flush that takes this long shows that the disk is congested.
 const SLOW_THRESHOLD: Duration = Duration::from_millis(250);
-/// For about this many seconds afterwards, it is assumed to stay so.
+/// For about this many seconds after a slow flush, the disk is assumed to be congested.
 const CONGESTED_SECONDS: u64 = 3;
 
-/// Flushes that have ended, and those that run.
+/// The durations of completed flushes, and the flushes in progress.
 #[derive(Default)]
 pub(crate) struct FlushMetrics {
     pub(crate) duration: Histogram,
-    /// When each that runs began, oldest first. They are few: the pool's threads bound them, and what waits for one.
+    /// The start time of each flush in progress, oldest first. There are few: those on the pool's
+    /// threads, and those queued for one.
     running: Mutex<Vec<Duration>>,
     /// In monotonic seconds.
     congested_until: AtomicU64,
 }
 
 impl FlushMetrics {
-    /// One begins at `tick`, or waits for its turn from then on.
+    /// Records that a flush has started or been queued.
     pub(crate) fn on_start(&self, now: Duration) {
         let mut running = self.running();
         running.push(now);
@@ -40,7 +41,7 @@ impl FlushMetrics {
         }
     }
 
-    /// One that began at `began` ends at `tick`.
+    /// Records the end of the flush that started at `started_at`.
     pub(crate) fn on_end(&self, started_at: Duration, now: Duration) {
         self.note_duration(started_at, now);
         self.duration.observe(now.saturating_sub(started_at));
@@ -50,7 +51,7 @@ impl FlushMetrics {
         }
     }
 
-    /// For how long the oldest that runs has been running; zero while none does.
+    /// Returns the age of the oldest flush in progress, or zero if there is none.
     pub(crate) fn oldest_age(&self, now: Duration) -> Duration {
         self.running()
             .iter()

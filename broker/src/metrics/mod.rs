@@ -18,26 +18,26 @@ pub(crate) use self::counts::{Counter, FailureClass, ReadOrigin, ShardCounters};
 pub(crate) use self::share::ShareCounts;
 pub(crate) use self::topics::OTHERS;
 
-/// What is counted, for all shards.
+/// The counters of all shards, and the broker-wide ones.
 pub(crate) struct Metrics {
     pub(crate) shards: Vec<ShardCounters>,
     pub(crate) topics: TopicSlots,
-    /// By name and version of their software.
+    /// Connections by client software name and version.
     pub(crate) clients: ClientCounts,
-    /// By their ids and what they have asked.
+    /// Connections that use old API versions, by client ID and request.
     pub(crate) old_clients: ClientCounts,
     pub(crate) flushes: FlushMetrics,
     pub(crate) compaction: CompactionMetrics,
-    /// When the process began, by the wall clock.
+    /// The wall-clock time at which the process started.
     pub(crate) started_ms: i64,
 }
 
-/// What became of logs that were compacted on this disk.
+/// The counters of local log compaction.
 #[derive(Default)]
 pub(crate) struct CompactionMetrics {
-    /// What they had.
+    /// The size of the segments before compaction.
     pub(crate) read_bytes: Counter,
-    /// What they have in its place.
+    /// The size of the segments after compaction.
     pub(crate) written_bytes: Counter,
     pub(crate) failures: Counter,
 }
@@ -47,7 +47,7 @@ impl Metrics {
         let topics_max = usize::try_from(broker.metrics_topics_max).unwrap_or(0);
         let age_ms = i64::try_from(clock.tick().as_millis()).unwrap_or(0);
         Self {
-            // One more for all others.
+            // One extra slot combines all other topics.
             shards: (0..shards).map(|_| ShardCounters::new(topics_max + 1)).collect(),
             topics: TopicSlots::new(topics_max),
             clients: ClientCounts::default(),
@@ -58,17 +58,17 @@ impl Metrics {
         }
     }
 
-    /// What a shard counts.
+    /// Returns the counters of one shard.
     pub(crate) fn shard(&self, shard: usize) -> &ShardCounters {
         &self.shards[shard]
     }
 
-    /// A topic was deleted: its counters are for others, unless one of its name `exists` again.
+    /// Frees the counters of a deleted topic, unless a topic of that name `exists` again.
     pub(crate) fn topic_deleted(&self, topic: &str, exists: impl FnOnce() -> bool) {
         self.topics.release(topic, &self.shards, exists);
     }
 
-    /// What all shards have counted, of one thing.
+    /// Returns the sum of one counter over all shards.
     pub(crate) fn sum(&self, counter: impl Fn(&ShardCounters) -> u64) -> u64 {
         self.shards.iter().map(counter).sum()
     }

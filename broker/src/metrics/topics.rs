@@ -1,31 +1,31 @@
-//! Which topics have counters of their own. There is room for so many; the rest are counted together, so that neither
-//! memory nor what `/metrics` says grows without bound.
+//! Assigns counter slots to topics. The number of slots is bounded and further topics are combined,
+//! which bounds memory and the size of `/metrics`.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use super::counts::ShardCounters;
 
-/// How labels name all that have no counters of their own. No topic has such a name.
+/// The label of the combined topics. It is not a valid topic name.
 pub(crate) const OTHERS: &str = "(others)";
 
-/// Gives topics their places among the counters. Place 0 is that of all others.
+/// Maps topics to counter slots. Slot 0 combines all topics without their own.
 pub(crate) struct TopicSlots(Mutex<Inner>);
 
 struct Inner {
-    /// Of the topics that have partitions here. One that is counted with the others stays there: else some of its
-    /// partitions would be counted with them, and some not.
+    /// The slot of each topic that has partitions on this broker. A topic in slot 0 stays there,
+    /// because otherwise its partitions would be split between two slots.
     by_topic: BTreeMap<Arc<str>, usize>,
     free: Vec<usize>,
 }
 
 impl TopicSlots {
-    /// Room for so many.
+    /// Creates `max` free slots.
     pub(crate) fn new(max: usize) -> Self {
         Self(Mutex::new(Inner { by_topic: BTreeMap::new(), free: (1..=max).rev().collect() }))
     }
 
-    /// The place of a topic, from now on.
+    /// Returns a topic's slot, and assigns one on first use.
     pub(crate) fn slot(&self, topic: &Arc<str>) -> usize {
         let mut inner = self.lock();
         if let Some(slot) = inner.by_topic.get(topic) {
@@ -36,7 +36,7 @@ impl TopicSlots {
         slot
     }
 
-    /// A topic was deleted: its place is for others, unless one of its name `exists` again.
+    /// Frees the slot of a deleted topic, unless a topic of that name `exists` again.
     pub(crate) fn release(
         &self,
         topic: &str,
@@ -44,7 +44,7 @@ impl TopicSlots {
         exists: impl FnOnce() -> bool,
     ) {
         let mut inner = self.lock();
-        // Asked while nobody gets a place: that one may have this place already.
+        // Check under the lock, because a recreated topic may already be using this slot.
         if exists() {
             return;
         }
@@ -54,7 +54,7 @@ impl TopicSlots {
         }
     }
 
-    /// Those that have a place of their own, and all others.
+    /// Returns the topics that have their own slot, followed by the combined entry.
     pub(crate) fn all(&self) -> Vec<(Arc<str>, usize)> {
         let inner = self.lock();
         let labeled = inner.by_topic.iter().filter(|(_, slot)| **slot != 0);
@@ -63,7 +63,7 @@ impl TopicSlots {
     }
 
     fn lock(&self) -> MutexGuard<'_, Inner> {
-        // Whoever panicked in between left places that are whole.
+        // A panic cannot leave the slots inconsistent, so poisoning is ignored.
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

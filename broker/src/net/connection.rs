@@ -1,13 +1,12 @@
-//! One client connection. Requests take effect and are answered in the order in which they arrive: each waits for
-//! the one before it, unless both are of the same [`PIPELINED`] API.
+//! One client connection. Requests take effect and get their responses in arrival order: each waits
+//! for the previous one, unless both belong to the same [`PIPELINED`] API.
 //!
-//! ```text
-//! socket -> Frames -> start(frame) -> running (in order) -> Output -> socket
-//! ```
+//! Bytes flow from the socket through `FrameReader` to the handler, and responses flow in order
+//! through `Output` to the socket.
 //!
-//! Bounds: at most [`Limits::inflight_max`] requests run, and no frame is read while
-//! [`Limits::output_bytes_max`] wait for a slow reader. Dropping the connection drops what waits, never
-//! what was appended.
+//! At most [`Limits::inflight_max`] requests run, and no frame is read while
+//! [`Limits::output_bytes_max`] bytes wait for a slow reader. Dropping the connection cancels
+//! waiting requests, but never an append.
 
 use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;
@@ -29,13 +28,15 @@ use super::output::Output;
 use super::{FrameBuffers, NextRequest};
 use crate::memory::{MemoryPermit, MemoryPool};
 
-/// Who sends so many bytes of records a second is never too slow.
+/// The rate, in bytes per second, at which a Produce frame never times out.
 const MIN_PRODUCE_RATE: u32 = 16 << 10;
-/// The same of other requests. They are small, and share a part of the memory budget with all heartbeats and fetches: few
-/// that are announced as large, and come in a trickle, would hold it for hours.
+/// The minimum rate for other requests. They are small, and share a part of the memory budget with
+/// all heartbeats and fetches. A few that announce a large size and arrive slowly would otherwise
+/// hold that part for hours.
 const MIN_OTHER_RATE: u32 = 256 << 10;
-/// These wait for other members, for as long as those may take. What they have brought is their group's by then, and
-/// counted there: the part of the memory budget that they came in with is for the requests of those that they wait for.
+/// APIs that release their memory permit when they start, because they can wait long for other
+/// group members. Their data counts against the group's budget by then, and the requests of the
+/// other members need the permits.
 const RELEASES_MEMORY_EARLY: [i16; 2] = [ApiKey::JoinGroup as i16, ApiKey::SyncGroup as i16];
 
 /// APIs whose handlers queue their work in order, so that consecutive requests can wait for disks and replicas together.
@@ -47,42 +48,42 @@ const PIPELINED: [i16; 5] = [
     ApiKey::WriteShareGroupState as i16,
 ];
 
-/// What a handler gives the connection.
+/// The outcome of a handler, for the connection to act on.
 pub(crate) enum Reply {
-    /// The response, length prefix included, in pieces.
+    /// Send a response. The chunks include its length prefix.
     Send(Vec<Bytes>),
-    /// The same, with an empty piece in the place of each file range.
+    /// Send a response in which an empty chunk stands for each file range.
     SendFiles(Vec<Bytes>, Vec<storage::FileRange>, Arc<dyn world::tasks::Tasks>),
-    /// No response at all (acks=0).
+    /// Send no response (acks=0).
     NoResponse,
-    /// The connection must end: the reason is logged.
+    /// Close the connection, and log this reason.
     Close(String),
-    /// As if nobody had listened, because of this.
+    /// Reset the connection for this reason, as if the broker were not listening.
     Reset(String),
-    /// This node was to answer as the active controller, and is it no more. No connection ever sees it: who asked for the
-    /// answer (`api/forward.rs`) looks for the next one.
+    /// This node is no longer the active controller. It never reaches a connection, because
+    /// `api/forward.rs` retries with the next controller.
     NotController,
 }
 
-/// Bounds of one connection.
+/// The limits of one connection.
 #[derive(Clone)]
 pub(crate) struct Limits {
-    /// How large request frames may be (`socket.request.max.bytes`).
+    /// The maximum size of a request frame (`socket.request.max.bytes`).
     pub(crate) frame_bytes_max: FrameBytesMax,
-    /// Requests that run at once.
+    /// The maximum number of requests in flight.
     pub(crate) inflight_max: usize,
-    /// Response bytes that may wait for the socket before reading stops.
+    /// The number of unsent response bytes at which reading stops.
     pub(crate) output_bytes_max: usize,
-    /// A connection that was silent for so long is closed (`connections.max.idle.ms`).
+    /// The idle time after which the connection is closed (`connections.max.idle.ms`).
     pub(crate) idle_max: Duration,
-    /// For so long the rest of a frame is waited for, and longer if it comes steadily.
+    /// How long to wait for the rest of a frame. Steady progress extends it.
     pub(crate) frame_time_max: Duration,
-    /// How long requests go on whose client has closed its side: it may have gone, and nobody will ever
-    /// read what a join or a long poll comes to.
+    /// How long requests continue after the client has closed its side. The client may be gone, and
+    /// would then never read the result of a join or a long poll.
     pub(crate) linger_max: Duration,
 }
 
-/// Why a connection ended.
+/// The reason why a connection was closed.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum CloseReason {
     #[error("closed by the client")]
@@ -108,7 +109,8 @@ pub(crate) enum CloseReason {
 /// Decides whether a connection continues on another shard, given its next request.
 pub(crate) type Placement = Box<dyn FnMut(i16, &[u8]) -> Option<usize>>;
 
-/// A connection between two shards. No request is running, and all responses are sent.
+/// A connection that is moving to another shard. No request is running, and all responses have been
+/// sent.
 pub(crate) struct Migration {
     pub(crate) shard: usize,
     pub(crate) stream: Box<dyn Stream>,
@@ -124,45 +126,47 @@ struct Connection<F> {
     running: FuturesOrdered<LocalFuture<(Reply, Option<MemoryPermit>)>>,
     /// The API of the running requests, if more of them may start.
     pipelined: Option<i16>,
-    /// Requests that wait for the running ones. They are read, so that it shows when the client leaves.
+    /// Requests that wait for the running ones. Reading ahead is what detects a client's
+    /// disconnect.
     queued: VecDeque<Frame>,
     output: Output,
-    /// Nothing was answered yet. Clients take the end of such a connection for an answer: it speaks TLS, or does not. So it
-    /// is reset, unless the end is meant for this client.
+    /// Whether no response has been sent yet. Clients read an orderly close at that point as a TLS
+    /// mismatch, so the connection is reset instead, unless this client is closed on purpose.
     awaits_first_response: bool,
     start: F,
     limits: Limits,
-    /// Nothing more is read: answer what runs, then end.
+    /// Whether reading has stopped. The connection closes once the remaining requests have their
+    /// responses.
     draining: bool,
-    /// The client has closed its side.
+    /// Whether the client has closed its side.
     is_peer_closed: bool,
     last_active_at: Duration,
-    /// The client owes the rest of a frame: by when more is to come, and what there is. What was announced of it has its
-    /// part of the memory budget, whatever else runs.
+    /// While a frame is incomplete: the deadline for more bytes, and the number received so far.
+    /// The frame's announced size is reserved in the memory budget, regardless of other requests.
     frame_deadline: Option<(Duration, usize)>,
     muted_until: Rc<Cell<Duration>>,
     unmute: Option<LocalFuture<()>>,
     next_request: Rc<NextRequest>,
 }
 
-/// A connection that has been accepted, and what it may use.
+/// An accepted connection, with its resources and limits.
 pub(crate) struct AcceptedConnection {
     pub(crate) stream: Box<dyn Stream>,
-    /// What another shard has read from the stream already.
+    /// Bytes that another shard has already read from the stream.
     pub(crate) buffered: BytesMut,
     pub(crate) placement: Option<Placement>,
     pub(crate) request_memory: MemoryPool,
-    /// Shared by the connections of a shard.
+    /// The buffers that the connections of a shard share.
     pub(crate) buffers: Rc<RefCell<FrameBuffers>>,
     pub(crate) limits: Limits,
-    /// Becomes `true` when the broker stops: what runs is answered, nothing more is read.
+    /// Becomes `true` when the broker stops. Reading then ends, and running requests complete.
     pub(crate) stopping: watch::Receiver<bool>,
     /// Set by handlers when a quota is exceeded: no request is read or started before then. Otherwise zero.
     pub(crate) muted_until: Rc<Cell<Duration>>,
     pub(crate) next_request: Rc<NextRequest>,
 }
 
-/// Serves one connection until it ends or is to move.
+/// Serves one connection until it closes or must move to another shard.
 pub(crate) async fn serve<F>(
     accepted: AcceptedConnection,
     clock: &dyn Clock,
@@ -269,7 +273,7 @@ where
                 flushed => flushed.is_ready(),
             };
             if self.output.bytes() < deadline {
-                // Who takes an answer is there, however long that was in coming.
+                // A client that reads responses is not idle, however long its request took.
                 self.last_active_at = clock.tick();
             }
             if let Some(shard) = self.target_shard.filter(|_| is_flushed) {
@@ -279,7 +283,8 @@ where
             if self.draining && is_done && is_flushed {
                 return Poll::Ready(Err(CloseReason::Client));
             }
-            // What came while it was full has woken us already, and will not again.
+            // Input that arrived while the output was full has already woken this task, and will
+            // not wake it again.
             let is_unblocked = was_full && !self.is_full();
             if !read && !responded && !is_unblocked && !self.poll_unmute(clock, cx) {
                 return Poll::Pending;
@@ -308,12 +313,12 @@ where
         true
     }
 
-    /// Whether so much waits for the client that nothing more is read.
+    /// Whether so much output is unsent that reading must pause.
     fn is_full(&self) -> bool {
         self.output.bytes() >= self.limits.output_bytes_max
     }
 
-    /// Reads and starts requests while there is room; tells whether there may be more to do.
+    /// Reads and starts requests while the limits allow it. Returns whether any was started.
     fn poll_read(&mut self, clock: &dyn Clock, cx: &mut Context<'_>) -> Result<bool, CloseReason> {
         let mut started = self.start_queued(clock);
         while self.can_read() {
@@ -339,13 +344,13 @@ where
             }
         }
         if !self.can_read() {
-            // Nobody is late with what is not read.
+            // A frame cannot time out while the broker is not reading.
             self.frame_deadline = None;
         }
         Ok(started)
     }
 
-    /// Whether another request may come in.
+    /// Whether another request may be read.
     fn can_read(&self) -> bool {
         !self.draining
             && !self.is_muted()
@@ -365,7 +370,7 @@ where
         self.target_shard.is_some()
     }
 
-    /// Starts what was read and need not wait; tells whether there was something.
+    /// Starts the queued requests that need not wait. Returns whether any was started.
     fn start_queued(&mut self, clock: &dyn Clock) -> bool {
         let mut started = false;
         while !self.is_muted()
@@ -385,7 +390,7 @@ where
         started
     }
 
-    /// Moves finished answers to the output, in order; tells whether there was one.
+    /// Moves completed responses to the output, in order. Returns whether there was any.
     fn poll_running(&mut self, cx: &mut Context<'_>) -> Result<bool, CloseReason> {
         let mut responded = false;
         while let Poll::Ready(Some((reply, _permit))) = self.running.poll_next_unpin(cx) {
@@ -416,7 +421,8 @@ where
         Ok(responded)
     }
 
-    /// What has come of a frame puts off when more has to. Nobody saves up for later: he may be gone.
+    /// Extends the frame deadline by the bytes received. It stays within one timeout from now, so
+    /// that a client cannot build up credit and then disappear.
     fn next_frame_deadline(&self, now: Duration) -> (Duration, usize) {
         let received = self.frames.received_bytes();
         let is_produce = self.frames.api().is_none_or(|api| api == ApiKey::Produce as i16);
@@ -438,7 +444,8 @@ where
     }
 }
 
-/// Completes when the value is `true`, or its sender is gone: a broker that is gone has stopped.
+/// Completes when the value is `true` or its sender is dropped, which means that the broker has
+/// stopped.
 pub(crate) async fn until_true(value: &mut watch::Receiver<bool>) {
     while !*value.borrow_and_update() {
         if value.changed().await.is_err() {

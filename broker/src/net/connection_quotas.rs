@@ -9,7 +9,7 @@ use config::BrokerConfig;
 
 use crate::metrics::Counter;
 
-/// Those that are open.
+/// The counts of open and rejected connections.
 #[derive(Default)]
 pub(crate) struct ConnectionQuotas {
     open: AtomicUsize,
@@ -19,26 +19,26 @@ pub(crate) struct ConnectionQuotas {
     rejections: [Counter; RejectReason::ALL.len()],
 }
 
-/// Why the broker ended a connection, or did not let it begin.
+/// The reason why the broker rejected or closed a connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum RejectReason {
-    /// There are `max.connections`, or as many as the open-file limit allows.
+    /// The broker has `max.connections` connections, or as many as the open-file limit allows.
     MaxConnections,
-    /// There are `max.connections.per.ip` from its address.
+    /// The client's address has `max.connections.per.ip` connections.
     MaxConnectionsPerIp,
-    /// It does not speak Kafka, or sends too much at once.
+    /// The client does not use the Kafka protocol, or sent an oversized frame.
     BadFrame,
     /// A request did not arrive in time.
     SlowFrame,
-    /// A request was not read.
+    /// A request could not be parsed or is not supported.
     BadRequest,
-    /// The broker does not serve yet.
+    /// The broker is not serving yet.
     Starting,
-    /// Its address exceeds `connection_creation_rate`.
+    /// The client's address exceeds `connection_creation_rate`.
     Rate,
-    /// Its credentials are invalid or were revoked.
+    /// The client's credentials are invalid or were revoked.
     Authentication,
-    /// It did not complete TLS and SASL in time.
+    /// The client did not complete TLS and SASL in time.
     LoginTimeout,
 }
 
@@ -55,7 +55,7 @@ impl RejectReason {
         Self::LoginTimeout,
     ];
 
-    /// How a label names it.
+    /// Returns the metric label value.
     pub(crate) fn name(self) -> &'static str {
         match self {
             Self::MaxConnections => "max_connections",
@@ -79,8 +79,9 @@ impl ConnectionQuotas {
         Self { files_max, ..Self::default() }
     }
 
-    /// Counts one more that came in by `listener`, unless a bound is reached. Where clients have listeners of their
-    /// own, the others have no bound: clients that fill it up must not keep a broker out of its cluster.
+    /// Counts a new connection on `listener`, unless a limit is reached. If clients have their own
+    /// listeners, the other listeners are unlimited, so that clients cannot lock a broker out of
+    /// its cluster.
     pub(crate) fn try_acquire(
         &self,
         address: IpAddr,
@@ -105,7 +106,7 @@ impl ConnectionQuotas {
         Ok(())
     }
 
-    /// Counts one less.
+    /// Counts a closed connection.
     pub(crate) fn release(&self, address: IpAddr) {
         self.open.fetch_sub(1, Ordering::Relaxed);
         let mut by_address = self.by_address.lock().expect("no panic while it is held");
@@ -121,12 +122,12 @@ impl ConnectionQuotas {
         self.open.load(Ordering::Relaxed)
     }
 
-    /// One was ended, or not let in.
+    /// Counts a connection that the broker rejected or closed.
     pub(crate) fn record_rejection(&self, reason: RejectReason) {
         self.rejections[reason as usize].inc();
     }
 
-    /// How many were refused for this reason.
+    /// Returns the number of rejections for this reason.
     pub(crate) fn rejections(&self, reason: RejectReason) -> u64 {
         self.rejections[reason as usize].get()
     }
@@ -140,7 +141,8 @@ mod tests {
 
     use super::*;
 
-    /// Who is let in by these listeners, one after the other, where there may be one connection.
+    /// Connects through each listener in turn, with a limit of one connection. Returns which
+    /// attempts were admitted.
     fn admitted_by(settings: &[(&str, &str)], listeners: [&str; 3]) -> [bool; 3] {
         let limits = [("max.connections", "1"), ("max.connections.per.ip", "1")];
         let settings = settings.iter().chain(&limits);

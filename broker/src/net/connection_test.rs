@@ -1,4 +1,4 @@
-//! A connection over a pipe that holds less than an answer.
+//! Tests of a connection over a pipe whose buffer is smaller than one response.
 
 use std::future::{pending, ready};
 use std::net::SocketAddr;
@@ -19,7 +19,7 @@ use super::*;
 
 const HOUR: Duration = Duration::from_secs(3600);
 const RESPONSE: [u8; 100] = [7; 100];
-/// The smallest there is, with its length.
+/// The smallest valid request, with its length prefix.
 const REQUEST: [u8; 12] = [0, 0, 0, 8, 0, 3, 0, 0, 0, 0, 0, 0];
 
 struct Pipe(DuplexStream);
@@ -62,7 +62,7 @@ impl Stream for Pipe {
     }
 }
 
-/// A clock that shows what it is set to.
+/// A clock that the test advances.
 #[derive(Clone, Default)]
 struct ManualClock {
     seconds: Arc<AtomicU64>,
@@ -77,7 +77,7 @@ impl Clock for ManualClock {
         Duration::from_secs(self.seconds.load(Ordering::Relaxed))
     }
 
-    /// Wakes nobody: who waits finds out when something else happens.
+    /// Registers no waker, so a sleeper notices the time only when something else wakes it.
     fn sleep_until(&self, tick: Duration) -> LocalFuture<()> {
         let clock = self.clone();
         let is_due = move || clock.tick() >= tick;
@@ -85,20 +85,20 @@ impl Clock for ManualClock {
     }
 }
 
-/// Lets the connection do all that it can.
+/// Yields until the connection has made all possible progress.
 async fn run_until_idle() {
     for _ in 0..10 {
         yield_now().await;
     }
 }
 
-/// Runs a test, and the connections that it begins.
+/// Runs a test together with the connections that it spawns.
 fn run(test: impl Future<Output = ()>) {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
     LocalSet::new().block_on(&runtime, test);
 }
 
-/// Begins to serve a connection; gives the client's end of it.
+/// Starts serving a connection, and returns the client's end of it.
 fn spawn_connection(
     request_memory: MemoryPool,
     limits: Limits,
@@ -200,7 +200,7 @@ fn request_size_limit_depends_on_the_api() {
     });
 }
 
-/// They would be waited for until all are out who have not come back.
+/// Otherwise the other members could not join, and the rebalance would time out without them.
 #[test]
 fn waiting_join_releases_its_memory_permit() {
     run(async {
@@ -266,7 +266,7 @@ fn receiving_a_response_resets_the_idle_timer() {
     });
 }
 
-/// Heartbeats wait for the memory that it has.
+/// Such a request holds memory that heartbeats need.
 #[test]
 fn slow_large_request_times_out_unless_it_is_a_produce() {
     for (api, is_served) in [(0, true), (3, false)] {
@@ -283,7 +283,7 @@ fn slow_large_request_times_out_unless_it_is_a_produce() {
             });
             let mut request = vec![0; 4 + (1 << 20)];
             request[..6].copy_from_slice(&[0, 0x10, 0, 0, 0, api]);
-            // 32 KiB a second.
+            // Send 32 KiB per second.
             let mut sent = Ok(());
             for part in request.chunks(32 << 10) {
                 clock.seconds.fetch_add(1, Ordering::Relaxed);

@@ -8,11 +8,11 @@ use std::ops::RangeInclusive;
 
 use bytes::BytesMut;
 
-/// Bytes read at a time while the frame's length is unknown.
+/// The number of bytes to read at a time while the frame's length is unknown.
 const SCRATCH_BYTES: usize = 16 << 10;
 /// The lengths of the frames whose buffers are reused.
 const POOLED: RangeInclusive<usize> = 64 << 10..=4 << 20;
-/// The most that a shard keeps, in use or not.
+/// The maximum size of a shard's pool, including buffers in use.
 const POOL_BYTES_MAX: usize = 24 << 20;
 
 pub(crate) struct FrameBuffers {

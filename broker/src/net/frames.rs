@@ -1,8 +1,9 @@
-//! Cuts a byte stream into request frames, buying memory only for what was admitted.
+//! Splits a byte stream into request frames, and allocates memory only for frames that the memory
+//! budget has admitted.
 //!
-//! Bytes are read into a scratch buffer that all connections of a shard share, so that an idle
-//! connection holds no buffer at all. A frame that arrived whole is copied out of it once; the rest of
-//! a large frame is read straight into a buffer of its own.
+//! Bytes are read into a scratch buffer that all connections of a shard share, so an idle
+//! connection holds no buffer. A frame that arrives in one read is copied out of it once. The rest
+//! of a large frame is read directly into its own buffer.
 
 use std::io;
 use std::pin::{Pin, pin};
@@ -19,21 +20,21 @@ use crate::memory::{MemoryPermit, MemoryPool};
 
 /// A request, without its length prefix.
 pub(crate) struct Frame {
-    /// Its API key, which need not be one that exists.
+    /// The API key, which has not been validated.
     pub(crate) api: i16,
-    /// Header and body.
+    /// The header and body.
     pub(crate) bytes: BytesMut,
-    /// Its part of the memory budget.
+    /// The frame's share of the memory budget.
     pub(crate) permit: MemoryPermit,
 }
 
-/// The largest frame of a request with this API key, in bytes.
+/// Returns the maximum frame size in bytes for an API key.
 pub(crate) type FrameBytesMax = Rc<dyn Fn(i16) -> usize>;
 
-/// Smallest request: api key, api version, correlation id.
+/// The size of the smallest request: API key, API version and correlation ID.
 const FRAME_BYTES_MIN: usize = 8;
 
-/// Why the stream cannot be read on.
+/// The reason why no more frames can be read.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum FrameError {
     #[error(
@@ -44,26 +45,27 @@ pub(crate) enum FrameError {
     Io(#[from] io::Error),
 }
 
-/// What has been received of the next frames.
+/// Reads the frames of one connection.
 pub(crate) struct FrameReader {
     request_memory: MemoryPool,
     bytes_max: FrameBytesMax,
-    /// Received and not yet cut: less than one frame, or more frames than may run at once.
+    /// Bytes that have not been split off yet: a partial frame, or more frames than may run at
+    /// once.
     received: BytesMut,
     state: State,
 }
 
 enum State {
-    /// Between frames.
+    /// Waiting for the length prefix of the next frame.
     Length,
-    /// Length and API key are known, the memory is not yet ours.
+    /// The length and API key are known, and the frame is waiting for a memory permit.
     Admission { len: usize, api: i16, acquiring: LocalFuture<MemoryPermit> },
-    /// The body is being read into a buffer of its size.
+    /// The body is being read into a buffer of the frame's size.
     Body { len: usize, frame: Frame },
 }
 
 impl FrameReader {
-    /// `received` precedes what the stream gives.
+    /// Creates a reader. `received` holds bytes that were read from the stream earlier.
     pub(crate) fn new(
         request_memory: MemoryPool,
         bytes_max: FrameBytesMax,
@@ -72,7 +74,8 @@ impl FrameReader {
         Self { request_memory, bytes_max, received, state: State::Length }
     }
 
-    /// Turns `unstarted` frames and whatever was read after them back into the bytes that the stream gave.
+    /// Re-encodes the `unstarted` frames and everything read after them as the original stream
+    /// bytes.
     pub(crate) fn into_buffered(self, unstarted: impl IntoIterator<Item = Frame>) -> BytesMut {
         let partial = match self.state {
             State::Body { len, frame } => Some((len, frame)),
@@ -87,7 +90,7 @@ impl FrameReader {
         bytes
     }
 
-    /// Whether a frame has begun, and waits for the client.
+    /// Whether a frame is incomplete and waiting for the client.
     pub(crate) fn has_partial_frame(&self) -> bool {
         match &self.state {
             State::Length => !self.received.is_empty(),
@@ -96,7 +99,7 @@ impl FrameReader {
         }
     }
 
-    /// The API key of the frame that has begun, if its memory is ours.
+    /// Returns the API key of the current frame, once it has a memory permit.
     pub(crate) fn api(&self) -> Option<i16> {
         match &self.state {
             State::Length | State::Admission { .. } => None,
@@ -104,7 +107,7 @@ impl FrameReader {
         }
     }
 
-    /// Bytes of the frame that has begun.
+    /// Returns the number of bytes received for the current frame.
     pub(crate) fn received_bytes(&self) -> usize {
         match &self.state {
             State::Length | State::Admission { .. } => self.received.len(),
@@ -112,7 +115,7 @@ impl FrameReader {
         }
     }
 
-    /// The next frame; `None` when the other side has closed between frames.
+    /// Polls for the next frame. Returns `None` if the client closed the connection between frames.
     pub(crate) fn poll_next(
         &mut self,
         stream: &mut dyn Stream,
@@ -163,7 +166,7 @@ impl FrameReader {
         }
     }
 
-    /// Cuts a whole frame from what was received, or finds out what has to be waited for.
+    /// Splits a complete frame off the received bytes, or moves to the state that waits for it.
     fn split_frame(&mut self, buffers: &mut FrameBuffers) -> Result<Option<Frame>, FrameError> {
         let Some((prefix, rest)) = self.received.split_first_chunk::<4>() else { return Ok(None) };
         let size = i32::from_be_bytes(*prefix);
@@ -196,7 +199,7 @@ impl FrameReader {
         }
     }
 
-    /// Moves what has arrived of a frame's body into a buffer of the frame's size.
+    /// Moves the received part of a frame's body into its own buffer.
     fn start_body(
         &mut self,
         mut bytes: BytesMut,

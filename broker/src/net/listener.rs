@@ -1,17 +1,18 @@
-//! Accepts connections and deals them out to the shards.
+//! Accepts connections and dispatches them to the shards.
 
 use std::future::poll_fn;
 use std::time::Duration;
 
 use world::{Clock, Incoming, Listener};
 
-/// Accepts for ever. `deal` places a connection on a shard, or refuses it by dropping it.
+/// Accepts connections forever. `dispatch` assigns each to a shard, or rejects it by dropping it.
 pub(crate) async fn accept(
     mut listener: Box<dyn Listener>,
     clock: &dyn Clock,
     mut dispatch: impl AsyncFnMut(Box<dyn Incoming>),
 ) {
-    /// Pause after a failed accept (out of descriptors), so that it does not spin.
+    /// The delay after a failed accept, such as from a lack of file descriptors, to avoid a busy
+    /// loop.
     const ERROR_BACKOFF: Duration = Duration::from_millis(100);
     loop {
         match poll_fn(|cx| listener.poll_accept(cx)).await {

@@ -1,4 +1,5 @@
-//! Sockets: accepting, framing, ordered pipelining. Knows nothing of what a request means.
+//! The network layer: accepting connections, framing and ordered pipelining. It does not interpret
+//! requests.
 
 mod connection;
 mod connection_quotas;

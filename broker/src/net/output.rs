@@ -1,4 +1,4 @@
-//! What a connection still has to send: segments of responses, written many at a time.
+//! The unsent responses of a connection, as segments that are written with vectored I/O.
 
 use std::collections::VecDeque;
 use std::io::{self, IoSlice};
@@ -12,24 +12,24 @@ use storage::FileRange;
 use world::Stream;
 use world::tasks::{Pool, Tasks, blocking};
 
-/// Segments given to one `writev`; Linux takes 1024.
+/// The number of segments in one `writev`. Linux allows 1024.
 const SLICES_MAX: usize = 64;
-/// After this many bytes, the other connections of the shard get a turn.
+/// After this many bytes, the connection yields to the others on its shard.
 const BYTES_PER_YIELD: usize = 1 << 20;
 
-/// Responses that wait for the socket, in order.
+/// The queue of unsent responses.
 #[derive(Default)]
 pub(crate) struct Output {
     /// An empty segment stands for the next of `ranges`.
     segments: VecDeque<Bytes>,
     ranges: VecDeque<(FileRange, Arc<dyn Tasks>)>,
-    /// Replaces the first range after its pages were evicted.
+    /// A buffered read that replaces the first range after its pages were evicted.
     fallback_read: Option<LocalBoxFuture<'static, io::Result<Vec<Bytes>>>>,
     bytes: usize,
 }
 
 impl Output {
-    /// Queues one more piece of a response.
+    /// Queues one segment of a response.
     pub(crate) fn push(&mut self, segment: Bytes) {
         if !segment.is_empty() {
             self.bytes += segment.len();
@@ -54,12 +54,12 @@ impl Output {
         self.ranges.extend(ranges.into_iter().map(|range| (range, Arc::clone(tasks))));
     }
 
-    /// Bytes that wait.
+    /// Returns the number of unsent bytes.
     pub(crate) fn bytes(&self) -> usize {
         self.bytes
     }
 
-    /// Writes until nothing is left or the socket is full.
+    /// Writes until the queue is empty or the socket is full.
     pub(crate) fn poll_flush(
         &mut self,
         stream: &mut dyn Stream,

@@ -15,47 +15,47 @@ use wire::record::Header;
 use super::wait::UncommittedWrites;
 use super::{AppendRejection, Partition, PartitionUnavailable};
 
-/// Whose word a producer waits for.
+/// The replicas that must store a batch before it is acknowledged.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Acks {
-    /// The leader's (acks 0 and 1).
+    /// The leader only (`acks=0` and `acks=1`).
     Leader,
-    /// Every in-sync replica's (acks -1).
+    /// All in-sync replicas (`acks=-1`).
     All,
 }
 
-/// What an acknowledged batch got.
+/// The offsets and timestamp of an acknowledged batch.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct AppendResult {
     pub(crate) base_offset: Offset,
-    /// `-1` unless the broker stamped the records.
+    /// `-1` unless the broker assigned the timestamps (`LogAppendTime`).
     pub(crate) append_time_ms: i64,
     pub(crate) log_start: Offset,
 }
 
-/// How an append ended.
+/// The result of an append.
 pub(crate) type AppendOutcome = Result<AppendResult, AppendRejection>;
 
-/// When what was written is to be flushed.
+/// When to flush the records that were just written.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum FlushSchedule {
-    /// Somebody waits for it.
+    /// Immediately, because acknowledgements wait for the flush.
     Now,
-    /// After so long, at the latest with all others of the shard.
+    /// After this delay, or with the shard's periodic flush if that comes first.
     After(Duration),
-    /// With all others of the shard.
+    /// With the shard's periodic flush.
     Later,
 }
 
 pub(super) struct PendingAck {
-    /// Acknowledged once everything below is committed.
+    /// The batch is acknowledged once all records below this offset are committed.
     required_offset: Offset,
     append_info: AppendInfo,
     reply_tx: oneshot::Sender<AppendOutcome>,
 }
 
 impl Partition {
-    /// Whether a producer with these acks may append (`min.insync.replicas`).
+    /// Rejects an `acks=all` append if the ISR is smaller than `min.insync.replicas`.
     pub(crate) fn check_min_isr(&self, acks: Acks) -> Result<(), AppendRejection> {
         let (in_sync, min_isr) =
             (self.settings.partition_state.isr.len(), self.settings.min_insync_replicas);
@@ -67,8 +67,8 @@ impl Partition {
         }
     }
 
-    /// Queues one batch for the end of the poll round; `tell` hears when it is committed, or why it was
-    /// refused. Returns whether the partition has to be put on the round's list.
+    /// Queues one batch for the end of the poll round. `reply_tx` receives the acknowledgement or
+    /// the rejection. Returns whether the caller must add the partition to the round's write list.
     pub(crate) fn append(
         &mut self,
         batch: BytesMut,
@@ -86,7 +86,8 @@ impl Partition {
                     Acks::All => &mut self.isr_acks,
                     Acks::Leader => &mut self.leader_acks,
                 };
-                // A duplicate may repeat a batch of this very round: it waits for all that is queued.
+                // A duplicate may repeat a batch of this same round, so it waits for all queued
+                // batches.
                 let required_offset = match pending.back() {
                     Some(last) => last.required_offset.max(append_info.last_offset + 1),
                     None => append_info.last_offset + 1,
@@ -95,7 +96,7 @@ impl Partition {
                 !std::mem::replace(&mut self.scheduled.write, true)
             }
             Err(error) => {
-                // The asker may have gone: then nobody wants to know.
+                // The caller may have dropped the receiver.
                 let _ = reply_tx.send(Err(error.into()));
                 false
             }
@@ -143,7 +144,7 @@ impl Partition {
                 self.uncommitted.record_write(written.end, written.bytes);
                 self.follower_waiters.credit(written.bytes);
                 self.follower_sessions.notify(self.id, true);
-                // In the mode that waits for the disk, a round of duplicates may be committed already.
+                // Needed with `fsync` too: a round of only duplicates may already be committed.
                 self.advance();
                 if let Some(follow) = self.replica.fetching() {
                     follow.on_appended();
@@ -159,7 +160,7 @@ impl Partition {
             }
             Err(error) => {
                 tracing::error!(partition = %self.name(), %error, "cannot write to the log");
-                // Some of it may be there.
+                // The write may have partly succeeded.
                 let end = self.log.state().end();
                 self.start_epoch_after_write(end);
                 self.uncommitted = UncommittedWrites::new(end);
@@ -176,8 +177,8 @@ impl Partition {
         }
     }
 
-    /// A round that was queued under the epoch before has just been written where this leader's own was to begin: it
-    /// begins behind that.
+    /// Starts this leader's epoch at `end` if the log lacks it. That happens when batches queued
+    /// under the previous epoch were written at the offset where this epoch was to start.
     fn start_epoch_after_write(&mut self, end: Offset) {
         let epoch = self.settings.partition_state.leader_epoch;
         let has_epoch = self.log.epochs().latest().is_some_and(|latest| latest.epoch >= epoch);
@@ -186,10 +187,10 @@ impl Partition {
         }
     }
 
-    /// When records that nobody waits for are to be flushed.
+    /// Decides when to flush records whose acknowledgements do not wait for fsync.
     fn schedule_flush(&mut self) -> FlushSchedule {
         match self.settings.flush_after {
-            // A flush that runs goes on with these.
+            // A running flush is followed by another one for these records.
             _ if self.is_flush_due() && !self.jobs.is_flushing => {
                 FlushSchedule::After(Duration::ZERO)
             }
@@ -200,12 +201,12 @@ impl Partition {
         }
     }
 
-    /// Whether as many records wait for the disk as may.
+    /// Whether the number of unflushed records has reached `flush.messages`.
     pub(super) fn is_flush_due(&self) -> bool {
         self.log.state().end() - self.log.flushed_offset() >= self.settings.flush_records
     }
 
-    /// Everything below `to` is safe: acknowledge it and let it be read.
+    /// Advances the high watermark to `to`, then acknowledges producers and wakes consumers.
     pub(super) fn commit(&mut self, to: Offset) {
         let previous_watermark = self.log.state().high_watermark();
         let previous_stable = self.log.last_stable_offset();
@@ -213,7 +214,8 @@ impl Partition {
         let watermark = self.log.state().high_watermark();
         acknowledge(&mut self.isr_acks, watermark, self.log.state().start());
         if advanced {
-            // Whoever reads from a follower waits until that knows.
+            // Urgent if consumers fetch from followers: they wait until the follower learns the
+            // watermark.
             self.follower_sessions.notify(self.id, self.settings.follower_fetch_enabled);
             match self.uncommitted.take_committed(previous_watermark, watermark) {
                 // A marker releases earlier records, whose size is unknown.
@@ -224,18 +226,18 @@ impl Partition {
                     self.consumer_waiters.wake_all();
                 }
                 Some(bytes) => self.consumer_waiters.credit(bytes),
-                // That is worth a look.
+                // The committed size is unknown, so each fetch must read again.
                 None => self.consumer_waiters.wake_all(),
             }
         }
     }
 
-    /// Everything below `to` is safe here: producers that wait for no other replica are told.
+    /// Acknowledges the appends below `to` that wait for no other replica.
     pub(super) fn acknowledge_local(&mut self, to: Offset) {
         acknowledge(&mut self.leader_acks, to, self.log.state().start());
     }
 
-    /// What was queued and not written is refused: with the write's own error first, then as failed.
+    /// Fails the appends that were queued but not written, with `DiskFull` or else `Failed`.
     fn fail_unwritten(&mut self, error: &AppendError) {
         let end = self.log.state().end();
         for pending in [&mut self.isr_acks, &mut self.leader_acks] {
@@ -250,7 +252,7 @@ impl Partition {
         }
     }
 
-    /// The log is out of service: everybody who waits is told.
+    /// Takes the log offline, fails all pending appends and wakes all fetches.
     pub(crate) fn fail(&mut self, reason: &str) {
         self.log.fail(reason);
         for PendingAck { reply_tx, .. } in self.isr_acks.drain(..).chain(self.leader_acks.drain(..))
@@ -268,7 +270,7 @@ impl Partition {
     }
 }
 
-/// Tells the producers whose records all lie below `to`.
+/// Acknowledges the pending appends whose records are all below `to`.
 fn acknowledge(pending: &mut VecDeque<PendingAck>, to: Offset, log_start: Offset) {
     while pending.front().is_some_and(|ack| ack.required_offset <= to) {
         let PendingAck { append_info, reply_tx, .. } =

@@ -6,8 +6,8 @@ use engine::replication::replica::Event;
 use super::Partition;
 
 impl Partition {
-    /// A read has met a damaged batch in the segment that begins at `from`. Other replicas have it: all from
-    /// there on is to be copied again. The only replica keeps what it has.
+    /// Records a corrupt batch in the segment with base offset `from`. Returns whether the log will
+    /// be refetched from that offset. A partition's only replica keeps its log.
     pub(crate) fn mark_corrupt(&mut self, from: Offset) -> bool {
         self.corrupt_segment = self
             .corrupt_segment
@@ -20,15 +20,18 @@ impl Partition {
         true
     }
 
-    /// From where on records claim a later leader epoch than the present one, if any do. That epoch has rotted: no
-    /// checksum covers it, and a start has believed it. A leader that does not know it takes such a log for a part of
-    /// its own, and what it sends then seems to be older.
+    /// Returns the offset from which records have a leader epoch greater than the current one, if
+    /// any do.
+    ///
+    /// Such an epoch is corrupt: the batch checksum does not cover it, so log recovery accepted it.
+    /// The leader does not know that epoch and treats the log as a prefix of its own, and the
+    /// batches that it then sends appear to be older.
     pub(super) fn future_epoch_offset(&self) -> Option<Offset> {
         let (_, end) = self.log.end_offset_for_epoch(self.settings.partition_state.leader_epoch)?;
         (end < self.log.state().end()).then_some(end)
     }
 
-    /// Whether there is something to copy again.
+    /// Whether the log has a corrupt range that must be refetched.
     pub(crate) fn needs_refetch(&self) -> bool {
         self.replica.corrupt_from().is_some()
     }
@@ -39,8 +42,8 @@ impl Partition {
             || self.corrupt_segment.is_some_and(|base| self.log.has_segment_at(base))
     }
 
-    /// Whether the controller is to be asked to take this replica's standing away. A leader keeps it while
-    /// nobody is in sync who could lead.
+    /// Whether to ask the controller to stop relying on this corrupt replica. A leader stays while
+    /// no other in-sync replica could take over.
     pub(crate) fn should_resign(&self) -> bool {
         let partition_state = &self.settings.partition_state;
         partition_state.relies_on(self.settings.broker_id)
@@ -48,7 +51,8 @@ impl Partition {
                 || partition_state.isr.len() > 1)
     }
 
-    /// Has what is damaged and all behind it cut off, if nobody counts on it any more; says whether.
+    /// Plans a truncation at the corrupt segment, once this follower is no longer an election
+    /// candidate. Returns whether it was planned.
     pub(crate) fn plan_corruption_truncation(&mut self) -> bool {
         if self.jobs.is_flushing || self.planned_truncation().is_some() {
             return false;

@@ -6,28 +6,29 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use super::wait::FetchWait;
 use crate::ids::PartitionId;
 
-/// The partitions of one fetch session that have something to tell. Shared by the shard of the session and
-/// those of the partitions.
+/// The changed partitions of one fetch session. Shared between the session's shard and the
+/// partitions' shards.
 #[derive(Default)]
 pub(crate) struct DirtyPartitions(Mutex<Inner>);
 
 #[derive(Default)]
 struct Inner {
     partitions: BTreeSet<PartitionId>,
-    /// Some of it is worth an answer.
+    /// Whether any of the changes requires an immediate response.
     is_urgent: bool,
     waiter: Weak<FetchWait>,
 }
 
 impl DirtyPartitions {
-    /// What there is to tell, once.
+    /// Returns the changed partitions and clears the set.
     pub(crate) fn take(&self) -> BTreeSet<PartitionId> {
         let mut inner = self.lock();
         inner.is_urgent = false;
         std::mem::take(&mut inner.partitions)
     }
 
-    /// Has urgent news wake `wait`; at once if there are some.
+    /// Registers `wait` to be woken by an urgent change. Wakes it immediately if there is one
+    /// already.
     pub(crate) fn wake_if_urgent(&self, wait: &Arc<FetchWait>) {
         let mut inner = self.lock();
         inner.waiter = Arc::downgrade(wait);
@@ -48,17 +49,17 @@ impl DirtyPartitions {
     }
 
     fn lock(&self) -> MutexGuard<'_, Inner> {
-        // Whoever panicked in between left a set that is as good as before.
+        // Poisoning is harmless: a panic leaves the set valid.
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-/// The fetch sessions that a partition tells its news.
+/// The follower fetch sessions that a partition notifies of its changes.
 #[derive(Default)]
 pub(crate) struct FollowerSessions(Vec<Weak<DirtyPartitions>>);
 
 impl FollowerSessions {
-    /// From now on this session is told.
+    /// Subscribes a session to the partition's changes.
     pub(crate) fn add(&mut self, session: &Arc<DirtyPartitions>) {
         if !self.0.iter().any(|existing| existing.as_ptr() == Arc::as_ptr(session)) {
             self.0.retain(|existing| existing.strong_count() > 0);
@@ -66,7 +67,8 @@ impl FollowerSessions {
         }
     }
 
-    /// Tells all; an answer waits only for what is urgent.
+    /// Marks the partition as changed in every session. Only an urgent change wakes a waiting
+    /// fetch.
     pub(crate) fn notify(&self, id: PartitionId, is_urgent: bool) {
         for session in self.0.iter().filter_map(Weak::upgrade) {
             session.mark_dirty(id, is_urgent);

@@ -5,19 +5,19 @@ use wire::ErrorCode;
 
 use crate::errors::KafkaCode;
 
-/// Why a partition is not there.
+/// The reason why this broker cannot serve a partition.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum PartitionUnavailable {
-    /// There is no such topic or partition; or not any more.
+    /// The topic or partition does not exist, or was deleted.
     #[error("the partition does not exist")]
     Unknown,
-    /// Its log could not be opened.
+    /// The log could not be opened.
     #[error("the partition is offline: {0}")]
     Offline(String),
-    /// The folder of a deleted topic of the same name is still being removed.
+    /// The directory of a deleted topic with the same name is still being removed.
     #[error("a deleted topic of this name is still being removed")]
     BeingRemoved,
-    /// Another broker leads it, or nobody does.
+    /// Another broker is the leader, or there is no leader.
     #[error("this broker is not the leader of the partition")]
     NotLeader,
     /// The broker is stopping.
@@ -30,13 +30,13 @@ impl KafkaCode for PartitionUnavailable {
         match self {
             Self::Unknown => ErrorCode::UnknownTopicOrPartition,
             Self::Offline(_) => ErrorCode::KafkaStorageError,
-            // These pass: the client looks for the leader again.
+            // These are transient: the client refreshes its metadata and retries.
             Self::BeingRemoved | Self::NotLeader | Self::Stopping => ErrorCode::NotLeaderOrFollower,
         }
     }
 }
 
-/// Why a batch was not appended.
+/// The reason why a batch was not appended.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum AppendRejection {
     #[error(transparent)]
@@ -52,7 +52,7 @@ pub(crate) enum AppendRejection {
         ))
     )]
     StorageLimit {
-        /// Why old segments do not go to the bucket, if they should.
+        /// The upload error, if old segments should be moving to the bucket and cannot.
         bucket: Option<String>,
     },
     /// The transaction coordinator did not confirm that the partition is part of the transaction.
@@ -64,7 +64,7 @@ pub(crate) enum AppendRejection {
     /// The cluster is a read-only copy.
     #[error("this cluster is a read-only copy; hint: produce to the cluster that owns the bucket")]
     ReadOnlyCopy,
-    /// Fewer replicas are in sync than `min.insync.replicas` asks for.
+    /// The ISR is smaller than `min.insync.replicas`.
     #[error("{in_sync} replica(s) are in sync, but min.insync.replicas is {min_isr}")]
     NotEnoughReplicas { in_sync: usize, min_isr: i32 },
 }
@@ -74,7 +74,7 @@ impl KafkaCode for AppendRejection {
         match self {
             Self::Append(error) => error.code(),
             Self::Unavailable(error) => error.code(),
-            // Retriable: the client tries again, and finds room once retention has made some.
+            // Retriable: a retry succeeds once retention has freed space.
             Self::StorageLimit { .. } => ErrorCode::KafkaStorageError,
             Self::ReadOnlyCopy => ErrorCode::PolicyViolation,
             Self::Unverified(ErrorCode::ProducerFenced) => ErrorCode::InvalidProducerEpoch,

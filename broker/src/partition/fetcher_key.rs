@@ -3,26 +3,26 @@
 use config::Durability;
 use engine::BrokerId;
 
-/// Partitions that are copied together.
+/// Identifies a replica fetcher. Partitions with the same key are fetched together.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct FetcherKey {
-    /// From whom.
+    /// The broker to fetch from.
     pub(crate) leader: BrokerId,
-    /// Which copies count.
+    /// When fetched records are flushed.
     pub(crate) flush_policy: FlushPolicy,
 }
 
-/// When a copy is one that the leader may count.
+/// Whether a follower must flush records before its next fetch offset acknowledges them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum FlushPolicy {
-    /// When it is written. The others in sync have on disk what is older than a flush interval, and so does
-    /// this replica.
+    /// Written records count. Like the other in-sync replicas, this one has flushed everything
+    /// older than one flush interval.
     NoFlush,
-    /// When it is on disk: of topics whose producers wait for that.
+    /// Only flushed records count. Used for `fsync` topics.
     BeforeEachFetch,
-    /// When it is on disk, once that makes the replica one that may join those in sync. What it has copied may be
-    /// old, and must not depend on the power as only the newest records do. A fetcher of its own: who is in sync does
-    /// not wait for it.
+    /// An out-of-sync replica flushes once it has caught up enough to join the ISR. The records
+    /// that it fetched may be old, and only recent records may be exposed to a power loss. It has a
+    /// separate fetcher, so that in-sync replicas do not wait for these flushes.
     BeforeJoiningIsr,
 }
 

@@ -1,5 +1,5 @@
-//! Makes a partition's records survive a power loss, one job at a time: while one runs, appends gather
-//! for the next (group commit).
+//! Flushes a partition's log, one job at a time. Appends made during a flush share the next one
+//! (group commit).
 
 use std::rc::Rc;
 use std::sync::Arc;
@@ -13,13 +13,14 @@ use world::tasks::{PeriodicYield, Pool, blocking, spawn_local};
 use super::{Partition, PartitionRef};
 use crate::log_manager::LogManager;
 
-/// So many logs are flushed in one go; fewer each by itself, with no more of the volume than is theirs.
+/// The minimum number of logs that are flushed by syncing the whole volume. Fewer logs are flushed
+/// individually, which syncs only their own files.
 pub(crate) const BULK_FLUSH_MIN_LOGS: usize = 64;
 
-/// So many flushes are begun, or taken note of, before the shard does something else.
+/// The number of flushes to start or complete before yielding to the shard's other tasks.
 const FLUSHES_PER_YIELD: u32 = 64;
 
-/// What a flush that found no room waits before it is tried again.
+/// The delay before retrying a flush that failed because the disk was full.
 const DISK_FULL_BACKOFF: Duration = Duration::from_secs(1);
 
 /// The jobs that run on a partition's files.
@@ -56,21 +57,22 @@ impl Partition {
     }
 }
 
-/// Starts a flush unless one runs already, and goes on while the log has grown meanwhile and is not to
-/// wait. A failed flush takes the whole log dir out of service: what is on disk is unknown.
+/// Starts a flush unless one is running, and repeats it while newer records also need an immediate
+/// flush. A failed flush takes the whole log directory offline, because the state of the disk is
+/// unknown.
 pub(crate) fn flush(logs: &Arc<LogManager>, partition: &PartitionRef) {
     if let Some(job) = begin_flush(partition) {
         spawn_flush(logs, partition, job);
     }
 }
 
-/// Goes on with a flush that was begun before the log was a partition's, and found no room.
+/// Resumes a flush that was started while the log was being loaded and failed on a full disk.
 pub(crate) fn resume_flush(logs: &Arc<LogManager>, partition: &PartitionRef, job: FlushJob) {
     partition.borrow_mut().jobs.is_flushing = true;
     spawn_flush(logs, partition, job);
 }
 
-/// Carries out a flush that was begun. Where there is no room for it, it waits for some.
+/// Runs a started flush in the background. On a full disk, it retries until there is space.
 fn spawn_flush(logs: &Arc<LogManager>, partition: &PartitionRef, mut job: FlushJob) {
     let logs = Arc::clone(logs);
     let partition = Rc::clone(partition);
@@ -113,7 +115,7 @@ fn spawn_flush(logs: &Arc<LogManager>, partition: &PartitionRef, mut job: FlushJ
     });
 }
 
-/// Runs a flush, and takes note of how long that is.
+/// Runs flush work in the flush pool and records its duration.
 async fn run_timed<T: Send + 'static>(
     logs: &LogManager,
     work: impl FnOnce() -> T + Send + 'static,
@@ -126,7 +128,7 @@ async fn run_timed<T: Send + 'static>(
     jobs_done
 }
 
-/// Flushes partitions: a few each by itself, which this does not wait for; many in one go.
+/// Flushes partitions: a few individually, without waiting, or many in bulk.
 pub(crate) async fn flush_all(logs: &Arc<LogManager>, partitions: Vec<PartitionRef>) {
     if partitions.len() < BULK_FLUSH_MIN_LOGS {
         partitions.iter().for_each(|partition| flush(logs, partition));
@@ -139,7 +141,7 @@ async fn flush_in_bulk(logs: &Arc<LogManager>, partitions: Vec<PartitionRef>) {
     let mut yielder = PeriodicYield::every(FLUSHES_PER_YIELD);
     let (mut started, mut jobs) = (Vec::new(), Vec::new());
     for partition in partitions {
-        // From here on, and until it is taken note of, others take the flush for one that runs.
+        // From here until `complete_flush`, other tasks see this flush as running.
         if let Some(job) = begin_flush(&partition) {
             started.push(partition);
             jobs.push(job);
@@ -166,13 +168,13 @@ async fn flush_in_bulk(logs: &Arc<LogManager>, partitions: Vec<PartitionRef>) {
             }
         }
         (_, Err(error)) => {
-            // Without a turn for others: none of them may go on with a log that has failed.
+            // Do not yield here: no other task may continue with a log whose flush has failed.
             started.iter().for_each(|partition| fail_flush(logs, partition, &error));
         }
     }
 }
 
-/// Takes note of a flush; says whether another is wanted.
+/// Applies the result of a flush. Returns whether another flush is needed.
 pub(super) fn complete_flush(partition: &PartitionRef, ticket: FlushReceipt) -> bool {
     let mut partition = partition.borrow_mut();
     partition.jobs.flush_ended();
@@ -184,14 +186,14 @@ pub(super) fn complete_flush(partition: &PartitionRef, ticket: FlushReceipt) -> 
     if is_fsync {
         partition.advance();
     }
-    // Also where no producer waits any more: whoever leads next has to vouch for it before it can be read.
+    // Flush even if no producer waits any more: the next leader cannot commit unflushed records.
     let has_unflushed = flushed_offset < partition.log.state().end();
     (is_fsync && has_unflushed)
         || flushed_offset < partition.jobs.awaited_flush_offset
         || partition.is_flush_due()
 }
 
-/// A flush found no room, of a log that is to be removed.
+/// Abandons a flush that hit a full disk, because its log has been detached.
 fn cancel_flush(partition: &PartitionRef) {
     let mut partition = partition.borrow_mut();
     partition.jobs.flush_ended();
@@ -209,7 +211,7 @@ fn fail_flush(logs: &Arc<LogManager>, partition: &PartitionRef, error: &FlushErr
     logs.report_disk_error(error, error.is_full());
 }
 
-/// Flushes after a while.
+/// Schedules a flush after `delay`.
 pub(crate) fn flush_after(logs: &Arc<LogManager>, partition: &PartitionRef, delay: Duration) {
     let (logs, partition) = (Arc::clone(logs), Rc::clone(partition));
     spawn_local(async move {
@@ -219,7 +221,7 @@ pub(crate) fn flush_after(logs: &Arc<LogManager>, partition: &PartitionRef, dela
     });
 }
 
-/// Completes when all that was written until now is on disk, or never will be.
+/// Waits until all records written so far are flushed, or the log is detached or has failed.
 pub(crate) async fn wait_until_flushed(logs: &Arc<LogManager>, partition: &PartitionRef) {
     let (end, jobs_done) = {
         let mut partition = partition.borrow_mut();
@@ -232,7 +234,7 @@ pub(crate) async fn wait_until_flushed(logs: &Arc<LogManager>, partition: &Parti
         {
             let partition = partition.borrow();
             let cannot_flush = !partition.is_attached() || partition.log.failure().is_some();
-            // A log that was cut meanwhile has less to flush.
+            // The log may have been truncated in the meantime.
             let end = end.min(partition.log.state().end());
             if cannot_flush || partition.log.flushed_offset() >= end {
                 return;
@@ -251,10 +253,10 @@ pub(crate) async fn wait_for_current_flush(partition: &PartitionRef) {
     }
 }
 
-/// Completes when no flush runs, and nothing is compacted or removed. None begins until the caller next waits, and none ever of a
-/// partition that is gone.
+/// Waits until no flush, compaction or removal job is running. No job starts before the caller's
+/// next await, and none ever starts on a detached partition.
 pub(crate) async fn wait_for_jobs(partition: &PartitionRef) {
-    // Nobody waits for a pass over a whole log.
+    // Interrupt compaction instead of waiting for a pass over the whole log.
     partition.borrow().log.interrupt_compaction();
     let jobs_done = Rc::clone(&partition.borrow().jobs.done);
     loop {

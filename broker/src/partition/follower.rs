@@ -1,6 +1,6 @@
 //! A partition as follower: what it fetches, and how it applies the response.
 //!
-//! The rules are those of [`follower::Follow`].
+//! The rules are those of [`follower::FollowerState`].
 
 use std::time::Duration;
 
@@ -21,34 +21,37 @@ pub(super) struct LeaderOffsets {
     pub(super) high_watermark: Offset,
 }
 
-/// What became of a leader's answer.
+/// The result of processing the leader's fetch response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum FetchOutcome {
-    /// Nothing to write.
+    /// There is nothing to write.
     NoRecords,
     /// Records are queued for the next write.
     Records,
-    /// The log is to be cut: nothing is added until the checkpoints allow for it and it is
-    /// ([`Partition::start_truncation`]).
+    /// The log must be truncated. Nothing is appended until the checkpoint files allow it and the
+    /// truncation is done ([`Partition::start_truncation`]).
     Truncate,
-    /// What follows is in the bucket alone: the log is to begin behind that.
+    /// The next records exist only in remote storage, so the log must be reset to the remote end
+    /// offset.
     ResetToRemoteEnd,
 }
 
 impl Partition {
-    /// Where it is to be copied from, if it is.
+    /// Returns the key of the fetcher that replicates this partition, if this replica is a
+    /// follower.
     pub(crate) fn fetcher_key(&self) -> Option<FetcherKey> {
         let is_in_sync = self.settings.partition_state.isr.contains(&self.settings.broker_id);
         Some(FetcherKey::new(self.replica.remote_leader()?, self.settings.durability, is_in_sync))
     }
 
-    /// Whether what is copied here is throttled.
+    /// Whether replication to this follower is throttled.
     pub(crate) fn is_follower_throttled(&self) -> bool {
         self.settings.follower_throttled
             && !self.settings.partition_state.isr.contains(&self.settings.broker_id)
     }
 
-    /// Whether consumers may read here although another leads: everybody knows that this replica is in sync.
+    /// Whether consumers may fetch from this follower, which requires it to be in the committed
+    /// ISR.
     pub(crate) fn serves_follower_fetch(&self) -> bool {
         let Settings { follower_fetch_enabled, partition_state, broker_id, .. } = &self.settings;
         *follower_fetch_enabled
@@ -57,8 +60,8 @@ impl Partition {
             && partition_state.isr.contains(broker_id)
     }
 
-    /// What to ask the leader for; nothing while it refuses, or while a cut is due. For 0 bytes no records are taken of its
-    /// answer.
+    /// Returns the next fetch for this partition, or `None` while it is backing off or waiting for
+    /// a flush or truncation. If `max_bytes` is 0, any records in the response are ignored.
     pub(crate) fn next_fetch(&mut self, now: Now, max_bytes: i32) -> Option<PartitionFetch> {
         let may_fetch = self.replica.fetching()?.may_fetch(now) && !self.must_flush_before_fetch();
         may_fetch.then(|| PartitionFetch {
@@ -70,8 +73,8 @@ impl Partition {
         })
     }
 
-    /// Whether the leader must not be asked before the log is on disk. Below its watermark nobody joins those in
-    /// sync: until there a replica copies as fast as it can.
+    /// Whether the log must be flushed before the next fetch. A replica below the leader's high
+    /// watermark cannot join the ISR, so it catches up without flushing.
     pub(crate) fn must_flush_before_fetch(&self) -> bool {
         let end = self.log.state().end();
         let requires_flush = match self.fetcher_key().map(|key| key.flush_policy) {
@@ -82,14 +85,15 @@ impl Partition {
         requires_flush && self.log.flushed_offset() < end
     }
 
-    /// Until when nothing is asked for because the leader has refused.
+    /// Returns the end of the backoff after a failed fetch, if this follower is backing off.
     pub(crate) fn fetch_backoff_until(&mut self, now: Now) -> Option<Duration> {
         let follower = self.replica.fetching()?;
         (!follower.may_fetch(now)).then(|| follower.next_fetch_at())
     }
 
-    /// Takes the leader's answer to what was `asked` ([`Partition::wants_copied`]). One to another question than would be
-    /// asked now is passed over: the log was cut meanwhile, or somebody else led.
+    /// Applies the leader's response to `request` (from [`Partition::next_fetch`]). The response is
+    /// ignored if the request is stale, because the log was truncated or the leader changed in the
+    /// meantime.
     pub(crate) fn append_as_follower(
         &mut self,
         request: &PartitionFetch,
@@ -132,7 +136,7 @@ impl Partition {
             | follower::FollowerAction::ResetLog { .. }
                 if self.jobs.is_flushing =>
             {
-                // It would write down what is cut.
+                // The running flush would record offsets that the truncation removes. Retry later.
                 if let Some(follow) = self.replica.fetching() {
                     follow.on_failure(now);
                 }
@@ -160,7 +164,7 @@ impl Partition {
         data: &PartitionData,
         now: Now,
     ) -> FetchOutcome {
-        // A leader sends one batch although none was asked for (KIP-74).
+        // A leader returns one batch even if `max_bytes` is 0 (KIP-74).
         let records = data.records.iter().filter(|_| request.max_bytes > 0);
         self.log.set_has_readers(self.settings.follower_fetch_enabled);
         for chunk in records.flat_map(wire::Records::chunks) {
@@ -179,11 +183,12 @@ impl Partition {
         self.leader_offsets.high_watermark = data.high_watermark;
         self.commit(data.high_watermark);
         self.leader_offsets.start = data.log_start_offset;
-        // Also what came before a damaged batch.
+        // Batches before a corrupt one are still written.
         if self.log.queued_bytes() > 0 { FetchOutcome::Records } else { FetchOutcome::NoRecords }
     }
 
-    /// Moves the start to the leader's, as far as is committed. The job removes what lies before it.
+    /// Advances the log start to the leader's, up to the high watermark. The returned job deletes
+    /// the segments below it.
     pub(crate) fn follow_leader_start(&mut self) -> Option<RemoveJob> {
         let is_lagging = self.leader_offsets.start > self.log.state().start();
         (is_lagging && self.fetcher_key().is_some())

@@ -1,6 +1,6 @@
 //! A partition as leader: follower progress, the high watermark and ISR proposals.
 //!
-//! The rules are those of [`leader::Progress`].
+//! The rules are those of [`leader::LeaderState`].
 
 use std::time::Duration;
 
@@ -13,7 +13,8 @@ use engine::{BrokerId, Now, Offset};
 use super::Partition;
 
 impl Partition {
-    /// Up to where this replica vouches for its records.
+    /// Returns the offset below which this replica has stored all records: written, or flushed for
+    /// `fsync` topics.
     pub(super) fn stored_offset(&self) -> Offset {
         match self.settings.durability {
             Durability::Replicated => self.log.state().end(),
@@ -21,7 +22,8 @@ impl Partition {
         }
     }
 
-    /// The leader's log, or what is known of its followers, has moved: acknowledge what may be.
+    /// On the leader, recomputes the high watermark and sends due acknowledgements. Call it when
+    /// the log or a follower's progress changes.
     pub(super) fn advance(&mut self) {
         let stored_offset = self.stored_offset();
         let Some(progress) = self.replica.progress_mut() else { return };
@@ -30,8 +32,8 @@ impl Partition {
         self.commit(watermark);
     }
 
-    /// A follower asks from an offset on: it has everything below, down to where its log begins. `may_join`: the
-    /// controller would let it join the in-sync replicas.
+    /// Records a follower's fetch, which confirms all records from its log start up to the fetch
+    /// offset. `may_join` is whether the controller would accept the follower into the ISR.
     pub(crate) fn on_follower_fetch(
         &mut self,
         (follower, epoch): (BrokerId, i64),
@@ -59,12 +61,12 @@ impl Partition {
         self.replica.progress().is_some_and(|progress| progress.is_in_sync(follower))
     }
 
-    /// Whether what a follower copies is throttled here.
+    /// Whether replication from this leader to `follower` is throttled.
     pub(crate) fn is_leader_throttled(&self, follower: BrokerId) -> bool {
         self.settings.leader_throttled && !self.is_in_sync(follower)
     }
 
-    /// The follower that a consumer in `rack` should rather read from.
+    /// Returns the follower from which a consumer in `rack` should read instead (KIP-392).
     pub(crate) fn preferred_read_replica<'r>(
         &self,
         rack: &str,
@@ -83,8 +85,8 @@ impl Partition {
         }
     }
 
-    /// Whether this replica leads, and its watermark is known to be at least what leaders before it have told
-    /// (KIP-207).
+    /// Whether this replica leads and its high watermark is known to be at least as high as any
+    /// that earlier leaders reported (KIP-207).
     pub(crate) fn is_watermark_current(&self) -> bool {
         match self.replica.progress() {
             Some(progress) => progress.is_high_watermark_known(),
@@ -92,7 +94,7 @@ impl Partition {
         }
     }
 
-    /// A change of the in-sync replicas to propose, if one is due and none is on its way.
+    /// Returns an ISR change to propose, if one is due and none is in flight.
     pub(crate) fn isr_proposal(
         &mut self,
         now: Now,
@@ -104,13 +106,13 @@ impl Partition {
         let was_waiting = progress.has_joining_follower();
         let proposal = progress.propose_isr(end, now, lag_max, may_join);
         if was_waiting && !progress.has_joining_follower() {
-            // Who was waited for does not join after all.
+            // The joining follower no longer holds back the high watermark.
             self.advance();
         }
         proposal
     }
 
-    /// The controller has answered the proposal.
+    /// Handles the controller's response to the ISR proposal.
     pub(crate) fn on_proposal_response(&mut self, accepted: bool) {
         if let Some(progress) = self.replica.progress_mut() {
             progress.on_proposal_response(accepted);
@@ -118,14 +120,14 @@ impl Partition {
         }
     }
 
-    /// Nobody knows whether the proposal was taken: it is made again.
+    /// Handles an ISR proposal whose outcome is unknown. It will be sent again.
     pub(crate) fn on_proposal_unknown(&mut self) {
         if let Some(progress) = self.replica.progress_mut() {
             progress.on_proposal_outcome_unknown();
         }
     }
 
-    /// Whether every replica in sync begins at `to` or later, as far as this leader knows.
+    /// Whether this leader knows that the log of every in-sync replica starts at or after `to`.
     pub(crate) fn isr_starts_at(&self, to: Offset) -> bool {
         match self.replica.progress() {
             Some(progress) => self.log.state().start() >= to && progress.all_start_at_or_after(to),

@@ -95,13 +95,15 @@ impl Partition {
         self.log.is_roll_due(self.settings.log.compaction_lag_max_ms, now)
     }
 
-    /// Begins a pass over the log, if there is enough to gain. The keys may take so many bytes.
+    /// Starts a compaction pass if the log is dirty enough. The offset map may use up to
+    /// `offset_map_bytes_max`.
     pub(crate) fn compact_job(&mut self, now: Now, keys_bytes_max: usize) -> Option<CompactJob> {
         let job = self.log.compact_job(now, keys_bytes_max)?;
         let partition_state = &self.settings.partition_state;
         let all_in_sync =
             partition_state.replicas.iter().all(|id| partition_state.isr.contains(id));
-        // One that was away for longer than deletions are told would bring back what was deleted.
+        // A replica that is out of sync for longer than the tombstone retention would resurrect
+        // deleted keys.
         Some(if all_in_sync { job } else { job.retaining_tombstones() })
     }
 
@@ -134,7 +136,7 @@ impl Partition {
         self.log.release_files();
     }
 
-    /// Closes the files of a partition that nobody used since `idle`.
+    /// Closes the partition's files if it has been unused for `idle_timeout`.
     pub(crate) fn close_files_if_idle(&mut self, now: Now, idle_timeout: Duration) {
         if !self.scheduled.write
             && !self.jobs.is_flushing

@@ -73,7 +73,7 @@ pub(crate) struct Partition {
     isr_acks: VecDeque<PendingAck>,
     /// Producers that wait only for this replica.
     leader_acks: VecDeque<PendingAck>,
-    /// Consumers that wait for records.
+    /// Consumer fetches that wait for records.
     consumer_waiters: FetchWaiters,
     /// Followers without a fetch session that wait for records.
     follower_waiters: FetchWaiters,
@@ -85,7 +85,7 @@ pub(crate) struct Partition {
     remote_check: tier::RemoteCheck,
     /// The newest segment with a corrupt batch, if there is no other replica to copy it from.
     corrupt_segment: Option<Offset>,
-    /// The log may be from an earlier assignment to this broker.
+    /// Whether the log may date from an earlier assignment to this broker.
     may_be_readded: bool,
     jobs: flush::Jobs,
     scheduled: scheduling::Scheduled,
@@ -203,7 +203,7 @@ impl Partition {
     }
 
     /// Closes the partition and returns its log, to be closed or deleted. Waiting requests fail with `reason`.
-    /// Tasks that still hold the partition see `empty` instead.
+    /// Tasks that still hold the partition see `placeholder` instead.
     pub(crate) fn detach_log(
         &mut self,
         placeholder: PartitionLog,

@@ -63,7 +63,7 @@ pub(crate) enum Location {
     Remote(Option<ManifestPointer>),
 }
 
-/// The result of [`Partition::read`].
+/// The result of [`Partition::on_read`].
 pub(crate) struct ReadOutcome {
     pub(crate) result: Result<Location, ReadError>,
     pub(crate) offsets: Offsets,
@@ -149,7 +149,7 @@ impl Partition {
         self.follower_sessions.add(session);
     }
 
-    /// Everybody who reads is answered now: something else has changed than the end.
+    /// Wakes all waiting fetches, after a change other than an append.
     pub(crate) fn wake_all(&mut self) {
         self.consumer_waiters.wake_all();
         self.follower_waiters.wake_all();

@@ -9,7 +9,7 @@ use engine::metadata::Partition as Assignment;
 use super::Partition;
 
 impl Partition {
-    /// Updates `may_be_readded`. `before` is the previous assignment that this process saw, if any.
+    /// Updates `may_be_readded`. `previous` is the last assignment that this process saw, if any.
     pub(super) fn check_readded(&mut self, previous: Option<&Assignment>) {
         let (current, broker_id) = (&self.settings.partition_state, self.settings.broker_id);
         // A removal starts a leader epoch, and adding the replica again is a second change.

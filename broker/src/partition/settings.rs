@@ -8,41 +8,43 @@ use engine::BrokerId;
 use engine::log::LogConfig;
 use engine::tier::ManifestPointer;
 
-/// What a partition obeys, resolved from its topic's settings.
+/// A partition's configuration, resolved from its topic's settings and metadata.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct Settings {
     pub(crate) log: Arc<LogConfig>,
-    /// Whether an acknowledgement waits for the disk.
+    /// Whether acknowledgements wait for fsync.
     pub(crate) durability: Durability,
-    /// Records that may wait for the disk (`flush.messages`).
+    /// The number of unflushed records that triggers a flush (`flush.messages`).
     pub(crate) flush_records: i64,
-    /// How long a record may wait for it (`flush.ms`), if less than the shard lets all wait.
+    /// The longest time a record may stay unflushed (`flush.ms`), if shorter than the shard's flush
+    /// interval.
     pub(crate) flush_after: Option<Duration>,
     pub(crate) min_insync_replicas: i32,
-    /// Whether what followers copy that are not in sync is throttled.
+    /// Whether replication from this leader to out-of-sync followers is throttled.
     pub(crate) leader_throttled: bool,
-    /// Whether what is copied here is throttled, while this replica is not in sync.
+    /// Whether replication to this follower is throttled while it is out of sync.
     pub(crate) follower_throttled: bool,
-    /// Whether consumers may read from followers.
+    /// Whether consumers may fetch from followers (KIP-392).
     pub(crate) follower_fetch_enabled: bool,
-    /// This broker.
+    /// This broker's ID.
     pub(crate) broker_id: BrokerId,
-    /// Who leads, who copies, who is in sync.
+    /// The partition's leader, replicas and ISR.
     pub(crate) partition_state: engine::metadata::Partition,
-    /// How long the files of a dropped segment stay.
+    /// How long the files of a deleted segment are kept (`file.delete.delay.ms`).
     pub(crate) delete_delay: Duration,
-    /// What is in the bucket, as the quorum says.
+    /// The committed manifest pointer, if the partition has remote data.
     pub(crate) tier: Option<ManifestPointer>,
-    /// How old a record may be that is not there: after so many milliseconds its segment ends.
+    /// The record age at which the active segment is rolled so that it can be uploaded.
     pub(crate) copy_lag_max_ms: i64,
-    /// Somebody has switched tiering off, and wants what only the bucket has to go.
+    /// Whether tiering was disabled with `remote.log.delete.on.disable`, so that remote-only data
+    /// is deleted.
     pub(crate) delete_remote_data: bool,
-    /// The cluster shows what another one has in the bucket: nobody writes here.
+    /// Whether the cluster is a read-only copy of another cluster's bucket.
     pub(crate) is_read_only: bool,
 }
 
 impl Settings {
-    /// How many replicas in sync may commit.
+    /// Returns the ISR size that is required to commit records.
     pub(super) fn min_isr(&self) -> usize {
         self.partition_state
             .effective_min_isr(usize::try_from(self.min_insync_replicas).unwrap_or(0))

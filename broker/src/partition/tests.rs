@@ -1,4 +1,4 @@
-//! What a follower makes of its leader's answers, and a leader of what it writes.
+//! Tests of how a follower handles fetch responses and a leader handles writes.
 
 use std::cell::RefCell;
 use std::path::Path;
@@ -32,7 +32,7 @@ fn at(ms: u64) -> Now {
     Now { wall_ms: 0, tick: Duration::from_millis(ms) }
 }
 
-/// Broker 2 follows broker 1.
+/// Returns a partition on broker 2 that follows broker 1.
 fn follower(dir: &Path) -> Partition {
     follower_on(Arc::new(RealDisk::new(RealOptions::default().boot_id_path)), dir)
 }
@@ -79,7 +79,7 @@ fn start_truncation(partition: &mut Partition) -> Option<storage::TruncateJob> {
     partition.start_truncation(partition.planned_truncation()?)
 }
 
-/// A batch of one record, as the leader has it.
+/// Returns a one-record batch as stored by the leader.
 fn batch(offset: Offset) -> Vec<u8> {
     let mut builder = BatchBuilder::default();
     builder.base_offset = offset;
@@ -88,7 +88,7 @@ fn batch(offset: Offset) -> Vec<u8> {
     builder.finish().to_vec()
 }
 
-/// Asks the leader, which answers with these batches; says where the log ends after that.
+/// Applies a fetch response that contains `batches`. Returns the new log end offset.
 fn replicate(partition: &mut Partition, batches: Vec<u8>, now: Now) -> Offset {
     let request = partition.next_fetch(now, i32::MAX).expect("it asks");
     let records = Some(Bytes::from(batches).into());
@@ -99,13 +99,14 @@ fn replicate(partition: &mut Partition, batches: Vec<u8>, now: Now) -> Offset {
     partition.log.state().end()
 }
 
-/// Its leader would take the log for a part of its own, and send what seems to be older: it could never copy again.
+/// Otherwise the leader would treat the log as a prefix of its own and send batches that appear to
+/// be older, so replication would stall forever.
 #[test]
 fn record_with_corrupt_leader_epoch_is_truncated_for_refetch() {
     let dir = tempfile::tempdir().expect("there is room for a folder");
     let mut partition = follower(&dir.path().join("data"));
     let mut corrupt = batch(1);
-    // The last byte of its leader epoch.
+    // The last byte of the batch's leader epoch.
     corrupt[15] ^= 1 << 4;
     assert_eq!(replicate(&mut partition, [batch(0), corrupt].concat(), at(0)), 2);
     let mut settings = partition.settings.clone();
@@ -128,7 +129,7 @@ fn batches_before_a_corrupt_one_are_kept_and_the_rest_is_refetched() {
     assert_eq!(replicate(&mut partition, batch(1), at(1000)), 2);
 }
 
-/// There is no room for them, and the leader sends a batch all the same.
+/// The follower has no space for records, but the leader sends one batch anyway.
 #[test]
 fn zero_byte_fetch_ignores_records_and_updates_log_start() {
     let dir = tempfile::tempdir().expect("there is room for a folder");
@@ -143,7 +144,8 @@ fn zero_byte_fetch_ignores_records_and_updates_log_start() {
     assert_eq!((partition.log.state().start(), partition.log.state().end()), (1, 2));
 }
 
-/// After an unclean election its log may end before the watermark of the last one. Who joins has all of it on disk.
+/// After an unclean election, the new leader's log may end below the old high watermark. A replica
+/// must be fully flushed before it joins the ISR.
 #[test]
 fn previous_leaders_high_watermark_is_forgotten() {
     let dir = tempfile::tempdir().expect("there is room for a folder");
@@ -163,7 +165,7 @@ fn previous_leaders_high_watermark_is_forgotten() {
     assert!(partition.must_flush_before_fetch());
 }
 
-/// Consumers ask where an epoch ends, and look for another offset if nobody knows it.
+/// Consumers ask for the end offset of an epoch, and reset their position if the epoch is unknown.
 #[test]
 fn new_leader_epoch_starts_after_batches_queued_in_the_old_one() {
     let dir = tempfile::tempdir().expect("there is room for a folder");
@@ -184,7 +186,7 @@ fn new_leader_epoch_starts_after_batches_queued_in_the_old_one() {
     assert_eq!([1, 2].map(end_offset), [1, 2].map(|epoch| Some((LeaderEpoch(epoch), 1))));
 }
 
-/// Hands in a record, of which a producer wants to know that the leader has it.
+/// Appends one record with `acks=1`.
 fn produce(partition: &mut Partition, value: &str) -> oneshot::Receiver<AppendOutcome> {
     let mut batch = BatchBuilder::default();
     batch.push(&NewRecord::new("key", value.to_owned(), 0));
@@ -193,7 +195,8 @@ fn produce(partition: &mut Partition, value: &str) -> oneshot::Receiver<AppendOu
     reply_rx
 }
 
-/// Else a replica that comes to lead cannot vouch for it, and nobody reads it before somebody writes.
+/// Otherwise a replica that becomes leader cannot commit the record, which stays unreadable until
+/// the next write.
 #[test]
 fn records_written_during_a_flush_are_flushed_without_pending_acks() {
     let dir = tempfile::tempdir().expect("there is room for a folder");
@@ -211,14 +214,14 @@ fn records_written_during_a_flush_are_flushed_without_pending_acks() {
     write("one");
     let mut job = begin_flush(&partition).expect("it is not on disk");
     write("another");
-    // Nobody leads for a moment: who waits is sent away.
+    // The partition briefly has no leader, which fails the pending appends.
     settings.partition_state.leader = None;
     partition.borrow_mut().configure(settings);
     let ticket = job.run().expect("it can be flushed");
     assert!(complete_flush(&partition, ticket), "there is more to flush");
 }
 
-/// Else there would be two records for one offset: here, and in the bucket.
+/// Otherwise one offset could have two different records, one local and one remote.
 #[test]
 fn unclean_leader_waits_for_remote_check_across_epoch_changes() {
     let dir = tempfile::tempdir().expect("there is room for a folder");
@@ -239,7 +242,7 @@ fn unclean_leader_waits_for_remote_check_across_epoch_changes() {
     settings.partition_state.isr = vec![BrokerId(1)];
     partition.configure(settings.clone());
     settings.partition_state.isr = vec![settings.broker_id];
-    // The controller does not hear of it for a moment.
+    // The broker is briefly fenced.
     for (epoch, leader) in (1..).zip([Some(settings.broker_id), None, Some(settings.broker_id)]) {
         settings.partition_state.leader = leader;
         settings.partition_state.leader_epoch = LeaderEpoch(epoch);
@@ -254,7 +257,7 @@ fn partial_write_on_a_full_disk_acknowledges_the_written_batches() {
     let host = simulation.add_host("one");
     let mut partition = follower_on(simulation.world(host).disk, Path::new("/data"));
     let mut settings = partition.settings.clone();
-    // A segment for each of two records, and a disk for one.
+    // Each of the two records needs its own segment, and the disk has space for only one.
     settings.log = Arc::new(LogConfig { segment_bytes: 1000, ..LogConfig::default() });
     settings.partition_state.leader = Some(settings.broker_id);
     partition.configure(settings);

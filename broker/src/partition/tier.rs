@@ -1,9 +1,9 @@
-//! A partition whose old segments are in the bucket: where its log starts, and what to do when it lacks some of what is
-//! there.
+//! Keeps a tiered partition's local log consistent with its remote data.
 //!
-//! All that is in the bucket is committed. A leader whose log ends before that would give offsets away that are taken,
-//! so it does not lead until its log begins behind; a follower begins there when what it lacks is nowhere else. Nor does
-//! anybody lead by a pointer from before the quorum was recovered: there may be more in the bucket than that says.
+//! All remote data is committed. A leader whose log ends below the remote end offset would reuse
+//! offsets, so it does not lead until its log is reset to that offset. A follower is reset when the
+//! records it needs exist only in the bucket. No replica leads with a manifest pointer from before
+//! a quorum recovery, because the bucket may hold more than that pointer covers.
 
 use std::ops::Range;
 
@@ -50,11 +50,12 @@ impl UploadBacklog {
 }
 
 impl Partition {
-    /// Whether a new leader may lack some of what is in the bucket; `before` are the settings until now.
+    /// Whether a new leader may lack some of the remote data. `previous` holds the settings before
+    /// the election.
     pub(super) fn may_lack_remote_data(&self, previous: Option<&Settings>) -> bool {
         let Settings { broker_id, partition_state, tier, .. } = &self.settings;
         let Some(tier) = tier else { return self.is_pointer_suspect() };
-        // Who was neither in sync nor eligible leads because nobody else was left.
+        // A replica that was neither in sync nor eligible was elected uncleanly.
         let was_candidate = |it: &Settings| it.partition_state.relies_on(*broker_id);
         let is_unclean = previous.is_some_and(|previous| !was_candidate(previous));
         let may_differ = partition_state.isr == [*broker_id]
@@ -62,14 +63,15 @@ impl Partition {
         may_differ || self.log.state().end() < tier.end || self.is_pointer_suspect()
     }
 
-    /// Whether this broker is to lead, and those who were lost with the quorum's majority may have changed the pointer, or
-    /// made the first one.
+    /// Whether this broker is the elected leader and a quorum recovery may have lost an update to
+    /// the manifest pointer, or its creation.
     pub(crate) fn is_pointer_suspect(&self) -> bool {
         let Settings { broker_id, partition_state, tier, is_read_only, log, .. } = &self.settings;
         let is_elected = partition_state.leader == Some(*broker_id) && !is_read_only;
         let was_searched =
             self.remote_check.searched_in_epoch == Some(partition_state.leader_epoch);
-        // Without a pointer it is the log that tells whether anybody has led since.
+        // Without a pointer, the log's latest epoch shows whether there has been a leader since the
+        // recovery.
         let latest_log_epoch =
             || self.log.epochs().latest().map_or(LeaderEpoch(0), |latest| latest.epoch);
         let known_epoch =
@@ -79,7 +81,8 @@ impl Partition {
             && known_epoch.is_some_and(|it| is_epoch_skip(it, partition_state.leader_epoch))
     }
 
-    /// Under this epoch, the bucket had no manifest that is whole and tells as much as that pointer: waiting brings none.
+    /// Records that, in `epoch`, the bucket had no intact manifest that covers at least as much as
+    /// the pointer. Waiting would not produce one.
     pub(crate) fn on_no_manifest_found(&mut self, epoch: LeaderEpoch) {
         if self.is_pointer_suspect() && self.settings.partition_state.leader_epoch == epoch {
             self.remote_check.searched_in_epoch = Some(epoch);
@@ -87,38 +90,41 @@ impl Partition {
         }
     }
 
-    /// Whether this log is known to have the same records as the bucket, as far as it goes. Its standing does not tell: who
-    /// was elected without any has one from then on, and its process may have ended before it could compare the two.
+    /// Whether the local log is known to match the remote data where they overlap. ISR membership
+    /// does not prove this: an uncleanly elected replica is in the ISR from then on, and may have
+    /// restarted before it compared the two.
     ///
-    /// It is known if all that is there was committed here as well, or if there is something here of the epoch in which the
-    /// bucket was written last, or of a later one. Either alone would have partitions wait for the bucket without need: an
-    /// epoch may pass without a record, and a crash forgets the last watermark.
+    /// The log matches if it has committed the whole remote range, or has records from the epoch of
+    /// the last manifest commit or later. With only one of these tests, partitions would wait for
+    /// the bucket unnecessarily: an epoch may have no records, and a crash loses the latest high
+    /// watermark.
     fn is_known_to_match_remote(&self, tier: &ManifestPointer) -> bool {
         let latest = self.log.epochs().latest();
         self.log.state().high_watermark() >= tier.end
             || latest.is_some_and(|latest| latest.epoch >= tier.epoch)
     }
 
-    /// Whether its log is to begin behind what is in the bucket.
+    /// Whether the log must be compared with remote storage before it leads or fetches.
     pub(crate) fn needs_remote_check(&self) -> bool {
         self.replica.needs_remote_check() && self.log.failure().is_none()
     }
 
-    /// The same, if nobody is at it: from now on the caller is.
+    /// Claims the remote check for the caller. Returns `false` if none is needed or another task
+    /// runs it.
     pub(crate) fn try_claim_remote_check(&mut self) -> bool {
         let claimed = self.needs_remote_check() && !self.remote_check.has_task;
         self.remote_check.has_task |= claimed;
         claimed
     }
 
-    /// Whether there is still something to do for who is at it; if not, it is over.
+    /// Whether the task that claimed the check must continue. If not, the claim is released.
     pub(crate) fn continue_remote_check(&mut self) -> bool {
         self.remote_check.has_task = self.needs_remote_check();
         self.remote_check.has_task
     }
 
-    /// It is known what is in the bucket: has the log begin behind that, once the checkpoints allow for it. A leader
-    /// that finds that it has it all just leads.
+    /// Plans a reset of the log to the end of remote storage, once the manifest is loaded. An
+    /// elected replica that already has all remote records leads instead.
     pub(crate) fn plan_remote_reset(
         &mut self,
         tier: &ManifestPointer,
@@ -137,7 +143,7 @@ impl Partition {
         let has_remote_range =
             end >= tier.end && manifest.agrees_with(self.log.epochs(), start, tier.end);
         if has_remote_range && self.fetcher_key().is_none() {
-            // From now on that is known without the bucket.
+            // Advancing the high watermark lets later checks succeed without the bucket.
             self.commit(tier.end);
             return self.step(Event::RemoteChecked);
         }
@@ -247,13 +253,14 @@ impl Partition {
         self.log.missing_range()
     }
 
-    /// Moves a leader's start to where the quorum says, as far as is committed. The job removes what lies before it.
+    /// Advances a leader's log start to the manifest pointer's, up to the high watermark. The
+    /// returned job deletes the segments below it.
     pub(crate) fn follow_remote_start(&mut self) -> Option<RemoveJob> {
         let start = self.settings.tier.filter(|_| self.is_leader())?.start;
         if start > self.log.state().start() { self.advance_start(start) } else { None }
     }
 
-    /// The epoch under which this broker leads, if it does.
+    /// Returns the leader epoch if this replica is the active leader.
     pub(crate) fn active_leader_epoch(&self) -> Option<LeaderEpoch> {
         self.is_leader().then_some(self.settings.partition_state.leader_epoch)
     }

@@ -1,8 +1,8 @@
-//! A long poll: a Fetch that waits until enough bytes have arrived, on any shard.
+//! Long polling: a Fetch that waits until enough bytes have arrived on any shard.
 //!
-//! One [`FetchWait`] is shared by all partitions that the Fetch names; they hold it weakly, so that a Fetch that was
-//! answered, or whose client has gone, costs nothing more. What each partition credits them with is kept in
-//! [`Uncommitted`].
+//! All partitions of a Fetch share one [`FetchWait`]. They hold weak references, so a Fetch that
+//! has completed or lost its client costs nothing more. [`UncommittedWrites`] tracks the bytes that
+//! each partition will credit to its waiters.
 
 use std::collections::VecDeque;
 use std::future::poll_fn;
@@ -13,7 +13,7 @@ use std::task::Poll;
 use engine::Offset;
 use futures_util::task::AtomicWaker;
 
-/// Waits for bytes.
+/// A Fetch that waits for a minimum number of bytes.
 pub(crate) struct FetchWait {
     bytes_needed: AtomicI64,
     /// The slots of the partitions that have changed, modulo 64.
@@ -22,13 +22,13 @@ pub(crate) struct FetchWait {
 }
 
 impl FetchWait {
-    /// Waits for `bytes` more.
+    /// Creates a wait for `bytes` more bytes.
     pub(crate) fn new(bytes: usize) -> Arc<Self> {
         let bytes_needed = AtomicI64::new(i64::try_from(bytes).unwrap_or(i64::MAX));
         Arc::new(Self { bytes_needed, changed: AtomicU64::new(0), waker: AtomicWaker::new() })
     }
 
-    /// `bytes` have become readable.
+    /// Records that `bytes` have become readable in the partition in `slot`.
     fn credit(&self, slot: usize, bytes: usize) {
         self.changed.fetch_or(bit(slot), Ordering::Release);
         let bytes = i64::try_from(bytes).unwrap_or(i64::MAX);
@@ -38,7 +38,7 @@ impl FetchWait {
         }
     }
 
-    /// Something else has happened that the Fetch must be told: it is answered now.
+    /// Completes the wait immediately, for a change other than new records.
     pub(crate) fn wake(&self) {
         self.changed.store(u64::MAX, Ordering::Release);
         self.bytes_needed.store(0, Ordering::Release);
@@ -50,7 +50,7 @@ impl FetchWait {
         self.changed.load(Ordering::Acquire) & bit(slot) != 0
     }
 
-    /// Completes when the bytes are there.
+    /// Completes when enough bytes have arrived or the wait was woken.
     pub(crate) async fn ready(&self) {
         poll_fn(|cx| {
             self.waker.register(cx.waker());
@@ -72,7 +72,8 @@ fn bit(slot: usize) -> u64 {
 #[derive(Default)]
 pub(crate) struct FetchWaiters {
     waiting: Vec<(Weak<FetchWait>, usize)>,
-    /// Length at which answered ones are swept out: keeps the sweep's cost per watch constant.
+    /// The length at which completed waits are pruned. Doubling it keeps the amortized cost per
+    /// watch constant.
     prune_at: usize,
 }
 
@@ -92,7 +93,7 @@ impl FetchWaiters {
         self.waiting.push((Arc::downgrade(wait), slot));
     }
 
-    /// `bytes` have become readable.
+    /// Credits `bytes` of newly readable data to every waiting fetch.
     pub(crate) fn credit(&mut self, bytes: usize) {
         self.waiting.retain(|(wait, slot)| match wait.upgrade() {
             Some(wait) => {
@@ -103,7 +104,7 @@ impl FetchWaiters {
         });
     }
 
-    /// All are answered now: the partition was deleted, or its start moved.
+    /// Completes all waits, for example after the partition was deleted or its log start moved.
     pub(crate) fn wake_all(&mut self) {
         for (wait, _) in self.waiting.drain(..) {
             if let Some(wait) = wait.upgrade() {
@@ -113,29 +114,30 @@ impl FetchWaiters {
     }
 }
 
-/// Bytes that were written, and that nobody may read before they are committed.
+/// The sizes of writes that are not committed yet, and so not visible to consumers.
 pub(super) struct UncommittedWrites {
-    /// Where this process began to write. How many bytes lie before is not known.
+    /// The offset at which this process started writing. The sizes of earlier writes are unknown.
     from: Offset,
-    /// Where each write ends, and how many bytes it has.
+    /// The end offset and size in bytes of each write.
     writes: VecDeque<(Offset, usize)>,
 }
 
 impl UncommittedWrites {
-    /// So many writes are told apart. While nothing is committed, all that follow are one with the last.
+    /// The maximum number of tracked writes. While nothing is committed, further writes are merged
+    /// into the last one.
     const WRITES_MAX: usize = 64;
 
-    /// The log ends at `end`.
+    /// Creates a tracker for a log that ends at `end`.
     pub(super) fn new(end: Offset) -> Self {
         Self { from: end, writes: VecDeque::new() }
     }
 
-    /// More was written, up to `end`.
+    /// Records a write of `bytes` that ends at offset `end`.
     pub(super) fn record_write(&mut self, end: Offset, bytes: usize) {
         if bytes == 0 {
             return;
         }
-        // What the log has lost since is not committed any more.
+        // Forget writes that have been truncated since.
         while self.writes.back().is_some_and(|(write_end, _)| *write_end >= end) {
             self.writes.pop_back();
         }
@@ -146,7 +148,8 @@ impl UncommittedWrites {
         }
     }
 
-    /// All from `before` up to `to` is committed now: how many bytes that is, if they are known.
+    /// Removes the writes that were committed when the high watermark moved from `from` to `to`.
+    /// Returns their size, if it is known.
     pub(super) fn take_committed(&mut self, from: Offset, to: Offset) -> Option<usize> {
         let (mut end, mut bytes) = (from, 0);
         while let Some((write_end, write_bytes)) =
@@ -155,7 +158,7 @@ impl UncommittedWrites {
             self.writes.pop_front();
             (end, bytes) = (write_end, bytes + write_bytes);
         }
-        // A write may be committed in parts.
+        // The size is unknown if a write is only partly committed.
         (from >= self.from && end == to).then_some(bytes)
     }
 }
@@ -174,7 +177,8 @@ mod tests {
         assert!(waiters.waiting.len() < 32, "{} left", waiters.waiting.len());
     }
 
-    /// Who waits for all three would else hear of two, and of the third at the end of its time.
+    /// Otherwise a fetch that waits for all three writes would be credited with two, and get the
+    /// third only at its timeout.
     #[test]
     fn each_byte_is_credited_when_it_is_committed() {
         let mut writes = UncommittedWrites::new(10);

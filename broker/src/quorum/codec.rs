@@ -1,7 +1,7 @@
-//! The bytes of openraft's types, on disk and between voters. Numbers are big endian; a text, a list or
-//! bytes are preceded by their length as 32 bits; an option by one byte.
+//! The binary encoding of openraft's types, on disk and between voters. Numbers are big-endian.
+//! Strings, lists and byte arrays have a 32-bit length prefix, and options a one-byte tag.
 //!
-//! Ours and not openraft's own serialisation, which may change with its version.
+//! openraft's own serialization is not used, because it may change between versions.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -17,26 +17,26 @@ use super::proposal::{
     Entry, LogId, Membership, Proposal, StoredMembership, Types, Vote, Voter, log_id,
 };
 
-/// Bytes that are not what they should be.
+/// A decoding error, with a description of the expected data.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("malformed quorum data: expected {0}")]
 pub(crate) struct MalformedData(pub(crate) &'static str);
 
-/// A type with a binary form.
+/// A type with a binary encoding.
 pub(crate) trait Codec: Sized {
-    /// Appends the value.
+    /// Appends the encoded value to `out`.
     fn write(&self, out: &mut Vec<u8>);
-    /// Takes a value off the front.
+    /// Decodes a value from the front of `buf`.
     fn read(buf: &mut Bytes) -> Result<Self, MalformedData>;
 
-    /// The value alone.
+    /// Encodes the value into a new buffer.
     fn to_bytes(&self) -> Vec<u8> {
         let mut out = Vec::new();
         self.write(&mut out);
         out
     }
 
-    /// Reads a value that must be all there is.
+    /// Decodes a value that must fill the whole buffer.
     fn from_bytes(mut buf: Bytes) -> Result<Self, MalformedData> {
         let value = Self::read(&mut buf)?;
         if buf.is_empty() { Ok(value) } else { Err(MalformedData("single value")) }
@@ -155,7 +155,8 @@ impl<A: Codec, B: Codec> Codec for (A, B) {
     }
 }
 
-/// Lists of all kinds. Grown one by one: a length alone costs nothing.
+/// Encodes any collection. `read_all` decodes it without preallocating, so a bogus length costs no
+/// memory.
 fn write_all<'a, T: Codec + 'a>(items: impl ExactSizeIterator<Item = &'a T>, out: &mut Vec<u8>) {
     write_len(items.len(), out);
     items.for_each(|item| item.write(out));
@@ -185,13 +186,13 @@ impl<T: Codec + Ord> Codec for BTreeSet<T> {
     }
 }
 
-/// A node's id, as everybody else has it.
+/// Decodes a node ID, which must fit in a broker ID.
 fn read_node_id(buf: &mut Bytes) -> Result<u64, MalformedData> {
     let id = u64::read(buf)?;
     if i32::try_from(id).is_ok() { Ok(id) } else { Err(MalformedData("node id")) }
 }
 
-/// A term or an index, which others can follow on.
+/// Decodes a term or index, which must be small enough to increment without overflow.
 fn read_term_or_index(buf: &mut Bytes) -> Result<u64, MalformedData> {
     let count = u64::read(buf)?;
     if i64::try_from(count).is_ok() { Ok(count) } else { Err(MalformedData("term or index")) }
@@ -247,7 +248,7 @@ impl Codec for Membership {
             return Err(MalformedData("node id"));
         }
         if configs.is_empty() {
-            // Before the first one. openraft makes none itself that has nobody.
+            // The initial membership. openraft itself never creates an empty one.
             return Ok(Self::default());
         }
         Self::new(configs, nodes).map_err(|_| MalformedData("membership"))
@@ -460,7 +461,7 @@ mod tests {
     };
     use super::{Codec, MalformedData};
 
-    /// What is written is read again; what is cut anywhere, or longer, is an error.
+    /// Checks that a value round-trips, and that truncated or extended input is an error.
     fn check<T: Codec + Debug>(value: &T) {
         let bytes = Bytes::from(value.to_bytes());
         let read = T::from_bytes(bytes.clone()).expect("reads what it wrote");

@@ -1,5 +1,5 @@
-//! Disks that may be full. What a quorum has to write is done once there is room again: a voter that ended instead would
-//! be told the same when it starts again, before anything could make room.
+//! Retries the quorum's writes while the disk is full. A voter that exited instead would hit the
+//! same error at startup, before anything could free space.
 
 use std::cell::Cell;
 use std::io;
@@ -11,14 +11,14 @@ use world::disk::is_full;
 use world::tasks::blocking;
 use world::{Disk, Pool, World};
 
-/// Pause before it is looked again whether there is room.
+/// The delay before retrying a write on a full disk.
 const DISK_FULL_BACKOFF: Duration = Duration::from_millis(500);
 
-/// Writes to a disk that may be full. Clones know of each other.
+/// Runs writes and retries them while the disk is full. Clones share their state.
 #[derive(Clone)]
 pub(super) struct DiskWriter {
     world: World,
-    /// How much waits for room.
+    /// The number of writes that wait for space.
     waiting: Rc<Cell<usize>>,
     is_closing: Rc<Cell<bool>>,
 }
@@ -28,20 +28,20 @@ impl DiskWriter {
         Self { world, waiting: Rc::default(), is_closing: Rc::default() }
     }
 
-    /// Whether anything waits for room. Until then this node applies nothing that comes behind it.
+    /// Whether any write waits for space. Meanwhile this node applies no later entries.
     pub(super) fn is_waiting(&self) -> bool {
         self.waiting.get() > 0
     }
 
-    /// The process ends: what finds no room is given up.
+    /// Stops retrying, for shutdown. Writes then fail on a full disk.
     pub(super) fn close(&self) {
         self.is_closing.set(true);
     }
 
-    /// Has the pool do something to files, again and again where there is no room for it.
+    /// Runs file operations in the pool, and repeats them while the disk is full.
     ///
     /// # Errors
-    /// Those of the last try.
+    /// Returns the error of the last attempt.
     pub(super) async fn run<T: Send + 'static>(
         &self,
         work: impl Fn(&dyn Disk) -> io::Result<T> + Send + Sync + 'static,
@@ -63,7 +63,7 @@ impl DiskWriter {
     }
 }
 
-/// Counts one that waits, until it is dropped.
+/// Counts one waiting write until it is dropped.
 struct WaitGuard(Rc<Cell<usize>>);
 
 impl WaitGuard {

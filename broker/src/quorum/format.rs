@@ -1,18 +1,20 @@
-//! How the quorum's files lie on disk.
+//! The on-disk format of the quorum's files.
 //!
 //! ```text
-//! quorum.vote        "KLMV" version u32 │ crc32c u32 │ vote
-//! quorum.snapshot    "KLMS" version u32 │ crc32c u32 │ last entry, membership, state
-//! quorum.history     "KLMH" version u32 │ crc32c u32 │ which history, if not the first
-//! quorum.synced      "KLMY" version u32 │ crc32c u32 │ first index that is not known to be synced
-//! quorum.log         "KLML" version u32 │ crc32c u32 │ last purged entry │ entry │ entry │ …
-//! entry              length u32 │ index u64 │ synced u64 │ crc32c u32 │ payload
+//! quorum.vote      "KLMV" version u32 │ crc32c u32 │ vote
+//! quorum.snapshot  "KLMS" version u32 │ crc32c u32 │ last entry, membership, state
+//! quorum.history   "KLMH" version u32 │ crc32c u32 │ lineage, after a recovery
+//! quorum.synced    "KLMY" version u32 │ crc32c u32 │ first index not known to be synced
+//! quorum.log       "KLML" version u32 │ crc32c u32 │ last purged entry │ entry │ entry │ …
+//! entry            length u32 │ index u64 │ synced u64 │ crc32c u32 │ payload
 //! ```
 //!
-//! All but the log are replaced whole, the vote so that it needs no room. Entries before the index `synced`
-//! were known to be synced when the entry was written. A power loss can tear what was not synced, and nothing
-//! else: a bad entry is cut off, with all behind it, unless a sound one follows that was written after it had
-//! been synced. Then it is rot, and refused.
+//! All files but the log are replaced as a whole, and replacing the vote needs no free space. When
+//! an entry was written, all entries below its `synced` index were known to be synced.
+//!
+//! A power loss can tear only unsynced data. An invalid entry is therefore truncated with
+//! everything after it, unless a valid later entry shows that it had been synced. In that case it
+//! is corrupt, and the log is rejected.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -22,17 +24,17 @@ use bytes::Bytes;
 use super::codec::{Codec, MalformedData};
 use super::proposal::{Entry, LogId};
 
-/// Layout of all files; a higher one comes from a newer Klamm and is refused.
+/// The format version of all files. A higher version comes from a newer Klamm and is rejected.
 const VERSION: u32 = 1;
 const HEADER_BYTES: usize = 12;
 const ENTRY_HEADER_BYTES: usize = 24;
 
-/// What to do about a corrupt file.
+/// The hint for a corrupt file.
 const REPAIR: &str = "if other brokers have all the data, empty this broker's data directory; \
     otherwise restore the file from a backup, or run `klamm cluster recover --data-dir DIR` to \
     continue with the metadata that is still readable";
 
-/// Which of the files.
+/// One of the quorum's files.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum FileKind {
     Vote,
@@ -67,7 +69,7 @@ impl FileKind {
     }
 }
 
-/// Why the metadata of a data directory cannot be read.
+/// The error from reading the quorum's files.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum StoreError {
     #[error("{path}: {source}")]
@@ -95,7 +97,7 @@ pub(crate) enum StoreError {
     Unreadable { path: PathBuf, source: MalformedData },
 }
 
-/// The content of a file that is replaced whole, or the head of the log.
+/// Prefixes `body` with the magic, version and checksum, for a whole file or the log's header.
 pub(super) fn seal(kind: FileKind, body: &[u8]) -> Vec<u8> {
     let mut bytes = Vec::with_capacity(HEADER_BYTES + body.len());
     bytes.extend_from_slice(kind.magic());
@@ -105,7 +107,7 @@ pub(super) fn seal(kind: FileKind, body: &[u8]) -> Vec<u8> {
     bytes
 }
 
-/// What [`seal`] was given, if nothing has happened to it.
+/// Verifies and decodes the body that was passed to [`seal`].
 pub(super) fn unseal<T: Codec>(
     kind: FileKind,
     bytes: &Bytes,
@@ -141,14 +143,14 @@ fn u64_at(bytes: &[u8], at: usize) -> u64 {
     u64::from_be_bytes(bytes[at..at + 8].try_into().expect("eight bytes"))
 }
 
-/// The head of a log whose entries up to `purged` are gone. Its length is always the same.
+/// Returns the fixed-length header of a log whose entries up to `purged` were removed.
 pub(super) fn log_header(purged: Option<LogId>) -> Vec<u8> {
     let mut body = purged.to_bytes();
     body.resize(Some(super::proposal::log_id(0, 0)).to_bytes().len(), 0);
     seal(FileKind::Log, &body)
 }
 
-/// Appends one entry that is written when all before the index `synced` are known to be synced.
+/// Appends one encoded entry. All entries below the index `synced` must be known to be synced.
 pub(super) fn put_entry(entry: &Entry, synced: u64, out: &mut Vec<u8>) {
     let at = out.len();
     out.resize(at + ENTRY_HEADER_BYTES, 0);
@@ -162,11 +164,12 @@ pub(super) fn put_entry(entry: &Entry, synced: u64, out: &mut Vec<u8>) {
 }
 
 fn entry_crc(header: &[u8], payload: &[u8]) -> u32 {
-    // Mixing two checksums is enough here: both parts are covered by a CRC of their own.
+    // Combining two checksums is enough here, because each part has its own CRC.
     crc_fast::crc32_iscsi(header).rotate_left(1) ^ crc_fast::crc32_iscsi(payload)
 }
 
-/// The index and the payload of the entry at `position`, if it is whole and sound.
+/// Returns the index and payload of the entry at `position`, if it is complete and its checksum
+/// matches.
 fn entry_at(bytes: &Bytes, position: usize) -> Option<(u64, Bytes)> {
     let header = bytes.get(position..position + ENTRY_HEADER_BYTES)?;
     let start = position + ENTRY_HEADER_BYTES;
@@ -176,16 +179,16 @@ fn entry_at(bytes: &Bytes, position: usize) -> Option<(u64, Bytes)> {
     is_valid.then(|| (u64_at(header, 4), bytes.slice(start..end)))
 }
 
-/// What a log file holds.
+/// The contents of a log file.
 pub(super) struct Scan {
     pub(super) purged: Option<LogId>,
-    /// Each with the position at which it begins.
+    /// The entries, each with its byte position.
     pub(super) entries: Vec<(usize, Entry)>,
-    /// Where the sound part ends.
+    /// The end position of the valid prefix.
     pub(super) end: usize,
 }
 
-/// Reads a log file.
+/// Parses a log file up to its first invalid entry.
 pub(super) fn scan(bytes: &Bytes, path: &Path) -> Result<Scan, StoreError> {
     let (crc, rest) = header(FileKind::Log, bytes, path)?;
     let unreadable = |source| StoreError::Unreadable { path: path.to_owned(), source };
@@ -205,7 +208,7 @@ pub(super) fn scan(bytes: &Bytes, path: &Path) -> Result<Scan, StoreError> {
         scan.end += ENTRY_HEADER_BYTES + length;
         next += 1;
     }
-    // Written when the bad one was known to be synced.
+    // Look for a later entry that was written after the invalid one had been synced.
     let was_synced = |synced: u64| synced > next && synced - next < 1 << 32;
     let has_synced_successor = (scan.end + 1..bytes.len().saturating_sub(ENTRY_HEADER_BYTES))
         .filter(|at| was_synced(u64_at(bytes, at + 12)))

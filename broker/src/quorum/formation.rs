@@ -1,16 +1,16 @@
-//! How a quorum comes about, once: all initial voters answer, all are empty, and all have been told the
-//! same list; then the lowest of them begins. In every other case somebody may have data, and nothing
-//! begins from nothing.
+//! Forms a new quorum. All initial voters must respond, be empty and have the same voter list, and
+//! the one with the lowest ID then initializes it. In any other case some node may have data, so no
+//! empty cluster is created.
 //!
-//! | this node | the others | what happens |
+//! | This node | Other voters | Action |
 //! | --- | --- | --- |
-//! | empty | all empty, same list | the voter with the lowest id begins, the others hear of it |
-//! | empty, told that there was a cluster (`klamm.formation=join`) | all empty | nothing: all disks were replaced |
-//! | empty | one with data names this disk a voter | it goes on as that voter |
-//! | empty | one with data names another disk, or none | it follows, and asks to be given a vote (`voters`) |
-//! | empty | one that does not answer | it waits |
-//! | any | a majority of those that one with data knows lost their disks | nothing: what was decided may be gone, and a person decides (`recover`) |
-//! | with data | one has data of a newer history | it starts over, and follows that one |
+//! | Empty | All empty, with the same list | The lowest ID initializes the quorum; the others wait for it |
+//! | Empty, with `klamm.formation=join` | All empty | None: all disks were replaced |
+//! | Empty | One with data lists this disk as a voter | Continue as that voter |
+//! | Empty | One with data lists another disk, or none | Observe, and ask to be added (`voters`) |
+//! | Empty | One does not respond | Wait |
+//! | Any | A majority of the known voters lost their disks | None: commits may be lost, so an operator decides (`recover`) |
+//! | Has data | One has data of a newer lineage | Discard the metadata and rejoin |
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -29,26 +29,26 @@ use super::lineage::{Lineage, Relation, is_only_voter};
 use super::proposal::Voter;
 use super::transport::{MessageKind, Peer, PeerError};
 
-/// Between two rounds of asking.
+/// How often to poll the other voters.
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
-/// What a peer may take to answer.
+/// The timeout of a Hello request.
 pub(super) const HELLO_TIMEOUT: Duration = Duration::from_secs(1);
-/// After which time somebody is told why nothing happens.
+/// How long formation may be blocked before a warning is logged.
 const WARN_DELAY: Duration = Duration::from_secs(5);
-/// And how often.
+/// How often that warning is repeated.
 const WARN_INTERVAL: Duration = Duration::from_secs(60);
 
-/// Who a voter is, for those who want to form a quorum with it.
+/// A voter's identity and status, exchanged during formation.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Hello {
     pub(super) directory: Uuid,
-    /// The initial voters that it was told, as text.
+    /// The node's configured initial voters, as text.
     pub(super) voters: String,
-    /// Whether it has never voted, nor stored anything.
+    /// Whether the node has never voted or stored an entry.
     pub(super) is_empty: bool,
-    /// The disks of the voters that it knows of, if it is not empty.
+    /// The directory IDs of the members that the node knows, if it is not empty.
     pub(super) members: Vec<(u64, Uuid)>,
-    /// Which history its data belong to.
+    /// The lineage of the node's data.
     pub(super) lineage: Lineage,
 }
 
@@ -72,25 +72,25 @@ impl Codec for Hello {
     }
 }
 
-/// What a node makes of the others' answers.
+/// The action that follows from the other voters' responses.
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum FormationAction {
-    /// Begin with these disks.
+    /// Initialize the quorum with these directory IDs.
     Initialize(BTreeMap<u64, Uuid>),
-    /// This node is a voter: openraft does the rest.
+    /// This node is a voter, and openraft does the rest.
     Continue,
-    /// Ask again; the reason is told if it lasts.
+    /// Poll again. The reason is logged if it persists.
     Wait(String),
-    /// A majority of the disks that node `with_data` knows is gone: those of the nodes `lost`.
+    /// The nodes in `lost`, a majority of those known to `surviving_node`, have lost their disks.
     MajorityLost { surviving_node: u64, lost: Vec<u64> },
-    /// All disks are empty, and there was a cluster with this id.
+    /// All disks are empty, but a cluster with this ID has existed.
     AllDisksEmpty,
-    /// This node's history is over: node `successor` has data of a newer one.
+    /// This node's lineage is superseded: `successor` has data of a newer one.
     Rejoin { successor: u64 },
 }
 
-/// Looks at what every initial voter says; `None` is one that does not answer. `may_begin`: there has never been a
-/// cluster with this id.
+/// Decides from the responses of the other initial voters, where `None` means no response.
+/// `may_initialize` is whether a cluster with this ID has never existed.
 fn decide_action(
     local_id: u64,
     local: &Hello,
@@ -112,7 +112,8 @@ fn decide_action(
             Relation::Same | Relation::Older => {}
         }
     }
-    // Whose word counts: that of this node, else of who has the newest data.
+    // Use this node's membership if it has data, otherwise that of the node with the newest
+    // lineage.
     let base = if local.is_empty { newest } else { Some((local_id, local)) };
     if let Some((surviving_node, base)) = base {
         let disk_of = |id: u64| match peers.get(&id) {
@@ -168,13 +169,14 @@ fn decide_action(
     FormationAction::Initialize(disks)
 }
 
-/// Why nothing is served when all disks are empty that should not be.
+/// The error for an existing cluster whose voters all have empty disks.
 const ALL_DISKS_EMPTY: &str = "the disks of all voters are empty, but klamm.formation=join means that the \
                     cluster already existed: its metadata is lost, so no requests are served; \
                     hint: reattach the original disks; if they are permanently lost, create a new \
                     cluster with klamm.formation=initial and a different klamm.cluster.id";
 
-/// Why nothing is served, and what a person can do about it. `dir`: the data directory, if it is here.
+/// Returns the error and recovery hint for a lost majority. `dir` is the data directory, if the
+/// surviving node is this one.
 fn majority_lost_message(surviving_node: u64, lost: &[u64], dir: Option<&Path>) -> String {
     let lost = lost.iter().map(u64::to_string).collect::<Vec<_>>().join(", ");
     let dir = dir.map_or("LOG_DIRS".to_owned(), |dir| dir.display().to_string());
@@ -186,7 +188,7 @@ fn majority_lost_message(surviving_node: u64, lost: &[u64], dir: Option<&Path>) 
     )
 }
 
-/// What was told to people, while nobody leads.
+/// Rate-limits the warnings that are logged while there is no leader.
 #[derive(Default)]
 struct WarningLimiter {
     since: Option<Duration>,
@@ -194,7 +196,8 @@ struct WarningLimiter {
 }
 
 impl WarningLimiter {
-    /// Tells why nobody leads, if it lasts: others may be starting as well, which is no news.
+    /// Logs why there is no leader, if that persists. A short wait is normal while other nodes
+    /// start.
     fn warn(&mut self, now: Duration, reason: &str) {
         let since = *self.since.get_or_insert(now);
         let is_due = self
@@ -208,7 +211,7 @@ impl WarningLimiter {
     }
 }
 
-/// Forms the quorum, or finds that it is formed; and looks again whenever nobody leads.
+/// Forms the quorum or finds it formed, and checks again whenever there is no leader.
 pub(super) async fn form(core: Core) {
     let clock = &core.world.clock;
     let other_ids = core.voters.keys().filter(|id| **id != core.identity.id());
@@ -236,13 +239,13 @@ pub(super) async fn form(core: Core) {
     }
 }
 
-/// Why nobody leads yet.
+/// The reason why there is no leader yet.
 struct BlockedReason {
     reason: String,
     is_lost: bool,
 }
 
-/// Asks the other voters, and does what follows.
+/// Polls the other voters and executes the resulting action.
 async fn poll_voters(core: &Core, peers: &BTreeMap<u64, Peer>) -> Option<BlockedReason> {
     let local_id = core.identity.id();
     let responses = join_all(peers.iter().map(|(id, peer)| async move {
@@ -258,7 +261,7 @@ async fn poll_voters(core: &Core, peers: &BTreeMap<u64, Peer>) -> Option<Blocked
     match decide_action(local_id, &hello(core), &responses, may_initialize) {
         FormationAction::Continue => {
             if is_only_voter(core) {
-                // Nobody else will ask for its vote.
+                // No other node will start an election.
                 drop(core.raft.trigger().elect(true).await);
             }
         }
@@ -289,7 +292,7 @@ async fn initialize(core: &Core, disks: BTreeMap<u64, Uuid>) {
     }
 }
 
-/// What this node says of itself.
+/// Returns this node's identity and status.
 pub(super) fn hello(core: &Core) -> Hello {
     let metrics = core.raft.metrics();
     let metrics = metrics.borrow_watched();
@@ -328,7 +331,7 @@ mod tests {
         Hello { is_empty: false, members, ..empty(id) }
     }
 
-    /// What node `me` says that is `mine`, to nodes 1 to 3 of which the others are `others`.
+    /// Returns the action of node `local_id`, given the responses of the other two of nodes 1 to 3.
     fn action_for(local_id: u64, local: &Hello, peers: [Option<Hello>; 2]) -> FormationAction {
         let ids = (1..=3).filter(|id| *id != local_id);
         decide_action(local_id, local, &ids.zip(peers).collect::<BTreeMap<_, _>>(), true)
@@ -394,14 +397,14 @@ mod tests {
         };
         assert_eq!(action_for(1, &with_data(1), [Some(empty(8)), Some(empty(9))]), lost(1, [2, 3]));
         assert_eq!(action_for(1, &empty(9), [Some(empty(8)), Some(with_data(3))]), lost(3, [1, 2]));
-        // One who does not answer may still have its disk.
+        // A node that does not respond may still have its disk.
         assert_eq!(action_for(1, &with_data(1), [Some(empty(8)), None]), FormationAction::Continue);
         let text = majority_lost_message(1, &[2, 3], Some(Path::new("/data")));
         assert!(text.contains("`klamm cluster recover --data-dir /data`"), "{text}");
         assert!(text.contains("(nodes 2, 3)") && text.contains("stop node 1"), "{text}");
     }
 
-    /// Recovered on node 3, which alone votes.
+    /// Returns the status of node 3 after a recovery that made it the only voter.
     fn recovered(id: u8) -> Hello {
         let lineage = Lineage { recoveries: 1, id: disk(id) };
         Hello { members: vec![(3, disk(3))], lineage, ..with_data(3) }
@@ -411,7 +414,7 @@ mod tests {
     fn newer_lineage_supersedes_the_older_one() {
         let rejoin = FormationAction::Rejoin { successor: 3 };
         assert_eq!(action_for(1, &with_data(1), [Some(with_data(2)), Some(recovered(5))]), rejoin);
-        // The other way round it does not matter, and who is empty follows the newer one.
+        // The recovered node ignores the older lineage, and an empty node follows the newer one.
         assert_eq!(
             action_for(3, &recovered(5), [Some(with_data(1)), Some(empty(9))]),
             FormationAction::Continue

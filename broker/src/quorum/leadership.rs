@@ -1,4 +1,4 @@
-//! Who the active controller is, as far as this node knows.
+//! Tracks the active controller, as far as this node knows.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -15,26 +15,28 @@ use super::proposal::Types;
 use super::transport::broker_id_of;
 use super::{Core, ELECTION_TIMEOUT_MS};
 
-/// How often it is looked at whether the leader is still heard of.
+/// How often to check whether contact with the leader has timed out.
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
-/// Who the active controller is, as far as this node knows.
+/// This node's view of the quorum's leadership.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Leadership {
-    /// Who leads; nobody is known during an election.
+    /// The leader, or `None` during an election.
     pub(crate) leader: Option<BrokerId>,
-    /// Counts the elections.
+    /// The Raft term.
     pub(crate) term: u64,
-    /// Whether this node leads and knows all that was decided before it did: it is the active controller.
+    /// Whether this node is the active controller: it leads and has applied all entries of earlier
+    /// terms.
     pub(crate) is_active: bool,
-    /// Since when this holds: monotonic time.
+    /// The monotonic time of the last change.
     pub(crate) since: Duration,
-    /// Why this node takes part no more: its disk has failed. It does not recover from that by itself.
+    /// The reason why this node has stopped participating: a disk failure or a superseded lineage.
+    /// It does not recover without a restart.
     pub(crate) failure: Option<Arc<str>>,
 }
 
 impl Leadership {
-    /// The term in which this node is the active controller, if it is.
+    /// Returns the term if this node is the active controller.
     pub(crate) fn active_term(&self) -> Option<u64> {
         self.is_active.then_some(self.term)
     }
@@ -48,11 +50,11 @@ impl Leadership {
         let leader = if core.has_leader_contact() {
             metrics.current_leader.filter(|_| is_running).map(broker_id_of)
         } else {
-            // Others may not know yet that this node leads no more.
+            // Other nodes may not know yet that this node is no longer the leader.
             core.observed_leader.get().filter(|id| *id != core.identity.node)
         };
         let applied = metrics.last_applied.map(|last| last.leader_id.term);
-        // What began the term is applied, so all that was decided before is.
+        // The first entry of the term is applied, and so are all earlier ones.
         let is_caught_up = applied == Some(metrics.current_term);
         let is_active = is_caught_up && leader == Some(core.identity.node);
         let since = core.world.clock.tick();
@@ -65,7 +67,7 @@ impl Leadership {
     }
 }
 
-/// Follows what openraft says of itself.
+/// Spawns a task that derives the leadership from openraft's metrics, and returns its channel.
 pub(super) fn watch(core: &Core) -> watch::Receiver<Leadership> {
     let mut metrics = core.raft.metrics();
     let first = Leadership::read(core, &metrics.borrow_watched());
@@ -93,25 +95,25 @@ pub(super) fn watch(core: &Core) -> watch::Receiver<Leadership> {
             }
             sender.send(next);
         }
-        // It was stopped, or its disk has failed: whoever leads by now, it is not known here.
+        // openraft has stopped or its disk has failed, so the current leader is unknown here.
         let last = Leadership::read(&core, &metrics.borrow_watched());
         sender.send(Leadership { leader: None, is_active: false, ..last });
     });
     receiver
 }
 
-/// Whether somebody leads whom a majority hears, as far as this node can know.
+/// Whether there is a leader that reaches a majority, as far as this node can tell.
 pub(super) fn has_live_leader(core: &Core) -> bool {
     let is_leader = core.raft.metrics().borrow_watched().current_leader == Some(core.identity.id());
     if is_leader { has_lease(core) } else { core.has_leader_contact() }
 }
 
-/// Whether a majority has heard of this leader so lately that nobody else was elected.
+/// Whether a majority acknowledged this leader so recently that no other can have been elected.
 pub(super) fn has_lease(core: &Core) -> bool {
     is_acked_within(core, Duration::from_millis(ELECTION_TIMEOUT_MS.end))
 }
 
-/// Whether this node leads, and a majority has answered what it said within `time`.
+/// Whether this node is the leader and a majority acknowledged a message sent within `window`.
 pub(super) fn is_acked_within(core: &Core, window: Duration) -> bool {
     let metrics = core.raft.metrics();
     let metrics = metrics.borrow_watched();
@@ -120,9 +122,9 @@ pub(super) fn is_acked_within(core: &Core, window: Duration) -> bool {
         && (is_only_voter || metrics.last_quorum_acked.is_some_and(|at| at.elapsed() < window))
 }
 
-/// The voter that knows most, if this node leads and others hear it.
+/// Returns the most up-to-date other voter, if this node is the leader and holds the lease.
 pub(super) fn successor(core: &Core) -> Option<u64> {
-    // Without a majority nobody is elected.
+    // No successor can be elected without a majority.
     if !has_lease(core) {
         return None;
     }
@@ -138,11 +140,11 @@ pub(super) fn successor(core: &Core) -> Option<u64> {
     voters.max_by_key(|id| (matched(id), std::cmp::Reverse(*id)))
 }
 
-/// How far the voters are, as one of them knows. Positions are those of the log, behind the last entry.
+/// One voter's view of the replication progress. Offsets are log indexes, one past the last entry.
 pub(crate) struct Progress {
     pub(crate) leader: Option<BrokerId>,
     pub(crate) term: u64,
-    /// What a majority has ends here.
+    /// The end of the committed entries.
     pub(crate) high_watermark: u64,
     pub(crate) voters: Vec<VoterProgress>,
     /// Nodes that an unfinished voter change adds or removes. A removed one may already be missing from `voters`.
@@ -151,11 +153,12 @@ pub(crate) struct Progress {
 
 pub(crate) struct VoterProgress {
     pub(crate) id: BrokerId,
-    /// The disk that makes it this voter.
+    /// The voter's directory ID.
     pub(crate) directory: Uuid,
-    /// Where its log ends; of others only the leader knows.
+    /// The voter's log end. Only the leader knows it for other voters.
     pub(crate) log_end: Option<u64>,
-    /// How long ago the leader said what it has answered; only the leader knows.
+    /// The time since the leader sent the last message that this voter acknowledged. Only the
+    /// leader knows it.
     pub(crate) since_last_ack: Option<Duration>,
 }
 

@@ -1,7 +1,9 @@
-//! Which history the metadata of a node belong to. The first begins when the quorum is formed, another one
-//! whenever it is recovered from what a lost majority has left (`recover.rs`): what that majority may have
-//! decided is no part of it. Voters of different histories do not listen to each other; one whose own is over
-//! starts over, as if its disk were new.
+//! Tracks the lineage of a node's metadata.
+//!
+//! The first lineage starts when the quorum is formed, and each recovery from a lost majority
+//! starts another (`recover.rs`), which excludes anything that only that majority had committed.
+//! Voters of different lineages reject each other's messages. A voter whose lineage is superseded
+//! rejoins as if its disk were new.
 
 use std::cell::Cell;
 use std::io;
@@ -19,34 +21,35 @@ use super::Core;
 use super::codec::{Codec, MalformedData};
 use super::format::{FileKind, StoreError, seal, unseal};
 
-/// How often it is looked at whether this node's history is over.
+/// How often to check whether this node's lineage is superseded.
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
-/// There while a recovery writes: the files may not belong together.
+/// Exists while a recovery is writing, when the files may be inconsistent.
 const RECOVERING_MARKER: &str = "quorum.recovering";
-/// There when the node's history is over: its files are to be set aside before anything else.
+/// Exists when the node's lineage is superseded. Its files must be moved aside before they are
+/// opened.
 const SUPERSEDED_MARKER: &str = "quorum.over";
-/// How many of the bits of a version count decisions; those above count recoveries. So the versions of a
-/// history are all higher than those of the histories before.
+/// The low bits of a metadata version that count decisions. The higher bits count recoveries, so
+/// all versions of a lineage exceed those of earlier lineages.
 const VERSION_BITS: u32 = 40;
 
-/// A history.
+/// Identifies the quorum log since its formation or last recovery.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Lineage {
-    /// How often the quorum was recovered before and with it.
+    /// The number of recoveries, including the one that started this lineage.
     pub(super) recoveries: u32,
-    /// The last of these recoveries; zero if there was none.
+    /// The unique ID of the last recovery, or zero if there was none.
     pub(super) id: Uuid,
 }
 
-/// What another history is to one.
+/// The relation of another lineage to this one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Relation {
     Same,
-    /// It goes on where this one has ended.
+    /// The other lineage supersedes this one.
     Newer,
-    /// It has ended.
+    /// This lineage supersedes the other one.
     Older,
-    /// Both go on from the same one: two recoveries did not know of each other.
+    /// Two independent recoveries have the same count.
     Conflicting,
 }
 
@@ -60,7 +63,7 @@ impl Lineage {
         }
     }
 
-    /// The version of the state that it begins with.
+    /// Returns the metadata version at which this lineage starts.
     pub(super) fn first_version(self) -> u64 {
         u64::from(self.recoveries) << VERSION_BITS
     }
@@ -79,7 +82,7 @@ impl Codec for Lineage {
     }
 }
 
-/// Reads the history that a folder's files belong to.
+/// Reads the lineage of the files in `dir`.
 pub(super) fn read(disk: &dyn Disk, dir: &Path) -> Result<Lineage, StoreError> {
     let path = dir.join(FileKind::Lineage.name());
     if !disk.exists(&path) {
@@ -89,7 +92,7 @@ pub(super) fn read(disk: &dyn Disk, dir: &Path) -> Result<Lineage, StoreError> {
     unseal(FileKind::Lineage, &bytes.into(), &path)
 }
 
-/// Writes it.
+/// Writes the lineage file atomically.
 pub(super) fn write(disk: &dyn Disk, dir: &Path, lineage: Lineage) -> io::Result<()> {
     disk.write_atomic(
         &dir.join(FileKind::Lineage.name()),
@@ -97,7 +100,7 @@ pub(super) fn write(disk: &dyn Disk, dir: &Path, lineage: Lineage) -> io::Result
     )
 }
 
-/// Marks the files as in the middle of a recovery, or not any more.
+/// Creates or removes the marker of a recovery in progress.
 pub(super) fn mark_recovering(disk: &dyn Disk, dir: &Path, in_progress: bool) -> io::Result<()> {
     let path = dir.join(RECOVERING_MARKER);
     if in_progress {
@@ -107,8 +110,8 @@ pub(super) fn mark_recovering(disk: &dyn Disk, dir: &Path, in_progress: bool) ->
     disk.sync_dir(dir)
 }
 
-/// Looks at a folder before it is opened: refuses a recovery that is half done, and sets aside what belongs
-/// to a history that is over.
+/// Prepares `dir` before it is opened: rejects an interrupted recovery, and moves the files of a
+/// superseded lineage aside.
 pub(super) fn prepare(disk: &dyn Disk, dir: &Path) -> Result<(), StoreError> {
     let recovering = dir.join(RECOVERING_MARKER);
     if disk.exists(&recovering) {
@@ -138,14 +141,14 @@ pub(super) fn prepare(disk: &dyn Disk, dir: &Path) -> Result<(), StoreError> {
     Ok(())
 }
 
-/// The history of this node, and whether it is over.
+/// This node's lineage, and whether it is superseded.
 pub(super) struct LineageStore {
     world: World,
     dir: PathBuf,
     current: Cell<Lineage>,
-    /// Who knows a newer one.
+    /// A node that knows a newer lineage.
     successor: Cell<Option<u64>>,
-    /// Whether it is on disk that the own one is over.
+    /// Set after the attempt to write the superseded marker.
     is_superseded: Cell<bool>,
 }
 
@@ -156,12 +159,12 @@ impl LineageStore {
         Ok(Self { world, dir: dir.to_owned(), current, successor, is_superseded })
     }
 
-    /// The quorum's folder.
+    /// Returns the quorum's directory.
     pub(super) fn dir(&self) -> &Path {
         &self.dir
     }
 
-    /// The data directory that it is in.
+    /// Returns the data directory that contains the quorum's directory.
     pub(super) fn data_dir(&self) -> Option<&Path> {
         self.dir.parent()
     }
@@ -170,12 +173,12 @@ impl LineageStore {
         self.current.get()
     }
 
-    /// Node `id` knows a newer history.
+    /// Records that node `id` knows a newer lineage.
     pub(super) fn mark_superseded(&self, id: u64) {
         self.successor.set(Some(id));
     }
 
-    /// Why this node takes part no more, if it is so.
+    /// Returns the error to report if this node's lineage is superseded.
     pub(super) fn superseded_reason(&self) -> Option<Arc<str>> {
         let id = self.successor.get().filter(|_| self.is_superseded.get())?;
         let reason = format!(
@@ -185,7 +188,7 @@ impl LineageStore {
         Some(reason.into())
     }
 
-    /// Takes on another history, before anything of it is stored.
+    /// Adopts another lineage. Call it before storing any of that lineage's data.
     pub(super) async fn adopt(&self, lineage: Lineage) -> io::Result<()> {
         let (disk, dir) = (Arc::clone(&self.world.disk), self.dir.clone());
         let work = move || write(&*disk, &dir, lineage);
@@ -195,7 +198,7 @@ impl LineageStore {
     }
 }
 
-/// Ends this node's part in the quorum once it is heard that its history is over.
+/// Waits until this node's lineage is superseded, then writes the marker and reports the failure.
 pub(super) async fn watch(core: Core) {
     let store = &core.lineage_store;
     while store.successor.get().is_none() {

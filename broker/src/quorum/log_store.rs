@@ -1,9 +1,11 @@
-//! Vote and log on the world's disk. openraft is told that something is stored once it is synced.
+//! Stores the vote and the Raft log. openraft is notified of a write only after it is synced.
 //!
-//! Appends are written and synced in the background, all that have gathered together, so that a slow
-//! disk does not keep openraft from its heartbeats, nor anybody else on the control thread from theirs.
-//! Whatever else changes the files waits for that first. A failed write or sync is final, unless there is
-//! no room: what is on disk is unknown then, and nothing is stored any more, no vote either.
+//! Appends are written and synced in batches in the background, so that a slow disk delays neither
+//! openraft's heartbeats nor other tasks on the control thread. Every other change to the files
+//! first waits for pending appends.
+//!
+//! A failed write or sync is fatal, unless the disk is merely full. The state of the disk is then
+//! unknown, so nothing more is stored, including votes.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -26,13 +28,13 @@ use super::format::{FileKind, StoreError, log_header, put_entry, scan, seal, uns
 use super::proposal::{Entry, LogId, Types, Vote};
 use super::synced;
 
-/// Bytes of entries that one message to a follower holds, if it holds more than one entry.
+/// The maximum size of the entries in one message to a follower, unless it has only one entry.
 const MESSAGE_BYTES_MAX: u64 = 1 << 20;
-/// Bytes that the log has blocks for beyond its end. Who is in sync, who leads: that has to be decided also where
-/// records have filled the disk.
+/// The space that is preallocated beyond the log's end. ISR changes and elections must be committed
+/// even when records have filled the disk.
 const RESERVE_BYTES: u64 = 1 << 20;
 
-/// The log and vote of one voter. Clones share it.
+/// The log and vote of one voter. Clones share the same state.
 #[derive(Clone)]
 pub(crate) struct LogStore(Rc<Inner>);
 
@@ -40,26 +42,26 @@ struct Inner {
     world: World,
     dir: PathBuf,
     state: RefCell<State>,
-    /// Held while the disk is at work, so that it gets one thing after the other.
+    /// Held during disk operations, to serialize them.
     io_lock: Mutex<()>,
     writer: DiskWriter,
-    /// The file of [`synced`].
+    /// The marker file of the [`synced`] module.
     marker: Arc<dyn File>,
 }
 
-/// What the disk holds, in memory, and the way to it.
+/// The in-memory copy of the vote and log, and the open log file.
 struct State {
     vote: Option<Vote>,
     purged: Option<LogId>,
     entries: BTreeMap<u64, StoredEntry>,
     file: Arc<dyn File>,
-    /// Where the file ends, once what is at work on it is done.
+    /// The end of the file once the write in progress completes.
     end: u64,
-    /// What comes behind that.
+    /// The encoded entries to write after `end`.
     unwritten: Vec<u8>,
-    /// Up to here the file has blocks of its own.
+    /// The end of the preallocated space.
     reserved: u64,
-    /// Who is told once what is unwritten is synced.
+    /// The callbacks to complete once the unwritten entries are synced.
     callbacks: Vec<IOFlushed<Types>>,
     /// The first entry that is not known to be synced.
     unsynced_from: Option<u64>,
@@ -67,16 +69,16 @@ struct State {
     failure: Option<String>,
 }
 
-/// An entry and where it begins in the file.
+/// An entry and its position in the file.
 struct StoredEntry {
     entry: Entry,
     position: u64,
 }
 
-/// Gets blocks for what comes next. Says up to where the file may have some.
+/// Preallocates space after `end`. Returns the end of the allocated space.
 fn reserve(file: &dyn File, end: u64) -> u64 {
     let reserved = end + 2 * RESERVE_BYTES;
-    // On a disk that is full already there is nothing to reserve, and perhaps nothing to write.
+    // On a full disk nothing can be reserved, but there may also be nothing to write.
     match file.preallocate(reserved) {
         Ok(()) => reserved,
         Err(_) => end,
@@ -88,7 +90,7 @@ fn clone_error(error: &io::Error) -> io::Error {
 }
 
 impl LogStore {
-    /// Opens what a former process left in `folder`, and drops a torn end.
+    /// Opens the vote and log in `dir`, and truncates a torn tail.
     pub(crate) fn open(world: World, dir: &Path) -> Result<Self, StoreError> {
         let disk = &world.disk;
         let io_error = |path: &Path| {
@@ -108,7 +110,8 @@ impl LogStore {
             disk.write_atomic(&path, &log_header(None)).map_err(io_error(&path))?;
         }
         let file = disk.open(&path, OpenMode::Write).map_err(io_error(&path))?;
-        // After a failed sync memory may show what never was on the disk, and a sync of it succeeds.
+        // After a failed sync, the page cache may hold data that never reached the disk, and
+        // syncing it again succeeds.
         file.drop_cached(0, file.len().map_err(io_error(&path))?);
         let bytes = disk.read(&path).map_err(io_error(&path))?;
         let len = bytes.len();
@@ -129,7 +132,8 @@ impl LogStore {
         }
         let end = scan.end as u64;
         let reserved = reserve(&*file, end);
-        // What a killed process wrote and did not sync counts as stored from here on.
+        // Sync anything that a killed process left unsynced, because it counts as stored from here
+        // on.
         file.sync_data().map_err(io_error(&path))?;
         disk.sync_dir(dir).map_err(io_error(dir))?;
         let entries = scan.entries.into_iter().map(|(position, entry)| {
@@ -153,32 +157,32 @@ impl LogStore {
         Ok(Self(Rc::new(Inner { world, dir, state, io_lock: disk, writer, marker })))
     }
 
-    /// Whether this voter has never promised nor stored anything.
+    /// Whether this node has never voted or stored an entry.
     pub(crate) fn is_empty(&self) -> bool {
         let state = self.0.state.borrow();
         state.vote.is_none() && state.purged.is_none() && state.entries.is_empty()
     }
 
-    /// The vote, for those who are not openraft.
+    /// Returns the stored vote, for callers other than openraft.
     pub(crate) fn vote(&self) -> Option<Vote> {
         self.0.state.borrow().vote
     }
 
-    /// Whether an entry is known here, be it in a snapshot by now.
+    /// Whether an entry is in the log or has been purged into a snapshot.
     pub(super) fn contains(&self, id: &LogId) -> bool {
         let state = self.0.state.borrow();
         state.purged.is_some_and(|purged| purged.index >= id.index)
             || state.entries.get(&id.index).is_some_and(|stored| stored.entry.log_id == *id)
     }
 
-    /// Syncs until nothing is left to sync.
+    /// Spawns a task that syncs until no appends are pending, unless one is running.
     fn spawn_sync(&self) {
         if !std::mem::replace(&mut self.0.state.borrow_mut().syncing, true) {
             let this = self.clone();
             spawn_local(async move {
                 while !this.0.state.borrow().callbacks.is_empty() {
                     let _io_guard = this.0.io_lock.lock().await;
-                    // Whoever appended is told; there is nobody else to tell.
+                    // Errors are reported through the append callbacks.
                     let _ = this.sync().await;
                 }
                 this.0.state.borrow_mut().syncing = false;
@@ -186,7 +190,7 @@ impl LogStore {
         }
     }
 
-    /// Writes and syncs what was appended, and tells openraft. The disk is held by the caller.
+    /// Writes and syncs the pending appends, and notifies openraft. The caller must hold `io_lock`.
     async fn sync(&self) -> io::Result<()> {
         let (callbacks, next, write) = {
             let state = &mut *self.0.state.borrow_mut();
@@ -212,7 +216,7 @@ impl LogStore {
         let result = self.run_io(write).await.map(|reserved| {
             let mut state = self.0.state.borrow_mut();
             state.reserved = reserved;
-            // More may have been appended meanwhile.
+            // More entries may have been appended during the sync.
             state.unsynced_from = next.filter(|_| state.next_index() > next);
         });
         for callback in callbacks {
@@ -221,7 +225,7 @@ impl LogStore {
         result
     }
 
-    /// Has the pool do something to the files, whose failure is final.
+    /// Runs file operations in the pool. An error permanently fails the store.
     async fn run_io<T: Send + 'static>(
         &self,
         work: impl Fn(&dyn world::Disk) -> io::Result<T> + Send + Sync + 'static,
@@ -230,7 +234,7 @@ impl LogStore {
         self.0.writer.run(work).await.inspect_err(|error| self.fail(error))
     }
 
-    /// The way to the disk, for what else is written there.
+    /// Returns the disk writer, for the quorum's other files.
     pub(super) fn writer(&self) -> DiskWriter {
         self.0.writer.clone()
     }
@@ -247,7 +251,7 @@ impl LogStore {
         self.0.state.borrow_mut().failure.get_or_insert(error.to_string());
     }
 
-    /// Takes entries behind the others, to be written soon.
+    /// Appends entries in memory, to be written by the next sync.
     fn buffer_entries(&self, entries: Vec<Entry>, callback: IOFlushed<Types>) -> io::Result<()> {
         self.check_failure()?;
         let Some(first) = entries.first().map(|entry| entry.log_id.index) else {
@@ -268,7 +272,7 @@ impl LogStore {
 }
 
 impl State {
-    /// The index that must come next; `None` if any may.
+    /// Returns the index that must be appended next, or `None` if any index is allowed.
     fn next_index(&self) -> Option<u64> {
         let last = self.entries.last_key_value().map(|(index, _)| *index);
         last.or(self.purged.map(|purged| purged.index)).map(|last| last + 1)
@@ -365,7 +369,8 @@ impl RaftLogStorage<Types> for LogStore {
         let (path, end) = (self.0.dir.join(FileKind::Log.name()), bytes.len() as u64);
         let space = self.0.world.disk.space(&self.0.dir);
         let has_space = space.is_ok_and(|space| space.available > end + 2 * RESERVE_BYTES);
-        // Where the log ends before that, a new one has to begin: what comes next does not follow on this one.
+        // Without space, purge only in memory. If no entries remain, the file must be rewritten
+        // anyway, because the next entry may not follow its last one.
         if !has_space && !entries.is_empty() {
             let mut state = self.0.state.borrow_mut();
             (state.purged, state.entries) =

@@ -1,4 +1,4 @@
-//! What the log store finds after a crash, at every length and every damaged byte.
+//! Tests of log store recovery, with the log truncated or corrupted at every byte.
 
 use std::cell::Cell;
 use std::io::IoSlice;
@@ -19,7 +19,7 @@ use super::format::StoreError;
 use super::log_store::LogStore;
 use super::proposal::{Entry, Proposal, Runtime, Types, Vote, log_id};
 
-/// Runs `test` with a folder of its own.
+/// Runs `test` with its own directory.
 fn run(test: impl AsyncFnOnce(World, PathBuf)) {
     let dir = tempfile::tempdir().expect("there is room for a folder");
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
@@ -48,7 +48,7 @@ async fn entries(store: &mut LogStore) -> Vec<Entry> {
     store.try_get_log_entries(0..).await.expect("reads")
 }
 
-/// Entries 0, 1 with one sync, then 2, 3, 4 with another.
+/// Returns a store with entries 0 and 1 from one sync, and 2 to 4 from another.
 async fn populated_store(world: &World, dir: &Path) -> LogStore {
     let mut store = LogStore::open(world.clone(), dir).expect("opens");
     assert!(store.is_empty());
@@ -107,7 +107,7 @@ fn purge_keeps_the_later_entries() {
             assert_eq!(state.last_purged_log_id, Some(log_id(1, 2)));
             store = LogStore::open(world.clone(), &dir).expect("opens");
         }
-        // A snapshot may be ahead of the log: what comes next is behind the snapshot.
+        // A snapshot may be ahead of the log. The next entry then follows the snapshot.
         store.purge(log_id(3, 40)).await.expect("purges");
         append(&mut store, [entry(3, 41)]).await;
         let mut store = LogStore::open(world, &dir).expect("opens");
@@ -138,7 +138,7 @@ fn log_truncated_at_any_byte_keeps_its_valid_prefix() {
                 "cut to {len}"
             );
             recovered = remaining.len();
-            // What follows is found again.
+            // An entry appended after the truncation survives a reopen.
             let next = entry(9, remaining.len() as u64);
             append(&mut store, [next.clone()]).await;
             let mut store = LogStore::open(world.clone(), &dir).expect("opens");
@@ -162,7 +162,8 @@ fn corrupt_entry_is_truncated_in_the_last_write_and_rejected_before_it() {
             bytes[at] ^= 0x10;
             replace(&world.disk, &path, &bytes);
             match LogStore::open(world.clone(), &dir) {
-                // One power loss can tear one write: the second, of which all is gone that follows.
+                // A power loss can tear only the second write, which is truncated from the invalid
+                // entry on.
                 Ok(mut store) => {
                     assert!(at >= first_write, "byte {at}");
                     let remaining = entries(&mut store).await;
@@ -184,7 +185,7 @@ fn torn_entry_is_truncated_even_if_later_entries_of_its_sync_survive() {
     run(async |world, dir| {
         let mut store = LogStore::open(world.clone(), &dir).expect("opens");
         append(&mut store, [entry(1, 0)]).await;
-        // Nobody waits in between: both are synced together, and a power loss may tear the first alone.
+        // These entries are synced together, so a power loss may tear the first one alone.
         for index in 1..3 {
             store.append([entry(1, index)], IOFlushed::noop()).await.expect("appends");
         }
@@ -215,7 +216,7 @@ fn unsynced_entries_of_a_killed_process_are_synced_on_open() {
                     let other = Path::new("/other");
                     drop(populated_store(&world, other).await);
                     let original = world.disk.read(&other.join("quorum.log")).expect("reads");
-                    // It comes no further than to write that.
+                    // The process writes the entries and is killed before it syncs them.
                     let file = world.disk.open(&path.join("quorum.log"), OpenMode::Write);
                     let result = file.expect("opens").write_all_at(&[IoSlice::new(&original)], 0);
                     result.expect("writes");
@@ -271,7 +272,8 @@ fn entries_and_votes_are_stored_on_a_full_disk() {
         simulation.start(host, |world| {
             Box::pin(async move {
                 let mut store = populated_store(&world, path).await;
-                // The second has blocks of its own, the third takes those of the first.
+                // The second vote allocates its own blocks, and the third reuses those of the
+                // first.
                 for term in 1..3 {
                     store.save_vote(&Vote::new(term, 3)).await.expect("saves");
                 }

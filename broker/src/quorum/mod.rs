@@ -1,27 +1,30 @@
-//! The metadata quorum: which decisions happened, in which order, agreed on by a majority of voters.
+//! The metadata quorum: a majority of voters agrees on which metadata changes happened, and in
+//! which order.
 //!
 //! ```text
-//! ControlRef::decide ─► Control ─► Quorum::propose ─► openraft ─► log_store   (vote, log: synced)
-//!                                                       │   └───► transport ─► the other voters
+//! ControlRef::decide ─► Control ─► Quorum::propose ─► openraft ─► log_store (vote, log)
+//!                                                       │   └───► transport ─► other voters
 //!                  Arc<State> ◄── state_machine ◄───────┘  committed
-//!                           ◄── observer ◄── FetchMetadata ◄── a node with a vote
+//!                             ◄── observer ◄── FetchMetadata ◄── a voter
 //! QuorumMessage ─► QuorumRef ─► serve ─► openraft
 //! ```
 //!
-//! openraft runs on the control thread (ADR 0005); nobody outside of this module sees its types. With one
-//! voter it is a local log with a sync per proposal. On a node without a vote it waits to be given one. The rules are told in `docs/internals/quorum.md`.
+//! openraft runs on the control thread (ADR 0005), and its types are private to this module. With
+//! one voter, it is a local log with one sync per proposal. On a non-voter, it idles until the node
+//! is added. See `docs/internals/quorum.md`.
 //!
-//! | file | what is there |
+//! | Module | Responsibility |
 //! | --- | --- |
-//! | `runtime`, `proposal` | what openraft is given |
-//! | `codec`, `format` | bytes of messages and entries; the three files |
-//! | `log_store`, `state_machine` | vote and log; state and snapshot |
-//! | `transport`, `serve` | messages to voters, and from them |
-//! | `formation` | how it begins, once |
-//! | `history`, `recover` | how it goes on from a minority, if a person wants that |
-//! | `voters` | who votes, changed while the quorum goes on |
-//! | `observer` | how a node follows without a vote |
-//! | `leadership` | who the active controller is |
+//! | `runtime`, `proposal` | openraft's runtime and type configuration |
+//! | `codec`, `format` | Encoding of messages and entries; the file formats |
+//! | `log_store`, `state_machine` | The vote and log; the state and snapshot |
+//! | `disk_writer`, `synced` | Writes on a full disk; the synced index marker |
+//! | `transport`, `serve` | Outgoing and incoming Raft messages |
+//! | `formation` | Forming a new quorum |
+//! | `lineage`, `recover` | Manual recovery from a minority |
+//! | `voters` | Adding and removing voters |
+//! | `observer` | Following the metadata without a vote |
+//! | `leadership` | Tracking the active controller |
 
 mod codec;
 mod disk_writer;
@@ -79,32 +82,35 @@ pub(crate) use self::serve::QuorumRef;
 pub(crate) use self::transport::Identity;
 pub(crate) use self::voters::{VoterChange, VoterError};
 
-/// How often a leader shows that it is there.
+/// The leader's heartbeat interval.
 const HEARTBEAT_MS: u64 = 100;
-/// After a voter has heard of a leader it elects no other for the longer of these two (the lease), then
-/// waits a time between them before it stands for election itself: 600 to 800 ms in all.
+/// After contact with a leader, a voter votes for no other candidate for the upper bound of this
+/// range (the lease). It then waits a random time in the range before starting an election: 600 to
+/// 800 ms in total.
 const ELECTION_TIMEOUT_MS: std::ops::Range<u64> = 200..400;
-/// When the leader of an earlier connection is tried again: soon, it may just have been restarted.
+/// The backoff for reconnecting to a peer. It is short, because the peer may just have restarted.
 const BACKOFF: &str = "50ms 100ms 200ms ...400ms";
-/// How often it is looked at whether a snapshot is due, in entries.
+/// The number of entries between checks for a due snapshot.
 const SNAPSHOT_CHECK_ENTRIES: u64 = 64;
-/// Entries that are kept behind a snapshot, for voters that are a little behind.
+/// The entries retained before a snapshot, for voters that lag slightly.
 const RETAINED_ENTRIES: u64 = 256;
-/// How long a proposal may take, and more the larger it is, before its asker is told that nobody knows what becomes
-/// of it.
+/// The base timeout of a proposal, extended by its size. After it, the outcome is unknown to the
+/// caller.
 const PROPOSAL_TIMEOUT: Duration = Duration::from_secs(5);
-/// Pause before a proposal is tried again for which the leader's lease was too old.
+/// The delay before retrying a proposal that was rejected because the leader lease had expired.
 const LEASE_RETRY_BACKOFF: Duration = Duration::from_millis(20);
-/// A leader that was not heard of for so long, or whom no majority has answered, is not one any more, as far as this node knows: by then
-/// another one is elected, if there is a majority.
+/// After this long without contact from the leader, or without a majority acknowledging this
+/// leader, the node no longer considers it the leader. A majority would have elected another one by
+/// then.
 const LEADER_CONTACT_TIMEOUT: Duration = Duration::from_secs(1);
-/// How long a graceful stop waits for another leader. It sends no heartbeats meanwhile: by then the others have elected one
-/// themselves, if they can.
+/// How long a graceful shutdown waits for a new leader. The old leader sends no heartbeats
+/// meanwhile, so the other voters can elect one themselves within this time.
 const TRANSFER_TIMEOUT: Duration = Duration::from_secs(1);
-/// When it names its successor again: the message may be lost, or its connection take longer than openraft waits.
+/// How often the transfer request is repeated. It may be lost, or connecting may take longer than
+/// openraft waits.
 const TRANSFER_RETRY_INTERVAL: Duration = Duration::from_millis(100);
 
-/// Why there is no quorum.
+/// The error from opening the quorum.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum OpenQuorumError {
     #[error(transparent)]
@@ -113,51 +119,53 @@ pub(crate) enum OpenQuorumError {
     Raft(String),
 }
 
-/// The quorum's part on this node: a voter, or one who may become it. Lives on the control thread; cheap to clone.
+/// This node's part in the quorum, as a voter or a potential voter. Used on the control thread, and
+/// cheap to clone.
 #[derive(Clone)]
 pub(crate) struct Quorum {
     core: Core,
     leaderships: watch::Receiver<Leadership>,
 }
 
-/// What the tasks of this module share.
+/// The state shared by the tasks of this module.
 #[derive(Clone)]
 struct Core {
     world: World,
     peers: PeerConnector,
     identity: Identity,
-    /// The initial voters and where they are, as this node's settings say.
+    /// The initial voters and their addresses, from this node's settings.
     voters: Rc<BTreeMap<u64, (String, u16)>>,
     network: RaftNetwork,
     log: LogStore,
     raft: Raft<Types, StateMachine>,
     publisher: Publisher,
     lineage_store: Rc<LineageStore>,
-    /// What people are told when the quorum is lost.
+    /// Reports a lost quorum through the readiness check.
     not_ready: NotReadyReason,
-    /// When a leader spoke to this node.
+    /// When this node last heard from a leader.
     last_leader_contact: Rc<Cell<Option<Duration>>>,
-    /// Who leads, as others say, while none does.
+    /// The leader that other nodes report, while this node has no contact with one.
     observed_leader: Rc<Cell<Option<BrokerId>>>,
-    /// Who leads may be known anew.
+    /// Notified when the known leader may have changed.
     leadership_changed: Rc<Notify>,
 }
 
 impl Core {
-    /// The initial voters, as every one of them must have been told.
+    /// Returns the initial voters as text, which must be the same on all of them.
     fn voters_text(&self) -> String {
         let voters = self.voters.iter().map(|(id, (host, port))| format!("{id}@{host}:{port}"));
         voters.collect::<Vec<_>>().join(",")
     }
 
-    /// Whether this node leads and a majority answers it, or a leader spoke to it lately.
+    /// Whether this node is a leader that a majority acknowledged recently, or recently heard from
+    /// a leader.
     fn has_leader_contact(&self) -> bool {
         let now = self.world.clock.tick();
         leadership::is_acked_within(self, LEADER_CONTACT_TIMEOUT)
             || self.last_leader_contact.get().is_some_and(|at| now < at + LEADER_CONTACT_TIMEOUT)
     }
 
-    /// A leader has spoken.
+    /// Records contact from a leader.
     fn last_leader_contact(&self) {
         let had_no_contact = !self.has_leader_contact();
         self.last_leader_contact.set(Some(self.world.clock.tick()));
@@ -166,14 +174,14 @@ impl Core {
         }
     }
 
-    /// Others say who leads.
+    /// Records the leader that another node reported.
     fn observed_leader(&self, leader: Option<BrokerId>) {
         if self.observed_leader.replace(leader) != leader {
             self.leadership_changed.notify_one();
         }
     }
 
-    /// Who leads, as far as this node knows.
+    /// Returns the leader, as far as this node knows.
     fn leader(&self) -> Option<u64> {
         if self.has_leader_contact() {
             self.raft.metrics().borrow_watched().current_leader
@@ -182,7 +190,7 @@ impl Core {
         }
     }
 
-    /// Where a node is reached: as it has registered, or as the settings say.
+    /// Returns a node's registered address, or else its configured one.
     fn address_of(&self, id: u64) -> Option<(String, u16)> {
         let state = self.publisher.latest();
         let registered = state.image.broker(broker_id_of(id));
@@ -191,7 +199,8 @@ impl Core {
         registered.or_else(|| self.voters.get(&id).cloned())
     }
 
-    /// Leaves a snapshot to an older build whenever the level of the records was lowered.
+    /// Triggers a snapshot after each downgrade of the metadata version, so that an older build can
+    /// read the state.
     async fn snapshot_on_downgrade(self, downgraded: Rc<Notify>) {
         loop {
             downgraded.notified().await;
@@ -202,12 +211,12 @@ impl Core {
     }
 
     fn spawn(future: impl Future<Output = ()> + 'static) {
-        // It ends with the process, or with the quorum.
+        // The task ends with the process or the quorum.
         drop(Runtime::spawn(future));
     }
 }
 
-/// The initial voters: those of the settings, or this node alone.
+/// Returns the initial voters: the configured ones, or else this node alone.
 fn voters(broker: &BrokerConfig, node: BrokerId) -> BTreeMap<u64, (String, u16)> {
     let configured = broker.controller_quorum_voters.iter();
     let mut voters: BTreeMap<u64, (String, u16)> = configured
@@ -226,8 +235,8 @@ fn config(cluster_id: &str) -> Config {
         election_timeout_min: ELECTION_TIMEOUT_MS.start,
         election_timeout_max: ELECTION_TIMEOUT_MS.end,
         enable_pre_vote: Some(true),
-        // A majority may have an entry that the leader itself had yet to sync. If it lost that one and
-        // went on in its old term, another entry would get the same id.
+        // A majority may have an entry that the leader had not synced yet. If the leader lost it
+        // and continued in the same term, a different entry would get the same ID.
         enable_leader_restore: Some(false),
         snapshot_policy: SnapshotPolicy::LogsSinceLast(SNAPSHOT_CHECK_ENTRIES),
         max_in_snapshot_log_to_keep: RETAINED_ENTRIES,
@@ -237,8 +246,8 @@ fn config(cluster_id: &str) -> Config {
 }
 
 impl Quorum {
-    /// Opens what a former process left in `folder` and begins to take part. States appear in `states`
-    /// as they become known; at first they are old ones.
+    /// Opens the quorum files in `dir` and starts participating. States are published through
+    /// `publisher` as they become known, and the first ones may be stale.
     pub(crate) async fn open(
         world: World,
         peers: PeerConnector,
@@ -300,7 +309,7 @@ impl Quorum {
             Core::spawn(formation::form(core.clone()));
             Core::spawn(voters::join_as_voter(core.clone()));
         }
-        // Others may be given a vote, and lead.
+        // These run on every node, because any node may become a voter and the leader.
         Core::spawn(voters::complete_changes(core.clone()));
         Core::spawn(lineage::watch(core.clone()));
         Core::spawn(observer::observe(core.clone()));
@@ -314,18 +323,18 @@ impl Quorum {
         self.core.identity.node
     }
 
-    /// To follow who the active controller is.
+    /// Subscribes to changes of the active controller.
     pub(crate) fn leaderships(&self) -> watch::Receiver<Leadership> {
         self.leaderships.clone()
     }
 
-    /// Whether this node may decide now, as far as it is known without waiting.
+    /// Whether this node is the active controller and holds the leader lease. Does not wait.
     pub(crate) fn is_active_controller(&self) -> bool {
         self.leaderships.borrow().active_term().is_some() && leadership::has_lease(&self.core)
     }
 
-    /// Whether this node may decide now: it leads, knows all that was decided, and a majority has heard
-    /// of it so lately that there can be no other leader.
+    /// Confirms that this node may make decisions: it is the leader, has applied all earlier
+    /// entries, and a majority acknowledged it so recently that there can be no other leader.
     pub(crate) async fn confirm_leadership(&self) -> Result<(), CommitError> {
         let mut leaderships = self.leaderships();
         let deadline =
@@ -349,13 +358,15 @@ impl Quorum {
         }
     }
 
-    /// Has a majority agree on a decision that was made on version `decided_on` of the state.
+    /// Replicates records that were decided against `base_version` of the state, and waits until
+    /// they are applied.
     pub(crate) async fn propose(
         &self,
         base_version: u64,
         records: Bytes,
     ) -> Result<(), CommitError> {
-        // Given up sooner, it would be proposed again behind itself.
+        // With a shorter timeout, a large proposal would be retried while its first attempt is
+        // still in flight.
         let timeout = PROPOSAL_TIMEOUT + transfer_time(records.len());
         let result = tokio::select! {
             biased;
@@ -378,8 +389,8 @@ impl Quorum {
         }
     }
 
-    /// Gives openraft a proposal. To decide may have taken longer than the lease that openraft wants for that; then the
-    /// next heartbeat renews it.
+    /// Submits a proposal to openraft. If the leader lease expired while the decision was made,
+    /// retries until a heartbeat renews it.
     async fn write(
         &self,
         proposal: Proposal,
@@ -398,7 +409,7 @@ impl Quorum {
         }
     }
 
-    /// Hands leadership over, if it is here and there is anybody to take it.
+    /// Transfers leadership, if this node is the leader and there is a successor.
     async fn transfer_leadership(&self) {
         let Some(successor) = leadership::successor(&self.core) else { return };
         tracing::info!(to = successor, "transferring quorum leadership");
@@ -406,7 +417,7 @@ impl Quorum {
         let deadline = clock.tick() + TRANSFER_TIMEOUT;
         let is_transferred = |leader: Option<BrokerId>| leader.is_some_and(|id| id != self.node());
         while !is_transferred(leaderships.borrow_and_update().leader) && clock.tick() < deadline {
-            // Ignored once this node does not lead. A failed quorum has nothing to hand over.
+            // Ignored once this node is not the leader. A failed quorum has nothing to transfer.
             let _ = self.core.raft.trigger().transfer_leader(successor).await;
             tokio::select! {
                 biased;
@@ -416,7 +427,7 @@ impl Quorum {
         }
     }
 
-    /// Takes part no more.
+    /// Shuts down this node's Raft instance.
     async fn stop(&self) {
         self.core.log.writer().close();
         if self.core.raft.shutdown().await.is_err() {

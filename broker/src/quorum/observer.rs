@@ -1,7 +1,9 @@
-//! Follows the metadata on a node to which no leader speaks, for it has no vote, or not yet, or not any
-//! more; or whose disk has no room for what one says. It asks whoever leads, or anybody who may know who does, for what was decided (`FetchMetadata`).
+//! Follows the metadata with `FetchMetadata` on a node that no leader replicates to: a non-voter,
+//! or a voter whose disk is too full to append. It fetches from the leader, or from any node that
+//! may know the leader.
 //!
-//! What it learns is what a state machine would make of the log, so both may publish; the newer counts.
+//! The observer computes the same states as the state machine, so both may publish, and the newer
+//! state wins.
 
 use std::cell::RefCell;
 use std::sync::Arc;
@@ -16,24 +18,24 @@ use super::transport::{PeerError, broker_id_of, raft_id};
 use crate::metadata::{RecordsError, decode_records};
 use crate::peer::Purpose;
 
-/// How often it is looked at whether a leader speaks again.
+/// How often to check whether the node still has contact with a leader.
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
-/// A node that the settings call a voter expects a leader to speak to it.
+/// How long a configured voter waits for contact from a leader before it starts observing.
 const VOTER_START_DELAY: Duration = Duration::from_secs(2);
-/// How long the other side may wait for a decision before it says that there is none.
+/// How long the peer may hold a fetch while there are no new records.
 const MAX_WAIT_MS: i32 = 500;
-/// The same once somebody has not answered: others are to say who leads as soon as they know.
+/// The wait after a peer has failed to respond, so that the others report a new leader quickly.
 const DISCOVERY_WAIT_MS: i32 = 100;
-/// How long an answer may take in all. A machine that is gone says nothing, and who does not find out in time who leads
-/// now is fenced.
+/// The initial timeout of a fetch. A dead host sends no error, and a broker that does not find the
+/// new leader in time is fenced.
 const FETCH_TIMEOUT_MIN: Duration = Duration::from_millis(800);
-/// Doubled each time that none came, up to this: the whole state may be large.
+/// The timeout doubles after each failure up to this limit, because a full snapshot may be large.
 const FETCH_TIMEOUT_MAX: Duration = Duration::from_secs(5);
-/// For so long others are asked instead of who has not answered.
+/// How long a peer that failed to respond is skipped.
 const SKIP_DURATION: Duration = Duration::from_secs(2);
-/// Pause after somebody did not answer.
+/// The delay after a failed fetch.
 const RETRY_BACKOFF: Duration = Duration::from_millis(100);
-/// Bytes of decisions in one answer.
+/// The maximum size of the records in one response.
 const BYTES_MAX: i32 = 1 << 20;
 
 #[derive(Debug, thiserror::Error)]
@@ -52,21 +54,21 @@ impl From<client::Error> for ObserveError {
     }
 }
 
-/// Whom this node follows.
+/// Chooses the peer to fetch from, and holds the connection to it.
 #[derive(Default)]
 struct MetadataFetcher {
-    /// Who led when it was last told.
+    /// The leader according to the last response.
     leader: Option<u64>,
-    /// Who has not answered, and until when it is left alone.
+    /// The peer that failed to respond, and until when it is skipped.
     skipped: Option<(u64, Duration)>,
-    /// How many questions in a row were not answered.
+    /// The number of consecutive failed fetches.
     failures: u32,
-    /// Counts the questions that led to no leader: others are asked in turn.
+    /// Incremented by each fetch that finds no usable leader, to rotate through the peers.
     round_robin: usize,
     connection: RefCell<Option<(u64, Connection)>>,
 }
 
-/// Follows for ever, whenever no leader speaks to this node.
+/// Fetches metadata whenever this node has no contact with a leader. Never returns.
 pub(super) async fn observe(core: Core) {
     let clock = &core.world.clock;
     if core.voters.contains_key(&core.identity.id()) {
@@ -74,7 +76,8 @@ pub(super) async fn observe(core: Core) {
     }
     let mut fetcher = MetadataFetcher::default();
     loop {
-        // What a leader says waits for room on a full disk. Whoever is to make some has to know what was deleted.
+        // On a full disk, replicated entries wait for space. The broker must still learn of
+        // deletions in order to free some.
         if core.has_leader_contact() && !core.log.writer().is_waiting() {
             fetcher = MetadataFetcher::default();
             core.observed_leader(None);
@@ -90,7 +93,8 @@ pub(super) async fn observe(core: Core) {
         match result {
             Ok(leader) => {
                 (fetcher.leader, fetcher.failures) = (leader, 0);
-                // Who knows nobody, or one who is silent, may be waiting for this node to know another.
+                // Try another peer if this one knows no leader or only a skipped one, because a
+                // different peer may already know the new leader.
                 fetcher.round_robin += usize::from(fetcher.target(&core) != leader);
                 core.observed_leader(leader.map(broker_id_of));
             }
@@ -109,13 +113,13 @@ pub(super) async fn observe(core: Core) {
 }
 
 impl MetadataFetcher {
-    /// How long the next answer is waited for.
+    /// Returns the timeout for the next fetch.
     fn timeout(&self) -> Duration {
         let factor = 1u32.checked_shl(self.failures).unwrap_or(u32::MAX);
         FETCH_TIMEOUT_MIN.saturating_mul(factor).min(FETCH_TIMEOUT_MAX)
     }
 
-    /// Learns from `target` what was decided, and who leads.
+    /// Fetches and applies new records from `target`. Returns the leader that it reports.
     async fn fetch(&self, core: &Core, target: Option<u64>) -> Result<Option<u64>, ObserveError> {
         let target = target.ok_or(PeerError::NoAddress(core.identity.id()))?;
         let connection = self.connection(core, target).await?;
@@ -141,13 +145,14 @@ impl MetadataFetcher {
         Ok(leader)
     }
 
-    /// Who is left alone now.
+    /// Returns the peer that is currently skipped.
     fn skipped(&self, core: &Core) -> Option<u64> {
         let (id, until) = self.skipped?;
         (core.world.clock.tick() < until).then_some(id)
     }
 
-    /// The leader, else any other node that is known, in turn; who is silent only if there is nobody else.
+    /// Returns the leader, or else the next known node in rotation. A skipped peer is used only if
+    /// there is no other.
     fn target(&self, core: &Core) -> Option<u64> {
         let (local_id, skipped) = (core.identity.id(), self.skipped(core));
         if let Some(leader) = self.leader.filter(|id| *id != local_id && Some(*id) != skipped) {
@@ -179,7 +184,7 @@ impl MetadataFetcher {
     }
 }
 
-/// Makes known what was decided.
+/// Applies the fetched snapshot and records, and publishes the new state.
 fn apply_response(core: &Core, response: FetchMetadataResponse) -> Result<(), RecordsError> {
     let node = core.identity.node;
     let mut state = core.publisher.latest();
@@ -188,7 +193,7 @@ fn apply_response(core: &Core, response: FetchMetadataResponse) -> Result<(), Re
     }
     for entry in response.entries {
         if u64::try_from(entry.version).ok() != Some(state.version + 1) {
-            // Somebody else has published meanwhile.
+            // The state machine has published a newer state in the meantime.
             continue;
         }
         Arc::make_mut(&mut state).apply(&decode_records(&entry.records)?, node);

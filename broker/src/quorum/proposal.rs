@@ -1,4 +1,4 @@
-//! What openraft is instantiated with: who votes, what is proposed, what becomes of it.
+//! openraft's type configuration: voters, proposals and their outcomes.
 
 use std::fmt;
 
@@ -10,7 +10,7 @@ use wire::Uuid;
 use super::runtime::WorldRuntime;
 
 openraft::declare_raft_types!(
-    /// openraft on tokio's current thread, with dice from a seed that follows each task.
+    /// Runs openraft on tokio's current thread, with a seeded random number generator per task.
     pub(crate) Types:
         D = Proposal,
         R = Outcome,
@@ -19,7 +19,7 @@ openraft::declare_raft_types!(
         AsyncRuntime = Runtime,
 );
 
-/// Time and tasks from the runtime that the world drives, dice from the task's seed.
+/// Uses the world's clock and tasks, and random numbers from the task's seed.
 pub(crate) type Runtime = openraft_rt::deterministic_rng::DeterministicRng<WorldRuntime>;
 
 pub(crate) type Entry = openraft::type_config::alias::EntryOf<Types>;
@@ -28,21 +28,22 @@ pub(crate) type Membership = openraft::Membership<u64, Voter>;
 pub(crate) type StoredMembership = openraft::type_config::alias::StoredMembershipOf<Types>;
 pub(crate) type Vote = openraft::type_config::alias::VoteOf<Types>;
 
-/// Where a voter is, and which disk makes it that voter.
+/// A voter's address and directory ID.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Voter {
-    /// `host:port` when it became a voter; `controller.quorum.voters` says it anew at each start.
+    /// The `host:port` at the time it became a voter. `controller.quorum.voters` overrides it at
+    /// each start.
     pub(crate) address: String,
-    /// The id of its data directory.
+    /// The ID of the voter's data directory.
     pub(crate) directory: Uuid,
 }
 
-/// A decision, and the state that it was made on.
+/// A metadata change, and the state version that it is based on.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Proposal {
     /// The version of the state that the controller saw.
     pub(crate) base_version: u64,
-    /// What changes, encoded.
+    /// The encoded metadata records.
     pub(crate) records: Bytes,
 }
 
@@ -52,16 +53,16 @@ impl fmt::Display for Proposal {
     }
 }
 
-/// What became of an entry once a majority had it.
+/// The result of applying a committed entry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Outcome {
-    /// The state has changed as decided.
+    /// The records were applied.
     Applied,
-    /// Nothing has changed: the decision was made on another state than the entry met.
+    /// The entry was a no-op, because it was based on a different state version.
     Stale,
 }
 
-/// The id of an entry.
+/// Returns the ID of the entry with this term and index.
 pub(crate) fn log_id(term: u64, index: u64) -> LogId {
     LogId::new(leader_id_std::LeaderId::new(term, 0).to_committed(), index)
 }

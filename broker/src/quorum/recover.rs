@@ -1,9 +1,10 @@
-//! Goes on from what one stopped voter has, when a majority of the voters' disks is gone for good: a person
-//! decides that (`klamm cluster recover`), never a broker.
+//! Recovers the quorum from one stopped voter after a majority of the voters' disks is permanently
+//! lost. Only an operator starts this (`klamm cluster recover`), never a broker.
 //!
-//! The voter becomes the only one, in a later term and in a history of its own (`history.rs`). All that is in
-//! its log counts, also what was not known to be committed: the lost majority may have committed it. What
-//! that majority decided beyond it is lost. The others join it as brokers with new disks do.
+//! The node becomes the only voter, in a later term and a new lineage (`lineage.rs`). Its whole log
+//! is applied, including entries not known to be committed, because the lost majority may have
+//! committed them. Anything that majority committed beyond this log is lost. The other nodes rejoin
+//! like brokers with new disks.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -25,27 +26,27 @@ use super::transport::{broker_id_of, raft_id};
 use crate::data_dir::{DataDir, DataDirError};
 use crate::metadata::{RecordsError, State, decode_records};
 
-/// Why nothing is recovered.
+/// The error of a quorum recovery.
 #[derive(Debug, thiserror::Error)]
 pub enum RecoverError {
-    /// The directory is none, or in use.
+    /// The path is not a data directory, or is in use.
     #[error(transparent)]
     DataDir(#[from] DataDirError),
-    /// Its metadata cannot be read.
+    /// The metadata cannot be read.
     #[error("{0}")]
     Store(String),
-    /// It has none.
+    /// The directory has no metadata.
     #[error(
         "{0} holds no metadata: its broker was not a voter, or the disk is new; hint: recover on \
          the broker that reports the loss of a majority"
     )]
     NoMetadata(PathBuf),
-    /// They cannot be written.
+    /// An I/O operation on the quorum's files failed.
     #[error("{path}: {source}; hint: run it again, nothing is lost")]
     Io {
-        /// The folder.
+        /// The quorum's directory.
         path: PathBuf,
-        /// The system's answer.
+        /// The underlying error.
         source: io::Error,
     },
 }
@@ -62,34 +63,35 @@ impl From<RecordsError> for RecoverError {
     }
 }
 
-/// What a stopped broker knows of its cluster.
+/// A summary of a stopped broker's metadata.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RecoveryInfo {
-    /// The cluster's id.
+    /// The cluster ID.
     pub cluster_id: String,
-    /// The broker.
+    /// The broker's node ID.
     pub node: i32,
-    /// The metadata offset: how many decisions made its newest state, in the last history.
+    /// The metadata offset: the number of decisions in the latest lineage.
     pub version: u64,
-    /// The last term that it knows of.
+    /// The latest known term.
     pub term: u64,
-    /// When its metadata log was last written: wall clock, milliseconds.
+    /// When the quorum's files were last written, in Unix milliseconds.
     pub changed_ms: i64,
-    /// How often the quorum was recovered before.
+    /// The number of earlier recoveries.
     pub recoveries: u32,
-    /// Who voted, as far as it knows.
+    /// The last known voters.
     pub voters: Vec<i32>,
-    /// The brokers that it knows, and whether it last knew them as running.
+    /// The known brokers, and whether each was last known to be unfenced.
     pub brokers: Vec<(i32, bool)>,
-    /// Partitions of the cluster.
+    /// The number of partitions in the cluster.
     pub partitions: usize,
-    /// Those of them that this broker does not have whole: without their own brokers nobody leads them.
+    /// The number of partitions for which this broker is in neither the ISR nor the ELR. They have
+    /// no leader until their own brokers return.
     pub without_local_copy: usize,
     /// Whether the metadata log is corrupt or truncated, so that its latest changes are lost.
     pub is_log_damaged: bool,
 }
 
-/// A data directory from which a cluster may be recovered. Nobody else uses it as long as this lives.
+/// A data directory from which a cluster can be recovered. It stays locked until this is dropped.
 pub struct Recovery {
     world: World,
     data_dir: DataDir,
@@ -101,7 +103,7 @@ pub struct Recovery {
     info: RecoveryInfo,
 }
 
-/// What the files of the quorum make, replayed.
+/// The result of replaying the snapshot and log.
 struct ReplayResult {
     state: State,
     last: Option<LogId>,
@@ -109,17 +111,17 @@ struct ReplayResult {
 }
 
 impl Recovery {
-    /// Reads what the stopped broker of a data directory knows; changes nothing.
+    /// Reads the metadata in a stopped broker's data directory, without changing it.
     ///
     /// # Errors
-    /// When it is in use, damaged, or holds no metadata.
+    /// Fails if the directory is in use, is corrupt or has no metadata.
     pub fn open(world: &World, path: &Path) -> Result<Self, RecoverError> {
         let (data_dir, node) = DataDir::open_existing(world, path)?;
         let dir = data_dir.metadata_dir();
         let disk = &*world.disk;
         let lineage = lineage::read(disk, &dir)?;
         let vote: Option<Vote> = match read(disk, &dir, FileKind::Vote)? {
-            // A new history starts, so the term of the last entry can replace a corrupt vote.
+            // A new lineage starts, so the term of the last entry can replace a corrupt vote.
             Some((bytes, path)) => unseal(FileKind::Vote, &bytes, &path).ok(),
             None => None,
         };
@@ -151,15 +153,15 @@ impl Recovery {
         Ok(Self { world, data_dir, node, lineage, state, last, voter, info })
     }
 
-    /// What was read.
+    /// Returns the summary of the metadata.
     pub fn info(&self) -> &RecoveryInfo {
         &self.info
     }
 
-    /// Makes the broker the only voter of a new history. What was there before is kept beside it.
+    /// Makes the broker the only voter of a new lineage. The previous files are kept as backups.
     ///
     /// # Errors
-    /// When the disk fails; the broker does not start then, and it can be tried again.
+    /// Fails on a disk error. The broker then refuses to start, and the recovery can be run again.
     pub fn execute(mut self) -> Result<(), RecoverError> {
         let dir = self.data_dir.metadata_dir();
         let mut id = Uuid::ZERO;
@@ -224,7 +226,7 @@ fn read(
     Ok(Some((bytes.into(), path)))
 }
 
-/// Applies the snapshot and all entries behind it, also those that are not known to be committed.
+/// Applies the snapshot and all later entries, including those not known to be committed.
 fn replay(disk: &dyn Disk, dir: &Path, node: BrokerId) -> Result<ReplayResult, RecoverError> {
     let settings = Settings::resolve(Properties::new()).expect("the defaults are good");
     let mut state = State::new(&settings);
@@ -243,7 +245,7 @@ fn replay(disk: &dyn Disk, dir: &Path, node: BrokerId) -> Result<ReplayResult, R
     for Entry { log_id, payload } in entries {
         match payload {
             EntryPayload::Blank => {}
-            // As in `state_machine.rs`: one that was decided on another state is void.
+            // As in `state_machine.rs`, a proposal that is based on another version is a no-op.
             EntryPayload::Normal(proposal) if proposal.base_version == state.version => {
                 state.apply(&decode_records(&proposal.records)?, node);
             }

@@ -1,7 +1,8 @@
-//! openraft's runtime: tokio's current thread, and the world's watch channel.
+//! openraft's async runtime: tokio's current thread, with the world's watch channel.
 //!
-//! openraft-rt-tokio's own runtime would do, but for its watch channel: tokio's wakes its receivers
-//! in an order that cannot be seeded. Dice come from openraft's wrapper, whose seed follows each task.
+//! It differs from openraft-rt-tokio only in the watch channel, because tokio's wakes its receivers
+//! in an order that cannot be seeded. Random numbers come from openraft's wrapper, which has a seed
+//! per task.
 
 use std::future::Future;
 use std::sync::RwLockReadGuard;
@@ -10,7 +11,7 @@ use std::time::Duration;
 use openraft_rt::{AsyncRuntime, OptionalSend, watch};
 use openraft_rt_tokio::{TokioInstant, TokioMpsc, TokioMutex, TokioOneshot, TokioRuntime};
 
-/// Time and tasks from the runtime that the world drives.
+/// Provides timers and tasks from the runtime that the world drives.
 #[derive(Debug)]
 pub(crate) struct WorldRuntime(TokioRuntime);
 

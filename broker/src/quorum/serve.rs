@@ -1,4 +1,4 @@
-//! What other voters say to this one: checked, then given to openraft.
+//! Validates incoming messages from other voters and passes them to openraft.
 
 use bytes::Bytes;
 use engine::BrokerId;
@@ -27,42 +27,42 @@ enum Message {
     Stop(oneshot::Sender<()>),
 }
 
-/// Hands the quorum what concerns it, from any thread. Cheap to clone.
+/// A handle for sending messages to the quorum from any thread. Cheap to clone.
 #[derive(Clone)]
 pub(crate) struct QuorumRef {
     messages: mpsc::UnboundedSender<Message>,
 }
 
 impl QuorumRef {
-    /// Has this voter answer another one.
+    /// Handles a message from another voter and returns the response.
     pub(crate) async fn deliver(&self, request: QuorumMessageRequest) -> QuorumMessageResponse {
         let (reply_tx, reply_rx) = oneshot::channel();
-        // One that has ended answers nobody.
+        // If the quorum has stopped, the reply channel closes.
         let _ = self.messages.send(Message::Peer(request, reply_tx));
         let stopping = |_| error_response(ErrorCode::BrokerNotAvailable, "the broker is stopping");
         reply_rx.await.unwrap_or_else(stopping)
     }
 
-    /// How far the voters are; nobody knows once this one takes part no more.
+    /// Returns the voters' replication progress, or `None` if the quorum has stopped on this node.
     pub(crate) async fn progress(&self) -> Option<Progress> {
         let (reply_tx, reply_rx) = oneshot::channel();
         let _ = self.messages.send(Message::Progress(reply_tx));
         reply_rx.await.ok()
     }
 
-    /// Changes who votes, if this node leads.
+    /// Adds or removes a voter, if this node is the leader.
     pub(crate) async fn change_voters(&self, change: VoterChange) -> Result<(), VoterError> {
         let (reply_tx, reply_rx) = oneshot::channel();
         let _ = self.messages.send(Message::Change(change, reply_tx));
         reply_rx.await.unwrap_or(Err(VoterError::NotController { leader: None }))
     }
 
-    /// Hands leadership over, if it is here and there is anybody to take it.
+    /// Transfers leadership, if this node is the leader and there is a successor.
     pub(crate) async fn transfer_leadership(&self) {
         self.send_and_wait(Message::TransferLeadership).await;
     }
 
-    /// Takes part no more.
+    /// Shuts down this node's Raft instance.
     pub(crate) async fn stop(&self) {
         self.send_and_wait(Message::Stop).await;
     }
@@ -70,12 +70,12 @@ impl QuorumRef {
     async fn send_and_wait(&self, message: fn(oneshot::Sender<()>) -> Message) {
         let (reply_tx, reply_rx) = oneshot::channel();
         let _ = self.messages.send(message(reply_tx));
-        // It may have ended already.
+        // The quorum may have stopped already.
         let _ = reply_rx.await;
     }
 }
 
-/// Serves until it is told to stop.
+/// Spawns the task that handles messages until it receives `Stop`.
 #[expect(clippy::disallowed_methods, reason = "its bound is what may arrive (ADR 0006)")]
 pub(super) fn start(quorum: Quorum) -> QuorumRef {
     let (messages, mut inbox) = mpsc::unbounded_channel();
@@ -84,30 +84,32 @@ pub(super) fn start(quorum: Quorum) -> QuorumRef {
             match message {
                 Message::Peer(request, reply_tx) => {
                     let core = quorum.core.clone();
-                    // Begun in the order of their arrival. Many answers wait until what was accepted is synced.
+                    // Handlers start in arrival order. They run as tasks, because many responses
+                    // wait for a sync.
                     Core::spawn(async move {
-                        // Who asked may have given up.
+                        // The caller may have dropped the receiver.
                         let _ = reply_tx.send(handle_request(&core, request).await);
                     });
                 }
                 Message::Progress(reply_tx) => {
-                    // Who asked may have given up.
+                    // The caller may have dropped the receiver.
                     let _ = reply_tx.send(progress(&quorum.core));
                 }
                 Message::Change(change, reply_tx) => {
                     let quorum = quorum.clone();
                     Core::spawn(async move {
                         if change.removes(quorum.node()) {
-                            // Another one is to do it, and will be asked.
+                            // A leader does not remove itself. The caller retries with the new
+                            // leader.
                             quorum.transfer_leadership().await;
                         }
-                        // Who asked may have given up; the change goes on.
+                        // The change continues even if the caller has dropped the receiver.
                         let _ = reply_tx.send(voters::change(&quorum.core, change).await);
                     });
                 }
                 Message::TransferLeadership(reply_tx) => {
                     let quorum = quorum.clone();
-                    // Others are answered meanwhile: they are needed for it.
+                    // Keep handling other voters' messages, which the transfer needs.
                     Core::spawn(async move {
                         quorum.transfer_leadership().await;
                         let _ = reply_tx.send(());
@@ -160,7 +162,7 @@ async fn handle_request(core: &Core, request: QuorumMessageRequest) -> QuorumMes
     }
 }
 
-/// Whether both are of one history; a node that has stored nothing takes on the other's.
+/// Checks that the sender has this node's lineage. An empty node adopts a newer one.
 async fn check_lineage(
     core: &Core,
     request: &QuorumMessageRequest,
@@ -179,7 +181,8 @@ async fn check_lineage(
             "the sender did not confirm the quorum recovery in the request",
         ));
     }
-    // Another message may have made this node adopt that history while it waited for the confirmation.
+    // Another message may have made this node adopt that lineage while it waited for the
+    // confirmation.
     match core.lineage_store.current().relation_of(remote) {
         Relation::Same => Ok(()),
         Relation::Newer if core.log.is_empty() => {
@@ -211,8 +214,8 @@ async fn check_lineage(
     }
 }
 
-/// Whether a node has data of a history: anybody may say so in its name, so it is asked itself, where this
-/// node knows it to be.
+/// Whether `node` confirms that it has data of `lineage`. A message's sender can be forged, so the
+/// node is queried at its known address.
 async fn confirm_lineage(core: &Core, node: BrokerId, lineage: Lineage) -> bool {
     let id = raft_id(node);
     let Some((host, port)) = core.address_of(id) else { return false };
@@ -254,7 +257,7 @@ async fn dispatch(core: &Core, kind: MessageKind, body: Bytes) -> Result<Vec<u8>
         }
         MessageKind::Snapshot => {
             let (vote, (meta, snapshot)) = <(Vote, (Meta, Bytes))>::from_bytes(body)?;
-            // What the buffer held beside it need not stay.
+            // Copy the snapshot, so that the rest of the request buffer can be freed.
             let snapshot = Bytes::copy_from_slice(&snapshot);
             let installed = raft.install_full_snapshot(vote, Snapshot { meta, snapshot }).await;
             let response: SnapshotResponse<Types> = installed.map_err(raft_error)?;
@@ -268,8 +271,9 @@ async fn dispatch(core: &Core, kind: MessageKind, body: Bytes) -> Result<Vec<u8>
     })
 }
 
-/// Gives openraft entries, or a heartbeat. Its answer waits until all that was accepted is synced. That to a heartbeat need
-/// not: a leader would seem to be gone whenever the others' disks are slow.
+/// Passes entries or a heartbeat to openraft, which responds only after all accepted entries are
+/// synced. A heartbeat is acknowledged without that wait, or slow follower disks would make the
+/// leader lose its lease.
 async fn append(
     core: &Core,
     request: AppendEntriesRequest<Types>,
@@ -277,8 +281,9 @@ async fn append(
     let (vote, previous) = (request.vote, request.prev_log_id);
     let is_heartbeat = request.entries.is_empty();
     let is_current_leader = async {
-        // Asked behind the heartbeat, which has renewed the leader's lease by then if this is its vote. What was promised
-        // to another leader may not be on disk yet.
+        // This query is queued behind the heartbeat, which has renewed the leader's lease by then
+        // if the votes match. Check openraft's vote as well as the stored one, because a vote for
+        // another leader may not be on disk yet.
         let current_vote = core.raft.with_raft_state(|state| *state.vote_ref()).await;
         current_vote.is_ok_and(|current_vote| current_vote == vote)
             && core.log.vote() == Some(vote)

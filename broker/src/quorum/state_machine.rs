@@ -1,7 +1,8 @@
-//! Applies what a majority has: an entry that was decided on the state that it meets changes that state,
-//! any other is void. Every node decides so alike, since all apply the same entries to the same states.
+//! Applies committed entries. An entry changes the state only if it was based on the current state
+//! version, and is otherwise a no-op. All nodes agree on this, because they apply the same entries
+//! to the same states.
 //!
-//! The state is in memory; a snapshot of it is on disk, and the entries behind that are in the log.
+//! The state is in memory. Its snapshot is on disk, and the later entries are in the log.
 
 use std::cell::Cell;
 use std::io;
@@ -27,7 +28,7 @@ use crate::metadata::{Publisher, State, decode_records};
 pub(crate) type Meta = openraft::type_config::alias::SnapshotMetaOf<Types>;
 pub(crate) type Snapshot = openraft::type_config::alias::SnapshotOf<Types, Bytes>;
 
-/// The state, and what it takes to publish and keep it.
+/// The metadata state, with its publisher and snapshot store.
 pub(crate) struct StateMachine {
     node: BrokerId,
     publisher: Publisher,
@@ -37,19 +38,19 @@ pub(crate) struct StateMachine {
     store: SnapshotStore,
     /// Bytes of records that were applied since the last snapshot.
     bytes_since_snapshot: Rc<Cell<u64>>,
-    /// How many of them make a snapshot due.
+    /// The number of applied bytes that makes a snapshot due.
     snapshot_threshold: u64,
     downgraded: Rc<Notify>,
 }
 
-/// The one snapshot on disk.
+/// The snapshot file.
 #[derive(Clone)]
 struct SnapshotStore {
     world: World,
     writer: DiskWriter,
     path: PathBuf,
-    /// Up to where it goes, as far as it was read or written; held by whoever writes one. A snapshot that is built here
-    /// may be done only after a newer one came from the leader.
+    /// The last entry in the snapshot that was read or written. Locked during a write. A locally
+    /// built snapshot may finish after a newer one has arrived from the leader.
     last_included: Arc<Mutex<Option<LogId>>>,
 }
 
@@ -66,7 +67,7 @@ impl Codec for (Meta, Bytes) {
     }
 }
 
-/// What a snapshot and the log behind it may take while the ones before them are still there.
+/// The space that a new snapshot and log may need while the old ones still exist.
 const SNAPSHOT_SPACE_BYTES: u64 = 64 << 20;
 
 impl SnapshotStore {
@@ -74,7 +75,7 @@ impl SnapshotStore {
         let (disk, path) = (Arc::clone(&self.world.disk), self.path.clone());
         let last_included = Arc::clone(&self.last_included);
         let work = move || {
-            // Held by who writes one, for as long as that takes: not to be waited for elsewhere than here.
+            // A writer holds this lock for its whole write, so lock it only in the pool.
             let mut last_included = last_included.lock().expect("no panic while it is held");
             let read = disk.exists(&path).then(|| disk.read(&path)).transpose();
             let read = read.map_err(|source| StoreError::Io { path: path.clone(), source })?;
@@ -86,15 +87,15 @@ impl SnapshotStore {
         blocking(&*self.world.tasks, Pool::Flush, work).await
     }
 
-    /// Whether there is room for a snapshot, and for the log behind it. A snapshot can wait until there is; one
-    /// that fails ends the node.
+    /// Whether there is space for a snapshot and the rewritten log. A snapshot can be postponed,
+    /// but one that fails stops the node.
     fn has_space(&self) -> bool {
         let dir = self.path.parent().unwrap_or(&self.path);
         let space = self.world.disk.space(dir);
         space.is_ok_and(|space| space.available >= SNAPSHOT_SPACE_BYTES.min(space.total / 10))
     }
 
-    /// Takes the place of the one before, unless that is newer; says whether it did.
+    /// Replaces the stored snapshot, unless that is newer. Returns whether it was replaced.
     async fn replace(&self, meta: Meta, snapshot: Bytes) -> io::Result<bool> {
         let (path, last_included) = (self.path.clone(), Arc::clone(&self.last_included));
         let contents = (meta, snapshot);
@@ -118,8 +119,8 @@ fn invalid_data(error: impl std::fmt::Display) -> io::Error {
 }
 
 impl StateMachine {
-    /// Starts with what was published, which is nothing; openraft then restores the snapshot that is
-    /// in `folder` and the entries behind it.
+    /// Starts from the published state, which is still empty. openraft then restores the snapshot
+    /// in `dir` and applies the later entries.
     pub(crate) fn new(
         world: World,
         dir: &std::path::Path,
@@ -148,8 +149,8 @@ impl StateMachine {
         }
     }
 
-    /// Told when the level of the records was lowered. The next start may be that of an older build, which cannot read
-    /// what was decided before: a snapshot is due, in which none of that is left.
+    /// Returns the signal for a downgrade of the metadata version. The next start may run an older
+    /// build that cannot read the earlier records, so a snapshot must replace them.
     pub(crate) fn downgraded(&self) -> Rc<Notify> {
         Rc::clone(&self.downgraded)
     }
@@ -205,7 +206,7 @@ impl RaftStateMachine<Types> for StateMachine {
             self.last_applied = Some(entry.log_id);
             responses.extend(responder.map(|responder| (responder, outcome)));
         }
-        // Who is told that something was decided finds it in the state.
+        // Publish first, so that a caller sees its change in the state when it gets the response.
         self.publisher.publish(&self.state);
         for (responder, outcome) in responses {
             responder.send(outcome);
@@ -248,12 +249,12 @@ impl RaftStateMachine<Types> for StateMachine {
     }
 }
 
-/// Writes a state as a snapshot, while later entries are applied.
+/// Writes a state as a snapshot while later entries are applied.
 pub(crate) struct SnapshotBuilder {
     state: Arc<State>,
     meta: Meta,
     store: SnapshotStore,
-    /// Bytes of records that the snapshot makes dispensable.
+    /// The bytes of records that the snapshot covers.
     bytes: u64,
     bytes_since_snapshot: Rc<Cell<u64>>,
 }

@@ -1,4 +1,4 @@
-//! Which decisions count, and that a snapshot is the state.
+//! Tests of which proposals are applied, and of snapshots.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -72,8 +72,8 @@ fn proposal_based_on_another_version_is_a_no_op() {
         let mut node = Node::new(&world, &dir);
         node.apply(0, 0, 1000).await;
         assert_eq!(node.published(), (1, 1000));
-        // Decided by a leader that did not know the last one, then by one that has seen a future that
-        // did not come about.
+        // The first is based on an outdated version, and the second on a version that was never
+        // committed.
         node.apply(1, 0, 2000).await;
         node.apply(2, 2, 3000).await;
         assert_eq!(node.published(), (1, 1000));

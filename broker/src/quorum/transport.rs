@@ -1,8 +1,7 @@
-//! What voters tell one another, as the private Kafka request `QuorumMessage`.
+//! Sends Raft messages between voters, as the private Kafka request `QuorumMessage`.
 //!
-//! A message names the cluster and the data directory that it is meant for. A node that is another one by
-//! now, because its disk was replaced, takes none of those that are meant for its old self: it cannot
-//! vote twice.
+//! A message names the cluster and the directory ID of its recipient. A node whose disk was
+//! replaced rejects messages for its old identity, so it cannot vote twice.
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
@@ -31,23 +30,25 @@ use super::proposal::{Types, Vote, Voter};
 use super::state_machine::Snapshot;
 use crate::peer::{PeerConnector, Purpose};
 
-/// How long a voter may take to store entries.
+/// The base timeout for appending entries.
 const APPEND_TIMEOUT: Duration = Duration::from_secs(1);
-/// How long a whole snapshot may take to a voter.
+/// The base timeout for sending a whole snapshot.
 const SNAPSHOT_TIMEOUT: Duration = Duration::from_secs(60);
-/// Bytes per second that get to a voter at least. One decision may concern a hundred thousand partitions, and would
-/// never be there within a second over a busy link.
+/// The slowest transfer rate that timeouts allow for. One entry may cover 100,000 partitions, and
+/// would never arrive within a second over a busy link.
 const MIN_BYTES_PER_SECOND: u32 = 256 << 10;
-/// How long a connection is kept that owes an answer. Answers come in order, so a late one harms none that follow.
+/// How long a connection is kept while a response is outstanding. Responses arrive in order, so a
+/// late one does not affect the following ones.
 const UNRESPONSIVE_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// The answer to whoever speaks for a history that is over.
+/// The error code for a sender whose lineage is superseded.
 pub(super) const STALE_LINEAGE: ErrorCode = ErrorCode::StaleControllerEpoch;
 
-/// What a message is about; the number is the request's `Kind`.
+/// The message type. The discriminant is the request's `MessageKind` field.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum MessageKind {
-    /// Who are you, and do you have data? The only one that strangers are answered.
+    /// Requests a node's identity and status. The only message that is accepted with any directory
+    /// ID or lineage.
     Hello = 0,
     PreVote = 1,
     Vote = 2,
@@ -64,7 +65,7 @@ impl MessageKind {
     }
 }
 
-/// Who this node is.
+/// This node's identity in the quorum.
 #[derive(Clone, Debug)]
 pub(crate) struct Identity {
     pub(crate) cluster_id: Arc<str>,
@@ -73,28 +74,28 @@ pub(crate) struct Identity {
 }
 
 impl Identity {
-    /// The node's id as openraft has it.
+    /// Returns this node's openraft ID.
     pub(super) fn id(&self) -> u64 {
         raft_id(self.node)
     }
 }
 
-/// A node's id as openraft has it.
+/// Converts a broker ID to an openraft ID.
 pub(super) fn raft_id(node: BrokerId) -> u64 {
     u64::try_from(node.0).expect("node ids are not negative")
 }
 
-/// openraft's id as everybody else has it.
+/// Converts an openraft ID to a broker ID.
 pub(super) fn broker_id_of(id: u64) -> BrokerId {
     BrokerId(i32::try_from(id).expect("all ids were node ids"))
 }
 
-/// How much longer something may take, as so many bytes are on their way to a voter.
+/// Returns the extra timeout for sending `bytes` to a voter.
 pub(super) fn transfer_time(bytes: usize) -> Duration {
     Duration::from_secs(bytes as u64) / MIN_BYTES_PER_SECOND
 }
 
-/// Why a peer's answer is of no use.
+/// The error of a request to a peer.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum PeerError {
     #[error("node {0} has no address; hint: check controller.quorum.voters")]
@@ -113,7 +114,7 @@ pub(super) enum PeerError {
     Malformed(#[from] MalformedData),
 }
 
-/// What all peers of this node share.
+/// The transport state that all of this node's peers share.
 #[derive(Clone)]
 pub(super) struct RaftNetwork(Rc<Transport>);
 
@@ -121,7 +122,7 @@ struct Transport {
     world: World,
     peers: PeerConnector,
     identity: Identity,
-    /// Where voters are, as this node's settings say.
+    /// The voters' addresses, from this node's settings.
     addresses: BTreeMap<u64, (String, u16)>,
     lineage_store: Rc<LineageStore>,
 }
@@ -137,8 +138,8 @@ impl RaftNetwork {
         Self(Rc::new(Transport { world, peers, identity, addresses, lineage_store }))
     }
 
-    /// The way to node `target`, whose disk is `directory`; zero if that is to be found out. It is where
-    /// the settings say, or at `address`.
+    /// Returns a client for node `target` with the ID `directory`, which is zero if unknown. The
+    /// configured address takes precedence over `address`.
     pub(super) fn peer(&self, target: u64, directory: Uuid, address: &str) -> Peer {
         let configured = self.0.addresses.get(&target).cloned();
         let parse_address = || {
@@ -151,25 +152,25 @@ impl RaftNetwork {
     }
 }
 
-/// A connection, there or on its way.
+/// A connection that is established or being opened.
 type SharedConnection =
     futures_util::future::Shared<LocalFuture<Result<Connection, Rc<client::Error>>>>;
 
-/// The way to one voter: a connection that is kept until it fails.
+/// A client for one voter. Its connection is kept until it fails.
 pub(super) struct Peer {
     network: RaftNetwork,
     target: u64,
     directory: Uuid,
     address: Option<(String, u16)>,
-    /// Goes on with the next question when one has no more time for it: openraft waits for a heartbeat for less than it may
-    /// take.
+    /// Outlives a request that times out while connecting, because openraft's heartbeat timeout can
+    /// be shorter than connection setup.
     connecting: RefCell<Option<SharedConnection>>,
-    /// Since when an answer is owed.
+    /// Since when a response has been outstanding.
     waiting_since: Cell<Option<Duration>>,
 }
 
 impl Peer {
-    /// Asks, within `time` and what it takes to carry the question.
+    /// Sends a request and waits for the response, for `timeout` plus the transfer time.
     pub(super) async fn call<Req: Codec, Resp: Codec>(
         &self,
         kind: MessageKind,
@@ -191,7 +192,7 @@ impl Peer {
             body: body.into(),
             ..Default::default()
         };
-        // A question that times out on its connection would end that.
+        // Use a longer timeout on the connection, because a timeout there would close it.
         let connection_timeout = timeout + UNRESPONSIVE_TIMEOUT;
         let exchange =
             async { Ok(self.connection().await?.send(&request, connection_timeout).await?) };
@@ -204,7 +205,7 @@ impl Peer {
         match response.error_code {
             0 => Ok(Resp::from_bytes(response.body)?),
             code if code == STALE_LINEAGE.number() => {
-                // The answer is about the history that this node had when it asked.
+                // The response refers to the lineage that this node had when it sent the request.
                 if lineage_store.current() == lineage {
                     lineage_store.mark_superseded(self.target);
                 }

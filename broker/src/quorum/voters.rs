@@ -1,5 +1,5 @@
-//! Who votes, changed while the quorum goes on: one voter after the other, and a new one only once it
-//! has what the others have.
+//! Adds and removes voters while the quorum runs, one at a time. A new voter first catches up as a
+//! learner.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -21,20 +21,20 @@ use super::transport::{MessageKind, PeerError, broker_id_of, raft_id};
 use crate::errors::KafkaCode;
 use crate::peer::Purpose;
 
-/// How long a node may take to say who it is.
+/// The timeout for checking a new voter's identity.
 const HELLO_TIMEOUT: Duration = Duration::from_secs(1);
 /// How long a new voter may take to catch up.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(30);
-/// How long a majority may take to agree on a change.
+/// How long a membership change may take to commit.
 const CHANGE_TIMEOUT: Duration = Duration::from_secs(5);
-/// How often a node that is to vote asks to.
+/// How often a configured voter asks to be added.
 const JOIN_RETRY_INTERVAL: Duration = Duration::from_secs(1);
 /// The routine refusal when several nodes ask to become voters at once.
 const IN_PROGRESS: &str = "another voter change is in progress";
-/// There from when a node asks to vote until it does.
+/// Exists from a node's first request to be added until it is a voter.
 const JOINING_MARKER: &str = "quorum.enlisting";
 
-/// Why a change of voters was not made, or is not known to be.
+/// The reason why a voter change failed or has an unknown outcome.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum VoterError {
     #[error("this node is not the active controller")]
@@ -74,23 +74,23 @@ impl KafkaCode for VoterError {
     }
 }
 
-/// A change of who votes.
+/// A change to the set of voters.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum VoterChange {
-    /// A node that is reached at `host:port`, with the disk `directory`.
+    /// Adds the node at `address` (`host:port`) with the ID `directory`.
     Add { node: BrokerId, directory: Uuid, address: String },
-    /// A voter with the disk `directory`.
+    /// Removes the voter with the ID `directory`.
     Remove { node: BrokerId, directory: Uuid },
 }
 
 impl VoterChange {
-    /// Whether it takes the vote of `other`.
+    /// Whether this change removes `other`.
     pub(super) fn removes(&self, other: BrokerId) -> bool {
         matches!(self, Self::Remove { node, .. } if *node == other)
     }
 }
 
-/// Carries a change out, on the leader.
+/// Executes a voter change on the leader.
 pub(super) async fn change(core: &Core, change: VoterChange) -> Result<(), VoterError> {
     match change {
         VoterChange::Add { node, directory, address } => add(core, node, directory, address).await,
@@ -123,7 +123,8 @@ async fn add(
         return Err(VoterError::DirectoryMismatch(node));
     }
     if existing.is_some_and(|voter| voter.directory != directory) {
-        // What was on the old disk can only be given up if the broker lives on the new one.
+        // Give up the old disk's vote only if the broker is registered and unfenced with the new
+        // disk.
         let state = core.publisher.latest();
         let registered = state.image.broker(node).filter(|broker| !broker.fenced);
         if registered.is_none_or(|broker| broker.directory != directory) {
@@ -148,7 +149,7 @@ async fn add(
 async fn remove(core: &Core, node: BrokerId) -> Result<(), VoterError> {
     let id = raft_id(node);
     if !is_voter(core, id) {
-        // A learner that never became one.
+        // A learner that never became a voter.
         let removal =
             core.raft.change_membership(ChangeMembers::RemoveNodes(BTreeSet::from([id])), false);
         return await_change(core, CHANGE_TIMEOUT, removal).await;
@@ -186,13 +187,15 @@ async fn await_change<T>(
     }
 }
 
-/// A change of voters takes two steps: first majorities of the old voters and of the new ones have to agree, then the new
-/// ones alone. A leader that dies between them leaves the first for good, and with it voters that are missed although
-/// they were replaced. Whoever leads and finds that takes the second step; for ever.
+/// Completes interrupted voter changes while this node is the leader. Never returns.
+///
+/// A change has two steps: joint consensus of the old and new voters, then the new voters alone. If
+/// the leader dies in between, the joint configuration would remain forever, and the quorum would
+/// keep depending on replaced voters.
 pub(super) async fn complete_changes(core: Core) {
     let mut previous = None;
     loop {
-        // Longer than whoever began it may be at it.
+        // Longer than a change in progress can take.
         core.world.clock.sleep(CHANGE_TIMEOUT * 2).await;
         let pending = unfinished_change(&core);
         if pending.is_some() && pending == previous {
@@ -208,7 +211,8 @@ pub(super) async fn complete_changes(core: Core) {
     }
 }
 
-/// The change of voters that is half done, if this node leads.
+/// Returns the log ID of the committed joint configuration, if there is one and this node is the
+/// leader.
 fn unfinished_change(core: &Core) -> Option<LogId> {
     let metrics = core.raft.metrics();
     let metrics = metrics.borrow_watched();
@@ -218,7 +222,7 @@ fn unfinished_change(core: &Core) -> Option<LogId> {
     if is_leader && is_joint { *membership.log_id() } else { None }
 }
 
-/// A member, whether it votes or is about to.
+/// Returns a member of the quorum, whether voter or learner.
 fn member(core: &Core, node: BrokerId) -> Option<Voter> {
     let metrics = core.raft.metrics();
     let metrics = metrics.borrow_watched();
@@ -231,7 +235,8 @@ fn is_voter(core: &Core, id: u64) -> bool {
     metrics.membership_config.voter_ids().any(|voter| voter == id)
 }
 
-/// Whether this node votes with this disk as far as it knows, and if it does, whether a majority has agreed.
+/// Returns `None` unless this node is a voter with its current directory ID, and otherwise whether
+/// that membership is committed.
 fn own_voter_status(core: &Core) -> Option<bool> {
     let metrics = core.raft.metrics();
     let metrics = metrics.borrow_watched();
@@ -241,26 +246,27 @@ fn own_voter_status(core: &Core) -> Option<bool> {
         membership.voter_ids().any(|id| id == local_id)
             && membership.membership().get_node(&local_id).is_some_and(has_own_directory)
     };
-    // What a majority has not agreed on another leader may take back.
+    // A new leader may roll back an uncommitted membership.
     includes_self(&metrics.membership_config)
         .then(|| includes_self(&metrics.committed_membership_config))
 }
 
-/// How a node stands that its settings call a voter.
+/// The membership status of a node that is configured as a voter.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum JoinStatus {
-    /// A majority has agreed to its vote.
+    /// The node is a voter in the committed membership.
     Voter,
-    /// It votes if a majority agrees.
+    /// The node is a voter in a membership that is not committed yet.
     Uncommitted,
-    /// Its vote was taken.
+    /// The node was removed from the voters.
     Removed,
-    /// It has no vote yet.
+    /// The node has yet to be added.
     Joining,
 }
 
-/// How a node stands with this vote ([`own_vote`]), if it has the mark of who asks, has stored nothing yet, is named
-/// by what it has of the log. Who asks may have a part of the log that does not name it.
+/// Derives a node's status from [`own_voter_status`], its joining marker, whether its log is empty,
+/// and whether its log lists it as a member. A joining node may have a prefix of the log that does
+/// not list it yet.
 fn join_status(
     own_voter_status: Option<bool>,
     has_marker: bool,
@@ -275,9 +281,11 @@ fn join_status(
     }
 }
 
-/// On a node that its settings call a voter, and that has never been one with this disk: asks to become
-/// one, until it is. One that was removed has its log still, and does not ask; one that asks has a mark, since
-/// it may have some of the log before it is named there.
+/// On a configured voter that has never voted with its current disk, asks the leader to add it
+/// until that succeeds.
+///
+/// A removed voter still has its log, and does not ask. A joining node writes a marker, because it
+/// may receive part of the log before the entry that adds it.
 pub(super) async fn join_as_voter(core: Core) {
     let Some((host, port)) = core.voters.get(&core.identity.id()).cloned() else { return };
     let (disk, marker) = (&core.world.disk, core.lineage_store.dir().join(JOINING_MARKER));

@@ -149,8 +149,8 @@ struct Findings {
 }
 
 impl Registry {
-    /// Validates a batch on the calling shard. The verdict is `None` if that would be slow or would have to wait. Also
-    /// returns the work that was done, in decompressed bytes.
+    /// Validates a batch on the calling shard. The outcome is `None` if that would be slow or would
+    /// have to wait. Also returns the work that was done, in decompressed bytes.
     pub(crate) fn validate_now(
         &self,
         policy: &Policy,
@@ -201,7 +201,7 @@ impl Registry {
             let mut findings;
             (batch, findings) = blocking(&*self.node.world.tasks, Pool::Schemas, work).await;
             steps += findings.steps;
-            // One invalid record decides the verdict.
+            // One invalid record decides the outcome.
             let Some(next) = findings.resume_at.filter(|_| findings.invalid_records == 0) else {
                 return (batch, findings);
             };

@@ -14,14 +14,14 @@ use crate::ids::PartitionId;
 use crate::metadata::State;
 use crate::partition::{PartitionRef, PartitionUnavailable, Settings, wait_for_jobs};
 
-/// How long a replica that is back waits before it asks again for the folder of the one that was here.
+/// The delay before a re-added replica checks again whether its old directory has been removed.
 const DIR_RETRY_BACKOFF: Duration = Duration::from_millis(100);
 
 impl ReplicaManager {
-    /// Follows the cluster's state: new settings, deleted topics.
+    /// Applies each metadata change: new roles, new settings and deleted topics.
     pub(crate) async fn apply_metadata(self: Rc<Self>, mut previous: Arc<State>) {
         let mut states = self.node.states();
-        // Partitions that have no log yet are followed as well.
+        // Compare with an empty image, so that partitions without a log are opened too.
         let empty = State { image: Image::default(), ..State::clone(&previous) };
         self.reconfigure(&previous, &empty);
         self.node.applied.set(self.index, previous.version);
@@ -37,7 +37,7 @@ impl ReplicaManager {
                             let id = PartitionId { topic: topic.id, index };
                             self.delete(id, &PartitionUnavailable::Unknown);
                         }
-                        // Also where its partitions were moved away before.
+                        // Needed even if the topic's partitions had already been reassigned away.
                         self.release_topic_metrics(&topic.name);
                         deleted.push((Arc::clone(&topic.name), topic.id));
                     }
@@ -54,14 +54,14 @@ impl ReplicaManager {
         }
     }
 
-    /// The counters of a deleted topic are for others, unless there is one of its name again.
+    /// Frees a deleted topic's counters for reuse, unless the topic has been recreated.
     fn release_topic_metrics(&self, topic: &str) {
         let exists = || self.node.state().image.topic(topic).is_some();
         self.logs.metrics.topic_deleted(topic, exists);
     }
 
-    /// A topic may have come and gone since the last look. Whoever used it meanwhile has opened its partitions, and they
-    /// would keep its name.
+    /// Deletes open partitions whose topic was created and deleted between two applied images. A
+    /// request may have opened them in between, and they would keep the directory name in use.
     fn delete_unknown(self: &Rc<Self>, image: &Image) {
         let open = self.newly_opened.take();
         for id in open.into_iter().filter(|id| image.topic_by_id(id.topic).is_none()) {
@@ -69,14 +69,14 @@ impl ReplicaManager {
         }
     }
 
-    /// Gives the partitions of this shard the role and the settings of the new state, where it concerns them: most states
-    /// are news of a few, and there may be thousands.
+    /// Applies the new state's roles and settings to the affected partitions of this shard. Most
+    /// changes affect only a few of possibly thousands.
     fn reconfigure(self: &Rc<Self>, state: &State, previous: &State) {
         self.logs.storage.set_limit(state.settings.broker.storage_limit_bytes);
         self.notify(|listener| listener.on_settings(&state.settings.broker));
         let mut config_cache = TopicConfigCache::default();
         let mut settings = |id| self.partition_settings_cached(state, id, &mut config_cache);
-        // All topics obey it, beside their own settings.
+        // These affect every topic, in addition to its own settings.
         let tiering_mode =
             |it: &State| (it.image.is_read_only_copy(), it.image.check_tiered_storage().is_ok());
         if state.settings != previous.settings || tiering_mode(state) != tiering_mode(previous) {
@@ -102,10 +102,11 @@ impl ReplicaManager {
         }
     }
 
-    /// Without settings its replica is no more.
+    /// Applies `settings` to a partition, or deletes the replica if there are none.
     fn configure(self: &Rc<Self>, partition: &PartitionRef, settings: Option<Settings>) {
         let Some(settings) = settings else {
-            // The controller has moved the replica: others have what is committed.
+            // The controller has reassigned the replica, and other replicas have all committed
+            // records.
             tracing::info!(
                 partition = %partition.borrow().name(),
                 "replica was reassigned away from this broker"
@@ -119,25 +120,25 @@ impl ReplicaManager {
             partition.borrow_mut().configure(settings);
             self.announce_change(partition);
             if pointer_changed {
-                // What has just come to the bucket may leave the disk.
+                // Segments that were just uploaded may now be deleted locally.
                 self.apply_retention(partition, self.now());
             }
         }
     }
 
-    /// Opens a partition that has no log yet, if it is to be copied by now.
+    /// Opens a partition that has no log yet, if the current metadata requires it.
     pub(super) fn open_if_needed(self: &Rc<Self>, id: PartitionId) {
         if let Some(settings) = self.partition_settings(&self.node.state(), id) {
             self.open_with_settings(id, &settings);
         }
     }
 
-    /// A partition that somebody else leads is copied from the start; one that is led here costs nothing
-    /// until it is used, unless some of it is in the bucket.
+    /// Opens a follower immediately. A leader is opened on first use, unless it has remote data.
     fn open_with_settings(self: &Rc<Self>, id: PartitionId, settings: &Settings) {
         let Settings { partition_state, broker_id, tier, .. } = settings;
         if self.is_unreadable(id) {
-            // It stays as long as nobody leads: maybe no other replica has the records, and somebody can mend it.
+            // Keep the log while there is no leader: it may be the only copy, and an operator can
+            // repair it.
             if partition_state.relies_on(*broker_id) {
                 self.corruption_found.notify_one();
             } else if partition_state.leader.is_some() {
@@ -151,7 +152,7 @@ impl ReplicaManager {
         match self.partition(id) {
             Ok(_) => {}
             Err(PartitionUnavailable::BeingRemoved) => {
-                // It was here before, and is back while its old files still go.
+                // The replica was re-added while its old files are still being deleted.
                 let replicas = Rc::clone(self);
                 spawn_local(async move {
                     replicas.node.world.clock.sleep(DIR_RETRY_BACKOFF).await;
@@ -162,15 +163,16 @@ impl ReplicaManager {
         }
     }
 
-    /// Has the partition copied, or coordinated, as its role asks for.
+    /// Assigns the partition's metrics slot and notifies the listener, which starts fetching or
+    /// coordinating as the role requires.
     pub(crate) fn announce_change(self: &Rc<Self>, partition: &PartitionRef) {
         let metrics_slot = self.logs.metrics.topics.slot(&partition.borrow().name().topic);
         partition.borrow_mut().set_topic_counters(metrics_slot);
         self.notify(|listener| listener.on_changed(partition));
     }
 
-    /// The partition's topic is gone, or its replica was moved: so are its log, and its name for a folder.
-    /// Whoever waits is told `why`.
+    /// Deletes a partition's log and releases its directory name, after a topic deletion or
+    /// reassignment. Pending appends fail with `reason`.
     fn delete(self: &Rc<Self>, id: PartitionId, reason: &PartitionUnavailable) {
         self.early_rejections.borrow_mut().remove(&id);
         if let Some(offline) = self.offline.borrow_mut().remove(&id) {
@@ -190,14 +192,14 @@ impl ReplicaManager {
         };
         let replicas = Rc::clone(self);
         if *reason == PartitionUnavailable::NotLeader {
-            // The topic lives on, and the replica may come back to this broker.
+            // The topic still exists, and the replica may be assigned to this broker again.
             replicas.logs.block_dir(&name);
         } else {
             self.release_topic_metrics(&name.topic);
         }
         spawn_local(async move {
-            // They work in the folder: a flush takes one that is gone for a failed disk, and a removal must not meet the
-            // files of who takes the name next.
+            // Wait for jobs that use the directory. A flush would treat a missing directory as a
+            // disk failure, and a removal must not touch the files of the next log with this name.
             wait_for_jobs(&partition).await;
             if write_checkpoints_until_stopped(&replicas, &name).await {
                 remove_dir(&replicas, &name, job).await;

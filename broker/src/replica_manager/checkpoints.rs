@@ -15,15 +15,16 @@ use super::ReplicaManager;
 use crate::log_manager::LogManager;
 use crate::router::Router;
 
-/// What the files say, and who has still to wait.
+/// The writer of the checkpoint files, shared by all shards.
 pub(crate) struct Checkpoints {
     logs: Arc<LogManager>,
     pub(super) router: Router<ReplicaManager>,
-    /// Held while they are written; holds what was written last, and nothing if that failed.
+    /// The checkpoints that were last written, or `None` if that write failed. Locked during a
+    /// write.
     written: Arc<Mutex<Option<Vec<Checkpoint>>>>,
-    /// How often it was begun to look at the logs.
+    /// The number of scans of the logs' offsets that have been started.
     started_scans: AtomicU64,
-    /// Which of these looks the files tell of.
+    /// The number of the scan that the files reflect.
     written_scan: Arc<AtomicU64>,
 }
 
@@ -38,16 +39,16 @@ impl Checkpoints {
         }
     }
 
-    /// Writes the checkpoint files of all shards, unless they say so already. Waits until all shards have opened their logs:
-    /// what is not named is forgotten.
+    /// Writes the checkpoint files for all shards, unless they are up to date. First waits until
+    /// every shard has opened its logs, because a log that is omitted loses its checkpoint.
     ///
     /// # Errors
-    /// When they cannot be written, or the broker is stopping: a shard that does not answer any more must not be
-    /// forgotten, with where its logs begin.
+    /// Fails if the files cannot be written, or if the broker is stopping: omitting a stopped shard
+    /// would lose the start offsets of its logs.
     pub(crate) async fn write(&self) -> io::Result<()> {
         self.logs.node.applied.wait_for(1).await;
         let Self { started_scans, written_scan, .. } = self;
-        // A later look finds the logs as the asker has left them, or as somebody did after it.
+        // Any scan that starts after this point sees the caller's changes, or later ones.
         let scans_before = started_scans.load(Ordering::Acquire);
         let mut last = self.last_written().await;
         if written_scan.load(Ordering::Acquire) > scans_before {
@@ -66,7 +67,7 @@ impl Checkpoints {
             return Ok(());
         }
         let (log_dir, written_scan) = (self.logs.log_dir.clone(), Arc::clone(written_scan));
-        // The write outlives an asker who leaves, so the lock does as well.
+        // The write continues if the caller is cancelled, so it owns the lock.
         let write = move || {
             *last = None;
             log_dir.write_checkpoints(&checkpoints)?;
@@ -77,7 +78,8 @@ impl Checkpoints {
         blocking(&*self.logs.node.world.tasks, Pool::Flush, write).await
     }
 
-    /// What the checkpoint files say, if that is known. Nobody writes them until it is dropped.
+    /// Returns the contents of the checkpoint files, if known. No write starts until the guard is
+    /// dropped.
     pub(crate) async fn last_written(&self) -> OwnedMutexGuard<Option<Vec<Checkpoint>>> {
         Arc::clone(&self.written).lock_owned().await
     }

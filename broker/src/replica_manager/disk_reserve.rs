@@ -1,25 +1,26 @@
-//! Reserves disk space for committed offsets and for startup. The storage limit stops producers, but replication
-//! from other leaders could still fill the disk.
+//! Reserves disk space for committed offsets and for startup. The storage limit stops producers,
+//! but replication from other leaders could still fill the disk.
 //!
 //! ```text
-//!   klamm.storage.limit.bytes          halfway                     full
-//! ──────────────┼──────────────────────────┼────────────────────────┤
-//! all is taken  │ no producers, but copies │ internal topics alone  │
+//!     klamm.storage.limit.bytes              halfway                  full
+//! ────────────────┼─────────────────────────────┼──────────────────────┤
+//! all writes      │ replication, no producers   │ internal topics only │
 //! ```
 //!
-//! Where the logs of others begin is asked for all the same (`replication/fetcher.rs`): what was deleted there makes
-//! room here. Who asks for that alone does not get in sync by it (`log_reader/local.rs`).
+//! Paused followers still fetch the leader's log start offset (`replication/fetcher.rs`), because
+//! deletions on the leader free space here. Such a fetch does not bring a follower into the ISR
+//! (`log_reader/local.rs`).
 
 use super::ReplicaManager;
 
 impl ReplicaManager {
-    /// Whether partitions that others lead are not copied for now, but for those of internal topics: beyond the limit, logs
-    /// take as much as is left by now. Asks the disk only there.
+    /// Whether replication is paused for all but internal topics, because the logs exceed the
+    /// storage limit by at least the remaining free space. Queries the disk only above the limit.
     pub(crate) fn is_low_on_space(&self) -> bool {
         let storage = &self.logs.storage;
         let excess = storage.limit().and_then(|limit| storage.used().checked_sub(limit));
         let is_low_on_space = excess.is_some_and(|excess| {
-            // Where that cannot be told, a write will.
+            // If the free space is unknown, a later write will report the problem.
             let space = self.node.world.disk.space(self.logs.log_dir.path());
             space.is_ok_and(|space| excess >= space.available)
         });

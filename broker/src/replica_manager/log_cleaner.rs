@@ -10,7 +10,7 @@ use super::ReplicaManager;
 use crate::partition::{Partition, PartitionRef, flush};
 
 impl ReplicaManager {
-    /// Looks now and then which logs are worth it.
+    /// Periodically compacts the logs that are dirty enough.
     pub(crate) async fn run_log_cleaner(self: Rc<Self>) {
         loop {
             let delay = self.node.state().settings.broker.cleaner_backoff_ms;
@@ -36,7 +36,7 @@ impl ReplicaManager {
         }
         let job = partition.borrow_mut().compact_job(self.now(), keys_bytes_max);
         let Some(mut job) = job else {
-            // That may be what it waits for.
+            // Compaction may be waiting for segments to be flushed.
             return flush(&self.logs, partition);
         };
         let (mut before, mut after) = (0, 0);
@@ -64,7 +64,8 @@ impl ReplicaManager {
         }
     }
 
-    /// Gives the bytes that a step has read and written; `None` if it was the last one.
+    /// Applies the result of a step. Returns the bytes read and written, or `None` if the pass has
+    /// ended.
     fn complete_compaction_step(
         &self,
         partition: &PartitionRef,
@@ -76,7 +77,8 @@ impl ReplicaManager {
                 let (bytes_read, bytes_written) = replaced.bytes;
                 self.logs.metrics.compaction.read_bytes.add(bytes_read);
                 self.logs.metrics.compaction.written_bytes.add(bytes_written);
-                // A log that was given away meanwhile counts as its folder is removed.
+                // The size of a log that was detached meanwhile is released when its directory is
+                // removed.
                 if partition.is_attached() {
                     partition.apply_compaction(replaced);
                     self.logs.storage.add(bytes_written);
@@ -96,10 +98,10 @@ impl ReplicaManager {
 
     fn on_compaction_error(&self, partition: &mut Partition, error: &CompactError) {
         let should_log = match error {
-            // Other replicas may have what is damaged here.
+            // Other replicas may have an intact copy.
             CompactError::Read(error) => self.report_read_error(partition.id(), error),
             CompactError::Swap { .. } => {
-                // What is on disk is known to the next start only.
+                // The state on disk is unknown until recovery at the next start.
                 partition.fail(&error.to_string());
                 self.logs.report_disk_error(error, false);
                 true

@@ -30,40 +30,40 @@ use crate::partition::{
 /// A log that could not be opened.
 pub(super) struct OfflineLog {
     pub(super) reason: String,
-    /// Whether its bytes are damaged: other replicas have them.
+    /// Whether the log is corrupt, so that it can be refetched from other replicas.
     is_corrupt: bool,
     pub(super) partition_dir: DiscoveredPartition,
     checkpoint: Option<Checkpoint>,
 }
 
-/// A log that was found at the start.
+/// A log that was loaded at startup.
 struct LoadedLog {
     name: TopicPartition,
     id: PartitionId,
     settings: Settings,
-    /// The log, and what was looked at; or why there is none, and whether its bytes are damaged.
+    /// The log and its recovery result, or the error message and whether the log is corrupt.
     log: Result<(PartitionLog, RecoveryReport), (String, bool)>,
-    /// A flush of it for which there was no room.
+    /// A flush that failed because the disk was full.
     flush: Option<FlushJob>,
 }
 
-/// How many logs are opened at a time.
+/// The maximum number of logs that are loaded concurrently.
 const MAX_CONCURRENT_LOADS: usize = 8;
 
-/// What is wrong with a log.
+/// The kind of damage that was found in a log.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum LogDamage {
-    /// It has a corrupt batch, or ended in one.
+    /// The log has a corrupt batch, or ended in one.
     Corrupt,
-    /// It ends below its own high watermark.
+    /// The log ends below its own high watermark.
     Shortened,
-    /// It cannot be opened.
+    /// The log cannot be opened.
     Unreadable,
 }
 
 impl ReplicaManager {
-    /// Opens the logs that this shard owns and that have a folder. Damage takes one partition offline,
-    /// never the shard.
+    /// Loads this shard's logs that exist on disk. A corrupt log takes its partition offline, never
+    /// the shard.
     pub(crate) async fn load(self: &Rc<Self>, state: &State) {
         let owned: Vec<(TopicPartition, PartitionId)> = self
             .logs
@@ -78,7 +78,7 @@ impl ReplicaManager {
                 (owner == self.index).then(|| (entry.partition.clone(), id))
             })
             .collect();
-        // A few at a time: opening is a matter of seeks, and the pool is small.
+        // Load a few at a time: loading is dominated by seeks, and the pool is small.
         let mut queue = owned.into_iter();
         let (mut running, mut loaded) = (FuturesUnordered::new(), Vec::new());
         loop {
@@ -99,7 +99,7 @@ impl ReplicaManager {
         }
     }
 
-    /// Opens the log, if it is still wanted.
+    /// Loads a log, if its replica is still assigned to this broker.
     async fn open(
         self: &Rc<Self>,
         state: &State,
@@ -116,7 +116,8 @@ impl ReplicaManager {
         let log = blocking(&*self.node.world.tasks, Pool::Files, work).await;
         let log = log.map_err(|error| {
             if matches!(error, OpenError::Io { .. }) {
-                // A broker that stayed would be in sync, be elected, and serve nothing.
+                // If the broker kept running, it would stay in the ISR, be elected and serve
+                // nothing.
                 self.logs.report_disk_error(&error, error.is_full());
             }
             let is_corrupt =
@@ -127,8 +128,9 @@ impl ReplicaManager {
         Some(LoadedLog { name, id, settings, log, flush: None })
     }
 
-    /// What a killed process wrote and did not flush is about to be served: it must not be lost to a power
-    /// failure afterwards. What finds no room waits for some, as in a broker that runs: only then files are removed.
+    /// Flushes the records that a killed process left unflushed. They are about to be served, and
+    /// must not be lost in a later power failure. On a full disk the flush is resumed in the
+    /// background, because only a running broker deletes files.
     async fn flush_loaded(&self, loaded: &mut [LoadedLog]) {
         let started = loaded.iter_mut().filter_map(|entry| {
             let (log, _) = entry.log.as_mut().ok()?;
@@ -138,7 +140,7 @@ impl ReplicaManager {
         let root = self.logs.log_dir.path().to_owned();
         let work = move || {
             let (tickets, result) = flush_each(&mut jobs, &root);
-            // What is flushed is not flushed again.
+            // Keep only the jobs that have not completed.
             jobs.drain(..tickets.len());
             (tickets, result, jobs)
         };
@@ -191,8 +193,8 @@ impl ReplicaManager {
                     );
                 }
                 if settings.partition_state.replicas.len() == 1 {
-                    // What survived is committed: nobody else has more, or less. Where acknowledgements wait for the
-                    // disk, so does what has yet to be flushed.
+                    // With a single replica, all surviving records are committed. For `fsync`
+                    // topics, that excludes records that are not flushed yet.
                     let committed_end = match settings.durability {
                         Durability::Replicated => log.state().end(),
                         Durability::Fsync => log.flushed_offset(),
@@ -233,13 +235,13 @@ impl ReplicaManager {
         (self.logs.tail_budget / 4).max(1 << 20)
     }
 
-    /// The damaged logs that this start has found.
+    /// Returns the damaged logs that were found at startup.
     pub(crate) fn damaged_at_start(&self) -> Vec<(PartitionId, LogDamage)> {
         let unreadable = self.unreadable().into_iter().map(|id| (id, LogDamage::Unreadable));
         unreadable.chain(self.shortened_logs.take()).collect()
     }
 
-    /// Logs that could not be opened, for they are damaged.
+    /// Returns the partitions whose logs could not be opened because they are corrupt.
     pub(crate) fn unreadable(&self) -> Vec<PartitionId> {
         let offline = self.offline.borrow();
         let corrupt = offline.iter().filter(|(_, offline)| offline.is_corrupt);
@@ -250,10 +252,10 @@ impl ReplicaManager {
         self.offline.borrow().get(&id).is_some_and(|offline| offline.is_corrupt)
     }
 
-    /// Sets a log aside that could not be opened, and copies the partition anew.
+    /// Moves an unreadable log aside and replicates the partition from the start.
     pub(super) fn replace_unreadable(self: &Rc<Self>, id: PartitionId) {
         let Some(offline) = self.offline.borrow_mut().remove(&id) else { return };
-        // Nobody opens what is about to go.
+        // Prevent the directory from being opened before it is moved.
         self.logs.block_dir(&offline.partition_dir.partition);
         let replicas = Rc::clone(self);
         spawn_local(async move {
@@ -262,8 +264,9 @@ impl ReplicaManager {
         });
     }
 
-    /// Removes segments in the background, after readers have had time to finish. A log that was given away by then goes
-    /// with its folder, or is closed; the folder's name may be another log's.
+    /// Deletes segments in the background, after a delay that lets readers finish. If the log is
+    /// detached by then, nothing is deleted: it is being closed or removed with its directory,
+    /// whose name may already belong to another log.
     pub(crate) fn remove_files(self: &Rc<Self>, partition: &PartitionRef, mut job: RemoveJob) {
         let (replicas, partition) = (Rc::clone(self), Rc::clone(partition));
         let delay = partition.borrow().delete_delay();
@@ -290,8 +293,8 @@ impl ReplicaManager {
         });
     }
 
-    /// Has a follower's log begin where the leader's does; says whether that was news. Write the checkpoints before the
-    /// leader is told.
+    /// Advances a follower's log start to the leader's. Returns whether it moved. The caller must
+    /// write the checkpoints before reporting the new start to the leader.
     pub(crate) fn follow_leader_start(self: &Rc<Self>, partition: &PartitionRef) -> bool {
         let (advanced, removal) = {
             let mut partition = partition.borrow_mut();
@@ -305,14 +308,14 @@ impl ReplicaManager {
         advanced
     }
 
-    /// A log that could not be opened is kept when its topic is deleted, or another replica copied, but not
-    /// under its name.
+    /// Renames a log that could not be opened, to keep its files when its topic is deleted or the
+    /// replica is refetched.
     pub(super) async fn set_aside(&self, partition_dir: DiscoveredPartition) {
         let (log_dir, name) = (self.logs.log_dir.clone(), partition_dir.partition.clone());
         let work = move || log_dir.mark_as_stray(&partition_dir);
         match blocking(&*self.node.world.tasks, Pool::Files, work).await {
             Ok(path) => tracing::warn!(path = %path.display(), "moved a corrupt log aside"),
-            // There is nothing in the way of another one.
+            // The directory name is already free.
             Err(error) if error.kind() == ErrorKind::NotFound => {}
             Err(error) => {
                 tracing::error!(partition = %name, %error, "cannot move a corrupt log aside");
@@ -325,13 +328,13 @@ impl ReplicaManager {
         strays::delete_expired(&self.logs).await;
     }
 
-    /// Stands in for a log that was given away. Touches no disk.
+    /// Returns a placeholder for a detached log. Does no I/O.
     pub(super) fn empty_log(&self, partition: &Partition) -> PartitionLog {
         let config = Arc::clone(partition.log_config());
         self.logs.log_dir.create(partition.name(), partition.id().topic, config)
     }
 
-    /// What the checkpoint files are to say of this shard's logs.
+    /// Returns the checkpoints of this shard's logs.
     pub(crate) fn checkpoints(&self) -> Vec<Checkpoint> {
         let open = self.partitions.borrow();
         let mut checkpoints: Vec<Checkpoint> =
@@ -340,19 +343,19 @@ impl ReplicaManager {
         checkpoints
     }
 
-    /// What was known of logs that could not be opened, so that it stays known.
+    /// Returns the previous checkpoints of offline logs, so that they are preserved.
     fn offline_checkpoints(&self) -> Vec<Checkpoint> {
         self.offline.borrow().values().filter_map(|it| it.checkpoint.clone()).collect()
     }
 
-    /// Ends all logs cleanly: after this, they open without a scan.
+    /// Closes all logs cleanly, so that the next start needs no recovery scan.
     pub(crate) async fn close(&self) -> Vec<Checkpoint> {
         self.closing.set(true);
 
         let partitions = std::mem::take(&mut *self.partitions.borrow_mut());
         let mut checkpoints = self.offline_checkpoints();
         for partition in partitions.into_values() {
-            // What it has synced, or that it failed, is the log's to know when it is closed.
+            // The log must know the result of a running flush before it is closed.
             wait_for_jobs(&partition).await;
             let (job, had_failed) = {
                 let mut partition = partition.borrow_mut();
@@ -365,7 +368,7 @@ impl ReplicaManager {
                 Ok(checkpoint) => checkpoints.push(checkpoint),
                 Err(error) => {
                     tracing::error!(%error, "a log could not be closed cleanly");
-                    // That it had failed was told before, and why.
+                    // An earlier failure has already been reported, with its cause.
                     if !had_failed {
                         self.logs.report_disk_error(&error, error.is_full());
                     }
@@ -376,8 +379,8 @@ impl ReplicaManager {
     }
 }
 
-/// Flushes logs, a few each by itself, and many in one go. Gives proofs of the first ones, and why the others are not
-/// flushed.
+/// Flushes a few logs individually, or many in bulk. Returns the tickets of the leading jobs that
+/// succeeded, and the error that stopped the rest.
 fn flush_each(jobs: &mut [FlushJob], root: &Path) -> (Vec<FlushReceipt>, Result<(), FlushError>) {
     if jobs.len() >= BULK_FLUSH_MIN_LOGS {
         return match FlushJob::run_all(jobs, root) {
@@ -395,14 +398,17 @@ fn flush_each(jobs: &mut [FlushJob], root: &Path) -> (Vec<FlushReceipt>, Result<
     (tickets, Ok(()))
 }
 
-/// How long to wait before a checkpoint that could not be written is tried again.
+/// The delay before retrying a failed checkpoint write.
 const CHECKPOINT_RETRY_BACKOFF: Duration = Duration::from_secs(1);
-/// Pause before it is tried again to remove segments, or a folder.
+/// The delay before retrying a failed removal of segments or a directory.
 const REMOVAL_RETRY_BACKOFF: Duration = Duration::from_secs(5);
 
-/// Completes when the checkpoints are written; says whether they are. A recovery point below the first segment left
-/// would make its absence look like damage, and who takes a name next must not be taken for who had it. What a full disk
-/// refuses now it may take later.
+/// Writes the checkpoints, retrying because a full disk may get space again. Returns `false` if the
+/// broker stops first.
+///
+/// Call it before deleting files. A recovery point below the first remaining segment would make the
+/// deletion look like corruption, and a new log with the same name must not inherit the old log's
+/// checkpoint.
 pub(super) async fn write_checkpoints_until_stopped(
     replicas: &ReplicaManager,
     name: &TopicPartition,
@@ -424,7 +430,7 @@ pub(super) async fn write_checkpoints_until_stopped(
     true
 }
 
-/// Removes the folder of a partition. Until then nobody else can have its name.
+/// Removes a partition's directory, then releases its name for reuse.
 pub(super) async fn remove_dir(replicas: &ReplicaManager, name: &TopicPartition, job: RemoveJob) {
     while !remove_files(replicas, name, job.clone()).await {
         if replicas.node.lifecycle.is_stopping() {
@@ -435,7 +441,7 @@ pub(super) async fn remove_dir(replicas: &ReplicaManager, name: &TopicPartition,
     replicas.logs.release_dir(name);
 }
 
-/// Removes files; says whether it worked.
+/// Runs a removal job. Returns whether it succeeded.
 async fn remove_files(replicas: &ReplicaManager, name: &TopicPartition, job: RemoveJob) -> bool {
     match blocking(&*replicas.node.world.tasks, Pool::Clean, move || job.run()).await {
         Ok(removed) => {

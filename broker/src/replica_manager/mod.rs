@@ -56,9 +56,9 @@ pub(crate) use self::logs::LogDamage;
 pub(crate) use self::throttles::Throttles;
 pub(crate) use self::truncation::{run_truncations, truncate_logs, write_checkpoints};
 
-/// So many partitions are written before the shard does something else.
+/// The number of partitions to write before yielding to the shard's other tasks.
 pub(crate) const WRITES_PER_YIELD: u32 = 16;
-/// Files of a partition that nobody used for so long are closed.
+/// The idle time after which a partition's files are closed.
 const FILE_IDLE_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The partitions of one shard. Lives in an [`Rc`] on its thread.
@@ -75,25 +75,27 @@ pub(crate) struct ReplicaManager {
     partitions: RefCell<BTreeMap<PartitionId, PartitionRef>>,
     /// Logs that could not be opened.
     offline: RefCell<BTreeMap<PartitionId, OfflineLog>>,
-    /// Producers that were refused before their partition had a log: its folder was another's.
+    /// Producer state for batches that were rejected before the partition had a log, while an old
+    /// directory with its name was being removed.
     early_rejections: RefCell<BTreeMap<PartitionId, Producers>>,
-    /// Logs that have lost their ends, though no power was lost.
+    /// Logs that were found at startup to have lost their tail, which a power loss does not
+    /// explain.
     shortened_logs: RefCell<Vec<(PartitionId, LogDamage)>>,
-    /// A log is to be copied again.
+    /// Notified when a log is corrupt and must be refetched.
     pub(crate) corruption_found: Notify,
-    /// Appended to in this poll round.
+    /// The partitions that were appended to in this poll round.
     pending_writes: RefCell<Vec<PartitionRef>>,
     writes_due: Notify,
-    /// Written and not known to be on disk; the flusher's work.
+    /// The partitions with possibly unflushed writes, queued for the periodic flush.
     unflushed: RefCell<Vec<PartitionRef>>,
     tail_bytes: Cell<usize>,
     open_files: OpenFiles,
     writes: writes::Writes,
     /// Partitions that were opened since metadata was last applied.
     newly_opened: RefCell<Vec<PartitionId>>,
-    /// What is left of the disk is kept for what has to be written.
+    /// Whether the remaining disk space is reserved for internal topics.
     is_low_on_space: Cell<bool>,
-    /// The logs are being closed: nobody gets one any more.
+    /// Whether the logs are being closed, so that no partition is handed out.
     closing: Cell<bool>,
 }
 
@@ -137,12 +139,12 @@ impl ReplicaManager {
         self.node.now()
     }
 
-    /// What is counted here.
+    /// Returns this shard's metric counters.
     pub(crate) fn counters(&self) -> &ShardCounters {
         self.logs.metrics.shard(self.index)
     }
 
-    /// A partition of this shard. One that nobody has used yet costs nothing until now.
+    /// Returns a partition of this shard, and creates it on first use.
     pub(crate) fn partition(
         self: &Rc<Self>,
         id: PartitionId,
@@ -160,7 +162,7 @@ impl ReplicaManager {
         let state = self.node.state();
         let topic = state.image.topic_by_id(id.topic).ok_or(PartitionUnavailable::Unknown)?;
         topic.partition(id.index).ok_or(PartitionUnavailable::Unknown)?;
-        // Others have it: the client is to look for its leader.
+        // This broker has no replica, so the client must look up the leader.
         let settings =
             self.partition_settings(&state, id).ok_or(PartitionUnavailable::NotLeader)?;
         let name = TopicPartition { topic: Arc::clone(&topic.name), partition: id.index };
@@ -179,7 +181,7 @@ impl ReplicaManager {
         Ok(partition)
     }
 
-    /// A read has met a damaged batch in the segment that begins at `from`.
+    /// Records that a read found a corrupt batch in the segment with base offset `from`.
     pub(crate) fn mark_corrupt(&self, id: PartitionId, from: Offset) {
         let partition = self.partitions.borrow().get(&id).cloned();
         if partition.is_some_and(|partition| partition.borrow_mut().mark_corrupt(from)) {
@@ -187,12 +189,12 @@ impl ReplicaManager {
         }
     }
 
-    /// All partitions that are open, by id.
+    /// Returns all open partitions, ordered by ID.
     pub(crate) fn open_partitions(&self) -> Vec<PartitionRef> {
         self.partitions.borrow().values().cloned().collect()
     }
 
-    /// Appends one batch; `tell` hears how it ended.
+    /// Appends one batch and sends the result to `reply_tx`.
     pub(crate) fn append(
         self: &Rc<Self>,
         id: PartitionId,
@@ -222,7 +224,7 @@ impl ReplicaManager {
         }
     }
 
-    /// Whether a batch would be taken now, whatever is in it.
+    /// Checks whether the partition accepts appends now, regardless of their contents.
     pub(crate) fn check_writable(
         self: &Rc<Self>,
         id: PartitionId,
@@ -243,14 +245,14 @@ impl ReplicaManager {
                 let mut rejections = self.early_rejections.borrow_mut();
                 let producers = rejections.entry(id).or_default();
                 producers.on_rejected(header, self.now().wall_ms);
-                // As many as a log may remember in any case.
+                // Every log may track this many producers, regardless of the memory budget.
                 producers.retain_most_recent(GUARANTEED_PRODUCERS);
             }
             Err(_) => {}
         }
     }
 
-    /// Whether a partition takes batches now, whatever is in them.
+    /// Checks the disk, storage limit, leadership and minimum ISR before an append.
     fn check_append(
         &self,
         partition: &Partition,
@@ -265,7 +267,7 @@ impl ReplicaManager {
             let upload_error = self.listener.upgrade().and_then(|it| it.upload_error());
             return Err(AppendRejection::StorageLimit { bucket: upload_error });
         }
-        // One that the controller has not heard lately may have been replaced.
+        // A leader whose lease has expired may have been replaced.
         if !partition.is_leader() || !self.membership.may_lead(now) {
             return Err(PartitionUnavailable::NotLeader.into());
         }
@@ -275,7 +277,7 @@ impl ReplicaManager {
         partition.check_min_isr(acks)
     }
 
-    /// Ends poll rounds for ever.
+    /// Writes the pending partitions at the end of each poll round. Never returns.
     pub(crate) async fn run_writer(self: Rc<Self>) {
         loop {
             self.writes_due.notified().await;
@@ -326,7 +328,7 @@ impl ReplicaManager {
         }
     }
 
-    /// Has the flusher look at a partition.
+    /// Queues a partition for the periodic flush.
     fn queue_for_flush(&self, partition: &PartitionRef) {
         let was_queued = partition.borrow_mut().set_flush_listed(true);
         if !was_queued {
@@ -334,7 +336,7 @@ impl ReplicaManager {
         }
     }
 
-    /// Keeps the newest data of all partitions within the shard's budget: the longest tails give first.
+    /// Keeps the tail caches within the shard's budget, by trimming the longest ones.
     pub(crate) fn trim_tails(&self) {
         let budget = self.logs.tail_budget;
         if self.tail_bytes.get() <= budget {
@@ -346,7 +348,7 @@ impl ReplicaManager {
             .map(|partition| (partition.borrow().tail_bytes(), partition))
             .filter(|(bytes, _)| *bytes > 0)
             .collect();
-        // An equal share each, with room to grow before the next trim.
+        // An equal share each, with headroom to grow before the next trim.
         let share = budget / tails.len().max(1) * 3 / 4;
         let mut total = 0;
         for (bytes, partition) in tails {
@@ -356,13 +358,13 @@ impl ReplicaManager {
         self.tail_bytes.set(total);
     }
 
-    /// Bounds what a power loss can take from topics that do not wait for the disk.
+    /// Flushes periodically, which bounds what `replicated` topics can lose in a power failure.
     pub(crate) async fn run_periodic_flush(self: Rc<Self>) {
         loop {
             let interval = self.node.state().settings.broker.flush_interval_ms;
             self.node.world.clock.sleep(Duration::from_millis(interval.unsigned_abs())).await;
             let due = std::mem::take(&mut *self.unflushed.borrow_mut());
-            // A job that runs knows nothing of what was written since it began: those are next.
+            // A running flush does not cover later writes, so those partitions stay queued.
             let (busy, due): (Vec<_>, Vec<_>) =
                 due.into_iter().partition(|partition| partition.borrow().is_flushing());
             self.unflushed.borrow_mut().extend(busy);
@@ -373,7 +375,7 @@ impl ReplicaManager {
         }
     }
 
-    /// Drops what retention says, forgets silent producers, closes idle files.
+    /// Periodically applies retention, expires idle producers and closes idle files.
     pub(crate) async fn run_housekeeping(self: Rc<Self>) {
         const CHECK_INTERVAL: Duration = Duration::from_secs(30);
         let mut next_retention_at = self.now().tick;
@@ -399,10 +401,10 @@ impl ReplicaManager {
         }
     }
 
-    /// Lets go of what need not be on this disk any more.
+    /// Expires producers and deletes the local segments that retention allows.
     fn apply_retention(self: &Rc<Self>, partition: &PartitionRef, now: Now) {
         let removal = partition.borrow_mut().apply_retention(now);
-        // Where all were due, what was known of producers has yet to be written.
+        // If all segments expired, the producer snapshot still has to be flushed.
         if removal.is_some() || partition.borrow().has_unwritten_snapshots() {
             self.queue_for_flush(partition);
         }

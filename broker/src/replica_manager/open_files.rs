@@ -1,7 +1,7 @@
 //! Keeps the files of active segments within the process's open-file limit.
 //!
-//! A file with unflushed data stays open, because only its holder is sure to hear of a write error. At the limit, the
-//! shard therefore flushes early and closes files as they become clean.
+//! A file with unflushed data stays open, because only an open descriptor is sure to report a write
+//! error. At the limit, the shard therefore flushes early and closes files as they become clean.
 
 use std::cell::RefCell;
 use std::rc::Rc;

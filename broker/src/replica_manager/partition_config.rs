@@ -14,23 +14,23 @@ use crate::log_config::log_config;
 use crate::metadata::State;
 use crate::partition::Settings;
 
-/// Internal topics go to the bucket as well, whenever there is one: with the topics, groups get back what they had read
-/// a minute ago.
+/// Default settings that tier the internal topics whenever there is a bucket, so that a restore
+/// recovers group offsets that are about a minute old.
 const INTERNAL_TIERING: [(&str, &str); 2] =
     [("remote.storage.enable", "true"), ("klamm.remote.copy.max.lag.ms", "60000")];
 
-/// The settings of the topic that was asked about last, in one and the same state: it may have thousands of partitions,
-/// which are asked about one after the other.
+/// The resolved configuration of the most recently requested topic, valid for one metadata state. A
+/// topic may have thousands of partitions, which are resolved consecutively.
 #[derive(Default)]
 pub(crate) struct TopicConfigCache(Option<(TopicId, TopicConfig)>);
 
 impl ReplicaManager {
-    /// What a partition obeys; `None` if there is none of that id on this broker.
+    /// Returns a partition's settings, or `None` if it has no replica on this broker.
     pub(crate) fn partition_settings(&self, state: &State, id: PartitionId) -> Option<Settings> {
         self.partition_settings_cached(state, id, &mut TopicConfigCache::default())
     }
 
-    /// The same for one of many.
+    /// Like [`Self::partition_settings`], but reuses the topic's configuration across calls.
     pub(crate) fn partition_settings_cached(
         &self,
         state: &State,
@@ -67,7 +67,7 @@ impl ReplicaManager {
             delete_delay: Duration::from_millis(topic_config.file_delete_delay_ms.unsigned_abs()),
             tier: topic.manifest_pointers.get(&id.index).copied(),
             copy_lag_max_ms: topic_config.remote_copy_max_lag_ms,
-            // Both, so that settings that could not be read are no order to remove anything.
+            // Require both, so that unreadable settings never cause a deletion.
             delete_remote_data: !topic_config.remote_storage_enable
                 && topic_config.remote_log_delete_on_disable,
             is_read_only: state.image.is_read_only_copy(),
@@ -93,7 +93,8 @@ fn resolve_topic_config(state: &State, topic: &Topic) -> TopicConfig {
             overrides.entry(key.to_owned()).or_insert_with(|| value.to_owned());
         }
     }
-    // Overrides were checked when they were set; a newer version may have taken one that this one does not.
+    // Overrides were validated when they were set, but a newer version may have accepted one that
+    // this version rejects.
     state.settings.topic(&overrides).unwrap_or_else(|error| {
         tracing::error!(topic = %topic.name, %error, "ignoring an invalid topic setting");
         state.settings.topic_lenient(&overrides)

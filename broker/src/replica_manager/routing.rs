@@ -15,8 +15,10 @@ use crate::partition::{Acks, AppendOutcome};
 use crate::router::Router;
 
 impl ReplicaManager {
-    /// Runs `work` on the shard that owns `partition`: in place if that is this one, else as a job.
-    /// `None` if the broker is stopping.
+    /// Runs `work` on the shard that owns `partition`: inline if that is this shard, otherwise as a
+    /// job.
+    ///
+    /// Returns `None` if the broker is stopping.
     pub(crate) async fn on_owner<R: Send + 'static>(
         self: &Rc<Self>,
         partition: PartitionId,
@@ -86,7 +88,7 @@ impl LocalShards for Router<ReplicaManager> {
 }
 
 impl LocalSizes for Router<ReplicaManager> {
-    /// Bytes of all open partitions.
+    /// Returns the size in bytes of every open partition.
     async fn partition_sizes(&self) -> BTreeMap<PartitionId, u64> {
         let mut sizes = BTreeMap::new();
         for index in 0..self.len() {
@@ -95,7 +97,7 @@ impl LocalSizes for Router<ReplicaManager> {
                 let sizes = open.iter().map(|it| (it.borrow().id(), it.borrow().size_bytes()));
                 sizes.collect::<Vec<_>>()
             });
-            // A shard that has ended has no partitions.
+            // A stopped shard has no partitions.
             sizes.extend(shard_sizes.await.unwrap_or_default());
         }
         sizes

@@ -9,11 +9,11 @@ use engine::replication::throttle::Throttle;
 use crate::metrics::Counter;
 use crate::node::Node;
 
-/// Both directions.
+/// The leader and follower replication quotas.
 pub(crate) struct Throttles {
-    /// What this broker sends.
+    /// Limits the bytes that this broker sends as a leader.
     pub(crate) leader: ReplicationQuota,
-    /// What it copies.
+    /// Limits the bytes that this broker fetches as a follower.
     pub(crate) follower: ReplicationQuota,
 }
 
@@ -26,7 +26,7 @@ impl Default for Throttles {
     }
 }
 
-/// One direction.
+/// The replication quota for one direction.
 pub(crate) struct ReplicationQuota {
     rate: fn(&BrokerConfig) -> Option<i64>,
     throttle: Mutex<Throttle>,
@@ -38,7 +38,7 @@ impl ReplicationQuota {
         Self { rate, throttle: Mutex::default(), total_bytes: Counter::default() }
     }
 
-    /// How many bytes may be copied now; or when to look again.
+    /// Returns the bytes that may be replicated now, or else the time at which to retry.
     pub(crate) fn available(&self, node: &Node) -> Result<u64, Duration> {
         match self.rate(node) {
             Some(rate) => self.throttle().available(rate, node.now()),
@@ -46,7 +46,7 @@ impl ReplicationQuota {
         }
     }
 
-    /// So many were.
+    /// Charges `bytes` of replicated data to the quota.
     pub(crate) fn record(&self, node: &Node, bytes: usize) {
         if let Some(rate) = self.rate(node) {
             self.throttle().record(bytes as u64, rate, node.now());
@@ -54,7 +54,7 @@ impl ReplicationQuota {
         }
     }
 
-    /// How many bytes were copied under it, since the start.
+    /// Returns the bytes that were replicated under this quota since startup.
     pub(crate) fn total_bytes(&self) -> u64 {
         self.total_bytes.get()
     }
@@ -64,7 +64,7 @@ impl ReplicationQuota {
     }
 
     fn throttle(&self) -> MutexGuard<'_, Throttle> {
-        // Whoever panicked in between left a count that is as good as before.
+        // Poisoning is harmless: a panic leaves the counter valid.
         self.throttle.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

@@ -14,10 +14,10 @@ use super::{ReplicaManager, WRITES_PER_YIELD};
 use crate::log_manager::strays;
 use crate::partition::{PartitionRef, wait_for_jobs};
 
-/// Pause before checkpoints that could not be written are written again.
+/// The delay before retrying a failed checkpoint write.
 const CHECKPOINT_RETRY_BACKOFF: Duration = Duration::from_secs(1);
 
-/// Has the logs that are due cut. Others are copied meanwhile.
+/// Runs the pending truncations in the background, while other partitions keep replicating.
 pub(crate) fn truncate_logs(replicas: &Rc<ReplicaManager>, partitions: Vec<PartitionRef>) {
     if !partitions.is_empty() {
         let replicas = Rc::clone(replicas);
@@ -25,9 +25,11 @@ pub(crate) fn truncate_logs(replicas: &Rc<ReplicaManager>, partitions: Vec<Parti
     }
 }
 
-/// Cuts logs, once the checkpoints claim nothing of what goes: a recovery point beyond its end would make a log that was
-/// killed after its cut look damaged. After most changes of leaders they do not; else one write lowers what they say of
-/// all of them. Where logs begin anew is written after it.
+/// Truncates logs once no checkpoint refers to the removed range. After a crash, a recovery point
+/// beyond the log end would look like corruption.
+///
+/// After most leader changes the checkpoints already allow the truncation. Otherwise one write
+/// lowers them for all of these logs. The new start offsets of reset logs are written afterwards.
 pub(crate) async fn run_truncations(replicas: &Rc<ReplicaManager>, partitions: &[PartitionRef]) {
     let mut planned = Vec::new();
     for partition in partitions {
@@ -43,7 +45,8 @@ pub(crate) async fn run_truncations(replicas: &Rc<ReplicaManager>, partitions: &
     let mut yielder = PeriodicYield::every(WRITES_PER_YIELD);
     let mut restarted = Vec::new();
     for (partition, plan) in planned {
-        // A flush would write down what is cut, a removal meet files of a log that begins anew.
+        // A running flush would record truncated offsets, and a removal could delete files of a
+        // reset log.
         wait_for_jobs(partition).await;
         truncate(replicas, partition, plan).await;
         if let Some(reason) = partition.borrow().failure() {
@@ -101,11 +104,12 @@ async fn truncate(replicas: &Rc<ReplicaManager>, partition: &PartitionRef, plan:
         let logs = Arc::clone(logs);
         spawn_local(async move { strays::delete_expired(&logs).await });
     }
-    // Flushes were skipped meanwhile.
+    // Flushes were skipped during the truncation.
     replicas.queue_for_flush(partition);
 }
 
-/// Whether the checkpoint files allow for the cuts as they are. Who writes them from now on knows of these.
+/// Whether the current checkpoint files allow all of these truncations. Any later write accounts
+/// for them.
 async fn checkpoints_allow_truncation(
     replicas: &ReplicaManager,
     planned: &[(&PartitionRef, Truncation)],

@@ -1,18 +1,18 @@
-//! Replaces damaged logs by the healthy ones of other replicas.
+//! Replaces corrupt logs by replicating them again from healthy replicas.
 //!
-//! ```text
-//! a read meets a damaged batch ──┬► Partition::found_damage ─┐
-//! a log claims an epoch to come ─┘                           │
-//! a start finds a damaged log ───────────────────────────────┴► AlterPartition: nobody, for this log
-//!                                                                               │ others have the records
-//!                                   copied again ◄── cut, or set aside ◄────────┘
-//! ```
+//! 1. A read finds a corrupt batch, a log contains a future leader epoch, or startup finds a
+//!    corrupt log.
+//! 2. The broker resigns from the partition, by sending an AlterPartition with an empty ISR.
+//! 3. If other replicas have the records, the log is truncated or moved aside, and fetched again.
 //!
-//! First the controller takes away its standing, from a leader once it knows who leads in its place: who must not lead,
-//! and counts for no watermark, may lose records. Where nobody else has any the log stays as it is; what is not damaged is still served.
+//! Resigning comes first, because only a replica that cannot be elected and does not count toward
+//! the high watermark may lose records. A leader resigns once the controller knows its successor.
+//! If no other replica has any records, the log is left unchanged and its intact parts are still
+//! served.
 //!
-//! Of a log that cannot even be opened nothing is: it gives up its standing all the same, so that nobody leads, which is
-//! counted, and a person can choose another replica. Until one leads it stays as it is, too (`replica_manager/apply_metadata.rs`).
+//! A log that cannot be opened serves nothing. Its replica resigns regardless, so that the
+//! partition shows up as leaderless and an administrator can elect another replica. The log is left
+//! unchanged until there is a leader (`replica_manager/apply_metadata.rs`).
 
 use std::rc::Rc;
 use std::time::Duration;
@@ -29,21 +29,22 @@ use crate::partition::PartitionRef;
 use crate::replica_manager::{LogDamage, ReplicaManager, truncate_logs};
 use crate::router::Router;
 
-/// Pause before the controller is asked again, and between two looks at what has come of it.
+/// The delay before a retry, and between checks of the result.
 const RETRY_BACKOFF: Duration = Duration::from_millis(200);
-/// How long the controller may take.
+/// The timeout of a request to the controller.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// What the controller is told of a damaged log.
+/// A corrupt log, as it is reported to the controller.
 struct CorruptReplica {
     id: PartitionId,
-    /// This broker knows who leads in this epoch.
+    /// The latest leader epoch that this broker knows.
     leader_epoch: LeaderEpoch,
     damage: LogDamage,
 }
 
 impl CorruptReplica {
-    /// One that is not open. `None` if the controller does not count on it, or nobody else could have the records.
+    /// Describes a log that is not open. Returns `None` if the controller does not rely on this
+    /// replica, or if it is the only replica and is not merely shortened.
     fn for_unopened(
         state: &State,
         broker_id: BrokerId,
@@ -58,8 +59,8 @@ impl CorruptReplica {
     }
 }
 
-/// Has the controller take away this broker's standing in partitions. `false` if it has to be asked again; what came of it
-/// is told by the metadata.
+/// Asks the controller to stop relying on these replicas. Returns `false` if the request must be
+/// retried. The outcome arrives through the metadata.
 async fn resign(
     lifecycle: &BrokerLifecycle,
     channel: &ControllerChannel,
@@ -93,15 +94,15 @@ async fn resign(
     }
 }
 
-/// Whether this broker or the controller has yet to hear who leads a partition.
+/// Whether this broker or the controller has an outdated view of a partition's leader.
 fn is_outdated(response: &AlterPartitionResponse) -> bool {
     let outdated = [ErrorCode::FencedLeaderEpoch, ErrorCode::NotController].map(ErrorCode::number);
     let mut partitions = response.topics.iter().flat_map(|topic| &topic.partitions);
     partitions.any(|data| outdated.contains(&data.error_code))
 }
 
-/// At the start, before this broker may lead: logs that could not be opened, or lost an end that they should
-/// have, have no standing.
+/// Resigns from the logs that could not be opened or are shorter than they should be. Runs at
+/// startup, before this broker may lead.
 pub(crate) async fn resign_at_startup(
     lifecycle: &BrokerLifecycle,
     router: &Router<ReplicaManager>,
@@ -130,8 +131,8 @@ pub(crate) async fn resign_at_startup(
     }
 }
 
-/// Replaces what reads have found damaged, for ever; and gives up what cannot be opened and got a standing all the same, for
-/// somebody has chosen it.
+/// Replaces logs that reads have found corrupt. Also resigns from logs that cannot be opened but
+/// were elected anyway by an administrator. Runs forever.
 pub(crate) async fn replace_corrupt_replicas(
     replicas: Rc<ReplicaManager>,
     channel: ControllerChannel,

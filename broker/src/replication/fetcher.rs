@@ -1,4 +1,4 @@
-//! The loop of one fetcher: ask the leader, append what it sends, ask again.
+//! The loop of one replica fetcher: send a Fetch to the leader, append the response, and repeat.
 
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
@@ -20,42 +20,44 @@ use crate::peer::Purpose;
 use crate::replica_manager::{ReplicaManager, WRITES_PER_YIELD, truncate_logs, write_checkpoints};
 use crate::tier::{RemoteLogManager, reset_to_remote_end};
 
-/// A leader that takes so much longer than it was told to wait is gone, or cut off.
+/// A leader that exceeds the requested wait time by this much is considered down or unreachable.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(2);
-/// So much is asked for over any link.
+/// The lower bound of the adaptive response size limit.
 const RESPONSE_BYTES_MIN: i32 = 64 << 10;
-/// Pauses after a failure: doubled each time, up to the longest.
+/// The delay after a failure. It doubles each time, up to the maximum.
 const BACKOFF_MIN: Duration = Duration::from_millis(20);
 const BACKOFF_MAX: Duration = Duration::from_secs(1);
 /// How long an interrupted Fetch may take before its connection is replaced. Older leaders ignore the interruption.
 const INTERRUPT_TIMEOUT: Duration = Duration::from_millis(100);
 
-/// Copies the partitions of one fetcher.
+/// Replicates a set of partitions from one leader.
 pub(super) struct Fetcher {
     key: FetcherKey,
     replicas: Weak<ReplicaManager>,
     remote_log: Rc<RemoteLogManager>,
     partitions: RefCell<BTreeMap<PartitionId, PartitionRef>>,
-    /// Those of which other things may be wanted than the leader was told: thousands are idle, and cost
-    /// nothing.
+    /// The partitions whose fetch parameters may differ from those in the session. Idle partitions,
+    /// of which there may be thousands, cost nothing.
     dirty: RefCell<BTreeSet<PartitionId>>,
-    /// Those of which no records are asked for now, and will be: at a monotonic time, if it is known.
+    /// The partitions that are temporarily not fetched, with the monotonic time at which they
+    /// resume, if known.
     paused: RefCell<BTreeMap<PartitionId, Option<Duration>>>,
-    /// Counts changes of `followed`.
+    /// Counts the changes that interrupt a Fetch in flight.
     generation: Cell<u64>,
-    /// How many bytes come in time, as far as is known.
+    /// The adaptive limit on the size of a response, so that it arrives within the timeout.
     response_bytes_max: Cell<i32>,
-    /// `followed` or `touched` has changed.
+    /// Signals a change of `partitions` or `dirty`.
     changed: tokio::sync::Notify,
     stopped: Cell<bool>,
 }
 
-/// Why a connection is not used on.
+/// The reason why a connection is abandoned.
 enum Disconnect {
-    /// Other partitions are to be copied: the leader may keep a Fetch that names the old ones for long.
+    /// The partitions have changed and the leader may hold the old Fetch for long, or the
+    /// connection is expiring or no longer needed.
     Reconnect,
     Failed(client::Error),
-    /// The leader's address is not known, or the broker stops.
+    /// The leader's address is unknown.
     NoAddress,
 }
 
@@ -63,8 +65,9 @@ fn max_wait(request: &FetchRequest) -> Duration {
     Duration::from_millis(u64::from(request.max_wait_ms.unsigned_abs()))
 }
 
-/// How many bytes to ask for after so many: half as many if no answer came in time, more if one was that large and came
-/// early. Over a slow link, or one that many share, an answer as large as is allowed would never be there in time.
+/// Returns the next response size limit: half after a timeout, and double after a large response
+/// that arrived quickly. On a slow or shared link, a response of the configured maximum size would
+/// never arrive in time.
 fn next_response_limit(limit: i32, response: Option<(usize, Duration)>) -> i32 {
     let is_full = |bytes: usize| i32::try_from(bytes).map_or(true, |bytes| bytes >= limit / 2);
     let next = match response {
@@ -114,13 +117,14 @@ impl Fetcher {
         self.refetch(id);
     }
 
-    /// Does not wait for the answer to a Fetch that the leader may keep for long.
+    /// Marks a partition dirty and interrupts the Fetch in flight, which the leader may hold for
+    /// long.
     pub(super) fn refetch(&self, id: PartitionId) {
         self.mark_dirty(id);
         self.bump_generation();
     }
 
-    /// The partition may have another leader epoch.
+    /// Marks a partition whose fetch parameters, such as its leader epoch, may have changed.
     pub(super) fn mark_dirty(&self, id: PartitionId) {
         self.dirty.borrow_mut().insert(id);
         self.changed.notify_one();
@@ -161,7 +165,7 @@ impl Fetcher {
         }
     }
 
-    /// Copies over one connection until it has to be left.
+    /// Fetches over one connection until it must be abandoned.
     async fn fetch_on_connection(
         &self,
         replicas: &Rc<ReplicaManager>,
@@ -183,10 +187,11 @@ impl Fetcher {
                 return Disconnect::Reconnect;
             }
             self.flush_before_fetch(replicas, session.is_new()).await;
-            // What was added or taken until now is told by this Fetch.
+            // This Fetch covers all partitions that were added or removed so far.
             let generation = self.generation.get();
             let Some(request) = self.build_request(replicas, &mut session) else {
-                // Each partition was refused or is throttled for a while, waits to be cut, or there is no room for it.
+                // Every partition is backing off, throttled, awaiting truncation or out of disk
+                // space.
                 self.wait_for_work(replicas).await;
                 continue;
             };
@@ -239,7 +244,7 @@ impl Fetcher {
         }
     }
 
-    /// Completes when something may be wanted again.
+    /// Waits until a partition changes or a paused one resumes.
     async fn wait_for_work(&self, replicas: &ReplicaManager) {
         let next_resume = self.resumes_at();
         let resumed = async {
@@ -255,12 +260,12 @@ impl Fetcher {
         }
     }
 
-    /// When the first of those that are paused is asked for again.
+    /// Returns when the first paused partition resumes.
     fn resumes_at(&self) -> Option<Duration> {
         self.paused.borrow().values().flatten().min().copied()
     }
 
-    /// `None` while nothing can be asked for.
+    /// Builds the next Fetch, or returns `None` if there is nothing to fetch.
     fn build_request(
         &self,
         replicas: &ReplicaManager,
@@ -272,9 +277,10 @@ impl Fetcher {
         if !session.has_partitions_after(&params) {
             return None;
         }
-        // Not before the leader is told: what has left this fetcher it would go on to send, and to count at its old offset.
+        // Clear this only when a request is sent. Otherwise the leader would keep sending removed
+        // partitions, and count them at their old offsets.
         self.dirty.borrow_mut().clear();
-        // Those that are paused are asked for again in time.
+        // Limit the wait, so that paused partitions resume on time.
         let max_wait_ms = match self.resumes_at() {
             None => broker.replica_fetch_wait_max_ms,
             Some(at) => {
@@ -302,7 +308,8 @@ impl Fetcher {
         })
     }
 
-    /// Of which partitions the wish may have changed: all, if the leader knows nothing.
+    /// Returns the partitions whose fetch parameters may have changed, or all of them for a full
+    /// fetch.
     fn candidates(&self, is_full_fetch: bool) -> BTreeSet<PartitionId> {
         if is_full_fetch {
             return self.partitions.borrow().keys().copied().collect();
@@ -311,7 +318,8 @@ impl Fetcher {
         dirty.iter().chain(paused.keys()).copied().collect()
     }
 
-    /// Completes when all is on disk that must be before it may be asked for what follows.
+    /// Flushes the partitions whose records must be on disk before the next Fetch acknowledges
+    /// them.
     async fn flush_before_fetch(&self, replicas: &ReplicaManager, is_full_fetch: bool) {
         if self.key.flush_policy == FlushPolicy::NoFlush {
             return;
@@ -328,25 +336,28 @@ impl Fetcher {
         }
     }
 
-    /// What is wanted of the partitions where that may have changed; of all, if the leader knows nothing.
+    /// Returns the fetch parameters of each candidate partition, with `None` for those that should
+    /// not be fetched.
     fn fetch_params(
         &self,
         replicas: &ReplicaManager,
         is_full_fetch: bool,
     ) -> BTreeMap<PartitionId, Option<PartitionFetch>> {
         let (now, is_low_on_space) = (replicas.node.now(), replicas.is_low_on_space());
-        // For 0 bytes nothing is copied. A leader sends one batch however little is asked for (KIP-74).
+        // A limit of 0 would replicate nothing. With any positive limit, the leader sends at least
+        // one batch (KIP-74).
         let max_bytes = replicas.node.state().settings.broker.replica_fetch_max_bytes.max(1);
         let candidates = self.candidates(is_full_fetch);
         let partitions = self.partitions.borrow();
         let mut paused = self.paused.borrow_mut();
         let previously_paused = std::mem::take(&mut *paused);
         let next = |id: PartitionId| {
-            // One that is not followed any more is to be forgotten.
+            // A partition that is no longer assigned is removed from the session.
             let Some(partition) = partitions.get(&id) else { return (id, None) };
             let mut partition = partition.borrow_mut();
             if is_low_on_space && !is_internal(&partition.name().topic) {
-                // Now and then it is asked for without records: that the leader's log begins later by now may make room.
+                // Periodically fetch zero bytes, because a higher log start on the leader may free
+                // space.
                 let probe_at =
                     previously_paused.get(&id).copied().flatten().filter(|at| *at > now.tick);
                 let next = if probe_at.is_none() { partition.next_fetch(now, 0) } else { None };
@@ -361,7 +372,7 @@ impl Fetcher {
                 Some(Ok(bytes)) => {
                     Ok(i32::try_from(bytes).map_or(max_bytes, |it| it.min(max_bytes)))
                 }
-                // Somebody may raise the rate before.
+                // Check again soon, because the rate may be raised.
                 Some(Err(at)) => Err(at.min(now.after(BACKOFF_MAX))),
             };
             let (next, resumes_at) = match max_bytes {
@@ -378,7 +389,7 @@ impl Fetcher {
         candidates.into_iter().map(next).collect()
     }
 
-    /// Appends what came, partition by partition.
+    /// Appends the records of a response, partition by partition.
     async fn process_response(
         &self,
         replicas: &Rc<ReplicaManager>,
@@ -431,7 +442,8 @@ impl Fetcher {
         }
         replicas.trim_tails();
         if start_advanced {
-            // The next Fetch vouches for it: what was deleted must not come back with a restart.
+            // The next Fetch reports the new log start, so checkpoint it first: deleted records
+            // must not reappear after a restart.
             write_checkpoints(replicas).await;
         }
         truncate_logs(replicas, to_truncate);

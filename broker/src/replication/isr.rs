@@ -1,7 +1,7 @@
-//! Proposes to the controller who is in sync, for the partitions that this shard leads.
+//! Proposes ISR changes to the controller, for the partitions that this shard leads.
 //!
-//! Who should be is decided by [`engine::replication::leader`]; the controller compares and sets, and the
-//! metadata log tells everybody, also us, what became of it.
+//! [`engine::replication::leader`] decides what to propose. The controller applies it with a
+//! compare-and-set, and every broker, including this one, learns the result from the metadata log.
 
 use std::collections::BTreeMap;
 use std::rc::Rc;
@@ -18,25 +18,27 @@ use crate::ids::PartitionId;
 use crate::partition::PartitionRef;
 use crate::replica_manager::ReplicaManager;
 
-/// How often partitions are looked at.
+/// How often the partitions are checked.
 const INTERVAL: Duration = Duration::from_millis(50);
-/// Where that takes long, for there are thousands, the pause is so many times as long.
+/// With thousands of partitions, the interval is this many times the duration of a check.
 const INTERVAL_FACTOR: u32 = 50;
-/// But no longer than this: a process that was stopped meanwhile seems to have taken minutes.
+/// The maximum interval. A check can appear to take minutes if the process was suspended during it.
 const INTERVAL_MAX: Duration = Duration::from_millis(500);
-/// How long the controller may take.
+/// The timeout of a request to the controller.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
-/// Partitions of one request. The controller decides on all of them at once, and may take no longer than its lease.
+/// The maximum number of partitions in one request. The controller decides them all at once, which
+/// must not take longer than its lease.
 const PARTITIONS_MAX: usize = 10_000;
-/// So many partitions are looked at before the shard does something else.
+/// How many partitions are checked before yielding.
 const PARTITIONS_PER_YIELD: usize = 64;
 
-/// Changes to propose.
+/// The ISR changes to propose.
 type Proposals = Vec<(PartitionId, IsrProposal)>;
 
-/// For ever.
+/// Checks the partitions and proposes ISR changes. Runs forever.
 pub(crate) async fn run_isr_updates(replicas: Rc<ReplicaManager>, channel: ControllerChannel) {
-    // A connection of its own: answers come in order, and a client's request that is passed on may take long.
+    // The channel is dedicated to this task, because responses arrive in order and a forwarded
+    // client request may be slow.
     let clock = Arc::clone(&replicas.node.world.clock);
     let mut delay = INTERVAL;
     loop {
@@ -46,13 +48,14 @@ pub(crate) async fn run_isr_updates(replicas: Rc<ReplicaManager>, channel: Contr
         let Some(request) = request else { continue };
         let proposed = partition_ids(&request);
         if proposed.len() >= PARTITIONS_MAX {
-            // The next ones have waited already.
+            // More proposals are already waiting.
             delay = Duration::ZERO;
         }
         match channel.send(request, REQUEST_TIMEOUT).await {
             Ok(response) => handle_response(&replicas, &proposed, &response),
             Err(error) => {
-                // Whether it was done is told by the metadata log; until then both sets count.
+                // The metadata log will show the outcome. Until then, the members of both the old
+                // and the new ISR count.
                 tracing::debug!(%error, "ISR update failed");
                 for id in proposed {
                     with_partition(&replicas, id, crate::partition::Partition::on_proposal_unknown);
@@ -66,19 +69,20 @@ fn delay_after(elapsed: Duration) -> Duration {
     elapsed.saturating_mul(INTERVAL_FACTOR).clamp(INTERVAL, INTERVAL_MAX)
 }
 
-/// What there is to propose, if anything, and how long it took to find that out.
+/// Returns the request with the due proposals, if any, and the time spent collecting them.
 async fn collect_proposals(
     replicas: &Rc<ReplicaManager>,
 ) -> (Option<AlterPartitionRequest>, Duration) {
     let clock = &replicas.node.world.clock;
-    // Should the broker register anew meanwhile, what was found before is refused.
+    // Read the epoch first, so that the controller rejects these proposals if the broker registers
+    // again meanwhile.
     let broker_epoch = replicas.membership.epoch();
     let (mut proposals, mut elapsed) = (Proposals::new(), Duration::ZERO);
     let mut yielder = PeriodicYield::every(1);
     for partitions in replicas.open_partitions().chunks(PARTITIONS_PER_YIELD) {
         let started_at = clock.tick();
         check_partitions(replicas, partitions, &mut proposals);
-        // What the others do in their turn does not count.
+        // Exclude the time that other tasks run while this one yields.
         elapsed += clock.tick().saturating_sub(started_at);
         yielder.step().await;
     }
@@ -91,7 +95,8 @@ async fn collect_proposals(
     (request, elapsed)
 }
 
-/// One that was given away since they were listed proposes nothing.
+/// Adds the proposals of these partitions. A partition that was removed since it was listed
+/// proposes nothing.
 fn check_partitions(
     replicas: &Rc<ReplicaManager>,
     partitions: &[PartitionRef],
@@ -111,8 +116,8 @@ fn check_partitions(
     add(proposals, due);
 }
 
-/// Adds as many proposals as the request takes. The others are not even made: a partition waits for the answer to what it
-/// has proposed, and makes no other.
+/// Adds as many proposals as fit into the request. The iterator is lazy so that the rest are never
+/// created: a partition waits for the response to its proposal before it makes another.
 fn add(proposals: &mut Proposals, due: impl Iterator<Item = (PartitionId, IsrProposal)>) {
     let capacity = PARTITIONS_MAX - proposals.len();
     proposals.extend(due.take(capacity));
@@ -180,10 +185,11 @@ fn handle_response(
     }
 }
 
-/// Whether a proposal that was answered like this is taken; none if that is not known.
+/// Whether a proposal with this response code was accepted, or `None` if that is unknown.
 fn is_accepted(code: Option<ErrorCode>) -> Option<bool> {
     match code? {
-        // It was taken, and somebody else leads: who joined by it counts until the metadata say so here too.
+        // `NEW_LEADER_ELECTED` means accepted, with a different leader. Added replicas keep
+        // counting until this broker's metadata shows the change.
         ErrorCode::None | ErrorCode::NewLeaderElected => Some(true),
         ErrorCode::UnknownTopicId
         | ErrorCode::UnknownTopicOrPartition
@@ -201,7 +207,7 @@ fn with_partition(
     id: PartitionId,
     action: impl FnOnce(&mut crate::partition::Partition),
 ) {
-    // A partition that is gone has no in-sync replicas either.
+    // A removed partition has no ISR to update.
     if let Ok(partition) = replicas.partition(id) {
         action(&mut partition.borrow_mut());
     }

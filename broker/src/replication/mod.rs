@@ -24,7 +24,7 @@ use crate::tier::RemoteLogManager;
 pub(crate) use corrupt_replicas::{replace_corrupt_replicas, resign_at_startup};
 pub(crate) use isr::run_isr_updates;
 
-/// What one shard copies from whom.
+/// The replica fetchers of one shard, and the partitions assigned to them.
 pub(crate) struct FetcherManager {
     replicas: Rc<ReplicaManager>,
     remote_log: Rc<RemoteLogManager>,
@@ -37,11 +37,11 @@ impl FetcherManager {
         Self { replicas, remote_log, keys: RefCell::default(), fetchers: RefCell::default() }
     }
 
-    /// From now on the partition is copied in this fetcher, or not at all.
+    /// Assigns a partition to the fetcher for `key`, or stops fetching it.
     pub(crate) fn assign(&self, partition: &PartitionRef, key: Option<FetcherKey>) {
         let id = partition.borrow().id();
         if partition.borrow().needs_refetch() {
-            // A new role may have shown it.
+            // The role change may have revealed the corruption.
             self.replicas.corruption_found.notify_one();
         }
         let previous = match key {
@@ -65,14 +65,14 @@ impl FetcherManager {
         }
     }
 
-    /// Something else may be wanted of the partition.
+    /// Marks a partition whose fetch parameters may have changed.
     fn mark_dirty(&self, id: PartitionId) {
         if let Some(fetcher) = self.fetcher_for(id) {
             fetcher.mark_dirty(id);
         }
     }
 
-    /// The log was cut: what follows is wanted now, whatever else the leader is asked.
+    /// Fetches a truncated partition immediately, interrupting any Fetch in flight.
     pub(crate) fn refetch(&self, id: PartitionId) {
         if let Some(fetcher) = self.fetcher_for(id) {
             fetcher.refetch(id);
@@ -84,7 +84,7 @@ impl FetcherManager {
         self.fetchers.borrow().get(&key).cloned()
     }
 
-    /// Copies nothing more.
+    /// Stops all fetchers.
     pub(crate) fn close(&self) {
         self.keys.borrow_mut().clear();
         for fetcher in self.fetchers.take().into_values() {

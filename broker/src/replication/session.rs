@@ -1,5 +1,5 @@
-//! A fetch session as its client keeps it (KIP-227): the leader is told once what is wanted, then only
-//! what has changed.
+//! The client side of a fetch session (KIP-227). The first request lists all partitions, and later
+//! ones only the changes.
 
 use std::collections::BTreeMap;
 
@@ -9,10 +9,10 @@ use wire::{FetchResponse, Uuid};
 
 use crate::ids::PartitionId;
 
-/// No wish names this offset.
+/// An offset that no fetch uses, so that the partition counts as changed.
 const INVALID_OFFSET: i64 = -1;
 
-/// What the leader knows of our wishes.
+/// The partitions and fetch parameters that the leader has cached for this fetcher.
 #[derive(Default)]
 pub(super) struct FetchSessionClient {
     id: i32,
@@ -20,7 +20,7 @@ pub(super) struct FetchSessionClient {
     partitions: BTreeMap<PartitionId, PartitionFetch>,
 }
 
-/// The session's part of a request.
+/// The session fields of a Fetch request.
 pub(super) struct SessionUpdate {
     pub(super) session_id: i32,
     pub(super) session_epoch: i32,
@@ -29,12 +29,12 @@ pub(super) struct SessionUpdate {
 }
 
 impl FetchSessionClient {
-    /// Whether the leader knows nothing: everything is to be told.
+    /// Whether the leader has no session yet, so that the next request must be a full fetch.
     pub(super) fn is_new(&self) -> bool {
         self.epoch == 0
     }
 
-    /// Whether anything would be wanted if `wishes` were told.
+    /// Whether the session would contain any partition after applying `changes`.
     pub(super) fn has_partitions_after(
         &self,
         changes: &BTreeMap<PartitionId, Option<PartitionFetch>>,
@@ -43,7 +43,8 @@ impl FetchSessionClient {
             || self.partitions.keys().any(|id| !changes.contains_key(id))
     }
 
-    /// What to tell, so that the leader knows these wishes; `None` is one that is not wanted any more.
+    /// Applies `changes` and returns the fields that report them to the leader. `None` removes a
+    /// partition.
     pub(super) fn update(
         &mut self,
         changes: BTreeMap<PartitionId, Option<PartitionFetch>>,
@@ -90,12 +91,13 @@ impl FetchSessionClient {
         SessionUpdate { session_id: self.id, session_epoch: self.epoch, topics, forgotten }
     }
 
-    /// What the leader answers of a partition.
+    /// Returns the parameters with which the leader is serving a partition.
     pub(super) fn params(&self, id: PartitionId) -> Option<&PartitionFetch> {
         self.partitions.get(&id)
     }
 
-    /// Takes note of an answer; an error in it ends the session, and the next request opens another.
+    /// Handles a response. A top-level error ends the session, and the next request creates a new
+    /// one.
     pub(super) fn on_response(&mut self, response: &FetchResponse) {
         if response.error_code != 0 || response.session_id == 0 {
             *self = Self::default();
@@ -103,7 +105,8 @@ impl FetchSessionClient {
         }
         self.id = response.session_id;
         self.epoch = if self.epoch == i32::MAX { 1 } else { self.epoch + 1 };
-        // What failed is told again if it is wanted again, and else forgotten.
+        // Invalidate failed partitions, so that the next request either lists them again or removes
+        // them.
         for topic in &response.responses {
             for partition in topic.partitions.iter().filter(|it| it.error_code != 0) {
                 let id = partition_id(topic.topic_id, partition.partition_index);

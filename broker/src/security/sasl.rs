@@ -24,7 +24,7 @@ pub(crate) enum Sasl {
     Idle,
     /// The client has chosen a mechanism.
     Started(Mechanism),
-    /// The client owes its SCRAM proof.
+    /// The server is waiting for the client's SCRAM proof.
     Challenged(Box<(Challenge, Stored)>),
     /// The connection is of no further use.
     Failed,

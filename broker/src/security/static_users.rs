@@ -6,7 +6,7 @@ use engine::security::SecurityImage;
 use super::Security;
 
 impl Security {
-    /// Says where a name is a static user, if it is one.
+    /// Describes the listeners and mechanisms for which a name is a static user, if any.
     pub(crate) fn describe_static_user(&self, user: &str) -> Option<String> {
         let logins = self.password_logins(user).filter(|it| it.2);
         let logins: Vec<_> =

@@ -30,7 +30,7 @@ const CONNECTIONS_MAX: usize = 64;
 const IDLE_TIMEOUT: Duration = Duration::from_secs(60);
 const HEAD_BYTES_MAX: usize = 64 << 10;
 
-/// Serves until its task ends.
+/// Serves the HTTP endpoints until its task is dropped.
 pub(crate) async fn serve(listener: Box<dyn world::Listener>, exporter: Arc<Exporter>) {
     let (scrape_tx, scrape_rx) = mpsc::channel(1);
     let clock = Arc::clone(&exporter.readiness.node.world.clock);
@@ -41,13 +41,13 @@ pub(crate) async fn serve(listener: Box<dyn world::Listener>, exporter: Arc<Expo
         .route("/security", get(security))
         .route("/metrics", get(move || scrape(scrape_tx)))
         .with_state(Arc::clone(&exporter.readiness));
-    // A task of its own: whatever became of a page, the probes are answered.
+    // Render metrics in a separate task, so that probes are served even if a scrape fails.
     spawn_local(exporter::serve_scrapes(exporter, scrape_rx));
     serve_router(listener, router, &clock).await;
 }
 
-/// Answers probes in the place of a broker that is kept stopped, until its task ends: it is alive, and not ready. Its
-/// page of metrics is empty: without one Prometheus would take the pod for one that is down.
+/// Serves probes for a fenced broker until its task is dropped: live, but not ready. `/metrics` is
+/// an empty page, because Prometheus would otherwise report the pod as down.
 pub(crate) async fn serve_fenced(listener: Box<dyn world::Listener>, clock: &Arc<dyn Clock>) {
     let fenced = "fenced: this broker is kept stopped\n";
     let router = Router::new()
@@ -129,10 +129,10 @@ async fn started(State(readiness): State<Arc<Readiness>>) -> (StatusCode, String
     }
 }
 
-/// Has one task make the page, so that concurrent scrapes do not multiply the work.
+/// Requests the page from a single task, so that concurrent scrapes do not multiply the work.
 async fn scrape(scrape_tx: mpsc::Sender<oneshot::Sender<String>>) -> impl IntoResponse {
     let (reply_tx, page) = oneshot::channel();
-    // If nobody makes pages any more, nobody answers either.
+    // If the rendering task has ended, the reply channel closes and the client gets a 503.
     let _ = scrape_tx.send(reply_tx).await;
     let page = page.await.map_err(|_| StatusCode::SERVICE_UNAVAILABLE);
     page.map(|page| ([(CONTENT_TYPE, collectors::CONTENT_TYPE)], page))

@@ -9,27 +9,27 @@ use crate::data_dir::DataDirError;
 use crate::metadata::CommitError;
 use crate::quorum::OpenQuorumError;
 
-/// Why a broker does not start.
+/// The reason why a broker cannot start.
 #[derive(Debug, thiserror::Error)]
 pub enum StartError {
-    /// The data directory.
+    /// The data directory cannot be used.
     #[error(transparent)]
     DataDir(#[from] DataDirError),
-    /// The metadata log.
+    /// The metadata log cannot be opened, or a disk failed during startup.
     #[error("{0}")]
     Metadata(String),
-    /// The logs.
+    /// The logs cannot be opened.
     #[error("cannot open the logs: {0}")]
     Logs(#[from] OpenError),
-    /// The way to the bucket.
+    /// The bucket cannot be used.
     #[error("cannot use klamm.tier.bucket: {0}")]
     Bucket(BucketError),
     /// A listener cannot be bound.
     #[error("{source}{}", listen_hint(source))]
     Listen {
-        /// Where.
+        /// The address to bind.
         address: String,
-        /// The system's answer.
+        /// The operating system's error.
         source: io::Error,
     },
     /// A setting is invalid on this machine.
@@ -44,16 +44,16 @@ pub enum StartError {
          the host empty, and put the name in advertised.listeners"
     )]
     NotAnAddress(String),
-    /// Each would make its own.
+    /// A quorum of several nodes has no configured cluster ID, so each node would generate its own.
     #[error(
         "klamm.cluster.id is required when controller.quorum.voters lists other nodes; hint: set \
          the same id (22 characters of URL-safe base64) on all nodes"
     )]
     ClusterId,
-    /// The epoch of the registration cannot be kept.
+    /// The broker epoch cannot be stored.
     #[error("cannot persist the broker epoch: {0}")]
     BrokerEpoch(io::Error),
-    /// A shard ended while starting.
+    /// A shard thread exited during startup.
     #[error("a shard thread exited during startup")]
     Shard,
 }

@@ -7,7 +7,7 @@ use world::World;
 
 use super::StartError;
 
-/// Listeners, by name.
+/// The bound listeners, with their names.
 pub(super) type BoundListeners = Vec<(String, Box<dyn world::Listener>)>;
 
 /// Binds all listeners of a broker.
@@ -64,7 +64,7 @@ pub(crate) fn check_controller_is_local(
     Err(ConfigError::UnknownVoters { servers }.into())
 }
 
-/// Binds the listener of probes and metrics, if there is to be one.
+/// Binds the listener for probes and metrics, if one is configured.
 pub(crate) fn bind_http(
     world: &World,
     broker: &BrokerConfig,
@@ -95,8 +95,8 @@ pub(super) fn bind_optional(
     listen.map(Some).map_err(listen_error)
 }
 
-/// What clients are told: the advertised listeners, or the bound ones with their real ports. The first is the
-/// other brokers'.
+/// Returns the listeners to advertise: the configured ones, or the bound ones with their actual
+/// ports. The inter-broker listener comes first.
 pub(crate) fn advertised(
     world: &World,
     broker: &BrokerConfig,
@@ -119,7 +119,7 @@ pub(crate) fn advertised(
     listeners
 }
 
-/// The bound listeners, as clients of this machine reach them.
+/// Returns the addresses at which clients on this machine reach the bound listeners.
 fn local_addresses(bound: &BoundListeners) -> Vec<Listener> {
     bound
         .iter()

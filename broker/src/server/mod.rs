@@ -1,8 +1,9 @@
 //! Builds the broker's components, connects them, and runs startup and shutdown.
 //!
-//! Start: take the data directory, bind the listeners, join the quorum, start the shards, accept: until
-//! the state is known, other voters are answered and nobody else. Then the shards open their logs, and the
-//! broker registers. Stop: accept nothing more, answer what runs, leave the quorum, close the logs cleanly.
+//! Startup locks the data directory, binds the listeners, joins the quorum, starts the shards and
+//! accepts connections. Only other voters are served until the metadata is known. The shards then
+//! open their logs, and the broker registers. Shutdown stops accepting, completes running requests,
+//! leaves the quorum and closes the logs cleanly.
 
 mod admin_http;
 mod authentication;
@@ -37,20 +38,23 @@ use crate::quorum::Leadership;
 use crate::shard::RunningShards;
 use crate::trace::{SPANS_MAX, Span};
 
-/// How often it is looked whether a start has come further: it is rare, and a log of groups takes milliseconds to read.
+/// How often to poll startup progress. It is short because startup is rare and loading a group log
+/// takes milliseconds.
 const STARTUP_POLL_INTERVAL: Duration = Duration::from_millis(1);
-/// How long a data directory is waited for that another process has: for about as long as a pod may take to end whose
-/// place this one takes.
+/// How long to wait for another process to release the data directory. This is about as long as the
+/// previous pod may take to terminate.
 const DATA_DIR_WAIT: Duration = Duration::from_secs(60);
-/// How long a graceful stop waits until the controller has given the broker's leaderships away, and nobody waits for it.
+/// How long a graceful stop waits for the controller to move this broker's leaderships and remove
+/// it from the ISRs.
 const CONTROLLED_SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(10);
-/// How long an election may take; then there is no majority, and nobody whom anything could be handed to.
+/// The maximum duration of an election. After that, the quorum has no majority and leaderships
+/// cannot be moved.
 const ELECTION_MAX: Duration = Duration::from_secs(3);
 
-/// A broker that is to be started.
+/// The entry points for starting a broker.
 pub struct Broker;
 
-/// A broker that may lead. Dropping it ends its tasks without closing its logs: as a crash would.
+/// A started broker. Dropping it ends its tasks without closing its logs, as a crash would.
 pub struct RunningBroker {
     node: Arc<Node>,
     logs: Arc<LogManager>,
@@ -65,12 +69,14 @@ pub struct RunningBroker {
 }
 
 impl Broker {
-    /// Starts a broker that serves. Must be called within a `LocalSet`, whose thread becomes the control thread. Old
-    /// segments of tiered topics go to `bucket`: the same one for all brokers of a cluster, and for no other's.
+    /// Starts a broker and waits until it serves clients. Must be called within a `LocalSet`, whose
+    /// thread becomes the control thread. Tiered topics upload to `bucket`, which must be the same
+    /// for all brokers of a cluster and must not be shared with another cluster.
     ///
     /// # Errors
-    /// When its directory, its settings or its ports cannot be used, also if only another process has them; nothing is
-    /// left running then.
+    ///
+    /// Fails if the data directory, the settings or the ports cannot be used, including when
+    /// another process holds them. Nothing is left running in that case.
     pub fn start(
         world: World,
         settings: Settings,
@@ -86,11 +92,13 @@ impl Broker {
         })
     }
 
-    /// As [`Broker::start`], for who may want it to stop before it serves: from now on it may lead, and others are to hear
-    /// of its end ([`Running::stop`]). Another process that has its data directory is waited for, up to a minute.
+    /// Like [`Broker::start`], but returns before the broker serves, so that the caller can stop it
+    /// early. The broker may already be a leader, so stop it with [`RunningBroker::stop`]. Waits up
+    /// to a minute for another process to release the data directory.
     ///
     /// # Errors
-    /// The same.
+    ///
+    /// Fails for the same reasons as [`Broker::start`].
     pub fn launch(
         world: World,
         settings: Settings,
@@ -105,15 +113,17 @@ impl Broker {
         bucket: Option<Arc<dyn Bucket>>,
         lock_timeout: Duration,
     ) -> LocalFuture<Result<RunningBroker, StartError>> {
-        // The body of an async fn is compiled anew in each program that calls it, and this is the whole broker.
+        // Box the future, because the body of an async fn is compiled again in every program that
+        // calls it, and this one is the whole broker.
         Box::pin(startup::start_broker(world, settings, bucket, lock_timeout))
     }
 
-    /// Stands in for a broker that is kept stopped, for ever: its probes are answered, and nothing else is done. Its
-    /// data directory is not looked at, so that others may.
+    /// Runs forever in place of a broker that an administrator has fenced, and only serves its
+    /// probes. The data directory is not opened, so that other tools can use it.
     ///
     /// # Errors
-    /// When the address of the probes cannot be used.
+    ///
+    /// Fails if the probe address cannot be bound.
     pub fn run_fenced(world: World, settings: Settings) -> LocalFuture<Result<(), StartError>> {
         Box::pin(async move {
             if let Some(http) = bind_http(&world, &settings.broker)? {
@@ -124,7 +134,7 @@ impl Broker {
     }
 }
 
-/// Completes with the reason when the disk has failed, under the logs or under the metadata.
+/// Completes with the reason when the disk fails, for either the logs or the metadata.
 fn failed(logs: &Arc<LogManager>) -> impl Future<Output = String> + use<> {
     let (leaderships, failure) = (logs.node.leaderships(), logs.disk_failure.clone());
     let logs = Arc::downgrade(logs);
@@ -148,15 +158,15 @@ async fn quorum_failed(mut leaderships: watch::Receiver<Leadership>) -> String {
             return format!("this broker stopped participating in the metadata quorum: {reason}");
         }
         if leaderships.changed().await.is_err() {
-            // It is being stopped.
+            // The broker is shutting down.
             return std::future::pending().await;
         }
     }
 }
 
 impl RunningBroker {
-    /// The requests that are slow, fail or are sampled from now on; those for which there is no room are dropped. Only the
-    /// first who asks gets any.
+    /// Subscribes to the spans of slow, failed and sampled requests. Spans are dropped while the
+    /// channel is full. Only the first subscriber receives any.
     pub fn spans(&self) -> mpsc::Receiver<Span> {
         let (collector, spans) = mpsc::channel(SPANS_MAX);
         self.apis.collector.get_or_init(|| collector);
@@ -168,7 +178,7 @@ impl RunningBroker {
         self.apis.log_levels.get_or_init(|| levels);
     }
 
-    /// Completes when clients are served, or the broker's disk has failed.
+    /// Completes when the broker serves clients.
     pub fn wait_until_serving(&self) -> LocalFuture<()> {
         let node = Arc::clone(&self.node);
         Box::pin(async move {
@@ -178,12 +188,12 @@ impl RunningBroker {
         })
     }
 
-    /// Listener names and the addresses that were bound.
+    /// Returns the listener names and their bound addresses.
     pub fn addresses(&self) -> &[(String, SocketAddr)] {
         &self.addresses
     }
 
-    /// Where `/metrics` and the probes are served, if anywhere.
+    /// Returns the address of `/metrics` and the probes, if they are served.
     pub fn http_address(&self) -> Option<SocketAddr> {
         self.http_address
     }
@@ -193,44 +203,46 @@ impl RunningBroker {
         self.registry_address
     }
 
-    /// The cluster's id.
+    /// Returns the cluster ID.
     pub fn cluster_id(&self) -> &str {
         &self.node.cluster_id
     }
 
-    /// The node id of the active controller, as far as this broker knows.
+    /// Returns the node ID of the active controller, if this broker knows it.
     pub fn controller_id(&self) -> Option<i32> {
         self.node.leadership().leader.map(|leader| leader.0)
     }
 
-    /// The data directory.
+    /// Returns the path of the data directory.
     pub fn data_dir(&self) -> &Path {
         &self.data_dir.path
     }
 
-    /// Bytes that all logs take.
+    /// Returns the total size of all logs in bytes.
     pub fn storage_bytes(&self) -> u64 {
         self.logs.storage.used()
     }
 
-    /// Completes with the reason when the broker cannot go on, and must end: its disk has failed.
+    /// Completes with the reason when the disk has failed and the broker must exit.
     pub fn failed(&self) -> impl Future<Output = String> + use<> {
         failed(&self.logs)
     }
 
-    /// Waits until the cluster can miss this broker, and takes the disruption lease for its restart; at
-    /// most for `klamm.stop.wait.ms`, and not at all if it is alone.
+    /// Waits until it is safe to stop this broker, and acquires the disruption lease for its
+    /// restart. Waits at most `klamm.stop.wait.ms`, and not at all in a single-broker cluster.
     pub fn wait_until_safe(&self) -> LocalFuture<()> {
         let node = Arc::clone(&self.node);
         let channel = ControllerChannel::new(&self.controller);
         Box::pin(async move { wait_until_safe(&node, &channel).await })
     }
 
-    /// Stops cleanly: what runs is answered, logs are closed so that they open without a scan.
+    /// Shuts down cleanly: completes running requests, and closes the logs so that the next start
+    /// needs no recovery.
     ///
     /// # Errors
-    /// When not all could be closed, or the marker of a clean stop not be written: the next start looks at all
-    /// that is on the disk, and takes longer.
+    ///
+    /// Fails if a log could not be closed or the clean shutdown marker could not be written. The
+    /// next start then scans the logs, which takes longer.
     pub fn stop(self) -> LocalFuture<io::Result<()>> {
         Box::pin(self.shut_down())
     }
@@ -249,7 +261,7 @@ impl RunningBroker {
             }
         }
         self.controller.quorum.stop().await;
-        // What a failed disk holds is unknown: the next process must not take it for what this one wrote.
+        // The contents of a failed disk are unknown, so the next process must not trust them.
         self.logs.mark_unclean_if_disk_failed();
         match failure.or_else(|| self.logs.disk_failure.reason().map(str::to_owned)) {
             Some(reason) => Err(io::Error::other(reason)),
@@ -257,17 +269,17 @@ impl RunningBroker {
         }
     }
 
-    /// Ends it at once, as a crash does: nothing more is answered, written or closed. The tasks that it has
-    /// started on this thread end with their `LocalSet`, which is to be dropped next.
+    /// Stops the broker immediately, as in a crash: nothing more is sent, written or closed. Its
+    /// tasks on this thread end with their `LocalSet`, which the caller should drop next.
     pub async fn kill(self) {
         self.node.lifecycle.kill();
         for (thread, _) in self.shards {
-            // How it ended is no matter.
+            // How the thread ended does not matter.
             let _ = thread.await;
         }
     }
 
-    /// Has the controller give away what this broker leads, if there is anybody to take it.
+    /// Asks the controller to move this broker's leaderships, if there is another live broker.
     async fn controlled_shutdown(&self) {
         let node = &self.node;
         if node.state().image.live_brokers().count() < 2 {

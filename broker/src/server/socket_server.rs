@@ -1,4 +1,4 @@
-//! Accepts connections within their quotas, assigns them to shards in turn, and serves them.
+//! Accepts connections within their quotas, assigns them to shards round-robin, and serves them.
 
 use std::net::IpAddr;
 use std::rc::Rc;
@@ -24,20 +24,21 @@ use crate::router::{Job, Router};
 use crate::security::Session;
 use crate::shard::Shard;
 
-/// Requests of one connection that run at once.
+/// The maximum number of requests in flight on one connection.
 const INFLIGHT_MAX: usize = 64;
 
-/// What brokers ask each other has a bound of its own, however little clients may send: a voter that is behind gets all
-/// metadata as one request. So large may answers be as well, by which brokers without a vote get them.
+/// The size limit of inter-broker requests, however low the limit for clients is. A lagging voter
+/// receives the whole metadata snapshot in one request, and observers receive it in a response of
+/// the same size.
 const INTER_BROKER_FRAME_BYTES_MAX: usize = 160 << 20;
 
-/// Response bytes that wait for a slow reader before its connection is not read any more.
+/// The number of unsent response bytes at which a connection is no longer read.
 const OUTPUT_BYTES_MAX: usize = 8 << 20;
 
-/// A request that has begun must be whole by then, unless it comes steadily.
+/// The time within which a started request must arrive, unless it makes steady progress.
 const FRAME_TIME_MAX: Duration = Duration::from_secs(10);
 
-/// Requests go on for so long once their client has closed its side.
+/// How long requests continue after their client has closed its side.
 const LINGER_MAX: Duration = Duration::from_secs(1);
 
 /// The state that all listeners share.
@@ -62,7 +63,7 @@ impl SocketServer {
     }
 }
 
-/// Deals connections out to the shards in turn.
+/// Accepts the connections of one listener, and assigns them to the shards round-robin.
 pub(super) async fn accept_on(
     server: Arc<SocketServer>,
     name: Arc<str>,
@@ -174,7 +175,7 @@ fn report_close(server: &SocketServer, context: &ConnectionContext, reason: &net
             tracing::trace!(%peer, end = %reason, "connection ended");
             return;
         }
-        // Who has left, also in the middle of a frame, was not refused.
+        // A client that disconnects, even in the middle of a frame, is not counted as rejected.
         net::CloseReason::Io(error) | net::CloseReason::Frame(net::FrameError::Io(error)) => {
             tracing::debug!(%peer, %error, "connection ended");
             return;
@@ -257,7 +258,7 @@ fn migrate(
     }));
 }
 
-/// Counts the connection out, also when its task is dropped.
+/// Releases the connection's quota on drop, even if its task is canceled.
 struct ConnectionGuard {
     server: Arc<SocketServer>,
     peer: IpAddr,
@@ -269,9 +270,9 @@ impl Drop for ConnectionGuard {
     }
 }
 
-/// Whether brokers ask each other this.
+/// Whether brokers send this API to each other.
 fn is_inter_broker(key: i16) -> bool {
-    // Followers ask as consumers do, for thousands of partitions at once.
+    // Followers use the same Fetch API as consumers, for thousands of partitions at once.
     BETWEEN_BROKERS.iter().chain(&[ApiKey::Fetch]).any(|it| it.number() == key)
 }
 

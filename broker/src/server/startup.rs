@@ -42,7 +42,7 @@ use crate::shard::{
 use crate::tier::TieredStorage;
 use crate::{previous_broker_epoch, replication, tier};
 
-/// How often checkpoint files are brought up to date.
+/// How often checkpoint files are written.
 const CHECKPOINT_INTERVAL: Duration = Duration::from_secs(5);
 
 pub(super) async fn start_broker(
@@ -225,7 +225,7 @@ fn start_remote_storage(
     if broker.tier_restore == Restore::Full {
         spawn_local(tier::restore(Arc::clone(tiers), Arc::clone(controller)));
     } else {
-        // Also where the settings do not say so any more: a read-only copy stays one.
+        // Run this regardless of the current settings, because a read-only copy remains one.
         spawn_local(tier::run_read_only_copy(Arc::clone(tiers), Arc::clone(controller)));
     }
 }
@@ -279,14 +279,14 @@ fn start_http(listener: Box<dyn world::Listener>, builder: &ShardBuilder, server
     spawn_local(run_lag_monitor(exporter));
 }
 
-/// Tells this process from others of the same broker.
+/// Returns a random ID that distinguishes this process from others of the same broker.
 fn new_incarnation_id(world: &World) -> Uuid {
     let mut bytes = [0; 16];
     world.rng.fill("incarnation", &mut bytes);
     Uuid(bytes)
 }
 
-/// Registers the broker, opens the logs that it then has, and waits until it is let in.
+/// Registers the broker, opens the logs of its replicas, and waits until it is unfenced.
 async fn join_cluster(
     builder: &ShardBuilder,
     registration: RegistrationInfo,
@@ -304,7 +304,8 @@ async fn join_cluster(
     let node = &logs.node;
     let channel = ControllerChannel::new(controller);
     let epoch = register(broker_lifecycle, &channel, &registration).await;
-    // The state in which it is registered holds all topics that it can have logs of.
+    // The state that contains the registration also contains every topic that this broker can have
+    // logs of.
     let state = wait_until_registered(node, epoch).await;
     logs.prepare(&state).await?;
     load_shards(&state, pending_shards).await.ok_or(StartError::Shard)?;
@@ -325,7 +326,7 @@ async fn join_cluster(
     Ok(())
 }
 
-/// The first state in which this broker is registered with `epoch`.
+/// Returns the first state in which this broker is registered with `epoch`.
 async fn wait_until_registered(node: &Arc<Node>, epoch: i64) -> Arc<State> {
     let mut states = node.states();
     loop {
@@ -339,7 +340,7 @@ async fn wait_until_registered(node: &Arc<Node>, epoch: i64) -> Arc<State> {
     }
 }
 
-/// Waits until the controller lets this broker lead.
+/// Waits until the controller has unfenced this broker.
 async fn wait_until_unfenced(broker_lifecycle: &BrokerLifecycle) {
     let mut status = broker_lifecycle.status();
     while !status.borrow_and_update().is_unfenced {
@@ -349,7 +350,7 @@ async fn wait_until_unfenced(broker_lifecycle: &BrokerLifecycle) {
     }
 }
 
-/// Serves clients once the groups of what this broker leads by now are read.
+/// Starts serving clients once the group coordinators of this broker have loaded.
 async fn start_serving(builder: ShardBuilder) {
     let ShardBuilder {
         logs,

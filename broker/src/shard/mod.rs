@@ -147,7 +147,7 @@ pub(crate) struct Shard {
     /// Carries this shard's client requests to the active controller.
     pub(crate) channel: Rc<ControllerChannel>,
     pub(crate) tracer: Tracer,
-    /// The read buffer that this shard's connections share.
+    /// The read buffers that this shard's connections share.
     pub(crate) frame_buffers: Rc<RefCell<FrameBuffers>>,
     /// The incremental fetch sessions of this shard's connections (KIP-227).
     pub(crate) sessions: RefCell<FetchSessions>,

@@ -19,10 +19,10 @@ use crate::metadata::State;
 use crate::net::{ConnectionQuotas, until_true};
 use crate::{replication, share, tier};
 
-/// Shards that run: when they end, and what they then say of their logs.
+/// The running shards, each with its thread handle and a receiver for its final checkpoints.
 pub(crate) type RunningShards = Vec<(ShardHandle, oneshot::Receiver<Vec<Checkpoint>>)>;
 
-/// A shard that serves connections and has yet to open its logs.
+/// A shard that serves connections but has not opened its logs yet.
 pub(crate) struct PendingShard {
     state_tx: oneshot::Sender<Arc<State>>,
     loaded: oneshot::Receiver<()>,
@@ -71,7 +71,7 @@ pub(crate) async fn load_shards(state: &Arc<State>, pending: Vec<PendingShard>) 
     Some(())
 }
 
-/// Lives until the broker is stopped, or killed.
+/// Runs a shard until the broker is stopped or killed.
 async fn run_shard(
     index: usize,
     builder: ShardBuilder,
@@ -101,7 +101,7 @@ async fn shard_main(
     spawn_local(release_frame_buffers(Rc::clone(&shard)));
     let loading = Rc::clone(&shard);
     spawn_local(async move {
-        // Nobody begins if the broker does not start.
+        // The sender is dropped if startup fails.
         if let Ok(state) = state_rx.await {
             load_shard(&loading, &controller, state).await;
             let _ = loaded.send(());
@@ -126,7 +126,7 @@ async fn shard_main(
     let _ = checkpoints_tx.send(shard.replicas.close().await);
 }
 
-/// Opens the shard's logs and begins what goes on beside requests.
+/// Opens the shard's logs and starts its background tasks.
 async fn load_shard(shard: &Rc<Shard>, controller: &Arc<ActiveController>, state: Arc<State>) {
     let replicas = &shard.replicas;
     replicas.load(&state).await;
@@ -163,7 +163,7 @@ async fn release_frame_buffers(shard: Rc<Shard>) {
     }
 }
 
-/// Lets requests that run come to their end, for a bounded time.
+/// Waits for running requests to complete, up to the shutdown timeout.
 async fn drain(shard: &Rc<Shard>, connections: &ConnectionQuotas, inbox: &mut Inbox) {
     const POLL_INTERVAL: Duration = Duration::from_millis(10);
     let clock = &shard.replicas.node.world.clock;

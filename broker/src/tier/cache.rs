@@ -1,7 +1,7 @@
-//! What was read of the bucket lately. No object ever changes, so nothing in here is ever wrong.
+//! An LRU memory cache of remote data. Objects are immutable, so entries never become stale.
 //!
-//! Who looks for something that is not here is told to load it, or who does: each piece is loaded once. When there is
-//! no room, what was not needed for longest goes.
+//! On a miss, the first caller is told to load the entry and later callers share that load, so each
+//! entry is loaded once.
 
 use std::any::Any;
 use std::collections::{BTreeMap, BTreeSet};
@@ -16,14 +16,14 @@ use world::bucket::BucketError;
 use crate::ids::PartitionId;
 use crate::partition::{FetchWait, FetchWaiters};
 
-/// Bytes that are kept.
+/// The capacity in bytes.
 const BYTES_MAX: usize = 40 << 20;
-/// So much of that may be there before anybody has asked for it.
+/// The part of the capacity that prefetched entries may use.
 const PREFETCH_BYTES_MAX: usize = BYTES_MAX / 2;
-/// So long one who asks again is told of a failure.
+/// How long a failed load is reported to further callers before it is retried.
 const FAILURE_TTL: Duration = Duration::from_millis(500);
 
-/// Names a piece.
+/// Identifies a cache entry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Key {
     pub(super) partition: PartitionId,
@@ -34,24 +34,24 @@ pub(super) struct Key {
 /// A part of an object.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Part {
-    /// What it says, understood.
+    /// The decoded manifest, chunk or segment indexes.
     Parsed,
-    /// So many pieces of the same size lie before it.
+    /// The fixed-size byte range with this index.
     Bytes(u64),
 }
 
 pub(super) type CacheValue = Arc<dyn Any + Send + Sync>;
 
-/// What became of a look.
+/// The result of a cache lookup.
 pub(super) enum Lookup {
     Hit(CacheValue),
-    /// It is on its way, or could not be had a moment ago.
+    /// The entry is being loaded, or its load failed recently.
     Loading(Arc<Load>),
-    /// It is the caller's to load: [`Cache::loaded`] ends it.
+    /// The caller must load the entry and then call [`Cache::complete_load`].
     Miss(Arc<Load>),
 }
 
-/// A piece on its way.
+/// A load in progress, shared by all callers that need the entry.
 #[derive(Default)]
 pub(crate) struct Load(Mutex<State>);
 
@@ -68,7 +68,7 @@ impl fmt::Debug for Load {
 }
 
 impl Load {
-    /// Wakes `wait` when it has ended, at once if it has.
+    /// Wakes `wait` when the load ends, or immediately if it has ended.
     pub(crate) fn watch(&self, wait: &Arc<FetchWait>) {
         let mut state = self.state();
         match &state.outcome {
@@ -77,14 +77,14 @@ impl Load {
         }
     }
 
-    /// Completes when it has ended.
+    /// Waits until the load has ended.
     pub(super) async fn wait_until_done(&self) {
         let wait = FetchWait::new(1);
         self.watch(&wait);
         wait.ready().await;
     }
 
-    /// Why it has failed, if it has.
+    /// Returns the error if the load has failed.
     pub(super) fn failure(&self) -> Option<BucketError> {
         self.state().outcome.as_ref().and_then(|(result, _)| result.as_ref().err().cloned())
     }
@@ -104,26 +104,26 @@ impl Load {
     }
 }
 
-/// What was read lately.
+/// The cache of recently read remote data.
 #[derive(Default)]
 pub(super) struct Cache(Mutex<Inner>);
 
 #[derive(Default)]
 struct Inner {
     entries: BTreeMap<Key, (CacheValue, usize, u64)>,
-    /// By when they were last needed.
+    /// The keys, ordered by last access.
     lru: BTreeMap<u64, Key>,
     access_count: u64,
     bytes: usize,
     loads: BTreeMap<Key, Arc<Load>>,
-    /// Loaded before anybody has asked for them, and not asked for since.
+    /// Prefetched entries that have not been requested yet.
     prefetched: BTreeSet<Key>,
-    /// Bytes of the largest batch that was wanted: it has to be here whole.
+    /// The size of the largest requested batch, which must fit in the cache as a whole.
     batch_bytes: usize,
 }
 
 impl Cache {
-    /// Looks for a piece.
+    /// Looks up an entry, and registers a load on a miss.
     pub(super) fn lookup(&self, key: &Key, now: Duration) -> Lookup {
         let mut inner = self.lock();
         inner.prefetched.remove(key);
@@ -137,7 +137,8 @@ impl Cache {
         }
     }
 
-    /// A piece of `bytes` is about to be asked for: gives the load if nobody is at it, and there is room.
+    /// Registers a prefetch of `bytes`. Returns `None` if the entry is cached or loading, or the
+    /// prefetch budget is used up.
     pub(super) fn begin_prefetch(&self, key: &Key, bytes: usize) -> Option<Arc<Load>> {
         let mut inner = self.lock();
         let is_present = inner.entries.contains_key(key) || inner.loads.contains_key(key);
@@ -148,18 +149,19 @@ impl Cache {
         Some(inner.begin_load(*key))
     }
 
-    /// Somebody waits for so many bytes, of which nothing can be read before all are here.
+    /// Raises the capacity, if necessary, to fit a batch that can only be read once all of it is
+    /// cached.
     pub(super) fn reserve_for_batch(&self, batch_bytes: usize) {
         let mut inner = self.lock();
         inner.batch_bytes = inner.batch_bytes.max(batch_bytes);
     }
 
-    /// Whether a piece is here.
+    /// Whether an entry is cached.
     pub(super) fn contains(&self, key: &Key) -> bool {
         self.lock().entries.contains_key(key)
     }
 
-    /// A load has ended, with a piece that takes so many bytes.
+    /// Completes a load with the value and its size in bytes, or with an error.
     pub(super) fn complete_load(
         &self,
         key: Key,
@@ -184,12 +186,12 @@ impl Cache {
         load.complete(completion, now);
     }
 
-    /// Keeps what the caller has just written to the bucket.
+    /// Caches an object that the caller has just written to the bucket.
     pub(super) fn put(&self, key: Key, value: CacheValue, bytes: usize) {
         self.lock().insert(key, value, bytes);
     }
 
-    /// Something of an object is not as it should be: it is loaded anew.
+    /// Removes all entries of an object, so that they are loaded again.
     pub(super) fn invalidate(&self, partition: PartitionId, object: &ObjectName) {
         let mut inner = self.lock();
         let (from, to) = (Part::Parsed, Part::Bytes(u64::MAX));
@@ -198,7 +200,7 @@ impl Cache {
         keys.iter().for_each(|key| inner.remove(key));
     }
 
-    /// Drops everything of deleted topics.
+    /// Evicts all entries of deleted topics.
     pub(super) fn forget_topics(&self, topics: &BTreeSet<TopicId>) {
         let mut inner = self.lock();
         let keys = inner.entries.keys().filter(|key| topics.contains(&key.partition.topic));
@@ -237,7 +239,7 @@ impl Inner {
         self.entries.insert(key, (value, bytes, self.access_count));
         self.bytes += bytes;
         let bytes_max = BYTES_MAX.max(self.batch_bytes.saturating_add(PREFETCH_BYTES_MAX));
-        // The newest stays, however large: somebody waits for it.
+        // Keep the newest entry however large it is, because a reader waits for it.
         while self.bytes > bytes_max && self.lru.len() > 1 {
             let (_, oldest) = self.lru.first_key_value().expect("there are several");
             let oldest = *oldest;
@@ -348,7 +350,7 @@ mod tests {
         let cache = Cache::default();
         let started = (0..100).filter(|at| cache.begin_prefetch(&key(*at), MIB).is_some()).count();
         assert_eq!(started, 20);
-        // One was asked for meanwhile.
+        // Requesting a prefetched entry frees its share of the budget.
         assert!(matches!(cache.lookup(&key(0), NOW), Lookup::Loading(_)));
         assert!(cache.begin_prefetch(&key(100), MIB).is_some());
         assert!(cache.begin_prefetch(&key(101), MIB).is_none());

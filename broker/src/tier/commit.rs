@@ -1,4 +1,5 @@
-//! The pointer to a manifest is changed by the active controller: what is in the bucket counts from then on.
+//! Commits a manifest pointer through the active controller. Uploaded objects take effect only
+//! after this commit.
 
 use std::time::Duration;
 
@@ -9,25 +10,26 @@ use crate::controller_client::ControllerChannel;
 use crate::ids::PartitionId;
 use crate::replica_manager::ReplicaManager;
 
-/// How long the controller may take to answer.
+/// The timeout of one request to the controller.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
-/// How long it is asked until it says yes or no: an election takes less.
+/// How long to retry for a definite response. Longer than a controller election.
 const COMMIT_TIMEOUT: Duration = Duration::from_secs(20);
-/// Pause between.
+/// The delay between attempts.
 const RETRY_BACKOFF: Duration = Duration::from_millis(100);
 
-/// Why a pointer was not changed.
+/// The reason why a pointer commit failed.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum ManifestCommitError {
-    /// The controller says no: somebody else leads, or has changed it.
+    /// The controller rejected the commit, for example because the leader or the pointer has
+    /// changed.
     #[error("the controller rejected the manifest commit: {reason} ({})", code.name())]
     Rejected { code: ErrorCode, reason: String },
-    /// It may be changed yet. What the metadata say counts.
+    /// The commit may still take effect. The metadata is authoritative.
     #[error("no response from the controller; the manifest may or may not be committed")]
     OutcomeUnknown,
 }
 
-/// Has the pointer changed, and waits until the partitions of this broker obey it.
+/// Commits the pointer, and waits until this broker's partitions have applied it.
 pub(super) async fn commit(
     replicas: &ReplicaManager,
     channel: &ControllerChannel,
@@ -40,7 +42,7 @@ pub(super) async fn commit(
         match channel.send(request(replicas, id, tier), REQUEST_TIMEOUT).await {
             Ok(response) => match ErrorCode::from_number(response.error_code) {
                 Some(ErrorCode::None) => break,
-                // Another one is about to be elected, or was.
+                // A new controller is being elected, or already was.
                 Some(ErrorCode::NotController | ErrorCode::KafkaStorageError) => {}
                 code => {
                     let code = code.unwrap_or(ErrorCode::UnknownServerError);

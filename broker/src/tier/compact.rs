@@ -1,8 +1,8 @@
-//! Compacts what is in the bucket, in steps: each is a turn of its partition, and copies are made in between. Where
-//! nothing is compacted, small segments become one, group by group.
+//! Compacts remote segments in steps. Each step takes one cycle of the partition's remote tasks, so
+//! uploads continue in between. For uncompacted topics, it merges groups of small segments.
 //!
 //! ```text
-//! bucket ─► a segment, or a group ─► this disk, for one step ─► what is left ─► bucket ─► the next manifest
+//! download a segment or group ─► rewrite it on local disk ─► upload ─► next manifest
 //! ```
 
 use std::sync::Arc;
@@ -20,16 +20,16 @@ use super::manifest_draft::{ManifestDraft, RemoteTaskError};
 use super::read::RemoteReadError;
 use super::{TieredStorage, key};
 
-/// A pass that is under way.
+/// A remote compaction pass in progress.
 pub(super) struct CompactionPass {
-    /// Elsewhere while it works.
+    /// `None` while the job runs in the pool.
     job: Option<RemoteCompaction>,
     is_scanning_keys: bool,
-    /// What is next begins here, or ends behind it.
+    /// The next segment to process starts at this offset or ends after it.
     next_offset: Offset,
-    /// It goes by a manifest that does not count yet.
+    /// Whether the pass depends on a manifest that is not committed yet.
     pub(super) has_uncommitted: bool,
-    /// Keys take memory: there is one pass at a time.
+    /// Only one pass runs at a time, which bounds the memory for the offset map.
     _permit: OwnedSemaphorePermit,
 }
 
@@ -49,17 +49,17 @@ impl CompactionPass {
         }
     }
 
-    /// The keys are known, or as many as there is room for: from now on segments are written anew, from the first on.
+    /// Switches to rewriting segments from the first one, once the offset map is complete or full.
     fn start_rewrite(&mut self) {
         (self.is_scanning_keys, self.next_offset) = (false, 0);
     }
 
-    /// What it is about.
+    /// Returns the plan of this pass.
     pub(super) fn plan(&self) -> CompactionPlan {
         self.job.as_ref().expect("it is here between two steps").plan()
     }
 
-    /// Has the job do something that blocks.
+    /// Runs blocking work on the job in the cleaner pool.
     async fn run<T: Send + 'static>(
         &mut self,
         tiers: &TieredStorage,
@@ -77,7 +77,7 @@ impl CompactionPass {
 }
 
 impl ManifestDraft<'_> {
-    /// What a pass would be about, if it is worth it.
+    /// Plans a compaction or merge, if one is worthwhile.
     pub(super) async fn plan_compaction(
         &mut self,
     ) -> Result<Option<CompactionPlan>, RemoteTaskError> {
@@ -92,7 +92,8 @@ impl ManifestDraft<'_> {
         Ok(self.manifest.plan_compaction(&self.log_state.config, self.tiers.clock.wall_ms()))
     }
 
-    /// The next step of a pass. Says how many bytes it has moved; nothing if it is over.
+    /// Runs the next step of a pass. Returns the bytes read and written, or `None` if the pass is
+    /// complete.
     pub(super) async fn compact(
         &mut self,
         pass: &mut CompactionPass,
@@ -109,7 +110,8 @@ impl ManifestDraft<'_> {
         result.map(Some)
     }
 
-    /// One segment whose keys are not known yet, or a group that becomes one; nothing at the end.
+    /// Returns the next segment to scan for keys, or the next group to rewrite as one segment.
+    /// Empty when the pass is complete.
     fn next_group(&self, pass: &mut CompactionPass) -> Vec<RemoteSegment> {
         let to = pass.plan().to;
         if pass.is_scanning_keys {
@@ -132,7 +134,7 @@ impl ManifestDraft<'_> {
             (Vec::with_capacity(group.len()), Arc::new(self.manifest.clone()));
         for meta in group {
             match self.download(pass, *meta, &manifest).await {
-                // Nothing has changed by that: the next step is the same.
+                // Nothing has changed, so the next cycle repeats this step.
                 Err(
                     RemoteTaskError::Bucket(BucketError::Unavailable(_))
                     | RemoteTaskError::RemoteRead(RemoteReadError::Bucket(BucketError::Unavailable(
@@ -167,7 +169,7 @@ impl ManifestDraft<'_> {
         Ok(bytes_read + compacted.log_bytes)
     }
 
-    /// Has a segment on this disk, whole as it was written.
+    /// Downloads a segment to local disk and verifies its checksum.
     async fn download(
         &self,
         pass: &mut CompactionPass,

@@ -1,14 +1,14 @@
-//! What is left of topics that are gone: removed by the active controller.
+//! Garbage collection of deleted topics in the bucket, run by the active controller.
 //!
-//! | what | how it is known |
+//! | Garbage | Found through |
 //! | --- | --- |
-//! | a deleted topic of which the quorum knew something there | a `Remnant` in the metadata, until nothing is left |
-//! | one that was deleted before that, or while somebody still wrote | by listing the bucket |
-//! | uploads that nobody ends | the bucket knows when they were begun |
+//! | A deleted topic that had committed remote data | A `PendingRemoteDeletion` in the metadata, kept until the objects are deleted |
+//! | A topic deleted before its first commit, or during an upload | A listing of the bucket |
+//! | Abandoned multipart uploads | Their start time in the store |
 //!
-//! That the metadata do not know a topic is no order to remove it: a quorum that was recovered may have forgotten it.
-//! So only what was made since this life of the cluster owns the bucket goes: of that time it knows all topics that
-//! there were.
+//! A topic's absence from the metadata is not enough to delete its objects: a recovered quorum may
+//! have lost it. Only objects created since this incarnation of the cluster claimed the bucket are
+//! deleted, because it knows every topic of that period.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -24,26 +24,28 @@ use super::{TieredStorage, millis};
 use crate::controller::ActiveController;
 use crate::metadata::State;
 
-/// How often it is looked at whether something is due.
+/// How often to check for due work.
 const POLL_INTERVAL: Duration = Duration::from_secs(30);
-/// The same at first, and while the bucket cannot be used: somebody waits for it to be known.
+/// The interval at startup and while the bucket is unusable, so that its status is known quickly.
 const RETRY_INTERVAL: Duration = Duration::from_secs(5);
-/// How often the bucket is listed though no topic was deleted, and old uploads are ended.
+/// How often to list the bucket and abort old uploads, even if no topic was deleted.
 const LISTING_INTERVAL: Duration = Duration::from_secs(24 * 3600);
-/// Brokers' clocks are no further apart.
+/// The assumed maximum clock skew between brokers.
 const CLOCK_SKEW_MAX: Duration = Duration::from_secs(60);
-/// No segment takes so long.
+/// The age at which a multipart upload counts as abandoned.
 const UPLOAD_AGE_MAX: Duration = Duration::from_secs(24 * 3600);
 
-/// What the active controller remembers.
+/// The state of the collector on the active controller.
 struct CollectorState {
-    /// When remnants were first seen. Who reads such a topic has ended after a while.
+    /// When each pending remote deletion was first seen. Readers of the topic finish within the
+    /// grace period.
     pending_deletions: BTreeMap<TopicId, Duration>,
     next_listing_at: Duration,
     last_state: Arc<State>,
 }
 
-/// For ever, if there is a bucket. Brokers that are not the active controller only look whose it is.
+/// Runs forever if a bucket is configured. Brokers other than the active controller only check the
+/// bucket's ownership.
 pub(crate) async fn collect_deleted_topics(
     tiers: Arc<TieredStorage>,
     active_controller: Arc<ActiveController>,
@@ -54,8 +56,8 @@ pub(crate) async fn collect_deleted_topics(
     let (mut collector, mut delay): (Option<CollectorState>, _) = (None, RETRY_INTERVAL);
     loop {
         active_controller.node.world.clock.sleep(delay).await;
-        // Each broker has to find out that the bucket is another's, or its keys are wrong, though nothing is due: one
-        // may not reach it though others do.
+        // Every broker checks, even when idle, to detect another owner or bad credentials. One
+        // broker may be unable to reach the bucket while the others can.
         let claimed = tiers.claim(&active_controller.node).await;
         delay = if claimed.is_ok() { POLL_INTERVAL } else { RETRY_INTERVAL };
         if !active_controller.node.leadership().is_active {
@@ -83,11 +85,11 @@ pub(crate) async fn collect_deleted_topics(
 }
 
 impl CollectorState {
-    /// Takes note of topics that were deleted.
+    /// Records the topics that were deleted since the last state.
     fn on_metadata(&mut self, state: Arc<State>, now: Duration, grace: Duration) {
         let changes = state.image.changed_topics(&self.last_state.image);
         if changes.iter().any(|change| matches!(change, TopicChange::Removed(_))) {
-            // One who was copying a segment may leave that.
+            // An upload that raced with the deletion may leave an object behind.
             self.next_listing_at = self.next_listing_at.min(now + grace + POLL_INTERVAL);
         }
         let previous = std::mem::take(&mut self.pending_deletions);
@@ -110,7 +112,7 @@ impl CollectorState {
         }
         for id in expired {
             let count = tiers.remove_topic(active_controller, id, |_| true).await?;
-            // If that cannot be noted now, there is nothing to do the next time.
+            // If this commit fails, the next attempt just finds no objects.
             let cleared = active_controller
                 .control
                 .decide(move |controller| controller.complete_remote_deletion(id))
@@ -131,7 +133,7 @@ impl CollectorState {
 }
 
 impl TieredStorage {
-    /// Lists the bucket for what is left of deleted topics, and removes it. Says how many objects there were.
+    /// Lists the bucket and deletes the leftover objects of deleted topics. Returns their number.
     pub(crate) async fn collect_now(
         &self,
         active_controller: &ActiveController,
@@ -140,23 +142,24 @@ impl TieredStorage {
         self.remove_unknown_topics(active_controller, &owner).await
     }
 
-    /// Removes what is there of topics that were deleted before the quorum knew of it, and ends old uploads of the others.
+    /// Deletes the objects of topics that were deleted before the quorum knew of those objects, and
+    /// aborts old multipart uploads of the other topics.
     async fn remove_unknown_topics(
         &self,
         active_controller: &ActiveController,
         owner: &Owner,
     ) -> Result<usize, BucketError> {
         let (mut after, mut removed) = (None, 0);
-        // One key of each topic is enough.
+        // One key per topic is enough.
         while let Some(first) = self.requests.first_key(after.take()).await? {
             let Some(id) = topic_of(&first) else {
                 after = Some(first);
                 continue;
             };
-            // In the order of keys, what follows on a slash lies before a zero.
+            // `0` follows `/` in key order, so this skips the rest of the topic.
             let prefix = topic_prefix(id);
             after = Some(format!("{}0", prefix.trim_end_matches('/')));
-            // Decided with the quorum: a node that has lost it may not have heard of the topic.
+            // Decide through the quorum: a deposed controller may not know of a new topic.
             let is_unknown = active_controller
                 .control
                 .decide(move |controller| controller.is_unknown_topic(id))
@@ -189,7 +192,8 @@ impl TieredStorage {
         Ok(removed)
     }
 
-    /// Removes the objects of a topic that `goes` names, as long as the bucket is this cluster's; says how many.
+    /// Deletes the topic's objects that match `should_delete`, as long as this cluster owns the
+    /// bucket. Returns their number.
     async fn remove_topic(
         &self,
         active_controller: &ActiveController,
@@ -205,13 +209,13 @@ impl TieredStorage {
             count += deletable.len();
             self.requests.delete(deletable).await?;
         }
-        // Once there is no object, nothing tells any more that the topic had uploads.
+        // Abort uploads now: without objects, later listings will not find the topic.
         self.abort_old_uploads(id, self.grace).await;
         Ok(count)
     }
 
-    /// Ends uploads of a topic that are older than `age`, and no others: other applications may use the same bucket. If that
-    /// fails, what stays costs something, and holds up nothing.
+    /// Aborts the topic's multipart uploads that are older than `age`, and no others, because other
+    /// applications may share the bucket. A failure only wastes storage and blocks nothing.
     async fn abort_old_uploads(&self, id: TopicId, age: Duration) {
         let before_ms = self.clock.wall_ms().saturating_sub(millis(age));
         if let Err(error) = self.requests.abort_uploads(topic_prefix(id), before_ms).await {
@@ -220,12 +224,12 @@ impl TieredStorage {
     }
 }
 
-/// Whether an object may go later.
+/// Whether an object is still within the grace period, and so may be deleted later.
 fn is_in_grace_period(tiers: &TieredStorage, key: &str) -> bool {
     object_name(key).is_some_and(|name| !tiers.is_past_grace(&name))
 }
 
-/// The object's name, without where it is.
+/// Parses the object name from the last component of a key.
 fn object_name(key: &str) -> Option<ObjectName> {
     key.rsplit('/').next()?.parse().ok()
 }

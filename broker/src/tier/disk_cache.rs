@@ -1,11 +1,11 @@
-//! Parts of segments on this disk: larger than what is kept in memory, for who reads old records after somebody else
-//! has.
+//! A disk cache of remote segment parts. It is larger than the memory cache, and serves consumers
+//! that read the same old records one after another.
 //!
-//! They are in one file, each in a slot; a new one takes the place of that which was written longest ago. What lies
-//! where is known to memory alone, so a restart begins with an empty one. What has rotted there is found by who reads
-//! it, as anywhere else, and the bucket is asked again.
+//! All parts are in one file, one per slot, and a new part replaces the oldest. The index is in
+//! memory only, so the cache is empty after a restart. Readers detect corruption through the batch
+//! checksums and then read from the bucket again.
 //!
-//! Logs come first: when the volume is almost full, the file goes.
+//! Logs have priority: the file is deleted when the volume is almost full.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, IoSlice};
@@ -23,19 +23,19 @@ use super::read::PART_BYTES;
 use crate::ids::PartitionId;
 
 const FILE: &str = "tier-cache";
-/// One in so many bytes of the volume stays free.
+/// The cache keeps `1 / FREE_SPACE_DIVISOR` of the volume free.
 const FREE_SPACE_DIVISOR: u64 = 10;
-/// How long nothing is written after it was given up.
+/// How long the cache stays disabled.
 const DISABLED_DURATION: Duration = Duration::from_secs(600);
-/// How often it is looked whether logs need the room.
+/// How often to check whether the logs need the space.
 const SPACE_CHECK_INTERVAL: Duration = Duration::from_secs(5);
 
-/// What was read lately, on disk.
+/// The on-disk cache of recently read segment parts.
 pub(super) struct DiskCache {
     disk: Arc<dyn Disk>,
     clock: Arc<dyn Clock>,
     dir: PathBuf,
-    /// How many parts there may be.
+    /// The capacity in parts.
     slots: u64,
     inner: Mutex<Inner>,
 }
@@ -43,18 +43,18 @@ pub(super) struct DiskCache {
 #[derive(Default)]
 struct Inner {
     file: Option<Arc<dyn File>>,
-    /// Where a part is, and how long.
+    /// The slot and length of each part.
     parts: BTreeMap<Key, (u64, usize)>,
     keys: BTreeMap<u64, Key>,
     /// Slots that are being written.
     busy_slots: BTreeSet<u64>,
     next_slot: u64,
-    /// Why it was given up, and until when.
+    /// Why the cache is disabled, and until when.
     disabled: Option<(String, Duration)>,
 }
 
 impl DiskCache {
-    /// An empty one of at most so many bytes, in a broker's directory. Blocks.
+    /// Creates an empty cache of at most `bytes_max` in the data directory. Blocks.
     pub(super) fn new(
         disk: &Arc<dyn Disk>,
         clock: &Arc<dyn Clock>,
@@ -62,18 +62,18 @@ impl DiskCache {
         bytes_max: i64,
     ) -> Self {
         let (disk, clock, dir) = (Arc::clone(disk), Arc::clone(clock), dir.to_owned());
-        // What an earlier run has left there means nothing to this one. If it cannot go, it is written over.
+        // A file from an earlier run is useless. If it cannot be removed, it is overwritten.
         let _ = disk.remove_file(&dir.join(FILE));
         let slots = u64::try_from(bytes_max).unwrap_or(0) / PART_BYTES;
         Self { disk, clock, dir, slots, inner: Mutex::default() }
     }
 
-    /// Why it is of no use now, if so.
+    /// Returns the reason why the cache is disabled, if it is.
     pub(super) fn disabled_reason(&self) -> Option<String> {
         self.inner().disabled.as_ref().map(|(reason, _)| reason.clone())
     }
 
-    /// A part, if it is here. Blocks.
+    /// Returns a cached part. Blocks.
     pub(super) fn get(&self, key: &Key) -> Option<Bytes> {
         let (file, location) = {
             let inner = self.inner();
@@ -82,17 +82,17 @@ impl DiskCache {
         let (slot, len) = location;
         let mut bytes = vec![0; len];
         file.read_exact_at(&mut bytes, slot * PART_BYTES).ok()?;
-        // Another one may have taken its place meanwhile.
+        // The slot may have been reused during the read.
         (self.inner().parts.get(key) == Some(&location)).then(|| bytes.into())
     }
 
-    /// Keeps a part. Blocks.
+    /// Stores a part. Blocks.
     pub(super) fn put(&self, key: Key, part: &Bytes) {
         let written = self.reserve(&key).and_then(|location| {
             let Some((file, slot)) = location else { return Ok(()) };
             file.write_all_at(&[IoSlice::new(part)], slot * PART_BYTES)?;
             let mut inner = self.inner();
-            // Unless it was given up meanwhile.
+            // The cache may have been disabled during the write.
             if inner.file.as_ref().is_some_and(|current| Arc::ptr_eq(current, &file)) {
                 inner.busy_slots.remove(&slot);
                 inner.parts.insert(key, (slot, part.len()));
@@ -105,7 +105,7 @@ impl DiskCache {
         }
     }
 
-    /// Something of an object is not as it should be.
+    /// Removes all parts of an object that failed to read.
     pub(super) fn invalidate(&self, partition: PartitionId, object: &ObjectName) {
         let [from, to] =
             [0, u64::MAX].map(|at| Key { partition, object: *object, part: Part::Bytes(at) });
@@ -118,7 +118,7 @@ impl DiskCache {
         }
     }
 
-    /// Makes room for logs when they need it, for ever.
+    /// Disables the cache whenever the logs need its space. Never returns.
     pub(super) async fn monitor_disk_space(self: Arc<Self>) {
         loop {
             self.clock.sleep(SPACE_CHECK_INTERVAL).await;
@@ -128,7 +128,8 @@ impl DiskCache {
         }
     }
 
-    /// The slot that is next; nothing if the part is here, or none is to be kept.
+    /// Reserves the next slot. Returns `None` if the part is already cached or cannot be cached
+    /// now.
     fn reserve(&self, key: &Key) -> io::Result<Option<(Arc<dyn File>, u64)>> {
         let mut inner = self.inner();
         let is_disabled =
@@ -148,7 +149,7 @@ impl DiskCache {
         let slot = inner.next_slot;
         inner.next_slot = (slot + 1) % self.slots;
         if !inner.busy_slots.insert(slot) {
-            // Whoever is slower would write over the other one, and readers take it for that.
+            // The slower write would overwrite the other, and readers would get the wrong part.
             return Ok(None);
         }
         if let Some(old) = inner.keys.remove(&slot) {
@@ -163,7 +164,7 @@ impl DiskCache {
             .is_ok_and(|space| space.available >= space.total / FREE_SPACE_DIVISOR)
     }
 
-    /// Begins with nothing, after a while.
+    /// Deletes the cache and disables it for [`DISABLED_DURATION`].
     fn disable(&self, reason: &str) {
         let path = self.dir.join(FILE);
         let reason = format!(
@@ -174,13 +175,12 @@ impl DiskCache {
         tracing::warn!("{reason}");
         let until = self.clock.tick() + DISABLED_DURATION;
         *self.inner() = Inner { disabled: Some((reason, until)), ..Inner::default() };
-        // Who reads it still can.
+        // Reads in progress keep their open file handle.
         let _ = self.disk.remove_file(&path);
     }
 
     fn inner(&self) -> MutexGuard<'_, Inner> {
-        // Whoever panicked in between left places that are whole, or one that leads to another part: its checksums
-        // tell.
+        // Poisoning is harmless: at worst a slot holds another part, which the checksums detect.
         self.inner.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
@@ -234,7 +234,7 @@ mod tests {
             (0..4).for_each(|at| cache.put(key(at.into()), &part(at)));
             assert_eq!(cached(), [part(1), part(2), part(3)]);
 
-            // Logs have grown.
+            // The logs grow.
             disk.set_capacity(40 << 20);
             world.disk.write_atomic(&dir.join("log"), &[7; 33 << 20]).unwrap();
             world.clock.sleep(2 * SPACE_CHECK_INTERVAL).await;

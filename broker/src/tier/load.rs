@@ -1,7 +1,8 @@
-//! Brings objects of the bucket, and parts of them: each once for all who want it, to the [cache](super::cache).
+//! Loads objects and byte ranges into the [cache](super::cache), once for all callers that need
+//! them.
 //!
-//! An object that is not as it was written is as good as none, and told as such: whoever needs it may find another one
-//! ([`super::rescue`]).
+//! A corrupt object is reported as missing, so that the caller can look for a replacement
+//! ([`super::manifest_recovery`]).
 
 use std::any::Any;
 use std::ops::Range;
@@ -16,12 +17,14 @@ use super::TieredStorage;
 use super::cache::{Key, Load, Lookup, Part};
 use super::read::RemoteReadError;
 
-/// What a piece takes beside its content, about: a quiet topic has thousands that are hardly larger.
+/// The approximate memory overhead of a cache entry. A quiet topic has thousands of entries that
+/// are barely larger than this.
 const ENTRY_OVERHEAD_BYTES: usize = 1024;
-/// Objects that are remembered as missing; more are not told.
+/// The maximum number of missing objects that are remembered. Further ones are not logged.
 const REPORTED_MISSING_MAX: usize = 1000;
 
-/// What it means that an object says nothing: a newer build may have written it, else it is damaged.
+/// Maps a decoding error to a store error: rejected if a newer version wrote the object, otherwise
+/// missing.
 pub(super) fn decode_error(name: &ObjectName, error: &DecodeTierError) -> BucketError {
     let reason = format!("{name}: {error}");
     match error {
@@ -31,7 +34,8 @@ pub(super) fn decode_error(name: &ObjectName, error: &DecodeTierError) -> Bucket
 }
 
 impl TieredStorage {
-    /// What `read` makes of an object, or of a range of it.
+    /// Returns the cached result of `decode` for an object or a range of it. On a miss, starts the
+    /// load and returns it as an error.
     pub(super) fn get_or_load<T: Any + Send + Sync>(
         self: &Arc<Self>,
         key: Key,
@@ -82,7 +86,7 @@ impl TieredStorage {
         key: &Key,
         range: Option<Range<u64>>,
     ) -> Result<Bytes, BucketError> {
-        // Of many who want something, the first ones get it soon.
+        // Limit concurrency, so that the first of many requests complete quickly.
         let mut permit = self.load_permits.acquire().await;
         let (cache_key, cache) = (*key, Arc::clone(&self.disk_cache));
         let is_part = matches!(key.part, Part::Bytes(_));
@@ -98,7 +102,8 @@ impl TieredStorage {
             Some(range) => {
                 let (expected_len, end) = (range.end - range.start, range.end);
                 if is_part {
-                    // Manifests do not wait behind records.
+                    // Release the permit while throttled, so that manifest loads do not wait behind
+                    // record loads.
                     drop(permit);
                     self.rates.fetch.acquire(&*self.clock, expected_len).await;
                     permit = self.load_permits.acquire().await;
@@ -121,8 +126,7 @@ impl TieredStorage {
         Ok(bytes)
     }
 
-    /// Tells of an object that somebody wanted to read and that is not there as it was written: once, for readers try
-    /// again and again.
+    /// Logs and counts a missing or corrupt object once, because readers retry indefinitely.
     pub(crate) fn report_missing(&self, error: &RemoteReadError) {
         let RemoteReadError::Bucket(BucketError::NotFound(object)) = error else { return };
         let mut reported = self.reported_missing.lock().unwrap_or_else(PoisonError::into_inner);

@@ -1,12 +1,12 @@
-//! The next manifest of a partition: begun from the one that the quorum knows, changed step by step, and committed as a
-//! whole or not at all.
+//! Builds a partition's next manifest. A draft starts from the committed manifest, is changed step
+//! by step, and is committed atomically.
 //!
 //! ```text
-//! open ─► collect ─► expire ─► copy ─► compact ─► commit
-//!                               └ the segment is there before the manifest names it, and that before the quorum does
+//! open ─► delete_obsolete ─► expire ─► upload_segment or compact ─► commit
 //! ```
 //!
-//! Who ends in between leaves objects that nothing names: [`super::sweep`] finds them.
+//! A segment is written before the manifest that references it, and the manifest before the pointer
+//! commit. An interruption leaves only orphans, which [`super::orphans`] deletes.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -31,7 +31,7 @@ use crate::ids::PartitionId;
 use crate::partition::Partition;
 use crate::replica_manager::ReplicaManager;
 
-/// Why a manifest was not replaced.
+/// The error of a remote task, such as an upload or a manifest commit.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum RemoteTaskError {
     #[error(transparent)]
@@ -53,7 +53,7 @@ pub(super) enum RemoteTaskError {
          remote.storage.enable=false on the topic to give up the records that only the bucket has"
     )]
     NoBucket,
-    /// What is missing must not be left out of the bucket for ever.
+    /// Uploading past the gap would leave these offsets out of the bucket permanently.
     #[error(
         "offsets {} to {} are neither on this disk nor in the bucket; hint: if another replica \
          has them, make it the leader; to continue without them, delete the records before offset \
@@ -63,24 +63,24 @@ pub(super) enum RemoteTaskError {
     OffsetGap(Range<Offset>),
 }
 
-/// What there is to know of a log.
+/// The state of a log at the start of a cycle.
 pub(super) struct LogSnapshot {
     pub(super) id: PartitionId,
-    /// That of this leader.
+    /// The current leader epoch.
     pub(super) epoch: LeaderEpoch,
     pub(super) tier: Option<ManifestPointer>,
-    /// Where the log starts.
+    /// The log start offset.
     pub(super) start: Offset,
-    /// Bytes of it that are not in the bucket.
+    /// The size of the data that is not uploaded yet.
     pub(super) local_only_bytes: u64,
     pub(super) config: Arc<LogConfig>,
     pub(super) epochs: Epochs,
-    /// What is neither on disk nor in the bucket, as far as the quorum knows.
+    /// The offsets that are neither on disk nor, according to the committed pointer, in the bucket.
     pub(super) gap: Option<Range<Offset>>,
 }
 
 impl LogSnapshot {
-    /// As they are now, for one who leads or is about to.
+    /// Captures the current state of a partition that this broker leads or is about to lead.
     pub(super) fn capture(partition: &Partition) -> Self {
         Self {
             id: partition.id(),
@@ -95,7 +95,7 @@ impl LogSnapshot {
     }
 }
 
-/// The next manifest.
+/// The next manifest, while it is being built.
 pub(super) struct ManifestDraft<'a> {
     pub(super) tiers: &'a Arc<TieredStorage>,
     pub(super) log_state: LogSnapshot,
@@ -103,14 +103,14 @@ pub(super) struct ManifestDraft<'a> {
     start: Offset,
     /// Whether there is anything to commit.
     pub(super) has_changed: bool,
-    /// Why the segment that is due was not copied. All else can go on.
+    /// The reason why the due segment was not uploaded. The other changes can still be committed.
     pub(super) upload_error: Option<RemoteTaskError>,
-    /// What was written for it.
+    /// The objects that were written for this draft.
     pub(super) written_objects: Vec<ObjectName>,
 }
 
 impl<'a> ManifestDraft<'a> {
-    /// Begins with this manifest.
+    /// Creates a draft from `manifest`.
     pub(super) fn new(
         tiers: &'a Arc<TieredStorage>,
         log_state: LogSnapshot,
@@ -121,7 +121,8 @@ impl<'a> ManifestDraft<'a> {
         Self { tiers, log_state, manifest, start, has_changed, upload_error, written_objects }
     }
 
-    /// Begins with what the quorum knows, or with what it has forgotten.
+    /// Creates a draft from the committed manifest, or from a recovered one if that is lost or
+    /// stale.
     pub(super) async fn open(
         tiers: &'a Arc<TieredStorage>,
         log_state: LogSnapshot,
@@ -149,8 +150,9 @@ impl<'a> ManifestDraft<'a> {
         match recovered {
             Some(manifest) => begin(manifest, log_state, true),
             None if missing.is_empty() => begin(Manifest::default(), log_state, true),
-            // Where the manifest is lost, that is what is told: its segments, and those on this disk, may all be there. And
-            // older brokers left gaps between the segments of compacted logs: but then nobody has copied anything of those.
+            // If the manifest is lost, report that error instead of a gap: its segments and the
+            // local ones may all be intact. Older brokers also left gaps between the segments of
+            // compacted logs. Such a gap is accepted if the bucket has no segment in it.
             None if log_state.gap.is_none()
                 || (log_state.config.compact && !tiers.has_segment_in(id, &missing).await?) =>
             {
@@ -166,12 +168,16 @@ impl<'a> ManifestDraft<'a> {
         }
     }
 
-    /// Removes the objects that manifests have done without for long enough, up to the one in force. This comes first:
-    /// what the next one does without is needed until that counts, and a clock may jump, or this process stand still.
-    /// It takes another manifest to say so, which leaves one more such object: for a single one it is not worth it.
+    /// Deletes the objects that were dropped by committed manifests and whose grace period has
+    /// passed.
+    ///
+    /// This must be the first step. Objects that the draft itself drops are needed until it is
+    /// committed, even if the clock jumps or the process stalls. Recording the deletion takes a new
+    /// manifest, which makes the old one obsolete, so a single object alone is not worth deleting.
     ///
     /// # Errors
-    /// When the bucket does not let go of them. They stay noted, and all else can go on.
+    /// Fails if the store rejects the deletion. The objects stay pending, and the other steps can
+    /// continue.
     pub(super) async fn delete_obsolete(&mut self) -> Result<(), BucketError> {
         let now_ms = self.tiers.clock.wall_ms();
         let expired = self.manifest.due_deletions(millis(self.tiers.grace), now_ms);
@@ -180,7 +186,8 @@ impl<'a> ManifestDraft<'a> {
             let is_manifest = |name: &ObjectName| name.kind == ObjectKind::Manifest;
             let (manifests, others): (Vec<ObjectName>, Vec<ObjectName>) =
                 expired.iter().map(|pending| pending.name).partition(is_manifest);
-            // As in a sweep: no manifest is left that names what is gone.
+            // As in orphan cleanup, delete manifests first, so that none references a deleted
+            // object.
             for names in [manifests, others] {
                 let keys = names.iter().map(|name| key(self.log_state.id, name)).collect();
                 self.tiers.requests.delete(keys).await?;
@@ -191,10 +198,11 @@ impl<'a> ManifestDraft<'a> {
         Ok(())
     }
 
-    /// Lets go of segments that are too old, or more than wanted, or lie before the log's start.
+    /// Drops the segments that exceed the retention time or size, or are below the log start
+    /// offset.
     ///
     /// # Errors
-    /// When it is not known which these are. All else can go on.
+    /// Fails if a chunk that lists them cannot be read. The other steps can continue.
     pub(super) async fn expire(&mut self) -> Result<(), BucketError> {
         loop {
             let now_ms = self.tiers.clock.wall_ms();
@@ -214,8 +222,8 @@ impl<'a> ManifestDraft<'a> {
         }
     }
 
-    /// Learns what the first chunk says of its segments. Where that is lost they do not go one by one, but once all of
-    /// them are due.
+    /// Loads the segment entries of the first chunk. If the chunk is lost, its segments expire
+    /// together once all of them are due.
     async fn open_first(&mut self, chunk: Chunk, now_ms: i64) -> Result<(), BucketError> {
         let (LogSnapshot { id, local_only_bytes, config, .. }, name) =
             (&self.log_state, chunk.name());
@@ -233,14 +241,17 @@ impl<'a> ManifestDraft<'a> {
             let reason = format!("{error}, which lists the segments for offsets {from} to {to}");
             return Err(BucketError::NotFound(reason));
         }
-        // Who lists the bucket finds what it has named.
+        // Orphan cleanup will find the chunk's segments.
         self.manifest.drop_first_chunk(now_ms);
         self.start = self.start.max(chunk.end);
         Ok(())
     }
 
-    /// Copies a segment, unless it cannot be read. If there is more in the bucket than was known, another one is due. A
-    /// full store that does not take it may take the manifest, if that lets go of something.
+    /// Uploads a segment and adds it to the manifest. Skips it if a recovered manifest already
+    /// covers its base offset.
+    ///
+    /// A local read error is kept in `upload_error`. So is a store error if the draft has other
+    /// changes: a full store may still accept a manifest that frees space.
     pub(super) async fn upload_segment(&mut self, job: CopyJob) -> Result<(), RemoteTaskError> {
         let (base, epoch, id) = (job.base(), self.log_state.epoch, self.tiers.new_id());
         if self.manifest.end().is_some_and(|end| end > base) {
@@ -263,7 +274,7 @@ impl<'a> ManifestDraft<'a> {
         let meta = job.manifest_entry(epoch, id);
         self.tiers.confirm_upload(self.log_state.id, &meta).await?;
         self.manifest.push(meta, &self.log_state.epochs);
-        // What is compacted is replaced now and then, and becomes less.
+        // Compacted topics use no chunks, because their segments are regularly replaced and merged.
         while !self.log_state.config.compact
             && let Some((name, object)) = self.manifest.pack_chunk(epoch, self.tiers.new_id())
         {
@@ -273,7 +284,8 @@ impl<'a> ManifestDraft<'a> {
         Ok(())
     }
 
-    /// Has the quorum point to it, if anything has changed. Gives what is in force then.
+    /// Writes the manifest and commits its pointer, if anything has changed. Returns the pointer
+    /// and manifest that are then in effect.
     pub(super) async fn commit(
         mut self,
         replicas: &ReplicaManager,
@@ -293,7 +305,8 @@ impl<'a> ManifestDraft<'a> {
         let tier = ManifestPointer {
             start: self.start.min(end).max(start),
             end,
-            // An older manifest that took the place of a lost one knows less: then that is compacted once more.
+            // An older manifest that replaced a lost one may be less compacted. That range is then
+            // compacted again.
             cleaned_offset: self.manifest.cleaned_offset().max(cleaned),
             generation: generation + 1,
             epoch,
@@ -307,7 +320,7 @@ impl<'a> ManifestDraft<'a> {
             Err(ManifestCommitError::Rejected { code: ErrorCode::UnknownTopicId, reason }) => {
                 let written_objects =
                     self.written_objects.iter().map(|name| key(id, name)).collect();
-                // If they stay, the active controller finds them.
+                // If this fails, the active controller's garbage collection deletes them.
                 let _ = self.tiers.requests.delete(written_objects).await;
                 return Err(ManifestCommitError::Rejected {
                     code: ErrorCode::UnknownTopicId,
@@ -353,7 +366,7 @@ mod tests {
         }
     }
 
-    /// Whoever is told that records are lost may delete those that are left.
+    /// An operator who is told that records are lost might delete the ones that remain.
     #[test]
     fn lost_manifest_is_not_reported_as_lost_records() {
         let simulation = Simulation::new(SimulationOptions::new(1));
@@ -376,14 +389,14 @@ mod tests {
         });
     }
 
-    /// Else nothing would ever leave the bucket.
+    /// Otherwise remote retention would be blocked forever.
     #[test]
     fn segments_of_a_lost_chunk_expire_once_all_are_due() {
         let simulation = Simulation::new(SimulationOptions::new(1));
         simulation.run(async {
             let (tiers, _bucket) = TieredStorage::simulated(&simulation);
             let now_ms = tiers.clock.wall_ms();
-            // The first one is too old in any case.
+            // The first segment is always expired.
             let expire = async |others_ms: i64| {
                 let (epoch, id) = (LeaderEpoch(0), ObjectId(1));
                 let mut manifest = Manifest::default();

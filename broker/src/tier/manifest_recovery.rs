@@ -1,10 +1,12 @@
-//! Finds in the bucket what the quorum has forgotten to be there. One that was recovered from a minority may know an
-//! older pointer than the last one; by then local disks had let go of what lies between.
+//! Recovers a partition's manifest from the bucket.
 //!
-//! Each manifest tells of all that there is. So the newest one that is whole, and whose segments are all there, takes
-//! the place of the one that the quorum knows: as ever, by a new pointer to a new object.
+//! A quorum that was recovered from a minority may have a stale pointer, while the replicas have
+//! already deleted the newer segments locally. Each manifest lists all remote data, so the newest
+//! intact one whose segments all exist replaces the known one. As always, it is written as a new
+//! object and committed with a new pointer.
 //!
-//! So does the one before, where the newest is itself lost: with the segments that only that had named.
+//! If the newest manifest itself is lost, it is rebuilt from the previous one and the segments that
+//! were uploaded after it.
 
 use std::cmp::Reverse;
 use std::ops::Range;
@@ -20,14 +22,14 @@ use super::read::RemoteReadError;
 use super::{TieredStorage, key};
 use crate::ids::PartitionId;
 
-/// Whether a manifest has the same records as a log with these epochs, for some offsets and all that it has behind them.
-/// Else what was written here since would be taken for copied.
+/// Whether a manifest matches a log with these epochs, for `offsets` and all later offsets in the
+/// manifest. Otherwise different local records would be treated as uploaded.
 fn matches_log(manifest: &Manifest, epochs: &Epochs, offsets: &Range<Offset>) -> bool {
     manifest.agrees_with(epochs, offsets.start, manifest.end().unwrap_or(0).max(offsets.end))
 }
 
 impl TieredStorage {
-    /// Whether a segment in the bucket begins at one of these offsets, whether anything names it or not.
+    /// Whether any segment in the bucket, referenced or not, starts at one of these offsets.
     pub(super) async fn has_segment_in(
         &self,
         id: PartitionId,
@@ -37,7 +39,8 @@ impl TieredStorage {
         Ok(segments.iter().any(|name| offsets.contains(&name.base)))
     }
 
-    /// The newest manifest that names all that is `missing`, and agrees with the `epochs` of the log.
+    /// Returns the newest manifest that covers all `missing` offsets and matches the log's
+    /// `epochs`.
     pub(super) async fn recover_manifest(
         self: &Arc<Self>,
         id: PartitionId,
@@ -59,9 +62,9 @@ impl TieredStorage {
         Ok(None)
     }
 
-    /// Makes the manifest anew that told where the offsets are that are `lost`: from the newest one that is whole, and
-    /// the segments that came after it. If some of those are gone as well, reads of their offsets fail. Gives nothing
-    /// if there is no other manifest.
+    /// Rebuilds the lost manifest for the offsets `lost` from the newest intact manifest and the
+    /// later segments. If some of those segments are missing too, reads of their offsets fail.
+    /// Returns `None` if there is no usable manifest.
     pub(super) async fn rebuild_manifest(
         self: &Arc<Self>,
         id: PartitionId,
@@ -94,7 +97,8 @@ impl TieredStorage {
         Ok(None)
     }
 
-    /// Adds the segments that follow on those of a manifest, up to an offset; says for which offsets there are none.
+    /// Appends the segments that follow the manifest's last one, up to `to`. Returns the offset
+    /// ranges that have no segment.
     async fn add_unlisted_segments(
         &self,
         id: PartitionId,
@@ -103,7 +107,7 @@ impl TieredStorage {
         epochs: &Epochs,
     ) -> Result<Vec<Range<Offset>>, BucketError> {
         let mut segments = self.list_objects(id, ObjectKind::Segment).await?;
-        // Of several attempts the last one counts.
+        // Of several uploads of the same segment, prefer the latest.
         segments.sort_unstable_by_key(|name| (name.base, Reverse((name.epoch, name.id))));
         let (mut offset, mut missing) = (manifest.end().unwrap_or(0), Vec::new());
         for name in segments {
@@ -139,7 +143,7 @@ impl TieredStorage {
         }
     }
 
-    /// All manifests of a partition, the newest first.
+    /// Lists a partition's manifests, newest first.
     pub(super) async fn list_manifests(
         &self,
         id: PartitionId,
@@ -164,7 +168,7 @@ impl TieredStorage {
         Ok(names)
     }
 
-    /// A manifest that was listed; nothing if it is gone by now, or damaged.
+    /// Reads a listed manifest. Returns `None` if it has been deleted or is corrupt.
     pub(super) async fn read_manifest(
         &self,
         id: PartitionId,
@@ -180,8 +184,8 @@ impl TieredStorage {
         }
     }
 
-    /// Whether a manifest names segments for all offsets of a range, and they are there: what nobody points to may have
-    /// been removed in part.
+    /// Whether a manifest covers the whole range with segments that exist. The segments of an
+    /// uncommitted manifest may have been partly deleted.
     pub(super) async fn has_all_segments(
         self: &Arc<Self>,
         id: PartitionId,

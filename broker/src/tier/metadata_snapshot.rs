@@ -1,14 +1,16 @@
-//! What the cluster has decided is kept in its bucket as well. With that, and with what was copied, it outlives all of
-//! its disks.
+//! Uploads snapshots of the cluster metadata to the bucket. With them and the uploaded segments, a
+//! cluster survives the loss of all its disks.
 //!
 //! ```text
-//! state/LIFE-VERSION-ID     klamm-state 1
-//!                           clusterId=…
-//!                           protections=…    what a restored cluster must have, such as `authorization`
-//!                           crc=…            CRC-32C of what follows the empty line: the records that make the state
+//! state/INCARNATION-VERSION-ID
+//!     klamm-state 1
+//!     clusterId=…
+//!     protections=…    security features that a restored cluster needs, such as `authorization`
+//!     crc=…            CRC-32C of the metadata records, which follow the empty line
 //! ```
 //!
-//! The active controller writes it while it changes. A new cluster may begin with the newest ([`mod@super::restore`]).
+//! The active controller uploads a snapshot whenever the metadata has changed. A new cluster can be
+//! restored from the newest one ([`mod@super::restore`]).
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -22,17 +24,17 @@ use crate::metadata::State;
 use crate::node::Node;
 
 const PREFIX: &str = "state/";
-/// How often it is written, if it has changed.
+/// How often to upload a snapshot, if the metadata has changed.
 const UPLOAD_INTERVAL: Duration = Duration::from_secs(60);
 
-/// Keeps the state in the bucket, for ever.
+/// Uploads a snapshot periodically while this node is the active controller. Never returns.
 pub(crate) async fn upload_metadata_snapshots(tiers: Arc<TieredStorage>, node: Arc<Node>) {
     let mut uploaded_version = None;
     loop {
         node.world.clock.sleep(UPLOAD_INTERVAL).await;
         let state = node.state();
         let is_due = node.leadership().is_active && uploaded_version != Some(state.version);
-        // One without topics has nothing to lose, and may be about to get some.
+        // A cluster without topics has nothing to save, and may be about to be restored.
         if !is_due || state.image.topics().next().is_none() {
             continue;
         }
@@ -45,19 +47,19 @@ pub(crate) async fn upload_metadata_snapshots(tiers: Arc<TieredStorage>, node: A
     }
 }
 
-/// Why a cluster cannot begin with a state.
+/// The reason why a snapshot cannot be restored.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 enum SnapshotError {
-    /// The one before may be whole.
+    /// The snapshot is corrupt. The previous one may be intact.
     #[error("the metadata snapshot is corrupt")]
     Corrupt,
-    /// Somebody has to do something.
+    /// The snapshot has an unknown format or belongs to another cluster. The user must intervene.
     #[error("{0}")]
     Incompatible(String),
 }
 
 impl TieredStorage {
-    /// Writes a state, and removes all but that and the one before.
+    /// Uploads a snapshot, and deletes all but the newest two.
     async fn upload_snapshot(&self, node: &Node, state: &State) -> Result<(), BucketError> {
         self.claim(node).await?;
         let incarnation = state.image.incarnation().map_or(0, |incarnation| incarnation.number);
@@ -72,7 +74,7 @@ impl TieredStorage {
         self.requests.delete(keys).await
     }
 
-    /// The keys of all states, the newest last.
+    /// Returns the keys of all snapshots, oldest first.
     async fn list_snapshots(&self) -> Result<Vec<String>, BucketError> {
         let (mut pages, mut all) = (self.requests.list(PREFIX.to_owned()), Vec::new());
         while let Some(keys) = pages.next().await? {
@@ -81,10 +83,10 @@ impl TieredStorage {
         Ok(all)
     }
 
-    /// The newest state that is whole.
+    /// Returns the state in the newest intact snapshot.
     ///
     /// # Errors
-    /// In words, when there is none, or it cannot be read now.
+    /// Returns a message if there is no usable snapshot or the bucket cannot be read.
     pub(super) async fn newest_snapshot(&self, node: &Node) -> Result<State, String> {
         let keys = self.list_snapshots().await.map_err(|error| error.to_string())?;
         for key in keys.into_iter().rev() {

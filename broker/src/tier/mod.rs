@@ -1,42 +1,43 @@
-//! Old segments go to a bucket, and are read from there.
+//! Tiered storage: uploads old segments to a bucket and reads them from there.
 //!
 //! ```text
-//! shard   tend ─► draft ─► upload, commit ─► the active controller: CommitTier     by each partition's leader
-//!           └───► sweep                      what nothing names
-//! Fetch, ListOffsets ─► read ─► cache     what is not here is loaded, and asked for again
-//! a log that lacks what is there ─► behind ─► read
-//! active controller   collect             what is left of deleted topics
-//!                        │
-//!                        ▼
-//!                     requests ─► the control thread ─► world::Bucket
+//! partition leader     remote_log_manager ─► manifest_draft ─► upload ─► commit (CommitTier)
+//!                             └────────────► orphans
+//! Fetch, ListOffsets   read ─► cache ─► load (on a miss; the caller retries)
+//! lagging log          reset ─► read
+//! active controller    deleted_topics
+//!                             │
+//!                             ▼
+//!                      requests ─► control thread ─► world::Bucket
 //! ```
 //!
-//! | file | what is there |
+//! | Module | Responsibility |
 //! | --- | --- |
-//! | `requests` | how the bucket is asked: not by shards, with deadlines, at rates that people set, and less while it does not answer |
-//! | `owner` | whose the bucket is: nobody else may write or remove |
-//! | `remote_log_manager` | a leader's turn with a partition, when something is due |
-//! | `diary` | what it remembers between turns |
-//! | `draft` | the next manifest: what goes in, what goes out, and in which order |
-//! | `upload` | a segment on its way |
-//! | `compact` | of what has a newer record for its key, nothing stays there; small segments become one |
-//! | `commit` | the pointer in the quorum |
-//! | `rescue` | what the quorum has forgotten to be there, and what a lost manifest has named |
-//! | `state` | what the cluster has decided, for one that goes on with it |
-//! | `restore` | a new cluster that does so, or is a read-only copy |
-//! | `sweep` | objects of a partition that nothing names |
-//! | `collect` | the same for topics that are gone |
-//! | `cache` | what was read lately: bounded, and each object is loaded once |
-//! | `disk_cache` | more of that, on disk |
-//! | `load` | an object, or a part of one, on its way here |
-//! | `read` | records, and what is looked up on the way to them |
-//! | `scrub` | each segment's turn to be looked at |
-//! | `verify` | whether what is there still is what was written |
-//! | `behind` | logs that begin behind what is in the bucket |
+//! | `requests` | Object store requests, off the shards: timeouts, rate limits and backoff |
+//! | `owner` | Ownership of the bucket; only the owner may write or delete |
+//! | `remote_log_manager` | Schedules each led partition's remote tasks |
+//! | `task_state` | Per-partition state between cycles of those tasks |
+//! | `manifest_draft` | Builds the next manifest, and orders its changes |
+//! | `upload` | Segment uploads |
+//! | `compact` | Compacts remote segments and merges small ones |
+//! | `commit` | Commits the manifest pointer in the quorum |
+//! | `manifest_recovery` | Recovers from a stale pointer or a lost manifest |
+//! | `metadata_snapshot` | Uploads the cluster metadata, for a restore |
+//! | `restore` | Restores a cluster, or follows one as a read-only copy |
+//! | `orphans` | Deletes a partition's unreferenced objects |
+//! | `deleted_topics` | Deletes the objects of deleted topics |
+//! | `cache` | A bounded memory cache that loads each entry once |
+//! | `disk_cache` | A larger cache on disk |
+//! | `load` | Downloads objects and ranges into the caches |
+//! | `read` | Reads records, and the manifests and indexes that locate them |
+//! | `scrub` | Schedules the periodic verification of segments |
+//! | `verify` | Checks an object against its manifest entry |
+//! | `repair` | Uploads damaged segments again |
+//! | `reset` | Resets a local log to the remote end offset |
 //!
-//! What is absent: decisions. Which segment is due, what a manifest holds and who may change the pointer is known to
-//! `engine::tier` and `engine::metadata`; the rules are told in `docs/internals/tiering.md`. How objects get to S3 is
-//! the business of whoever implements [`world::Bucket`].
+//! `engine::tier` and `engine::metadata` decide which segment is due, what a manifest contains and
+//! which broker may change the pointer; see `docs/internals/tiering.md`. Access to S3 is behind
+//! [`world::Bucket`].
 
 mod cache;
 mod commit;
@@ -93,10 +94,10 @@ use self::requests::{BucketClient, BucketOperation};
 use crate::ids::PartitionId;
 use crate::metrics::Counter;
 
-/// So many pieces are loaded at once, of two megabytes at most.
+/// The maximum number of concurrent cache loads. A segment part is at most 2 MiB.
 const MAX_CONCURRENT_LOADS: usize = 8;
 
-/// The bucket, as all threads of a broker see it.
+/// The broker's handle to remote storage, shared by all threads.
 pub(crate) struct TieredStorage {
     requests: BucketClient,
     rates: Rates,
@@ -106,45 +107,46 @@ pub(crate) struct TieredStorage {
     clock: Arc<dyn Clock>,
     tasks: Arc<dyn Tasks>,
     rng: Arc<dyn Rng>,
-    /// So long an object stays that nothing names any more: longer than a read takes, than metadata need to get
-    /// anywhere, and than a change of them may be in doubt.
+    /// How long an unreferenced object is kept. It must exceed the duration of a read, of metadata
+    /// propagation, and of a commit with an unknown outcome.
     grace: Duration,
-    /// Room for segments that are on their way there: one permit for each MiB.
+    /// Limits the segment data in flight, with one permit per MiB.
     transfer_permits: Semaphore,
-    /// Whose turn it is to compact what is there.
+    /// Allows one remote compaction pass at a time.
     compaction_permit: Arc<Semaphore>,
     repairs: repair::Repairs,
     /// Whether each uploaded segment is read back.
     verifies_uploads: bool,
-    /// Whose turn it is to load something from there.
+    /// Limits the concurrent cache loads.
     load_permits: Semaphore,
-    /// Why nothing is written there or removed: somebody else does that, or this cluster has yet to begin with what
-    /// is there.
+    /// The reason why writes and deletions are suspended: another cluster owns the bucket, or this
+    /// cluster has yet to be restored from it.
     fence_reason: Mutex<Option<String>>,
-    /// Objects that were wanted and not there as they were written.
+    /// The objects that have already been reported as missing or damaged.
     reported_missing: Mutex<BTreeSet<String>>,
-    /// When the next object is made, at the earliest: as its id has it.
+    /// The lowest timestamp that the next object ID may have.
     next_id_ms: AtomicI64,
     pub(crate) metrics: TierMetrics,
 }
 
-/// What is counted, since the start.
+/// Tiered storage counters since startup.
 #[derive(Default)]
 pub(crate) struct TierMetrics {
-    /// Bytes that were copied.
+    /// Bytes uploaded to the bucket.
     pub(crate) uploaded_bytes: Counter,
-    /// Bytes that were read.
+    /// Bytes read from the bucket.
     pub(crate) read_bytes: Counter,
     /// Objects that were found to be missing or damaged.
     pub(crate) damaged_objects: Counter,
-    /// Pieces that were not in memory, and on this disk.
+    /// Memory cache misses that were served from the disk cache.
     pub(crate) loaded_from_disk: Counter,
-    /// Pieces that were nowhere but in the bucket.
+    /// Cache misses that were served from the bucket.
     pub(crate) loaded_from_bucket: Counter,
 }
 
 impl TieredStorage {
-    /// The bucket, and who carries out what is asked of it: to be run on the control thread.
+    /// Creates the handle and, if there is a bucket, its request executor, which must run on the
+    /// control thread.
     pub(crate) fn new(
         world: &World,
         data_dir: &Path,
@@ -180,12 +182,12 @@ impl TieredStorage {
         (Arc::new(tiers), executor)
     }
 
-    /// Whether there is a bucket.
+    /// Whether a bucket is configured.
     pub(crate) fn is_enabled(&self) -> bool {
         self.requests.is_enabled()
     }
 
-    /// Why the bucket does not do what this broker asks of it, if so.
+    /// Returns the reason why any kind of bucket request is failing.
     pub(crate) fn last_error(&self) -> Option<String> {
         let other_error = || {
             self.requests.last_error(&[
@@ -197,7 +199,7 @@ impl TieredStorage {
         self.upload_error().or_else(other_error)
     }
 
-    /// Why no segment gets there, if so.
+    /// Returns the reason why segments cannot be uploaded, if any.
     pub(crate) fn upload_error(&self) -> Option<String> {
         let error = self.requests.last_error(&[
             BucketOperation::Get,
@@ -207,33 +209,34 @@ impl TieredStorage {
         error.or_else(|| self.fence_reason().clone())
     }
 
-    /// Why what is read is not kept on local disk as well, if so: logs need the room.
+    /// Returns the reason why the disk cache is disabled, such as a nearly full volume.
     pub(crate) fn disk_cache_error(&self) -> Option<String> {
         self.disk_cache.disabled_reason()
     }
 
-    /// Gives room back when logs need it, for ever.
+    /// Drops the disk cache whenever the logs need its space. Never returns.
     pub(crate) async fn monitor_disk_space(self: Arc<Self>) {
         Arc::clone(&self.disk_cache).monitor_disk_space().await;
     }
 
-    /// From now on nothing is written there or removed for this reason, if there is one; gives it if that is news.
+    /// Suspends writes and deletions for `reason`, or resumes them for `None`. Returns the reason
+    /// if it has changed.
     fn set_fence(&self, reason: Option<String>) -> Option<String> {
         let previous = std::mem::replace(&mut *self.fence_reason(), reason.clone());
         reason.filter(|reason| previous.as_ref() != Some(reason))
     }
 
     fn fence_reason(&self) -> MutexGuard<'_, Option<String>> {
-        // Whoever panicked in between left a text that is whole.
+        // Poisoning is harmless: a panic leaves the string valid.
         self.fence_reason.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// What was asked of the bucket, by kind.
+    /// Returns the request counts for each operation.
     pub(crate) fn request_stats(&self) -> impl Iterator<Item = RequestStats> {
         self.requests.stats()
     }
 
-    /// Bytes that are kept of what was read.
+    /// Returns the size of the memory cache in bytes.
     pub(crate) fn cached_bytes(&self) -> usize {
         self.cache.bytes()
     }
@@ -243,8 +246,8 @@ impl TieredStorage {
         self.cache.forget_topics(&topics.collect());
     }
 
-    /// Larger than all before: whoever looks for the newest manifest of a leader goes by that, and its clock may have
-    /// gone back.
+    /// Returns an object ID that is greater than all earlier ones, even if the clock goes back.
+    /// Recovery identifies a leader's newest manifest by its ID.
     fn new_id(&self) -> ObjectId {
         let mut random = [0; 10];
         self.rng.fill("tier-object", &mut random);
@@ -253,7 +256,7 @@ impl TieredStorage {
     }
 }
 
-/// The key of an object.
+/// Returns the bucket key of a partition's object.
 fn key(id: PartitionId, name: &ObjectName) -> String {
     format!("{}{name}", partition_prefix(id.topic, id.index))
 }
@@ -264,7 +267,7 @@ fn millis(time: Duration) -> i64 {
 
 #[cfg(test)]
 impl TieredStorage {
-    /// Those of a broker in a simulated world, and their bucket, in which there is nothing.
+    /// Returns the handle of a simulated broker, and its empty bucket.
     fn simulated(simulation: &world::simulated::Simulation) -> (Arc<Self>, Arc<dyn Bucket>) {
         let host = simulation.add_host("broker");
         let (world, bucket, dir) =

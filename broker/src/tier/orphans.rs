@@ -1,5 +1,6 @@
-//! Objects go from a partition's part of the bucket that no manifest names: those that somebody left who was
-//! interrupted. What a manifest has done without is known to its journal ([`super::draft`]).
+//! Deletes a partition's orphans: objects that no manifest references, left by interrupted
+//! operations. Objects that a manifest has dropped are tracked as its pending deletions instead
+//! ([`super::manifest_draft`]).
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -16,9 +17,11 @@ use crate::ids::PartitionId;
 use crate::node::Node;
 
 impl TieredStorage {
-    /// Removes objects of a partition that nothing names: `manifest` is what `tier` points to, and the caller leads
-    /// under `epoch`, and copies nothing meanwhile. What a later leader has made is not its business. Says how many
-    /// there were, and after how long the first of those may go that are too young: who leads no more may yet have written them.
+    /// Deletes a partition's orphans. `tier` must point to `manifest`, and the caller must be the
+    /// leader in `epoch` and upload nothing meanwhile. Objects from later epochs are skipped.
+    ///
+    /// Returns the number of deleted objects, and the time until the first orphan that is still in
+    /// its grace period may be deleted. A former leader may have written it recently.
     pub(super) async fn delete_orphans(
         self: &Arc<Self>,
         node: &Node,
@@ -32,7 +35,7 @@ impl TieredStorage {
         let (mut manifests, mut others, mut min_wait) = (Vec::new(), Vec::new(), None);
         while let Some(keys) = pages.next().await? {
             for key in keys {
-                // What is called otherwise is not ours.
+                // Ignore keys that are not Klamm object names.
                 let name = key.strip_prefix(&prefix).and_then(|name| name.parse().ok());
                 let Some(name): Option<ObjectName> = name else { continue };
                 let is_current_manifest = tier.is_some_and(|tier| tier.name() == name);
@@ -55,10 +58,12 @@ impl TieredStorage {
         }
         let count = manifests.len() + others.len();
         if count > 0 {
-            // Listing takes a while, and who has taken the bucket over meanwhile may go on with one of these.
+            // Listing takes time, and a cluster that took over the bucket meanwhile may use these
+            // objects.
             self.claim(node).await?;
         }
-        // Who looks for a manifest, as the pointer was lost, is not to find one that names what is gone.
+        // Delete manifests first, so that manifest recovery never finds one that references deleted
+        // objects.
         self.requests.delete(manifests).await?;
         self.requests.delete(others).await?;
         Ok((count, min_wait))
@@ -76,18 +81,19 @@ impl TieredStorage {
             Reference::MaybeInChunk(chunk) => *chunk,
         };
         match self.retry_until_loaded(move |tiers| tiers.chunk_entries(id, &chunk)).await {
-            // What it has named is as good as ever, should somebody restore it.
+            // The chunk is missing. Keep the segments that it may list, in case it is restored.
             Err(RemoteReadError::Bucket(BucketError::NotFound(_))) => Ok(true),
             entries => Ok(entries?.iter().any(|entry| entry.name() == *name)),
         }
     }
 
-    /// Whether an object was made so long ago that whoever made it has done with it what it wanted.
+    /// Whether an object is older than the grace period, so that its writer has committed or
+    /// abandoned it.
     pub(super) fn is_past_grace(&self, name: &ObjectName) -> bool {
         self.remaining_grace(name).is_none()
     }
 
-    /// How long it is until then.
+    /// Returns the rest of an object's grace period, or `None` if it has passed.
     fn remaining_grace(&self, name: &ObjectName) -> Option<Duration> {
         let age_ms = self.clock.wall_ms().saturating_sub(name.id.created_ms());
         let remaining_ms = millis(self.grace).saturating_sub(age_ms);

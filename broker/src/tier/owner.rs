@@ -1,18 +1,19 @@
-//! Whose the bucket is. Two clusters that write below one prefix would take each other's objects for orphans, and so
-//! would a cluster and what was made of its backup.
+//! Ownership of the bucket. Two clusters that wrote under one prefix would delete each other's
+//! objects as orphans, and so would a cluster and one restored from its backup.
 //!
 //! ```text
-//! owner    clusterId=…        who it is
-//!          life=2             counts its lives: one more whenever it goes on from what was left of it
-//!          lifeId=…           tells this one from others with the same number
-//!          sinceMs=…          when it has claimed the bucket
+//! owner    clusterId=…    the owning cluster
+//!          life=2         its incarnation number, incremented by each recovery or restore
+//!          lifeId=…       distinguishes incarnations with the same number
+//!          sinceMs=…      when it claimed the bucket
 //! ```
 //!
-//! The object is written under a condition, so one of several that claim it at once wins. It is read before anything is
-//! written or removed. A later life of the same cluster takes it over, and ends what an earlier one may still be doing.
+//! The object is written conditionally, so only one of several concurrent claims wins. It is read
+//! before every write or deletion. A later incarnation of the same cluster takes it over, which
+//! fences the earlier one.
 //!
-//! A cluster begins its first life by a decision of its quorum. One that is to go on with what is in the bucket has
-//! none until it does ([`mod@super::restore`]): so nobody removes that before.
+//! A quorum decision starts a cluster's first incarnation. A cluster that awaits a restore has none
+//! until it is restored ([`mod@super::restore`]), so it cannot delete the data beforehand.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -27,28 +28,28 @@ use crate::controller::ActiveController;
 use crate::node::Node;
 
 const KEY: &str = "owner";
-/// How often it may change while somebody claims it.
+/// The maximum number of attempts to claim a concurrently changing owner object.
 const CLAIM_ATTEMPTS: usize = 5;
-/// How often it is looked whether the cluster is to begin a life.
+/// How often to check whether the first incarnation can start.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Who may write and remove.
+/// The cluster incarnation that may write to and delete from the bucket.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Owner {
     cluster_id: String,
     incarnation: ClusterIncarnation,
-    /// Since when, in milliseconds since the Unix epoch.
+    /// When it claimed the bucket, in milliseconds since the Unix epoch.
     pub(super) since_ms: i64,
 }
 
-/// What to do about what was found.
+/// The relation of the stored owner to this cluster.
 #[derive(Debug, PartialEq, Eq)]
 enum Ownership {
-    /// It is ours.
+    /// This incarnation owns the bucket.
     Current,
-    /// It was ours in an earlier life.
+    /// An earlier incarnation of this cluster owns the bucket.
     PreviousIncarnation,
-    /// It is not, for this reason.
+    /// The bucket must not be claimed, for this reason.
     Foreign(String),
 }
 
@@ -72,7 +73,7 @@ impl Owner {
         })
     }
 
-    /// What `found` is to this one.
+    /// Compares the `stored` owner with this one. `None` is an owner object that cannot be parsed.
     fn classify(&self, stored: Option<&Self>) -> Ownership {
         match stored {
             None => Ownership::Foreign(format!(
@@ -100,14 +101,15 @@ impl Owner {
     }
 }
 
-/// Whose the bucket is.
+/// Returns the ID of the cluster that owns the bucket.
 pub(super) async fn cluster_id(bucket: &dyn world::Bucket) -> Result<String, BucketError> {
     let object = bucket.get(KEY).await?;
     let owner = Owner::decode(&object.bytes).map(|owner| owner.cluster_id);
     owner.ok_or_else(|| BucketError::Refused(format!("the object {KEY} cannot be read")))
 }
 
-/// Has the cluster begin its first life once it can, for ever: a level of its features may end it.
+/// Starts the cluster's first incarnation as soon as that is possible. Never returns, because a
+/// feature level downgrade can remove the incarnation.
 pub(crate) async fn start_first_incarnation(active_controller: Arc<ActiveController>) {
     let node = &active_controller.node;
     loop {
@@ -120,7 +122,7 @@ pub(crate) async fn start_first_incarnation(active_controller: Arc<ActiveControl
         };
         if can_start && node.leadership().is_active {
             let id = new_id(node);
-            // If it cannot be decided now, it is the next time.
+            // A failed decision is retried in the next iteration.
             let _ = active_controller
                 .control
                 .decide(move |controller| controller.start_first_incarnation(id))
@@ -149,10 +151,12 @@ fn new_id(node: &Node) -> Uuid {
 }
 
 impl TieredStorage {
-    /// Makes sure that the bucket is this cluster's; claims it if it is nobody's.
+    /// Verifies that this cluster owns the bucket, and claims it if it has no owner or belongs to
+    /// an earlier incarnation.
     ///
     /// # Errors
-    /// When it is another's, or does not answer; or the cluster has not begun a life yet.
+    /// Fails if the bucket has another owner or is unreachable, or the cluster has no incarnation
+    /// yet.
     pub(super) async fn claim(&self, node: &Node) -> Result<Owner, BucketError> {
         let incarnation = node.state().image.incarnation();
         let incarnation = incarnation.ok_or_else(|| {
@@ -161,8 +165,8 @@ impl TieredStorage {
         self.claim_for(node, incarnation).await
     }
 
-    /// Takes the bucket over for a life that is later than the last one, whether that is named by the owner or `known`
-    /// otherwise.
+    /// Claims the bucket for a new incarnation, numbered above both the stored owner's and
+    /// `known_incarnation`.
     pub(super) async fn take_over(
         &self,
         node: &Node,
@@ -177,7 +181,8 @@ impl TieredStorage {
         };
         if let Some((incarnation, object)) = &owner {
             let confirmed_id = node.state().settings.broker.tier_takeover.clone();
-            // An earlier try may have claimed it already: then `known` is whose it was.
+            // An earlier attempt may have claimed the bucket already. `known_incarnation` is then
+            // the original owner.
             let mut incarnations = [Some(*incarnation), known_incarnation].into_iter().flatten();
             if !incarnations
                 .any(|incarnation| confirmed_id.as_ref() == Some(&incarnation.id.to_string()))
@@ -193,14 +198,15 @@ impl TieredStorage {
         Ok(incarnation)
     }
 
-    /// Whoever has the bucket finds out that it has another owner, if the store keeps conditions. Else somebody has to
-    /// say that nobody is left who would have to.
+    /// Checks that the store enforces conditional writes, which the previous owner needs to detect
+    /// a takeover. Otherwise the user must confirm that none of its brokers remain.
     async fn check_conditional_writes(
         &self,
         incarnation: ClusterIncarnation,
         owner: Bytes,
     ) -> Result<(), BucketError> {
-        // There is one. Who passes over that writes what is there already.
+        // The object exists, so this must conflict. A store that ignores the condition rewrites the
+        // same bytes.
         match self.requests.put(KEY.to_owned(), owner, Condition::Absent).await {
             Err(BucketError::Conflict(_)) => Ok(()),
             Ok(()) => Err(BucketError::Refused(format!(
@@ -262,7 +268,8 @@ impl TieredStorage {
             match self.requests.put(KEY.to_owned(), claimant.encode(), condition.clone()).await {
                 // Read it back: on a store that ignores conditions, the last writer wins.
                 Ok(()) => {}
-                // Somebody else was faster, maybe another broker of this cluster; or this one, and the answer was lost.
+                // Another writer was faster, possibly a broker of this cluster, or this broker's
+                // own write succeeded and the response was lost.
                 Err(BucketError::Conflict(_)) => rejected.push(condition),
                 Err(error) => return Err(error),
             }

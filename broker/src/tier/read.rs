@@ -1,9 +1,9 @@
-//! Reads what is in the bucket: records for a Fetch, a record by its time, and what has to be looked up on the way
-//! there.
+//! Reads remote data: records for a Fetch, offsets by timestamp, and the manifests and indexes that
+//! locate them.
 //!
-//! Nothing here waits. What is not in the [cache](super::cache) is loaded, and whoever asked for it is told so
-//! ([`Unread::Loading`]), waits as suits it, and asks again: a Fetch goes on with other partitions meanwhile. Whoever
-//! reads on is expected to want what follows, and finds it.
+//! A lookup never waits. A miss in the [cache](super::cache) starts a load and returns
+//! [`RemoteReadError::Loading`], and the caller retries when it completes. A Fetch continues with
+//! its other partitions meanwhile. Sequential reads prefetch the following parts.
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeSet;
@@ -29,19 +29,21 @@ use super::{TieredStorage, key};
 use crate::errors::KafkaCode;
 use crate::ids::PartitionId;
 
-/// Bytes of a segment that are read at once.
+/// The size of the parts in which a segment is loaded.
 pub(super) const PART_BYTES: u64 = 2 << 20;
-/// So many such parts are expected to be wanted next.
+/// The number of parts to prefetch.
 const PREFETCH_PARTS: u64 = 2;
-/// Segments that one read may have to look into: more than one only where compaction left a gap.
+/// The maximum number of segments that one read examines. More than one is needed only where
+/// compaction left a gap.
 const SEGMENTS_MAX: usize = 4;
-/// How long a search may take (Kafka's `remote.list.offsets.request.timeout.ms`).
+/// How long a blocking lookup may wait for loads (Kafka's
+/// `remote.list.offsets.request.timeout.ms`).
 const READ_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// Why nothing was read.
+/// The error of a remote read.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum RemoteReadError {
-    /// Ask again when it is here.
+    /// The data is being loaded. Retry when the load completes.
     #[error("remote segment read is in progress")]
     Loading(Arc<Load>),
     #[error("remote segment read failed: {0}")]
@@ -62,27 +64,27 @@ impl KafkaCode for RemoteReadError {
     }
 }
 
-/// What there is for a consumer.
+/// The result of a remote fetch.
 pub(crate) struct RemoteRecords {
-    /// Whole batches.
+    /// Complete batches.
     pub(crate) chunks: Vec<Bytes>,
-    /// Transactions with records among them that were aborted.
+    /// The aborted transactions that overlap these batches.
     pub(crate) aborted: Vec<AbortedTransaction>,
 }
 
-/// A search by time.
+/// A lookup of an offset by timestamp in remote storage.
 #[derive(Clone, Copy)]
 pub(crate) struct RemoteOffsetQuery {
     pub(crate) tier: ManifestPointer,
     pub(crate) query: TimestampQuery,
-    /// Where the log starts.
+    /// The log start offset.
     pub(crate) start: Offset,
-    /// What lies here or behind it is on local disk.
+    /// The first offset on local disk.
     pub(crate) local_start: Offset,
 }
 
 impl TieredStorage {
-    /// Reads for a consumer, as far as it is here.
+    /// Reads records from the cache, without waiting for loads.
     pub(crate) async fn fetch(
         self: &Arc<Self>,
         id: PartitionId,
@@ -93,7 +95,7 @@ impl TieredStorage {
         blocking(&*self.tasks, Pool::Read, move || tiers.try_fetch(id, &tier, &request)).await
     }
 
-    /// Reads for somebody who waits until it is here.
+    /// Reads records, and waits for any loads that this requires.
     pub(crate) async fn read(
         self: &Arc<Self>,
         id: PartitionId,
@@ -103,7 +105,7 @@ impl TieredStorage {
         self.retry_until_loaded(move |tiers| tiers.try_fetch(id, &tier, &request)).await
     }
 
-    /// Finds a record by its time.
+    /// Finds a record by timestamp.
     pub(crate) async fn search(
         self: &Arc<Self>,
         id: PartitionId,
@@ -117,8 +119,9 @@ impl TieredStorage {
         self.retry_until_loaded(move |tiers| tiers.try_search(id, &lookup, timestamp, from)).await
     }
 
-    /// Finds the newest record. What a manifest says of a segment is about all its records, also those before the log's
-    /// start: so the one that may have it is looked into, and then others, as long as they may have a newer one.
+    /// Finds the record with the largest timestamp. A manifest's timestamp covers all records of a
+    /// segment, including those below the log start. So the best candidate is searched first, then
+    /// every other segment that may have a newer record.
     async fn search_max_timestamp(
         self: &Arc<Self>,
         id: PartitionId,
@@ -156,7 +159,8 @@ impl TieredStorage {
         }
     }
 
-    /// The segment that may have the newest record, if it may be newer `than` that, `but` for those that are known.
+    /// Returns the segment with the largest timestamp above `wait_for_newer_version`, skipping the
+    /// base offsets in `excluded`.
     fn max_timestamp_segment(
         self: &Arc<Self>,
         id: PartitionId,
@@ -188,7 +192,8 @@ impl TieredStorage {
         Ok(newest)
     }
 
-    /// Asks until nothing is on its way any more.
+    /// Runs `operation` in the read pool, and repeats it after each load until it has no cache
+    /// miss.
     pub(super) async fn retry_until_loaded<T: Send + 'static>(
         self: &Arc<Self>,
         operation: impl Fn(&Arc<Self>) -> Result<T, RemoteReadError> + Clone + Send + 'static,
@@ -236,7 +241,8 @@ impl TieredStorage {
             }
             from = meta.end;
         }
-        // The leader knows of it, and looks for another manifest ([`super::rescue`]).
+        // The leader detects this gap and looks for another manifest
+        // ([`super::manifest_recovery`]).
         Err(ReadError::SegmentChanged(key(id, &tier.name()).into()).into())
     }
 
@@ -264,7 +270,8 @@ impl TieredStorage {
         }
     }
 
-    /// The first segment that ends behind `from` and may have a record that is so late.
+    /// Returns the first segment that ends after `from` and may have a record at or after
+    /// `timestamp`.
     pub(super) fn find_segment(
         self: &Arc<Self>,
         id: PartitionId,
@@ -287,7 +294,7 @@ impl TieredStorage {
         }
     }
 
-    /// The next segments that end behind `from`: one, or all of a chunk.
+    /// Returns the next segment that ends after `from`, or all segments of its chunk.
     pub(super) fn next_segments(
         self: &Arc<Self>,
         id: PartitionId,
@@ -301,7 +308,7 @@ impl TieredStorage {
         }
     }
 
-    /// What a pointer names.
+    /// Returns the manifest that a pointer references.
     pub(super) fn manifest(
         self: &Arc<Self>,
         partition: PartitionId,
@@ -314,7 +321,7 @@ impl TieredStorage {
         })
     }
 
-    /// The entries of a chunk.
+    /// Returns the segment entries of a chunk.
     pub(super) fn chunk_entries(
         self: &Arc<Self>,
         partition: PartitionId,
@@ -327,7 +334,7 @@ impl TieredStorage {
         })
     }
 
-    /// A segment, and what is noted of it.
+    /// Returns a remote segment with its indexes loaded.
     pub(super) fn segment(
         self: &Arc<Self>,
         partition: PartitionId,
@@ -343,7 +350,8 @@ impl TieredStorage {
         })
     }
 
-    /// Has a segment's bytes asked for, as far as they are here. `last` becomes the last part that was wanted.
+    /// Runs `operation` with a reader over the segment's cached parts. `last_part` is set to the
+    /// highest part that it requested.
     fn with_bytes<T>(
         self: &Arc<Self>,
         id: PartitionId,
@@ -372,11 +380,13 @@ impl TieredStorage {
         match (result, miss.into_inner()) {
             (Err(ReadError::WouldBlock), Some(error)) => Err(error),
             (Err(error), _) => {
-                // If it was damaged on the way, it is whole the next time.
+                // If the data was corrupted in transit or in a cache, the next read loads an intact
+                // copy.
                 self.cache.invalidate(id, &meta.name());
                 self.disk_cache.invalidate(id, &meta.name());
                 Err(match error {
-                    // Until then it is as good as none. Java's consumers end when they are told of damage.
+                    // Report it as missing until then, because Java consumers fail on a corruption
+                    // error.
                     ReadError::Corrupt { .. } => BucketError::NotFound(error.to_string()).into(),
                     error => error.into(),
                 })
@@ -385,7 +395,8 @@ impl TieredStorage {
         }
     }
 
-    /// Loads what follows, for one who reads on: the part before was wanted as well.
+    /// Prefetches the following parts if the read is sequential, which it is if the previous part
+    /// is cached.
     fn read_ahead(
         self: &Arc<Self>,
         id: PartitionId,
@@ -403,7 +414,7 @@ impl TieredStorage {
         if part + PREFETCH_PARTS >= parts
             && let Ok(Some(next)) = self.find_segment(id, manifest, meta.end, i64::MIN)
         {
-            // Whether it is here already is no matter.
+            // This only starts loading the indexes, so the result is ignored.
             let _ = self.segment(id, manifest, &next);
             self.prefetch_part(id, &next, 0);
         }
@@ -418,7 +429,7 @@ impl TieredStorage {
     }
 }
 
-/// The name of a part of a segment, and where it lies in the object.
+/// Returns the cache key of a segment part and its byte range in the object.
 fn part_key_and_range(
     partition: PartitionId,
     meta: &RemoteSegment,

@@ -1,8 +1,9 @@
-//! Schedules uploads, expiry, compaction and cleanup in remote storage for the partitions that a shard leads.
+//! Schedules uploads, expiry, compaction and cleanup in remote storage for the partitions that a
+//! shard leads.
 //!
-//! Each partition has its turn when something is due, a few of a shard at the same time. A turn that fails has changed
-//! nothing that counts, and is tried again. What only tidies up keeps no segment from being copied, and a segment that
-//! cannot be copied keeps nothing from leaving the bucket.
+//! A partition runs a cycle of these tasks when one of them is due, and a shard runs a few cycles
+//! concurrently. A failed cycle leaves the committed state consistent and is retried. A cleanup
+//! failure does not block uploads, and an upload failure does not block remote retention.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -28,22 +29,23 @@ use crate::ids::PartitionId;
 use crate::partition::{Partition, PartitionRef, flush};
 use crate::replica_manager::ReplicaManager;
 
-/// How often partitions are looked at.
+/// How often to check the partitions for due tasks.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
-/// So many partitions of a shard have their turn at once.
+/// The maximum number of a shard's partitions that run a cycle concurrently.
 const MAX_CONCURRENT_CYCLES: usize = 4;
-/// How often a leader looks for objects that nothing names, though nothing has failed.
+/// How often a leader scans for orphans if nothing has failed.
 const ORPHAN_CLEANUP_INTERVAL: Duration = Duration::from_secs(24 * 3600);
-/// So often at most while such objects come of age, one after another: each time all of the partition is listed.
+/// The maximum number of scans per grace period while orphans become old enough one after another.
+/// Each scan lists the whole partition.
 const CLEANUPS_PER_GRACE: u32 = 10;
-/// How often it is looked whether what is in the bucket is worth being written anew, though nothing was copied.
+/// How often to check whether remote segments need compaction if nothing was uploaded.
 const COMPACTION_CHECK_INTERVAL: Duration = Duration::from_secs(300);
-/// How often a partition looks whether it may have the only pass of a broker.
+/// How often a partition retries to get the broker's only compaction permit.
 const COMPACTION_PERMIT_RETRY: Duration = Duration::from_secs(30);
-/// What is remembered of a partition that is not led here any more is forgotten after this time.
+/// How long the task state of a partition is kept after this broker stops leading it.
 const TASK_STATE_TTL: Duration = Duration::from_secs(60);
 
-/// What a shard does for its partitions in the bucket.
+/// Runs the remote storage tasks for the partitions of one shard.
 pub(crate) struct RemoteLogManager {
     pub(super) replicas: Rc<ReplicaManager>,
     pub(crate) tiers: Arc<TieredStorage>,
@@ -53,7 +55,7 @@ pub(crate) struct RemoteLogManager {
     task_states: RefCell<BTreeMap<PartitionId, RemoteTaskState>>,
 }
 
-/// For ever, if there is a bucket.
+/// Polls the shard's partitions forever, if a bucket is configured.
 pub(crate) async fn run_remote_tasks(manager: Rc<RemoteLogManager>) {
     let RemoteLogManager { replicas, tiers, .. } = &*manager;
     if !tiers.is_enabled() {
@@ -73,15 +75,15 @@ pub(crate) async fn run_remote_tasks(manager: Rc<RemoteLogManager>) {
     }
 }
 
-/// Has a partition's objects that nothing names removed, in its next turn: no other moment is safe from a copy that is
-/// about to count. The sender is dropped if this broker does not lead.
+/// Requests an orphan cleanup in the partition's next cycle. At any other time it could delete an
+/// upload that is about to be committed. The sender is dropped if this broker is not the leader.
 pub(crate) fn request_orphan_cleanup(
     manager: &Rc<RemoteLogManager>,
     partition: &PartitionRef,
 ) -> oneshot::Receiver<OrphanCleanupResult> {
     let (reply_tx, reply_rx) = oneshot::channel();
     if manager.tiers.is_enabled() {
-        // Whoever has just begun to lead has no diary before.
+        // Poll first, because a new leader has no task state yet.
         manager.poll(partition);
         let (id, now) = (partition.borrow().id(), manager.replicas.now().tick);
         manager.with_task_state(id, |task_state| task_state.request_cleanup(now, reply_tx));
@@ -106,7 +108,7 @@ impl RemoteLogManager {
         }
     }
 
-    /// Does what needs no bucket, and begins a turn if something is due.
+    /// Does the local tiering work, and starts a cycle if a remote task is due.
     fn poll(self: &Rc<Self>, partition: &PartitionRef) {
         if self.try_claim_cycle(partition) {
             let (manager, partition) = (Rc::clone(self), Rc::clone(partition));
@@ -114,7 +116,8 @@ impl RemoteLogManager {
         }
     }
 
-    /// Says whether the caller is to begin a turn: nobody else does from then on.
+    /// Does the local tiering work, and returns whether the caller must run a cycle. If so, no
+    /// other cycle starts until it ends.
     fn try_claim_cycle(&self, partition: &PartitionRef) -> bool {
         if !partition.borrow().is_tiered() {
             return false;
@@ -125,7 +128,8 @@ impl RemoteLogManager {
             let is_compacted = self.is_compaction_enabled(&partition);
             partition.compact_before_upload(is_compacted, now);
             let must_roll = partition.is_upload_roll_due(now);
-            // A flush that ran at that moment has not written what was known of producers, and may be the last one.
+            // A flush that was running during the roll did not write the producer snapshot, and
+            // there may be no later flush.
             let needs_snapshots = partition.has_unwritten_snapshots();
             (partition.follow_remote_start(), needs_snapshots, must_roll)
         };
@@ -143,7 +147,7 @@ impl RemoteLogManager {
         }
         let may_lead = replicas.membership.may_lead(now);
         let partition = partition.borrow();
-        // What a read-only copy shows is looked after by whose it is.
+        // The data of a read-only copy is maintained by the cluster that owns the bucket.
         let may_run = may_lead && !partition.is_read_only();
         let Some(epoch) = partition.active_leader_epoch().filter(|_| may_run) else { return false };
         let tiers = &self.tiers;
@@ -159,7 +163,7 @@ impl RemoteLogManager {
         task_state.last_polled_at = now.tick;
         let is_compacted = self.is_compaction_enabled(&partition);
         if !is_compacted {
-            // Others may want to have its memory.
+            // Release the permit and memory of the pass for other partitions.
             task_state.pass = None;
         }
         let is_due = task_state.is_due(now.tick, is_compacted)
@@ -177,7 +181,7 @@ impl RemoteLogManager {
         partition.log_config().compact && self.replicas.node.state().settings.broker.cleaner_enable
     }
 
-    /// Goes on as long as something is due. Others have their turns in between.
+    /// Runs cycles while tasks are due. Other partitions can take the permit in between.
     async fn run_cycles(&self, partition: &PartitionRef) {
         let id = partition.borrow().id();
         loop {
@@ -206,19 +210,19 @@ impl RemoteLogManager {
             replicas.report_read_error(partition.id(), error);
         }
         let is_reported = match error {
-            // The cleaner was faster, and has left other files.
+            // The cleaner replaced the segment's files first.
             RemoteTaskError::Segment(ReadError::SegmentChanged(_)) => true,
-            // That is told for all partitions at once.
+            // Store failures are logged once for all partitions.
             RemoteTaskError::Bucket(_) | RemoteTaskError::RemoteRead(_) => {
                 self.tiers.last_error().is_some()
             }
-            // Somebody else leads, or the topic is gone.
+            // Another broker is the leader, or the topic was deleted.
             RemoteTaskError::Commit(ManifestCommitError::Rejected { code, .. }) => {
                 matches!(code, ErrorCode::FencedLeaderEpoch | ErrorCode::UnknownTopicId)
             }
             _ => false,
         };
-        // A refusal may be of a second try, whose first one counts.
+        // Even a rejection may be for a retry whose first attempt was committed.
         let is_outcome_unknown = matches!(error, RemoteTaskError::Commit(_));
         let (error, now, grace) =
             (error.to_string(), replicas.node.now().tick, self.tiers.grace + POLL_INTERVAL);
@@ -237,7 +241,7 @@ impl RemoteLogManager {
         });
     }
 
-    /// Says whether the quorum knows another manifest by it.
+    /// Runs one cycle. Returns whether it committed a new manifest.
     async fn run_cycle(&self, partition: &PartitionRef) -> Result<bool, RemoteTaskError> {
         let (replicas, tiers) = (&self.replicas, &self.tiers);
         let Some((log_state, upload)) = self.capture_log_state(partition)? else {
@@ -267,7 +271,7 @@ impl RemoteLogManager {
             self.with_task_state(id, |task_state| {
                 task_state.next_compaction_at = task_state.next_compaction_at.min(now)
             });
-            // That took a while.
+            // Check ownership again, because the upload may have taken a long time.
             tiers.claim(&replicas.node).await?;
         } else {
             match self.compact(partition, &mut draft).await {
@@ -302,7 +306,7 @@ impl RemoteLogManager {
         Ok(has_changed)
     }
 
-    /// That keeps nothing else from being done.
+    /// Logs a compaction failure, which does not delay the other tasks.
     fn on_compaction_failed(&self, partition: &PartitionRef, error: &RemoteTaskError) {
         let (partition, replicas) = (partition.borrow(), &self.replicas);
         tracing::warn!(
@@ -350,8 +354,8 @@ impl RemoteLogManager {
         });
     }
 
-    /// Goes on to compact what is in the bucket, or has small segments there become one, if it is worth it. Says
-    /// whether that took a while.
+    /// Runs the next step of a remote compaction or merge, if one is worthwhile. Returns whether a
+    /// step ran.
     async fn compact(
         &self,
         partition: &PartitionRef,
@@ -368,7 +372,7 @@ impl RemoteLogManager {
         self.with_task_state(id, |task_state| {
             is_due = may_rewrite && now >= task_state.next_compaction_at;
             if is_due {
-                // Unless it ends well.
+                // This applies unless the step succeeds.
                 task_state.next_compaction_at = now + COMPACTION_CHECK_INTERVAL;
                 pass = task_state.pass.take().filter(|_| is_compacted);
             }
@@ -390,12 +394,12 @@ impl RemoteLogManager {
                 let bytes_max = replicas.logs.cleaner_bytes_max();
                 let job =
                     partition.borrow().remote_compaction_job(plan, self.replicas.now(), bytes_max);
-                // The plan is about the draft, whose chunks may have been opened for it.
+                // The plan is based on the draft, whose chunks may have been expanded for it.
                 CompactionPass::new(job, permit, draft.has_changed)
             }
         };
         let processed_bytes = draft.compact(&mut pass).await?;
-        // What becomes one does so in one step.
+        // A merge takes a single step.
         let has_more = processed_bytes.is_some() && !pass.plan().merge_only;
         let rate = replicas.node.state().settings.broker.cleaner_bytes_per_second;
         let delay = processed_bytes.map_or(POLL_INTERVAL, |bytes| {
@@ -409,7 +413,9 @@ impl RemoteLogManager {
         Ok(true)
     }
 
-    /// What a turn begins with; nothing if this broker does not lead any more, or the bucket is nobody's yet.
+    /// Returns the log state and the due upload for a cycle. Returns `None` if this broker is no
+    /// longer the leader, the partition has not applied the latest pointer, or the cluster has no
+    /// incarnation yet.
     fn capture_log_state(
         &self,
         partition: &PartitionRef,

@@ -1,9 +1,12 @@
-//! Logs that begin behind what is in the bucket: a follower's, when its leader has no longer on disk what follows
-//! (`OFFSET_MOVED_TO_TIERED_STORAGE`), and a leader's that lacks some of it, before it leads. After a recovery of the
-//! quorum, a leader first finds out how much is there.
+//! Resets a local log to the remote end offset.
+//!
+//! A follower is reset when the leader no longer has the next records on disk
+//! (`OFFSET_MOVED_TO_TIERED_STORAGE`). An elected leader that lacks remote records is reset before
+//! it leads. After a quorum recovery, the leader first determines the actual remote end.
 //!
 //! ```text
-//! manifest ─► leader epochs      its last segment ─► producers      checkpoints ─► the log begins anew ─► checkpoints
+//! manifest ─► leader epochs          last segment ─► producer state
+//! write checkpoints ─► reset the log ─► write checkpoints
 //! ```
 
 use std::rc::Rc;
@@ -24,10 +27,11 @@ use crate::ids::PartitionId;
 use crate::partition::PartitionRef;
 use crate::replica_manager::run_truncations;
 
-/// Pause before what is there is looked up again.
+/// The delay before retrying the remote check.
 const RETRY_BACKOFF: Duration = Duration::from_millis(500);
 
-/// Has a log begin behind what is in the bucket, if it is to and nobody is at it.
+/// Spawns a task that compares the log with remote storage and resets it if necessary. Does nothing
+/// if no check is due or one is running.
 pub(crate) fn reset_to_remote_end(manager: &Rc<RemoteLogManager>, partition: &PartitionRef) {
     if !partition.borrow_mut().try_claim_remote_check() {
         return;
@@ -50,7 +54,7 @@ pub(crate) fn reset_to_remote_end(manager: &Rc<RemoteLogManager>, partition: &Pa
     });
 }
 
-/// Does what can be done about it now.
+/// Makes one attempt at the remote check and the reset.
 async fn try_reset(
     manager: &Rc<RemoteLogManager>,
     partition: &PartitionRef,
@@ -60,7 +64,7 @@ async fn try_reset(
     }
     if partition.borrow().needs_remote_check() {
         let (id, tier) = (partition.borrow().id(), partition.borrow().tier());
-        // Metadata may come later than the leader's word.
+        // The metadata may arrive later than the leader's response.
         let Some(tier) = tier else { return Ok(()) };
         let (manifest, producers) = manager.tiers.remote_end_state(id, tier).await?;
         partition.borrow_mut().plan_remote_reset(&tier, &manifest, producers);
@@ -69,8 +73,8 @@ async fn try_reset(
     Ok(())
 }
 
-/// Has a recovered quorum point to the newest manifest that is whole, be it that which it knows: no later leader has to
-/// look again.
+/// After a quorum recovery, commits a pointer for the newest intact manifest. It commits even if
+/// that is the known manifest, so that later leaders need not search again.
 async fn refresh_pointer(
     manager: &RemoteLogManager,
     partition: &PartitionRef,
@@ -87,7 +91,7 @@ async fn refresh_pointer(
         partition.borrow_mut().on_no_manifest_found(epoch);
         return Ok(());
     }
-    // Who is left of the former life copies no more from here on.
+    // Taking ownership stops uploads by surviving brokers of the previous incarnation.
     tiers.claim(&replicas.node).await?;
     let is_usable = |newest: &ManifestPointer| {
         known_pointer.is_none_or(|known_pointer| may_replace(newest, &known_pointer, last_epoch))
@@ -95,7 +99,7 @@ async fn refresh_pointer(
     let manifest = match tiers.newest_pointer(id, known_pointer).await?.filter(is_usable) {
         Some(newest) => {
             log_state.start = log_state.start.max(newest.start);
-            // A manifest whose segments have all expired does not tell where they ended.
+            // A manifest whose segments have all expired does not record their end offset.
             let old = known_pointer.unwrap_or(ManifestPointer { generation: 0, ..newest });
             log_state.tier = Some(ManifestPointer { end: newest.end, ..old });
             tiers.read_manifest(id, &newest.name()).await?
@@ -113,8 +117,9 @@ async fn refresh_pointer(
     Ok(())
 }
 
-/// Whether a manifest that was found may take the place of the `known` one, for a log whose last record was `written` in
-/// that epoch. Not one from before the recovery if records were taken since, for want of a bucket: they have its offsets.
+/// Whether `candidate` may replace `known_pointer`, for a log whose last record is from
+/// `last_epoch`. A manifest from before the recovery may not if records were appended since, while
+/// no bucket was configured: they have reused its offsets.
 fn may_replace(
     candidate: &ManifestPointer,
     known_pointer: &ManifestPointer,
@@ -126,7 +131,7 @@ fn may_replace(
 }
 
 impl TieredStorage {
-    /// What is known of a log where it ends in the bucket: the manifest, and who had written.
+    /// Returns the manifest and the producer state at the remote end offset.
     async fn remote_end_state(
         self: &Arc<Self>,
         id: PartitionId,

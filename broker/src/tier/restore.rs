@@ -1,14 +1,17 @@
-//! A new cluster goes on with what an earlier one has left in its bucket, when all disks are gone.
+//! Restores a new cluster from an earlier cluster's bucket, after all disks were lost.
 //!
 //! ```text
-//! newest state ─► enough brokers? ─► the bucket is taken over ─► newest state, newest manifests ─► a decision
+//! newest snapshot ─► enough brokers? ─► take over the bucket
+//!                 ─► newest snapshot and manifests ─► one quorum decision
 //! ```
 //!
-//! The state is a minute old, or older: what was copied since then is known to manifests alone, and its offsets must
-//! not be given away again. Whoever has had the bucket writes nothing more by then, so what is found is the last.
+//! The metadata snapshot may be a minute old or more. Later uploads are recorded only in manifests,
+//! and their offsets must not be reused. The previous owner cannot write after the takeover, so the
+//! manifests found then are final.
 //!
-//! A read-only copy takes nothing over: it shows what the newest state names, and looks for a newer one every minute.
-//! What that does without stays in the bucket for longer.
+//! A read-only copy does not take over. It serves the data in the newest snapshot and checks for a
+//! newer one every minute. Objects that a newer snapshot drops stay in the bucket for longer than
+//! that.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -29,16 +32,16 @@ use crate::data_dir;
 use crate::ids::PartitionId;
 use crate::metadata::State;
 
-/// How often a new cluster looks whether it can begin.
+/// How often a new cluster checks whether it can start.
 const POLL_INTERVAL: Duration = Duration::from_secs(5);
-/// So long it waits for brokers that are not there, before partitions have fewer replicas than they had.
+/// How long to wait for missing brokers before restoring partitions with fewer replicas.
 const BROKER_WAIT_TIMEOUT: Duration = Duration::from_secs(600);
-/// Partitions that are looked for at the same time.
+/// The maximum number of partitions whose manifests are looked up concurrently.
 const MAX_CONCURRENT_LOOKUPS: usize = 16;
-/// How often a read-only copy looks for a newer state: as often as one may be written.
+/// How often a read-only copy checks for a newer snapshot. Equal to the upload interval.
 const REFRESH_INTERVAL: Duration = Duration::from_secs(60);
 
-/// Makes a new cluster go on with what is in its bucket, if it is to.
+/// Restores a new cluster from its bucket, if it awaits a restore.
 pub(crate) async fn restore(tiers: Arc<TieredStorage>, active_controller: Arc<ActiveController>) {
     let (started_at, mut last_error) = (active_controller.node.now().tick, String::new());
     loop {
@@ -52,7 +55,7 @@ pub(crate) async fn restore(tiers: Arc<TieredStorage>, active_controller: Arc<Ac
         if !active_controller.node.leadership().is_active
             || (may_wait && !all_voters_active(&state))
         {
-            // Who leads tells why nothing happens.
+            // Only the active controller reports why the restore is blocked.
             tiers.set_fence(None);
             continue;
         }
@@ -69,8 +72,8 @@ pub(crate) async fn restore(tiers: Arc<TieredStorage>, active_controller: Arc<Ac
     }
 }
 
-/// Makes a new cluster a read-only copy of what another one has in its bucket, if it is to be one, and follows that for
-/// ever.
+/// Makes a new cluster a read-only copy of another cluster's bucket, if so configured, and keeps
+/// refreshing it.
 pub(crate) async fn run_read_only_copy(
     tiers: Arc<TieredStorage>,
     active_controller: Arc<ActiveController>,
@@ -88,7 +91,8 @@ pub(crate) async fn run_read_only_copy(
             (active_controller.node.leadership().is_active, active_controller.node.state());
         let controller = state.controller();
         if !state.image.is_read_only_copy() && !controller.awaits_restore() {
-            // Others may not have heard yet that it is one.
+            // Only the active controller can be sure. Other nodes may not have learned yet that the
+            // cluster is a copy.
             if is_active {
                 return;
             }
@@ -118,7 +122,7 @@ pub(crate) async fn run_read_only_copy(
     }
 }
 
-/// Has everybody who asks know why, and the log once.
+/// Publishes the error as the bucket's status, and logs it if it has changed.
 fn report_error(tiers: &TieredStorage, last_error: &mut String, error: String) {
     if error != *last_error {
         tracing::warn!("{error}");
@@ -149,7 +153,8 @@ fn log_restored_topic(topic: &RestoredTopic) {
     }
 }
 
-/// The id that a new cluster is to have, if it goes on with an earlier one.
+/// Returns the ID of the bucket's owner, which a cluster that is being restored must use. Returns
+/// `None` if the data directory is not new.
 pub(crate) async fn cluster_id_to_restore(
     world: &world::World,
     data_dir: &Path,
@@ -162,7 +167,7 @@ pub(crate) async fn cluster_id_to_restore(
 }
 
 impl TieredStorage {
-    /// Goes on with what is there, if it can; says what has come back, or in words why nothing has.
+    /// Attempts the restore. Returns the restored topics, or an error message.
     async fn try_restore(
         self: &Arc<Self>,
         active_controller: &ActiveController,
@@ -184,7 +189,7 @@ impl TieredStorage {
         }
         let incarnation = self.take_over(&active_controller.node, snapshot.incarnation()).await;
         let incarnation = incarnation.map_err(|error| error.to_string())?;
-        // The former owner may have written until now.
+        // Read the snapshot again: the previous owner may have written until the takeover.
         let image = self.newest_snapshot(&active_controller.node).await?.image;
         let tiers = self.newest_pointers(&image).await.map_err(|error| error.to_string())?;
         let source = RestoreSource { image, manifest_pointers: tiers };
@@ -195,8 +200,8 @@ impl TieredStorage {
         result.map_err(|error| error.to_string())?.map_err(|error| error.to_string())
     }
 
-    /// Brings a read-only copy up to date; says in words why it cannot. `shown` is the life and the version of the last
-    /// state: a store may list an older one after that.
+    /// Updates a read-only copy to the newest snapshot. `last_applied` is the incarnation number
+    /// and version of the previous one, because a stale listing may return an older snapshot.
     async fn refresh_copy(
         &self,
         active_controller: &ActiveController,
@@ -263,7 +268,8 @@ impl TieredStorage {
         }
     }
 
-    /// The pointer to the newest manifest of a partition that is whole; `known` is the one that the state had.
+    /// Returns a pointer to the partition's newest intact manifest. `known_pointer` is the one in
+    /// the cluster metadata.
     pub(super) async fn newest_pointer(
         self: &Arc<Self>,
         id: PartitionId,
@@ -292,7 +298,8 @@ impl TieredStorage {
             let Some(manifest) = self.read_manifest(id, &name).await? else { continue };
             let (manifest, start) = (Arc::new(manifest), name.base);
             let end = manifest.end().unwrap_or(start).max(start);
-            // What the state knew of was there, and who replaces it writes first.
+            // Skip the range that the known pointer covers: it existed, and replacements are
+            // uploaded before deletions.
             let from = known_pointer.map_or(start, |known_pointer| known_pointer.end).max(start);
             let from = if from <= end { from } else { start };
             if self.has_all_segments(id, &manifest, &(from..end)).await?
@@ -306,7 +313,7 @@ impl TieredStorage {
                         + 1,
                     epoch: name.epoch,
                     manifest: name.id,
-                    // What was read is written as it was.
+                    // Encoding reproduces the bytes that were read.
                     crc: manifest.encode().1,
                 }));
             }
@@ -314,8 +321,9 @@ impl TieredStorage {
         Ok(None)
     }
 
-    /// Whether the segments before an offset are there that compaction has written after the `known` manifest. One that
-    /// never came to count outlives them: it is younger, and objects are removed by their age.
+    /// Whether the segments below `before` that compaction wrote after `known_pointer` was
+    /// committed all exist. An uncommitted manifest can outlive them, because it is newer and
+    /// orphans are deleted by age.
     async fn has_rewritten_segments(
         self: &Arc<Self>,
         id: PartitionId,

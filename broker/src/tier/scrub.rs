@@ -1,8 +1,8 @@
-//! Reads through the bucket, each segment once in `klamm.tier.verify.interval.ms`: most of what is there nobody else
-//! ever reads, and what has rotted is to be found as long as there may be another copy.
+//! Verifies each remote segment once per `klamm.tier.verify.interval.ms`. Most remote data is never
+//! read otherwise, and corruption must be found while another copy may still exist.
 //!
-//! When a segment's turn comes is a matter of its id ([`ObjectId::is_due`]). So nothing has to be remembered, the work
-//! is spread evenly, and who leads now goes on where another has ended.
+//! A segment's ID determines when it is due ([`ObjectId::is_due`]). This needs no stored state,
+//! spreads the work evenly, and lets a new leader continue where the previous one stopped.
 
 use std::rc::Rc;
 use std::sync::Arc;
@@ -17,13 +17,13 @@ use super::{RemoteLogManager, TieredStorage};
 use crate::ids::PartitionId;
 use crate::partition::PartitionRef;
 
-/// How often it is looked whose turn has come, unless all have theirs more often.
+/// How often to check for due segments, unless the verification interval is shorter.
 const POLL_INTERVAL_MAX: Duration = Duration::from_secs(3600);
 const POLL_INTERVAL_MIN: Duration = Duration::from_secs(60);
-/// Bytes per second that a shard reads for this.
+/// The read rate of one shard's verification.
 const BYTES_PER_SECOND: u64 = 8 << 20;
 
-/// For ever, if there is a bucket.
+/// Verifies due segments forever, if a bucket is configured.
 pub(crate) async fn scrub(manager: Rc<RemoteLogManager>) {
     if !manager.tiers.is_enabled() {
         return;
@@ -40,7 +40,7 @@ pub(crate) async fn scrub(manager: Rc<RemoteLogManager>) {
             }))
             .await;
         if manager.tiers.requests.is_backing_off(&[BucketOperation::Get]) {
-            // Those whose turn it is have it when the bucket answers again.
+            // `from_ms` stays unchanged, so the due segments are verified when the bucket recovers.
             continue;
         }
         let to_ms = clock.wall_ms();
@@ -59,7 +59,7 @@ pub(crate) async fn scrub(manager: Rc<RemoteLogManager>) {
     }
 }
 
-/// Looks at those segments of a partition whose turn it is, as long as this broker leads it.
+/// Verifies the due segments of a partition, as long as this broker leads it.
 async fn scrub_partition(
     manager: &RemoteLogManager,
     partition: &PartitionRef,
@@ -95,14 +95,16 @@ async fn scrub_partition(
     Ok(())
 }
 
-/// What is in the bucket, if this broker leads, and the bucket is its cluster's.
+/// Returns the manifest pointer if this broker is the leader and the cluster is not a read-only
+/// copy.
 fn pointer_if_leader(partition: &PartitionRef) -> Option<(PartitionId, ManifestPointer)> {
     let partition = partition.borrow();
     partition.active_leader_epoch().filter(|_| !partition.is_read_only())?;
     Some((partition.id(), partition.tier()?))
 }
 
-/// Whether a segment still counts: what was replaced meanwhile may be gone.
+/// Whether the current manifest still references a segment. A replaced segment may have been
+/// deleted.
 async fn is_still_referenced(
     manager: &RemoteLogManager,
     partition: &PartitionRef,

@@ -1,4 +1,4 @@
-//! What a leader remembers of a partition between two turns.
+//! The state that a leader keeps for a partition between cycles of its remote tasks.
 
 use std::time::Duration;
 
@@ -7,39 +7,40 @@ use tokio::sync::oneshot;
 
 use super::compact::CompactionPass;
 
-/// Pauses after a turn that has failed: doubled each time, up to the longest.
+/// The backoff after a failed cycle. It doubles with each failure, up to the maximum.
 const BACKOFF_MIN: Duration = Duration::from_secs(1);
 const BACKOFF_MAX: Duration = Duration::from_secs(60);
 
-/// How many objects were removed that nothing named, or why none were.
+/// The number of deleted orphans, or the error message.
 pub(crate) type OrphanCleanupResult = Result<usize, String>;
 
-/// What is remembered of a partition.
+/// The schedule and backoff of one partition's remote tasks.
 pub(super) struct RemoteTaskState {
     pub(super) epoch: LeaderEpoch,
     pub(super) last_polled_at: Duration,
     pub(super) is_busy: bool,
-    /// After a failure it is left alone for a while.
+    /// The end of the backoff after a failure.
     backoff_until: Duration,
     backoff: Duration,
-    /// When it is looked at what is too old, and what may be removed.
+    /// When to next apply remote retention and delete obsolete objects.
     pub(super) next_expiry_at: Duration,
-    /// When objects are looked for that nothing names.
+    /// When to next scan for orphans.
     pub(super) next_cleanup_at: Duration,
-    /// When that is due for the last time, for what has failed.
+    /// When the orphans of the most recent failure become old enough to delete.
     leftovers_due_at: Duration,
-    /// Who wants to hear of that.
+    /// The callers that wait for the result of the next orphan cleanup.
     cleanup_waiters: Vec<oneshot::Sender<OrphanCleanupResult>>,
-    /// When it is looked whether what is in the bucket is to be compacted.
+    /// When to next check whether remote segments need compaction.
     pub(super) next_compaction_at: Duration,
-    /// That is under way.
+    /// The compaction pass in progress.
     pub(super) pass: Option<CompactionPass>,
-    /// What went wrong last.
+    /// The last error, kept so that it is logged only once.
     last_error: String,
 }
 
 impl RemoteTaskState {
-    /// A leader begins. Whoever led before may have left something: that is looked for after `grace`.
+    /// Creates the state for a new leader epoch. The previous leader may have left orphans, so a
+    /// cleanup is scheduled after `grace`.
     pub(super) fn new(epoch: LeaderEpoch, now: Duration, grace: Duration) -> Self {
         Self {
             epoch,
@@ -67,7 +68,7 @@ impl RemoteTaskState {
         now < self.backoff_until
     }
 
-    /// Somebody wants it to be looked now for what nothing names.
+    /// Makes an orphan cleanup due now. `reply_tx` receives its result.
     pub(super) fn request_cleanup(
         &mut self,
         now: Duration,
@@ -77,7 +78,8 @@ impl RemoteTaskState {
         self.cleanup_waiters.push(reply_tx);
     }
 
-    /// It was looked for that. What was left a moment ago a store may not have listed yet.
+    /// Schedules the next cleanup after `delay`, or earlier for a recent failure, whose orphans the
+    /// store may not have listed yet.
     pub(super) fn on_cleanup_done(
         &mut self,
         result: &OrphanCleanupResult,
@@ -89,18 +91,20 @@ impl RemoteTaskState {
         self.notify_waiters(result);
     }
 
-    /// Something may have been left, which may go after `grace`. What was left before does not wait for that.
+    /// Schedules a cleanup after `grace` for objects that may just have been orphaned. An earlier
+    /// scheduled cleanup is not delayed.
     pub(super) fn on_possible_orphans(&mut self, now: Duration, grace: Duration) {
         self.leftovers_due_at = now + grace;
         self.next_cleanup_at = self.next_cleanup_at.min(self.leftovers_due_at);
     }
 
-    /// A pointer may have been changed, or may yet be: what seems to be named by nothing may come to count.
+    /// Postpones the cleanup after a commit with an unknown outcome: objects that appear to be
+    /// orphans may be, or become, referenced.
     pub(super) fn postpone_cleanup(&mut self, now: Duration, grace: Duration) {
         self.next_cleanup_at = now + grace;
     }
 
-    /// What the pass has done so far is in the manifest that counts.
+    /// Records that the committed manifest contains all work of the compaction pass so far.
     pub(super) fn on_committed(&mut self) {
         if let Some(pass) = &mut self.pass {
             pass.has_uncommitted = false;
@@ -109,24 +113,25 @@ impl RemoteTaskState {
 
     fn notify_waiters(&mut self, result: &OrphanCleanupResult) {
         for reply_tx in self.cleanup_waiters.drain(..) {
-            // Whoever asked may have left.
+            // The caller may have dropped the receiver.
             let _ = reply_tx.send(result.clone());
         }
     }
 
-    /// A turn has ended well.
+    /// Resets the backoff after a successful cycle.
     pub(super) fn on_success(&mut self) {
         self.backoff = BACKOFF_MIN;
         self.last_error.clear();
     }
 
-    /// A turn has failed. Says whether that is news.
+    /// Backs off after a failed cycle. Returns whether the error differs from the last one.
     pub(super) fn on_failure(&mut self, now: Duration, grace: Duration, error: &str) -> bool {
         self.backoff_until = now + self.backoff;
         self.backoff = (self.backoff * 2).min(BACKOFF_MAX);
         self.on_possible_orphans(now, grace);
         self.notify_waiters(&Err(error.to_owned()));
-        // A pass may take hours, so it outlasts a failure that has lost nothing of it; but others wait for its memory.
+        // A pass may take hours, so it survives a failure that lost none of its work. At the
+        // maximum backoff it is dropped, because other partitions wait for its permit.
         self.pass.take_if(|pass| pass.has_uncommitted || self.backoff == BACKOFF_MAX);
         let is_new_error = self.last_error != error;
         error.clone_into(&mut self.last_error);

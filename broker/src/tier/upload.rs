@@ -1,5 +1,5 @@
-//! A segment on its way to the bucket: read and verified part by part, by a pool; sent part by part, by the control
-//! thread.
+//! Uploads a segment in parts. A pool thread reads and verifies each part, and the control thread
+//! sends it.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,20 +13,21 @@ use world::tasks::{Pool, blocking};
 use super::TieredStorage;
 use super::requests::{BucketOperation, with_timeout};
 
-/// MiB of all segments that are on their way at the same time.
+/// The maximum segment data in flight per broker, in MiB.
 pub(super) const IN_FLIGHT_MIB_MAX: usize = 24;
-/// MiB of a part.
+/// The size of a part in MiB.
 pub(super) const PART_MIB: u32 = 8;
 const PART_BYTES: usize = (PART_MIB as usize) << 20;
-/// How often a part is sent before the whole copy is given up, and the first pause between.
+/// The attempts per part before the upload fails, and the initial backoff between them.
 const PART_ATTEMPTS: u32 = 5;
 const INITIAL_BACKOFF: Duration = Duration::from_millis(200);
 
 impl TieredStorage {
-    /// Copies a segment; gives the job back, which knows by then what was copied, or why it could not read on.
+    /// Uploads a segment. Returns the job, which then describes the uploaded data, or the error
+    /// from reading the local segment.
     ///
     /// # Errors
-    /// When the bucket does not take it.
+    /// Fails if the store does not accept the upload.
     pub(super) async fn upload(
         self: &Arc<Self>,
         key: String,
@@ -51,7 +52,8 @@ impl TieredStorage {
         upload: &mut dyn Upload,
         mut job: CopyJob,
     ) -> Result<Result<CopyJob, ReadError>, BucketError> {
-        // With the first part that is not the last one, the upload is begun, and that one is to come.
+        // The first part of a multipart upload also accounts for the initial request and the final
+        // part.
         let mut request_count = 3;
         loop {
             let _permits = self
@@ -86,14 +88,15 @@ impl TieredStorage {
     }
 }
 
-/// Ends an upload that has failed. The next try begins anew, and what this one has sent would take room for a day.
+/// Aborts a failed upload. A retry starts a new one, and the parts sent so far would otherwise be
+/// stored for a day.
 async fn abort_upload(clock: &dyn Clock, upload: &mut dyn Upload) {
     if let Err(error) = with_timeout(clock, 0, upload.abort()).await {
         tracing::debug!(%error, "cannot abort a multipart upload");
     }
 }
 
-/// Sends a part until the bucket has it. Whether it had it before, though no answer came, is no matter.
+/// Sends a part, with retries. Repeating a part whose response was lost is harmless.
 async fn send_part(
     clock: &dyn Clock,
     upload: &mut dyn Upload,

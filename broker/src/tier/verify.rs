@@ -1,5 +1,5 @@
-//! Looks whether a segment in the bucket still is what the manifest says: stores and those who may write there are not
-//! above mistakes, and most of what is there is never read.
+//! Verifies that a remote segment still matches its manifest entry. Stores and other writers make
+//! mistakes, and most remote data is never read.
 
 use std::sync::Arc;
 
@@ -16,26 +16,26 @@ use super::upload::PART_MIB;
 use super::{TieredStorage, key};
 use crate::ids::PartitionId;
 
-/// What is read at once.
+/// The size of each range read.
 const PART_BYTES: u64 = (PART_MIB as u64) << 20;
 
-/// What a look at a segment has shown.
+/// The result of verifying one segment.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct VerifyResult {
-    /// Where it ends.
+    /// The segment's end offset.
     pub(crate) end: Offset,
-    /// Bytes of its object.
+    /// The object's size in bytes.
     pub(crate) bytes: u64,
-    /// What is wrong with it.
+    /// A description of the damage, if any.
     pub(crate) damage: Option<String>,
 }
 
 impl TieredStorage {
-    /// Reads the object of the segment that has `from`, or of the next one behind it, and compares it with what is
-    /// known of it. Gives nothing if there is none.
+    /// Verifies the segment that contains `from`, or else the next one. Returns `None` if there is
+    /// none.
     ///
     /// # Errors
-    /// When the bucket does not answer, or refuses: that says nothing of the object.
+    /// Fails if the store is unreachable or denies the read, which says nothing about the object.
     pub(crate) async fn verify(
         self: &Arc<Self>,
         id: PartitionId,
@@ -71,7 +71,7 @@ impl TieredStorage {
         Ok(())
     }
 
-    /// Reads a segment's object, and says what is wrong with it.
+    /// Reads a segment's object and describes the damage, if it is missing or corrupt.
     pub(super) async fn check_segment(
         &self,
         id: PartitionId,
@@ -84,10 +84,11 @@ impl TieredStorage {
         }
     }
 
-    /// Reads a segment's object part by part, and gives each to `take` with its position.
+    /// Reads a segment's object in parts, and passes each to `consume` with its position.
     ///
     /// # Errors
-    /// [`BucketError::NotFound`] if it is not as it was written: what was taken is not to be used then.
+    /// Returns [`BucketError::NotFound`] if the object is missing or corrupt. The consumed parts
+    /// must then be discarded.
     pub(super) async fn read_verified<E: From<BucketError>>(
         &self,
         id: PartitionId,
@@ -124,8 +125,8 @@ impl TieredStorage {
         }
     }
 
-    /// What a manifest says of a segment, found out from its object alone; nothing if that is not whole. `epochs` are
-    /// those of the log.
+    /// Derives a segment's manifest entry from its object alone. Returns `None` if the object is
+    /// not intact. `epochs` are the log's leader epochs.
     pub(super) async fn inspect(
         &self,
         id: PartitionId,
@@ -142,7 +143,7 @@ impl TieredStorage {
             let part =
                 match self.requests.get_range(key(id, name), position..position + PART_BYTES).await
                 {
-                    // It has ended with the part before.
+                    // The object ended exactly with the previous part.
                     Err(BucketError::NotFound(_)) => Bytes::new(),
                     part => part?,
                 };

@@ -12,7 +12,7 @@ use wire::{
 use crate::harness::{TestClient, with_broker, with_settings};
 use crate::metrics::{free_port, scrape};
 
-/// Sets a setting of the subscription `apps`, or deletes it. Returns the error code.
+/// Sets or deletes a setting of the subscription `apps`. Returns the error code.
 pub(crate) async fn set(peer: &mut TestClient, name: &str, value: Option<&str>) -> i16 {
     let config = AlterableConfig {
         name: name.into(),

@@ -1,4 +1,4 @@
-//! ApiVersions, Metadata, DescribeCluster.
+//! Tests of ApiVersions, Metadata and DescribeCluster.
 
 use wire::metadata::request::MetadataRequestTopic;
 use wire::metadata::response::MetadataResponseTopic;
@@ -32,7 +32,7 @@ fn unsupported_api_versions_request_gets_a_v0_response_with_the_range() {
         assert_eq!((correlation, response.error_code), (99, 35));
         let [only] = &response.api_keys[..] else { panic!("one entry: {response:?}") };
         assert_eq!((only.api_key, only.min_version, only.max_version), (18, 0, 5));
-        // The connection goes on, and nothing has failed.
+        // The connection stays open, and no error is counted.
         assert_eq!(peer.call(api_versions_request(), 5).await.error_code, 0);
         assert!(!scrape(http).await.contains("klamm_request_errors_total{api=\"ApiVersions\""));
     });
@@ -99,7 +99,7 @@ async fn metadata(
     topics: Option<Vec<MetadataRequestTopic>>,
     version: i16,
 ) -> MetadataResponse {
-    // Versions before 4 have no choice: they create.
+    // Versions before 4 always allow auto-creation.
     let allow_auto_topic_creation = version < 4;
     peer.call(MetadataRequest { topics, allow_auto_topic_creation, ..Default::default() }, version)
         .await
@@ -279,7 +279,7 @@ fn every_version_of_describe_cluster_returns_the_brokers() {
 fn trailing_bytes_after_a_request_are_ignored() {
     with_broker(async |peer| {
         peer.create("orders", 1).await;
-        // As librdkafka 2.16 asks for all topics: it leaves three bytes behind the request.
+        // librdkafka 2.16 sends this request for all topics, with three trailing bytes.
         let bytes = b"\0\0\0\x19\0\x03\0\x0d\0\0\0\x03\0\x07rdkafka\0\0\0\0\0\x01\0\0";
         let response = peer.exchange(bytes).await;
         let (correlation, response) =

@@ -1,4 +1,4 @@
-//! What becomes of a connection whose client has left, and of what it had begun.
+//! Tests what happens to a connection and its pending requests when either side closes it.
 
 use std::io::{ErrorKind, Read as _};
 use std::time::Duration;
@@ -14,7 +14,7 @@ use crate::harness::{text, with_broker, with_settings};
 const HOUR_MS: i32 = 3_600_000;
 const TIMEOUT: Duration = Duration::from_secs(20);
 
-/// Sends a request on a connection of its own.
+/// Sends a request on a new connection.
 async fn send<R: Request>(port: u16, request: &R, version: i16) -> TcpStream {
     let mut stream = TcpStream::connect(("127.0.0.1", port)).await.expect("it listens");
     let frame = frame::request(request, version, 1, None).expect("it can be written");
@@ -38,7 +38,7 @@ fn a_long_poll_does_not_outlive_its_client() {
             ..Default::default()
         };
         let mut waiting = send(peer.port, &poll, 4).await;
-        // The two are all that there may be.
+        // Two connections are open, which is the limit.
         let api_versions = ApiVersionsRequest::default();
         let mut refused = send(peer.port, &api_versions, 0).await;
         assert_eq!(refused.read(&mut [0]).await.unwrap_or(0), 0, "a third one was let in");
@@ -72,10 +72,10 @@ fn disconnect_during_delete_records_does_not_affect_other_clients() {
         peer.produce("orders", 0, &[1; 2 * ROUNDS as usize]).await;
         for round in 0..ROUNDS {
             let mut leaving = send(peer.port, &delete(2 * round), 2).await;
-            // It has begun, and is not done.
+            // Give the request time to start but not to finish.
             #[expect(clippy::disallowed_methods, reason = "a client waits in real time")]
             tokio::time::sleep(Duration::from_millis(1)).await;
-            // What is no frame ends a connection, with all that it waits for.
+            // An invalid frame closes the connection and cancels its pending requests.
             leaving.write_all(&[0; 4]).await.expect("it is open");
             let response = peer.call(delete(2 * round + 1), 2).await;
             let deleted = &response.topics[0].partitions[0];

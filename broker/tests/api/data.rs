@@ -1,4 +1,4 @@
-//! ListOffsets, OffsetForLeaderEpoch, DeleteRecords.
+//! Tests of ListOffsets, OffsetForLeaderEpoch and DeleteRecords.
 
 use wire::delete_records::request::{DeleteRecordsPartition, DeleteRecordsTopic};
 use wire::list_offsets::request::{ListOffsetsPartition, ListOffsetsTopic};
@@ -38,7 +38,7 @@ fn every_version_of_list_offsets_finds_earliest_latest_and_timestamps() {
                     "v{version}"
                 );
             }
-            // Nothing is that late.
+            // No record has such a late timestamp.
             assert_eq!(lookup(5001).await, (0, -1, -1, -1), "v{version}");
         }
     });
@@ -55,7 +55,7 @@ fn special_timestamps_are_unsupported_before_their_version() {
             for (timestamp, min_version, response) in [
                 (-3, 7, (0, 3000, 1, epoch)),
                 (-4, 8, (0, -1, 0, epoch)),
-                // Nothing is tiered, and nothing waits to be.
+                // Nothing is tiered, and no upload is pending.
                 (-5, 9, (0, -1, -1, -1)),
                 (-6, 11, (0, -1, -1, -1)),
                 (-7, 99, unsupported),
@@ -103,9 +103,9 @@ fn list_offsets_returns_partitions_in_request_order() {
     with_broker(async |peer| {
         peer.create("orders", 4).await;
         let partitions = [(3, -1), (9, -1), (0, 0), (1, 7), (2, -1)];
-        // Unknown partition, and an epoch that this leader has not reached.
+        // An unknown partition, and an epoch newer than the leader's.
         assert_eq!(error_codes(peer, &partitions).await, [0, 3, 0, 75, 0]);
-        // Nobody can mean both.
+        // A partition that is listed twice is invalid.
         assert_eq!(error_codes(peer, &[(1, -1), (2, -1), (1, -1)]).await, [42, 0, 42]);
     });
 }
@@ -142,7 +142,7 @@ fn every_version_of_offset_for_leader_epoch_returns_the_end_offset() {
                     (partition.error_code, partition.leader_epoch, partition.end_offset)
                 })
                 .collect();
-            // Undefined is (-1, -1), never a default that looks like an epoch.
+            // An undefined result is (-1, -1), never a default that could be mistaken for an epoch.
             let expected = [(0, 0, 3), (0, -1, -1), (75, -1, -1), (0, -1, -1), (3, -1, -1)];
             assert_eq!(response, expected, "v{version}");
         }
@@ -168,11 +168,12 @@ fn every_version_of_delete_records_advances_the_log_start_immediately() {
             let first = peer.produce("orders", 0, &[1, 2, 3]).await;
             assert_eq!(delete(peer, "orders", first + 1, version).await, (0, first + 1));
             assert_eq!(peer.offset(ORDERS, -2, 11).await, (0, -1, first + 1, 0));
-            // Below the start is done already, beyond the watermark is not there.
+            // An offset below the log start has no effect; one beyond the high watermark is out of
+            // range.
             assert_eq!(delete(peer, "orders", start, version).await, (0, first + 1));
             assert_eq!(delete(peer, "orders", first + 4, version).await, (1, -1));
             assert_eq!(delete(peer, "orders", -2, version).await, (1, -1));
-            // -1 is the watermark.
+            // An offset of -1 means the high watermark.
             assert_eq!(delete(peer, "orders", -1, version).await, (0, first + 3));
             assert_eq!(delete(peer, "missing", 0, version).await, (3, -1));
             start = first + 3;
@@ -229,7 +230,7 @@ fn list_timestamps_finds_a_records_timestamp_by_offset() {
             let response = peer.call_latest(request).await.topics.remove(0).partitions.remove(0);
             (response.error_code, response.timestamp)
         };
-        // The first is deleted: the one after it is meant.
+        // Offset 0 is deleted, so the next record is used.
         for (offset, timestamp) in [(0, 90), (1, 90), (2, 120), (3, 130), (4, -1), (9, -1)] {
             assert_eq!(lookup("orders", 0, offset).await, (0, timestamp), "at {offset}");
         }

@@ -1,4 +1,4 @@
-//! ElectLeaders.
+//! Tests of ElectLeaders.
 
 use wire::ElectLeadersRequest;
 use wire::elect_leaders::request::TopicPartitions;
@@ -23,7 +23,7 @@ async fn elect(
     peer.call(request, version).await
 }
 
-/// Topic, partition and error of each result.
+/// Returns the topic, partition and error code of each result.
 fn codes(response: &ElectLeadersResponse) -> Vec<(&str, i32, i16)> {
     let results = response.replica_election_results.iter().flat_map(|topic| {
         let partitions = topic.partition_result.iter();

@@ -1,4 +1,4 @@
-//! UpdateFeatures, and what ApiVersions tells of it.
+//! Tests of UpdateFeatures, and of the feature levels in ApiVersions.
 
 use wire::update_features::request::FeatureUpdateKey;
 use wire::{ApiVersionsRequest, DrainBrokerRequest, UpdateFeaturesRequest, UpdateFeaturesResponse};
@@ -25,7 +25,7 @@ async fn update(
     peer.call(UpdateFeaturesRequest { feature_updates, ..Default::default() }, version).await
 }
 
-/// The finalized level, and what it was read from.
+/// Returns the finalized level and the finalized features epoch.
 async fn finalized(peer: &mut TestClient) -> (i16, i64) {
     let request = ApiVersionsRequest {
         client_software_name: text("tester"),

@@ -1,4 +1,4 @@
-//! What a Fetch takes of each partition, and what it waits for.
+//! Tests of how Fetch divides its byte budget, and when it waits.
 
 use std::time::Duration;
 
@@ -11,7 +11,7 @@ use crate::harness::{TestClient, text, with_broker};
 const HOUR_MS: i32 = 3_600_000;
 const TIMEOUT: Duration = Duration::from_secs(20);
 
-/// So many partitions of `orders`, up to 1 MiB of each.
+/// Requests the first `partitions` partitions of `orders`, up to 1 MiB each.
 fn orders(partitions: i32) -> Vec<FetchTopic> {
     let partitions = (0..partitions).map(|partition| FetchPartition {
         partition,
@@ -22,7 +22,7 @@ fn orders(partitions: i32) -> Vec<FetchTopic> {
     vec![FetchTopic { topic: text("orders"), partitions, ..Default::default() }]
 }
 
-/// The answer to a request that would wait for an hour if it had to.
+/// Sends a request with a maximum wait of an hour, and expects a prompt response.
 async fn fetch_without_waiting(peer: &mut TestClient, request: FetchRequest) -> FetchResponse {
     let request = FetchRequest { max_wait_ms: HOUR_MS, ..request };
     #[expect(clippy::disallowed_methods, reason = "a client waits in real time")]
@@ -33,11 +33,11 @@ async fn fetch_without_waiting(peer: &mut TestClient, request: FetchRequest) -> 
 #[test]
 fn idle_partition_does_not_starve_those_of_another_shard() {
     with_broker(async |peer| {
-        // The first and the last lie on one shard.
+        // Partitions 0 and 2 are on the same shard.
         peer.create("orders", 3).await;
         peer.produce("orders", 1, &[1]).await;
         peer.produce("orders", 2, &[1]).await;
-        // There is room for one batch at a time.
+        // The budget fits only one batch per response.
         let template = FetchRequest { max_bytes: 1, session_epoch: 0, ..Default::default() };
         let mut request = FetchRequest { topics: orders(3), ..template.clone() };
         let mut read = Vec::new();
@@ -65,7 +65,7 @@ fn fetch_does_not_wait_for_records_that_do_not_fit() {
             assert_eq!(peer.append("orders", 0, &batch).await.error_code, 0);
         }
         let request = FetchRequest { min_bytes: 1 << 20, topics: orders(1), ..Default::default() };
-        // Three batches are there, and a fourth has no room.
+        // Three batches fit, and a fourth does not.
         let mut response = fetch_without_waiting(peer, request).await;
         let records = response.responses.remove(0).partitions.remove(0).records;
         let bytes = records.map(Records::into_bytes).unwrap_or_default();

@@ -1,4 +1,4 @@
-//! FindCoordinator, DescribeGroups, ListGroups, DeleteGroups.
+//! Tests of FindCoordinator, DescribeGroups, ListGroups and DeleteGroups.
 
 use wire::find_coordinator::response::{Coordinator, FindCoordinatorResponse};
 use wire::{
@@ -40,12 +40,12 @@ impl TestClient {
         }
     }
 
-    /// Sees to it that groups can be used.
+    /// Finds the group's coordinator and waits until it has loaded.
     pub(crate) async fn wait_for_coordinator(&mut self, group: &str) {
         assert_eq!(self.coordinator(group, 0, 6).await.error_code, 0);
         let groups = vec![text(group)];
         let request = DescribeGroupsRequest { groups, ..Default::default() };
-        // It reads its log now.
+        // Retry while the error is `COORDINATOR_LOAD_IN_PROGRESS`.
         while self.call(request.clone(), 5).await.groups[0].error_code == 14 {}
     }
 }

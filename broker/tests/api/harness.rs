@@ -1,4 +1,4 @@
-//! A broker to talk to, and a client that knows frames and nothing else.
+//! The test harness: a running broker and a minimal client that exchanges raw frames with it.
 
 use bytes::Bytes;
 use config::Settings;
@@ -20,19 +20,19 @@ use wire::{
 use world::real::RealOptions;
 use world::{Stream, World};
 
-/// One connection.
+/// A client connection to the broker under test.
 pub(crate) struct TestClient {
     pub(crate) stream: Box<dyn Stream>,
     correlation_id: i32,
-    /// The broker's cluster.
+    /// The broker's cluster id.
     pub(crate) cluster_id: String,
     /// The port that the broker listens on.
     pub(crate) port: u16,
-    /// What a collector would get.
+    /// The trace spans that the broker exports.
     pub(crate) spans: tokio::sync::mpsc::Receiver<broker::Span>,
 }
 
-/// Runs `test` against a broker of its own.
+/// Runs `test` against a new broker.
 pub(crate) fn with_broker(test: impl AsyncFnOnce(&mut TestClient)) {
     with_settings(&[], test);
 }
@@ -71,18 +71,18 @@ pub(crate) fn with_settings(overrides: &[(&str, &str)], test: impl AsyncFnOnce(&
     });
 }
 
-/// The versions of an API that are answered.
+/// Returns the supported versions of an API.
 pub(crate) fn versions<R: Request>() -> std::ops::RangeInclusive<i16> {
     R::API_KEY.versions()
 }
 
-/// A text for a message.
+/// Converts a string to the wire type.
 pub(crate) fn text(text: &str) -> Str {
     Str::from(text)
 }
 
 impl TestClient {
-    /// Sends a request and reads its answer, both at `version`.
+    /// Sends a request and reads its response, both at `version`.
     pub(crate) async fn call<R: Request>(&mut self, request: R, version: i16) -> R::Response {
         self.correlation_id += 1;
         let id = self.correlation_id;
@@ -96,12 +96,13 @@ impl TestClient {
         response
     }
 
-    /// As [`Peer::ask`], at the newest version.
+    /// Like [`TestClient::call`], at the latest version.
     pub(crate) async fn call_latest<R: Request>(&mut self, request: R) -> R::Response {
         self.call(request, *R::API_KEY.versions().end()).await
     }
 
-    /// Sends a frame, length prefix included, and reads the next one, without it.
+    /// Sends a frame that includes its length prefix, and returns the next frame without the
+    /// prefix.
     pub(crate) async fn exchange(&mut self, request_frame: &[u8]) -> Bytes {
         self.stream.write_all(request_frame).await.expect("the broker listens");
         let length = self.stream.read_i32().await.expect("the broker answers");
@@ -124,7 +125,7 @@ impl TestClient {
         created.topic_id
     }
 
-    /// What Metadata says of one topic, without creating it.
+    /// Returns a topic's metadata, without auto-creating the topic.
     pub(crate) async fn describe(&mut self, name: &str) -> MetadataResponseTopic {
         let topic = MetadataRequestTopic { name: Some(text(name)), ..Default::default() };
         let request = MetadataRequest {
@@ -135,7 +136,7 @@ impl TestClient {
         self.call_latest(request).await.topics.remove(0)
     }
 
-    /// Appends records with these timestamps as one batch; returns the first one's offset.
+    /// Appends one batch of records with these timestamps, and returns its base offset.
     pub(crate) async fn produce(&mut self, topic: &str, index: i32, timestamps: &[i64]) -> i64 {
         let mut batch = BatchBuilder::new(Codec::None);
         for &timestamp in timestamps {
@@ -174,7 +175,7 @@ impl TestClient {
         self.call(request, 12).await.responses.remove(0).partition_responses.remove(0)
     }
 
-    /// Error and batches that a Fetch from the first partition of a topic gives.
+    /// Fetches from partition 0 of a topic. Returns the error code and the batches.
     pub(crate) async fn fetch(&mut self, topic: &str, fetch_offset: i64) -> (i16, Bytes) {
         let partition =
             FetchPartition { fetch_offset, partition_max_bytes: 1 << 20, ..Default::default() };
@@ -186,7 +187,7 @@ impl TestClient {
         (partition.error_code, bytes)
     }
 
-    /// Gives a topic these settings, and no others.
+    /// Replaces all settings of a topic.
     pub(crate) async fn set(&mut self, topic: &str, settings: &[(&str, &str)]) {
         let config = |(name, value): &(&str, &str)| AlterableConfig {
             name: text(name),
@@ -204,7 +205,8 @@ impl TestClient {
         assert_eq!(response.error_code, 0, "{:?}", response.error_message);
     }
 
-    /// What ListOffsets says of one partition: error, timestamp, offset, leader epoch.
+    /// Returns the ListOffsets result for one partition: error code, timestamp, offset and leader
+    /// epoch.
     pub(crate) async fn offset(
         &mut self,
         (topic, index): (&str, i32),
@@ -225,7 +227,7 @@ impl TestClient {
     }
 }
 
-/// Every public API.
+/// Returns the keys of all public APIs.
 pub(crate) fn public_keys() -> impl Iterator<Item = ApiKey> {
     ApiKey::ALL.iter().copied().filter(|key| !key.is_private())
 }

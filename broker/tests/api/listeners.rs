@@ -1,4 +1,4 @@
-//! What is answered on which listener.
+//! Tests of which APIs each listener serves.
 
 use client::connection::Connection;
 use std::time::Duration;
@@ -80,14 +80,15 @@ fn incomplete_client_frames_do_not_block_brokers() {
         let mut stalled = Vec::new();
         for _ in 0..2 {
             let mut stream = TcpStream::connect(("127.0.0.1", ports[0])).await.expect("it listens");
-            // The beginning of a Metadata request of 100 MiB.
+            // The start of a Metadata request of 100 MiB.
             stream.write_all(&[0x06, 0x40, 0x00, 0x00, 0x00, 0x03]).await.expect("it is read");
             stalled.push(stream);
         }
         #[expect(clippy::disallowed_methods, reason = "a client waits in real time")]
         let result = {
             tokio::time::sleep(Duration::from_millis(200)).await;
-            // A frame may take longer.
+            // This timeout is shorter than the frame timeout, so the stalled connections are still
+            // open.
             let heartbeat = is_served::<BrokerHeartbeatRequest>(ports[1]);
             tokio::time::timeout(Duration::from_secs(5), heartbeat).await
         };

@@ -1,5 +1,5 @@
-//! Every API at every version that is advertised, against a running broker on a real socket: what goes
-//! out and comes back is frames.
+//! Tests every API at every advertised version, by exchanging frames with a running broker over a
+//! real socket.
 
 mod client_metrics;
 mod cluster;

@@ -1,4 +1,5 @@
-//! What operating takes, of a broker that is alone. (With several: `tests/quorum/upkeep.rs`.)
+//! Tests of the maintenance APIs on a single broker. `tests/quorum/maintenance.rs` covers several
+//! brokers.
 
 use wire::validate_config::request::ConfigToValidate;
 use wire::{

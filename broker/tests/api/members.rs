@@ -1,4 +1,4 @@
-//! JoinGroup, SyncGroup, Heartbeat, LeaveGroup.
+//! Tests of JoinGroup, SyncGroup, Heartbeat and LeaveGroup.
 
 use wire::join_group::request::JoinGroupRequestProtocol;
 use wire::leave_group::request::MemberIdentity;
@@ -10,14 +10,14 @@ use wire::{
 
 use crate::harness::{TestClient, text, versions, with_broker};
 
-/// A member of a group, in the eyes of the tests.
+/// The identity of a group member.
 pub(crate) struct Member {
     pub(crate) group: String,
     pub(crate) id: Str,
     pub(crate) generation: i32,
 }
 
-/// A JoinGroup as a consumer sends it.
+/// Returns a JoinGroup request like a consumer's.
 pub(crate) fn join(group: &str, member_id: &Str, version: i16) -> JoinGroupRequest {
     let protocol = JoinGroupRequestProtocol {
         name: text("range"),
@@ -35,7 +35,7 @@ pub(crate) fn join(group: &str, member_id: &Str, version: i16) -> JoinGroupReque
     }
 }
 
-/// A SyncGroup of a leader who gives everything to itself.
+/// Returns the SyncGroup request of a leader that assigns everything to itself.
 pub(crate) fn sync(member: &Member, version: i16) -> SyncGroupRequest {
     let assignment = SyncGroupRequestAssignment {
         member_id: member.id.clone(),
@@ -53,7 +53,7 @@ pub(crate) fn sync(member: &Member, version: i16) -> SyncGroupRequest {
     }
 }
 
-/// Joins as the only member, in as many steps as the version takes.
+/// Joins as the only member, with the extra round trip for a member ID if the version requires it.
 pub(crate) async fn join_alone(
     peer: &mut TestClient,
     group: &str,
@@ -155,7 +155,7 @@ fn the_first_request_to_an_unused_coordinator_is_served() {
         let find =
             FindCoordinatorRequest { coordinator_keys: vec![text("a")], ..Default::default() };
         peer.call_latest(find).await;
-        // Of three partitions, "a" has loaded the second. The others are opened by these requests.
+        // Group "a" has loaded the second of three partitions. These requests open the others.
         let heartbeat = |group| HeartbeatRequest { group_id: text(group), ..Default::default() };
         let join = peer.call_latest(join("b", &text(""), 9)).await;
         assert_eq!(join.error_code, 79);

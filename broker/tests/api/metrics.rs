@@ -1,4 +1,4 @@
-//! `/metrics`: every row of the table, in a text that Prometheus reads, within its bounds.
+//! Tests of `/metrics`: every metric is reported, the format is valid, and labels are bounded.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -13,13 +13,13 @@ use world::real::RealOptions;
 use crate::harness::{text, with_settings};
 use crate::offsets::commit;
 
-/// A port that nobody listens on.
+/// Returns an unused port.
 pub(crate) fn free_port() -> u16 {
     let listener = std::net::TcpListener::bind("127.0.0.1:0").expect("there are ports");
     listener.local_addr().expect("it is bound").port()
 }
 
-/// What `/metrics` says.
+/// Returns the body of `/metrics`.
 pub(crate) async fn scrape(port: u16) -> String {
     let stream = TcpStream::connect(("127.0.0.1", port)).await.expect("it listens");
     let response = client::http::get(stream, "broker", "/metrics").await.expect("it responds");
@@ -28,7 +28,7 @@ pub(crate) async fn scrape(port: u16) -> String {
     response.into_body()
 }
 
-/// The values by series, read as strictly as Prometheus does.
+/// Parses a page into values by series, as strictly as Prometheus does.
 fn parse(page: &str) -> BTreeMap<&str, f64> {
     let mut series = BTreeMap::new();
     let (mut name, mut kind) = ("", "");
@@ -54,7 +54,7 @@ fn parse(page: &str) -> BTreeMap<&str, f64> {
     series
 }
 
-/// A page that tells how far groups are behind: leaders are asked after the first look.
+/// Scrapes until the page has group lag, which is measured only after the first scrape.
 async fn scrape_with_groups(world: &World, port: u16) -> String {
     for _ in 0..1000 {
         let page = scrape(port).await;
@@ -78,7 +78,7 @@ fn every_defined_metric_is_reported() {
         peer.produce("orders", 1, &[4000]).await;
         assert_eq!(peer.fetch("orders", 0).await.0, 0);
         assert_eq!(peer.fetch("orders", 99).await.0, 1, "there is no such offset");
-        // As an old client does.
+        // Send a Fetch with an old API version.
         peer.call(wire::FetchRequest::default(), 4).await;
         commit(peer, "inventory", "orders", 1).await;
         commit(peer, "billing", "orders", 3).await;
@@ -88,10 +88,10 @@ fn every_defined_metric_is_reported() {
         for chapter in broker::metrics().chapters {
             for metric in chapter.metrics {
                 let type_line = format!("# TYPE klamm_{} {}\n", metric.name, metric.kind);
-                // What the process takes, only Linux tells.
+                // Process resource usage is available only on Linux.
                 let is_linux = cfg!(target_os = "linux") || !metric.name.starts_with("process_");
                 let is_missing = match metric.name {
-                    // Nobody is restarted.
+                    // No broker is restarting.
                     "disruption_lease" => true,
                     // No log is damaged.
                     "log_offline" | "log_damaged" | "stray_logs" => true,
@@ -161,7 +161,7 @@ fn disconnect_in_the_middle_of_a_frame_is_not_a_rejection() {
                 TcpStream::connect(("127.0.0.1", peer.port)).await.expect("it listens");
             stream.write_all(bytes).await.expect("it is read");
             stream.shutdown().await.expect("it is open");
-            // The broker closes it, in one way or the other.
+            // The broker either closes or resets the connection.
             let _ = stream.read_to_end(&mut Vec::new()).await;
         };
         let series = "klamm_connections_refused_total{reason=\"bad_frame\"}";
@@ -171,7 +171,7 @@ fn disconnect_in_the_middle_of_a_frame_is_not_a_rejection() {
             assert_eq!(rejections().await, 0.0);
         }
         send_and_close(b"GET / HTTP/1.1\r\n\r\n").await;
-        // It is counted when it is closed already.
+        // The rejection is counted only after the connection is closed.
         for _ in 0..1000 {
             if rejections().await == 1.0 {
                 return;

@@ -1,4 +1,4 @@
-//! OffsetCommit, OffsetFetch, OffsetDelete, ResetGroupOffsets.
+//! Tests of OffsetCommit, OffsetFetch, OffsetDelete and ResetGroupOffsets.
 
 use wire::delete_topics::request::DeleteTopicState;
 use wire::offset_commit::request::{OffsetCommitRequestPartition, OffsetCommitRequestTopic};
@@ -15,7 +15,7 @@ use wire::{
 use crate::harness::{TestClient, text, versions, with_broker};
 use crate::members::become_stable;
 
-/// A topic with partitions to commit: index and offset.
+/// Returns a topic to commit, from pairs of partition index and offset.
 fn topic(name: &str, id: Uuid, offsets: &[(i32, i64)], version: i16) -> OffsetCommitRequestTopic {
     let partitions =
         offsets.iter().map(|&(partition_index, committed_offset)| OffsetCommitRequestPartition {
@@ -37,7 +37,7 @@ fn commit_request(group: &str, topics: Vec<OffsetCommitRequestTopic>) -> OffsetC
     OffsetCommitRequest { group_id: text(group), topics, ..Default::default() }
 }
 
-/// Commits an offset of partition 0, as a consumer without a membership.
+/// Commits an offset for partition 0, as a consumer without group membership.
 pub(crate) async fn commit(peer: &mut TestClient, group: &str, name: &str, offset: i64) {
     peer.wait_for_coordinator(group).await;
     let topics = vec![topic(name, Uuid::ZERO, &[(0, offset)], 9)];
@@ -49,7 +49,8 @@ async fn codes(peer: &mut TestClient, request: OffsetCommitRequest, version: i16
     topics.iter().flat_map(|topic| &topic.partitions).map(|it| it.error_code).collect()
 }
 
-/// One line per partition: name or id, index, offset, epoch, metadata, error.
+/// An OffsetFetch response, with one line per partition: topic name or ID, index, offset, epoch,
+/// metadata and error.
 struct FetchSummary {
     lines: Vec<String>,
     error_code: i16,
@@ -135,7 +136,7 @@ fn offsets_round_trip_between_all_commit_and_fetch_versions() {
                 let name = if fetch_version < 10 { "orders".to_owned() } else { id.to_string() };
                 let expected = [
                     format!("{name}-2 {} e{epoch} \"note\" 0", offset + 1),
-                    // Without a commit: -1, and no error.
+                    // A partition without a commit has offset -1 and no error.
                     format!("{name}-1 -1 e-1 \"\" 0"),
                     format!("{name}-0 {offset} e{epoch} \"note\" 0"),
                 ];
@@ -184,7 +185,7 @@ fn commit_rejects_unknown_members_wrong_generations_and_long_metadata() {
                 ("g", member.id.clone(), 1, "", 0),
                 ("g", member.id.clone(), 9, "", 22),
                 ("g", text("stranger"), 1, "", 25),
-                // Only an empty group takes offsets of consumers without a membership.
+                // Only an empty group accepts commits without membership.
                 ("g", text(""), -1, "", 25),
                 ("nobody", member.id.clone(), 1, "", if version >= 9 { 69 } else { 22 }),
                 ("g", member.id.clone(), 1, &"x".repeat(4097), 12),
@@ -204,7 +205,7 @@ fn commit_rejects_unknown_members_wrong_generations_and_long_metadata() {
 fn group_error_is_per_partition_in_version_1_and_top_level_from_version_2() {
     with_broker(async |peer| {
         let id = peer.create("orders", 1).await;
-        // Nobody has looked for a coordinator: there is none.
+        // No FindCoordinator has created the offsets topic yet.
         for version in versions::<OffsetFetchRequest>() {
             let fetched = fetch(peer, "g", Some(&[("orders", id, &[0])]), version).await;
             if version == 1 {

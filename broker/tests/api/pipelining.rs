@@ -1,4 +1,4 @@
-//! Many requests on one connection before the first is answered.
+//! Tests of several requests in flight on one connection.
 
 use bytes::Bytes;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -12,8 +12,8 @@ use crate::harness::{TestClient, text, with_broker, with_settings};
 use crate::settings::{BROKER, alter_incrementally};
 
 const REQUESTS: i32 = 300;
-/// Half of them lie on another shard: the requests that run at once leave it more than the hundred or so
-/// steps that a task may take before it must let others go first.
+/// Half of them are on another shard. The requests in flight then need more steps there than
+/// tokio's budget of about a hundred, which forces the task to yield.
 const PARTITIONS: i32 = 16;
 const VERSION: i16 = 9;
 
@@ -46,23 +46,23 @@ fn pipelined_batches_are_appended_in_send_order() {
     });
 }
 
-/// Appends a record of an idempotent producer; gives the error.
+/// Appends one record as an idempotent producer, and returns the error code.
 async fn append(peer: &mut TestClient, producer: i64, sequence: i32) -> i16 {
     let mut batch = BatchBuilder::new(Codec::None).producer(producer, 0, sequence);
     batch.push(&NewRecord::new("key", "value", 1));
     peer.append("orders", 0, &batch).await.error_code
 }
 
-/// Clients take its success for one of the first as well.
+/// Clients would treat the success of the second batch as acknowledging the first.
 #[test]
 fn second_batch_is_not_appended_before_the_rejected_first() {
     with_settings(&[("klamm.storage.limit.bytes", "1")], async |peer| {
-        // The broker has yet to hear of the topic.
+        // The topic does not exist yet.
         assert_eq!(append(peer, 1000, 0).await, 3);
         peer.create("orders", 1).await;
         assert_eq!(append(peer, 1000, 1).await, 45);
         assert_eq!(append(peer, 1000, 0).await, 0);
-        // There is no more room.
+        // The storage limit is reached.
         assert_eq!(append(peer, 2000, 0).await, 56);
         let limit = [("klamm.storage.limit.bytes", 0, Some("1000000"))];
         assert_eq!(alter_incrementally(peer, (BROKER, "0"), &limit, 1).await, 0);
@@ -73,7 +73,8 @@ fn second_batch_is_not_appended_before_the_rejected_first() {
     });
 }
 
-/// Whoever led meanwhile has taken its first batch: here this broker, by another connection.
+/// Another leader may have appended the first batch. Here a second connection to the same broker
+/// plays that part.
 #[test]
 fn producer_continues_after_its_rejected_batch_was_appended_elsewhere() {
     with_broker(async |peer| {
@@ -88,7 +89,7 @@ fn producer_continues_after_its_rejected_batch_was_appended_elsewhere() {
     });
 }
 
-/// A Produce of one record to each partition.
+/// Encodes a Produce request with one record for each partition.
 fn produce(number: i32) -> Bytes {
     let mut batch = BatchBuilder::new(Codec::None);
     let value = Some(Bytes::from(number.to_string()));

@@ -1,4 +1,4 @@
-//! DescribeQuorum, UnregisterBroker.
+//! Tests of DescribeQuorum and UnregisterBroker.
 
 use wire::describe_quorum::request::{PartitionData, TopicData};
 use wire::{DescribeQuorumRequest, UnregisterBrokerRequest};

@@ -1,4 +1,4 @@
-//! AlterPartitionReassignments, ListPartitionReassignments.
+//! Tests of AlterPartitionReassignments and ListPartitionReassignments.
 
 use wire::alter_partition_reassignments::request::{ReassignablePartition, ReassignableTopic};
 use wire::list_partition_reassignments::request::ListPartitionReassignmentsTopics;

@@ -1,4 +1,4 @@
-//! DescribeConfigs, AlterConfigs, IncrementalAlterConfigs.
+//! Tests of DescribeConfigs, AlterConfigs and IncrementalAlterConfigs.
 
 use wire::alter_configs::request as replace;
 use wire::describe_configs::request::DescribeConfigsResource;
@@ -44,7 +44,7 @@ fn find<'r>(result: &'r DescribeConfigsResult, key: &str) -> &'r DescribeConfigs
     result.configs.iter().find(|it| it.name == key).unwrap_or_else(|| panic!("no {key}"))
 }
 
-/// The value and the source's code of a topic's setting.
+/// Returns the value and source code of a setting of the topic `orders`.
 async fn topic_setting(peer: &mut TestClient, key: &str) -> (String, i8) {
     let result = describe(peer, resource_for(TOPIC, "orders", Some(&[key])), 4).await;
     let [setting] = &result.configs[..] else { panic!("one setting: {result:?}") };
@@ -112,7 +112,7 @@ fn describe_configs_returns_only_the_requested_keys() {
         for version in versions::<DescribeConfigsRequest>() {
             let keys = resource_for(TOPIC, "orders", Some(&["retention.ms", "nonsense"]));
             assert_eq!(describe(peer, keys, version).await.configs.len(), 1);
-            // An empty list asks for all, as no list does.
+            // An empty list selects all settings, as a null list does.
             let all =
                 describe(peer, resource_for(TOPIC, "orders", None), version).await.configs.len();
             let empty = resource_for(TOPIC, "orders", Some(&[]));
@@ -309,7 +309,7 @@ fn broker_settings_change_at_runtime() {
         assert_eq!((it.configs[0].value.as_deref(), sources), (Some("1000"), vec![3, 5]));
         peer.create("orders", 1).await;
         assert_eq!(topic_setting(peer, "max.message.bytes").await, ("1000".to_owned(), 3));
-        // What is read at the start only.
+        // This setting is read only at startup.
         assert_eq!(
             alter_incrementally(peer, broker("0"), &[("log.dirs", 0, Some("/x"))], 1).await,
             42
@@ -318,7 +318,7 @@ fn broker_settings_change_at_runtime() {
     });
 }
 
-/// A volume may grow under a broker that is full.
+/// The volume of a full broker may be expanded while it runs.
 #[test]
 fn larger_storage_limit_applies_immediately() {
     with_settings(&[("klamm.storage.limit.bytes", "1")], async |peer| {

@@ -1,4 +1,4 @@
-//! CreateTopics, DeleteTopics, CreatePartitions, DescribeLogDirs.
+//! Tests of CreateTopics, DeleteTopics, CreatePartitions and DescribeLogDirs.
 
 use wire::create_partitions::request::{CreatePartitionsAssignment, CreatePartitionsTopic};
 use wire::create_topics::request::{

@@ -1,4 +1,5 @@
-//! Fields whose feature arrives later: each gets Kafka 4.4's answer with that feature off.
+//! Tests of optional and unsupported features, which get the response of Kafka 4.4 with that
+//! feature disabled.
 
 use wire::fetch::request::{FetchPartition, FetchTopic};
 use wire::offset_fetch::request::OffsetFetchRequestGroup;
@@ -70,7 +71,7 @@ fn transactional_batch_without_an_id_is_rejected_and_blocks_no_reader() {
         let partition = FetchPartition { partition_max_bytes: 1 << 20, ..Default::default() };
         let topic =
             FetchTopic { topic: text("orders"), partitions: vec![partition], ..Default::default() };
-        // Only what is committed.
+        // Use `read_committed`.
         let request =
             FetchRequest { isolation_level: 1, topics: vec![topic], ..Default::default() };
         let read = peer.call(request, 12).await.responses.remove(0).partitions.remove(0);

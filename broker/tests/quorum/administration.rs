@@ -1,4 +1,5 @@
-//! What is asked of the active controller through any broker: the quorum, moves of replicas, brokers.
+//! Tests of administrative requests that any broker forwards to the controller: the quorum,
+//! reassignments and brokers.
 
 use std::time::Duration;
 
@@ -32,7 +33,7 @@ async fn send_to<R: Request>(cluster: &Cluster, id: i32, request: R) -> R::Respo
 fn every_broker_describes_the_quorum_leader_and_voter_progress() {
     run(60, async |cluster| {
         let leader = cluster.wait_until_ready().await;
-        // Nothing is decided meanwhile; what was is everywhere.
+        // Wait until all decisions are replicated. No new ones are made meanwhile.
         cluster.simulation.sleep(Duration::from_secs(1)).await;
         for id in NODES {
             let partitions = vec![PartitionData::default()];
@@ -62,7 +63,8 @@ fn every_broker_describes_the_quorum_leader_and_voter_progress() {
     });
 }
 
-/// The partitions that are being moved, as `id` has the controller tell.
+/// Returns the partitions being reassigned, with their removing replicas, as listed through broker
+/// `id`.
 async fn reassignments(cluster: &Cluster, id: i32) -> Vec<(i32, Vec<i32>)> {
     let request = ListPartitionReassignmentsRequest { topics: None, ..Default::default() };
     let response = send_to(cluster, id, request).await;
@@ -71,14 +73,15 @@ async fn reassignments(cluster: &Cluster, id: i32) -> Vec<(i32, Vec<i32>)> {
     partitions.map(|it| (it.partition_index, it.removing_replicas.clone())).collect()
 }
 
-/// Replicas in sync of the only partition of `orders`.
+/// Returns the ISR of the only partition of `orders`.
 async fn isr(cluster: &Cluster, id: i32) -> Vec<i32> {
     let response =
         send_to(cluster, id, MetadataRequest { topics: None, ..Default::default() }).await;
     response.topics[0].partitions[0].isr_nodes.clone()
 }
 
-/// A move that waits for a second replica in sync ends once `change` has made one enough.
+/// Checks that a reassignment that waits for a second in-sync replica completes once `change`
+/// lowers the minimum ISR to 1.
 fn assert_reassignment_completes_after(change: impl AsyncFnOnce(&Cluster, i32)) {
     run_with(61, &[("broker.session.timeout.ms", "2000")], async |cluster| {
         let leader = cluster.wait_until_ready().await;
@@ -122,7 +125,7 @@ fn assert_reassignment_completes_after(change: impl AsyncFnOnce(&Cluster, i32)) 
         assert_eq!(response.responses[0].partitions[0].error_code, 0);
         assert_eq!(reassignments(cluster, removed).await, [(0, vec![removed])]);
         change(cluster, removed).await;
-        // Who goes says by a heartbeat that it knows who leads.
+        // The removed replica leaves once its heartbeat shows that it knows the leader.
         for _ in 0..20 {
             if reassignments(cluster, removed).await.is_empty() {
                 break;
@@ -171,7 +174,7 @@ fn reassignment_completes_when_alter_configs_resets_min_isr() {
     });
 }
 
-/// The brokers that are registered.
+/// Returns the IDs of the registered brokers.
 async fn registered_brokers(cluster: &Cluster, id: i32) -> Vec<i32> {
     let request = DescribeClusterRequest { include_fenced_brokers: true, ..Default::default() };
     send_to(cluster, id, request).await.brokers.iter().map(|it| it.broker_id).collect()
@@ -187,7 +190,7 @@ fn stopped_broker_can_be_unregistered_but_a_running_one_cannot() {
         let unregister = |broker_id| UnregisterBrokerRequest { broker_id, ..Default::default() };
         let rejected = send_to(cluster, leader, unregister(running)).await;
         assert_eq!(rejected.error_code, ErrorCode::InvalidRequest.number(), "it runs");
-        // It counts as running until it has missed its heartbeats.
+        // A broker counts as running until its session expires.
         cluster.simulation.sleep(Duration::from_secs(5)).await;
         assert_eq!(send_to(cluster, leader, unregister(stopped)).await.error_code, 0);
         let mut expected = vec![leader, running];
@@ -228,7 +231,7 @@ fn leaderless_partitions_do_not_count_as_lagging() {
     });
 }
 
-/// As while brokers get a listener, one after the other.
+/// This happens during a rolling restart that adds a listener.
 #[test]
 fn metadata_omits_brokers_without_the_client_listener() {
     run(65, async |cluster| {
@@ -249,10 +252,10 @@ fn metadata_omits_brokers_without_the_client_listener() {
     });
 }
 
-/// With Kafka's own quorum no client hears `NOT_CONTROLLER`, and some hand it to their application.
+/// With KRaft, clients never see `NOT_CONTROLLER`, and some pass it to the application.
 #[test]
 fn request_to_an_isolated_controller_is_served_by_its_successor() {
-    // It has no vote, and reaches the one that is cut off.
+    // An observer that can still reach the isolated controller.
     const FORWARDER: i32 = 4;
     for seed in 66..70 {
         run(seed, async |cluster| {
@@ -262,7 +265,7 @@ fn request_to_an_isolated_controller_is_served_by_its_successor() {
                 cluster.simulation.block_link(cluster.host(leader), cluster.host(other));
                 cluster.simulation.block_link(cluster.host(other), cluster.host(leader));
             }
-            // It may decide nothing any more, and has yet to see that it does not lead.
+            // The controller's lease has expired, but it still considers itself the leader.
             cluster.simulation.sleep(Duration::from_millis(600)).await;
             let create = async |via: i32| {
                 let topic = CreatableTopic {
@@ -286,7 +289,7 @@ fn request_to_an_isolated_controller_is_served_by_its_successor() {
     }
 }
 
-/// A client that hears nothing asks again, and is told that there is no such topic.
+/// A client that times out would retry and get an unknown topic error.
 #[test]
 fn delete_topics_responds_before_large_files_are_deleted() {
     run(77, async |cluster| {
@@ -328,7 +331,8 @@ fn clients_never_see_not_controller_while_the_controller_stops() {
     }
 }
 
-/// After a power failure that may take minutes, and all others serve by then.
+/// After a power loss, opening the logs can take minutes, and the other brokers are serving by
+/// then.
 #[test]
 fn active_controller_serves_other_brokers_while_opening_its_logs() {
     let single_voter = [("controller.quorum.voters", "1@{address-1}:9092")];
@@ -344,7 +348,7 @@ fn active_controller_serves_other_brokers_while_opening_its_logs() {
         cluster.simulation.sleep(Duration::from_secs(5)).await;
         assert!(!cluster.is_serving(1), "it has yet to open its logs");
         assert_eq!(cluster.create_via(2, "late").await, Some(ErrorCode::None));
-        // Clients look for the controller among the brokers that they are told of.
+        // Clients look up the controller among the brokers in the response.
         let metadata =
             send_to(cluster, 2, MetadataRequest { topics: None, ..Default::default() }).await;
         let brokers: Vec<i32> = metadata.brokers.iter().map(|broker| broker.node_id).collect();

@@ -1,5 +1,4 @@
-//! Brokers get equal shares: when somebody asks for it, or by themselves; and lead again what they are
-//! preferred to.
+//! Tests of requested and automatic balancing, and of preferred leader election.
 
 use std::time::Duration;
 
@@ -19,7 +18,7 @@ async fn balance(cluster: &Cluster, via: i32, operation: i8) -> BalanceClusterRe
     response
 }
 
-/// Three brokers with 24 replicas, and a fourth one without.
+/// Creates 24 replicas on three brokers, and adds an empty fourth broker. Returns the controller.
 async fn add_empty_broker(cluster: &Cluster) -> i32 {
     let leader = cluster.wait_until_ready().await;
     create(cluster, leader, 12, 2).await;
@@ -31,7 +30,7 @@ async fn add_empty_broker(cluster: &Cluster) -> i32 {
     leader
 }
 
-/// Asks until nothing is left to do.
+/// Polls until the plan is empty and no reassignment is in progress.
 async fn wait_until_balanced(cluster: &Cluster, via: i32) -> BalanceClusterResponse {
     let mut response = BalanceClusterResponse::default();
     for _ in 0..400 {
@@ -145,7 +144,7 @@ fn restarted_broker_regains_preferred_leadership() {
         wait_for_broker(cluster, (leader, victim), "it leads again", |it| it.preferred_led == 2)
             .await;
     });
-    // Nobody does so if the settings do not want it.
+    // Nothing happens if automatic leader rebalancing is disabled.
     run_with(125, &[settings[0], ("auto.leader.rebalance.enable", "false")], async |cluster| {
         let leader = cluster.wait_until_ready().await;
         create(cluster, leader, 6, 3).await;

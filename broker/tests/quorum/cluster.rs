@@ -1,4 +1,5 @@
-//! Three brokers in the simulated world, and a client that asks one of them at a time.
+//! The test fixture: a cluster of three brokers in the simulator, and a client that connects to one
+//! broker at a time.
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
@@ -24,50 +25,52 @@ const DATA_DIR: &str = "/data";
 pub(crate) const CLUSTER_ID: &str = "AAAAAAAAAAAAAAAAAAAAAQ";
 pub(crate) const TIMEOUT: Duration = Duration::from_secs(1);
 
-/// A process that runs, and the way to stop it.
+/// A broker process, with the signal that stops it.
 #[derive(Default)]
 struct Process {
     running: RefCell<Option<RunningBroker>>,
     stop: Notify,
-    /// Why it ended by itself.
+    /// The reason why the broker exited on its own or failed to stop cleanly.
     failure: RefCell<Option<String>>,
-    /// Why it did not start.
+    /// The reason why the broker did not start.
     start_failure: RefCell<Option<String>>,
     is_serving: Cell<bool>,
     waits_until_safe: Cell<bool>,
 }
 
-/// Three brokers with the node ids 1 to 3, which vote; 4 to 6 can be started beside them.
+/// A cluster whose voters have node IDs 1 to 3. Brokers 4 to 6 can be added as observers.
 #[derive(Clone)]
 pub(crate) struct Cluster {
     pub(crate) simulation: Simulation,
     hosts: Vec<HostId>,
     pub(crate) client: World,
     extra_settings: Rc<RefCell<Vec<(&'static str, &'static str)>>>,
-    /// What is wrong with the bucket.
+    /// The faults that are injected into the bucket.
     pub(crate) bucket_faults: Arc<StoreFaults>,
     processes: Rc<RefCell<BTreeMap<i32, Rc<Process>>>>,
 }
 
 pub(crate) const NODES: [i32; 3] = [1, 2, 3];
 
-/// Where a broker runs.
+/// Returns the rack of a broker.
 pub(crate) fn rack(id: i32) -> String {
     format!("rack-{id}")
 }
 
-/// Runs `test` with three brokers that have been started.
+/// Starts three brokers and runs `test`.
 pub(crate) fn run<T>(seed: u64, test: impl AsyncFnOnce(&Cluster) -> T) -> (T, Trace) {
     run_with(seed, &[], test)
 }
 
-/// As [`run`], with settings: `{address}` in them is the broker's own, `{address-1}` that of node 1.
+/// Like [`run`], with extra settings. In their values, `{address}` stands for the broker's own
+/// address and `{address-1}` for that of node 1.
 pub(crate) fn run_with<T>(
     seed: u64,
     extra_settings: &[(&'static str, &'static str)],
     test: impl AsyncFnOnce(&Cluster) -> T,
 ) -> (T, Trace) {
-    // What brokers log, with `RUST_LOG=broker=debug`. Another test may have begun it.
+    // Show broker logs with `RUST_LOG=broker=debug`. Another test may already have installed the
+    // subscriber.
     let log = tracing_subscriber::fmt().with_env_filter(EnvFilter::from_default_env());
     let _ = log.with_test_writer().try_init();
     let options = SimulationOptions { trace_lines_max: 100_000, ..SimulationOptions::new(seed) };
@@ -76,7 +79,8 @@ pub(crate) fn run_with<T>(
         let add = |id: i32| simulation.add_host(&format!("broker-{id}"));
         let mut hosts: Vec<HostId> = (1..=5).map(add).collect();
         let client = simulation.world(simulation.add_host("client"));
-        // The last one: what a seed means depends on who was there before.
+        // Add this host last, because the run that a seed produces depends on the order of the
+        // hosts.
         hosts.push(add(6));
         let (simulation, extra_settings) =
             (simulation.clone(), Rc::new(RefCell::new(extra_settings.to_vec())));
@@ -94,14 +98,14 @@ impl Cluster {
         self.hosts[usize::try_from(id - 1).expect("ids begin with 1")]
     }
 
-    /// How clients see it.
+    /// Returns a client for the cluster.
     pub(crate) fn clients(&self) -> client::Cluster {
         let bootstrap = NODES.map(|id| format!("{}:{PORT}", self.host(id).address())).into();
         let options = client::ClusterOptions { bootstrap, ..Default::default() };
         client::Cluster::new(self.client.clone(), options)
     }
 
-    /// What a broker is told; each is in a rack of its own.
+    /// Returns a broker's settings. Each broker is in its own rack.
     fn settings(&self, id: i32) -> Settings {
         let address = |id: i32| self.host(id).address();
         let voters = NODES.map(|id| format!("{id}@{}:{PORT}", address(id))).join(",");
@@ -135,17 +139,17 @@ impl Cluster {
         Settings::resolve(settings).expect("the settings are good")
     }
 
-    /// Brokers that are started from now on have this setting as well.
+    /// Adds a setting for brokers that are started later.
     pub(crate) fn set(&self, key: &'static str, value: &'static str) {
         self.extra_settings.borrow_mut().push((key, value));
     }
 
-    /// They do not have this one any more.
+    /// Removes a setting for brokers that are started later.
     pub(crate) fn unset(&self, key: &str) {
         self.extra_settings.borrow_mut().retain(|(other, _)| *other != key);
     }
 
-    /// Starts a broker that does not run.
+    /// Starts a stopped broker.
     pub(crate) fn start(&self, id: i32) {
         let process = Rc::new(Process::default());
         self.processes.borrow_mut().insert(id, Rc::clone(&process));
@@ -204,28 +208,28 @@ impl Cluster {
         self.simulation.power_loss(self.host(id));
     }
 
-    /// Why a broker ended by itself, or could not stop cleanly, if it did.
+    /// Returns the reason why a broker exited on its own or failed to stop cleanly, if any.
     pub(crate) fn failure(&self, id: i32) -> Option<String> {
         self.processes.borrow().get(&id)?.failure.borrow().clone()
     }
 
-    /// Why a broker did not start.
+    /// Returns the reason why a broker did not start, if any.
     pub(crate) fn start_failure(&self, id: i32) -> Option<String> {
         self.processes.borrow().get(&id)?.start_failure.borrow().clone()
     }
 
-    /// Has a broker stop by itself.
+    /// Stops a broker gracefully, without waiting for the disruption lease.
     pub(crate) fn stop(&self, id: i32) {
         self.processes.borrow()[&id].stop.notify_one();
     }
 
-    /// Has a broker stop as a signal does: once the others can miss it.
+    /// Stops a broker as SIGTERM does, by first waiting until that is safe.
     pub(crate) fn stop_when_safe(&self, id: i32) {
         self.processes.borrow()[&id].waits_until_safe.set(true);
         self.stop(id);
     }
 
-    /// Empties the disk of a broker that does not run.
+    /// Deletes the data directory of a stopped broker.
     pub(crate) fn wipe(&self, id: i32) {
         let disk = self.simulation.world(self.host(id)).disk;
         disk.remove_dir_all(Path::new(DATA_DIR)).expect("removes");
@@ -249,7 +253,7 @@ impl Cluster {
         connection.send(&request, 5 * TIMEOUT).await.expect("it answers");
     }
 
-    /// The id of a broker's data directory.
+    /// Returns the directory ID of a broker's data directory.
     pub(crate) fn directory(&self, id: i32) -> wire::Uuid {
         let disk = self.simulation.world(self.host(id)).disk;
         let properties =
@@ -259,13 +263,13 @@ impl Cluster {
         line.expect("it names itself").parse().expect("an id")
     }
 
-    /// Whether a broker left word that it stopped cleanly.
+    /// Whether a broker has written the clean shutdown marker.
     pub(crate) fn is_marked_clean(&self, id: i32) -> bool {
         let path = Path::new(DATA_DIR).join(".kafka_cleanshutdown");
         self.simulation.world(self.host(id)).disk.exists(&path)
     }
 
-    /// Whether a broker has a file of the quorum.
+    /// Whether a broker's quorum directory contains this file.
     pub(crate) fn has_file(&self, id: i32, name: &str) -> bool {
         let path = Path::new(DATA_DIR).join("__cluster_metadata").join(name);
         self.simulation.world(self.host(id)).disk.exists(&path)
@@ -278,14 +282,14 @@ impl Cluster {
         processes.get(&id).is_some_and(is_up)
     }
 
-    /// Who leads, as one broker has it.
+    /// Returns the quorum leader according to one broker.
     pub(crate) fn leader_seen_by(&self, id: i32) -> Option<i32> {
         let processes = self.processes.borrow();
         let process = processes.get(&id).filter(|process| process.is_serving.get())?;
         process.running.borrow().as_ref()?.controller_id()
     }
 
-    /// Who leads, if all that run and are not `but` agree on one of them.
+    /// Returns the quorum leader, if all started brokers except `excluded` agree on one of them.
     pub(crate) fn leader_excluding(&self, excluded: &[i32]) -> Option<i32> {
         let processes = self.processes.borrow();
         let others = processes.iter().filter(|(id, _)| !excluded.contains(id));
@@ -299,7 +303,7 @@ impl Cluster {
         self.leader_excluding(&[])
     }
 
-    /// Lets `condition` become true within `time`; says how long it took.
+    /// Waits up to `timeout` for `condition`, and returns the elapsed time. Panics on timeout.
     pub(crate) async fn wait_until(
         &self,
         timeout: Duration,
@@ -319,7 +323,7 @@ impl Cluster {
         self.simulation.elapsed().saturating_sub(started_at)
     }
 
-    /// Waits until all that run serve and agree on a leader.
+    /// Waits until all started brokers serve and agree on a leader, and returns that leader.
     pub(crate) async fn wait_until_ready(&self) -> i32 {
         let all_serving = |cluster: &Self| {
             let ids: Vec<i32> = cluster.processes.borrow().keys().copied().collect();
@@ -335,14 +339,14 @@ impl Cluster {
         Connection::open(&self.client, &host, PORT, "tester").await
     }
 
-    /// What a broker says at `/metrics`, if its `klamm.http.listener` is at port 9644.
+    /// Returns a broker's `/metrics` page. Its `klamm.http.listener` must be on port 9644.
     pub(crate) async fn metrics(&self, id: i32) -> String {
         let host = self.host(id).address().to_string();
         let stream = self.client.net.connect(&host, 9644).await.expect("it listens");
         client::http::get(stream, &host, "/metrics").await.expect("it responds").into_body()
     }
 
-    /// Asks whoever leads to create a topic, until somebody has.
+    /// Creates a topic through the current leader, retrying until it exists.
     pub(crate) async fn create(&self, name: &str) {
         for _ in 0..200 {
             let code = match self.leader() {
@@ -357,7 +361,7 @@ impl Cluster {
         panic!("seed {}: {name} cannot be created", self.simulation.seed());
     }
 
-    /// Asks one broker to create a topic, once; says what it answered.
+    /// Sends one CreateTopics request to a broker, and returns its error code if it responds.
     pub(crate) async fn create_via(&self, id: i32, name: &str) -> Option<ErrorCode> {
         let topic = CreatableTopic {
             name: Str::from(name),
@@ -371,7 +375,7 @@ impl Cluster {
         ErrorCode::from_number(response.topics.first()?.error_code)
     }
 
-    /// The topics that a broker knows.
+    /// Returns the topics in a broker's metadata.
     pub(crate) async fn topics(&self, id: i32) -> Vec<String> {
         let request = MetadataRequest { topics: None, ..Default::default() };
         let Ok(connection) = self.connect(id).await else { return Vec::new() };
@@ -380,7 +384,7 @@ impl Cluster {
         names.map(|name| name.to_string()).collect()
     }
 
-    /// Lets a broker come to know these topics and no others.
+    /// Waits until a broker's metadata has exactly these topics.
     pub(crate) async fn wait_for_topics(&self, id: i32, topics: &[String]) {
         let mut actual = Vec::new();
         for _ in 0..400 {

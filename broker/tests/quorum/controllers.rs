@@ -1,4 +1,4 @@
-//! Controllers that are no brokers: they decide, and hold nothing.
+//! Tests of dedicated controllers, which host no replicas.
 
 use std::time::Duration;
 
@@ -10,7 +10,7 @@ use wire::{CreateTopicsRequest, DescribeClusterRequest, ErrorCode, MetadataReque
 use super::cluster::{Cluster, NODES, run_with};
 use super::maintenance::send_to;
 
-/// Those that vote are controllers only, the others brokers only.
+/// Settings that make the voters dedicated controllers, and all other nodes plain brokers.
 const DEDICATED: [(&str, &str); 4] = [
     ("process.roles", "{role}"),
     ("listeners", "{name}://{address}:9092"),
@@ -91,7 +91,7 @@ fn brokers_keep_serving_when_the_active_controller_is_killed() {
         produce(cluster, "after").await;
         cluster.start(leader);
         cluster.wait_until_ready().await;
-        // It stops as any node does: for a lease, once the others can miss it.
+        // Like any node, a controller acquires the disruption lease before it stops.
         cluster.stop_when_safe(leader);
         let has_exited = |cluster: &Cluster| !cluster.simulation.is_running(cluster.host(leader));
         cluster.wait_until(Duration::from_secs(20), "it stops", has_exited).await;
@@ -99,7 +99,7 @@ fn brokers_keep_serving_when_the_active_controller_is_killed() {
     });
 }
 
-/// A machine that is gone says nothing, not even that its connections have ended.
+/// A machine that loses power does not even close its connections.
 #[test]
 fn no_broker_is_fenced_when_the_active_controller_loses_power() {
     for seed in 62..65 {

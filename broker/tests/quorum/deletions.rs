@@ -1,4 +1,4 @@
-//! What is deleted stays deleted, and nothing else goes with it.
+//! Tests that deleted records and topics stay deleted, and that deletion removes nothing else.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -49,7 +49,7 @@ async fn offset(admin: &Admin, spec: OffsetSpec) -> i64 {
     offsets.expect("it is led")[&partition()].offset
 }
 
-/// Sends records that come to lie in one batch.
+/// Sends records in a single batch.
 async fn send_batch(cluster: &Cluster, records: usize) {
     let linger = Duration::from_millis(100);
     let producer =
@@ -65,7 +65,7 @@ async fn send_batch(cluster: &Cluster, records: usize) {
     }
 }
 
-/// Files of the topic's partition that end so, on a broker.
+/// Returns the names of the partition's files on a broker that end with `suffix`.
 fn files(cluster: &Cluster, id: i32, suffix: &str) -> Vec<String> {
     let dir = Path::new("/data").join(format!("{TOPIC}-0"));
     let files = cluster.simulation.disk(cluster.host(id)).files();
@@ -140,7 +140,7 @@ fn recreated_topic_keeps_its_new_records() {
         let admin = Admin::new(cluster.clients());
         create(&admin, &[("segment.bytes", "1048576"), ("file.delete.delay.ms", "20000")]).await;
         produce(cluster, TOPIC, 100).await;
-        // The files of old segments stay for a while.
+        // The files of the old segments are deleted only after a delay.
         delete_below(&admin, -1).await;
         admin.delete_topic(TOPIC).await.expect("it is deleted");
         cluster.simulation.sleep(Duration::from_secs(2)).await;
@@ -153,7 +153,8 @@ fn recreated_topic_keeps_its_new_records() {
     });
 }
 
-/// Deletes a topic whose log begins at `start`, creates it anew, and kills its broker before that writes checkpoints.
+/// Deletes a topic whose log starts at `start`, recreates it, and kills its broker before the next
+/// checkpoint. Checks that the new log does not inherit the old start offset.
 #[expect(
     clippy::needless_pass_by_value,
     reason = "the types of a closure's arguments are not found behind a reference"
@@ -170,7 +171,7 @@ fn assert_recreated_topic_starts_empty(
         create_on(cluster, via, TOPIC, &[broker]).await;
         produce(cluster, TOPIC, 10).await;
         assert_eq!(delete_below(&admin, start).await, start);
-        // Until it is on disk, and the checkpoints say so.
+        // Wait until the log is flushed and checkpointed.
         cluster.simulation.sleep(Duration::from_secs(10)).await;
         cluster.kill(broker);
         delete(cluster, &admin, broker).await;
@@ -187,7 +188,7 @@ fn assert_recreated_topic_starts_empty(
 #[test]
 fn topic_deleted_while_its_broker_was_down_does_not_affect_its_successor() {
     assert_recreated_topic_starts_empty(174, 10, async |cluster, admin, broker| {
-        // Until the client knows.
+        // Wait until the client notices that the broker is down.
         cluster.simulation.sleep(Duration::from_secs(1)).await;
         admin.delete_topic(TOPIC).await.expect("it is deleted");
         cluster.start(broker);
@@ -195,7 +196,7 @@ fn topic_deleted_while_its_broker_was_down_does_not_affect_its_successor() {
     });
 }
 
-/// Its old folder is set aside, and so is what the checkpoints say of it.
+/// The old directory is moved aside, and its checkpoint is dropped.
 #[test]
 fn topic_recreated_while_a_broker_was_down_is_replicated_there() {
     run(190, async |cluster| {
@@ -210,7 +211,7 @@ fn topic_recreated_while_a_broker_was_down_is_replicated_there() {
         create().await;
         wait_for_isr(cluster, via, TOPIC, 3).await;
         produce(cluster, TOPIC, 10).await;
-        // Until it is on disk, and the checkpoints say so.
+        // Wait until the log is flushed and checkpointed.
         cluster.simulation.sleep(Duration::from_secs(10)).await;
         cluster.kill(down);
         cluster.simulation.sleep(Duration::from_secs(3)).await;
@@ -234,9 +235,9 @@ fn corrupt_log_that_is_moved_aside_does_not_affect_its_successor() {
     });
 }
 
-/// What a broker says to a record of an idempotent producer.
+/// Sends one record as an idempotent producer, and returns the error code.
 async fn append(cluster: &Cluster, id: i32, sequence: i32) -> Option<ErrorCode> {
-    /// The last one that names topics.
+    /// The last version that identifies topics by name.
     const VERSION: i16 = 12;
     let mut batch = BatchBuilder::new(Codec::None).producer(1000, 0, sequence);
     batch.push(&NewRecord::new("key", "value", 1));
@@ -251,7 +252,7 @@ async fn append(cluster: &Cluster, id: i32, sequence: i32) -> Option<ErrorCode> 
     ErrorCode::from_number(response.responses[0].partition_responses[0].error_code)
 }
 
-/// Its client would take the success of the one behind it for its own.
+/// The client would treat the success of the later batch as acknowledging the rejected one.
 #[test]
 fn batch_rejected_during_directory_deletion_is_not_overtaken() {
     run(176, async |cluster| {
@@ -279,7 +280,8 @@ fn batch_rejected_during_directory_deletion_is_not_overtaken() {
     });
 }
 
-/// Each of its folders waits for the checkpoints, and so does who copies a log that begins later by now.
+/// Deleting each directory waits for a checkpoint, and so does a follower whose log start has
+/// advanced.
 #[test]
 fn deleting_a_large_topic_does_not_stall_producers_of_another() {
     const LARGE: &str = "large";
@@ -321,7 +323,7 @@ fn deleting_a_large_topic_does_not_stall_producers_of_another() {
     });
 }
 
-/// Logs of the topic with records in them that a broker has set aside.
+/// Counts the topic's non-empty segments in a broker's stray directories.
 fn stray_segments(cluster: &Cluster, id: i32) -> usize {
     let is_stray = |path: &Path| {
         let path = path.to_string_lossy();
@@ -331,7 +333,7 @@ fn stray_segments(cluster: &Cluster, id: i32) -> usize {
     files.iter().filter(|(path, bytes)| is_stray(path) && *bytes > 0).count()
 }
 
-/// Nobody can tell there whether those that have it now have all of it.
+/// The broker cannot tell whether the new replicas have all of the records.
 #[test]
 fn replica_reassigned_while_its_broker_was_down_is_moved_aside() {
     run(178, async |cluster| {
@@ -350,24 +352,25 @@ fn replica_reassigned_while_its_broker_was_down_is_moved_aside() {
     });
 }
 
-/// They have no votes.
+/// Two brokers that are not voters.
 const FIRST: i32 = 4;
 const SECOND: i32 = 5;
 
-/// Makes a topic on both, of which only the first is in sync: the second one is away.
+/// Creates a topic on both brokers and kills the second, so that only the first is in sync.
 async fn create_with_one_in_sync(cluster: &Cluster) -> i32 {
     [FIRST, SECOND].into_iter().for_each(|id| cluster.start(id));
     let via = cluster.wait_until_ready().await;
     create_on(cluster, via, TOPIC, &[FIRST, SECOND]).await;
     produce(cluster, TOPIC, 1).await;
-    // Until it is on disk, and the checkpoints say so.
+    // Wait until the log is flushed and checkpointed.
     cluster.simulation.sleep(Duration::from_secs(10)).await;
     cluster.kill(SECOND);
     wait_for_isr(cluster, via, TOPIC, 1).await;
     via
 }
 
-/// Both come back, and a person has whoever may lead.
+/// Restarts both brokers, runs an unclean election, and checks that the second one leads with the
+/// record.
 async fn recover_from_second(cluster: &Cluster, via: i32) {
     [SECOND, FIRST].into_iter().for_each(|id| cluster.start(id));
     cluster.wait_until_ready().await;
@@ -377,7 +380,7 @@ async fn recover_from_second(cluster: &Cluster, via: i32) {
     assert_eq!(offset(&admin, OffsetSpec::Latest).await, 1);
 }
 
-/// The other one would cut off all that it has, and that is all that is left.
+/// Otherwise the other replica would truncate the only remaining copy.
 #[test]
 fn unclean_election_does_not_choose_a_replica_with_an_empty_disk() {
     run(179, async |cluster| {
@@ -388,21 +391,21 @@ fn unclean_election_does_not_choose_a_replica_with_an_empty_disk() {
     });
 }
 
-/// Else it would lead for ever, and answer whatever is asked with an error.
+/// Otherwise it would stay the leader forever, and fail every request.
 #[test]
 fn leader_with_an_unreadable_log_resigns_even_as_the_only_isr_member() {
     run(180, async |cluster| {
         let via = create_with_one_in_sync(cluster).await;
         cluster.kill(FIRST);
         let log = Path::new("/data").join(format!("{TOPIC}-0/00000000000000000000.log"));
-        // The version of the first batch.
+        // Corrupt the magic byte of the first batch.
         let corrupted = cluster.simulation.disk(cluster.host(FIRST)).corrupt(&log, 16, 0);
         corrupted.expect("it is that long");
         recover_from_second(cluster, via).await;
     });
 }
 
-/// Whoever leads by a person's word may have nothing, and the move then ends as any other.
+/// An unclean election may choose an empty replica, and the reassignment then completes as usual.
 #[test]
 fn only_copy_is_kept_after_reassignment_to_an_empty_leader() {
     run(181, async |cluster| {

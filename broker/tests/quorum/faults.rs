@@ -1,4 +1,5 @@
-//! What a quorum survives: kills, power losses, cuts, stops.
+//! Tests of the quorum and brokers under kills, power losses, network partitions, disk failures and
+//! shutdowns.
 
 use std::ops::Range;
 use std::path::Path;
@@ -120,7 +121,8 @@ fn voter_with_a_failed_disk_stops_voting() {
         let other = |cluster: &Cluster| cluster.leader_excluding(&[failed]).is_some();
         cluster.wait_until(Duration::from_secs(2), "another leader", other).await;
         let leader = cluster.leader_excluding(&[failed]).expect("there is one");
-        // With its vote the third could lead. What it says of itself is not known to be on disk.
+        // The third voter could win with the failed node's vote, but that node's state is not known
+        // to be on disk.
         cluster.kill(leader);
         cluster.simulation.sleep(Duration::from_secs(5)).await;
         assert_eq!(cluster.leader_excluding(&[failed]), None);
@@ -141,7 +143,7 @@ fn broker_exits_with_a_reason_when_its_metadata_log_fails() {
         cluster.wait_until(Duration::from_secs(2), "it ends", has_exited).await;
         let reason = cluster.failure(failed).expect("it ended");
         assert!(reason.contains("stopped participating in the metadata quorum"), "{reason}");
-        // Whoever starts it again has it back.
+        // A restart recovers the broker.
         cluster.start(failed);
         cluster.wait_until_ready().await;
         cluster.wait_for_topics(failed, &names(1)).await;
@@ -157,7 +159,7 @@ fn broker_exits_on_an_unreadable_log_and_recovers_after_a_restart() {
         let failed = others(leader, leader)[0];
         cluster.kill(failed);
         cluster.start(failed);
-        // Then it has seen which logs there are, and has yet to open them.
+        // By then the broker has listed its logs, but has not opened them.
         cluster.simulation.sleep(Duration::from_millis(50)).await;
         let disk = cluster.simulation.disk(cluster.host(failed));
         disk.fail_reads(u32::MAX);
@@ -171,10 +173,10 @@ fn broker_exits_on_an_unreadable_log_and_recovers_after_a_restart() {
     });
 }
 
-/// Votes for nobody.
+/// A broker that is not a voter.
 const BROKER: i32 = 4;
 
-/// A topic with a replica there.
+/// Starts [`BROKER`] and creates a topic with a replica on it. Returns the controller.
 async fn create_topic_with_replica(cluster: &Cluster) -> i32 {
     let via = cluster.wait_until_ready().await;
     cluster.start(BROKER);
@@ -217,7 +219,7 @@ fn assert_epoch_file_removed_after(fault: impl Fn(&DiskControl)) {
 fn replica_can_be_removed_from_a_full_disk_and_added_again() {
     run(52, async |cluster| {
         let via = create_topic_with_replica(cluster).await;
-        // Until checkpoints have been written.
+        // Wait until the checkpoints have been written.
         cluster.simulation.sleep(Duration::from_secs(20)).await;
         produce(cluster, "topic-000", 1).await;
         let disk = cluster.simulation.disk(cluster.host(BROKER));
@@ -241,7 +243,7 @@ fn flush_waits_for_disk_space_but_shutdown_does_not() {
             cluster.start(BROKER);
             cluster.wait_until_ready().await;
             create_on(cluster, via, "topic-000", &[1, BROKER]).await;
-            // Less than this is flushed without a file for its epochs.
+            // A smaller log is flushed without a leader epoch file.
             produce(cluster, "topic-000", 5).await;
             let disk = cluster.simulation.disk(cluster.host(BROKER));
             let file = Path::new("/data/topic-000-0/leader-epoch-checkpoint");
@@ -265,7 +267,7 @@ fn flush_waits_for_disk_space_but_shutdown_does_not() {
     }
 }
 
-/// Its registration is decided, and it does not live to know that: what its log holds is there all the same.
+/// The broker is killed right after its registration is committed. Its log is complete regardless.
 #[test]
 fn broker_killed_during_startup_stays_eligible_to_lead() {
     run_with(54, &[("min.insync.replicas", "2")], async |cluster| {
@@ -289,14 +291,14 @@ fn broker_killed_during_startup_stays_eligible_to_lead() {
     });
 }
 
-/// Which broker leads the only partition of `orders`, as another one tells.
+/// Returns the leader of the only partition of `orders`, according to broker `via`.
 async fn leader_of(cluster: &Cluster, via: i32) -> i32 {
     let request = MetadataRequest { topics: None, ..Default::default() };
     let response = send_to(cluster, via, request).await;
     response.topics[0].partitions[0].leader_id
 }
 
-/// What a broker says to somebody who asks where the log of `orders` ends.
+/// Returns a broker's error code for a ListOffsets of the end of `orders`.
 async fn list_offsets_error(cluster: &Cluster, id: i32) -> Option<ErrorCode> {
     let partition = ListOffsetsPartition { timestamp: -1, ..Default::default() };
     let topic = ListOffsetsTopic {
@@ -314,7 +316,7 @@ fn leader_without_heartbeat_responses_stops_before_its_successor_starts() {
     assert_no_leader_overlap(54..60, None);
 }
 
-/// As while brokers are restarted with a shorter one.
+/// This happens during a rolling restart that shortens the session timeout.
 #[test]
 fn controller_session_timeout_overrides_a_longer_one_on_the_leader() {
     assert_no_leader_overlap(60..62, Some("20000"));
@@ -379,9 +381,9 @@ fn deleting_a_topic_during_a_flush_does_not_crash_the_broker() {
     });
 }
 
-/// Has a broker stop while it flushes; says whether it says that it stopped cleanly.
+/// Stops a broker during a flush. Returns whether it wrote the clean shutdown marker.
 async fn stop_during_flush(cluster: &Cluster, failed_syncs: u32) -> bool {
-    // It does not vote: its slow disk holds up no decision.
+    // This broker is not a voter, so its slow disk does not delay the controller.
     let stopping = 4;
     cluster.start(stopping);
     cluster.wait_until_ready().await;
@@ -400,7 +402,7 @@ async fn stop_during_flush(cluster: &Cluster, failed_syncs: u32) -> bool {
     let topic = "topic-000".to_owned();
     let record = ProducerRecord { topic, value: Some("value".into()), ..Default::default() };
     producer.send(record).await.expect("it is taken").wait().await.expect("it is written");
-    // A flush of it begins within a second.
+    // A flush of the record starts within a second.
     cluster.simulation.sleep(Duration::from_millis(1100)).await;
     cluster.stop(stopping);
     let disk = cluster.simulation.disk(cluster.host(stopping));
@@ -422,7 +424,7 @@ fn flush_failure_during_shutdown_makes_it_unclean() {
     run(49, async |cluster| assert!(!stop_during_flush(cluster, 100).await));
 }
 
-/// Bytes of the first segment of a partition.
+/// Returns the size of a partition's first segment on a broker.
 pub(crate) fn log_bytes(cluster: &Cluster, id: i32, partition: &str) -> u64 {
     let dir = Path::new("/data").join(partition);
     let files = cluster.simulation.disk(cluster.host(id)).files();
@@ -459,7 +461,7 @@ fn follower_killed_right_after_a_truncation_keeps_its_log() {
             cluster.simulation.block_link(cluster.host(leader), cluster.host(other));
             cluster.simulation.block_link(cluster.host(other), cluster.host(leader));
         }
-        // Nobody else has it, and a checkpoint says that it is on disk.
+        // Only the isolated leader has this record, and its checkpoint will cover it.
         produce().await;
         cluster.simulation.sleep(Duration::from_secs(10)).await;
         let bytes_before = log_bytes(cluster, leader, "topic-000-0");
@@ -484,7 +486,7 @@ fn quorum_leader_that_lost_an_entry_does_not_reuse_its_id() {
     for seed in 80..90 {
         run(seed, async |cluster| {
             let leader = cluster.wait_until_ready().await;
-            // The others store what it tells them before it has stored that itself.
+            // The followers store the entry before the leader itself has.
             let slow = Duration::from_secs(1)..Duration::from_secs(2);
             let slow = PoolLatency { flush: slow, ..PoolLatency::default() };
             let host = cluster.host(leader);
@@ -503,7 +505,7 @@ fn quorum_leader_that_lost_an_entry_does_not_reuse_its_id() {
     }
 }
 
-/// Who is not fenced, as `through` says.
+/// Returns the unfenced brokers, according to broker `via`.
 async fn live_brokers(cluster: &Cluster, via: i32) -> Vec<i32> {
     let response = send_to(cluster, via, MetadataRequest::default()).await;
     response.brokers.iter().map(|broker| broker.node_id).collect()
@@ -527,7 +529,7 @@ fn brokers_that_fail_together_are_all_fenced_despite_slow_commits() {
             cluster.start(5);
             let leader = cluster.wait_until_ready().await;
             wait_for_live_brokers(cluster, leader, &[1, 2, 3, 4, 5]).await;
-            // Longer than the lease that a leader decides with.
+            // Each commit takes longer than the controller's lease.
             let slow = Duration::from_millis(430)..Duration::from_millis(470);
             let slow = PoolLatency { flush: slow, ..PoolLatency::default() };
             for id in NODES {
@@ -548,7 +550,7 @@ fn failed_fencing_is_retried() {
             let leader = cluster.wait_until_ready().await;
             wait_for_live_brokers(cluster, leader, &[1, 2, 3, 4]).await;
             let others = NODES.into_iter().filter(|id| *id != leader);
-            // No majority decides anything while the session of 4 ends.
+            // The quorum has no majority while the session of broker 4 expires.
             others.clone().chain([4]).for_each(|id| cluster.kill(id));
             cluster.simulation.sleep(Duration::from_secs(4)).await;
             others.for_each(|id| cluster.start(id));
@@ -571,7 +573,7 @@ fn broker_that_dies_with_a_heartbeat_in_flight_is_fenced() {
             let crash = async {
                 cluster.simulation.sleep(Duration::from_secs(1)).await;
                 cluster.kill(3);
-                // Its connection ends, and nobody is there any more who could refuse another.
+                // Its connection closes, and the blocked links then keep probes from being refused.
                 cluster.simulation.sleep(Duration::from_millis(5)).await;
                 cluster.simulation.block_link(cluster.host(1), cluster.host(3));
                 cluster.simulation.block_link(cluster.host(3), cluster.host(1));
@@ -595,7 +597,7 @@ fn slow_controller_disk_does_not_fence_brokers() {
             let slow = PoolLatency { flush: slow, ..PoolLatency::default() };
             cluster.simulation.set_pool_latency(cluster.host(1), slow);
             for name in names(3) {
-                // Whoever asked has given up before it is decided.
+                // The client times out before the change is committed.
                 assert_eq!(cluster.create_via(1, &name).await, None);
                 cluster.simulation.sleep(Duration::from_secs(5)).await;
             }
@@ -609,7 +611,7 @@ fn slow_controller_disk_does_not_fence_brokers() {
     }
 }
 
-/// Some of everything, from a seed; all three know the same in the end.
+/// Injects a seeded mix of faults, and checks that all three nodes end with the same topics.
 async fn random_faults(cluster: &Cluster) {
     let mut random = cluster.simulation.random("quorum");
     cluster.wait_until_ready().await;
@@ -679,7 +681,7 @@ fn producer_finds_the_successor_of_a_killed_leader() {
         send("topic-000").await.expect("it is written");
         cluster.kill(killed);
         cluster.simulation.sleep(Duration::from_secs(5)).await;
-        // What it asks for this one tells who is there now.
+        // The Metadata request for this topic also updates the client's broker list.
         send("topic-001").await.expect("it is written");
         send("topic-000").await.expect("somebody else leads it");
     });

@@ -1,4 +1,4 @@
-//! Feature levels in a cluster whose brokers run different builds.
+//! Tests of feature levels in a cluster whose brokers run different builds.
 
 use std::time::Duration;
 
@@ -20,7 +20,7 @@ async fn send_to<R: Request>(cluster: &Cluster, id: i32, request: R) -> R::Respo
     connection.send(&request, TIMEOUT).await.expect("it answers")
 }
 
-/// Has a broker whose build knows level 1 alone ask to be registered; gives the code.
+/// Registers a broker that supports only level 1, and returns the error code.
 async fn register_older_build(cluster: &Cluster, leader: i32) -> i16 {
     let feature = Feature {
         name: Str::from_static(NAME),
@@ -45,7 +45,7 @@ async fn register_older_build(cluster: &Cluster, leader: i32) -> i16 {
         ..Default::default()
     };
     let connection = cluster.connect(leader).await.expect("it listens");
-    // What brokers ask of each other is not advertised.
+    // Inter-broker APIs are not advertised, so the version is given explicitly.
     let version = *BrokerRegistrationRequest::API_KEY.versions().end();
     let response =
         connection.send_with_version(&request, version, TIMEOUT).await.expect("it answers");
@@ -68,7 +68,7 @@ fn older_build_can_register_only_while_its_level_is_finalized() {
     run(90, async |cluster| {
         let leader = cluster.wait_until_ready().await;
         assert_eq!(register_older_build(cluster, leader).await, UNSUPPORTED_VERSION);
-        // Through any broker.
+        // Any broker forwards the request.
         let other = NODES.into_iter().find(|id| *id != leader).expect("there are three");
         assert_eq!(finalize(cluster, other, 1, 2).await, 0);
         assert_eq!(register_older_build(cluster, leader).await, UNSUPPORTED_VERSION);
@@ -89,7 +89,7 @@ fn older_build_can_register_only_while_its_level_is_finalized() {
         assert_eq!(send_to(cluster, other, unregister).await.error_code, 0);
         assert_eq!(finalize(cluster, other, 2, 1).await, 0);
         assert_eq!(register_older_build(cluster, leader).await, UNSUPPORTED_VERSION);
-        // It holds over a change of the controller, and of those who are there nobody is refused.
+        // The level survives a controller failover, and the existing brokers can still register.
         cluster.kill(leader);
         let next = cluster.wait_until_ready().await;
         assert_eq!(register_older_build(cluster, next).await, UNSUPPORTED_VERSION);

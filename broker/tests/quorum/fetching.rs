@@ -1,5 +1,5 @@
-//! What clients are given, and whom else they are to ask: while records are read from a disk, copied, found
-//! damaged, or elsewhere.
+//! Tests of fetch responses and redirects while records are read from disk, replicated, found
+//! corrupt or led elsewhere.
 
 use std::path::Path;
 use std::time::Duration;
@@ -20,13 +20,13 @@ use super::faults::log_bytes;
 use super::topics::{create_on, produce};
 
 const TOPIC: &str = "topic-000";
-/// Nothing is answered from memory.
+/// Disables the tail cache, so that no read is served from memory.
 const NO_TAIL_CACHE: (&str, &str) = ("klamm.tail.cache.bytes", "0");
-/// Names topics, as does a Produce of this version.
+/// A Fetch and Produce version that identifies topics by name.
 const VERSION: i16 = 12;
 const TIMEOUT: Duration = Duration::from_secs(10);
 
-/// What a broker answers a consumer that wants a few batches from an offset on.
+/// Fetches a few batches from a broker, as a consumer.
 async fn fetch(
     cluster: &Cluster,
     broker: i32,
@@ -52,7 +52,7 @@ async fn fetch(
     response.expect("it answers").responses.remove(0).partitions.remove(0)
 }
 
-/// A batch of one record.
+/// Returns a batch with one record.
 fn batch() -> Bytes {
     let mut batch = BatchBuilder::new(Codec::None);
     batch.push(&NewRecord::new("key", "value", 1));
@@ -75,7 +75,7 @@ fn fetch_that_waits_for_the_disk_leaves_memory_for_others() {
         let via = cluster.wait_until_ready().await;
         create_on(cluster, via, TOPIC, &[via]).await;
         produce(cluster, TOPIC, 64).await;
-        // Until its files are closed: then every read waits.
+        // Wait until the log's files are closed, so that every read blocks.
         cluster.simulation.sleep(Duration::from_secs(100)).await;
         let slow = Duration::from_millis(400)..Duration::from_millis(500);
         let slow = PoolLatency { read: slow, ..PoolLatency::default() };
@@ -102,7 +102,7 @@ fn fetch_with_a_large_min_bytes_is_woken_by_the_last_batch() {
         };
         for round in 1..40 {
             let started_at = cluster.simulation.elapsed();
-            // Each comes while the one before is copied, or a little later.
+            // Each append arrives while the previous one is being replicated, or shortly after.
             let gap = u64::try_from(round % 4).expect("it is positive");
             let writing =
                 join3(append_after(50), append_after(50 + gap), append_after(50 + 2 * gap));
@@ -131,7 +131,7 @@ fn corrupt_batch_with_a_healthy_replica_gives_a_retriable_error() {
             }
             cluster.simulation.sleep(Duration::from_millis(20)).await;
         }
-        // Java's consumer ends at the second.
+        // The Java consumer treats `CORRUPT_MESSAGE` as fatal.
         let was_returned = |code: ErrorCode| codes.contains(&code.number());
         assert!(
             was_returned(ErrorCode::KafkaStorageError) && !was_returned(ErrorCode::CorruptMessage)
@@ -154,7 +154,7 @@ fn broker_without_a_replica_returns_a_leader_hint() {
     });
 }
 
-/// However little a follower asks for, it gets a batch (KIP-74).
+/// A follower gets at least one batch, however few bytes it requests (KIP-74).
 #[test]
 fn replication_works_with_replica_fetch_max_bytes_zero() {
     run_with(155, &[("replica.fetch.max.bytes", "0")], async |cluster| {

@@ -1,4 +1,4 @@
-//! What is on a broker's disk, and what it says of that when it stops.
+//! Tests of what a broker has flushed, and of the checkpoints and markers that record it.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -14,12 +14,12 @@ use super::maintenance::wait_for_broker;
 use super::topics::{create_on, produce, reassign, wait_for_isr};
 
 const TOPIC: &str = "topic-000";
-/// A topic acknowledges what is not on a disk yet, though it has one replica.
+/// Acknowledge records before they are flushed, even with a single replica.
 const SETTINGS: [(&str, &str); 1] = [("klamm.durability", "replicated")];
-/// It has no vote, and no other files to sync than those of its logs.
+/// A broker that is not a voter, so that it syncs only its logs.
 const BROKER: i32 = 4;
 
-/// Starts the broker, and makes a topic that it alone holds.
+/// Starts the broker, and creates a topic with its only replica there.
 async fn set_up(cluster: &Cluster) {
     let leader = cluster.wait_until_ready().await;
     cluster.start(BROKER);
@@ -28,7 +28,7 @@ async fn set_up(cluster: &Cluster) {
     create_on(cluster, leader, TOPIC, &[BROKER]).await;
 }
 
-/// Sends records, one each so often, and waits until each is acknowledged.
+/// Sends records at the given interval, waiting for each acknowledgement.
 async fn send(cluster: &Cluster, records: usize, interval: Duration) {
     let producer = Producer::new(cluster.clients(), ProducerOptions::default());
     for number in 0..records {
@@ -40,7 +40,7 @@ async fn send(cluster: &Cluster, records: usize, interval: Duration) {
     }
 }
 
-/// How many records of a partition are known to be on disk; none if the checkpoint does not name it.
+/// Returns a partition's checkpointed recovery point, or `None` if the checkpoint does not list it.
 fn recovery_point(cluster: &Cluster, partition: i32) -> Option<i64> {
     let disk = cluster.simulation.disk(cluster.host(BROKER));
     let checkpoint = disk.read(Path::new("/data/recovery-point-offset-checkpoint"));
@@ -55,12 +55,12 @@ fn last_record_written_during_a_flush_is_flushed_later() {
     for seed in 0..12 {
         run_with(seed, &SETTINGS, async |cluster| {
             set_up(cluster).await;
-            // Longer than the pause between two flushes.
+            // A flush takes longer than the flush interval.
             let slow = Duration::from_millis(1300)..Duration::from_millis(1400);
             let slow = PoolLatency { flush: slow, ..PoolLatency::default() };
             cluster.simulation.set_pool_latency(cluster.host(BROKER), slow);
             send(cluster, 8, Duration::from_millis(50 + 10 * seed)).await;
-            // Checkpoints are written now and then.
+            // Wait for the periodic checkpoint.
             cluster.simulation.sleep(Duration::from_secs(15)).await;
             assert_eq!(recovery_point(cluster, 0), Some(8), "seed {seed}");
         });
@@ -101,7 +101,8 @@ fn shutdown_is_unclean_if_the_logs_cannot_be_closed() {
     }
 }
 
-/// What they do not name is forgotten, were the broker killed then: where its log begins, and that it was whole.
+/// If the broker were killed then, a missing entry would lose the log's start offset and recovery
+/// point.
 #[test]
 fn checkpoints_list_all_logs_while_some_are_still_loading() {
     for seed in 28..38 {
@@ -123,7 +124,8 @@ fn checkpoints_list_all_logs_while_some_are_still_loading() {
             }
             cluster.simulation.sleep(Duration::from_secs(10)).await;
             cluster.kill(BROKER);
-            // Where its logs begin has moved when it is back: it writes that down as soon as it hears of it.
+            // Advance the log starts while the broker is down, so that it writes checkpoints as
+            // soon as it learns of them.
             let offsets =
                 BTreeMap::from([0, 1].map(|index| (TopicPartition::new(TOPIC, index), 5)));
             admin.delete_records(&offsets).await.expect("they are deleted");
@@ -155,7 +157,7 @@ fn replica_flushes_before_it_joins_the_isr() {
             cluster.simulation.set_pool_latency(cluster.host(BROKER), slow);
             reassign(cluster, via, "topic-000", &[1, BROKER]).await;
             wait_for_isr(cluster, via, "topic-000", 2).await;
-            // The records are old: this is no loss of the last second.
+            // The records are old, so they are outside the window that a power loss may lose.
             cluster.power_loss(BROKER);
             let [old, new] = [1, BROKER].map(|id| log_bytes(cluster, id, "topic-000-0"));
             assert!(new >= old, "seed {seed}: {new} bytes of {old} are on its disk");
@@ -163,7 +165,7 @@ fn replica_flushes_before_it_joins_the_isr() {
     }
 }
 
-/// Commits an offset of a group, with so many bytes about it.
+/// Commits a group offset with `bytes` bytes of metadata.
 async fn commit(cluster: &Cluster, bytes: usize) {
     let committed = CommittedOffset { offset: 0, leader_epoch: -1, metadata: "x".repeat(bytes) };
     let committed = BTreeMap::from([(TopicPartition::new(TOPIC, 0), committed)]);
@@ -171,21 +173,21 @@ async fn commit(cluster: &Cluster, bytes: usize) {
     admin.commit_offsets("readers", &committed).await.expect("it is committed");
 }
 
-/// What the logs of a broker with little room may take (`klamm.storage.limit.bytes`).
+/// The storage limit of the broker with little disk space (`klamm.storage.limit.bytes`).
 const LIMIT: u64 = 256 << 10;
-/// What its disk has room for.
+/// The free space on that broker's disk.
 const FREE_BYTES: u64 = 512 << 10;
 
-/// Leaves the broker with little room, and has others write more than that to the topic of which it has a copy.
+/// Limits the broker's disk space, and writes more than that to a topic that it replicates.
 async fn overfill(cluster: &Cluster) {
-    // Until checkpoints have been written.
+    // Wait until the checkpoints have been written.
     cluster.simulation.sleep(Duration::from_secs(20)).await;
     let (host, data) = (cluster.host(BROKER), Path::new("/data"));
     let space = cluster.simulation.world(host).disk.space(data).expect("it tells");
     cluster.simulation.disk(host).set_capacity(space.total - space.available + FREE_BYTES);
     let options = ProducerOptions { acks: Acks::Leader, idempotent: false, ..Default::default() };
     let producer = Producer::new(cluster.clients(), options);
-    // One after the other, and small: all of the disk could be filled.
+    // Send small records one by one, which could fill the disk to the last block.
     for _ in 0..700 {
         let (topic, value) = (TOPIC.to_owned(), Some(vec![b'x'; 1 << 10].into()));
         let record = ProducerRecord { topic, value, ..Default::default() };
@@ -197,7 +199,8 @@ async fn overfill(cluster: &Cluster) {
     assert!((LIMIT..FREE_BYTES - (FREE_BYTES - LIMIT) / 4).contains(&replicated), "{replicated}");
 }
 
-/// Its own producers are refused in time; what others lead is copied, and they know nothing of its disk.
+/// The broker rejects its own producers in time, but the leaders that it replicates from know
+/// nothing of its disk.
 #[test]
 fn broker_with_an_almost_full_disk_accepts_commits_and_can_restart() {
     const OFFSETS: &str = "__consumer_offsets";
@@ -219,8 +222,8 @@ fn broker_with_an_almost_full_disk_accepts_commits_and_can_restart() {
         for _ in 0..10 {
             commit(cluster, 4000).await;
         }
-        // The first start has it lead under an epoch without records: the second one finds that in a file, and writes
-        // the file anew.
+        // After the first restart it leads in an epoch without records. The second restart finds
+        // that epoch in a file, and rewrites the file.
         for is_full in [false, true] {
             cluster.stop(BROKER);
             let has_exited = |it: &Cluster| !it.simulation.is_running(it.host(BROKER));
@@ -238,7 +241,7 @@ fn broker_with_an_almost_full_disk_accepts_commits_and_can_restart() {
     });
 }
 
-/// Leaves a replica on a broker with so little room that it is in sync no more. Gives whom to ask.
+/// Fills a broker's disk until its replica leaves the ISR. Returns the controller.
 async fn fall_behind(cluster: &Cluster) -> i32 {
     let via = cluster.wait_until_ready().await;
     create_on(cluster, via, TOPIC, &[1]).await;
@@ -248,12 +251,13 @@ async fn fall_behind(cluster: &Cluster) -> i32 {
     reassign(cluster, via, TOPIC, &[1, BROKER]).await;
     wait_for_isr(cluster, via, TOPIC, 2).await;
     overfill(cluster).await;
-    // Until the leader has heard of that, nothing is committed that the other one lacks.
+    // Until the ISR has shrunk, no record that the follower lacks is committed.
     wait_for_isr(cluster, via, TOPIC, 1).await;
     via
 }
 
-/// What makes room is known to who leads: a broker that asked for nothing would stay full, and out of sync, for ever.
+/// Only the leader knows of deletions that free space. A follower that stopped fetching would stay
+/// full and out of sync forever.
 #[test]
 fn follower_with_an_almost_full_disk_applies_deletions_and_rejoins() {
     run(41, async |cluster| {
@@ -266,12 +270,13 @@ fn follower_with_an_almost_full_disk_applies_deletions_and_rejoins() {
     });
 }
 
-/// It has all that is committed, for nothing is without it. Whoever writes would wait for it in vain, and not hear why.
+/// The follower has every committed record, because nothing commits without it. If it rejoined,
+/// producers would time out without a useful error.
 #[test]
 fn follower_with_an_almost_full_disk_does_not_rejoin_by_fetching_nothing() {
     run_with(42, &[("min.insync.replicas", "2")], async |cluster| {
         let via = fall_behind(cluster).await;
-        // It asks every second, and would be in sync for ten.
+        // It fetches every second, and would stay in the ISR for ten seconds after joining.
         cluster.simulation.sleep(Duration::from_secs(5)).await;
         let waited = wait_for_isr(cluster, via, TOPIC, 1).await;
         assert!(waited < Duration::from_secs(1), "it was in sync for {waited:?}");

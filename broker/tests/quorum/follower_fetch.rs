@@ -1,4 +1,5 @@
-//! Consumers that say where they are read from a follower there, and from nobody who lags.
+//! Tests of fetching from followers (KIP-392): consumers read from an in-sync follower in their
+//! rack.
 
 use std::time::Duration;
 
@@ -15,10 +16,10 @@ use super::maintenance::{create, send_to};
 const SELECTOR: (&str, &str) =
     ("replica.selector.class", "org.apache.kafka.common.replica.RackAwareReplicaSelector");
 const TOPIC: &str = "orders";
-/// Names topics, and says where the consumer is.
+/// A version that identifies topics by name and carries the consumer's rack.
 const FETCH_VERSION: i16 = 12;
 
-/// Who leads the one partition of a new topic, and who follows.
+/// Creates a topic with one partition, and returns its leader and followers.
 async fn create_topic(cluster: &Cluster) -> (i32, [i32; 2]) {
     let via = cluster.wait_until_ready().await;
     create(cluster, via, 1, 3).await;
@@ -42,7 +43,7 @@ async fn produce(cluster: &Cluster, acks: Acks, records: usize) {
     }
 }
 
-/// What a broker answers a consumer in `rack` that waits up to `max_wait` for the record at `offset`.
+/// Fetches from `offset` as a consumer in `rack`, waiting up to `max_wait`.
 async fn fetch(
     cluster: &Cluster,
     broker: i32,
@@ -53,7 +54,7 @@ async fn fetch(
     fetch_with_epoch(-1, cluster, broker, rack, offset, max_wait).await
 }
 
-/// The same for one that knows the epoch of the leader.
+/// Like [`fetch`], for a consumer that sends a leader epoch.
 async fn fetch_with_epoch(
     epoch: i32,
     cluster: &Cluster,
@@ -121,7 +122,7 @@ fn leader_redirects_consumers_to_the_follower_in_their_rack() {
         let beyond = fetch(cluster, leader, &rack(follower), 11, SHORT_WAIT).await;
         assert_eq!(code(&beyond), ErrorCode::OffsetOutOfRange, "nobody has it");
     });
-    // Unless it is asked for, only leaders answer.
+    // Without a replica selector, only the leader serves fetches.
     run(141, async |cluster| {
         let (leader, [follower, _]) = create_topic(cluster).await;
         produce(cluster, Acks::All, 1).await;
@@ -157,7 +158,7 @@ fn offset_above_the_follower_watermark_is_not_available() {
         let (leader, [follower, other]) = create_topic(cluster).await;
         produce(cluster, Acks::All, 10).await;
         fetch(cluster, follower, &rack(follower), 0, SHORT_WAIT).await;
-        // It is in sync, and does not fetch: nothing is committed until it is fenced.
+        // This follower stays in the ISR without fetching, so nothing commits until it is fenced.
         cluster.simulation.block_link(cluster.host(other), cluster.host(leader));
         cluster.simulation.block_link(cluster.host(leader), cluster.host(other));
         produce(cluster, Acks::Leader, 1).await;
@@ -182,7 +183,8 @@ fn isolated_follower_sends_consumers_back_to_the_leader() {
             cluster.simulation.block_link(cluster.host(id), cluster.host(follower));
         }
         produce(cluster, Acks::All, 1).await;
-        // Who comes with a newer epoch is not told that: it would wait for this one to hear of it.
+        // A newer epoch must not get `UNKNOWN_LEADER_EPOCH`, or the consumer would wait for this
+        // follower to catch up.
         for epoch in [-1, 1000] {
             let rejected =
                 fetch_with_epoch(epoch, cluster, follower, &rack(follower), 10, SHORT_WAIT).await;

@@ -1,4 +1,4 @@
-//! How a quorum begins, and when it does not.
+//! Tests of when a quorum forms and when it must not.
 
 use std::time::Duration;
 
@@ -64,7 +64,7 @@ fn two_empty_disks_of_three_form_no_new_cluster() {
         cluster.create("orders").await;
         NODES.into_iter().for_each(|id| cluster.power_loss(id));
         NODES.into_iter().filter(|id| *id != leader).for_each(|id| cluster.wipe(id));
-        // Also when those with nothing are alone at first.
+        // This holds even if the empty nodes start first.
         NODES.into_iter().filter(|id| *id != leader).for_each(|id| cluster.start(id));
         cluster.simulation.sleep(Duration::from_secs(5)).await;
         cluster.start(leader);

@@ -1,4 +1,4 @@
-//! What coordinators of groups tell while they change.
+//! Tests of group coordinators during failover, loading and ISR changes.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -20,18 +20,18 @@ use super::topics::{reassign, wait_for_isr};
 
 const GROUP: &str = "readers";
 const OFFSETS: &str = "__consumer_offsets";
-/// Votes for nobody.
+/// A broker that is not a voter.
 const OBSERVER: i32 = 4;
 const ONE_PARTITION: (&str, &str) = ("offsets.topic.num.partitions", "1");
-/// The first member does not wait for others.
+/// Lets the first member complete its join without waiting for others.
 const NO_INITIAL_DELAY: (&str, &str) = ("group.initial.rebalance.delay.ms", "0");
-/// Names topics.
+/// API versions that identify topics by name.
 const COMMIT_VERSION: i16 = 8;
 const FETCH_VERSION: i16 = 7;
-/// Takes members without an id.
+/// A version that accepts members without a member ID.
 const JOIN_VERSION: i16 = 3;
 
-/// Who coordinates, and the others; the group has committed once.
+/// Commits an offset for the group. Returns its coordinator and the other brokers.
 async fn set_up(cluster: &Cluster) -> (i32, Vec<i32>) {
     let via = cluster.wait_until_ready().await;
     create(cluster, via, 1, 3).await;
@@ -50,7 +50,7 @@ async fn commit(cluster: &Cluster) {
     admin.commit_offsets(GROUP, &committed).await.expect("it is committed");
 }
 
-/// Who leads the one partition of `__consumer_offsets`, as a broker tells.
+/// Returns the leader of the only `__consumer_offsets` partition, according to broker `via`.
 async fn coordinator(cluster: &Cluster, via: i32) -> i32 {
     let request = MetadataRequest { topics: None, ..Default::default() };
     let response = send_to(cluster, via, request).await;
@@ -64,12 +64,12 @@ fn block_link(cluster: &Cluster, a: i32, b: i32) {
     cluster.simulation.block_link(cluster.host(b), cluster.host(a));
 }
 
-/// One of the others that can be missed: the quorum's leader stays.
+/// Returns one of `others` that is not the quorum leader.
 fn non_controller(cluster: &Cluster, others: &[i32]) -> i32 {
     *others.iter().find(|id| cluster.leader() != Some(**id)).expect("only one leads")
 }
 
-/// As a consumer without a membership commits.
+/// Returns the commit request of a consumer without group membership.
 fn commit_request(offset: i64) -> OffsetCommitRequest {
     let partition = OffsetCommitRequestPartition { committed_offset: offset, ..Default::default() };
     let topic = OffsetCommitRequestTopic {
@@ -97,7 +97,7 @@ fn fetch_all(require_stable: bool) -> OffsetFetchRequest {
     OffsetFetchRequest { group_id, topics: None, require_stable, ..Default::default() }
 }
 
-/// What a broker says is committed.
+/// Returns the committed offset that a broker reports.
 async fn committed(cluster: &Cluster, broker: i32) -> Result<i64, ErrorCode> {
     let connection = cluster.connect(broker).await.expect("it listens");
     let response = connection
@@ -110,7 +110,7 @@ async fn committed(cluster: &Cluster, broker: i32) -> Result<i64, ErrorCode> {
     }
 }
 
-/// Ten seconds are a session, and a rebalance.
+/// Returns a JoinGroup with session and rebalance timeouts of ten seconds.
 fn join(member_id: &Str) -> JoinGroupRequest {
     let name = Str::from_static("range");
     JoinGroupRequest {
@@ -124,7 +124,7 @@ fn join(member_id: &Str) -> JoinGroupRequest {
     }
 }
 
-/// The group gets its first member; gives what that says to stay one.
+/// Joins and syncs the group's first member, and returns its heartbeat request.
 async fn become_stable(cluster: &Cluster, broker: i32) -> HeartbeatRequest {
     let connection = cluster.connect(broker).await.expect("it listens");
     let joined = connection
@@ -149,7 +149,7 @@ async fn become_stable(cluster: &Cluster, broker: i32) -> HeartbeatRequest {
     HeartbeatRequest { group_id, generation_id, member_id, ..Default::default() }
 }
 
-/// What a member is told.
+/// Sends a member's heartbeat, and returns the error code.
 async fn heartbeat(cluster: &Cluster, broker: i32, member: &HeartbeatRequest) -> Option<ErrorCode> {
     ErrorCode::from_number(send_to(cluster, broker, member.clone()).await.error_code)
 }
@@ -164,7 +164,8 @@ async fn wait_until_coordinator(cluster: &Cluster, id: i32) {
     panic!("broker {id} does not coordinate the group");
 }
 
-/// The first client has `__consumer_offsets` made, perhaps before all brokers are there.
+/// The first client triggers the creation of `__consumer_offsets`, possibly before all brokers are
+/// up.
 #[test]
 fn offsets_topic_gains_replicas_when_more_brokers_are_available() {
     run_with(65, &[ONE_PARTITION], async |cluster| {
@@ -184,7 +185,7 @@ fn offsets_topic_gains_replicas_when_more_brokers_are_available() {
 fn new_coordinator_does_not_serve_uncommitted_offsets() {
     run_with(180, &[ONE_PARTITION], async |cluster| {
         set_up(cluster).await;
-        // The active controller goes on whatever happens to these.
+        // Keep the replicas off the active controller, so that the faults do not affect it.
         let controller = cluster.leader().expect("there is one");
         cluster.start(OBSERVER);
         cluster.wait_until_ready().await;
@@ -273,7 +274,7 @@ fn rebalance_timeout_is_paused_below_min_isr() {
             }
             cluster.start(down);
             wait_for_isr(cluster, coordinator, OFFSETS, 3).await;
-            // Time goes on within a second.
+            // The timers resume within a second.
             cluster.simulation.sleep(Duration::from_secs(2)).await;
             let result = heartbeat(cluster, coordinator, &member).await;
             assert_eq!(result, Some(ErrorCode::RebalanceInProgress), "it is still waited for");
@@ -281,7 +282,7 @@ fn rebalance_timeout_is_paused_below_min_isr() {
     );
 }
 
-/// Nobody can take over from this one, which waits for a controller.
+/// The only replica has no successor, and waits for a controller.
 #[test]
 fn members_do_not_expire_while_the_coordinator_has_no_lease() {
     let settings = [ONE_PARTITION, NO_INITIAL_DELAY, ("offsets.topic.replication.factor", "1")];
@@ -304,7 +305,7 @@ fn members_do_not_expire_while_the_coordinator_has_no_lease() {
         assert_eq!(result, Some(ErrorCode::NotCoordinator));
         cluster.simulation.heal_all();
         wait_until_coordinator(cluster, OBSERVER).await;
-        // Time goes on within a second, and the member has yet to be heard of.
+        // The timers resume within a second, before the member's next heartbeat.
         cluster.simulation.sleep(Duration::from_secs(2)).await;
         assert_eq!(heartbeat(cluster, OBSERVER, &member).await, Some(ErrorCode::None));
     });
@@ -359,9 +360,10 @@ fn reset_on_another_broker_returns_not_coordinator() {
     });
 }
 
-/// Runs `test` while broker [`LATE`] reads its groups, which takes five seconds; names it another one.
+/// Runs `test` while broker [`OBSERVER`] loads its groups, which takes five seconds. `test` gets
+/// the ID of another broker.
 fn while_coordinator_loads(seed: u64, test: impl AsyncFnOnce(&Cluster, i32)) {
-    // Of two segments the first is closed: it takes the disk to read it.
+    // Roll the log, so that loading must read a closed segment from disk.
     let settings =
         [ONE_PARTITION, ("offsets.topic.replication.factor", "1"), ("log.roll.ms", "1000")];
     run_with(seed, &settings, async |cluster| {
@@ -389,7 +391,8 @@ async fn assert_stops_cleanly(cluster: &Cluster) {
     assert_eq!((cluster.failure(OBSERVER), cluster.is_marked_clean(OBSERVER)), (None, true));
 }
 
-/// From when it leads the others count on it: one that then ends without a word is missed for as long as a crashed one.
+/// Other brokers depend on a leader. If it exited without a controlled shutdown, failover would
+/// take as long as after a crash.
 #[test]
 fn broker_stopped_while_loading_groups_shuts_down_cleanly() {
     while_coordinator_loads(164, async |cluster, _| {
@@ -403,7 +406,7 @@ fn broker_stopped_during_startup_keeps_its_disruption_lease() {
     while_coordinator_loads(165, async |cluster, via| {
         let own_lease = (OBSERVER, "broker-4", 60_000);
         assert_eq!(lease(cluster, via, ACQUIRE, own_lease).await.error_code, 0);
-        // It waits for who copies what it leads, and has read its groups before.
+        // The shutdown waits for the new follower, and loading finishes in the meantime.
         reassign(cluster, via, OFFSETS, &[OBSERVER, via]).await;
         cluster.stop(OBSERVER);
         assert_stops_cleanly(cluster).await;

@@ -1,4 +1,5 @@
-//! What clients may do, and how long they wait, while leaders change, replicas are missing, or links are slow.
+//! Tests of client availability and latency during leader changes, with missing replicas, and over
+//! slow links.
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -19,7 +20,7 @@ use super::topics::{create_on, produce, reassign, wait_for_isr};
 
 const TOPIC: &str = "orders";
 const TWO_IN_SYNC: [(&str, &str); 1] = [("min.insync.replicas", "2")];
-/// Until every broker obeys what was decided.
+/// Long enough for every broker to apply a decision.
 const PROPAGATION_TIME: Duration = Duration::from_millis(500);
 
 async fn elect(cluster: &Cluster, via: i32, topic: &str) {
@@ -52,7 +53,8 @@ fn second_partition_of_a_new_leader_is_replicated_immediately() {
             }
             let producer = Producer::new(cluster.clients(), ProducerOptions::default());
             send(&producer, "busy").await;
-            // Whoever follows it has just begun to ask broker 2, and is not answered: nobody writes.
+            // The followers have just sent a Fetch to broker 2, which holds it because the topic is
+            // idle.
             elect(cluster, controller, "idle").await;
             cluster.simulation.sleep(Duration::from_millis(15)).await;
             elect(cluster, controller, "busy").await;
@@ -64,15 +66,15 @@ fn second_partition_of_a_new_leader_is_replicated_immediately() {
     }
 }
 
-/// Whoever led has records that its successor lacks. It counts until it is known to obey that one, so nothing is
-/// acknowledged before it has cut them.
+/// The old leader has records that its successor lacks. It stays in the ISR until it is known to
+/// follow the successor, so nothing is acknowledged before it has truncated them.
 #[test]
 fn slow_disk_of_the_old_leader_does_not_delay_its_successor() {
-    // They have no votes: their disks hold up no decision.
+    // These brokers are not voters, so their disks do not delay the controller.
     const STOPPING: i32 = 4;
     const SUCCESSOR: i32 = 5;
     for seed in 20..30 {
-        // A cut waits for a flush that runs, however long it takes.
+        // Avoid periodic flushes, because a truncation waits for a running flush.
         run_with(seed, &[("klamm.flush.interval.ms", "60000")], async |cluster| {
             let controller = cluster.wait_until_ready().await;
             cluster.start(STOPPING);
@@ -82,7 +84,7 @@ fn slow_disk_of_the_old_leader_does_not_delay_its_successor() {
             wait_for_isr(cluster, controller, "busy", 2).await;
             let producer = Producer::new(cluster.clients(), ProducerOptions::default());
             send(&producer, "busy").await;
-            // The checkpoints have just been written, and are again in five seconds.
+            // Wait for a checkpoint, so that the next one is five seconds away.
             let disk = cluster.simulation.disk(cluster.host(STOPPING));
             let is_checkpointed = |_: &Cluster| {
                 let watermarks = disk.read(Path::new("/data/replication-offset-checkpoint"));
@@ -104,7 +106,8 @@ fn slow_disk_of_the_old_leader_does_not_delay_its_successor() {
     }
 }
 
-/// Nothing that a leader of three replicas does waits for a disk, and neither does what says that it still leads.
+/// With three replicas, neither acknowledgements nor the heartbeats that renew the leader lease
+/// wait for a disk.
 #[test]
 fn leaders_keep_serving_while_slow_disks_delay_a_decision() {
     for seed in 30..36 {
@@ -141,7 +144,7 @@ fn leaders_keep_serving_while_slow_disks_delay_a_decision() {
     }
 }
 
-/// The controller, and the two others.
+/// Returns the controller and the two other brokers.
 async fn set_up(cluster: &Cluster) -> (i32, [i32; 2]) {
     let controller = cluster.wait_until_ready().await;
     let others = others(controller, controller).try_into().expect("there are three");
@@ -153,7 +156,7 @@ fn topic_accepts_writes_while_its_replication_factor_grows() {
     run_with(150, &TWO_IN_SYNC, async |cluster| {
         let (controller, [leader, down]) = set_up(cluster).await;
         create_on(cluster, controller, TOPIC, &[leader]).await;
-        // It copies nothing until it is back.
+        // The new replica cannot catch up while its broker is down.
         cluster.kill(down);
         reassign(cluster, controller, TOPIC, &[leader, down]).await;
         cluster.simulation.sleep(PROPAGATION_TIME).await;
@@ -171,7 +174,7 @@ fn committed_records_are_readable_below_min_isr() {
             ProducerOptions { acks: Acks::Leader, idempotent: false, ..Default::default() };
         let producer = Producer::new(cluster.clients(), options);
         cluster.kill(down);
-        // Nobody else has it: it is not committed before the other is back.
+        // Only the leader has this record, so it is not committed until the follower returns.
         let record = ProducerRecord {
             topic: TOPIC.to_owned(),
             value: Some("not yet".into()),
@@ -188,15 +191,16 @@ fn committed_records_are_readable_below_min_isr() {
     });
 }
 
-/// What its predecessor has told to be committed may be more than it knows, and more is committed only when the other
-/// is back.
+/// The old leader may have reported a higher watermark than the new one knows, and nothing more
+/// commits until the old leader returns.
 #[test]
 fn new_leader_below_min_isr_serves_what_it_knows_is_committed() {
     run_with(152, &TWO_IN_SYNC, async |cluster| {
         let (controller, [old_leader, leader]) = set_up(cluster).await;
         create_on(cluster, controller, TOPIC, &[old_leader, leader]).await;
         produce(cluster, TOPIC, 1).await;
-        // A follower hears that a record is committed with the next answer, which may take half a second.
+        // A follower learns the high watermark from its next fetch response, which may take half a
+        // second.
         cluster.simulation.sleep(Duration::from_secs(1)).await;
         produce(cluster, TOPIC, 1).await;
         cluster.kill(old_leader);
@@ -245,7 +249,7 @@ fn quorum_and_replication_work_with_45_ms_of_latency() {
                 cluster.simulation.sleep(Duration::from_secs(5)).await;
             }
             assert_eq!(cluster.leader(), Some(leader), "seed {seed}: nobody else was elected");
-            // Another has to connect first.
+            // An election tolerates less latency, because it opens connections first.
             set_latency(25);
             cluster.kill(leader);
             let other = |cluster: &Cluster| cluster.leader_excluding(&[leader]).is_some();

@@ -1,5 +1,5 @@
-//! The metadata quorum of three brokers in the simulated world: how it forms, what it survives, and what
-//! it refuses.
+//! Tests of a three-broker cluster in the simulator: quorum formation, fault tolerance and rejected
+//! operations.
 
 mod administration;
 mod balance;

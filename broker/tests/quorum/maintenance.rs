@@ -1,5 +1,5 @@
-//! What operating a cluster takes: restart checks, the disruption lease, drains, careful stops. Asked of
-//! any broker, decided by the active controller.
+//! Tests of cluster maintenance: restart checks, the disruption lease, drains and controlled
+//! shutdown. Any broker accepts these requests, and the active controller decides them.
 
 use std::time::Duration;
 
@@ -21,7 +21,7 @@ const RENEW: i8 = 1;
 const RELEASE: i8 = 2;
 pub(crate) const DESCRIBE: i8 = 3;
 
-/// Why a lease was refused.
+/// The codes for the reason why a lease request was rejected.
 const HELD: i8 = 1;
 const UNSAFE: i8 = 2;
 const NOT_HELD: i8 = 3;
@@ -31,7 +31,7 @@ pub(crate) async fn send_to<R: Request>(cluster: &Cluster, id: i32, request: R) 
     connection.send(&request, TIMEOUT).await.expect("it answers")
 }
 
-/// A topic whose partitions commit with two replicas, and have `replicas`.
+/// Creates the topic `orders`, with a minimum ISR of 2 unless it has a single replica.
 pub(crate) async fn create(cluster: &Cluster, via: i32, partitions: i32, replicas: i16) {
     let config = CreatableTopicConfig {
         name: Str::from_static("min.insync.replicas"),
@@ -50,7 +50,7 @@ pub(crate) async fn create(cluster: &Cluster, via: i32, partitions: i32, replica
     assert_eq!(created.error_code, 0, "{:?}", created.error_message);
 }
 
-/// Everybody but `id`, the active controller first if it is not that.
+/// Returns all nodes except `id`, with the active controller first.
 pub(crate) fn others(leader: i32, id: i32) -> Vec<i32> {
     let mut others: Vec<i32> = NODES.into_iter().filter(|other| *other != id).collect();
     others.sort_by_key(|other| *other != leader);
@@ -85,7 +85,7 @@ pub(crate) async fn describe(cluster: &Cluster, via: i32, id: i32) -> DescribedB
     response.brokers.remove(0)
 }
 
-/// Asks about one broker until it is as it should be.
+/// Polls DescribeBrokers until broker `id` satisfies `condition`.
 pub(crate) async fn wait_for_broker(
     cluster: &Cluster,
     (via, id): (i32, i32),
@@ -316,7 +316,8 @@ fn shutdown_acquires_the_lease_and_restart_releases_it() {
     });
 }
 
-/// What is led by others goes on as if nothing were: nobody waits for a replica that is about to go.
+/// Partitions that other brokers lead are unaffected, because they do not wait for a replica that
+/// is shutting down.
 #[test]
 fn shutdown_does_not_delay_acknowledgements_of_other_leaders() {
     run(113, async |cluster| {
@@ -340,7 +341,7 @@ fn shutdown_does_not_delay_acknowledgements_of_other_leaders() {
                 longest = longest.max(ack_latency(cluster, &producer, &name).await);
             }
             println!("broker {victim} stopped: {longest:?}");
-            // A follower that hears of the new leader epoch late asks again after 20 ms.
+            // A follower that learns of the new leader epoch late retries after 20 ms.
             assert!(longest < Duration::from_millis(40), "broker {victim} stopped: {longest:?}");
             cluster.start(victim);
             wait_for_broker(cluster, (via, victim), "it is back", is_recovered).await;
@@ -348,7 +349,7 @@ fn shutdown_does_not_delay_acknowledgements_of_other_leaders() {
     });
 }
 
-/// How long a record waits for its acknowledgement.
+/// Sends one record, and returns the time until its acknowledgement.
 async fn ack_latency(cluster: &Cluster, producer: &Producer, name: &str) -> Duration {
     let started_at = cluster.simulation.elapsed();
     let value = Some(b"x".as_slice().into());
@@ -492,7 +493,7 @@ fn watch_metadata_reports_changed_resources() {
             it.changed.iter().map(|it| (it.r#type, it.name.to_string())).collect()
         };
         assert!(!second.is_whole && second.version > first.version);
-        // The topic, and its settings.
+        // One entry is for the topic, and one for its settings.
         assert_eq!(changed_names(&second), [(2, "orders".to_owned()), (2, "orders".to_owned())]);
         assert!(!second.changed[0].topic_id.is_zero());
         let unchanged = watch(second.version, 200).await;

@@ -1,4 +1,5 @@
-//! A quorum that has lost its majority goes on from what one voter has, if a person wants that.
+//! Tests of quorum recovery: an administrator restarts a quorum that has lost its majority from one
+//! voter's disk.
 
 use std::path::Path;
 use std::time::Duration;
@@ -24,7 +25,7 @@ pub(crate) fn recover(cluster: &Cluster, id: i32) {
     open(cluster, id).expect("it can be recovered").execute().expect("its disk is fine");
 }
 
-/// Who votes, as one broker has it.
+/// Returns the voters, as described through broker `id`.
 async fn voters(cluster: &Cluster, id: i32) -> Vec<i32> {
     let partitions = vec![PartitionData::default()];
     let topic_name = Str::from_static("__cluster_metadata");
@@ -34,7 +35,7 @@ async fn voters(cluster: &Cluster, id: i32) -> Vec<i32> {
     response.topics[0].partitions[0].current_voters.iter().map(|it| it.replica_id).collect()
 }
 
-/// Waits until all three vote again.
+/// Waits until all three nodes are voters again.
 async fn wait_until_all_vote(cluster: &Cluster) {
     for _ in 0..200 {
         let leader = cluster.wait_until_ready().await;
@@ -83,7 +84,8 @@ fn cluster_recovers_from_the_only_remaining_disk() {
         for id in NODES {
             cluster.wait_for_topics(id, &names(&["invoices", "orders"])).await;
         }
-        // It holds: the next restart of all, and of all but the one, finds a quorum.
+        // The recovery is durable: after a full restart, even the other two nodes alone form a
+        // quorum.
         NODES.into_iter().for_each(|id| cluster.power_loss(id));
         [2, 3].into_iter().for_each(|id| cluster.start(id));
         cluster.wait_until_ready().await;
@@ -108,8 +110,8 @@ fn empty_disk_cannot_be_recovered() {
     });
 }
 
-/// Node 1 is recovered from what it had when it went away; the others and an observer know more, and come
-/// back with their disks.
+/// Node 1 is recovered from stale metadata. The other voters and an observer have newer metadata,
+/// and the voters return with their disks.
 #[test]
 fn nodes_with_newer_metadata_of_the_old_lineage_start_over() {
     run(102, async |cluster| {
@@ -127,12 +129,12 @@ fn nodes_with_newer_metadata_of_the_old_lineage_start_over() {
         [2, 3].into_iter().for_each(|id| cluster.kill(id));
         recover(cluster, 1);
         cluster.start(1);
-        // The observer has never stopped, and its version was a newer one.
+        // The observer kept running, and had seen a newer version.
         cluster.wait_for_topics(4, &names(&["orders"])).await;
         cluster.create("invoices").await;
         let expected = names(&["invoices", "orders"]);
         cluster.wait_for_topics(4, &expected).await;
-        // Together they are a majority of the old voters.
+        // These two form a majority of the old voters.
         [2, 3].into_iter().for_each(|id| cluster.start(id));
         let both_exited =
             |cluster: &Cluster| [2, 3].iter().all(|id| cluster.start_failure(*id).is_some());
@@ -151,7 +153,7 @@ fn nodes_with_newer_metadata_of_the_old_lineage_start_over() {
     });
 }
 
-/// As above, but the old majority forms before it can hear of the recovery.
+/// Here the old majority is already running before it can learn of the recovery.
 #[test]
 fn old_majority_exits_when_it_learns_of_the_recovery() {
     run(103, async |cluster| {
@@ -161,7 +163,7 @@ fn old_majority_exits_when_it_learns_of_the_recovery() {
         cluster.kill(1);
         cluster.create("lost").await;
         recover(cluster, 1);
-        // Nodes 2 and 3 have never stopped.
+        // Nodes 2 and 3 have kept running.
         let leader = cluster.wait_until_ready().await;
         assert_ne!(leader, 1);
         cluster.start(1);
@@ -195,7 +197,7 @@ fn interrupted_recovery_blocks_startup_until_it_is_repeated() {
             "{reason}"
         );
         recover(cluster, 1);
-        // Twice is no harm.
+        // Recovering twice is harmless.
         recover(cluster, 1);
         cluster.start(1);
         cluster.wait_until_ready().await;

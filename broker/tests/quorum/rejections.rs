@@ -1,4 +1,4 @@
-//! Whom a voter does not listen to, and who does not become one.
+//! Tests of rejected quorum messages, startup configurations and incomplete requests.
 
 use std::path::Path;
 use std::time::Duration;
@@ -18,7 +18,7 @@ const HELLO: i8 = 0;
 const VOTE: i8 = 2;
 const APPEND: i8 = 3;
 
-/// What node 1 answers to a message.
+/// Sends a quorum message to node 1, and returns the error code.
 async fn send_message(cluster: &Cluster, cluster_id: &str, kind: i8) -> Option<ErrorCode> {
     let request = QuorumMessageRequest {
         cluster_id: Str::from(cluster_id),
@@ -45,7 +45,7 @@ fn message_for_another_cluster_or_directory_is_rejected() {
     });
 }
 
-/// What node 1 answers to one who says that it is node 2.
+/// Sends a quorum message to node 1 with the identity of node 2, and returns the error code.
 async fn send_as_node_2(cluster: &Cluster, request: QuorumMessageRequest) -> Option<ErrorCode> {
     let request = QuorumMessageRequest {
         cluster_id: Str::from(CLUSTER_ID),
@@ -94,7 +94,7 @@ fn malformed_quorum_message_does_not_stop_the_node() {
     });
 }
 
-/// The settings of a broker that is alone, and more.
+/// Returns the settings of a single broker, plus `extra`.
 fn settings(dir: &Path, extra: &[(&str, &str)]) -> Settings {
     let mut settings: config::Properties = [
         ("log.dirs", dir.to_str().expect("its name is text")),
@@ -114,7 +114,7 @@ fn in_real_time<T>(test: impl Future<Output = T>) -> T {
     LocalSet::new().block_on(&runtime.expect("a runtime starts"), test)
 }
 
-/// Why a broker with these settings does not start.
+/// Returns the startup error of a broker with these settings.
 async fn start_error(world: &World, settings: Settings) -> String {
     let started = Broker::start(world.clone(), settings, None).await;
     started.err().expect("it does not start").to_string()
@@ -134,7 +134,7 @@ fn multi_node_quorum_requires_a_cluster_id() {
     }
 }
 
-/// As that of a pod which has yet to end while the next one begins.
+/// This happens when a pod starts while its predecessor is still terminating.
 #[test]
 fn startup_waits_for_a_locked_data_directory() {
     let dir = tempfile::tempdir().expect("there is room for a folder");
@@ -161,11 +161,11 @@ fn incomplete_frame_times_out_even_behind_a_running_request() {
         let mut stream = clients.world().net.connect(&host, PORT).await.expect("it listens");
         let poll = FetchRequest { max_wait_ms: i32::MAX, min_bytes: 1, ..Default::default() };
         let poll = frame::request(&poll, 12, 1, None).expect("it can be written").into_bytes();
-        // And the beginning of a Metadata request of 100 MiB.
+        // Follow it with the start of a Metadata request of 100 MiB.
         let sent = [&poll[..], &[0x06, 0x40, 0x00, 0x00, 0x00, 0x03]].concat();
         stream.write_all(&sent).await.expect("it is read");
         let started_at = cluster.simulation.elapsed();
-        // Whoever connects asks what is spoken, which waits as well.
+        // A new connection sends ApiVersions, which also waits for request memory.
         while cluster.connect(id).await.is_err() {
             let elapsed = cluster.simulation.elapsed().saturating_sub(started_at);
             assert!(

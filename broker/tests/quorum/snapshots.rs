@@ -1,4 +1,4 @@
-//! The metadata log on disk: it is replaced by a snapshot, and waits for room.
+//! Tests of the metadata log on disk: snapshots, and waiting for disk space.
 
 use std::time::Duration;
 
@@ -12,11 +12,11 @@ fn names(count: usize) -> Vec<String> {
 
 #[test]
 fn lagging_voter_receives_a_snapshot() {
-    // Beyond what is kept behind a snapshot, and several of them.
+    // More than the log retains before a snapshot, and enough for several snapshots.
     const TOPICS: usize = 450;
     let settings = [
         ("metadata.log.max.record.bytes.between.snapshots", "2000"),
-        // That is about clients: a snapshot has more.
+        // This limit applies only to clients. The snapshot is larger.
         ("socket.request.max.bytes", "4096"),
     ];
     run_with(60, &settings, async |cluster| {
@@ -36,7 +36,7 @@ fn lagging_voter_receives_a_snapshot() {
             cluster.has_file(down, "quorum.snapshot"),
             "the entries are gone: it got all at once"
         );
-        // What is on disk is enough for the next start.
+        // The files on disk are sufficient for a restart.
         NODES.into_iter().for_each(|id| cluster.power_loss(id));
         NODES.into_iter().for_each(|id| cluster.start(id));
         cluster.wait_until_ready().await;
@@ -46,10 +46,11 @@ fn lagging_voter_receives_a_snapshot() {
     });
 }
 
-/// If it ended, its next start would be told the same, before anything could make room.
+/// If it exited instead, the next process would receive the same entries before anything could free
+/// space.
 #[test]
 fn voter_with_a_full_disk_waits_for_space() {
-    // Together they are more than the metadata log has blocks for.
+    // Together they exceed the preallocated blocks of the metadata log.
     const DECISIONS: usize = 200;
     for (seed, is_leader) in [(135, false), (136, true)] {
         run(seed, async |cluster| {
@@ -65,7 +66,8 @@ fn voter_with_a_full_disk_waits_for_space() {
                 set_config(cluster, leader, (2, "topic-000"), key, &replicas).await;
             }
             cluster.simulation.sleep(Duration::from_secs(2)).await;
-            // It has to hear what was deleted, to make room.
+            // The node must keep learning of metadata changes, because deletions are what frees
+            // space.
             cluster.create("topic-001").await;
             cluster.wait_for_topics(full_node, &names(2)).await;
             if !is_leader {

@@ -1,4 +1,5 @@
-//! What is copied by replicas that are not in sync is paced; everything else is not. And clients may be slow.
+//! Tests of replication throttles, which apply only to out-of-sync replicas, and of slow links and
+//! clients.
 
 use std::cell::Cell;
 use std::time::Duration;
@@ -22,16 +23,16 @@ const BROKER: i8 = 4;
 const RECORDS: usize = 128;
 const BYTES: u64 = (RECORD_BYTES * RECORDS) as u64;
 
-/// A topic on one broker, with [`BYTES`] in it.
+/// Creates a topic on one broker and writes [`BYTES`] to it.
 async fn create_filled(cluster: &Cluster, via: i32, name: &str, broker: i32) {
     create_on(cluster, via, name, &[broker]).await;
     produce(cluster, name, RECORDS).await;
 }
 
-/// The resource whose settings are those of all brokers.
+/// The config resource of the cluster-wide broker defaults.
 pub(crate) const ALL_BROKERS: (i8, &str) = (4, "");
 
-/// Changes a setting of a resource: its type and its name.
+/// Sets a dynamic setting on the resource with this type and name.
 pub(crate) async fn set_config(
     cluster: &Cluster,
     via: i32,
@@ -61,7 +62,8 @@ fn time_at(rate: u64, bytes: u64) -> Duration {
     Duration::from_secs_f64(bytes as f64 / rate as f64)
 }
 
-/// Copies one topic slowly, with these settings, and another at full speed meanwhile.
+/// Checks that these settings throttle the replication of one topic, while another is replicated at
+/// full speed.
 fn assert_throttled(
     seed: u64,
     rate: u64,
@@ -80,14 +82,14 @@ fn assert_throttled(
         let fast = wait_for_isr(cluster, via, "fast", 2).await;
         assert!(fast < Duration::from_secs(2), "others are not slowed down: {fast:?}");
         let slow = fast + wait_for_isr(cluster, via, "slow", 2).await;
-        // The last batch is paid for when all is there.
+        // The last batch counts against the quota only after it has been sent.
         let minimum = time_at(rate, BYTES - BATCH_BYTES);
         assert!(slow >= minimum, "{slow:?}, at least {minimum:?}");
         assert!(
             slow < minimum * 3 / 2,
             "it is not slower than it should be: {slow:?}, {minimum:?}"
         );
-        // In sync, it costs producers nothing.
+        // Once the replica is in sync, the throttle does not affect producers.
         let started_at = cluster.simulation.elapsed();
         produce(cluster, "slow", RECORDS).await;
         let elapsed = cluster.simulation.elapsed().saturating_sub(started_at);
@@ -141,10 +143,11 @@ fn raised_rate_applies_immediately() {
     });
 }
 
-/// The leader must not go on to count what was asked for while the replica was paced.
+/// The leader must not keep using the fetch offset that the replica sent while it was throttled.
 #[test]
 fn replica_that_joins_while_others_are_throttled_delays_no_ack() {
-    // When a Fetch ends, the leader looks once more at what it asks for. That would soon hide who was held up.
+    // The leader reads a Fetch's partitions once more when it times out. A short wait would hide
+    // the delay.
     let long_poll = [("replica.fetch.wait.max.ms", "5000")];
     run_with(155, &long_poll, async |cluster| {
         let via = cluster.wait_until_ready().await;
@@ -164,7 +167,8 @@ fn replica_that_joins_while_others_are_throttled_delays_no_ack() {
         };
         let pause = || cluster.simulation.sleep(Duration::from_millis(10));
         let has_joined = Cell::new(false);
-        // So each answer has records of both, and the lane sleeps when the replica joins.
+        // With this load, each response has records of both topics, and the fetcher is sleeping
+        // when the replica joins.
         let load = async {
             let acks = Acks::Leader;
             let options = ProducerOptions { acks, idempotent: false, ..Default::default() };
@@ -211,7 +215,7 @@ fn replication_progresses_when_a_full_response_would_time_out() {
         let [from, to] = others(via, via)[..] else { unreachable!("two others") };
         create_on(cluster, via, "large", &[from]).await;
         produce(cluster, "large", 12 * RECORDS).await;
-        // A connection then carries 256 KiB in that time, and all of it in four seconds.
+        // A connection then carries 256 KiB per delay, so the whole log takes four seconds.
         let delay = Duration::from_millis(44)..Duration::from_millis(45);
         cluster.simulation.set_net_faults(NetFaults { delay, short_write: 0 });
         reassign(cluster, via, "large", &[from, to]).await;
@@ -220,7 +224,7 @@ fn replication_progresses_when_a_full_response_would_time_out() {
     });
 }
 
-/// A request of 400 KiB, and a connection for it.
+/// Returns a request of 400 KiB, and a connection to send it on.
 async fn large_request(cluster: &Cluster) -> (Bytes, Box<dyn Stream>) {
     let id = cluster.wait_until_ready().await;
     let host = cluster.host(id).address().to_string();
@@ -239,7 +243,7 @@ async fn large_request(cluster: &Cluster) -> (Bytes, Box<dyn Stream>) {
 fn slow_frame_is_accepted_if_it_arrives_steadily() {
     run(153, async |cluster| {
         let (frame, mut stream) = large_request(cluster).await;
-        // 25 seconds.
+        // This takes 25 seconds in total.
         for chunk in frame.chunks(4 << 10) {
             stream.write_all(chunk).await.expect("it is read");
             cluster.simulation.sleep(Duration::from_millis(250)).await;

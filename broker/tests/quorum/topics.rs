@@ -1,4 +1,5 @@
-//! Topics as tests need them: on given brokers, with records, moved, in sync.
+//! Test helpers that create topics on given brokers, produce to them, reassign them and wait for
+//! their ISR.
 
 use std::time::Duration;
 
@@ -10,12 +11,12 @@ use wire::{AlterPartitionReassignmentsRequest, CreateTopicsRequest, MetadataRequ
 use super::cluster::Cluster;
 use super::maintenance::send_to;
 
-/// Bytes of a record's value.
+/// The size of a record's value.
 pub(crate) const RECORD_BYTES: usize = 16 << 10;
-/// Bytes of records, batched.
+/// The producer's batch size.
 pub(crate) const BATCH_BYTES: u64 = 64 << 10;
 
-/// A topic with one partition, on these brokers.
+/// Creates a topic with one partition on `brokers`.
 pub(crate) async fn create_on(cluster: &Cluster, via: i32, name: &str, brokers: &[i32]) {
     let assignment = CreatableReplicaAssignment {
         partition_index: 0,
@@ -34,7 +35,7 @@ pub(crate) async fn create_on(cluster: &Cluster, via: i32, name: &str, brokers: 
     assert_eq!(created.error_code, 0, "{:?}", created.error_message);
 }
 
-/// Sends so many records, and waits until they are acknowledged.
+/// Sends `records` records, and waits until they are acknowledged.
 pub(crate) async fn produce(cluster: &Cluster, name: &str, records: usize) {
     let batch_bytes = usize::try_from(BATCH_BYTES).expect("it is small");
     let options = ProducerOptions { batch_bytes, ..Default::default() };
@@ -66,7 +67,7 @@ pub(crate) async fn reassign(cluster: &Cluster, via: i32, name: &str, replicas: 
     assert_eq!(response.responses[0].partitions[0].error_code, 0, "{response:?}");
 }
 
-/// How long it takes until the partition has so many replicas in sync.
+/// Waits until the partition's ISR has `count` members, and returns the elapsed time.
 pub(crate) async fn wait_for_isr(
     cluster: &Cluster,
     via: i32,

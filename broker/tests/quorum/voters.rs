@@ -1,4 +1,4 @@
-//! Brokers without a vote, and votes that are given, taken, and given to another disk.
+//! Tests of observers, of adding and removing voters, and of voters whose disk is replaced.
 
 use std::time::Duration;
 
@@ -14,14 +14,14 @@ use world::simulated::PoolLatency;
 use super::cluster::{CLUSTER_ID, Cluster, NODES, PORT, run, run_with};
 use super::maintenance::restart_check;
 
-/// How long a change of voters may take.
+/// The timeout of a voter change.
 const CHANGE_TIMEOUT: Duration = Duration::from_secs(40);
 
 fn names(count: usize) -> Vec<String> {
     (0..count).map(|number| format!("topic-{number:03}")).collect()
 }
 
-/// What the leader says of the quorum.
+/// Returns the leader's description of the quorum.
 async fn describe_quorum(cluster: &Cluster) -> Described {
     let partition = PartitionData { partition_index: 0, ..Default::default() };
     let topic = TopicData {
@@ -36,7 +36,7 @@ async fn describe_quorum(cluster: &Cluster) -> Described {
     response.topics.remove(0).partitions.remove(0)
 }
 
-/// Who votes, with which disk, as the leader says.
+/// Returns the node ID and directory ID of each voter.
 async fn voters(cluster: &Cluster) -> Vec<(i32, Uuid)> {
     let voters = describe_quorum(cluster).await.current_voters.into_iter();
     let mut voters: Vec<_> =
@@ -45,7 +45,7 @@ async fn voters(cluster: &Cluster) -> Vec<(i32, Uuid)> {
     voters
 }
 
-/// Waits until the leader says that these follow without a vote, and know all.
+/// Waits until exactly these nodes are observers, and all are caught up.
 async fn wait_for_observers(cluster: &Cluster, ids: &[i32]) {
     for _ in 0..200 {
         let quorum = describe_quorum(cluster).await;
@@ -63,12 +63,12 @@ async fn voter_ids(cluster: &Cluster) -> Vec<i32> {
     voters(cluster).await.into_iter().map(|(id, _)| id).collect()
 }
 
-/// Asks `through` to give `id` a vote.
+/// Adds node `id` as a voter, through broker `via`.
 async fn add(cluster: &Cluster, via: i32, id: i32, directory: Uuid) -> ErrorCode {
     add_at(cluster, via, (id, id), directory).await
 }
 
-/// As [`add`], with an id and the node where it is said to be.
+/// Like [`add`], but with the address of node `host_id`.
 async fn add_at(
     cluster: &Cluster,
     via: i32,
@@ -94,7 +94,7 @@ async fn add_at(
     ErrorCode::from_number(response.error_code).expect("a code")
 }
 
-/// Asks whoever leads to take the vote of `id`, until that is done.
+/// Removes node `id` from the voters, retrying if the leader changes.
 async fn remove(cluster: &Cluster, id: i32, directory: Uuid) {
     for _ in 0..20 {
         let leader = cluster.wait_until_ready().await;
@@ -115,7 +115,7 @@ async fn remove(cluster: &Cluster, id: i32, directory: Uuid) {
     panic!("node {id} still votes");
 }
 
-/// Whoever is to vote no more and leads hands over first.
+/// A leader that is being removed transfers leadership first.
 #[test]
 fn leadership_transfer_is_retried_if_its_first_message_is_lost() {
     for seed in 45..50 {
@@ -165,7 +165,7 @@ fn observer_follows_the_current_leader() {
         cluster.wait_for_topics(4, &names(3)).await;
         assert_eq!(voter_ids(cluster).await, NODES, "it has no vote");
         wait_for_observers(cluster, &[4]).await;
-        // It keeps nothing, and is told all.
+        // An observer stores no metadata, and fetches all of it after a restart.
         cluster.power_loss(4);
         cluster.create("topic-003").await;
         cluster.start(4);
@@ -182,7 +182,7 @@ fn five_voters_tolerate_two_failures() {
         cluster.wait_until_ready().await;
         cluster.create("topic-000").await;
         for id in [4, 5] {
-            // Any broker passes it on.
+            // Any broker forwards the request.
             assert_eq!(add(cluster, 5, id, cluster.directory(id)).await, ErrorCode::None);
         }
         assert_eq!(voter_ids(cluster).await, [1, 2, 3, 4, 5]);
@@ -195,7 +195,8 @@ fn five_voters_tolerate_two_failures() {
         for id in [4, 5] {
             cluster.wait_for_topics(id, &names(2)).await;
         }
-        // With their votes on disk they are voters after a restart, whatever their settings say.
+        // Their membership is on disk, so they remain voters after a restart regardless of their
+        // settings.
         cluster.power_loss(4);
         cluster.power_loss(5);
         cluster.start(4);
@@ -223,7 +224,7 @@ fn all_voters_can_be_replaced() {
         }
         NODES.into_iter().for_each(|id| cluster.kill(id));
         cluster.create("topic-000").await;
-        // Their settings name those that are gone.
+        // Their settings still list only the original voters.
         NEW_VOTERS.into_iter().for_each(|id| cluster.power_loss(id));
         NEW_VOTERS.into_iter().for_each(|id| cluster.start(id));
         cluster.wait_until_ready().await;
@@ -240,7 +241,7 @@ fn removed_voter_continues_as_an_observer() {
         run(seed, async |cluster| {
             let leader = cluster.wait_until_ready().await;
             cluster.create("topic-000").await;
-            // Also if it led: it hands over first.
+            // Removing the leader also works, because it transfers leadership first.
             remove(cluster, leader, cluster.directory(leader)).await;
             let remaining: Vec<i32> = NODES.into_iter().filter(|id| *id != leader).collect();
             assert_eq!(voter_ids(cluster).await, remaining);
@@ -271,7 +272,8 @@ fn replaced_disk_becomes_a_new_voter_and_cannot_vote_as_the_old_one() {
             let old_directory = cluster.directory(wiped);
             cluster.power_loss(wiped);
             cluster.wipe(wiped);
-            // Nobody leads who could give it a vote; with its old one the third could lead.
+            // No leader is left to add the new disk. If it could vote as the old one, the third
+            // node would be elected.
             cluster.kill(leader);
             cluster.start(wiped);
             cluster.simulation.sleep(Duration::from_secs(10)).await;
@@ -289,7 +291,7 @@ fn replaced_disk_becomes_a_new_voter_and_cannot_vote_as_the_old_one() {
                 current = voters(cluster).await;
             }
             assert!(current.contains(&(wiped, new_directory)) && current.len() == 3, "{current:?}");
-            // Now it counts.
+            // The new voter counts toward the majority.
             let other = NODES.into_iter().find(|id| ![leader, wiped].contains(id));
             cluster.kill(other.expect("there is a third"));
             cluster.create("topic-001").await;
@@ -330,7 +332,7 @@ fn the_restart_check_waits_until_a_voter_change_is_committed() {
 
 #[test]
 fn node_keeps_asking_to_join_the_voters_if_the_leader_fails_midway() {
-    // Beyond what is kept behind a snapshot.
+    // More than the log retains before a snapshot.
     const TOPICS: usize = 450;
     let settings = [("metadata.log.max.record.bytes.between.snapshots", "2000")];
     for seed in 61..63 {
@@ -349,7 +351,7 @@ fn node_keeps_asking_to_join_the_voters_if_the_leader_fails_midway() {
             let has_snapshot = |cluster: &Cluster| cluster.has_file(wiped, "quorum.snapshot");
             cluster.wait_until(Duration::from_secs(30), "it has a snapshot", has_snapshot).await;
             cluster.kill(leader);
-            // It hears of nobody who would give it a vote, for longer than it waits between two looks.
+            // The node finds no leader for longer than its retry interval.
             cluster.simulation.sleep(Duration::from_secs(5)).await;
             if seed % 2 == 0 {
                 cluster.power_loss(wiped);
@@ -371,7 +373,7 @@ fn node_keeps_asking_to_join_the_voters_if_the_leader_fails_midway() {
     }
 }
 
-/// What its own settings say of voters is of when there were no others.
+/// Its configured voter list dates from when it was the only voter.
 #[test]
 fn former_single_voter_takes_part_in_elections_without_delay() {
     const SINGLE_VOTER: &[(&str, &str)] = &[("controller.quorum.voters", "1@10.0.0.1:9092")];
@@ -382,7 +384,7 @@ fn former_single_voter_takes_part_in_elections_without_delay() {
                 let added = add(cluster, 1, id, cluster.directory(id)).await;
                 assert_eq!(added, ErrorCode::None, "seed {seed}");
             }
-            // Whoever stops hands over.
+            // A stopping leader transfers leadership.
             cluster.stop(1);
             let has_exited = |it: &Cluster| !it.simulation.is_running(it.host(1));
             cluster.wait_until(Duration::from_secs(20), "it stops", has_exited).await;

@@ -1,4 +1,5 @@
-//! `klamm broker`: one broker, from a properties file, the environment and the command line.
+//! `klamm broker`: runs one broker, configured by a properties file, the environment and the
+//! command line.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -12,7 +13,7 @@ use world::World;
 use crate::failure::Failure;
 use crate::{environment, logging, session, user_file};
 
-/// How often a broker that is kept stopped looks whether it still is.
+/// How often a fenced broker checks whether it is still fenced.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Run a single broker from a properties file.
@@ -38,7 +39,7 @@ pub(crate) struct BrokerArgs {
     env_from_file: Vec<(String, PathBuf)>,
 }
 
-/// Runs until it is told to stop.
+/// Runs the broker until it receives a shutdown signal or fails.
 pub(crate) fn run(args: &BrokerArgs) -> Result<(), Failure> {
     let world = session::world();
     let Some(variables) = wait_for_variables(args, &world)? else { return Ok(()) };
@@ -49,7 +50,8 @@ pub(crate) fn run(args: &BrokerArgs) -> Result<(), Failure> {
         return stay_fenced(args, &variables, &world, settings);
     }
     session::run(async move {
-        // One for both: a signal between two would be nobody's.
+        // One signal listener covers both startup and serving, so that no signal is lost between
+        // them.
         let mut shutdown = Box::pin(session::shutdown_signal());
         let running = tokio::select! {
             biased;
@@ -86,7 +88,7 @@ pub(crate) fn run(args: &BrokerArgs) -> Result<(), Failure> {
         tokio::select! {
             biased;
             () = running.wait_until_safe() => {}
-            // Nobody is helped by waiting any more.
+            // Once the broker has failed, there is no point in waiting for a safe shutdown.
             error = running.failed() => logging::announce(error),
             second_signal = session::shutdown_signal() => {
                 second_signal?;
@@ -141,7 +143,7 @@ fn wait_for_variables(
     })
 }
 
-/// The settings, and whether the broker is to be kept stopped.
+/// Returns the settings, and whether the broker is fenced and must stay stopped.
 fn read_settings(
     args: &BrokerArgs,
     variables: &[(String, String)],
@@ -166,8 +168,9 @@ fn read_settings(
     Ok((settings, is_fenced))
 }
 
-/// Does nothing but to answer probes, until it is told to stop or its file says something else. Kubernetes changes that
-/// in its place, late, and starts the next process, which serves.
+/// Serves only the probes, until a shutdown signal arrives or the configuration no longer fences
+/// the broker. Kubernetes updates the file in place, after a delay. The process then exits, and its
+/// replacement serves normally.
 fn stay_fenced(
     args: &BrokerArgs,
     variables: &[(String, String)],

@@ -1,4 +1,4 @@
-//! `klamm completions`: a script that completes our command line in a shell.
+//! `klamm completions`: generates a shell completion script.
 
 use std::io::{self, Write};
 

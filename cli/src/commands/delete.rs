@@ -1,4 +1,5 @@
-//! `klamm delete -f`: asks the running `klamm up` to delete the resources of files, by their policy.
+//! `klamm delete -f`: has the running `klamm up` delete the resources in manifests, following their
+//! deletion policy.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
@@ -12,7 +13,7 @@ use crate::failure::Failure;
 use crate::up::{default_data_dir, deletions, files};
 use crate::{options, output, session, status_file};
 
-/// How often it is looked whether the resources have gone.
+/// How often to check whether the resources have been deleted.
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 /// Delete the resources in manifests, following their deletion policy.
@@ -37,7 +38,7 @@ pub(crate) struct DeleteArgs {
     timeout: Duration,
 }
 
-/// Asks, and waits until they have gone.
+/// Requests the deletions and waits for them to finish.
 pub(crate) fn run(args: &DeleteArgs) -> Result<(), Failure> {
     let world = session::world();
     let mut by_dir: BTreeMap<PathBuf, Vec<Key>> = BTreeMap::new();
@@ -61,7 +62,7 @@ pub(crate) fn run(args: &DeleteArgs) -> Result<(), Failure> {
                      work without it",
                 ));
             }
-            // As they go: the Cluster's brokers delete its topics.
+            // Delete the Cluster last: its brokers are needed to delete its topics.
             keys.sort_by_key(|key| key.kind == Kind::Cluster);
             let keys = deletable_keys(&*world.disk, &dir, keys)?;
             deletions::request(&*world.disk, &dir, &keys)?;
@@ -71,7 +72,8 @@ pub(crate) fn run(args: &DeleteArgs) -> Result<(), Failure> {
     })
 }
 
-/// What `klamm up` still has of `keys`. What it never had it cannot delete, and nobody would notice.
+/// Returns the `keys` that still exist. Fails if one is protected, or is unknown to `klamm up`,
+/// which would otherwise ignore it silently.
 fn deletable_keys(disk: &dyn Disk, dir: &Path, keys: Vec<Key>) -> Result<Vec<Key>, Failure> {
     let file = status_file::read(disk, dir)?.unwrap_or_default();
     let keys_of =
@@ -121,7 +123,7 @@ async fn wait(world: &World, dir: &Path, keys: &[Key], timeout: Duration) -> Res
         let existing = existing.unwrap_or_default();
         let is_pending = deletions::is_pending(&*world.disk, dir);
         let remaining = keys.iter().find(|key| match key.kind {
-            // Once no broker runs, nobody writes the file.
+            // The status file is no longer updated once the brokers have stopped.
             Kind::Cluster => status_file::is_running(&*world.disk, dir),
             _ => existing.iter().any(|it| it.key() == **key),
         });

@@ -1,5 +1,5 @@
-//! `klamm get`: Clusters, Topics and ConsumerGroups with their conditions, as `klamm up` last wrote
-//! them; without a running `klamm up`, what the brokers say.
+//! `klamm get`: shows resources with their conditions, as last saved by `klamm up`. If `klamm up`
+//! is not running, it queries the brokers.
 
 use std::path::PathBuf;
 
@@ -64,7 +64,7 @@ impl KindArg {
     }
 }
 
-/// Shows them.
+/// Prints the selected resources.
 pub(crate) fn run(args: &GetArgs) -> Result<(), Failure> {
     let world = session::world();
     let files = status_file::find(&*world.disk, args.data_dir.as_deref())?;
@@ -118,7 +118,7 @@ fn print(selected: &[(&StatusFile, &Resource)]) -> Result<(), Failure> {
     Ok(())
 }
 
-/// The columns of a kind, as `kubectl get` shows them.
+/// Returns an empty table with the columns of a kind, as `kubectl get` shows them.
 pub(crate) fn table(kind: Kind) -> Table {
     Table::new(match kind {
         Kind::Cluster => {
@@ -135,7 +135,7 @@ pub(crate) fn table(kind: Kind) -> Table {
     })
 }
 
-/// A resource's cells in the table of its kind.
+/// Returns a resource's row in the table of its kind.
 pub(crate) fn row(resource: &Resource) -> Vec<String> {
     let (ready, status, message) = status_file::ready_columns(resource);
     let number = |number: Option<i32>| number.map_or(String::new(), |number| number.to_string());

@@ -1,4 +1,4 @@
-//! `klamm operator`: reconciles Clusters, Topics and ConsumerGroups of a Kubernetes API server.
+//! `klamm operator`: runs the Kubernetes operator, which reconciles Klamm's custom resources.
 
 use std::net::SocketAddr;
 use std::path::Path;
@@ -8,9 +8,9 @@ use operator::kubernetes::{self, Options};
 use crate::failure::Failure;
 use crate::{output, session};
 
-/// Where a pod finds the namespace that it runs in.
+/// The file from which a pod reads its own namespace.
 const NAMESPACE_FILE: &str = "/var/run/secrets/kubernetes.io/serviceaccount/namespace";
-/// The namespace of an operator that runs outside of Kubernetes and is told none.
+/// The namespace of an operator that runs outside Kubernetes without `--namespace`.
 const DEFAULT_NAMESPACE: &str = "klamm-system";
 
 /// Run the Kubernetes operator.
@@ -58,7 +58,7 @@ pub(crate) struct OperatorArgs {
     stop: Option<String>,
 }
 
-/// Runs until it is told to stop.
+/// Runs the operator until it receives a shutdown signal, or performs `--check` or `--release`.
 pub(crate) fn run(args: &OperatorArgs) -> Result<(), Failure> {
     let world = session::world();
     let read = |path: &str| {
@@ -126,7 +126,7 @@ mod tests {
 
     use crate::args::{Args, Command};
 
-    /// Whoever writes namespaces into the Deployment changes no Role.
+    /// Adding watched namespaces to the Deployment must not require a change to the Role.
     #[test]
     fn plain_manifest_grants_access_to_the_operators_lease() {
         let manifest = include_str!("../../../manifests/operator/operator.yaml");

@@ -109,7 +109,8 @@ impl Redrive<'_> {
             committed.entry(partition.clone()).or_insert(start);
         }
         if !self.args.dry_run {
-            // Nothing is sent unless the progress can be stored. Earlier versions stored it with the default retention.
+            // Nothing is sent unless the progress can be stored. This also replaces offsets that an
+            // older version committed with the default retention.
             self.admin.commit_non_expiring_offsets(&self.group, &committed).await?;
         }
         for (partition, end) in self

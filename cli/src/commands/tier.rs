@@ -1,4 +1,5 @@
-//! `klamm tier`: what of a cluster's topics is in its bucket, whether it is whole, and what is there besides.
+//! `klamm tier`: shows how much of each topic is in the bucket, verifies remote segments and
+//! deletes orphans.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -41,8 +42,8 @@ struct StatusArgs {
     connect: Connect,
 }
 
-/// Read what is in the bucket, and compare it with its checksums: all that is there, once. Leaders do it, so nothing but
-/// the result comes here.
+/// Verify the checksums of all segments in the bucket. The leaders read each segment once and
+/// return only the result.
 #[derive(Debug, clap::Args)]
 struct VerifyArgs {
     /// Topics to include [default: all]
@@ -51,8 +52,8 @@ struct VerifyArgs {
     connect: Connect,
 }
 
-/// Remove objects that nothing names: what brokers have left that died while they wrote there, and deleted topics. Objects that
-/// are younger than `klamm.tier.grace.ms` stay.
+/// Delete unreferenced objects: those left by brokers that crashed during an upload, and those of
+/// deleted topics. Objects younger than `klamm.tier.grace.ms` are kept.
 #[derive(Debug, clap::Args)]
 struct GcArgs {
     #[command(flatten)]
@@ -62,23 +63,23 @@ struct GcArgs {
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
 struct Status {
-    /// Why the bucket does not do what brokers ask of it, if so.
+    /// The error with which bucket requests are failing, if any.
     #[serde(rename = "trouble")]
     bucket_error: Option<String>,
     topics: BTreeMap<String, RecordCounts>,
 }
 
-/// How many records are where.
+/// The number of a topic's records in each tier.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "camelCase")]
 struct RecordCounts {
     partitions: usize,
-    /// In the bucket, and on no disk any more.
+    /// Records that are only in the bucket.
     #[serde(rename = "bucket")]
     remote_only: i64,
-    /// In the bucket, and still on disks.
+    /// Records that are both in the bucket and on local disk.
     both: i64,
-    /// On disks alone.
+    /// Records that are only on local disk.
     #[serde(rename = "disks")]
     local_only: i64,
 }
@@ -147,7 +148,7 @@ async fn gc(admin: &Admin) -> Result<(), Failure> {
     ))
 }
 
-/// All partitions of these topics, or of all.
+/// Returns the partitions of the named topics, or of all topics if `names` is empty.
 async fn partitions(admin: &Admin, names: &[String]) -> Result<BTreeSet<TopicPartition>, Failure> {
     let mut metadata = admin.topics((!names.is_empty()).then_some(names)).await?;
     for name in names {
@@ -167,7 +168,8 @@ async fn status(admin: &Admin, names: &[String]) -> Result<Status, Failure> {
     let list_offsets =
         async |spec, partitions| admin.list_offsets(spec, partitions, Isolation::Uncommitted).await;
     let remote_end = list_offsets(OffsetSpec::LatestTiered, &all).await?;
-    // Those of which nothing was copied yet are not told from those that never will be.
+    // A partition with no uploads yet cannot be distinguished from one that is not tiered, so both
+    // are omitted.
     let tiered: BTreeSet<TopicPartition> = remote_end.keys().cloned().collect();
     let starts = list_offsets(OffsetSpec::Earliest, &tiered).await?;
     let local_starts = list_offsets(OffsetSpec::EarliestLocal, &tiered).await?;
@@ -193,7 +195,8 @@ async fn status(admin: &Admin, names: &[String]) -> Result<Status, Failure> {
 }
 
 impl RecordCounts {
-    /// A partition from `start` to `end`, of which disks have all from `local` on, and the bucket all below `copied`.
+    /// Adds a partition with the offsets `start..end`. Local disk has those from `local_start` on,
+    /// and the bucket those below `remote_end`.
     fn add(&mut self, start: i64, local_start: i64, remote_end: i64, end: i64) {
         self.partitions += 1;
         self.remote_only += (local_start - start).max(0);
@@ -231,12 +234,12 @@ mod tests {
     #[test]
     fn each_record_is_counted_once() {
         for ((start, local_start, remote_end, end), (remote_only, both, local_only)) in [
-            // Nothing has left the disks yet.
+            // No local segment has been deleted yet.
             ((0, 0, 60, 100), (0, 60, 40)),
             ((10, 40, 60, 100), (30, 20, 40)),
-            // The disks have what is not copied, and nothing else.
+            // Local disk has exactly the records that are not uploaded.
             ((0, 60, 60, 100), (60, 0, 40)),
-            // Records were deleted beyond what was copied.
+            // Records were deleted beyond the uploaded range.
             ((80, 80, 60, 100), (0, 0, 20)),
         ] {
             let mut counts = RecordCounts::default();

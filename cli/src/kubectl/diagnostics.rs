@@ -1,5 +1,7 @@
-//! What Kubernetes knows of a Cluster besides what its brokers tell: conditions, images, clocks, metrics. A Cluster
-//! that is looked at may be unwell: what cannot be had is noted, and the rest is looked at all the same.
+//! Collects diagnostics for a Cluster from its brokers and from Kubernetes: conditions, images,
+//! clocks and metrics.
+//!
+//! The Cluster may be unhealthy, so a failed query is recorded and collection continues.
 
 use crds::Condition;
 use diagnostics::facts::http::{self, MetricsPage};
@@ -14,18 +16,18 @@ use crate::commands::doctor::{self, ExamineArgs};
 use crate::failure::Failure;
 use crate::session;
 
-/// All that was found out.
+/// Everything that was collected about a Cluster.
 pub(super) struct Diagnostics {
     pub(super) facts: Facts,
-    /// The Cluster, and the Topics and ConsumerGroups that name it.
+    /// The Cluster and the resources that refer to it.
     pub(super) resources: Vec<Value>,
     /// The brokers' pods.
     pub(super) pods: Vec<Value>,
-    /// The metrics of each pod that gave them, by its name.
+    /// The pod name and metrics page of each pod that could be scraped.
     pub(super) pages: Vec<(String, String)>,
 }
 
-/// `kubectl klamm doctor`.
+/// Runs `kubectl klamm doctor`.
 pub(super) fn run_doctor(
     kubectl: &Kubectl,
     cluster: &Value,
@@ -34,7 +36,7 @@ pub(super) fn run_doctor(
     doctor::print_findings(&gather(kubectl, cluster, &args.look).facts, args.output, &args.ignore)
 }
 
-/// Finds out what there is to know about a Cluster.
+/// Collects all available diagnostics for a Cluster.
 pub(super) fn gather(kubectl: &Kubectl, cluster: &Value, args: &CollectArgs) -> Diagnostics {
     let collected = forward::open(kubectl, cluster)
         .and_then(|forwards| args.with_bootstrap(forward::addresses(&forwards)).query_brokers());
@@ -86,12 +88,12 @@ pub(super) fn gather(kubectl: &Kubectl, cluster: &Value, args: &CollectArgs) -> 
     Diagnostics { facts, resources, pods, pages }
 }
 
-/// What all objects of a Cluster are found by.
+/// Returns the label selector for all objects of a Cluster.
 pub(super) fn selector(cluster: &Value) -> String {
     format!("{CLUSTER_LABEL}={}", name_of(cluster))
 }
 
-/// The page `/metrics` of a pod.
+/// Fetches a pod's `/metrics` page through a port forward.
 pub(super) fn metrics(kubectl: &Kubectl, pod: &str) -> Result<MetricsPage, Failure> {
     forward::with_pod_forward(kubectl, pod, HTTP_PORT, |port| {
         session::run(async {
@@ -100,7 +102,7 @@ pub(super) fn metrics(kubectl: &Kubectl, pod: &str) -> Result<MetricsPage, Failu
     })
 }
 
-/// Notes what a pod tells of its broker.
+/// Adds a pod's image, fenced state and metrics to the facts of its broker.
 fn add_pod_facts(facts: &mut Facts, cluster: &Value, pod: &Value, page: Option<&MetricsPage>) {
     let mut brokers = cluster["status"]["brokers"].as_array().into_iter().flatten();
     let name = name_of(pod);
@@ -117,7 +119,7 @@ fn add_pod_facts(facts: &mut Facts, cluster: &Value, pod: &Value, page: Option<&
 }
 
 fn resource_facts(resource: &Value) -> ResourceFacts {
-    // What an older operator wrote, or a newer one, may look otherwise.
+    // An older or newer operator may write conditions in another format.
     let conditions: Vec<Condition> =
         serde_json::from_value(resource["status"]["conditions"].clone()).unwrap_or_default();
     ResourceFacts {

@@ -1,4 +1,4 @@
-//! `kubectl klamm drain`: in short what `kubectl klamm cluster drain` does.
+//! `kubectl klamm drain`: shorthand for `kubectl klamm cluster drain`.
 
 use clap::{Args as _, Command, FromArgMatches as _};
 
@@ -22,7 +22,7 @@ pub(super) struct DrainArgs {
 }
 
 impl DrainArgs {
-    /// The same as arguments of `cluster`.
+    /// Returns the equivalent arguments of `cluster drain`.
     pub(super) fn to_cluster_args(&self) -> ClusterArgs {
         let flags = [(self.leadership, "--leadership"), (self.wait, "--wait")];
         let flags =

@@ -1,5 +1,8 @@
-//! `kubectl klamm fence` and `unfence`: a note on the Cluster which broker is to be kept stopped. The operator restarts
-//! it when it can be missed; its process idles then, beside its volume, until the note is gone.
+//! `kubectl klamm fence` and `unfence`: set or remove the Cluster annotation that names a broker to
+//! keep stopped.
+//!
+//! The operator restarts that broker as soon as it is safe. Its process then idles, with the volume
+//! attached, until the annotation is removed.
 
 use operator::cluster::render::FENCE_ANNOTATION;
 use serde_json::Value;
@@ -23,10 +26,10 @@ pub(super) struct FenceArgs {
     wait: Wait,
 }
 
-/// Notes it, and waits if it is to.
+/// Sets the annotation and, if requested, waits for the broker to stop.
 pub(super) fn fence(kubectl: &Kubectl, cluster: &Value, args: &FenceArgs) -> Result<(), Failure> {
     let id = args.broker;
-    // A slip of the pen would be noted, and nothing would follow.
+    // Check the id first: an annotation with a mistyped id would silently have no effect.
     pods_of(cluster, &[id])?;
     if let Some(other) = fenced_broker(cluster).filter(|other| *other != id.to_string()) {
         return Err(Failure::new(format!(
@@ -44,7 +47,7 @@ pub(super) fn fence(kubectl: &Kubectl, cluster: &Value, args: &FenceArgs) -> Res
     output::line(format_args!("broker {id} is stopped"))
 }
 
-/// Takes the note away, and waits if it is to.
+/// Removes the annotation and, if requested, waits for the broker to become ready.
 pub(super) fn unfence(kubectl: &Kubectl, cluster: &Value, wait: &Wait) -> Result<(), Failure> {
     let Some(id) = fenced_broker(cluster) else { return Err(Failure::new("no broker is fenced")) };
     annotate(kubectl, cluster, &format!("{FENCE_ANNOTATION}-"))?;
@@ -55,7 +58,7 @@ pub(super) fn unfence(kubectl: &Kubectl, cluster: &Value, wait: &Wait) -> Result
     output::line(format_args!("broker {id} is running again"))
 }
 
-/// The broker that is to be kept stopped.
+/// Returns the broker id in the fence annotation.
 fn fenced_broker(cluster: &Value) -> Option<&str> {
     cluster["metadata"]["annotations"][FENCE_ANNOTATION].as_str()
 }
@@ -69,7 +72,7 @@ pub(super) fn annotate(
     kubectl.run(&["annotate", "clusters.klamm.io", &name, "--overwrite", annotation]).map(drop)
 }
 
-/// Waits until a broker is in this state.
+/// Waits until the Cluster's status shows the broker in `state`.
 fn wait_for_state(
     kubectl: &Kubectl,
     cluster: &Value,

@@ -1,6 +1,8 @@
-//! A port of this machine for each broker: what brokers tell clients of the listener `forward` is 127.0.0.1, on 9092
-//! for broker 0, 9093 for broker 1, and so on. A `kubectl port-forward` for each carries it there. Clients that name no
-//! broker begin at 9092.
+//! Forwards a local port to each broker.
+//!
+//! The `forward` listener advertises 127.0.0.1, with port 9092 for broker 0, 9093 for broker 1, and
+//! so on. One `kubectl port-forward` per broker serves these addresses. Clients bootstrap from port
+//! 9092 by default.
 
 #![expect(
     clippy::disallowed_methods,
@@ -21,21 +23,22 @@ use super::runner::{Kubectl, name_of};
 use crate::failure::Failure;
 use crate::{output, session};
 
-/// The port of broker 0 on this machine; the brokers tell clients the same.
+/// The local port of broker 0, which matches the advertised one.
 const FIRST_PORT: i64 = 9092;
-/// The listener's port in each pod.
+/// The port of the `forward` listener in each pod.
 const POD_PORT: u16 = 9091;
-/// How long a forward that broke off waits before it is opened again: its pod is being made.
+/// The delay before restarting a forward that has exited, which gives its pod time to be
+/// re-created.
 const RECONNECT_DELAY: Duration = Duration::from_secs(1);
 
-/// One broker's way.
+/// A supervised port forward to one broker.
 pub(super) struct PortForward {
     stop: Arc<AtomicBool>,
     supervisor: Option<JoinHandle<()>>,
     address: String,
 }
 
-/// Keeps the ways open until Ctrl-C.
+/// Keeps the forwards open until Ctrl-C.
 pub(super) fn run_until_stopped(kubectl: &Kubectl, cluster: &Value) -> Result<(), Failure> {
     let forwards = open(kubectl, cluster)?;
     let bootstrap = addresses(&forwards).join(",");
@@ -47,7 +50,7 @@ pub(super) fn run_until_stopped(kubectl: &Kubectl, cluster: &Value) -> Result<()
     session::run(session::shutdown_signal())
 }
 
-/// Keeps the ways open while `work` runs.
+/// Keeps the forwards open while `work` runs.
 pub(super) fn with_forwards(
     kubectl: &Kubectl,
     cluster: &Value,
@@ -67,7 +70,7 @@ pub(super) fn with_forwards(
     result
 }
 
-/// Opens a way from some port of this machine to one of a pod, while `work` runs with it.
+/// Forwards a free local port to `pod_port` of a pod, and runs `work` with the local port.
 pub(super) fn with_pod_forward<T>(
     kubectl: &Kubectl,
     pod: &str,
@@ -89,13 +92,14 @@ pub(super) fn with_pod_forward<T>(
     result
 }
 
-/// The port of this machine in `Forwarding from 127.0.0.1:40123 -> 9644`.
+/// Parses the local port from `Forwarding from 127.0.0.1:40123 -> 9644`.
 fn parse_local_port(line: &str) -> Option<u16> {
     let (local, _) = line.split_once(" -> ")?;
     local.rsplit_once(':')?.1.parse().ok()
 }
 
-/// Opens a way to each broker. One whose pod does not run gets its own once it does, if another can be reached.
+/// Opens a forward to each broker. Fails only if none can be opened; the others are retried until
+/// their pods run.
 pub(super) fn open(kubectl: &Kubectl, cluster: &Value) -> Result<Vec<PortForward>, Failure> {
     let pods = broker_pods(cluster);
     if pods.is_empty() {
@@ -120,13 +124,13 @@ pub(super) fn is_forwarded(cluster: &Value, address: &str) -> bool {
     broker_pods(cluster).iter().any(|(id, _)| FIRST_PORT + id == i64::from(port))
 }
 
-/// Where ways begin on this machine.
+/// Returns the local addresses of the forwards.
 pub(super) fn addresses(forwards: &[PortForward]) -> Vec<String> {
     forwards.iter().map(|forward| forward.address.clone()).collect()
 }
 
-/// The pods of all brokers, by the ids that say at which port. Clients begin at that of broker 0: where there is none, it
-/// leads to one that serves.
+/// Returns each broker's pod with the id that determines its local port. Clients bootstrap from the
+/// port of broker 0, so without such a broker that port leads to a ready one.
 fn broker_pods(cluster: &Value) -> Vec<(i64, String)> {
     let list = |value: &Value| value.as_array().cloned().unwrap_or_default();
     let (name, pools) = (name_of(cluster), list(&cluster["spec"]["nodePools"]));
@@ -152,7 +156,7 @@ fn broker_pods(cluster: &Value) -> Vec<(i64, String)> {
 }
 
 impl PortForward {
-    /// The way, and whether it is open already.
+    /// Starts a forward. The inner result says whether the first attempt to open it succeeded.
     fn open(kubectl: &Kubectl, id: i64, pod: &str) -> Result<(Self, Result<(), Failure>), Failure> {
         let port = u16::try_from(FIRST_PORT + id).map_err(|_| {
             Failure::new(format!("broker id {id} is too high to map to a local port"))
@@ -186,17 +190,18 @@ impl Drop for PortForward {
     fn drop(&mut self) {
         self.stop.store(true, Ordering::Relaxed);
         if let Some(supervisor) = self.supervisor.take() {
-            // It ends within one look; if it panicked, its child is gone with us all the same.
+            // The thread ends within one poll interval. If it panicked, its child process still
+            // ends with this one.
             let _ = supervisor.join();
         }
     }
 }
 
-/// Waits until a forward listens, and gives what it says then.
+/// Waits until a forward is listening and returns its first line of output.
 fn wait_until_open(child: &mut Child) -> Result<String, Failure> {
     let mut line = String::new();
     if let Some(stdout) = &mut child.stdout {
-        // It says so once it listens; without a line it has ended.
+        // kubectl prints a line once it is listening. Without one, it has exited.
         let _ = BufReader::new(stdout).read_line(&mut line);
     }
     if !line.is_empty() {
@@ -212,19 +217,20 @@ fn wait_until_open(child: &mut Child) -> Result<String, Failure> {
     ))
 }
 
-/// Reads what it says from now on: a line for each connection, for which it would wait in the end.
+/// Discards the child's output. kubectl prints a line per connection and would eventually block on
+/// a full pipe.
 fn discard_output(child: &mut Child) {
     let outputs: [Option<Box<dyn Read + Send>>; 2] = [
         child.stdout.take().map(|it| Box::new(it) as Box<dyn Read + Send>),
         child.stderr.take().map(|it| Box::new(it) as Box<dyn Read + Send>),
     ];
     for mut output in outputs.into_iter().flatten() {
-        // It ends with the child.
+        // The thread ends when the child exits.
         std::thread::spawn(move || std::io::copy(&mut output, &mut std::io::sink()));
     }
 }
 
-/// Opens the way again whenever it breaks off.
+/// Restarts the forward whenever it exits, until `stop` is set.
 fn supervise(mut child: Child, stop: &AtomicBool, start: impl Fn() -> Result<Child, Failure>) {
     const POLL_INTERVAL: Duration = Duration::from_millis(50);
     let mut downtime = Duration::ZERO;

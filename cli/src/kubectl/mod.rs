@@ -1,20 +1,21 @@
-//! `kubectl klamm`: the same binary, found by kubectl under the name `kubectl-klamm`.
+//! `kubectl klamm`: this binary, run by kubectl as the plugin `kubectl-klamm`.
 //!
-//! ```text
-//! program.rs   asks the API server through kubectl, which knows contexts, credentials and proxies
-//! status.rs    a Cluster and what belongs to it, on one screen
-//! forward.rs   a port of this machine for each broker, so that any client here works
-//! declare.rs   what a person would write into the Cluster: another image, no broker at all
-//! restart.rs   asks the operator to restart brokers, one after the other; fence.rs to keep one stopped
-//! drain.rs     takes a broker's load away; remove.rs the broker itself, replace.rs its disk
-//! target.rs    keeps shared commands on the selected Cluster
-//! wait.rs      waits until it is done
-//! evidence.rs  what Kubernetes knows of a Cluster besides what its brokers tell; with it `doctor` judges
-//! report.rs    all of it in one file, with Events and logs
-//! ```
+//! | File | Purpose |
+//! | --- | --- |
+//! | `runner.rs` | runs kubectl, which handles contexts, credentials and proxies |
+//! | `status.rs` | shows a Cluster and its resources |
+//! | `forward.rs` | forwards a local port to each broker, for local clients |
+//! | `patch.rs` | patches the Cluster's spec to upgrade, hibernate or resume it |
+//! | `restart.rs`, `fence.rs` | request a rolling restart; keep a broker stopped |
+//! | `drain.rs` | moves load off a broker |
+//! | `remove.rs`, `replace.rs` | remove a broker; replace its volume |
+//! | `target.rs` | keeps shared commands on the selected Cluster |
+//! | `wait.rs` | waits for an operation to finish |
+//! | `diagnostics.rs` | collects facts from Kubernetes for `doctor` |
+//! | `report.rs` | creates a support bundle, with Events and logs |
 //!
-//! `produce`, `consume`, `topic`, `group`, `txn`, `tier`, `cluster` and `top` are those of `klamm`, behind a forward that
-//! lasts as long as they do.
+//! `produce`, `consume`, `topic`, `group`, `txn`, `tier`, `cluster` and `top` are the `klamm`
+//! commands, run behind port forwards that last as long as the command.
 
 use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
 
@@ -42,7 +43,7 @@ mod wait;
 
 use runner::Kubectl;
 
-/// How kubectl finds its plugin.
+/// The executable name under which kubectl finds the plugin.
 pub(crate) const PLUGIN_NAME: &str = "kubectl-klamm";
 
 /// Manage Klamm clusters, topics and groups on Kubernetes.
@@ -135,7 +136,7 @@ enum Command {
     Cluster(cluster::ClusterArgs),
 }
 
-/// Runs what the command line names.
+/// Parses the command line and runs the subcommand.
 pub(crate) fn run() -> Result<(), Failure> {
     let matches = Args::command().get_matches();
     let args = Args::from_arg_matches(&matches).unwrap_or_else(|error| error.exit());

@@ -1,4 +1,4 @@
-//! `kubectl klamm hibernate`, `resume` and `upgrade`: what a person would write into the Cluster, and the wait for it.
+//! `kubectl klamm hibernate`, `resume` and `upgrade`: commands that patch the Cluster's spec.
 
 use serde_json::{Value, json};
 
@@ -18,7 +18,7 @@ pub(super) struct UpgradeArgs {
     image: Option<String>,
 }
 
-/// Has no broker run, or all again.
+/// Sets `spec.hibernated`, which stops or restarts all brokers.
 pub(super) fn hibernate(
     kubectl: &Kubectl,
     cluster: &Value,
@@ -30,7 +30,7 @@ pub(super) fn hibernate(
     output::line(format_args!("{} {message}", name_of(cluster)))
 }
 
-/// Declares the image.
+/// Sets `spec.image`.
 pub(super) fn upgrade(
     kubectl: &Kubectl,
     cluster: &Value,
@@ -39,7 +39,7 @@ pub(super) fn upgrade(
     let conditions = cluster["status"]["conditions"].as_array();
     let upgrade_available =
         conditions.into_iter().flatten().find(|it| it["type"] == "UpgradeAvailable");
-    // The condition's hint ends with what is to be declared.
+    // The condition's hint ends with the image to set.
     let offered =
         upgrade_available.and_then(|it| it["message"].as_str()?.rsplit_once("spec.image: "));
     let image = args.image.clone().or_else(|| Some(offered?.1.to_owned()));

@@ -66,7 +66,8 @@ fn check_state(cluster: &Value) -> Result<(), Failure> {
         .hint("voters that are merely down must be brought back; see `kubectl klamm doctor`"))
 }
 
-/// Without a quorum the operator gets no disruption lease, so the pod is deleted here.
+/// Sets or removes the fence, and restarts the pod. Without a quorum the operator gets no
+/// disruption lease, so this command deletes the pod.
 fn restart(
     kubectl: &Kubectl,
     cluster: &Value,
@@ -92,7 +93,8 @@ fn restart(
     })
 }
 
-/// The data directory's lock makes this fail if the broker is running after all.
+/// Runs `klamm cluster recover` in the pod. The data directory's lock makes this fail if the broker
+/// is still running.
 fn recover(kubectl: &Kubectl, pod: &str, args: &RecoverArgs) -> Result<(), Failure> {
     let mut command = vec!["exec", pod, "-c", "broker", "--", "/usr/bin/klamm"];
     command.extend(["cluster", "recover", "--data-dir", "/data/klamm"]);

@@ -1,7 +1,8 @@
-//! `kubectl klamm remove`: declares one broker less. It gives away what it holds before it goes, as with any lower
-//! number.
+//! `kubectl klamm remove`: scales a pool down by one specific broker, which is drained first, as in
+//! any scale-down.
 //!
-//! The pods of a StatefulSet have ordinals in a row, so only the first and the last of a pool can go.
+//! A StatefulSet's ordinals are consecutive, so only the first or last broker of a pool can be
+//! removed.
 
 use std::ops::Range;
 
@@ -21,7 +22,7 @@ pub(super) struct RemoveArgs {
     broker: i32,
 }
 
-/// Declares it.
+/// Patches the Cluster to remove the broker.
 pub(super) fn run(kubectl: &Kubectl, cluster: &Value, args: &RemoveArgs) -> Result<(), Failure> {
     let to_failure =
         |error| Failure::new(format!("this version of klamm cannot parse the Cluster: {error}"));
@@ -29,7 +30,7 @@ pub(super) fn run(kubectl: &Kubectl, cluster: &Value, args: &RemoveArgs) -> Resu
     let (path, remaining) = ordinals_without(&declared.spec, args.broker)?;
     let generation = &cluster["metadata"]["generation"];
     let mut patch = vec![
-        // Somebody else may have declared something meanwhile.
+        // Fail if the spec has changed since it was read.
         json!({ "op": "test", "path": "/metadata/generation", "value": generation }),
         json!({ "op": "add", "path": format!("{path}/replicas"), "value": remaining.end - remaining.start }),
     ];
@@ -45,7 +46,7 @@ pub(super) fn run(kubectl: &Kubectl, cluster: &Value, args: &RemoveArgs) -> Resu
     ))
 }
 
-/// Where the broker's pool is declared, and the ordinals that it has without this one.
+/// Returns the JSON path of the broker's pool, and the pool's ordinals without that broker.
 fn ordinals_without(spec: &ClusterSpec, id: i32) -> Result<(String, Range<i32>), Failure> {
     let pools: Vec<(String, i32, Range<i32>)> = match spec.node_pools.as_slice() {
         [] => vec![("/spec".to_owned(), 0, spec.pods())],
@@ -86,7 +87,7 @@ mod tests {
 
     use super::ordinals_without;
 
-    /// Path and ordinals that are left, or why not.
+    /// Returns the path and remaining ordinals, or the error message.
     fn outcome(extra: Value, id: i32) -> String {
         let mut spec = json!({ "storage": { "size": "1Gi" } });
         if let (Some(spec), Value::Object(extra)) = (spec.as_object_mut(), extra) {

@@ -1,9 +1,11 @@
-//! `kubectl klamm replace`: gives a broker an empty disk, if nothing is lost with the one that it has.
+//! `kubectl klamm replace`: gives a broker an empty disk, provided that no data is lost with the
+//! old one.
 //!
-//! Its volume claim and its pod are deleted, and Kubernetes makes both anew. Before that the disruption lease is taken
-//! in the broker's own name, as the broker does when it is told to stop: its next process finds it there, keeps it
-//! until it is in sync everywhere, and gives it back (`docs/internals/restarts.md`). So nobody else is taken away
-//! meanwhile, also if this command has ended long ago.
+//! The command deletes the broker's volume claim and pod, and Kubernetes re-creates both. It first
+//! acquires the disruption lease in the broker's own name, as a broker does on SIGTERM. The
+//! broker's next process finds the lease, holds it until all its replicas are in sync, and releases
+//! it (`docs/internals/restarts.md`). No other broker is restarted in the meantime, even after this
+//! command has exited.
 
 use std::time::Duration;
 
@@ -17,7 +19,7 @@ use crate::failure::Failure;
 use crate::options::{Connect, Wait};
 use crate::{output, session};
 
-/// How long nobody else is taken away, until the broker itself asks for it.
+/// How long the lease blocks other restarts before the broker must renew it.
 const LEASE_TTL: Duration = Duration::from_secs(180);
 
 /// Replace a broker's volume with an empty one and copy its data from other replicas.
@@ -36,19 +38,19 @@ pub(super) struct ReplaceArgs {
     wait: Wait,
 }
 
-/// Asks the brokers whether it may be, and has it done.
+/// Checks that the disk can be lost safely, then deletes the claim and the pod.
 pub(super) fn run(kubectl: &Kubectl, cluster: &Value, args: &ReplaceArgs) -> Result<(), Failure> {
     let id = args.broker;
     let pod = pods_of(cluster, &[i64::from(id)])?.concat();
     let claim = format!("data-{pod}");
-    // What is deleted later is what is there now, and nothing that came in its place.
+    // Read the objects first, so that only these are deleted and not any replacements.
     let mut objects = Vec::new();
     for (plural, name) in [("persistentvolumeclaims", &claim), ("pods", &pod)] {
         let current = kubectl.get(&[plural, name, "--ignore-not-found"])?;
         objects.extend(current.into_iter().map(|object| (plural, object)));
     }
     let forwards = forward::open(kubectl, cluster)?;
-    // The broker with this disk may be the very one that does not answer.
+    // Bootstrap from all brokers, because the one being replaced may be unresponsive.
     let connect = Connect::plaintext(forward::addresses(&forwards));
     let before = session::run(check_replaceable(&connect, args))?;
     if before.is_some() {
@@ -69,7 +71,7 @@ pub(super) fn run(kubectl: &Kubectl, cluster: &Value, args: &ReplaceArgs) -> Res
         |it: &BrokerDetails| it.epoch != epoch && !it.is_fenced && (it.is_voter || !was_voter);
     let count = u64::try_from(replicas).unwrap_or(0).max(1);
     args.wait.until_zero(count, "replicas", || {
-        // While it comes and goes nobody may answer for a moment.
+        // Requests may fail briefly while the broker restarts.
         let current = session::run(describe_broker(&connect, id)).unwrap_or_default();
         Ok(current.filter(has_rejoined).map_or(count, |it| {
             let lagging = it.lagging.unwrap_or(it.replicas - it.in_sync);
@@ -79,13 +81,13 @@ pub(super) fn run(kubectl: &Kubectl, cluster: &Value, args: &ReplaceArgs) -> Res
     output::line(format_args!("broker {id} is in sync on its new disk"))
 }
 
-/// How the broker stands; refused if something would be lost with its disk.
+/// Returns the broker's current state. Fails if losing its disk is unsafe.
 async fn check_replaceable(
     connect: &Connect,
     args: &ReplaceArgs,
 ) -> Result<Option<BrokerDetails>, Failure> {
     let details = describe_broker(connect, args.broker).await?;
-    // Who never registered has nothing that anybody counts on.
+    // A broker that never registered holds no data.
     if details.is_some() {
         let restart_check = session::admin(connect)?.restart_check(&[args.broker]).await?;
         check_disk_loss(args.broker, args.accept_data_loss, &restart_check)?;
@@ -93,7 +95,8 @@ async fn check_replaceable(
     Ok(details)
 }
 
-/// Refuses what a restart would not take, since that keeps the disk.
+/// Rejects loss of the quorum and, unless accepted, of data. The restart check may tolerate both,
+/// because a restart keeps the disk.
 fn check_disk_loss(
     id: i32,
     accept_data_loss: bool,
@@ -141,7 +144,8 @@ mod tests {
 
     use super::check_disk_loss;
 
-    /// Brokers accept each of these for a restart: it happens whenever such a broker is away.
+    /// The restart check accepts each of these impacts, because it is unavoidable whenever such a
+    /// broker is down.
     #[test]
     fn disk_replacement_rejects_impacts_that_a_restart_accepts() {
         let is_rejected = |kind: ImpactKind, accept_data_loss: bool| {

@@ -1,5 +1,5 @@
-//! `kubectl klamm report`: what `klamm report` gathers, and with it the resources, what happened to them, and what
-//! brokers and operator have logged. Secrets and ConfigMaps are not read.
+//! `kubectl klamm report`: the contents of `klamm report`, plus resources, Events, and the logs of
+//! brokers and operator. Secrets and ConfigMaps are not read.
 
 use std::fmt::Write as _;
 
@@ -11,7 +11,7 @@ use crate::commands::report::{Bundle, ReportArgs};
 use crate::failure::Failure;
 use crate::output::Table;
 
-/// What belongs to a Cluster, besides its pods.
+/// The kinds of object that belong to a Cluster, besides its pods.
 const KINDS: [&str; 5] = [
     "statefulsets",
     "persistentvolumeclaims",
@@ -19,10 +19,10 @@ const KINDS: [&str; 5] = [
     "services",
     "networkpolicies",
 ];
-/// The newest lines of each log that are taken, and their bytes.
+/// Each log is limited to this many of its newest lines, and to `MAX_LOG_BYTES`.
 const LOG_TAIL_FLAG: &str = "--tail=50000";
 const MAX_LOG_BYTES: usize = 8 << 20;
-/// How the operator's pods are found.
+/// The label selector for the operator's pods.
 const OPERATOR_SELECTOR: &str = "app.kubernetes.io/name=klamm,app.kubernetes.io/component=operator";
 
 /// Create a support bundle.
@@ -41,7 +41,7 @@ pub(super) struct KubernetesReportArgs {
     report: ReportArgs,
 }
 
-/// Gathers it.
+/// Collects and writes the bundle.
 pub(super) fn run(
     kubectl: &Kubectl,
     cluster: &Value,
@@ -93,7 +93,7 @@ pub(super) fn run(
     args.report.finish_bundle(bundle, &facts)
 }
 
-/// What the containers of pods have logged, also those before the last restart.
+/// Adds the logs of the pods' containers, including those from before the last restart.
 fn add_logs(kubectl: &Kubectl, pods: &[Value], bundle: &mut Bundle) -> Result<(), Failure> {
     for pod in pods {
         let name = name_of(pod);
@@ -124,19 +124,19 @@ fn add_logs(kubectl: &Kubectl, pods: &[Value], bundle: &mut Bundle) -> Result<()
     Ok(())
 }
 
-/// The last lines of a log that is too long.
+/// Returns the last whole lines of `log` that fit in `MAX_LOG_BYTES`.
 fn tail(log: &str) -> &str {
     let skip = log.len().saturating_sub(MAX_LOG_BYTES);
     if skip == 0 {
         return log;
     }
-    // The end of a line is the end of a character as well.
+    // A line boundary is also a UTF-8 character boundary.
     let mut rest = log.as_bytes()[skip..].iter();
     let next = rest.position(|byte| *byte == b'\n').map_or(log.len(), |index| skip + index + 1);
     &log[next..]
 }
 
-/// Since when each broker runs, and how the one before it ended: what the last rolls have left.
+/// Formats each container's start time, restart count and last termination.
 fn format_restarts(pods: &[Value]) -> String {
     let mut table = Table::new(&["POD", "NODE", "STARTED", "RESTARTS", "LAST TERMINATION"]);
     for pod in pods {
@@ -163,7 +163,7 @@ fn format_restarts(pods: &[Value]) -> String {
     table.lines().join("\n") + "\n"
 }
 
-/// What happened to a Cluster, its objects and its resources, the oldest first.
+/// Formats the Events of a Cluster, its objects and its resources, oldest first.
 fn format_events(events: &[Value], cluster: &Value, resources: &[Value]) -> String {
     let cluster = name_of(cluster);
     let names: Vec<String> = resources.iter().map(name_of).collect();
@@ -191,7 +191,7 @@ fn format_events(events: &[Value], cluster: &Value, resources: &[Value]) -> Stri
         let (object, type_) = (&event["involvedObject"], text(&event["type"]));
         let (kind, name) = (text(&object["kind"]), text(&object["name"]));
         let (reason, message) = (text(&event["reason"]), text(&event["message"]));
-        // Writing to a text does not fail.
+        // Writing to a `String` cannot fail.
         let _ = writeln!(output, "{time} {type_} {kind} {name} {reason}: {message}");
     }
     output

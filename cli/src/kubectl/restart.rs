@@ -1,5 +1,6 @@
-//! `kubectl klamm restart`: marks pods, and the operator restarts them one after the other, each when the quorum can miss
-//! it. Nothing of the Cluster's spec changes, and a pod that was made anew has no mark.
+//! `kubectl klamm restart`: annotates pods, which the operator then restarts one at a time, each
+//! when the quorum can spare it. The Cluster's spec is unchanged, and a re-created pod has no
+//! annotation.
 
 use serde_json::Value;
 
@@ -8,7 +9,7 @@ use crate::failure::Failure;
 use crate::options::Wait;
 use crate::output;
 
-/// What the operator looks for on a pod.
+/// The pod annotation that requests a restart from the operator.
 const RESTART_ANNOTATION: &str = "klamm.io/restart=asked";
 
 /// Restart brokers safely, one at a time.
@@ -25,7 +26,7 @@ pub(super) struct RestartArgs {
     wait: Wait,
 }
 
-/// Asks for it, and waits if it is to.
+/// Annotates the pods and, if requested, waits until all have been replaced and are ready.
 pub(super) fn run(kubectl: &Kubectl, cluster: &Value, args: &RestartArgs) -> Result<(), Failure> {
     let pods = pods_of(cluster, &args.brokers)?;
     let before = pod_states(kubectl, &pods)?;
@@ -45,7 +46,7 @@ pub(super) fn run(kubectl: &Kubectl, cluster: &Value, args: &RestartArgs) -> Res
     output::line(format_args!("restarted {}", pods.join(", ")))
 }
 
-/// The pods of these brokers; of all if there are none.
+/// Returns the pod names of the given brokers, or of all brokers if `ids` is empty.
 pub(super) fn pods_of(cluster: &Value, ids: &[i64]) -> Result<Vec<String>, Failure> {
     let brokers = cluster["status"]["brokers"].as_array().cloned().unwrap_or_default();
     let pod = |id: i64| {
@@ -69,7 +70,7 @@ pub(super) fn pods_of(cluster: &Value, ids: &[i64]) -> Result<Vec<String>, Failu
     ids.iter().map(require_pod).collect()
 }
 
-/// Which pods of these names are there, and whether each is ready.
+/// Returns the UID and readiness of each named pod that exists.
 fn pod_states(kubectl: &Kubectl, pods: &[String]) -> Result<Vec<(String, bool)>, Failure> {
     let mut get = vec!["pods", "--ignore-not-found"];
     get.extend(pods.iter().map(String::as_str));

@@ -1,4 +1,5 @@
-//! kubectl as the way to the API server: it knows contexts, credentials, plugins and proxies as its user set them up.
+//! Accesses the API server by running kubectl, which applies the user's contexts, credentials,
+//! plugins and proxies.
 
 use std::io::Write as _;
 use std::process::{Child, Command, Stdio};
@@ -7,7 +8,7 @@ use serde_json::{Value, json};
 
 use crate::failure::Failure;
 
-/// kubectl with the flags that choose a cluster and a namespace.
+/// Runs kubectl with the flags that select a cluster and a namespace.
 #[derive(Clone, Debug)]
 pub(super) struct Kubectl {
     flags: Vec<String>,
@@ -26,18 +27,18 @@ impl Kubectl {
         Self { flags: flags.collect() }
     }
 
-    /// The same for another namespace.
+    /// Returns a copy that uses another namespace.
     pub(super) fn in_namespace(&self, namespace: &str) -> Self {
         let others = self.flags.iter().filter(|flag| !flag.starts_with("--namespace="));
         let namespace = format!("--namespace={namespace}");
         Self { flags: others.cloned().chain([namespace]).collect() }
     }
 
-    /// What `kubectl get ARGUMENTS -o json` lists.
+    /// Returns the objects that `kubectl get ARGUMENTS -o json` lists.
     pub(super) fn get(&self, arguments: &[&str]) -> Result<Vec<Value>, Failure> {
         let stdout = self.run(&[&["get", "-o", "json"], arguments].concat())?;
         if stdout.is_empty() {
-            // With --ignore-not-found.
+            // With --ignore-not-found, a missing object produces no output.
             return Ok(Vec::new());
         }
         let mut list: Value = serde_json::from_slice(&stdout)
@@ -48,12 +49,13 @@ impl Kubectl {
         })
     }
 
-    /// What `kubectl ARGUMENTS` says.
+    /// Runs `kubectl ARGUMENTS` and returns its standard output.
     pub(super) fn run(&self, arguments: &[&str]) -> Result<Vec<u8>, Failure> {
         self.run_with_input(arguments, "")
     }
 
-    /// Deletes this very object of the core group, and none that came in its place.
+    /// Deletes an object of the core group by its UID, so that a replacement with the same name is
+    /// not deleted.
     pub(super) fn delete(&self, plural: &str, object: &Value) -> Result<(), Failure> {
         let meta = &object["metadata"];
         let namespace = meta["namespace"].as_str().unwrap_or("default");
@@ -64,11 +66,11 @@ impl Kubectl {
         self.run_with_input(&["delete", "--raw", &path, "-f", "-"], &options.to_string()).map(drop)
     }
 
-    /// What `kubectl ARGUMENTS` says when it has read `input`.
+    /// Runs `kubectl ARGUMENTS` with `input` on standard input, and returns its standard output.
     fn run_with_input(&self, arguments: &[&str], input: &str) -> Result<Vec<u8>, Failure> {
         let mut child = self.spawn_with_stdin(arguments, Stdio::piped())?;
         if let Some(mut stdin) = child.stdin.take() {
-            // Who ends before it has read all says why.
+            // If kubectl exits before it has read everything, its stderr explains why.
             let _ = stdin.write_all(input.as_bytes());
         }
         let output = child.wait_with_output().map_err(|error| spawn_failure(&error))?;
@@ -84,7 +86,7 @@ impl Kubectl {
         Err(Failure::new(stderr).hint(hint))
     }
 
-    /// Starts `kubectl ARGUMENTS`, which is killed with us.
+    /// Spawns `kubectl ARGUMENTS` with its output piped.
     pub(super) fn spawn(&self, arguments: &[&str]) -> Result<Child, Failure> {
         self.spawn_with_stdin(arguments, Stdio::null())
     }
@@ -99,7 +101,7 @@ impl Kubectl {
         command.spawn().map_err(|error| spawn_failure(&error))
     }
 
-    /// The Cluster of that name, or the only one there is.
+    /// Returns the named Cluster or, without a name, the only one in the namespace.
     pub(super) fn cluster(&self, name: Option<&str>) -> Result<Value, Failure> {
         if let Some(name) = name {
             let items = self.get(&["clusters.klamm.io", name])?;
@@ -119,8 +121,8 @@ impl Kubectl {
         }
     }
 
-    /// The resources of a kind that name a Cluster: in its namespace, and in others if it allows that. Beside them why those
-    /// of other namespaces are missing, if they are.
+    /// Lists the resources of a kind that refer to a Cluster, including those in other namespaces
+    /// if the Cluster allows them. Also returns the error if other namespaces could not be listed.
     pub(super) fn resources_of(
         &self,
         cluster: &Value,
@@ -145,19 +147,19 @@ impl Kubectl {
     }
 }
 
-/// Whether a Topic or a ConsumerGroup is of this Cluster.
+/// Whether the resource's `clusterRef` refers to `cluster`.
 fn refers_to(resource: &Value, cluster: &Value) -> bool {
     let (cluster_ref, metadata) = (&resource["spec"]["clusterRef"], &cluster["metadata"]);
     let namespace = cluster_ref.get("namespace").unwrap_or(&resource["metadata"]["namespace"]);
     cluster_ref["name"] == metadata["name"] && *namespace == metadata["namespace"]
 }
 
-/// The name in an object's metadata.
+/// Returns an object's `metadata.name`.
 pub(super) fn name_of(object: &Value) -> String {
     text(&object["metadata"]["name"]).to_owned()
 }
 
-/// A text; empty if it is none.
+/// Returns a JSON string, or an empty string for any other value.
 pub(super) fn text(value: &Value) -> &str {
     value.as_str().unwrap_or_default()
 }

@@ -1,4 +1,4 @@
-//! `kubectl klamm status`: a Cluster and what belongs to it, on one screen.
+//! `kubectl klamm status`: shows a Cluster with its brokers and resources.
 
 use serde_json::Value;
 
@@ -6,7 +6,7 @@ use super::runner::{Kubectl, name_of, text};
 use crate::failure::Failure;
 use crate::output::{self, Table};
 
-/// Shows it.
+/// Prints the status.
 pub(super) fn show(kubectl: &Kubectl, cluster: &Value) -> Result<(), Failure> {
     let name = name_of(cluster);
     let status = &cluster["status"];
@@ -61,7 +61,8 @@ pub(super) fn show(kubectl: &Kubectl, cluster: &Value) -> Result<(), Failure> {
     Ok(())
 }
 
-/// The reason and the message of `Ready`.
+/// Returns the reason and message of the `Ready` condition. For a ready Topic that lost records,
+/// the message reports that loss.
 fn ready_columns(resource: &Value) -> (String, String) {
     let conditions = resource["status"]["conditions"].as_array();
     let get = |type_: &str| conditions.into_iter().flatten().find(|it| it["type"] == type_);

@@ -1,4 +1,4 @@
-//! Keeps the commands that the plugin shares with `klamm` on the selected Cluster.
+//! Restricts the commands that the plugin shares with `klamm` to the selected Cluster.
 
 use clap::parser::ValueSource;
 use clap::{ArgMatches, Args, Command};
@@ -54,7 +54,8 @@ pub(super) fn check_bootstrap(matches: &ArgMatches, cluster: &Value) -> Result<(
 /// Refuses TLS, SASL and profile flags, which could lead to a different cluster.
 pub(super) fn reject_security_flags(matches: &ArgMatches) -> Result<(), Failure> {
     let flags = SecurityArgs::augment_args(Command::new(""));
-    // A parent's matches also list the global arguments of its subcommand, but cannot be asked about them.
+    // A parent's matches also list the global arguments of its subcommand, but querying those is an
+    // error.
     let mut given = matches
         .ids()
         .filter(|id| matches.try_contains_id(id.as_str()).is_ok())

@@ -1,4 +1,4 @@
-//! Waits until what was asked for is done, by the operator or by brokers.
+//! Waits for the operator or the brokers to finish a requested operation.
 
 #![expect(
     clippy::disallowed_methods,
@@ -11,11 +11,12 @@ use crate::failure::Failure;
 use crate::options::Wait;
 use crate::output;
 
-/// Between two looks at what is left.
+/// The interval between progress checks.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 impl Wait {
-    /// Looks now and then how many of `count` are left, until none is.
+    /// Polls `remaining`, the number of the `count` items that are unfinished, until it is zero or
+    /// the wait times out.
     pub(super) fn until_zero(
         &self,
         count: u64,

@@ -65,7 +65,7 @@ pub(crate) struct SecurityArgs {
 }
 
 impl SecurityArgs {
-    /// Whether a profile or a properties file is given. An empty profile name means that none is wanted.
+    /// Whether a profile or a properties file is given. An empty profile name selects no profile.
     pub(crate) fn has_profile_or_file(&self) -> bool {
         self.profile.is_some() || self.command_config.is_some()
     }
@@ -84,7 +84,8 @@ impl SecurityArgs {
         };
         let (tls, sasl) = (self.apply_tls(&mut properties)?, self.apply_sasl(&mut properties)?);
         let protocol = properties.get(PROTOCOL).map_or("PLAINTEXT", |it| it.trim());
-        // Flags add to the file's protocol. An unknown one stays, to be reported.
+        // Flags add to the file's protocol. An unknown protocol is kept, so that it is reported
+        // later.
         let protocol = match (protocol.to_ascii_uppercase().as_str(), tls, sasl) {
             ("PLAINTEXT", true, false) => "SSL",
             ("PLAINTEXT", false, true) => "SASL_PLAINTEXT",

@@ -1,6 +1,8 @@
-//! What `klamm cluster kill|stop|start` asks of a running `klamm up`: over a socket in its data directory
-//! that only its own user may use, and that is there as long as brokers run. It plays failover for who
-//! wants to see it; a cluster of machines has no such thing.
+//! The control socket through which `klamm cluster kill`, `stop` and `start` reach a running
+//! `klamm up`.
+//!
+//! The socket is in the data directory, exists while brokers run, and is accessible only to its
+//! owner. It is for trying out failover locally; other deployments have no equivalent.
 
 use std::cell::OnceCell;
 use std::io;
@@ -16,24 +18,24 @@ use world::World;
 use super::platform::LocalPlatform;
 use crate::failure::Failure;
 
-/// The socket's name in the data directory.
+/// The socket's file name in the data directory.
 pub(crate) const SOCKET_NAME: &str = "control.sock";
-/// Only for its user.
+/// Only the owner may use the socket.
 const SOCKET_MODE: u32 = 0o600;
-/// How often it is looked whether brokers run yet.
+/// How often to check whether the socket has been opened.
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
-/// The longest question; an answer is shorter.
+/// The maximum length of a request or response.
 const MAX_LINE_BYTES: u64 = 4096;
 
-/// What is done to a broker.
+/// An operation on a broker.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub(crate) enum Action {
-    /// Ended without a word, as by a crash.
+    /// Stop abruptly, as in a crash.
     Kill,
-    /// Stopped in order.
+    /// Stop gracefully.
     Stop,
-    /// Started again.
+    /// Start again after a kill or stop.
     Start,
 }
 
@@ -45,11 +47,11 @@ struct Request {
 
 #[derive(Serialize, Deserialize)]
 struct Response {
-    /// Why it was not done.
+    /// The error, if the action failed.
     error: Option<String>,
 }
 
-/// Asks the `klamm up` of the data directory `dir`.
+/// Sends a request to the `klamm up` that uses the data directory `dir`.
 pub(crate) async fn send(dir: &Path, action: Action, broker: i32) -> Result<(), Failure> {
     let path = socket_path(dir).map_err(Failure::new)?;
     let unreachable = |error: io::Error| {
@@ -76,14 +78,15 @@ fn socket_path(dir: &Path) -> io::Result<PathBuf> {
     }
 }
 
-/// The socket, which goes with this.
+/// A listening socket whose file is removed on drop.
 struct Socket {
     listener: UnixListener,
     path: PathBuf,
 }
 
 impl Socket {
-    /// Opens the socket of the data directory `dir`, whose lock is ours: one that is there is left over.
+    /// Binds the socket in `dir`. This process holds the directory's lock, so an existing socket
+    /// file is stale.
     fn open(dir: &Path) -> io::Result<Self> {
         let path = socket_path(dir)?;
         match std::os::unix::net::UnixStream::connect(&path) {
@@ -97,7 +100,8 @@ impl Socket {
         Ok(socket)
     }
 
-    /// The next who may ask. Whoever connected before the mode was set is looked at as well.
+    /// Accepts the next connection from the socket's owner. The user id is checked because a peer
+    /// may have connected before the mode was set.
     async fn accept(&self) -> io::Result<UnixStream> {
         let metadata = std::fs::metadata(&self.path)?;
         loop {
@@ -111,7 +115,7 @@ impl Socket {
 
 impl Drop for Socket {
     fn drop(&mut self) {
-        // It may have been removed by hand.
+        // The file may have been removed manually.
         let _ = remove(&self.path);
     }
 }
@@ -121,15 +125,15 @@ fn remove(path: &Path) -> io::Result<()> {
     std::fs::remove_file(path)
 }
 
-/// Who hears what `klamm cluster kill`, `stop` and `start` ask for.
+/// The server for `klamm cluster kill`, `stop` and `start`.
 #[derive(Default)]
 pub(super) struct ControlServer {
-    /// Nothing until brokers run; then nothing in it if it cannot be opened.
+    /// Unset until brokers are running; `None` if the socket could not be opened.
     socket: OnceCell<Option<Socket>>,
 }
 
 impl ControlServer {
-    /// Lets others ask, once brokers run.
+    /// Opens the socket, once brokers are running.
     pub(super) fn open(&self, platform: &LocalPlatform) {
         if self.socket.get().is_none()
             && let Some(dir) = platform.dir()
@@ -141,14 +145,14 @@ impl ControlServer {
         }
     }
 
-    /// Answers, for ever.
+    /// Serves requests forever.
     pub(super) async fn serve(&self, platform: &LocalPlatform, world: &World) {
         loop {
             let Some(Some(socket)) = self.socket.get() else {
                 world.clock.sleep(POLL_INTERVAL).await;
                 continue;
             };
-            // One after the other: a person asks.
+            // Requests are rare, so they are handled one at a time.
             let result = match socket.accept().await {
                 Ok(stream) => handle_request(platform, stream).await,
                 Err(error) => Err(error),

@@ -1,4 +1,5 @@
-//! What `klamm delete` asks of a running `klamm up`: a file in the data directory, taken when seen.
+//! Deletion requests from `klamm delete` to a running `klamm up`, passed as a file in the data
+//! directory.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -20,7 +21,7 @@ fn path(dir: &Path) -> PathBuf {
     dir.join("delete.json")
 }
 
-/// Asks for `keys` to be deleted.
+/// Requests the deletion of `keys`.
 pub(crate) fn request(disk: &dyn Disk, dir: &Path, keys: &[Key]) -> Result<(), Failure> {
     let requests = |key: &Key| DeletionRequest {
         kind: key.kind.to_string(),
@@ -33,12 +34,12 @@ pub(crate) fn request(disk: &dyn Disk, dir: &Path, keys: &[Key]) -> Result<(), F
         .map_err(|error| Failure::new(format!("cannot write {}: {error}", path(dir).display())))
 }
 
-/// Whether something was asked for and not taken yet.
+/// Whether a request has been written but not taken yet.
 pub(crate) fn is_pending(disk: &dyn Disk, dir: &Path) -> bool {
     disk.exists(&path(dir))
 }
 
-/// Takes what was asked for. What cannot be read is dropped.
+/// Removes the request file and returns its keys. Entries that cannot be parsed are dropped.
 pub(super) fn take(disk: &dyn Disk, dir: &Path) -> Vec<Key> {
     let bytes = match disk.read(&path(dir)) {
         Ok(bytes) => bytes,

@@ -1,7 +1,8 @@
-//! The YAML files: read, watched by their content, never trusted to be whole.
+//! Reads the manifest files and watches them for changes.
 //!
-//! Content is compared, not times: an editor that writes in two steps is seen twice, and both times the
-//! file stands as it is. A file that cannot be read or does not parse keeps what it declared before.
+//! Files are compared by content, not by modification time, so an editor that saves in two steps
+//! causes two updates. A file may be incomplete when it is read, so one that cannot be read or
+//! parsed keeps its previous declarations.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
@@ -52,7 +53,7 @@ impl Files {
     /// Reads the files for the first time.
     ///
     /// # Errors
-    /// When one cannot be read or is not valid.
+    /// Fails if a file cannot be read or is invalid.
     pub(crate) fn open(paths: &[PathBuf]) -> Result<Self, Failure> {
         let mut files = Self { paths: paths.to_vec(), watched: Vec::new() };
         files.poll();
@@ -64,7 +65,7 @@ impl Files {
             .or_hint("-f takes a YAML or JSON file, a directory of them, or - for standard input"))
     }
 
-    /// Looks at the files again; whether any changed.
+    /// Reads the files again. Returns whether any has changed.
     pub(super) fn poll(&mut self) -> bool {
         let mut previous: BTreeMap<PathBuf, WatchedFile> =
             self.watched.drain(..).map(|it| (it.path.clone(), it)).collect();
@@ -81,7 +82,8 @@ impl Files {
         is_changed || !previous.is_empty()
     }
 
-    /// All that is declared. As with `kubectl apply`, the last declaration of a resource wins.
+    /// Returns all declared resources. As with `kubectl apply`, the last declaration of a resource
+    /// wins.
     pub(crate) fn declared(&self) -> BTreeMap<Key, Resource> {
         let resources = self.watched.iter().flat_map(|watched| &watched.declared);
         resources.map(|resource| (resource.key(), resource.clone())).collect()
@@ -103,7 +105,7 @@ impl Files {
         warnings
     }
 
-    /// What is wrong with the files now.
+    /// Returns the current errors of all files.
     pub(super) fn problems(&self) -> Vec<String> {
         self.watched.iter().flat_map(|watched| watched.problems.clone()).collect()
     }

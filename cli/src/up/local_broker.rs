@@ -1,4 +1,5 @@
-//! One broker of this process, with its tasks in a place of their own: it can be killed without the others.
+//! One broker inside this process. It has its own set of tasks, so that it can be killed
+//! independently of the others.
 
 use std::net::SocketAddr;
 
@@ -12,21 +13,21 @@ use world::tasks::spawn_local;
 
 use crate::session;
 
-/// A broker that may run, or be away for a while.
+/// A broker of `klamm up`, either running or stopped.
 pub(super) struct LocalBroker {
     settings: Settings,
     instance: Option<BrokerInstance>,
-    /// Why it ended, if it did so by itself.
+    /// The error with which the broker failed, if it did.
     failure: Option<String>,
 }
 
-/// A broker that runs.
+/// A running broker and its tasks.
 pub(super) struct BrokerInstance {
     running: RunningBroker,
     tasks: TaskGuard,
 }
 
-/// Ends the broker's tasks on this thread when it is dropped.
+/// Aborts the broker's tasks on this thread when it is dropped.
 struct TaskGuard(JoinHandle<()>);
 
 impl Drop for TaskGuard {
@@ -43,7 +44,7 @@ impl BrokerInstance {
         let tasks = TaskGuard(spawn_local(async move {
             let local_set = LocalSet::new();
             let broker_tasks = local_set.run_until(async move {
-                // If nobody waits any more, it is dropped with all that it has begun.
+                // If the caller has stopped waiting, the broker is dropped along with its tasks.
                 let _ = started_tx.send(session::start_broker(&world, settings).await);
                 std::future::pending::<()>().await;
             });
@@ -58,24 +59,24 @@ impl BrokerInstance {
         self.running.addresses().get(index).map(|(_, address)| *address)
     }
 
-    /// Bytes that its logs take.
+    /// Returns the total size of the broker's logs.
     pub(super) fn storage_bytes(&self) -> u64 {
         self.running.storage_bytes()
     }
 
-    /// Why it cannot go on, if it cannot.
+    /// Returns the broker's fatal error, if it has one.
     fn failed(&self) -> Option<String> {
         self.running.failed().now_or_never()
     }
 
-    /// Stops it cleanly.
+    /// Stops the broker gracefully.
     pub(super) async fn stop(self) -> std::io::Result<()> {
         let stopped = self.running.stop().await;
         self.tasks.abort().await;
         stopped
     }
 
-    /// Ends it as a crash would.
+    /// Stops the broker abruptly, as in a crash.
     pub(super) async fn kill(self) {
         self.running.kill().await;
         self.tasks.abort().await;
@@ -83,48 +84,48 @@ impl BrokerInstance {
 }
 
 impl TaskGuard {
-    /// Ends the tasks, and waits until they are gone.
+    /// Aborts the tasks and waits until they have been dropped.
     async fn abort(mut self) {
         self.0.abort();
-        // It was ended: it says so.
+        // The result is the expected cancellation error.
         let _ = (&mut self.0).await;
     }
 }
 
 impl LocalBroker {
-    /// The seat of a broker that was started with these settings.
+    /// Wraps a broker that was started with `settings`.
     pub(super) fn new(settings: Settings, instance: BrokerInstance) -> Self {
         Self { settings, instance: Some(instance), failure: None }
     }
 
-    /// The broker, if it runs.
+    /// Returns the running instance, if any.
     pub(super) fn instance(&self) -> Option<&BrokerInstance> {
         self.instance.as_ref()
     }
 
-    /// Takes the broker away, if it runs.
+    /// Removes and returns the running instance, if any.
     pub(super) fn take(&mut self) -> Option<BrokerInstance> {
         self.instance.take()
     }
 
-    /// Takes the broker away if it cannot go on.
+    /// Removes and returns the running instance if it has failed, and records its error.
     pub(super) fn take_failed(&mut self) -> Option<BrokerInstance> {
         self.failure = Some(self.instance.as_ref()?.failed()?);
         self.instance.take()
     }
 
-    /// Why the broker ended by itself, if it did.
+    /// Returns the error with which the broker failed, if it did.
     pub(super) fn failure(&self) -> Option<&str> {
         self.failure.as_deref()
     }
 
-    /// Seats the broker again.
+    /// Stores a restarted instance and clears the previous failure.
     pub(super) fn set_instance(&mut self, instance: BrokerInstance) {
         self.instance = Some(instance);
         self.failure = None;
     }
 
-    /// How the broker is started.
+    /// Returns the settings with which the broker is started.
     pub(super) fn settings(&self) -> &Settings {
         &self.settings
     }

@@ -1,14 +1,17 @@
-//! `klamm up`: a whole system on one machine, from the YAML that Kubernetes takes.
+//! `klamm up`: runs brokers and the reconciler on one machine, from the same YAML that Kubernetes
+//! accepts.
 //!
-//! ```text
-//! files.rs ─ declared ─▶ resources.rs ◀─ status ─ operator's planners ─▶ platform.rs ─▶ broker, client
-//!                            │                                               │
-//!                            │                    control.rs (klamm cluster kill) ─▶ seat.rs
-//!                     status_file.rs (klamm get)                    figures.rs ─▶ view.rs (a person)
-//! ```
+//! | Module | Purpose |
+//! | --- | --- |
+//! | `files` | watches the manifests |
+//! | `resources` | holds the declared resources and their status |
+//! | `platform` | implements the operator's `Platform`, and saves the status for `klamm get` |
+//! | `local_broker` | runs one broker inside this process |
+//! | `control` | serves `klamm cluster kill`, `stop` and `start` |
+//! | `stats`, `view` | sample the cluster and display it |
 //!
-//! It decides nothing about resources: the planners of `operator` do. What it must never do is lose data
-//! by accident: a document that vanishes changes nothing (`resources.rs`).
+//! All decisions about resources are made by the planners in `operator`. Data must never be lost by
+//! accident, so removing a document deletes nothing (`resources.rs`).
 
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
@@ -38,7 +41,7 @@ use settings::CommandLine;
 use stats::Stats;
 use view::View;
 
-/// How often files are looked at.
+/// How often the manifests are checked for changes.
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 /// Run a local cluster, optionally from YAML manifests.
@@ -74,12 +77,12 @@ pub(crate) struct UpArgs {
     pub(crate) set: Vec<String>,
 }
 
-/// Where the data of a cluster is kept, unless the command line says otherwise.
+/// Returns the default data directory of a cluster.
 pub(crate) fn default_data_dir(cluster: &str) -> PathBuf {
     Path::new(".klamm").join(cluster)
 }
 
-/// Runs until it is told to stop.
+/// Runs the cluster until a shutdown signal arrives.
 pub(crate) fn run(args: &UpArgs) -> Result<(), Failure> {
     let command_line = CommandLine::parse(args)
         .map_err(|(flag, error)| Failure::usage(format!("{flag}: {error}")))?;
@@ -132,12 +135,13 @@ async fn reconcile_loop(
             due = world.clock.tick() + pass.next;
         }
         platform.reap_failed().await?;
-        // A full disk is no reason to end: brokers still serve what they have, and there may be room again.
+        // A full disk is not fatal: brokers can still serve reads, and space may be freed.
         let save_error = platform.save().await.err();
         if let Some(admin) = platform.client() {
             stats.sample(&admin, world.clock.tick()).await;
         }
-        // Whoever reads where it listens may ask at once.
+        // Open the socket before printing the address, because a script may send a command as soon
+        // as it sees that.
         control.open(platform);
         let problems =
             files.problems().into_iter().chain(duplicates.clone()).chain(save_error).collect();

@@ -1,8 +1,10 @@
-//! The resources as the planners see them: what files declare, merged with what was there before.
+//! The resources that the planners reconcile: the files' declarations, merged with the previous
+//! state.
 //!
-//! Nothing here deletes. A Topic or ConsumerGroup that no file declares any more is *unmanaged*: it is
-//! shown, and no planner sees it. A Cluster that no file declares goes on as it was: its brokers hold
-//! data that clients use. A change that breaks a rule is shown, and the earlier spec stays.
+//! Editing a file never deletes anything. A resource that is no longer declared becomes
+//! *unmanaged*: it is displayed but not reconciled. An undeclared Cluster keeps running, because
+//! its brokers hold data that clients use. An invalid change is reported, and the previous spec
+//! stays in effect.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -13,20 +15,20 @@ use serde_json::json;
 
 use crate::status_file::from_value;
 
-/// All resources that we know.
+/// All resources known to `klamm up`.
 #[derive(Default)]
 pub(super) struct Resources {
-    /// What planners see.
+    /// The resources that the planners reconcile.
     managed: BTreeMap<Key, Resource>,
-    /// What no file declares: Topics and ConsumerGroups that planners do not see, with their last spec.
+    /// Resources that no file declares, with their last spec. They are not reconciled.
     unmanaged: BTreeMap<Key, Resource>,
-    /// Clusters that no file declares, and that go on all the same.
+    /// Clusters that no file declares but that keep running.
     undeclared_clusters: BTreeSet<Key>,
-    /// What `klamm delete` deleted: its document is ignored until it changes.
+    /// Resources deleted by `klamm delete`. Their documents are ignored until they change.
     deleted: BTreeMap<Key, Resource>,
-    /// Clusters that are to be deleted once nothing else is.
+    /// Clusters to delete once all other deletions have finished.
     clusters_to_delete: BTreeSet<Key>,
-    /// Why a declared change does not count.
+    /// The reason for each rejected change.
     rejected: BTreeMap<Key, String>,
     /// When the files were last read, RFC 3339.
     declared_at: String,
@@ -34,13 +36,13 @@ pub(super) struct Resources {
 }
 
 impl Resources {
-    /// What a status file remembers: nothing is managed before a file declares it.
+    /// Restores the resources from a status file. All are unmanaged until a file declares them.
     pub(super) fn from_status(resources: Vec<Resource>, deleted: Vec<Resource>) -> Self {
         let keyed = |list: Vec<Resource>| list.into_iter().map(|it| (it.key(), it)).collect();
         Self { unmanaged: keyed(resources), deleted: keyed(deleted), ..Self::default() }
     }
 
-    /// Takes over what files declare now.
+    /// Applies the current declarations of the files.
     pub(super) fn declare(&mut self, declared: BTreeMap<Key, Resource>, now: &str) {
         now.clone_into(&mut self.declared_at);
         self.rejected.clear();
@@ -77,7 +79,7 @@ impl Resources {
                 Err(errors) => {
                     let messages: Vec<_> = errors.iter().map(format_error).collect();
                     self.rejected.insert(key.clone(), messages.join("; "));
-                    // It is declared: the planners go on with the spec from before.
+                    // The resource is declared, so it is managed, with its previous spec.
                     if let Some(old) = self.unmanaged.remove(&key) {
                         self.managed.insert(key, old);
                     }
@@ -86,8 +88,8 @@ impl Resources {
         }
     }
 
-    /// Marks what is to be deleted; whether there was something to mark. A Cluster is marked once nothing else is being
-    /// deleted: its brokers do that.
+    /// Marks resources for deletion, and returns whether any was marked. A Cluster is marked only
+    /// once no other deletion is in progress, because those need its brokers.
     pub(super) fn delete_all(&mut self, keys: Vec<Key>, now: &str) -> bool {
         let (clusters, others): (Vec<Key>, Vec<Key>) =
             keys.into_iter().partition(|key| key.kind == Kind::Cluster);
@@ -101,7 +103,7 @@ impl Resources {
         marked > 0
     }
 
-    /// Marks a resource as being deleted; whether there is one to delete.
+    /// Marks a resource for deletion. Returns `false` if it is unknown or already marked.
     fn delete(&mut self, key: &Key, now: &str) -> bool {
         let resource = self.managed.get(key).or_else(|| self.unmanaged.get(key));
         let Some(resource) = resource.filter(|it| !is_being_deleted(it)) else { return false };
@@ -114,7 +116,7 @@ impl Resources {
         true
     }
 
-    /// Lets a deleted resource go.
+    /// Removes a resource whose deletion has finished.
     pub(super) fn release(&mut self, key: &Key) {
         self.is_changed = true;
         self.undeclared_clusters.remove(key);
@@ -123,21 +125,21 @@ impl Resources {
         }
     }
 
-    /// Keeps the status that `resource` carries.
+    /// Stores the status of `resource`.
     pub(super) fn write_status(&mut self, resource: &Resource) {
-        // A spec that changed meanwhile stays; its status comes with the next pass.
+        // Keep the stored spec, which may have changed. The next pass writes its status.
         if let Some(stored) = self.managed.get_mut(&resource.key()) {
             stored.copy_status(resource);
             self.is_changed = true;
         }
     }
 
-    /// What planners see.
+    /// Returns the resources that the planners reconcile.
     pub(super) fn managed(&self) -> Vec<Resource> {
         self.managed.values().cloned().collect()
     }
 
-    /// All, managed or not. A rejected change shows in the conditions.
+    /// Returns all resources, managed or not. A rejected change shows in the conditions.
     pub(super) fn all(&self) -> Vec<Resource> {
         let with_rejection = |(key, resource): (&Key, &Resource)| {
             let mut resource = resource.clone();
@@ -149,17 +151,17 @@ impl Resources {
         self.managed.iter().chain(&self.unmanaged).map(with_rejection).collect()
     }
 
-    /// What was deleted, and may still be declared.
+    /// Returns the deleted resources, which may still be declared.
     pub(super) fn deleted(&self) -> Vec<Resource> {
         self.deleted.values().cloned().collect()
     }
 
-    /// What no file declares.
+    /// Returns the keys of the resources that no file declares.
     pub(super) fn unmanaged(&self) -> Vec<Key> {
         self.unmanaged.keys().chain(&self.undeclared_clusters).cloned().collect()
     }
 
-    /// Why declared changes do not count.
+    /// Returns a message for each rejected change.
     pub(super) fn rejected(&self) -> Vec<String> {
         self.rejected.iter().map(|(key, reason)| format!("{key}: {reason}")).collect()
     }
@@ -169,7 +171,7 @@ impl Resources {
         std::mem::take(&mut self.is_changed)
     }
 
-    /// What changed was not kept, and counts as changed again.
+    /// Marks the resources as changed again, after a failed save.
     pub(super) fn set_changed(&mut self) {
         self.is_changed = true;
     }
@@ -203,7 +205,8 @@ fn format_error(error: &FieldError) -> String {
     }
 }
 
-/// `new` with the status and the generation of `old`, as an API server would keep them.
+/// Validates the update and returns `new` with the status and generation carried over from `old`,
+/// as an API server would.
 fn merge(old: Option<&Resource>, mut new: Resource) -> Result<Resource, Vec<FieldError>> {
     let Some(old) = old else {
         new.meta_mut().generation = Some(1);

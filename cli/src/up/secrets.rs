@@ -10,7 +10,8 @@ use crds::{Kind, User};
 use operator::security::Secret;
 use world::Disk;
 
-/// The whole of a generated Secret. It is replaced atomically, after the files that are copied from it.
+/// The file that holds a whole generated Secret. It is replaced atomically, after the per-key
+/// files.
 const RECORD_FILE: &str = ".secret.json";
 const PRIVATE_MODE: u32 = 0o700;
 

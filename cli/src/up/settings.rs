@@ -1,5 +1,5 @@
-//! What `klamm up` tells its brokers: what suits a laptop, below everything that anyone says, and what makes
-//! them one cluster, above it.
+//! Builds the broker settings for `klamm up`: development defaults with the lowest precedence, and
+//! the settings that form the cluster with the highest.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -10,36 +10,37 @@ use crds::Cluster;
 use super::UpArgs;
 use crate::status_file::BROKERS_DIR;
 
-/// Whoever starts a consumer at their desk waits for no second one.
+/// Defaults for one or two brokers. In development, a group's first consumer should not wait for
+/// others.
 const UNREPLICATED_DEFAULTS: &str = "group.initial.rebalance.delay.ms=0";
-/// With enough brokers, a topic that says nothing survives the loss of one.
+/// Defaults for larger clusters, with which a topic survives the loss of one broker.
 const REPLICATED_DEFAULTS: &str =
     "group.initial.rebalance.delay.ms=0\ndefault.replication.factor=3\nmin.insync.replicas=2";
-/// So many are enough, as on Kubernetes.
+/// The number of brokers from which topics are replicated by default, as on Kubernetes.
 const MIN_BROKERS_FOR_REPLICATION: i32 = 3;
 /// A secured Cluster has one block of this many ports per listener: the first client listener, the internal one, then the rest.
 const PORT_BLOCK: i32 = 5;
 
-/// The brokers of a Cluster, as they should run here.
+/// The desired configuration of a Cluster's brokers on this machine.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct DesiredBrokers {
-    /// How many.
+    /// The number of brokers.
     pub(super) count: i32,
-    /// How much each may store, in bytes.
+    /// The storage limit of each broker, in bytes.
     pub(super) storage_bytes: i64,
-    /// Their settings, by Kafka's names.
+    /// The broker settings, by their Kafka names.
     pub(super) config: BTreeMap<String, String>,
-    /// The id of the cluster that they go on with, if there is one.
+    /// The id of the cluster to restore from a bucket, if any.
     pub(super) restored_cluster_id: Option<String>,
     /// The names of the client listeners if the Cluster uses security; otherwise empty.
     pub(super) secured_listeners: Vec<String>,
 }
 
 impl DesiredBrokers {
-    /// So many of `cluster`.
+    /// Returns the configuration for `count` brokers of `cluster`.
     pub(super) fn from_cluster(cluster: &Cluster, count: i32) -> Self {
         let spec = &cluster.spec;
-        // The planner asks for no brokers whose storage is no amount.
+        // The planner starts no brokers if their storage size is invalid.
         let storage_bytes = {
             let pools = spec.node_pools.iter().map(|it| spec.storage_of(Some(&it.name)).0);
             pools
@@ -59,7 +60,7 @@ impl DesiredBrokers {
     }
 }
 
-/// How the brokers of this machine are told apart.
+/// The addresses and setting overrides from the command line.
 #[derive(Clone, Debug)]
 pub(super) struct CommandLine {
     listen: (String, u16),
@@ -70,13 +71,13 @@ pub(super) struct CommandLine {
 }
 
 impl CommandLine {
-    /// Reads the addresses, of which the further brokers' follow.
+    /// Parses the first broker's addresses. The other brokers use the following ports.
     ///
     /// # Errors
-    /// When one is no address, by flag.
+    /// Returns the flag and the error for an invalid address.
     pub(super) fn parse(args: &UpArgs) -> Result<Self, (&'static str, client::Error)> {
         let split = |flag, address: &str| {
-            // Port 0 lets the system choose one.
+            // Port 0 lets the system choose a port.
             match address.strip_suffix(":0") {
                 Some(host) => Ok((host.to_owned(), 0)),
                 None => client::cluster::split_address(address)
@@ -86,7 +87,7 @@ impl CommandLine {
         };
         let mut listen = split("--listen", &args.listen)?;
         if listen.0 == "localhost" {
-            // Brokers bind addresses, people write names.
+            // Brokers bind to IP addresses, not to host names.
             listen.0 = "127.0.0.1".to_owned();
         }
         let http = (args.http != "off").then(|| split("--http", &args.http)).transpose()?;
@@ -96,7 +97,8 @@ impl CommandLine {
         Ok(Self { listen, http, registry, advertise, set: args.set.clone() })
     }
 
-    /// Whether several brokers can be told apart: their ports follow the first one's.
+    /// Whether the client port is fixed. Multiple brokers need that, because they use consecutive
+    /// ports.
     pub(super) fn has_fixed_port(&self) -> bool {
         self.listen.1 != 0
     }
@@ -160,7 +162,7 @@ impl CommandLine {
         settings
     }
 
-    /// How the brokers reach each other, on this machine.
+    /// Returns the value of `controller.quorum.voters`.
     fn voters(&self, desired: &DesiredBrokers) -> String {
         let (host, port) = &self.listen;
         let host = if host == "0.0.0.0" || host.is_empty() { "127.0.0.1" } else { host };
@@ -172,19 +174,19 @@ impl CommandLine {
     }
 }
 
-/// The port of broker `id`; the first one's is `port`.
+/// Returns the port of broker `id`, given the first broker's `port`.
 fn broker_port(port: u16, id: i32) -> u16 {
     let offset = u16::try_from(id - 1).unwrap_or(0);
     if port == 0 { 0 } else { port.saturating_add(offset) }
 }
 
-/// Where broker `id` keeps its data.
+/// Returns the data directory of broker `id`.
 pub(super) fn broker_dir(dir: &Path, id: i32) -> PathBuf {
     if id == 1 { dir.to_owned() } else { dir.join(BROKERS_DIR).join(id.to_string()) }
 }
 
-/// The settings of broker `id` in `dir` as the Cluster wants it. What suits a laptop gives way to the
-/// environment, that to the Cluster, and that to the command line.
+/// Returns the settings of broker `id` in `dir`. Precedence, from lowest to highest: development
+/// defaults, the environment, the Cluster, the command line.
 pub(super) fn broker_settings(
     dir: &Path,
     id: i32,

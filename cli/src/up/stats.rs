@@ -1,4 +1,4 @@
-//! Figures for the live view: sizes, rates, groups. Sampled now and then, kept for one view.
+//! Periodically sampled statistics for the live view: topic sizes, rates and group lag.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -7,24 +7,24 @@ use client::Admin;
 use diagnostics::facts::rows::{self, GroupRow, TopicRow};
 use diagnostics::facts::{self, Facts};
 
-/// How often figures are taken; longer with many partitions.
+/// The base interval between samples. Each partition adds a millisecond.
 const SAMPLE_INTERVAL: Duration = Duration::from_secs(1);
-/// Groups whose lag is shown; more would be more questions than a view is worth.
+/// The maximum number of groups whose lag is shown, which limits the requests per sample.
 const MAX_GROUPS: usize = 32;
 
-/// What was sampled last.
+/// The latest statistics.
 #[derive(Default)]
 pub(super) struct Stats {
     pub(super) topics: BTreeMap<String, TopicRow>,
     pub(super) groups: BTreeMap<String, GroupRow>,
-    /// What could not be sampled, and why.
+    /// The first error of the latest sample, if any.
     pub(super) failure: Option<String>,
     previous: Facts,
     due: Duration,
 }
 
 impl Stats {
-    /// Takes figures, if it is time.
+    /// Takes a sample, if one is due.
     pub(super) async fn sample(&mut self, admin: &Admin, now: Duration) {
         if now < self.due {
             return;

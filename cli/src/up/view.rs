@@ -1,5 +1,4 @@
-//! What a person sees of `klamm up`: on a terminal one screen that is drawn anew, elsewhere a line for
-//! each thing that happened.
+//! The output of `klamm up`: a live screen on a terminal, and otherwise one line per event.
 
 use std::io::{self, Write};
 use std::time::Duration;
@@ -15,14 +14,14 @@ use crate::output::{self, Table};
 use crate::screen::{Line, LineStyle, Screen};
 use crate::status_file;
 
-/// How often the screen is drawn.
+/// How often the screen is redrawn.
 const DRAW_INTERVAL: Duration = Duration::from_millis(500);
-/// Events on the screen.
+/// The number of recent events on the screen.
 const MAX_EVENTS_SHOWN: usize = 5;
 
-/// Shows what goes on.
+/// Displays the state of the local cluster.
 pub(super) struct View {
-    /// None where nobody looks.
+    /// `None` if the output is not a terminal.
     screen: Option<Screen>,
     started: Duration,
     due: Duration,
@@ -32,7 +31,7 @@ pub(super) struct View {
 }
 
 impl View {
-    /// A view of what began at `started`.
+    /// Creates the view for a run that began at `started`.
     pub(super) fn new(started: Duration) -> Self {
         Self {
             screen: Screen::is_terminal().then(Screen::default),
@@ -44,7 +43,7 @@ impl View {
         }
     }
 
-    /// Shows what is new.
+    /// Redraws the screen if that is due or, without a terminal, prints what has changed.
     pub(super) fn show(
         &mut self,
         snapshot: &Snapshot,
@@ -90,14 +89,14 @@ impl View {
 fn event_line(time_ms: i64, event: &Event) -> String {
     let sign = if event.is_warning { "!" } else { " " };
     let time = output::time(time_ms);
-    // Of 2026-11-21T09:00:00.123Z the part that changes while one looks.
+    // Keep only the time of day of 2026-11-21T09:00:00.123Z.
     let time = time.get(11..19).unwrap_or(&time);
     let message = event.message.lines().next().unwrap_or_default();
     let message = if message.is_empty() { String::new() } else { format!(": {message}") };
     format!("{time} {sign} {} {}{message}", event.regarding, event.reason)
 }
 
-/// The lines of the screen.
+/// Lays out the screen.
 fn lines(snapshot: &Snapshot, stats: &Stats, uptime: Duration) -> Vec<Line> {
     let size = output::bytes(i64::try_from(snapshot.storage_bytes).unwrap_or(i64::MAX));
     let bootstrap =
@@ -147,7 +146,7 @@ fn lines(snapshot: &Snapshot, stats: &Stats, uptime: Duration) -> Vec<Line> {
     lines
 }
 
-/// Declared topics first, then those that somebody else created.
+/// Builds the topic table: declared topics first, then those that clients created.
 fn topics(snapshot: &Snapshot, stats: &Stats) -> Table {
     let mut table =
         Table::new(&["TOPIC", "PARTITIONS", "SIZE", "RECORDS/S", "READY", "STATUS", ""]);
@@ -189,7 +188,7 @@ fn groups(snapshot: &Snapshot, stats: &Stats) -> Table {
     table
 }
 
-/// The condition `Ready`, or that no file declares it.
+/// Returns the status, reason and message of `Ready`, or marks the resource as unmanaged.
 fn ready_columns(snapshot: &Snapshot, resource: &Resource) -> (String, String, String) {
     if snapshot.unmanaged.contains(&resource.key()) {
         return (String::new(), "unmanaged".to_owned(), "not declared in any file".to_owned());

@@ -1,4 +1,4 @@
-//! `klamm broker`: what the machine is, as its settings say.
+//! Tests of `klamm broker`.
 
 use std::time::Duration;
 
@@ -26,8 +26,8 @@ fn boot_id_is_read_from_the_configured_file() {
     assert_eq!(stored.expect("it was noted"), "the-seventh");
 }
 
-/// As `kubectl klamm fence` has it: whoever looks at the disk meanwhile is alone with it. The file may say late that it
-/// is over.
+/// This is how `kubectl klamm fence` works: the broker leaves its disk untouched for maintenance,
+/// and may see the updated file late.
 #[test]
 fn fenced_broker_does_not_touch_its_disk_and_exits_once_unfenced() {
     let dir = tempfile::tempdir().expect("there is room for a folder");

@@ -1,4 +1,4 @@
-//! Three processes of `klamm broker`, as on three machines.
+//! A cluster of three separate `klamm broker` processes.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -8,7 +8,7 @@ use serde_json::Value;
 
 use crate::process::{Ports, Shell, binary, eventually, klamm};
 
-/// Three processes of `klamm broker`, as on three machines.
+/// Three `klamm broker` processes, each with its own port and data directory.
 pub(crate) struct BrokerProcesses {
     pub(crate) dir: tempfile::TempDir,
     ports: Ports,
@@ -32,19 +32,19 @@ impl BrokerProcesses {
         });
     }
 
-    /// Ends a broker as a crash does.
+    /// Kills a broker, as in a crash.
     pub(crate) fn kill(&mut self, id: u16) {
         let mut child = self.children.remove(&id).expect("it runs");
         child.kill().expect("it is our child");
         child.wait().expect("it is our child");
     }
 
-    /// Where a broker keeps its data.
+    /// Returns a broker's data directory.
     pub(crate) fn data_dir(&self, id: u16) -> PathBuf {
         self.dir.path().join(format!("data-{id}"))
     }
 
-    /// Takes the disk of a broker away that does not run.
+    /// Deletes the data directory of a stopped broker.
     pub(crate) fn wipe(&self, id: u16) {
         std::fs::remove_dir_all(self.data_dir(id)).expect("it was there");
     }
@@ -82,7 +82,7 @@ impl Shell for BrokerProcesses {
 impl Drop for BrokerProcesses {
     fn drop(&mut self) {
         for child in self.children.values_mut() {
-            // It may have ended already.
+            // The process may have already exited.
             let _ = child.kill();
             let _ = child.wait();
         }

@@ -1,4 +1,4 @@
-//! Three brokers on one machine: taken out of service, killed and brought back while a producer runs.
+//! Tests that drain, kill and restart three local brokers while a producer runs.
 
 use std::collections::BTreeSet;
 use std::io::Write;
@@ -17,7 +17,7 @@ use crate::process::{CommandOutput, Shell, Up, eventually, signal};
 const THREE_BROKERS: &str = "apiVersion: klamm.io/v1alpha1\nkind: Cluster\nmetadata: {name: demo}\n\
                      spec: {replicas: 3, storage: {size: 1Gi}}\n";
 
-/// A producer that is fed until it is told to end.
+/// A `klamm produce` process that is fed records until it is finished.
 pub(crate) struct BackgroundProducer {
     child: Child,
     feeder: JoinHandle<u32>,
@@ -43,7 +43,7 @@ impl BackgroundProducer {
         Self { child, feeder, should_stop }
     }
 
-    /// Ends it; gives how many were sent. None of them may have failed.
+    /// Stops the producer, asserts that no record failed, and returns the number sent.
     pub(crate) fn finish(self) -> usize {
         self.should_stop.store(true, Ordering::Relaxed);
         let sent = self.feeder.join().expect("it fed all");
@@ -57,7 +57,7 @@ pub(crate) fn json(shell: &impl Shell, line: &str) -> Value {
     serde_json::from_str(&shell.ok(line)).expect("it is JSON")
 }
 
-/// What one field of one broker says.
+/// Returns one field of a broker from `klamm cluster brokers -o json`.
 pub(crate) fn broker_field(shell: &impl Shell, id: i64, field: &str) -> Value {
     let output = shell.run("cluster brokers -o json").out;
     let brokers: Value = serde_json::from_str(&output).unwrap_or_default();
@@ -188,7 +188,7 @@ fn brokers_signalled_together_stop_one_at_a_time() {
     for child in cluster.children.values() {
         signal(child, "TERM");
     }
-    // Whoever has gone is started again; the others wait until it is in sync.
+    // Restart each broker once it exits. The others must wait until it is back in sync.
     let mut remaining: BTreeSet<u16> = (1..=3).collect();
     while !remaining.is_empty() {
         let exit_status = |cluster: &mut BrokerProcesses, id: u16| {

@@ -1,4 +1,4 @@
-//! Topics, groups and records on the command line.
+//! Tests of the topic, group, produce and consume commands.
 
 use std::io::{BufRead, BufReader, Read};
 
@@ -34,7 +34,7 @@ fn a_topic_is_copied_with_keys_headers_and_timestamps() {
     let up = Up::with(CLUSTER);
     up.ok("topic create a b");
     up.ok_with("produce a -k key -H n=v -T 5", "one\ntwo\n");
-    // As the help says.
+    // Run the pipeline that the help text suggests.
     let help = up.ok("produce --help").replace("klamm ", "");
     let line = help.split('`').find(|text| text.contains(" | ")).expect("it says how");
     let (from, to) = line.split_once(" | ").expect("it was looked for");

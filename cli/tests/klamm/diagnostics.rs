@@ -1,4 +1,4 @@
-//! What one sees of a cluster: `top`, `doctor`, `report`.
+//! Tests of `top`, `doctor` and `report`.
 
 use std::io::Read;
 use std::path::Path;
@@ -8,7 +8,7 @@ use serde_json::Value;
 use crate::cluster::{broker_field, json};
 use crate::process::{ONE_BROKER, Shell, Up, eventually};
 
-/// All that is in a report, one file behind the other.
+/// Returns a support bundle's uncompressed tar archive as text.
 fn decompress(path: &Path) -> String {
     #[expect(clippy::disallowed_methods, reason = "a test looks at what was written")]
     let bytes = std::fs::read(path).expect("the report was written");
@@ -18,7 +18,7 @@ fn decompress(path: &Path) -> String {
     text
 }
 
-/// What is found, by name.
+/// Returns the names of the findings in the JSON output of `doctor`.
 fn finding_names(findings: &str) -> Vec<String> {
     let findings: Value = serde_json::from_str(findings).expect("it is JSON");
     let findings = findings["findings"].as_array().expect("a list").iter();
@@ -38,7 +38,7 @@ fn top_shows_brokers_topics_and_group_lag() {
     assert_eq!((&topic["name"], &topic["lag"]), (&"orders".into(), &2.into()));
     assert_eq!((&group["lag"], &group["slowest"]["partition"]), (&2.into(), &0.into()));
     assert_eq!(group["recordsOutPerSecond"], 0.0, "it has read, and reads no more");
-    // Without a terminal all is written once, and that is the end.
+    // Without a terminal, `top` prints all views once and exits.
     let text = up.ok("top --every 100ms");
     let expected = ["1 of 1 brokers up", "BROKER", "TOPIC", "GROUP", "orders-0 (none)"];
     assert!(expected.iter().all(|part| text.contains(part)), "{text}");
@@ -84,7 +84,7 @@ fn doctor_reports_problems_with_working_remedies() {
     ] {
         assert!(findings.iter().any(|it| it == name), "{name}: {findings:?}");
     }
-    // The hint does what it says.
+    // Applying the remedy clears the finding.
     let text = up.run("doctor --watch 0s").out;
     assert!(text.contains("`klamm topic alter lax -c min.insync.replicas=2`"), "{text}");
     up.ok("topic alter lax -c min.insync.replicas=2");

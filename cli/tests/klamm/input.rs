@@ -1,4 +1,4 @@
-//! Input as people save, pipe and type it.
+//! Tests of input from files, pipes and terminals.
 
 use crate::process::{Background, ONE_BROKER, Shell, Up, klamm, write};
 

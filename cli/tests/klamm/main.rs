@@ -1,4 +1,4 @@
-//! The program as a person uses it: real processes, real sockets, files that are edited.
+//! End-to-end tests of the `klamm` binary, with real processes, sockets and files.
 
 mod broker;
 mod broker_processes;

@@ -1,4 +1,5 @@
-//! The reference of all metrics: here is who knows brokers and operator.
+//! Checks the metrics reference. The test is here because this crate depends on both the broker and
+//! the operator.
 
 use std::path::Path;
 

@@ -1,4 +1,5 @@
-//! What operating a cluster takes beside its daily life: a lost quorum, the end of an upgrade, settings.
+//! Tests of occasional operations: quorum recovery, scaling, finalizing an upgrade and validating
+//! settings.
 
 use crate::broker_processes::BrokerProcesses;
 use crate::cluster::{BackgroundProducer, all_in_sync, count_records, create_orders, json};
@@ -21,7 +22,7 @@ fn cluster_recovers_from_one_broker_after_the_majority_lost_its_disks() {
     let output = cluster.run("cluster status").err;
     assert!(output.contains("(nodes 2, 3)") && output.contains("stop node 1"), "{output}");
     assert_eq!(cluster.run("cluster brokers").code, 1, "nothing is served");
-    // As the hint says.
+    // Follow the hint.
     let recover = format!("cluster recover --data-dir {}", cluster.data_dir(1).display());
     let in_use = cluster.run(&recover);
     assert!(in_use.code == 1 && in_use.err.contains("is in use by another klamm"), "{in_use:?}");
@@ -35,7 +36,7 @@ fn cluster_recovers_from_one_broker_after_the_majority_lost_its_disks() {
     let info = json(&cluster, &format!("{recover} --accept-data-loss -o json"));
     assert_eq!((&info["broker"], &info["recoveries"]), (&1.into(), &0.into()));
     assert_eq!(info["voters"], serde_json::json!([1, 2, 3]));
-    // The others still run, and join by themselves.
+    // The other brokers are still running and rejoin automatically.
     cluster.start_broker(1);
     cluster.wait_until_serving();
     eventually("all replicas are copied again", || all_in_sync(&cluster));
@@ -48,13 +49,13 @@ fn cluster_recovers_from_one_broker_after_the_majority_lost_its_disks() {
     });
     let more = more.finish();
     assert_eq!(count_records(&cluster), sent + more);
-    // And another one can be missed.
+    // The recovered cluster tolerates the loss of a broker again.
     cluster.kill(1);
     eventually("another one leads", || json(&cluster, "cluster status -o json")["brokersUp"] == 2);
     assert_eq!(count_records(&cluster), sent + more);
 }
 
-/// As a person edits the file.
+/// Edits the replica count in the manifest.
 fn set_replicas(up: &Up, replicas: u8) {
     crate::process::write(
         &up.file(),
@@ -62,7 +63,7 @@ fn set_replicas(up: &Up, replicas: u8) {
     );
 }
 
-/// Whether so many brokers are up and all of them vote, and nobody else does.
+/// Whether the cluster has exactly `count` brokers, all of them up and voters.
 fn has_voters(up: &Up, count: usize) -> bool {
     let brokers = up.run("cluster brokers -o json").out;
     let brokers: serde_json::Value = serde_json::from_str(&brokers).unwrap_or_default();
@@ -91,7 +92,7 @@ fn local_cluster_scales_up_and_down_under_load() {
         doctor.contains("drain-blocked") && !doctor.contains("replication-factor-one"),
         "{doctor}"
     );
-    // Thought better of it.
+    // Cancel the scale-down.
     set_replicas(&up, 3);
     let drains = || json(&up, "cluster brokers -o json");
     eventually("nobody is drained", || {

@@ -23,7 +23,7 @@ fn a_consumer_continues_after_the_machine_was_suspended() {
     assert_eq!(consumer.wait_for("resumed").matches("before").count(), 1);
 }
 
-/// Cuts the last batch of each non-empty log of `topic`, and restarts the broker.
+/// Truncates the last batch of each non-empty log of `topic`, and restarts the broker.
 fn corrupt_logs(mut up: Up, topic: &str) -> Up {
     up.stop();
     let entries = |dir: &Path| dir.read_dir().expect("it is a directory").flatten();

@@ -1,4 +1,4 @@
-//! Starts `klamm`, and ends it with the test.
+//! Helpers that run `klamm` and stop it when the test ends.
 
 use std::cell::RefCell;
 use std::io::{BufRead, BufReader, Write};
@@ -8,14 +8,15 @@ use std::process::{Child, Command, Output, Stdio};
 use std::sync::mpsc::{Receiver, channel};
 use std::time::{Duration, Instant};
 
-/// How long a test waits for something that should happen within a second; the machine may be busy.
+/// The timeout for events that normally take under a second. It is generous because the machine may
+/// be busy.
 const TIMEOUT: Duration = Duration::from_secs(30);
 
 /// A Cluster with one broker.
 pub(crate) const ONE_BROKER: &str = "apiVersion: klamm.io/v1alpha1\nkind: Cluster\nmetadata: {name: demo}\n\
                               spec: {replicas: 1, storage: {size: 1Gi}}\n";
 
-/// A folder, and the `klamm up` that runs in it.
+/// A running `klamm up` and its temporary working directory.
 pub(crate) struct Up {
     pub(crate) dir: tempfile::TempDir,
     pub(crate) bootstrap: String,
@@ -25,7 +26,7 @@ pub(crate) struct Up {
     lines: Receiver<String>,
 }
 
-/// What a command said.
+/// The exit code and output of a command.
 #[derive(Debug)]
 pub(crate) struct CommandOutput {
     pub(crate) code: i32,
@@ -56,8 +57,8 @@ pub(crate) fn klamm(dir: &Path) -> Command {
     command
 }
 
-/// Ports in a row that were free a moment ago, outside of those that the system hands out. Another test
-/// takes others as long as the last one of their ten is held.
+/// Consecutive free ports below the ephemeral range. Holding the last port of a block of ten
+/// reserves the block against other tests.
 pub(crate) struct Ports {
     pub(crate) first: u16,
     _guard: TcpListener,
@@ -87,7 +88,7 @@ pub(crate) fn signal(child: &Child, name: &str) {
     assert!(status.expect("there is a kill").success());
 }
 
-/// Waits until something holds.
+/// Waits until `condition` is true. Panics on timeout.
 pub(crate) fn eventually(description: &str, condition: impl Fn() -> bool) {
     #[expect(clippy::disallowed_methods, reason = "a test waits for another process")]
     let deadline = Instant::now() + TIMEOUT;
@@ -99,7 +100,7 @@ pub(crate) fn eventually(description: &str, condition: impl Fn() -> bool) {
     }
 }
 
-/// Waits until a command ends by itself. What it writes meanwhile must fit into a pipe.
+/// Waits for a command to exit. Its output must fit in the pipe buffer.
 pub(crate) fn wait_for_exit(child: Child) -> CommandOutput {
     let child = RefCell::new(child);
     eventually("it ends", || child.borrow_mut().try_wait().expect("it is our child").is_some());
@@ -133,19 +134,19 @@ fn spawn(dir: &Path, listen: &str, arguments: &[&str]) -> (Child, Receiver<Strin
 }
 
 impl Up {
-    /// Starts `klamm up` on a file with this text, in a folder of its own.
+    /// Starts `klamm up` with this manifest in a new temporary directory.
     pub(crate) fn with(yaml: &str) -> Self {
         let dir = tempfile::tempdir().expect("there is room for a folder");
         write(&dir.path().join("orders.yaml"), yaml);
         Self::start(dir, "127.0.0.1:0", None, 0)
     }
 
-    /// As [`Up::with`], with ports for several brokers.
+    /// Like [`Up::with`], but reserves ports for several brokers.
     pub(crate) fn with_brokers(count: u16, yaml: &str) -> Self {
         Self::with_registry(count, yaml, 0)
     }
 
-    /// With this port for the schema registry.
+    /// Like [`Up::with_brokers`], with the schema registry on the port `registry`.
     pub(crate) fn with_registry(count: u16, yaml: &str, registry: u16) -> Self {
         let dir = tempfile::tempdir().expect("there is room for a folder");
         write(&dir.path().join("orders.yaml"), yaml);
@@ -168,7 +169,7 @@ impl Up {
         up
     }
 
-    /// Waits until a line with `text` is said.
+    /// Waits for an output line that contains `text`, and returns it.
     pub(crate) fn wait_for(&self, text: &str) -> String {
         loop {
             let line = self.lines.recv_timeout(TIMEOUT);
@@ -179,17 +180,17 @@ impl Up {
         }
     }
 
-    /// Sends it a signal.
+    /// Sends a signal to the process.
     pub(crate) fn signal(&self, name: &str) {
         signal(self.child.as_ref().expect("it runs"), name);
     }
 
-    /// The file that it watches.
+    /// Returns the path of the watched manifest.
     pub(crate) fn file(&self) -> PathBuf {
         self.dir.path().join("orders.yaml")
     }
 
-    /// Stops it as Ctrl-C does, and starts it again.
+    /// Stops the process with SIGINT and starts it again.
     pub(crate) fn restart(mut self) -> Self {
         if self.child.is_some() {
             self.stop();
@@ -199,7 +200,7 @@ impl Up {
         Self::start(dir, &listen, ports, 0)
     }
 
-    /// Stops it as Ctrl-C does; it must end by itself, and well.
+    /// Stops the process with SIGINT and asserts that it exits successfully.
     pub(crate) fn stop(&mut self) {
         let mut child = self.child.take().expect("it is stopped once");
         signal(&child, "INT");
@@ -208,12 +209,12 @@ impl Up {
     }
 }
 
-/// A cluster that `klamm` is used against.
+/// A cluster against which `klamm` commands can be run.
 pub(crate) trait Shell {
-    /// `klamm` with these words, and brokers to begin with.
+    /// Builds a `klamm` command with the arguments in `line` and this cluster's bootstrap servers.
     fn command(&self, line: &str) -> Command;
 
-    /// Begins a command; its standard input is the caller's to write.
+    /// Starts a command with its standard input and output piped.
     fn spawn(&self, line: &str) -> Child {
         let mut command = self.command(line);
         command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
@@ -229,18 +230,18 @@ pub(crate) trait Shell {
     fn run_with(&self, line: &str, input: &str) -> CommandOutput {
         let mut child = self.spawn(line);
         let mut stdin = child.stdin.take().expect("it is piped");
-        // A command that does not read its input may have ended.
+        // The command may have exited without reading its input.
         let _ = stdin.write_all(input.as_bytes());
         drop(stdin);
         child.wait_with_output().expect("it is our child").into()
     }
 
-    /// Runs a command that must succeed; gives back what it wrote.
+    /// Runs a command, asserts that it succeeds, and returns its standard output.
     fn ok(&self, line: &str) -> String {
         self.ok_with(line, "")
     }
 
-    /// As [`Shell::ok`], with this standard input.
+    /// Like [`Shell::ok`], with this standard input.
     fn ok_with(&self, line: &str, input: &str) -> String {
         let output = self.run_with(line, input);
         assert_eq!(output.code, 0, "klamm {line}: {output:?}");
@@ -259,7 +260,7 @@ impl Shell for Up {
 impl Drop for Up {
     fn drop(&mut self) {
         if let Some(mut child) = self.child.take() {
-            // It may have ended already.
+            // The process may have already exited.
             let _ = child.kill();
             let _ = child.wait();
         }
@@ -279,7 +280,7 @@ impl Background {
         let file = || log.as_file().try_clone().expect("a file descriptor");
         let mut child =
             command.stdin(Stdio::piped()).stdout(file()).stderr(file()).spawn().expect("it starts");
-        // A command that does not read its input may have ended.
+        // The command may have exited without reading its input.
         let _ = child.stdin.take().expect("it is piped").write_all(input.as_bytes());
         Self { child, log }
     }
@@ -297,7 +298,7 @@ impl Background {
 
 impl Drop for Background {
     fn drop(&mut self) {
-        // It may have ended already.
+        // The process may have already exited.
         let _ = self.child.kill();
         let _ = self.child.wait();
         #[expect(clippy::print_stderr, reason = "shown when the test fails")]

@@ -124,6 +124,6 @@ fn each_broker_has_its_own_loggers() {
     eventually("all brokers run", || {
         json(&up, "cluster brokers -o json").as_array().unwrap().len() == 3
     });
-    // Two of them are not the active controller, and must not forward the request.
+    // Two of the brokers are not the active controller, and must not forward the request.
     eventually("all accept it", || up.run("cluster log-level error").out.lines().count() == 3);
 }

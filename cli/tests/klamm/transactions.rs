@@ -1,4 +1,4 @@
-//! `klamm txn`, and what the other commands show of transactions.
+//! Tests of `klamm txn`, and of how other commands report transactions.
 
 use client::{Cluster, ClusterOptions, TopicPartition, TransactionOptions, TransactionalProducer};
 use wire::record::NewRecord;

@@ -1,4 +1,4 @@
-//! `klamm up`: files that are edited, broken, emptied; restarts; `get` and `delete`.
+//! Tests of `klamm up` with edited, invalid and empty manifests, restarts, `get` and `delete`.
 
 use std::time::Duration;
 

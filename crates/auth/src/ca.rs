@@ -33,9 +33,9 @@ impl std::fmt::Debug for Identity {
 /// When a certificate is valid, in milliseconds since the Unix epoch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Validity {
-    /// The start.
+    /// The start of the validity period.
     pub not_before_ms: i64,
-    /// The end.
+    /// The end of the validity period.
     pub not_after_ms: i64,
 }
 

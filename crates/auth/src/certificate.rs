@@ -10,14 +10,14 @@ use x509_cert::time::Time;
 use crate::source::normalize_pem;
 use crate::{Error, subject};
 
-/// The public facts of an X.509 certificate.
+/// The parsed fields of an X.509 certificate.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Certificate {
     /// The fingerprint, in lowercase hex.
     pub sha256: String,
     /// The subject's distinguished name as Java writes it (RFC 2253).
     pub subject: String,
-    /// The subject as earlier releases wrote it (ADR 0027).
+    /// The subject in the legacy format of earlier releases (ADR 0027).
     pub(crate) legacy_subject: String,
     /// The issuer's distinguished name.
     pub issuer: String,
@@ -28,7 +28,7 @@ pub struct Certificate {
 }
 
 impl Certificate {
-    /// All certificates in PEM text. There must be at least one.
+    /// Parses all certificates in PEM text. There must be at least one.
     pub fn parse_pem(pem: &[u8]) -> Result<Vec<Self>, Error> {
         chain(&String::from_utf8_lossy(pem))?.iter().map(|der| Self::parse(der)).collect()
     }
@@ -54,7 +54,7 @@ pub(crate) fn fingerprint(der: &[u8]) -> String {
     digest(&SHA256, der).as_ref().iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
-/// Compares names, not signatures.
+/// Whether the subject of `ca` is the issuer of `issued`. Signatures are not checked.
 pub(crate) fn has_issued(ca: &[u8], issued: &[u8]) -> bool {
     match (decode(ca), decode(issued)) {
         (Ok(ca), Ok(issued)) => ca.tbs_certificate().subject() == issued.tbs_certificate().issuer(),

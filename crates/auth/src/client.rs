@@ -13,7 +13,7 @@ use crate::sasl::{Mechanism, jaas};
 use crate::tls::{Tls, TlsOptions};
 use crate::{Endpoint, Error, Source};
 
-// The names of each property. Those that end in `.location` hold a path.
+// The alternative names of each property. Those that end in `.location` hold a path.
 type Names = &'static [&'static str];
 const PROTOCOL: Names = &["security.protocol"];
 const TRUST: Names =
@@ -25,7 +25,7 @@ const CHAIN: Names = &[
     "ssl.certificate.pem",
 ];
 const KEY: Names = &["ssl.keystore.key", "ssl.key.location", "ssl.key.pem"];
-/// The format is detected from the content.
+/// Accepted but ignored: the store's format is detected from its content.
 const STORE_TYPES: Names = &["ssl.keystore.type", "ssl.truststore.type"];
 const KEYSTORE_PASSWORD: Names = &["ssl.keystore.password"];
 const TRUSTSTORE_PASSWORD: Names = &["ssl.truststore.password"];
@@ -83,7 +83,7 @@ pub struct ClientSecurity {
 pub enum Login {
     /// PLAIN or SCRAM.
     Password {
-        /// `None` is PLAIN.
+        /// The SCRAM hash function, or `None` for PLAIN.
         scram: Option<Hash>,
         /// The user name.
         user: String,
@@ -97,7 +97,7 @@ pub enum Login {
 /// A file with a token, or a token endpoint with client credentials.
 pub struct TokenSource {
     endpoint: Endpoint,
-    /// The `Authorization` header and the form.
+    /// The `Authorization` header and the form body of the token request. `None` for a file.
     post: Option<(String, String)>,
 }
 
@@ -155,7 +155,7 @@ impl ClientSecurity {
 }
 
 impl Login {
-    /// The mechanism that it uses.
+    /// Returns the SASL mechanism for these credentials.
     pub fn mechanism(&self) -> Mechanism {
         match self {
             Self::Password { scram, .. } => scram.map_or(Mechanism::Plain, Mechanism::Scram),

@@ -5,7 +5,7 @@ use p12_keystore::Pkcs12Archive;
 
 use crate::Error;
 
-/// What a store is read for, and its password.
+/// Whether a store is read as a keystore or a truststore, and its password.
 #[derive(Clone, Copy)]
 pub(crate) enum Store<'a> {
     Keys(&'a str),

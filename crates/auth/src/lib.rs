@@ -31,7 +31,7 @@ impl Error {
         Self(message.to_string())
     }
 
-    /// The same error, prefixed with what it is about.
+    /// Prefixes the error with its subject, such as a file or a setting.
     #[must_use]
     pub fn context(self, subject: impl std::fmt::Display) -> Self {
         Self(format!("{subject}: {}", self.0))

@@ -5,7 +5,8 @@ use regex_lite::Regex;
 
 use crate::{Certificate, Error};
 
-/// The steps for applying all rules to one subject, which take a few milliseconds.
+/// The maximum number of matching steps for applying all rules to one subject. They take a few
+/// milliseconds.
 const STEPS_MAX: usize = 2_000_000;
 
 /// The name of an authenticated user.
@@ -23,7 +24,7 @@ impl From<&str> for UserName {
     }
 }
 
-/// Rules, of which the first that matches applies.
+/// An ordered list of mapping rules. The first that matches applies.
 pub struct PrincipalMapping(Vec<Rule>);
 
 struct Rule {
@@ -60,12 +61,12 @@ impl PrincipalMapping {
         Ok(Self(rules))
     }
 
-    /// The user name of a certificate's holder.
+    /// Returns the user name for a certificate.
     pub fn apply(&self, certificate: &Certificate) -> Result<UserName, Error> {
         self.map(&certificate.subject, &certificate.legacy_subject)
     }
 
-    /// The user name for a subject, given as Java writes it and in its legacy form.
+    /// Returns the user name for a subject, given in Java's format and in the legacy format.
     pub fn map(&self, subject: &str, legacy_subject: &str) -> Result<UserName, Error> {
         let no_name_error = |cause: &str| {
             Error::new(format!(
@@ -73,7 +74,8 @@ impl PrincipalMapping {
             ))
         };
         let steps = &mut { STEPS_MAX };
-        // A rule that cannot be decided must not be skipped, because a later one could give more rights.
+        // A rule that exceeds the step limit must not be skipped, because a later rule could grant
+        // more permissions.
         let user =
             self.0.iter().find_map(|rule| rule.apply(subject, legacy_subject, steps).transpose());
         let user = user.transpose().map_err(|error| no_name_error(&format!(": {error}")))?;
@@ -108,7 +110,8 @@ impl Rule {
         }))
     }
 
-    /// The replacement, in which Kafka takes a reference to a group that does not exist for text.
+    /// Returns the replacement with references to nonexistent groups escaped, because Kafka treats
+    /// them as literal text.
     fn escaped_replacement(&self) -> String {
         let (mut out, mut rest) = (String::new(), self.replacement.chars().peekable());
         let group_count = self.pattern.group_count();
@@ -123,7 +126,8 @@ impl Rule {
         out
     }
 
-    /// Earlier releases replaced only the whole subject, and dropped a reference to a group that does not exist.
+    /// Expands the replacement as earlier releases did: once for the whole subject, and dropping
+    /// references to nonexistent groups.
     fn legacy_name(&self, subject: &str, captures: &Captures) -> String {
         let (mut out, mut rest) = (String::new(), self.replacement.chars().peekable());
         while let Some(character) = rest.next() {
@@ -144,7 +148,7 @@ impl Rule {
 mod tests {
     use super::*;
 
-    /// The names of a subject in RFC 4514 syntax.
+    /// Returns the user name and any legacy name for a subject in RFC 4514 syntax.
     fn names(rules: &str, subject: &str) -> Vec<String> {
         let subject = subject.parse().unwrap();
         let forms = (crate::subject::format(&subject), crate::subject::format_legacy(&subject));
@@ -175,7 +179,7 @@ mod tests {
             (r"RULE:^CN=(\p{L}+)$/$1/", "CN=Zoë", &["Zoë"]),
             (r"RULE:^CN=(?!admin)(.*)$/$1/,DEFAULT", "CN=admin", &["CN=admin"]),
             (r"RULE:^CN=(?<user>.*)$/${user}/", "CN=a", &["a", "${user}"]),
-            // The second name is that of earlier releases.
+            // The second name is the legacy name.
             (r"RULE:^CN=(.*)$/$1$4/", "CN=a", &["a$4", "a"]),
             (r"RULE:.*/guest/", "CN=a", &["guestguest", "guest"]),
             (r"RULE:^CN=(.*)$/$1$/", "CN=a", &["a$"]),

@@ -11,7 +11,7 @@ use crate::keystore::{self, Store};
 /// The largest file or HTTP response that is read.
 pub(crate) const BYTES_MAX: usize = 4 << 20;
 
-/// Where security material comes from.
+/// The source of a certificate, key or token.
 #[derive(Clone)]
 pub enum Source {
     /// A setting's name, and the path that it holds.
@@ -45,7 +45,8 @@ impl Source {
         }
     }
 
-    /// Returns its content as text. PKCS #12 becomes PEM, and other binary formats are refused with a hint.
+    /// Returns the content as text. PKCS #12 is converted to PEM, and other binary formats are
+    /// rejected with a hint.
     pub(crate) fn decode(&self, bytes: &[u8], store: Store<'_>) -> Result<String, Error> {
         match self {
             Self::Inline(_, text) => Ok(text.clone()),
@@ -105,7 +106,7 @@ pub(crate) fn normalize_pem(text: &str) -> String {
         normalized += &format!("-----BEGIN {label}-----\n");
         match rest.split_once("-----END ") {
             Some((body, _)) => normalized.extend(body.split_whitespace()),
-            // The parser reports the missing end.
+            // The PEM parser reports the missing END line.
             None => break,
         }
         normalized += &format!("\n-----END {label}-----\n");

@@ -18,7 +18,7 @@ const KEYWORDS: [(&str, &str); 9] = [
     ("0.9.2342.19200300.100.1.25", "DC"),
 ];
 
-/// The RFC 2253 form.
+/// Formats a name as specified by RFC 2253.
 pub(crate) fn format(name: &Name) -> String {
     join(name, |attribute| {
         let oid = attribute.oid.to_string();
@@ -34,8 +34,9 @@ pub(crate) fn format(name: &Name) -> String {
     })
 }
 
-/// The RFC 4514 form of earlier releases, which has more keywords. An `=` in a value is escaped here too, so that a
-/// mapping rule cannot take it for the start of an attribute.
+/// Formats a name in the RFC 4514 form of earlier releases, which has more keywords. An `=` in a
+/// value is escaped here too, so that a mapping rule cannot mistake it for the start of an
+/// attribute.
 pub(crate) fn format_legacy(name: &Name) -> String {
     join(name, |attribute| {
         let text = attribute.to_string();

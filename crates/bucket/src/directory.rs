@@ -1,7 +1,8 @@
-//! A folder in the place of a bucket, for a laptop and for tests. Several processes may use it at once.
+//! A local directory that acts as a bucket, for development and tests. Several processes can use it
+//! concurrently.
 //!
-//! An object is a file, written beside and renamed. What is written but not there yet lies below `.drafts`, under the
-//! object's key, when it was begun, and a number.
+//! Each object is a file, which is staged and then renamed into place. Staged files are under
+//! `.drafts`, and named after the object's key, their start time and a random number.
 
 use std::io::{self, IoSlice};
 use std::ops::Range;
@@ -18,13 +19,15 @@ use world::{Bucket, OpenMode, Pool, World};
 
 const STAGING_DIR: &str = ".drafts";
 const LOCK_FILE: &str = ".lock";
-/// Who holds the lock renames a file, or reads a small one: this is long.
+/// The number of attempts to take the lock. This is generous, because a holder only renames a file
+/// or reads a small one.
 const LOCK_ATTEMPTS_MAX: u32 = 1000;
 const LOCK_RETRY_INTERVAL: Duration = Duration::from_millis(10);
 
-/// A folder in the place of a bucket.
+/// A bucket in a local directory.
 ///
-/// A request that is dropped goes on to its end: what it was to write may be there or not.
+/// Dropping a request does not cancel its blocking work, so a dropped write may or may not take
+/// effect.
 #[derive(Clone)]
 pub struct DirectoryBucket {
     root: PathBuf,
@@ -32,12 +35,12 @@ pub struct DirectoryBucket {
 }
 
 impl DirectoryBucket {
-    /// The folder `root`, which is made when something is written.
+    /// Creates a bucket in `root`. The first write creates the directory.
     pub fn new(root: impl Into<PathBuf>, world: World) -> Self {
         Self { root: root.into(), world }
     }
 
-    /// Does `work` where it may block.
+    /// Runs `work` on a blocking pool.
     fn run_blocking<T: Send + 'static>(
         &self,
         pool: Pool,
@@ -48,7 +51,7 @@ impl DirectoryBucket {
         Box::pin(async move { blocking(&*tasks, pool, move || work(&this)).await })
     }
 
-    /// Does `change` while nobody else changes anything.
+    /// Runs `operation` while holding the directory's lock, which excludes all other writers.
     async fn with_lock(
         &self,
         operation: impl Fn(&Self) -> Result<(), BucketError> + Clone + Send + 'static,
@@ -80,7 +83,7 @@ impl DirectoryBucket {
         }
     }
 
-    /// A file that nobody else writes, for what will be `key`.
+    /// Returns a unique staging path for `key`.
     fn new_staging_path(&self, key: &str) -> PathBuf {
         let (now_ms, number) = (self.world.clock.wall_ms(), self.world.rng.next_u64("draft"));
         self.root.join(STAGING_DIR).join(format!("{key}.{now_ms}.{number:x}"))
@@ -90,7 +93,7 @@ impl DirectoryBucket {
         let disk = &self.world.disk;
         let mode = if offset == 0 { OpenMode::Create } else { OpenMode::Write };
         if offset == 0 {
-            // What is above is there for good before anything relies on it; drafts may be lost.
+            // The root must be durable before objects rely on it. Staged files need not be.
             disk.create_dir_all_synced(&self.root)?;
             disk.create_dir_all(staged.parent().unwrap_or(&self.root))?;
         }
@@ -99,7 +102,7 @@ impl DirectoryBucket {
         file.sync_data()
     }
 
-    /// Removes a draft, unless it is gone, or has become an object.
+    /// Removes a staged file. Succeeds if it was already removed or published.
     fn remove_staged(&self, staged: &Path) -> Result<(), BucketError> {
         match self.world.disk.remove_file(staged) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
@@ -107,7 +110,7 @@ impl DirectoryBucket {
         }
     }
 
-    /// Writes an object whole, by way of this draft; gives its tag.
+    /// Writes a whole object through the staging file `staged`, and returns its ETag.
     async fn write(
         &self,
         staged: &Path,
@@ -125,7 +128,7 @@ impl DirectoryBucket {
         Ok(etag)
     }
 
-    /// Makes a draft the object, if it may be one.
+    /// Renames a staged file to its object's path, if `condition` holds.
     fn publish(&self, staged: &Path, key: &str, condition: &Condition) -> Result<(), BucketError> {
         let (disk, path) = (&self.world.disk, self.path(key)?);
         let is_satisfied = match condition {
@@ -147,7 +150,8 @@ impl DirectoryBucket {
             .map_err(|error| object_error(error, key))
     }
 
-    /// Adds what is below `folder`, whose keys begin with `key`, to `found`, in the order of the keys.
+    /// Adds the matching keys under `dir`, all of which begin with `dir_key`, to `keys_found` in
+    /// sorted order.
     fn collect_keys(
         &self,
         dir: &Path,
@@ -186,7 +190,7 @@ impl DirectoryBucket {
     }
 }
 
-/// Which keys are looked for.
+/// The parameters of a listing.
 struct ListQuery {
     prefix: String,
     after: Option<String>,
@@ -198,7 +202,7 @@ impl ListQuery {
         key.starts_with(&self.prefix) && self.after.as_deref().is_none_or(|after| key > after)
     }
 
-    /// Whether a key that begins with `folder` could be wanted.
+    /// Whether a key that begins with `dir_key` could match.
     fn may_match_under(&self, dir_key: &str) -> bool {
         let is_after = |after: &str| dir_key > after || after.starts_with(dir_key);
         (dir_key.starts_with(&self.prefix) || self.prefix.starts_with(dir_key))
@@ -244,7 +248,8 @@ impl Bucket for DirectoryBucket {
             let staged = this.new_staging_path(&key);
             let result = this.write(&staged, key, bytes, condition).await;
             if result.is_err() {
-                // It would take room, perhaps the last. If it cannot be removed, [`Bucket::abort_uploads`] will.
+                // Free the space, because the disk may be full. If this fails,
+                // [`Bucket::abort_uploads`] removes the file later.
                 let _ =
                     this.run_blocking(Pool::Files, move |this| this.remove_staged(&staged)).await;
             }
@@ -343,16 +348,16 @@ struct DirectoryUpload {
     progress: Arc<Mutex<UploadState>>,
 }
 
-/// What was written of an object.
+/// The progress of a multipart upload.
 #[derive(Clone, Default)]
 struct UploadState {
     staged: Option<PathBuf>,
-    /// Of whole parts.
+    /// The total size of the completely written parts.
     bytes: u64,
 }
 
 fn locked(progress: &Mutex<UploadState>) -> MutexGuard<'_, UploadState> {
-    // Nothing panics while it is held.
+    // No code panics while it holds this lock.
     progress.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
@@ -365,7 +370,8 @@ impl Upload for DirectoryUpload {
             this.path(&key)?;
             let UploadState { staged, bytes } = locked(&progress).clone();
             let staged = staged.unwrap_or_else(|| this.new_staging_path(&key));
-            // Also if there is no room for all of the part: what there is of it goes with the draft.
+            // Record the path before writing, so that an abort also removes a partially written
+            // part.
             locked(&progress).staged = Some(staged.clone());
             let new_len = bytes + part.len() as u64;
             let write = this.run_blocking(Pool::Files, move |this| {
@@ -388,7 +394,7 @@ impl Upload for DirectoryUpload {
             let (path, len) = (staged.clone(), bytes + last_part.len() as u64);
             let write = this.run_blocking(Pool::Files, move |this| {
                 match this.write_staged(&path, &last_part, bytes) {
-                    // It was given up, or became the object at a try that failed after that.
+                    // The upload was aborted, or published by an earlier attempt that then failed.
                     Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(false),
                     result => result.map(|()| true).map_err(bucket_error),
                 }

@@ -1,19 +1,20 @@
-//! Carries objects to where old segments stay: a bucket of an S3-compatible store, or a folder in its place.
+//! Object store clients for tiered storage: an S3-compatible bucket, or a local directory as a
+//! substitute.
 //!
-//! Both are a [`world::Bucket`], and keep the same promises (`tests/promises/`). Neither asks anybody anything before it is
-//! used: a store that cannot be reached is an error of each request, never of the broker's start. [`probe`] tells
-//! early what is wrong, and what the store can do.
+//! Both implement [`world::Bucket`] and pass the same contract tests. Neither contacts the store
+//! before its first request, so an unreachable store fails requests but never the broker's startup.
+//! [`probe`] reports problems and capabilities early.
 //!
 //! ```no_run
 //! # async fn example(config: &config::BrokerConfig, world: &world::World) -> Result<(), world::bucket::BucketError> {
 //! if let Some(bucket) = bucket::connect(config, world).await? {
-//!     let abilities = bucket::probe(&*bucket, &*world.dice).await?;
+//!     let capabilities = bucket::probe(&*bucket, &*world.rng).await?;
 //! }
 //! # Ok(())
 //! # }
 //! ```
 //!
-//! What is absent: which objects there are, and what is in them.
+//! This crate is independent of the names and formats of the objects.
 
 use std::sync::Arc;
 
@@ -29,10 +30,10 @@ pub use directory::DirectoryBucket;
 pub use probe::{Capabilities, probe};
 pub use s3::S3;
 
-/// What `klamm.tier.bucket` names, if it is set.
+/// Returns a client for the store in `klamm.tier.bucket`, or `None` if that is not set.
 ///
 /// # Errors
-/// When the client's thread cannot be started.
+/// Fails if the S3 client's thread cannot be started.
 pub async fn connect(
     config: &BrokerConfig,
     world: &World,

@@ -1,22 +1,23 @@
-//! Finds out what is wrong with a bucket before anybody needs it, and what it can do.
+//! Checks a bucket's permissions and capabilities at startup.
 
 use bytes::Bytes;
 use world::bucket::{BucketError, Condition};
 use world::{Bucket, Rng};
 
-/// What some stores can do and others cannot.
+/// The optional features that an object store supports.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Capabilities {
-    /// Whether a [`Condition`] is kept. If it is not, two who write the same object do not find out about each other.
+    /// Whether the store enforces a [`Condition`]. If not, concurrent writers of one object do not
+    /// detect each other.
     pub conditional_writes: bool,
 }
 
-/// Tries all that tiered storage does, with a small object that is gone afterwards.
+/// Tests put, get, list, delete and conditional writes with a small temporary object.
 ///
 /// # Errors
-/// What cannot be done, with the cause and what to do.
+/// Returns the first failure, with its cause and a hint.
 pub async fn probe(bucket: &dyn Bucket, rng: &dyn Rng) -> Result<Capabilities, BucketError> {
-    // Others may do the same at this moment.
+    // Use a random key, because other brokers may probe concurrently.
     let key = format!("probe-{:016x}", rng.next_u64("probe"));
     let result = run_checks(bucket, &key).await;
     let deleted = bucket.delete(&key).await;
@@ -50,7 +51,8 @@ async fn run_checks(bucket: &dyn Bucket, key: &str) -> Result<Capabilities, Buck
     Ok(Capabilities { conditional_writes })
 }
 
-/// Whether another content was written; `None` if the store does not understand the condition.
+/// Attempts a conditional overwrite, and returns whether it succeeded. Returns `None` if the store
+/// does not support the condition.
 async fn try_conditional_put(
     bucket: &dyn Bucket,
     key: &str,
@@ -59,7 +61,7 @@ async fn try_conditional_put(
     match bucket.put(key, Bytes::from_static(b"another"), condition).await {
         Ok(_) => Ok(Some(true)),
         Err(BucketError::Conflict(_)) => Ok(Some(false)),
-        // Without a condition it was allowed just now.
+        // An unconditional write has just succeeded, so the store must be rejecting the condition.
         Err(BucketError::Refused(_)) => Ok(None),
         Err(error) => Err(error),
     }

@@ -1,13 +1,15 @@
-//! Divides partitions among the members of a group as Kafka's range assignor does.
+//! Assigns partitions to group members like Kafka's range assignor.
 
 use std::collections::BTreeMap;
 
 use crate::TopicPartition;
 
-/// For each topic on its own: the partitions in order, in runs of equal length, to the subscribed
-/// members in order of their ids; the first members get one more where it does not come out even.
+/// Splits each topic's partitions into contiguous ranges of equal length, and assigns them to its
+/// subscribers in member ID order. If the split is uneven, the first members get one more
+/// partition.
 ///
-/// `members` are member ids with the topics that they want, `partitions` the topics that exist.
+/// `members` maps member IDs to their subscribed topics, and `partitions` has the partitions of
+/// each existing topic.
 pub fn range(
     members: &BTreeMap<String, Vec<String>>,
     partitions: &BTreeMap<String, Vec<i32>>,

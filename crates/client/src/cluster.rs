@@ -1,7 +1,7 @@
-//! Whom to ask: keeps connections, knows leaders and coordinators, asks again within bounds.
+//! Request routing: caches connections, leaders and coordinators, and retries for a bounded time.
 //!
-//! What it caches may be wrong at any time: a refusal that says so ([`Error::is_retriable`]) makes it
-//! forget, and [`Cluster::retry`] asks again.
+//! The cache may be stale at any time. After a retriable error ([`Error::is_retriable`]),
+//! [`Cluster::retry`] invalidates it and tries again.
 
 use std::cell::{Cell, OnceCell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
@@ -16,11 +16,11 @@ use crate::connection::{Connection, Observer};
 use crate::error::Error;
 use crate::metadata::{Broker, ClusterMetadata, PartitionMetadata, TopicMetadata};
 
-/// The first wait between two tries; it doubles up to [`BACKOFF_MAX`].
+/// The initial retry backoff. It doubles up to [`BACKOFF_MAX`].
 const BACKOFF_MIN: Duration = Duration::from_millis(25);
-/// The longest wait between two tries.
+/// The maximum retry backoff.
 const BACKOFF_MAX: Duration = Duration::from_secs(1);
-/// Coordinators remembered; beyond it all are forgotten.
+/// Maximum number of cached coordinators. The cache is cleared when it is full.
 const COORDINATORS_MAX: usize = 10_000;
 
 /// A failure is reported once it has been retried for this long. Shorter ones are routine, such as a change of leader.
@@ -31,19 +31,19 @@ const SUSPENDED_AFTER: Duration = Duration::from_secs(1);
 /// Receives errors that are being retried.
 type RetryListener = Box<dyn Fn(&Error)>;
 
-/// How a cluster is reached.
+/// Options for connecting to a cluster.
 #[derive(Clone, Debug)]
 pub struct ClusterOptions {
-    /// `host:port` of brokers to begin with.
+    /// The bootstrap servers, as `host:port`.
     pub bootstrap: Vec<String>,
-    /// What we say we are.
+    /// The client ID sent with each request.
     pub client_id: String,
-    /// How long one request may take.
+    /// The timeout of one request.
     pub request_timeout: Duration,
-    /// How long a request is tried again.
+    /// How long a failing request is retried.
     pub retry_for: Duration,
-    /// Whether every broker is reached at the first bootstrap address, whatever address it tells its
-    /// clients: for a single broker that advertises a name which does not lead here.
+    /// Whether to send all requests to a bootstrap address and ignore advertised addresses. For a
+    /// single broker whose advertised address is not reachable from here.
     pub only_bootstrap: bool,
     /// TLS and SASL.
     pub security: auth::ClientSecurity,
@@ -62,7 +62,7 @@ impl Default for ClusterOptions {
     }
 }
 
-/// A cluster of brokers, as a client sees it. Cheap to clone.
+/// A client's handle to a cluster. Cheap to clone.
 #[derive(Clone)]
 pub struct Cluster {
     inner: Rc<Inner>,
@@ -71,19 +71,19 @@ pub struct Cluster {
 struct Inner {
     world: World,
     options: ClusterOptions,
-    /// By `host:port`.
+    /// Connections by `host:port`.
     connections: RefCell<BTreeMap<String, Connection>>,
     metadata: RefCell<ClusterMetadata>,
-    /// By key type and key.
+    /// Coordinator IDs by key type and key.
     coordinators: RefCell<BTreeMap<(i8, String), i32>>,
-    /// Whether anybody ever answered: before that, silence is final.
+    /// Whether a connection has ever succeeded. Until then, an unreachable broker is not retried.
     has_connected: Cell<bool>,
     observer: OnceCell<Observer>,
     retry_listener: OnceCell<RetryListener>,
 }
 
 impl Cluster {
-    /// A cluster to be reached at `options.bootstrap`; nothing is asked yet.
+    /// Creates a handle without connecting.
     pub fn new(world: World, options: ClusterOptions) -> Self {
         let inner = Inner {
             world,
@@ -98,7 +98,7 @@ impl Cluster {
         Self { inner: Rc::new(inner) }
     }
 
-    /// The same, where `observer` is told how long each request took.
+    /// Reports the duration of each request to `observer`.
     #[must_use]
     pub fn with_observer(self, observer: Observer) -> Self {
         let _ = self.inner.observer.set(observer);
@@ -112,28 +112,29 @@ impl Cluster {
         self
     }
 
-    /// The world in which it lives.
+    /// Returns the world that the client uses for I/O.
     pub fn world(&self) -> &World {
         &self.inner.world
     }
 
-    /// How it is reached.
+    /// Returns the connection options.
     pub fn options(&self) -> &ClusterOptions {
         &self.inner.options
     }
 
-    /// Asks any broker.
+    /// Sends a request to any broker.
     ///
     /// # Errors
-    /// When no broker can be reached, or the connection breaks.
+    /// If no broker is reachable or the connection fails.
     pub async fn send_to_any<R: Request>(&self, body: &R) -> Result<R::Response, Error> {
         self.any_connection().await?.send(body, self.inner.options.request_timeout).await
     }
 
-    /// Asks the broker `id`, which somebody has named.
+    /// Sends a request to a broker that the user specified by ID.
     ///
     /// # Errors
-    /// [`ErrorCode::BrokerNotAvailable`] if there is none; or it cannot be reached, or the connection breaks.
+    /// [`ErrorCode::BrokerNotAvailable`] if there is no such broker. Also fails if the broker is
+    /// unreachable or the connection fails.
     pub async fn send_to_explicit_broker<R: Request>(
         &self,
         id: i32,
@@ -147,10 +148,10 @@ impl Cluster {
         }
     }
 
-    /// Asks the broker `id`, which is remembered as a leader.
+    /// Sends a request to a broker whose ID came from cached metadata, such as a leader.
     ///
     /// # Errors
-    /// As for [`Cluster::broker`], or when the connection breaks.
+    /// If [`Cluster::broker`] or the connection fails.
     pub async fn send_to_broker<R: Request>(
         &self,
         id: i32,
@@ -159,10 +160,10 @@ impl Cluster {
         self.broker(id).await?.send(body, self.inner.options.request_timeout).await
     }
 
-    /// Asks the coordinator of `group`.
+    /// Sends a request to the coordinator of `group`.
     ///
     /// # Errors
-    /// When it cannot be found or reached, or the connection breaks.
+    /// If the coordinator cannot be found or reached, or the connection fails.
     pub async fn send_to_coordinator<R: Request>(
         &self,
         group: &str,
@@ -172,10 +173,11 @@ impl Cluster {
         self.broker(self.coordinator(group).await?).await?.send(body, timeout).await
     }
 
-    /// Tries until it succeeds, fails for good, or `retry_for` is over; waits longer each time.
+    /// Runs `attempt` with exponential backoff until it succeeds, fails with a non-retriable error,
+    /// or `retry_for` elapses.
     ///
     /// # Errors
-    /// What the last try said.
+    /// The error of the last attempt.
     pub async fn retry<T>(
         &self,
         attempt: impl AsyncFnMut() -> Result<T, Error>,
@@ -183,7 +185,8 @@ impl Cluster {
         self.retry_within(self.inner.options.retry_for, attempt).await
     }
 
-    /// As [`Cluster::retry`], for requests that wait at the broker: `retry_for` starts at the first failure.
+    /// Like [`Cluster::retry`], for requests that wait at the broker: `retry_for` starts at the
+    /// first failure.
     pub(crate) async fn retry_long_poll<T>(
         &self,
         mut attempt: impl AsyncFnMut() -> Result<T, Error>,
@@ -195,10 +198,10 @@ impl Cluster {
         self.retry(attempt).await
     }
 
-    /// As [`Cluster::retry`], for another time.
+    /// Like [`Cluster::retry`], with a custom time limit.
     ///
     /// # Errors
-    /// What the last try said.
+    /// The error of the last attempt.
     pub async fn retry_within<T>(
         &self,
         retry_for: Duration,
@@ -234,24 +237,25 @@ impl Cluster {
             }
             tracing::debug!(%error, "retrying in {backoff:?}");
             self.invalidate_cache();
-            // Between half and all of it, so that clients that failed together come back apart.
+            // Sleep for 50 to 100% of the backoff, so that clients that failed together do not
+            // retry together.
             let jitter = self.inner.world.rng.next_u64("client-backoff") % 512 + 512;
             clock.sleep(backoff.mul_f64(jitter as f64 / 1024.0)).await;
             backoff = (backoff * 2).min(BACKOFF_MAX);
         }
     }
 
-    /// Forgets leaders and coordinators: the next question asks for them anew.
+    /// Clears the cached leaders and coordinators, so that the next request looks them up again.
     pub fn invalidate_cache(&self) {
         self.inner.metadata.borrow_mut().topics.clear();
         self.inner.coordinators.borrow_mut().clear();
     }
 
-    /// A connection to any broker: one that is open, else the bootstrap addresses and the brokers that
-    /// are known, in this order.
+    /// Returns a connection to any broker. Prefers an open connection, then tries the bootstrap
+    /// addresses, then the known brokers.
     ///
     /// # Errors
-    /// What the last address said.
+    /// The error of the last address tried.
     pub async fn any_connection(&self) -> Result<Connection, Error> {
         let open = self.inner.connections.borrow().values().find(|c| !c.is_closed()).cloned();
         if let Some(open) = open {
@@ -272,11 +276,11 @@ impl Cluster {
         Err(last_error)
     }
 
-    /// A connection to the broker `id`.
+    /// Returns a connection to broker `id`.
     ///
     /// # Errors
-    /// [`ErrorCode::LeaderNotAvailable`] if there is none: what was remembered of it is of the past. Or it cannot be
-    /// reached.
+    /// [`ErrorCode::LeaderNotAvailable`] if there is no such broker, which means that the cached
+    /// metadata is stale. Also fails if the broker is unreachable.
     pub async fn broker(&self, id: i32) -> Result<Connection, Error> {
         if self.inner.options.only_bootstrap {
             return self.any_connection().await;
@@ -287,7 +291,7 @@ impl Cluster {
             None => {
                 let metadata = self.metadata(Some(&[])).await?;
                 metadata.brokers.get(&id).map(address).ok_or_else(|| {
-                    // It has gone, and somebody else leads what was remembered of it.
+                    // The broker has left the cluster, so its partitions will have other leaders.
                     Error::refused(format!("broker {id}"), ErrorCode::LeaderNotAvailable)
                 })?
             }
@@ -311,15 +315,16 @@ impl Cluster {
             opened.set_observer(Rc::clone(observer));
         }
         self.inner.has_connected.set(true);
-        // Two may have connected at the same time; the first stays, so that one broker has one.
+        // If two tasks connected concurrently, keep the first connection so that each broker has
+        // one.
         Ok(connections.entry(address.to_owned()).or_insert(opened).clone())
     }
 
-    /// Asks for metadata of `topics` (`None` for all; empty for the brokers only), and remembers it.
-    /// Topics that do not exist are left out.
+    /// Fetches and caches the metadata of `topics`: `None` for all topics, or empty for only the
+    /// brokers. Unknown topics are omitted.
     ///
     /// # Errors
-    /// When nobody answers.
+    /// If no broker responds.
     pub async fn metadata(&self, topics: Option<&[String]>) -> Result<ClusterMetadata, Error> {
         let response = self.fetch_metadata(topics, false).await?;
         let (metadata, _) = self.update_cache(&response)?;
@@ -343,7 +348,7 @@ impl Cluster {
         self.send_to_any(&body).await
     }
 
-    /// Keeps an answer; gives it back with the codes of the topics that it refused.
+    /// Caches a Metadata response. Returns its metadata and the error code of each failed topic.
     fn update_cache(
         &self,
         response: &MetadataResponse,
@@ -387,11 +392,12 @@ impl Cluster {
         Ok((metadata, topic_errors))
     }
 
-    /// One topic, from memory if it is there.
+    /// Returns a topic's metadata, from the cache if possible.
     ///
     /// # Errors
-    /// [`ErrorCode::UnknownTopicOrPartition`] if there is none. With `may_create`, the brokers may
-    /// create it, and say [`ErrorCode::LeaderNotAvailable`] until that is done: ask again.
+    /// [`ErrorCode::UnknownTopicOrPartition`] if the topic does not exist. With `may_create`, the
+    /// brokers may create it, and return the retriable [`ErrorCode::LeaderNotAvailable`] until it
+    /// is ready.
     pub async fn topic(&self, name: &str, may_create: bool) -> Result<TopicMetadata, Error> {
         if let Some(cached) = self.inner.metadata.borrow().topics.get(name) {
             return Ok(cached.clone());
@@ -407,11 +413,11 @@ impl Cluster {
         Err(Error::refused(format!("topic {name}"), ErrorCode::UnknownTopicOrPartition))
     }
 
-    /// These topics, from memory as far as they are there; the others are asked for in one request. Those that do not
-    /// exist are left out.
+    /// Returns the metadata of several topics, fetching the uncached ones in one request. Unknown
+    /// topics are omitted.
     ///
     /// # Errors
-    /// When nobody answers, or one of them is refused.
+    /// If no broker responds, or a topic has another error.
     pub async fn topics(
         &self,
         names: BTreeSet<&str>,
@@ -437,15 +443,15 @@ impl Cluster {
         Ok(topics)
     }
 
-    /// The coordinator of `group`, from memory if it is there.
+    /// Returns the coordinator of `group`, from the cache if possible.
     ///
     /// # Errors
-    /// When it cannot be told at present.
+    /// If the coordinator is currently not available.
     pub async fn coordinator(&self, group: &str) -> Result<i32, Error> {
         self.find_coordinator(0, "group", group).await
     }
 
-    /// The coordinator of a transactional id, from the cache if possible.
+    /// Returns the coordinator of a transactional ID, from the cache if possible.
     ///
     /// # Errors
     /// If there is none, or transactions are disabled.
@@ -506,10 +512,10 @@ fn address(broker: &Broker) -> String {
     }
 }
 
-/// `host:port`, where an IPv6 host may stand in brackets.
+/// Parses `host:port`. An IPv6 host may be in brackets.
 ///
 /// # Errors
-/// [`Error::BadAddress`] if it is something else.
+/// [`Error::BadAddress`] if the address is malformed.
 pub fn split_address(address: &str) -> Result<(&str, u16), Error> {
     let invalid = || Error::BadAddress(address.to_owned());
     let (host, port) = address.rsplit_once(':').ok_or_else(invalid)?;

@@ -1,11 +1,11 @@
-//! One connection: frames out in order, answers back in order, each within its time.
+//! A connection to one broker, with pipelined requests and per-request timeouts.
 //!
-//! A connection owns one task, which writes what is queued and hands answers to those who wait. Kafka
-//! answers a connection's requests in their order, so answers are matched by position, and the
-//! correlation id only checks it. A request that times out ends the connection: what a broker would
-//! answer later has nobody to go to.
+//! One task per connection writes queued requests and delivers responses to the callers. Kafka
+//! responds in request order, so responses are matched by position and the correlation ID is only a
+//! check. A timeout closes the connection, because no caller would be waiting for the late
+//! response.
 //!
-//! What is absent: whom to ask (`cluster.rs`), and any retry.
+//! Routing and retries are in `cluster.rs`.
 
 use std::cell::{Cell, OnceCell, RefCell};
 use std::collections::{BTreeMap, VecDeque};
@@ -24,26 +24,27 @@ use world::World;
 
 use crate::error::Error;
 
-/// The name under which this client introduces itself (KIP-511).
+/// The client software name sent in ApiVersions (KIP-511).
 pub const SOFTWARE_NAME: &str = "klamm";
 
-/// Requests that may wait to be written; beyond it, askers wait.
+/// Maximum number of requests queued for writing. Further callers wait.
 const QUEUE_MAX: usize = 64;
-/// The largest answer that is read: above Kafka's largest fetch (`fetch.max.bytes`, 55 MiB) with room
-/// for one batch of `socket.request.max.bytes` (100 MiB).
+/// Maximum response size. It covers Kafka's largest fetch (`fetch.max.bytes`, 55 MiB) plus one
+/// batch of `socket.request.max.bytes` (100 MiB).
 const RESPONSE_BYTES_MAX: usize = 160 << 20;
-/// Bytes read at a time while no large answer is under way: a small one comes whole, with its length.
+/// Size of the read buffer. A small response and its length prefix arrive in one read.
 const READ_BUFFER_BYTES: usize = 16 << 10;
-/// Room that an answer gets because its length says so.
+/// Maximum buffer size that is allocated on the basis of a response's length prefix.
 const PREALLOCATE_BYTES_MAX: usize = 16 << 20;
-/// The start of a TLS alert record. As a length, it is above [`ANSWER_BYTES_MAX`].
+/// The start of a TLS alert record. As a length, it is above [`RESPONSE_BYTES_MAX`].
 const TLS_ALERT: [u8; 2] = [0x15, 0x03];
-/// How long connecting and asking for versions may take.
+/// The timeout for connecting, and for the ApiVersions request.
 pub(crate) const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
-/// What the first request is asked at: every broker since 2.4 understands it, and older ones say so.
+/// The version of the first ApiVersions request. Brokers since Kafka 2.4 support it, and older ones
+/// return an error.
 const API_VERSIONS_VERSION: i16 = 3;
 
-/// Is told, by Kafka's name, which request is over and how long it took, whatever came of it.
+/// A callback that receives the API name and duration of each request, whether or not it succeeded.
 pub type Observer = Rc<dyn Fn(&'static str, Duration)>;
 
 /// A connection to one broker. Cheap to clone; closed when the last clone is dropped.
@@ -65,10 +66,10 @@ struct Inner {
     shared: Rc<Shared>,
 }
 
-/// What the task and the askers both see.
+/// State shared between the I/O task and the callers.
 #[derive(Default)]
 struct Shared {
-    /// Why the connection is of no more use.
+    /// The reason that the connection failed.
     failure: RefCell<Option<String>>,
     /// Whether the failure was a TLS alert.
     is_rejected: Cell<bool>,
@@ -77,16 +78,17 @@ struct Shared {
 struct Outgoing {
     frame: wire::Segments,
     correlation_id: i32,
-    /// `None` if nothing will be answered (Produce with acks=0): told when it is written.
+    /// Receives the response. If none is expected (Produce with acks=0), receives empty bytes once
+    /// the request is written.
     reply_tx: oneshot::Sender<Bytes>,
     expects_response: bool,
 }
 
 impl Connection {
-    /// Connects to `host:port` and asks which versions it speaks.
+    /// Connects to `host:port` and fetches the broker's API versions.
     ///
     /// # Errors
-    /// [`Error::Unreachable`] if there is no connection, or what the first request meets.
+    /// [`Error::Unreachable`] if connecting fails, or the error of the ApiVersions request.
     pub async fn open(
         world: &World,
         host: &str,
@@ -96,7 +98,7 @@ impl Connection {
         Self::open_with(world, host, port, client_id, &ClientSecurity::default()).await
     }
 
-    /// As [`Self::open`], with TLS and SASL.
+    /// Like [`Self::open`], with TLS and SASL.
     pub fn open_with<'a>(
         world: &'a World,
         host: &'a str,
@@ -172,12 +174,12 @@ _ => unreachable(format!("the TLS handshake was interrupted, so the listener may
         Ok(connection)
     }
 
-    /// `host:port`.
+    /// Returns the broker's `host:port`.
     pub fn address(&self) -> &str {
         &self.inner.address
     }
 
-    /// Has `observer` told of each request from now on. The first one stays.
+    /// Reports each subsequent request to `observer`. Does nothing if an observer is already set.
     pub(crate) fn set_observer(&self, observer: Observer) {
         let _ = self.inner.observer.set(observer);
     }
@@ -189,20 +191,21 @@ _ => unreachable(format!("the TLS handshake was interrupted, so the listener may
             || self.is_expiring()
     }
 
-    /// Whether its SASL session is about to expire.
+    /// Whether the connection's SASL session is about to expire.
     pub fn is_expiring(&self) -> bool {
         self.inner.retire_at.get().is_some_and(|at| self.inner.world.clock.tick() >= at)
     }
 
-    /// The newest version of `R` that both sides speak, and that is at most `newest`.
+    /// Returns the highest version of `R`, up to `max_version`, that both the client and the broker
+    /// support.
     ///
     /// # Errors
     /// [`Error::Unsupported`] if there is none.
     pub fn version<R: Request>(&self, max_version: i16) -> Result<i16, Error> {
         let client_versions = R::API_KEY.versions();
         if R::API_KEY.is_private() {
-            // Klamm's own are advertised to nobody; a broker without them closes the connection, and so does
-            // a listener that is not internal.
+            // Private APIs are not advertised. A broker that lacks them closes the connection, as
+            // does a listener that is not internal.
             return Ok(*client_versions.end());
         }
         let broker_versions = self.inner.versions.borrow().get(&R::API_KEY.number()).cloned();
@@ -216,11 +219,11 @@ _ => unreachable(format!("the TLS handshake was interrupted, so the listener may
         Err(Error::Unsupported { address, api: R::API_KEY, client_versions, broker_versions })
     }
 
-    /// Asks at the newest common version.
+    /// Sends a request at the highest common version and waits for the response.
     ///
     /// # Errors
-    /// When the connection breaks, or no answer comes within `timeout`. Error codes inside of the
-    /// answer are the caller's to read.
+    /// If the connection fails or no response arrives within `timeout`. The caller must check the
+    /// error codes in the response.
     pub async fn send<R: Request>(
         &self,
         body: &R,
@@ -229,10 +232,10 @@ _ => unreachable(format!("the TLS handshake was interrupted, so the listener may
         self.send_with_version(body, self.version::<R>(i16::MAX)?, timeout).await
     }
 
-    /// Asks at `version`.
+    /// Sends a request at `version` and waits for the response.
     ///
     /// # Errors
-    /// As [`Connection::ask`].
+    /// The errors of [`Connection::send`].
     pub async fn send_with_version<R: Request>(
         &self,
         body: &R,
@@ -267,10 +270,10 @@ _ => unreachable(format!("the TLS handshake was interrupted, so the listener may
         Ok(body)
     }
 
-    /// Sends what will not be answered; done when it is written.
+    /// Sends a request that has no response, and returns once it is written.
     ///
     /// # Errors
-    /// When the connection breaks, or the request cannot be written within `timeout`.
+    /// If the connection fails, or the request cannot be written within `timeout`.
     pub async fn send_without_response<R: Request>(
         &self,
         body: &R,
@@ -334,7 +337,8 @@ _ => unreachable(format!("the TLS handshake was interrupted, so the listener may
         Error::Disconnected { address, is_private: api.is_private(), reason }
     }
 
-    /// KIP-35; a broker that lacks our version answers at version 0 and says which it has (KIP-511).
+    /// Fetches the broker's API versions (KIP-35). A broker that does not support the request's
+    /// version responds in version 0 with those that it supports (KIP-511).
     async fn negotiate_versions(&self) -> Result<(), Error> {
         let body = ApiVersionsRequest {
             client_software_name: Str::from_static(SOFTWARE_NAME),
@@ -366,10 +370,11 @@ _ => unreachable(format!("the TLS handshake was interrupted, so the listener may
     }
 }
 
-/// An asker who waits: the correlation id is checked by the asker, who decodes the header.
+/// Reply channels of the in-flight requests, in order. Each caller decodes the response header and
+/// checks the correlation ID.
 type InFlight = Rc<RefCell<VecDeque<oneshot::Sender<Bytes>>>>;
 
-/// Writes what is queued and reads what is answered until either ends; says why.
+/// Writes requests and reads responses until either direction ends. Returns the reason.
 async fn run_io(
     read: impl AsyncRead + Unpin,
     write: impl AsyncWrite + Unpin,
@@ -398,7 +403,7 @@ async fn write_requests(
     in_flight: &InFlight,
 ) -> std::io::Result<()> {
     while let Some(outgoing) = queue_rx.recv().await {
-        // Before the write: the answer may come before the write is seen to be done.
+        // Register before writing, because the response may arrive before the write completes.
         let write_notifier = if outgoing.expects_response {
             in_flight.borrow_mut().push_back(outgoing.reply_tx);
             None
@@ -410,7 +415,7 @@ async fn write_requests(
         }
         write.flush().await?;
         if let Some(reply_tx) = write_notifier {
-            // Who asked may have given up.
+            // The caller may have stopped waiting.
             let _ = reply_tx.send(Bytes::new());
         }
         tracing::trace!(correlation = outgoing.correlation_id, "request written");
@@ -419,7 +424,7 @@ async fn write_requests(
 }
 
 async fn read_responses(read: impl AsyncRead + Unpin, in_flight: &InFlight) -> std::io::Result<()> {
-    // What is missing of a large answer passes it by, and is not copied.
+    // The rest of a large response bypasses this buffer, so it is not copied.
     let mut read = BufReader::with_capacity(READ_BUFFER_BYTES, read);
     let mut buffer = BytesMut::new();
     loop {
@@ -446,7 +451,7 @@ async fn read_responses(read: impl AsyncRead + Unpin, in_flight: &InFlight) -> s
         let Some(reply_tx) = in_flight.borrow_mut().pop_front() else {
             return Err(std::io::Error::other("received a response without a request"));
         };
-        // Who asked may have given up.
+        // The caller may have stopped waiting.
         let _ = reply_tx.send(buffer.split().freeze());
     }
 }

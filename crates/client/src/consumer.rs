@@ -1,8 +1,8 @@
-//! Reads records of partitions that the caller chose, from offsets that the caller chose.
+//! A consumer with manual partition assignment and caller-chosen offsets.
 //!
-//! One Fetch per leader and call of [`Consumer::poll`], without fetch sessions. What is damaged, or not
-//! there, is an error that names the partition; the others' records are not lost with it, since
-//! positions move only for what was handed out.
+//! Each [`Consumer::poll`] sends one Fetch per leader, without fetch sessions. Corrupt or missing
+//! data produces an error that names the partition. Records of other partitions are not lost,
+//! because positions advance only past records that were returned.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -18,43 +18,44 @@ use crate::TopicPartition;
 use crate::cluster::Cluster;
 use crate::error::Error;
 
-/// The first version of Fetch that names topics by their id.
+/// The first Fetch version that identifies topics by ID.
 const TOPIC_ID_MIN_VERSION: i16 = 13;
 /// The first version of Fetch that compares leader epochs.
 const EPOCH_MIN_VERSION: i16 = 12;
-/// The first version of Fetch that says where the consumer is.
+/// The first Fetch version that includes the consumer's rack.
 const RACK_MIN_VERSION: i16 = 11;
-/// After so long the leader is asked again which replica is the nearest.
+/// How long a preferred read replica is used before fetching from the leader again.
 const PREFERRED_REPLICA_TTL: Duration = Duration::from_secs(300);
 
-/// Which records of transactions are seen.
+/// The isolation level for transactional records.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Isolation {
-    /// All, also of transactions that are open or were aborted.
+    /// Return all records, including those of open and aborted transactions.
     Uncommitted,
-    /// Only those of committed transactions.
+    /// Skip aborted transactions, and stop at the last stable offset.
     #[default]
     Committed,
 }
 
-/// How records are read.
+/// Consumer options.
 #[derive(Clone, Debug)]
 pub struct ConsumerOptions {
     /// How long a broker may wait for records.
     pub max_wait: Duration,
-    /// Fewer bytes than this are not worth an answer before `max_wait`.
+    /// The minimum bytes that the broker waits for, up to `max_wait`.
     pub min_bytes: i32,
-    /// The most bytes of one answer; a larger batch comes alone.
+    /// The maximum bytes per response. A larger batch is returned on its own.
     pub max_bytes: i32,
-    /// The most bytes of one partition in one answer.
+    /// The maximum bytes per partition in a response.
     pub partition_max_bytes: i32,
-    /// Which records of transactions are seen.
+    /// The isolation level.
     pub isolation: Isolation,
-    /// Where to go on when an offset is not there (any more); an error if `None`.
+    /// The position to reset to when an offset is out of range. With `None`, polling fails instead.
     pub on_out_of_range: Option<crate::admin::OffsetSpec>,
-    /// Where we are: the leader may send us to a replica there (KIP-392).
+    /// The consumer's rack. The leader may redirect fetches to a replica in that rack (KIP-392).
     pub rack: Option<String>,
-    /// Whether to go back to where the log was truncated, if it has lost records that were read (KIP-320).
+    /// Whether to rewind to the truncation point if the log has lost records that were already
+    /// consumed (KIP-320).
     pub detects_truncation: bool,
 }
 
@@ -73,36 +74,36 @@ impl Default for ConsumerOptions {
     }
 }
 
-/// A record that was read.
+/// A consumed record.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ConsumedRecord {
     /// The topic's name.
     pub topic: String,
     /// The partition's index.
     pub partition: i32,
-    /// Its place in the partition.
+    /// The record's offset.
     pub offset: i64,
-    /// The leader epoch in which it was written.
+    /// The leader epoch in which the record was written.
     pub leader_epoch: i32,
     /// Milliseconds since the Unix epoch.
     pub timestamp: i64,
-    /// Key; `None` is null.
+    /// The key; `None` means null.
     pub key: Option<Bytes>,
-    /// Value; `None` is null.
+    /// The value; `None` means null.
     pub value: Option<Bytes>,
-    /// Names and values.
+    /// Header keys and values.
     pub headers: Vec<(Bytes, Option<Bytes>)>,
 }
 
-/// Where a partition is read.
+/// The fetch state of a partition.
 #[derive(Clone, Copy, Debug, Default)]
 struct Position {
     next_offset: i64,
-    /// Behind the last record that may be read; -1 before the first answer.
+    /// The offset after the last readable record; -1 before the first response.
     end_offset: i64,
-    /// The follower to read from that the leader has named, and until when.
+    /// The preferred read replica that the leader returned, and when it expires.
     preferred_replica: Option<(i32, Duration)>,
-    /// The leader epoch of the batch before `next`, if that was read.
+    /// The leader epoch of the batch before `next_offset`, if that batch was read.
     last_epoch: Option<i32>,
 }
 
@@ -112,34 +113,35 @@ impl Position {
     }
 }
 
-/// Reads records.
+/// A consumer of manually assigned partitions.
 pub struct Consumer {
     cluster: Cluster,
     options: ConsumerOptions,
     positions: BTreeMap<TopicPartition, Position>,
-    /// Which partition comes first in the next request: a full answer must not starve the last.
+    /// Rotates the partition order of each request, so that full responses do not starve the last
+    /// partitions.
     rotation: usize,
 }
 
 impl Consumer {
-    /// A consumer without partitions.
+    /// Creates a consumer with no assigned partitions.
     pub fn new(cluster: Cluster, options: ConsumerOptions) -> Self {
         Self { cluster, options, positions: BTreeMap::new(), rotation: 0 }
     }
 
-    /// Reads these partitions from these offsets on, and no others.
+    /// Replaces the assignment with these partitions and start offsets.
     pub fn assign(&mut self, offsets: BTreeMap<TopicPartition, i64>) {
         let position = |(partition, next)| (partition, Position::new(next));
         self.positions = offsets.into_iter().map(position).collect();
     }
 
-    /// Reads `partition` from `offset` on; adds it if it was not there.
+    /// Sets the position of `partition`, and assigns the partition if necessary.
     pub fn seek(&mut self, partition: TopicPartition, offset: i64) {
         let position = self.positions.entry(partition).or_insert(Position::new(0));
         (position.next_offset, position.last_epoch) = (offset, None);
     }
 
-    /// The partitions with the offsets at which they are read next.
+    /// Returns the next offset to read in each assigned partition.
     pub fn positions(&self) -> BTreeMap<TopicPartition, i64> {
         self.positions
             .iter()
@@ -147,21 +149,21 @@ impl Consumer {
             .collect()
     }
 
-    /// Behind the last record that may be read, as of the last answer.
+    /// Returns the offset after the last readable record, as of the latest response.
     pub fn end_offset(&self, partition: &TopicPartition) -> Option<i64> {
         self.positions.get(partition).map(|position| position.end_offset).filter(|end| *end >= 0)
     }
 
-    /// The follower that `partition` is read from, if it is not its leader.
+    /// Returns the follower that `partition` is read from, or `None` for the leader.
     pub fn preferred_replica(&self, partition: &TopicPartition) -> Option<i32> {
         self.positions.get(partition)?.preferred_replica.map(|(id, _)| id)
     }
 
-    /// Asks once; empty if nothing came within `max_wait`. Retriable refusals are waited out, for as
-    /// long as the cluster's `retry_for`.
+    /// Fetches once, and returns no records if none arrive within `max_wait`. Retriable errors are
+    /// retried for the cluster's `retry_for`.
     ///
     /// # Errors
-    /// When the brokers cannot be reached, or refuse, or a batch is damaged.
+    /// If the brokers are unreachable or return an error, or a batch is corrupt.
     pub async fn poll(&mut self) -> Result<Vec<ConsumedRecord>, Error> {
         if self.positions.is_empty() {
             self.cluster.world().clock.sleep(self.options.max_wait).await;
@@ -191,7 +193,8 @@ impl Consumer {
             }
         }
         fetched.retain(|(partition, data)| !self.update_preferred_replica(partition, data));
-        // First what waits: a caller that gives up meanwhile has lost no record.
+        // Finish every await before advancing positions, so that cancelling the poll loses no
+        // records.
         for (partition, data) in &fetched {
             if data.error_code == ErrorCode::OffsetOutOfRange.number() {
                 first_error = first_error.or(self.reset_offset(partition).await.err());
@@ -205,7 +208,7 @@ impl Consumer {
             }
         }
         match first_error {
-            // What was read goes out first; the failure comes again with the next call.
+            // Return the records first. The error recurs on the next poll.
             Some(error) if records.is_empty() => Err(error),
             Some(error) => {
                 tracing::debug!(%error, "a partition could not be read");
@@ -216,15 +219,15 @@ impl Consumer {
         }
     }
 
-    /// Has the leader asked again for what was read from this broker.
+    /// Switches the partitions that were read from follower `broker` back to their leaders.
     fn clear_preferred_replica(&mut self, broker: i32) {
         for position in self.positions.values_mut() {
             position.preferred_replica = position.preferred_replica.filter(|(id, _)| *id != broker);
         }
     }
 
-    /// Whether the next answer is to come from another replica: from one that is nearer, or from the leader
-    /// because the nearer one refuses.
+    /// Updates the preferred read replica from a response. Returns whether to fetch from another
+    /// replica instead: the preferred one, or the leader if the preferred one returned an error.
     fn update_preferred_replica(
         &mut self,
         partition: &TopicPartition,
@@ -276,7 +279,7 @@ impl Consumer {
         let has_ids = topic_ids.values().all(|id| !id.is_zero());
         let max_version = if has_ids { i16::MAX } else { TOPIC_ID_MIN_VERSION - 1 };
         let version = connection.version::<FetchRequest>(max_version)?;
-        // A topic's partitions may stand apart because of the turn; each run is an entry of its own.
+        // Rotation can separate a topic's partitions, so look for an existing topic entry.
         let mut topics: Vec<FetchTopic> = Vec::new();
         for partition in &partitions {
             let position = self.positions[partition];
@@ -337,7 +340,7 @@ impl Consumer {
         Ok(fetched)
     }
 
-    /// Moves the position of a partition whose offset is not there, if that is wanted.
+    /// Resets an out-of-range position as `on_out_of_range` specifies, or fails if it is unset.
     async fn reset_offset(&mut self, partition: &TopicPartition) -> Result<(), Error> {
         let next = self.positions[partition].next_offset;
         let Some(reset_to) = self.options.on_out_of_range else {
@@ -354,7 +357,7 @@ impl Consumer {
         Ok(())
     }
 
-    /// Takes the records of one partition and moves its position behind them.
+    /// Decodes the records of one partition and advances its position past them.
     fn process_partition(
         &mut self,
         partition: &TopicPartition,
@@ -395,8 +398,8 @@ impl Consumer {
     }
 }
 
-/// Unpacks batches from `next` on into `records`; gives back the offset to read next. The last batch of
-/// an answer may be cut: it comes whole with the next. Nothing is handed out if a batch is damaged.
+/// Decodes the records from offset `next` into `records`, and returns the next offset to fetch. A
+/// truncated last batch is left for the next fetch. No records of a corrupt batch are returned.
 pub(crate) fn decode_batches(
     partition: &TopicPartition,
     next: i64,
@@ -420,7 +423,8 @@ pub(crate) fn decode_batches(
         if let Err(reason) = result {
             let (partition, offset) = (partition.to_string(), decoder.next_offset);
             if decoder.records.len() > initial_len {
-                // Hand out what came before it; the damage comes first the next time.
+                // Return the preceding records. The next fetch starts at the corrupt batch and
+                // fails.
                 break;
             }
             return Err(Error::CorruptBatch { partition, offset, reason });
@@ -450,7 +454,8 @@ impl BatchDecoder<'_> {
                 self.aborted.on_abort_marker(header.producer_id);
             }
         } else if !is_aborted {
-            // An unpacked batch is a buffer of its own: its records share one copy of it.
+            // Decompressed records are in a separate buffer. Copy it once and share it among the
+            // records.
             let buffer = if decompressed.bytes().as_ptr() == batch.payload().as_ptr() {
                 response.slice_ref(batch.payload())
             } else {
@@ -484,7 +489,8 @@ impl BatchDecoder<'_> {
     }
 }
 
-/// `slice`, which lies within `bytes`, as a part of `whole`, which holds the same bytes.
+/// Returns the range of `buffer` that corresponds to `slice` within `bytes`. `buffer` and `bytes`
+/// must have the same content.
 fn shared_slice(buffer: &Bytes, bytes: &[u8], slice: &[u8]) -> Bytes {
     if slice.is_empty() {
         return Bytes::new();
@@ -493,9 +499,9 @@ fn shared_slice(buffer: &Bytes, bytes: &[u8], slice: &[u8]) -> Bytes {
     buffer.slice(start..start + slice.len())
 }
 
-/// Which producers' transactions are aborted where the walk stands.
+/// Tracks which producers are in an aborted transaction at the current offset.
 struct AbortedTransactions<'a> {
-    /// Not begun yet, by first offset.
+    /// Aborted transactions that have not started yet, sorted by first offset.
     pending: std::collections::VecDeque<&'a AbortedTransaction>,
     active_producers: BTreeSet<i64>,
 }

@@ -1,110 +1,110 @@
-//! What can go wrong between a client and its brokers: what was expected, and what to do about it.
+//! Client errors, with hints on how to resolve them.
 
 use std::ops::RangeInclusive;
 use std::time::Duration;
 
 use wire::{ApiKey, DecodeError, EncodeError, ErrorCode};
 
-/// Why a request was not done.
+/// The reason that a request failed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Error {
     /// A bootstrap address is not `host:port`.
     #[error("{0:?} is not host:port")]
     BadAddress(String),
-    /// No connection could be made.
+    /// The client could not connect.
     #[error("cannot connect to {address}: {reason}")]
     Unreachable {
-        /// `host:port`.
+        /// The broker's `host:port`.
         address: String,
-        /// What the network says.
+        /// The network error.
         reason: String,
     },
-    /// TLS or SASL rejected one of the two sides.
+    /// TLS or SASL authentication of either side failed.
     #[error("cannot authenticate with {address}: {reason}")]
     Authentication {
-        /// `host:port`.
+        /// The broker's `host:port`.
         address: String,
         /// The cause.
         reason: String,
     },
-    /// The connection broke before the answer came.
+    /// The connection closed before the response arrived.
     #[error("{address} closed the connection: {reason}")]
     Disconnected {
-        /// `host:port`.
+        /// The broker's `host:port`.
         address: String,
-        /// Whether one of Klamm's own requests was asked, which are not answered everywhere.
+        /// Whether the request used a private Klamm API, which only internal listeners serve.
         is_private: bool,
-        /// What the network says.
+        /// The network error.
         reason: String,
     },
-    /// No answer came in time.
+    /// No response arrived within the timeout.
     #[error("{address} did not respond to {api} within {} ms", after.as_millis())]
     TimedOut {
-        /// `host:port`.
+        /// The broker's `host:port`.
         address: String,
-        /// What was asked.
+        /// The request's API.
         api: ApiKey,
-        /// How long was waited.
+        /// The timeout that elapsed.
         after: Duration,
     },
-    /// The answer cannot be read.
+    /// The response cannot be decoded.
     #[error("{address} sent a malformed {api} response: {source}")]
     MalformedResponse {
-        /// `host:port`.
+        /// The broker's `host:port`.
         address: String,
-        /// What was asked.
+        /// The request's API.
         api: ApiKey,
-        /// What is wrong with them.
+        /// The decoding error.
         source: DecodeError,
     },
-    /// The question cannot be put at the version that the broker speaks.
+    /// The request cannot be encoded in the version that the broker supports.
     #[error("cannot encode the {api} request: {source}")]
     EncodeRequest {
-        /// What was to be asked.
+        /// The request's API.
         api: ApiKey,
-        /// What is wrong with it.
+        /// The encoding error.
         source: EncodeError,
     },
-    /// The broker lacks the API, or all versions of it that we have.
+    /// The broker supports no version of the API that the client supports.
     #[error("{address} does not support {api}{}", format_versions(client_versions, broker_versions.as_ref()))]
     Unsupported {
-        /// `host:port`.
+        /// The broker's `host:port`.
         address: String,
-        /// What was to be asked.
+        /// The request's API.
         api: ApiKey,
-        /// The versions that we speak.
+        /// The versions that the client supports.
         client_versions: RangeInclusive<i16>,
-        /// The versions that it speaks, if any.
+        /// The versions that the broker supports, if any.
         broker_versions: Option<RangeInclusive<i16>>,
     },
-    /// The broker said no.
+    /// The broker returned an error code.
     #[error("{context}: {}", format_broker_error(*code, message.as_deref()))]
     Refused {
-        /// What it was about: a topic, a partition, a group.
+        /// The subject of the request, such as a topic, partition or group.
         context: String,
-        /// Why, as a code.
+        /// The error code.
         code: ErrorCode,
-        /// Why, in the broker's words, if it had any.
+        /// The broker's error message, if any.
         message: Option<String>,
     },
-    /// A batch of records is damaged.
+    /// A record batch is corrupt.
     #[error("{partition}: a batch at offset {offset} cannot be read: {reason}")]
     CorruptBatch {
-        /// `topic-partition`.
+        /// The partition, as `topic-partition`.
         partition: String,
-        /// Where reading stood.
+        /// The consumer's position.
         offset: i64,
-        /// What is wrong with it.
+        /// A description of the corruption.
         reason: String,
     },
-    /// The producer was told to wait longer than its `delivery_timeout` for an earlier batch.
+    /// The producer did not deliver a record within its `delivery_timeout`, or was dropped first.
     #[error("{partition}: not delivered within {} ms: {last_error}", after.as_millis())]
     NotDelivered {
-        /// `topic-partition`.
+        /// The partition, as `topic-partition`.
         partition: String,
-        /// How long it was tried.
+        /// How long delivery was attempted.
         after: Duration,
-        /// What went wrong last.
+        /// The most recent error.
         last_error: String,
     },
 }
@@ -133,7 +133,7 @@ fn format_broker_error(code: ErrorCode, message: Option<&str>) -> String {
 }
 
 impl Error {
-    /// The broker's no to `number`, or `Ok` if it is 0.
+    /// Converts a non-zero error code from a response into an error.
     pub(crate) fn check(
         number: i16,
         context: impl FnOnce() -> String,
@@ -153,12 +153,12 @@ impl Error {
         Err(Self::Refused { context: context(), code, message })
     }
 
-    /// The broker's no, in our words.
+    /// Creates an error for `code` without a broker message.
     pub(crate) fn refused(context: impl Into<String>, code: ErrorCode) -> Self {
         Self::Refused { context: context.into(), code, message: None }
     }
 
-    /// The code that a broker gave, if one did.
+    /// Returns the Kafka error code, if there is one.
     pub fn code(&self) -> Option<ErrorCode> {
         match self {
             Self::Refused { code, .. } => Some(*code),
@@ -190,7 +190,7 @@ impl Error {
         }
     }
 
-    /// What a person can do about it.
+    /// Returns advice for the user on how to resolve the error.
     pub fn hint(&self) -> Option<&'static str> {
         match self {
             Self::BadAddress(_) => {

@@ -1,4 +1,5 @@
-//! One HTTP request on a stream that the caller has opened, such as to a broker's metrics port.
+//! Sends one HTTP request over a stream that the caller has opened, such as to a broker's metrics
+//! port.
 
 use std::io;
 use std::pin::pin;
@@ -16,7 +17,7 @@ const BODY_BYTES_MAX: usize = 64 << 20;
 /// Sends a GET request for `path`.
 ///
 /// # Errors
-/// As [`send`].
+/// The errors of [`send`].
 pub async fn get(
     stream: impl AsyncRead + AsyncWrite + Unpin,
     host: &str,
@@ -26,10 +27,11 @@ pub async fn get(
     send(stream, request.map_err(io::Error::other)?).await
 }
 
-/// Sends `request` and reads the response as text, whatever its status. The caller sets the timeout.
+/// Sends `request` and reads the response as text, regardless of its status. The caller must apply
+/// a timeout.
 ///
 /// # Errors
-/// When the response is not HTTP, is cut off, or has a body of more than 64 MiB.
+/// If the response is not HTTP, is truncated, or has a body of more than 64 MiB.
 pub async fn send(
     stream: impl AsyncRead + AsyncWrite + Unpin,
     request: Request<String>,

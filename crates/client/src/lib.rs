@@ -1,16 +1,16 @@
-//! Speaks Kafka to brokers: connections, routing, admin, produce, consume.
+//! A Kafka client: connections, request routing, administration, producing and consuming.
 //!
 //! ```text
-//! admin/   producer.rs   consumer.rs   membership.rs      what is asked
-//!        └──────── cluster.rs ────────┘                   whom: leader, coordinator, anybody; retries
-//!                 connection.rs                           how: frames, versions, timeouts
+//! admin/   producer.rs   consumer.rs   membership.rs      requests
+//!        └──────── cluster.rs ────────┘                   routing and retries
+//!                 connection.rs                           framing, versions and timeouts
 //! ```
 //!
-//! Everything is reached through [`world::World`], so that a client runs in the storm as it does on a
-//! machine. Values are not `Send`: a client lives on the shard (or the current-thread runtime with a
-//! `LocalSet`) that made it, and so do the tasks that it starts there.
+//! All I/O goes through [`world::World`], so the client behaves the same in the simulator as on a
+//! real machine. Its types are not `Send`: a client and its tasks stay on the shard, or the
+//! current-thread runtime with a `LocalSet`, that created it.
 //!
-//! What is absent: the group protocol of KIP-848.
+//! The consumer group protocol of KIP-848 is not implemented.
 
 pub mod admin;
 pub mod assignor;
@@ -39,17 +39,17 @@ pub use producer::{Acks, Delivered, Producer, ProducerOptions, ProducerRecord};
 pub use transactional::{TransactionOptions, TransactionalProducer};
 pub use wire::Uuid;
 
-/// A partition by its topic's name.
+/// A topic name and partition index.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct TopicPartition {
     /// The topic's name.
     pub topic: String,
-    /// The partition's index, from 0.
+    /// The zero-based partition index.
     pub partition: i32,
 }
 
 impl TopicPartition {
-    /// Partition `partition` of `topic`.
+    /// Creates a topic partition.
     pub fn new(topic: impl Into<String>, partition: i32) -> Self {
         Self { topic: topic.into(), partition }
     }

@@ -1,9 +1,10 @@
-//! A member of a consumer group: joins, gets partitions, reads them, commits, leaves.
+//! A consumer group member that uses the classic protocol, the range assignor and eager
+//! rebalancing.
 //!
-//! The classic protocol with the range assignor and eager rebalancing: when the group rebalances, a
-//! member commits, gives all its partitions up and joins again. A task sends heartbeats while the caller
-//! is busy with records; everything else happens within [`GroupConsumer::poll`]. Partitions that are added
-//! make no rebalance by themselves: the member that has shared the others out looks for them now and then.
+//! On a rebalance, the member commits, revokes all its partitions and rejoins. A background task
+//! sends heartbeats while the caller processes records; all other work happens in
+//! [`GroupConsumer::poll`]. Adding partitions to a topic does not itself trigger a rebalance, so
+//! the group leader checks for new partitions periodically.
 
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
@@ -28,38 +29,39 @@ use crate::consumer::{ConsumedRecord, Consumer, ConsumerOptions};
 use crate::error::Error;
 use crate::{TopicPartition, assignor};
 
-/// How often who reads a topic looks whether it has got more partitions.
+/// How often a consumer checks whether its topics have new partitions.
 pub const PARTITION_REFRESH_INTERVAL: Duration = Duration::from_secs(5);
-/// The newest version of LeaveGroup that names one member.
+/// The last LeaveGroup version that has a single member ID instead of a list.
 const LEAVE_SINGLE_MEMBER_MAX_VERSION: i16 = 2;
-/// The pause before joining again when another rebalance has started.
+/// The delay before rejoining when another rebalance has started.
 const REJOIN_BACKOFF: Duration = Duration::from_millis(50);
 const PROTOCOL_TYPE: &str = "consumer";
 const RANGE: &str = "range";
 
-/// How a member behaves.
+/// Options for a group member.
 #[derive(Clone, Debug)]
 pub struct GroupOptions {
-    /// The group's id.
+    /// The group ID.
     pub group: String,
-    /// The topics to read.
+    /// The subscribed topics.
     pub topics: Vec<String>,
-    /// Makes it a static member: its partitions wait for it while it restarts (KIP-345).
+    /// The ID for static membership, which keeps the member's partitions across a restart
+    /// (KIP-345).
     pub instance_id: Option<String>,
-    /// A member that was silent for this long is removed.
+    /// The coordinator removes a member after this long without a heartbeat.
     pub session_timeout: Duration,
-    /// How long the members get to join again.
+    /// How long the coordinator waits for members to rejoin.
     pub rebalance_timeout: Duration,
-    /// How often the member says that it lives.
+    /// The interval between heartbeats.
     pub heartbeat_interval: Duration,
-    /// How often offsets are committed by [`GroupConsumer::poll`]; never if `None`.
+    /// The interval at which [`GroupConsumer::poll`] commits offsets; `None` disables auto-commit.
     pub commit_interval: Option<Duration>,
-    /// Where a partition begins that has no committed offset.
+    /// The start position in a partition that has no committed offset.
     pub start: OffsetSpec,
 }
 
 impl GroupOptions {
-    /// Kafka's defaults for `group` reading `topics`.
+    /// Creates options with Kafka's defaults.
     pub fn new(group: impl Into<String>, topics: Vec<String>) -> Self {
         Self {
             group: group.into(),
@@ -74,10 +76,10 @@ impl GroupOptions {
     }
 }
 
-/// What heartbeats and the member share.
+/// State shared between the consumer and its heartbeat task.
 #[derive(Default)]
 struct MemberState {
-    /// The coordinator wants the members to join again, or has forgotten this one.
+    /// Set when the group is rebalancing or the coordinator has removed this member.
     must_rejoin: Cell<bool>,
     member_id: RefCell<Str>,
     generation: Cell<i32>,
@@ -93,7 +95,8 @@ pub struct GroupConsumer {
     heartbeats: Option<tokio::task::JoinHandle<()>>,
     committed: BTreeMap<TopicPartition, i64>,
     next_commit_at: Duration,
-    /// The partitions of each topic that this member has shared out; none if another did.
+    /// The partitions of each topic when this member computed the assignment. Empty unless it is
+    /// the group leader.
     assignment_snapshot: BTreeMap<String, Vec<i32>>,
     next_refresh_at: Duration,
 }
@@ -105,7 +108,7 @@ impl Drop for GroupConsumer {
 }
 
 impl GroupConsumer {
-    /// A member that has not joined yet; the first [`GroupConsumer::poll`] does.
+    /// Creates a member, which joins on the first [`GroupConsumer::poll`].
     pub fn new(cluster: Cluster, options: GroupOptions, consumer_options: ConsumerOptions) -> Self {
         let consumer = Consumer::new(cluster.clone(), consumer_options);
         Self {
@@ -122,29 +125,29 @@ impl GroupConsumer {
         }
     }
 
-    /// The partitions that are this member's, with the offsets at which they are read next.
+    /// Returns the next offset to read in each assigned partition.
     pub fn positions(&self) -> BTreeMap<TopicPartition, i64> {
         self.consumer.positions()
     }
 
-    /// Goes back (or on) to `offset` in a partition that is this member's: the next commit says so.
-    /// Another partition is left alone.
+    /// Sets the position in an assigned partition, for the next fetch and commit. Ignores
+    /// unassigned partitions.
     pub fn seek(&mut self, partition: TopicPartition, offset: i64) {
         if self.consumer.positions().contains_key(&partition) {
             self.consumer.seek(partition, offset);
         }
     }
 
-    /// Behind the last record of `partition` that may be read, as of the last answer.
+    /// Returns the offset after the last readable record of `partition`, as of the latest response.
     pub fn end_offset(&self, partition: &TopicPartition) -> Option<i64> {
         self.consumer.end_offset(partition)
     }
 
-    /// Records of this member's partitions; joins and joins again as needed, and commits what earlier
-    /// calls gave out when it is time.
+    /// Fetches records from the assigned partitions. First joins or rejoins the group if necessary,
+    /// and commits the offsets of earlier polls if a commit is due.
     ///
     /// # Errors
-    /// When the brokers cannot be reached, or refuse for good.
+    /// If the brokers are unreachable or return a non-retriable error.
     pub async fn poll(&mut self) -> Result<Vec<ConsumedRecord>, Error> {
         if self.state.must_rejoin.get() || self.partitions_changed().await {
             self.revoke().await;
@@ -159,12 +162,12 @@ impl GroupConsumer {
         self.consumer.poll().await
     }
 
-    /// The generation that this member belongs to, and its id in it; both of the last join.
+    /// Returns the generation and member ID from the latest join.
     pub fn membership(&self) -> (i32, String) {
         (self.state.generation.get(), self.state.member_id.borrow().to_string())
     }
 
-    /// What [`GroupConsumer::commit`] would commit.
+    /// Returns the offsets that [`GroupConsumer::commit`] would commit.
     pub fn uncommitted(&self) -> BTreeMap<TopicPartition, i64> {
         let positions = self.consumer.positions().into_iter();
         positions
@@ -172,10 +175,10 @@ impl GroupConsumer {
             .collect()
     }
 
-    /// Commits the offsets behind the records that were given out.
+    /// Commits the offsets after the records returned so far.
     ///
     /// # Errors
-    /// When the coordinator refuses: this member's partitions may be another's by now.
+    /// If the coordinator rejects the commit. The partitions may already belong to another member.
     pub async fn commit(&mut self) -> Result<(), Error> {
         let changed = self.uncommitted();
         let interval = self.options.commit_interval.unwrap_or_default();
@@ -202,17 +205,17 @@ impl GroupConsumer {
         Ok(())
     }
 
-    /// Commits and leaves, so that the others get this member's partitions at once. A static member
-    /// stays on the group's list.
+    /// Commits and leaves the group, so that the partitions are reassigned immediately. A static
+    /// member stays in the group.
     ///
     /// # Errors
-    /// When the last commit fails; it has left all the same.
+    /// If the final commit fails. The member leaves regardless.
     pub async fn leave(mut self) -> Result<(), Error> {
         if self.state.member_id.borrow().is_empty() {
             return Ok(());
         }
         self.stop_heartbeats();
-        // One that is about to join is on the group's list as well, and would be waited for.
+        // A member that is still joining must also leave, or the rebalance would wait for it.
         let commit_result = match self.options.commit_interval {
             Some(_) if self.is_joined => self.commit().await,
             Some(_) | None => Ok(()),
@@ -254,7 +257,7 @@ impl GroupConsumer {
         }
     }
 
-    /// Gives all partitions up, after one try to commit what was read of them.
+    /// Revokes all partitions, after a best-effort commit.
     async fn revoke(&mut self) {
         self.stop_heartbeats();
         if self.options.commit_interval.is_some()
@@ -295,8 +298,8 @@ impl GroupConsumer {
         Ok(())
     }
 
-    /// Whether topics have other partitions than this member has shared out. When it joins again, the coordinator has all
-    /// members do so.
+    /// Whether the subscribed topics' partitions differ from those that this member assigned. If it
+    /// then rejoins, the coordinator rebalances the group.
     async fn partitions_changed(&mut self) -> bool {
         let now = self.cluster.world().clock.tick();
         if !self.is_joined || self.assignment_snapshot.is_empty() || now < self.next_refresh_at {
@@ -305,7 +308,7 @@ impl GroupConsumer {
         self.next_refresh_at = now + PARTITION_REFRESH_INTERVAL;
         let topics: Vec<String> = self.assignment_snapshot.keys().cloned().collect();
         match self.partitions(&topics).await {
-            // A topic that a broker does not know at the moment is no reason to give it up.
+            // Ignore a topic that is missing from this broker's metadata, which may be temporary.
             Ok(current) => current.iter().any(|(topic, partitions)| {
                 !partitions.is_empty() && self.assignment_snapshot.get(topic) != Some(partitions)
             }),
@@ -316,7 +319,7 @@ impl GroupConsumer {
         }
     }
 
-    /// The partitions of each of these topics; of one that does not exist there are none.
+    /// Fetches the partition indexes of each topic. An unknown topic has none.
     async fn partitions(&self, topics: &[String]) -> Result<BTreeMap<String, Vec<i32>>, Error> {
         let metadata = self.cluster.metadata(Some(topics)).await?.topics;
         let partition_indexes = |topic: &String| -> Vec<i32> {
@@ -377,7 +380,7 @@ impl GroupConsumer {
         let timeout = self.join_timeout();
         let mut response = self.cluster.send_to_coordinator(&group, &body, timeout).await?;
         if response.error_code == ErrorCode::MemberIdRequired.number() {
-            // The coordinator gave us an id, to be used at once (KIP-394).
+            // Retry immediately with the member ID that the coordinator assigned (KIP-394).
             body.member_id = response.member_id.clone();
             *self.state.member_id.borrow_mut() = response.member_id;
             response = self.cluster.send_to_coordinator(&group, &body, timeout).await?;
@@ -386,7 +389,8 @@ impl GroupConsumer {
         Ok(response)
     }
 
-    /// What a joining member waits for: the others have `rebalance_timeout` to come.
+    /// Returns the timeout for JoinGroup and SyncGroup, which may wait up to `rebalance_timeout`
+    /// for other members.
     fn join_timeout(&self) -> Duration {
         self.options.rebalance_timeout + self.cluster.options().request_timeout
     }
@@ -399,14 +403,15 @@ impl GroupConsumer {
         Error::check(number, || format!("group {}", self.options.group), None)
     }
 
-    /// The leader's part: who gets what.
+    /// Computes the group's assignment. Called only on the group leader.
     async fn assign(
         &mut self,
         joined: &JoinGroupResponse,
     ) -> Result<Vec<SyncGroupRequestAssignment>, Error> {
         let mut members = BTreeMap::new();
         for member in &joined.members {
-            // A member whose subscription cannot be read gets nothing, and does not stop the others.
+            // A member with a malformed subscription gets no partitions, and does not block the
+            // others.
             let topics = decode_subscription(member.metadata.clone()).unwrap_or_default();
             members.insert(member.member_id.to_string(), topics);
         }
@@ -415,7 +420,7 @@ impl GroupConsumer {
         self.assignment_snapshot = self.partitions(&topics).await?;
         self.next_refresh_at = self.cluster.world().clock.tick() + PARTITION_REFRESH_INTERVAL;
         if joined.skip_assignment {
-            // This static member has come back, and all keep what they have (KIP-814).
+            // A static leader has rejoined, and the existing assignment stays in place (KIP-814).
             return Ok(Vec::new());
         }
         assignor::range(&members, &self.assignment_snapshot)
@@ -455,7 +460,7 @@ impl GroupConsumer {
             let start = self.options.start;
             offsets.extend(admin.offsets_or_end(start, &uncommitted, isolation).await?);
             if !uncommitted.iter().all(|partition| offsets.contains_key(partition)) {
-                // The one who assigned them knows of partitions that are new to us.
+                // The group leader assigned partitions that are not yet in the cached metadata.
                 self.cluster.invalidate_cache();
                 offsets.extend(admin.offsets_or_end(start, &uncommitted, isolation).await?);
             }
@@ -500,7 +505,7 @@ impl GroupConsumer {
     }
 }
 
-/// Whether the coordinator says that this member must join again.
+/// Whether the error means that this member is no longer part of the current generation.
 fn is_lost_membership(code: ErrorCode) -> bool {
     matches!(
         code,
@@ -516,7 +521,7 @@ fn can_rejoin(code: ErrorCode) -> bool {
     is_lost_membership(code) && code != ErrorCode::FencedInstanceId
 }
 
-/// A version, then the message at that version.
+/// Encodes a message with its version as a prefix.
 fn encode_versioned(message: &impl Message, version: i16) -> Result<Bytes, Error> {
     let api = wire::ApiKey::JoinGroup;
     let body = message.to_bytes(version).map_err(|source| Error::EncodeRequest { api, source })?;
@@ -528,7 +533,7 @@ fn encode_versioned(message: &impl Message, version: i16) -> Result<Bytes, Error
 
 fn decode_subscription(bytes: Bytes) -> Option<Vec<String>> {
     let mut reader = Reader::new(bytes);
-    // A newer version begins like the newest that we know.
+    // Newer versions only append fields, so decode them as the latest known version.
     let version = reader.i16().ok()?.min(*ConsumerProtocolSubscription::VERSIONS.end());
     let subscription = ConsumerProtocolSubscription::decode(&mut reader, version).ok()?;
     Some(subscription.topics.iter().map(ToString::to_string).collect())

@@ -1,57 +1,57 @@
-//! What brokers say of themselves and their topics, as of one answer.
+//! Broker and topic metadata from a Metadata response.
 
 use std::collections::BTreeMap;
 
 use wire::Uuid;
 
-/// Who serves what.
+/// A snapshot of the cluster's brokers and topics.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ClusterMetadata {
-    /// The id that the brokers gave themselves.
+    /// The cluster ID.
     pub cluster_id: Option<String>,
-    /// The broker that answers for the controller, if one does.
+    /// The broker that is reported as the controller, if any.
     pub controller: Option<i32>,
     /// The brokers, by node id.
     pub brokers: BTreeMap<i32, Broker>,
-    /// The topics that were asked for and exist, by name.
+    /// The requested topics that exist, by name.
     pub topics: BTreeMap<String, TopicMetadata>,
 }
 
-/// One broker.
+/// A broker's metadata.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Broker {
-    /// Its node id.
+    /// The node ID.
     pub id: i32,
-    /// Where clients connect.
+    /// The advertised host.
     pub host: String,
-    /// Where clients connect.
+    /// The advertised port.
     pub port: u16,
-    /// Its rack, if it has one.
+    /// The rack, if configured.
     pub rack: Option<String>,
 }
 
-/// One topic.
+/// A topic's metadata.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TopicMetadata {
-    /// Its id; zero from brokers without topic ids.
+    /// The topic ID; zero if the broker does not support topic IDs.
     pub id: Uuid,
-    /// Whether it is one of Kafka's own.
+    /// Whether this is an internal topic.
     pub is_internal: bool,
-    /// Its partitions, by index.
+    /// The partitions, by index.
     pub partitions: BTreeMap<i32, PartitionMetadata>,
 }
 
-/// One partition.
+/// A partition's metadata.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct PartitionMetadata {
-    /// Who leads it, if anybody does.
+    /// The leader's broker ID, if there is a leader.
     pub leader: Option<i32>,
-    /// The leader's epoch; -1 if not known.
+    /// The leader epoch; -1 if unknown.
     pub leader_epoch: i32,
-    /// The brokers that hold it.
+    /// The broker IDs of the replicas.
     pub replicas: Vec<i32>,
-    /// Those of them that are in sync.
+    /// The in-sync replicas.
     pub isr: Vec<i32>,
-    /// Those of them that are down.
+    /// The offline replicas.
     pub offline: Vec<i32>,
 }

@@ -1,6 +1,7 @@
-//! Which partition a record goes to: by its key as Kafka's Java client does it, else a batch at a time.
+//! Partitioners: key hashing that matches Kafka's Java client, and sticky partitioning for records
+//! without a key.
 
-/// MurmurHash2 with Kafka's seed, over a record's key.
+/// Hashes a key with MurmurHash2 and Kafka's seed.
 pub fn murmur2(key: &[u8]) -> u32 {
     const SEED: u32 = 0x9747_b28c;
     const M: u32 = 0x5bd1_e995;
@@ -25,17 +26,17 @@ pub fn murmur2(key: &[u8]) -> u32 {
     hash ^ (hash >> 15)
 }
 
-/// The partition of a key among `partitions`, the same as in every client with Kafka's default.
+/// Returns the partition for a key, matching Kafka's default partitioner.
 ///
 /// # Panics
-/// When there are no partitions.
+/// If `partitions` is 0.
 pub fn partition_for_key(key: &[u8], partitions: u32) -> u32 {
     assert!(partitions > 0, "a topic has partitions");
     (murmur2(key) & 0x7fff_ffff) % partitions
 }
 
-/// Where records without a key go: one partition until enough bytes went there, then another by chance
-/// (KIP-794), so that batches fill up and all partitions get their share.
+/// The partitioner for records without a key (KIP-794). It uses one partition until enough bytes
+/// were sent, then picks a random one, so that batches fill up and load stays even.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct StickyPartitioner {
     current: Option<u32>,
@@ -43,13 +44,13 @@ pub struct StickyPartitioner {
 }
 
 impl StickyPartitioner {
-    /// Bytes for one partition before the next is chosen: Kafka's default `batch.size`.
+    /// The bytes sent to a partition before switching. Equals Kafka's default `batch.size`.
     pub const SWITCH_BYTES: usize = 16 * 1024;
 
-    /// The partition for a record of `bytes`; `chance` is any number.
+    /// Returns the partition for a record of size `bytes`. `random` supplies a random number.
     ///
     /// # Panics
-    /// When there are no partitions.
+    /// If `partitions` is 0.
     pub fn next(&mut self, bytes: usize, partitions: u32, random: impl FnOnce() -> u64) -> u32 {
         assert!(partitions > 0, "a topic has partitions");
         let current = match self.current {

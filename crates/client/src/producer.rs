@@ -1,13 +1,14 @@
-//! Sends records: a queue per partition, one request under way for each, tried again until delivered.
+//! A producer with one queue and at most one in-flight request per partition, and retries until the
+//! delivery timeout.
 //!
 //! ```text
-//! send → partition chosen → queue ─ drain (one task while there is something) → Produce → Delivered
+//! send → partitioner → queue ─ drain (one task while it is not empty) → Produce → Delivered
 //! ```
 //!
-//! One request per partition at a time keeps the order through every retry; batches grow while a
-//! request is under way, and partitions do not wait for each other. With `idempotent` a batch that was
-//! written and whose answer was lost is not written twice (KIP-98). A batch that is too large for its topic
-//! goes in parts, which begin where it stood: nothing overtakes them.
+//! One in-flight request per partition preserves order across retries. Batches grow while a request
+//! is in flight, and partitions do not block each other. With `idempotent`, a batch whose response
+//! was lost is not written twice (KIP-98). A batch that is too large for its topic is split at the
+//! front of the queue, so later records do not overtake it.
 
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, VecDeque};
@@ -27,21 +28,21 @@ use crate::metadata::TopicMetadata;
 use crate::partitioner::{StickyPartitioner, partition_for_key};
 use crate::transactional::{TransactionOptions, TransactionalProducer};
 
-/// The first version of Produce that names topics by their id.
+/// The first Produce version that identifies topics by ID.
 const TOPIC_ID_MIN_VERSION: i16 = 13;
 /// The last version of Produce whose transactions add their partitions explicitly.
 const TRANSACTION_V1_MAX_VERSION: i16 = 11;
-/// Bytes that a record takes in a batch beside key, value and headers, at most.
+/// An upper bound on a record's encoded size, excluding its key, value and headers.
 const RECORD_OVERHEAD: usize = 32;
 
-/// How many replicas must hold a batch before it counts as delivered.
+/// The acknowledgements required before a batch counts as delivered.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Acks {
-    /// Nobody answers.
+    /// No acknowledgement.
     None,
     /// The leader.
     Leader,
-    /// All that are in sync.
+    /// All in-sync replicas.
     #[default]
     All,
 }
@@ -56,25 +57,25 @@ impl Acks {
     }
 }
 
-/// How records are sent.
+/// Producer options.
 #[derive(Clone, Debug)]
 pub struct ProducerOptions {
-    /// How many replicas must hold a batch.
+    /// The required acknowledgements.
     pub acks: Acks,
-    /// How batches are packed.
+    /// The compression codec.
     pub codec: Codec,
-    /// Whether a batch is never written twice; needs [`Acks::All`].
+    /// Whether to prevent duplicate batches. Requires [`Acks::All`].
     pub idempotent: bool,
-    /// The largest batch in bytes before it is packed; a larger record gets a batch of its own.
+    /// The maximum uncompressed batch size in bytes. A larger record gets its own batch.
     pub batch_bytes: usize,
     /// How long a batch waits for more records.
     pub linger: Duration,
-    /// Records that wait or are under way, in bytes; beyond it [`Producer::send`] waits.
+    /// The maximum bytes of queued and in-flight records. At the limit, [`Producer::send`] waits.
     pub buffer_bytes: usize,
     /// How long a record is retried, counted from when it was queued or from its partition's last delivery, if that is
     /// later.
     pub delivery_timeout: Duration,
-    /// Whether the brokers may create a topic that does not exist, if their settings allow it.
+    /// Whether brokers may auto-create a missing topic, if their settings allow it.
     pub may_create_topics: bool,
 }
 
@@ -96,17 +97,18 @@ impl Default for ProducerOptions {
 /// A record to be sent.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ProducerRecord {
-    /// Where to.
+    /// The destination topic.
     pub topic: String,
-    /// Which partition; chosen by the key, or by chance, if `None`.
+    /// The destination partition. With `None`, it is chosen by the key's hash, or randomly if there
+    /// is no key.
     pub partition: Option<i32>,
-    /// Key; `None` is null.
+    /// The key; `None` means null.
     pub key: Option<Bytes>,
-    /// Value; `None` is null.
+    /// The value; `None` means null.
     pub value: Option<Bytes>,
-    /// Names and values.
+    /// Header keys and values.
     pub headers: Vec<(Bytes, Option<Bytes>)>,
-    /// Milliseconds since the Unix epoch; now if `None`.
+    /// Milliseconds since the Unix epoch; `None` uses the current time.
     pub timestamp: Option<i64>,
 }
 
@@ -118,18 +120,19 @@ impl ProducerRecord {
     }
 }
 
-/// Where a record went.
+/// The metadata of a delivered record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Delivered {
     /// The partition.
     pub partition: i32,
-    /// The offset; `None` with [`Acks::None`], and if only an earlier try's success is known.
+    /// The offset. `None` with [`Acks::None`], or if the broker reported only that the batch is a
+    /// duplicate.
     pub offset: Option<i64>,
-    /// The timestamp that the record has in the log.
+    /// The record's timestamp in the log.
     pub timestamp: i64,
 }
 
-/// The outcome of one record, once it is known.
+/// The pending result of sending one record.
 #[derive(Debug)]
 pub struct Delivery {
     result_rx: oneshot::Receiver<Result<Delivered, Error>>,
@@ -137,10 +140,10 @@ pub struct Delivery {
 }
 
 impl Delivery {
-    /// Waits for the outcome.
+    /// Waits for the result.
     ///
     /// # Errors
-    /// Why the record was not delivered. After a time-out it may have been all the same.
+    /// If delivery failed. After a timeout, the record may still have been written.
     pub async fn wait(self) -> Result<Delivered, Error> {
         let dropped = || Error::NotDelivered {
             partition: self.partition.to_string(),
@@ -154,7 +157,7 @@ impl Delivery {
 struct Pending {
     record: NewRecord,
     bytes: usize,
-    /// Monotonic time.
+    /// Monotonic time at which the record was queued.
     queued_at: Duration,
     result_tx: oneshot::Sender<Result<Delivered, Error>>,
 }
@@ -165,23 +168,26 @@ struct Queue {
     is_draining: bool,
     /// Monotonic time of the last successful delivery.
     delivered_at: Duration,
-    /// The largest batch in bytes, where the topic takes none of [`ProducerOptions::batch_bytes`].
+    /// The reduced batch size limit, if the topic rejected batches of
+    /// [`ProducerOptions::batch_bytes`].
     batch_bytes: Option<usize>,
-    /// The sequence of the next batch, under [`Identity::turn`].
+    /// The next batch's base sequence. Valid only while `generation` matches
+    /// [`ProducerIdentity::generation`].
     sequence: i32,
     generation: u64,
 }
 
-/// Who an idempotent producer is.
+/// The ID and epoch of an idempotent producer.
 #[derive(Clone, Copy, Debug)]
 struct ProducerIdentity {
     id: i64,
     epoch: i16,
-    /// How often a new identity was taken: sequences begin again at 0 with each.
+    /// Incremented for each new producer ID, which restarts sequences at 0.
     generation: u64,
 }
 
-/// Sends records. Cheap to clone; what was not flushed when the last clone is dropped may be lost.
+/// A producer. Cheap to clone. Records that are not flushed when the last clone is dropped may be
+/// lost.
 #[derive(Clone)]
 pub struct Producer {
     inner: Rc<Inner>,
@@ -195,7 +201,7 @@ struct Inner {
     identity: Cell<Option<ProducerIdentity>>,
     generations: Cell<u64>,
     buffered: Cell<usize>,
-    /// Rung when a batch is done.
+    /// Notified when a batch completes.
     progress: Notify,
     transaction: Option<Transaction>,
 }
@@ -204,24 +210,24 @@ struct Inner {
 struct Transaction {
     id: Str,
     control: Mutex<TransactionalProducer>,
-    /// The first record that was not delivered, which rules out a commit.
+    /// The first delivery error, which rules out a commit.
     failure: RefCell<Option<Error>>,
 }
 
 impl Producer {
-    /// A producer; nothing is asked yet.
+    /// Creates a producer without connecting.
     ///
     /// # Panics
-    /// When it is idempotent without [`Acks::All`].
+    /// If `idempotent` is set without [`Acks::All`].
     pub fn new(cluster: Cluster, options: ProducerOptions) -> Self {
         Self::build(cluster, options, None)
     }
 
-    /// A producer that writes all its records in one transaction, which [`Self::end_transaction`] ends. It fences earlier
-    /// producers with the same transactional id.
+    /// Creates a producer that writes all its records in one transaction, which
+    /// [`Self::end_transaction`] ends. Fences earlier producers with the same transactional ID.
     ///
     /// # Errors
-    /// If the coordinator rejects the id or stays unavailable.
+    /// If the coordinator rejects the ID or stays unavailable.
     pub async fn in_transaction(
         cluster: Cluster,
         options: ProducerOptions,
@@ -249,7 +255,8 @@ impl Producer {
     /// Flushes, and then commits or aborts the producer's transaction, if it has one.
     ///
     /// # Errors
-    /// If that was rejected or its outcome is unknown. If a record was not delivered, a commit aborts and returns that error.
+    /// If the request is rejected or its outcome is unknown. If a record was not delivered, a
+    /// commit aborts instead and returns that error.
     pub async fn end_transaction(self, commit: bool) -> Result<(), Error> {
         let Some(transaction) = &self.inner.transaction else { return Ok(()) };
         self.flush().await;
@@ -281,10 +288,11 @@ impl Producer {
         Self { inner: Rc::new(inner) }
     }
 
-    /// Queues a record; waits while the buffer is full. The outcome comes through the [`Delivery`].
+    /// Queues a record, waiting while the buffer is full. The returned [`Delivery`] provides the
+    /// result.
     ///
     /// # Errors
-    /// When the topic or partition does not exist.
+    /// If the topic or partition does not exist.
     pub async fn send(&self, record: ProducerRecord) -> Result<Delivery, Error> {
         let inner = &self.inner;
         let options = &inner.options;
@@ -311,7 +319,7 @@ impl Producer {
         Ok(Delivery { result_rx, partition })
     }
 
-    /// Waits until everything that was queued is delivered or given up.
+    /// Waits until every queued record is delivered or has failed.
     pub async fn flush(&self) {
         while self.inner.buffered.get() > 0 {
             self.inner.progress.notified().await;
@@ -324,7 +332,7 @@ impl Inner {
         let may_create = self.options.may_create_topics;
         self.cluster
             .retry(async || match self.cluster.topic(name, may_create).await {
-                // Nobody will create it: asking again does not help.
+                // Without auto-creation, retrying does not help.
                 Err(error @ Error::Refused { code: ErrorCode::UnknownTopicOrPartition, .. })
                     if !may_create =>
                 {
@@ -363,7 +371,7 @@ impl Inner {
         Ok(TopicPartition::new(&record.topic, index))
     }
 
-    /// Sends batch after batch until the partition's queue is empty.
+    /// Sends batches until the partition's queue is empty.
     async fn drain(&self, partition: TopicPartition) {
         if !self.options.linger.is_zero() {
             self.cluster.world().clock.sleep(self.options.linger).await;
@@ -389,7 +397,7 @@ impl Inner {
                     offset: base.map(|base| base + index),
                     timestamp: append_time.unwrap_or(pending.record.timestamp),
                 });
-                // Who sent it may not care.
+                // The caller may have dropped its `Delivery`.
                 let _ = pending.result_tx.send(result);
             }
             self.buffered.set(self.buffered.get() - bytes);
@@ -397,7 +405,7 @@ impl Inner {
         }
     }
 
-    /// Takes the next batch off the queue; an empty one marks the queue as not being drained.
+    /// Takes the next batch from the queue. If the queue is empty, clears `is_draining`.
     fn take_batch(&self, partition: &TopicPartition) -> Vec<Pending> {
         let mut queues = self.queues.borrow_mut();
         let queue = queues.get_mut(partition).expect("a queue is made before it is drained");
@@ -415,8 +423,9 @@ impl Inner {
         batch
     }
 
-    /// Puts a batch back that the topic does not take. Its records go in batches of at most `most` bytes, and so do those
-    /// behind them: each would be refused first.
+    /// Returns a batch that was too large to the front of the queue, and lowers the partition's
+    /// batch limit to `max_bytes`. The limit also applies to later batches, which would otherwise
+    /// each be rejected first.
     fn requeue(&self, partition: &TopicPartition, batch: Vec<Pending>, max_bytes: usize) {
         tracing::debug!(
             "{partition}: batch too large; reducing the batch size to {max_bytes} bytes"
@@ -429,7 +438,7 @@ impl Inner {
         }
     }
 
-    /// Delivers one batch; gives back its base offset and append time where they are known.
+    /// Delivers one batch, and returns its base offset and log append time, if known.
     async fn deliver(
         &self,
         partition: &TopicPartition,
@@ -463,7 +472,7 @@ impl Inner {
         let count = i32::try_from(batch.len()).expect("a batch is bounded by batch_bytes");
         let identity = encoded.and_then(|(_, identity)| identity);
         let outcome = match outcome {
-            // Written by an earlier try, longer ago than the broker remembers offsets for.
+            // An earlier attempt wrote the batch, but the broker no longer has its offset cached.
             Err(Error::Refused { code: ErrorCode::DuplicateSequenceNumber, .. }) => {
                 Ok((None, None))
             }
@@ -485,8 +494,9 @@ impl Inner {
         outcome
     }
 
-    /// After a success the sequence goes on. After a failure nobody knows whether the batch was written:
-    /// a new identity is taken, so that later batches are not refused for the gap.
+    /// Advances the sequence after a successful delivery. After a failure, the batch may or may not
+    /// have been written, so this discards the producer ID to keep later batches from being
+    /// rejected for a sequence gap.
     fn update_sequence(
         &self,
         partition: &TopicPartition,
@@ -546,7 +556,7 @@ impl Inner {
         };
         let response = self.cluster.send_to_any(&body).await?;
         Error::check(response.error_code, || "the idempotent producer".to_owned(), None)?;
-        // Partitions that asked at the same time share the first answer.
+        // Partitions that requested an ID concurrently all use the first response.
         if let Some(identity) = self.identity.get() {
             return Ok(identity);
         }
@@ -599,7 +609,7 @@ impl Inner {
             connection.send_without_response(&body, version, timeout).await?;
             return Ok((None, None));
         }
-        // The broker waits that long for its replicas; give the answer time to come back.
+        // The broker may wait `timeout` for its replicas, so allow extra time for the response.
         let response_timeout = timeout.saturating_add(Duration::from_secs(5));
         let response = connection.send_with_version(&body, version, response_timeout).await?;
         let partition_response =

@@ -32,33 +32,33 @@ type Acks = BTreeMap<PartitionKey, BTreeMap<i64, (i64, Ack)>>;
 pub enum Ack {
     /// There is no record at the offset.
     Gap = 0,
-    /// It is done.
+    /// The record was processed successfully.
     Accept = 1,
-    /// It should be delivered again.
+    /// The record should be redelivered.
     Release = 2,
-    /// It cannot be processed.
+    /// The record cannot be processed.
     Reject = 3,
-    /// It needs more time.
+    /// The record's lock should be extended.
     Renew = 4,
 }
 
-/// What a member consumes.
+/// Options for a share consumer.
 #[derive(Clone, Debug)]
 pub struct ShareOptions {
     /// The group id.
     pub group: String,
     /// The subscription.
     pub topics: Vec<String>,
-    /// Records per poll.
+    /// The maximum number of records per poll.
     pub max_records: i32,
-    /// Whether `max_records` may not be exceeded to finish a batch.
+    /// Whether `max_records` is a hard limit. Otherwise the broker may exceed it to finish a batch.
     pub strict_max_records: bool,
     /// How long a poll waits for records.
     pub max_wait: Duration,
 }
 
 impl ShareOptions {
-    /// The defaults of Kafka's Java client.
+    /// Creates options with the defaults of Kafka's Java client.
     pub fn new(group: impl Into<String>, topics: Vec<String>) -> Self {
         Self {
             group: group.into(),
@@ -103,7 +103,7 @@ struct Session {
 /// Acquires and acknowledges records.
 pub struct ShareConsumer {
     cluster: Cluster,
-    /// Changes apply to the next poll.
+    /// The consumer's options. Changes apply to the next poll.
     pub options: ShareOptions,
     member_id: Str,
     member_epoch: i32,
@@ -115,7 +115,7 @@ pub struct ShareConsumer {
 }
 
 impl ShareConsumer {
-    /// A member that joins with its first poll.
+    /// Creates a member, which joins on its first poll.
     pub fn new(cluster: Cluster, options: ShareOptions) -> Self {
         let random = || u128::from(cluster.world().rng.next_u64("share-member"));
         let member_id = Str::from(Uuid((random() << 64 | random()).to_be_bytes()).to_string());
@@ -248,7 +248,8 @@ impl ShareConsumer {
             self.cluster.world().clock.sleep(self.options.max_wait).await;
             return Ok(PollResult { ack_error, ..PollResult::default() });
         }
-        // An empty broker must not delay the others, so a poll waits only if all others were empty too.
+        // A broker without records must not delay the others, so a poll waits only if all others
+        // were empty too.
         let wait = match self.empty_polls >= leaders.len() || leaders.len() == 1 {
             true => self.options.max_wait / leaders.len() as u32,
             false => Duration::ZERO,
@@ -297,7 +298,7 @@ impl ShareConsumer {
         failure.filter(|_| poll_result.deliveries.is_empty()).map_or(Ok(poll_result), Err)
     }
 
-    /// The assigned partitions that have a leader, by leader.
+    /// Groups the assigned partitions by leader, omitting those without one.
     async fn leaders(&self) -> Result<Vec<(i32, BTreeMap<PartitionKey, TopicPartition>)>, Error> {
         let topics =
             self.cluster.topics(self.options.topics.iter().map(String::as_str).collect()).await?;

@@ -1,4 +1,5 @@
-//! On whose behalf requests are made. It goes with the work and not with the connection, which many share (ADR 0014).
+//! The trace context of outgoing requests. It belongs to the task and not to the connection, which
+//! many tasks share (ADR 0014).
 
 use wire::TraceContext;
 
@@ -6,12 +7,13 @@ tokio::task_local! {
     static CURRENT: TraceContext;
 }
 
-/// Has each request that `work` itself makes say that it is part of this trace; not those of tasks that it starts.
+/// Runs `future` so that its requests carry `trace`. Tasks that it spawns do not inherit the
+/// context.
 pub fn within<F: Future>(trace: TraceContext, future: F) -> impl Future<Output = F::Output> {
     CURRENT.scope(trace, future)
 }
 
-/// What the caller is [`within`], if anything.
+/// Returns the trace context set by an enclosing [`within`], if any.
 pub fn current() -> Option<TraceContext> {
     CURRENT.try_get().ok()
 }

@@ -50,7 +50,8 @@ enum Destination<'a> {
 }
 
 impl TransactionalProducer {
-    /// Takes over a transactional id: fences its earlier producers and aborts their open transaction.
+    /// Takes over a transactional ID: fences its earlier producers and aborts their open
+    /// transaction.
     ///
     /// # Errors
     /// If the coordinator rejects the request or stays unavailable.
@@ -67,7 +68,7 @@ impl TransactionalProducer {
         Ok(producer)
     }
 
-    /// The current producer id and epoch.
+    /// Returns the current producer ID and epoch.
     pub fn identity(&self) -> (i64, i16) {
         (self.producer_id, self.epoch)
     }
@@ -212,10 +213,11 @@ impl TransactionalProducer {
         .map(drop)
     }
 
-    /// A group's committed offset, once no transaction has one pending (KIP-447).
+    /// Returns a group's committed offset, once no transaction has a pending commit for it
+    /// (KIP-447).
     ///
     /// # Errors
-    /// `UNSTABLE_OFFSET_COMMIT` if it stays pending.
+    /// `UNSTABLE_OFFSET_COMMIT` if the commit stays pending.
     pub async fn stable_offset(
         &self,
         group: &str,
@@ -244,7 +246,7 @@ impl TransactionalProducer {
     /// Commits the transaction.
     ///
     /// # Errors
-    /// If that was rejected or its outcome is unknown.
+    /// If the request is rejected or its outcome is unknown.
     pub async fn commit(&mut self) -> Result<(), Error> {
         self.end(true).await
     }
@@ -252,7 +254,7 @@ impl TransactionalProducer {
     /// Aborts the transaction.
     ///
     /// # Errors
-    /// If that was rejected or its outcome is unknown.
+    /// If the request is rejected or its outcome is unknown.
     pub async fn abort(&mut self) -> Result<(), Error> {
         self.end(false).await
     }

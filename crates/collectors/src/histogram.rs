@@ -1,4 +1,4 @@
-//! How many took how long.
+//! A lock-free histogram of durations.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -13,7 +13,7 @@ const BUCKET_BOUNDS_MICROS: &[u64] = &[
 
 const BUCKETS: usize = BUCKET_BOUNDS_MICROS.len() + 1;
 
-/// Counts durations. Costs two relaxed additions each.
+/// A histogram of durations. Each observation costs two relaxed atomic additions.
 #[derive(Debug, Default)]
 pub struct Histogram {
     buckets: [AtomicU64; BUCKETS],
@@ -21,7 +21,7 @@ pub struct Histogram {
 }
 
 impl Histogram {
-    /// Something took so long.
+    /// Records a duration.
     pub fn observe(&self, duration: Duration) {
         let micros = u64::try_from(duration.as_micros()).unwrap_or(u64::MAX);
         let bucket = BUCKET_BOUNDS_MICROS.partition_point(|bound| *bound < micros);
@@ -29,7 +29,7 @@ impl Histogram {
         self.sum_micros.fetch_add(micros, Ordering::Relaxed);
     }
 
-    /// What was seen until now.
+    /// Returns a snapshot of the observations so far.
     pub fn read(&self) -> HistogramSnapshot {
         HistogramSnapshot {
             buckets: std::array::from_fn(|bucket| self.buckets[bucket].load(Ordering::Relaxed)),
@@ -38,7 +38,7 @@ impl Histogram {
     }
 }
 
-/// What histograms have seen.
+/// A snapshot of one or more histograms.
 #[derive(Clone, Debug, Default)]
 pub struct HistogramSnapshot {
     buckets: [u64; BUCKETS],
@@ -46,7 +46,7 @@ pub struct HistogramSnapshot {
 }
 
 impl HistogramSnapshot {
-    /// Takes in what another histogram has seen.
+    /// Merges another snapshot into this one.
     pub fn add(&mut self, other: &Self) {
         for (count, other_count) in self.buckets.iter_mut().zip(other.buckets) {
             *count += other_count;
@@ -54,7 +54,7 @@ impl HistogramSnapshot {
         self.sum_micros += other.sum_micros;
     }
 
-    /// How many there were.
+    /// Returns the number of observations.
     pub fn count(&self) -> u64 {
         self.buckets.iter().sum()
     }

@@ -14,41 +14,41 @@ pub use histogram::{Histogram, HistogramSnapshot};
 pub use reference::{Chapter, Program, reference};
 pub use samples::{Number, Samples};
 
-/// What the names of all metrics begin with.
+/// The prefix of all metric names.
 pub const PREFIX: &str = "klamm_";
 
-/// The `Content-Type` of what [`page`] makes.
+/// The `Content-Type` of the output of [`encode`].
 pub const CONTENT_TYPE: &str = "text/plain; version=0.0.4; charset=utf-8";
 
-/// What a metric is.
+/// The definition of a metric.
 #[derive(Debug)]
 pub struct Metric {
-    /// Its name without [`PREFIX`]. It ends with the unit, and a counter's with `_total` behind that.
+    /// The name without [`PREFIX`]. It ends with the unit, followed by `_total` for a counter.
     pub name: &'static str,
-    /// How its values are to be read.
+    /// The metric type.
     pub kind: Kind,
-    /// The names of its labels.
+    /// The label names.
     pub labels: &'static [&'static str],
-    /// What it counts, in a line.
+    /// The one-line help text.
     pub help: &'static str,
 }
 
 impl Metric {
-    /// What its name says it is counted in, if that is more than a number.
+    /// Returns the unit in the metric's name, if it has one.
     pub fn unit(&self) -> Option<&'static str> {
         let base = self.name.strip_suffix("_total").unwrap_or(self.name);
         ["seconds", "bytes", "records", "dollars"].into_iter().find(|unit| base.ends_with(*unit))
     }
 }
 
-/// How the values of a metric are to be read.
+/// A Prometheus metric type.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Kind {
-    /// It only grows, until the program starts anew.
+    /// A value that only increases until the process restarts.
     Counter,
-    /// What holds now.
+    /// A current value.
     Gauge,
-    /// How many took how long.
+    /// A distribution of durations.
     Histogram,
 }
 
@@ -62,11 +62,11 @@ impl fmt::Display for Kind {
     }
 }
 
-/// A metric, and how it is read from what a program has gathered for a scrape.
+/// A metric, and the function that reads it from the snapshot taken for a scrape.
 pub struct Row<S> {
-    /// What it is.
+    /// The metric's definition.
     pub metric: Metric,
-    /// Writes its values; none, and the metric is left out.
+    /// Writes the metric's samples. A metric without samples is omitted.
     pub read: fn(&S, &mut Samples<'_>),
 }
 
@@ -86,20 +86,21 @@ impl<S> Row<S> {
     }
 }
 
-/// The metrics of one subject.
+/// A group of related metrics.
 pub struct Section<S: 'static> {
-    /// The subject.
+    /// The section's title in the reference.
     pub title: &'static str,
-    /// Its metrics.
+    /// The section's metrics.
     pub rows: &'static [Row<S>],
 }
 
-/// The rows of a [`Section`] that is read from a type, each with its help, kind, name and labels:
+/// Declares the rows of a [`Section`] for a snapshot type. Each row has help text, a kind, a name
+/// and labels:
 ///
 /// ```text
-/// rows! { Seen;
+/// rows! { Snapshot;
 ///     /// Bytes of a topic.
-///     Gauge topic_bytes(topic) = |seen, to| seen.topics.iter().for_each(|it| to.of(&[&it.name], it.bytes));
+///     Gauge topic_bytes(topic) = |snapshot, samples| { /* add one sample per topic */ };
 /// }
 /// ```
 #[macro_export]

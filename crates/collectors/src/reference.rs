@@ -1,4 +1,4 @@
-//! `docs/reference/metrics.md`, from the tables.
+//! Generates `docs/reference/metrics.md` from the metric tables.
 
 use std::fmt::Write;
 
@@ -13,21 +13,21 @@ Metrics are served at `/metrics` in the Prometheus text format. A metric that do
 omitted: for example, a broker without a bucket has no bucket metrics.
 ";
 
-/// What a program tells of itself.
+/// The documented metrics of one program.
 pub struct Program {
-    /// Its name.
+    /// The program's name.
     pub name: &'static str,
-    /// What all of its metrics have in common, as Markdown.
+    /// An introduction to its metrics, in Markdown.
     pub description: &'static str,
-    /// Its metrics, by subject.
+    /// The metrics, grouped by subject.
     pub chapters: Vec<Chapter>,
 }
 
-/// The metrics of one subject.
+/// A group of related metrics in the reference.
 pub struct Chapter {
-    /// The subject.
+    /// The chapter's title.
     pub title: &'static str,
-    /// Its metrics.
+    /// The chapter's metrics.
     pub metrics: Vec<&'static Metric>,
 }
 
@@ -38,7 +38,7 @@ impl<S: 'static> From<&Section<S>> for Chapter {
     }
 }
 
-/// The reference of what these programs tell, as Markdown.
+/// Renders the metrics reference for these programs as Markdown.
 pub fn reference(programs: &[Program]) -> String {
     let mut out = PREAMBLE.to_owned();
     for Program { name, description, chapters } in programs {

@@ -1,78 +1,78 @@
-//! What DescribeConfigs answers, versions 1 to 4.
+//! Descriptions of settings for DescribeConfigs, versions 1 to 4.
 
 use crate::Properties;
 use crate::rows::{broker, client_metrics, group, topic};
 use crate::setting::{Effect, Kind, Setting};
 use crate::settings::{LayerEntry, Settings};
 
-/// Where a value comes from, with the codes of DescribeConfigs.
+/// The source of a value. The discriminants are the DescribeConfigs codes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 #[repr(i8)]
 pub enum Source {
-    /// The topic itself.
+    /// A topic override.
     DynamicTopic = 1,
-    /// AlterConfigs on this broker.
+    /// A dynamic setting of this broker.
     DynamicBroker = 2,
-    /// AlterConfigs on all brokers.
+    /// A dynamic default for all brokers.
     DynamicDefaultBroker = 3,
-    /// File, environment or command line.
+    /// The file, environment or command line.
     StaticBroker = 4,
-    /// The table.
+    /// The built-in default.
     Default = 5,
-    /// The client metrics subscription itself.
+    /// A setting of a client metrics subscription.
     ClientMetrics = 7,
-    /// The group itself.
+    /// A group override.
     Group = 8,
 }
 
 impl Source {
-    /// The code of DescribeConfigs.
+    /// Returns the code used in DescribeConfigs.
     pub fn code(self) -> i8 {
         self as i8
     }
 }
 
-/// One name under which a value was found, first one in force.
+/// A key and value that one layer has for a setting.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Synonym {
     /// The key in that layer.
     pub key: &'static str,
-    /// The value in that layer, in that key's unit; `None` if it is null or never shown.
+    /// The value in that layer, in the unit of `key`; `None` if it is null or sensitive.
     pub value: Option<String>,
     /// The layer.
     pub source: Source,
 }
 
-/// One setting as DescribeConfigs shows it.
+/// A setting as reported by DescribeConfigs.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ConfigDescription {
     /// The key.
     pub key: &'static str,
-    /// The value in force; `None` if it is null or never shown.
+    /// The effective value; `None` if it is null or sensitive.
     pub value: Option<String>,
-    /// The layer that decided.
+    /// The layer that supplied the value.
     pub source: Source,
-    /// Whether it cannot be changed at run time.
+    /// Whether the setting cannot be changed dynamically.
     pub read_only: bool,
-    /// Whether its value is never shown.
+    /// Whether the value is hidden.
     pub sensitive: bool,
-    /// Every layer that names it, first one in force. v1+, if the client asks for them.
+    /// The values in all layers, in order of precedence (v1+, if requested).
     pub synonyms: Vec<Synonym>,
-    /// Its type (v3+).
+    /// The setting's type (v3+).
     pub kind: Kind,
-    /// Its documentation (v3+, if the client asks for it).
+    /// The setting's documentation (v3+, if requested).
     pub documentation: String,
 }
 
 impl ConfigDescription {
-    /// Whether no layer names it: `IsDefault` of version 0.
+    /// Whether no layer sets the value. This is `IsDefault` in version 0.
     pub fn is_default(&self) -> bool {
         self.source == Source::Default
     }
 }
 
 impl Settings {
-    /// Every setting of a topic with these overrides.
+    /// Describes all settings of a topic with these overrides.
     pub fn describe_topic(&self, overrides: &Properties) -> Vec<ConfigDescription> {
         let describe = |row: &'static Setting| {
             let override_synonym =
@@ -89,7 +89,7 @@ impl Settings {
         sorted(topic::rows().map(describe).collect())
     }
 
-    /// Every setting of this broker.
+    /// Describes all settings of this broker.
     pub fn describe_broker(&self) -> Vec<ConfigDescription> {
         let describe = |row: &'static Setting| {
             let entries: Vec<LayerEntry<'_>> = self.layers().broker_entries(row).collect();
@@ -105,7 +105,7 @@ impl Settings {
         sorted(broker::rows().map(describe).collect())
     }
 
-    /// What AlterConfigs set for all brokers (the broker resource `""`), and nothing else.
+    /// Describes only the dynamic defaults for all brokers (the broker resource `""`).
     pub fn describe_all_brokers(&self) -> Vec<ConfigDescription> {
         let describe = |row: &'static Setting| {
             let text = self.cluster_layer().get(row.key)?;
@@ -115,7 +115,7 @@ impl Settings {
         sorted(broker::rows().filter_map(describe).collect())
     }
 
-    /// Every setting of a group with these overrides.
+    /// Describes all settings of a group with these overrides.
     pub fn describe_group(&self, overrides: &Properties) -> Vec<ConfigDescription> {
         let describe = |row: &'static Setting| {
             let override_value = overrides.get(row.key);
@@ -129,7 +129,7 @@ impl Settings {
         sorted(group::rows().map(describe).collect())
     }
 
-    /// Every setting of a client metrics subscription with these overrides.
+    /// Describes all settings of a client metrics subscription with these overrides.
     pub fn describe_subscription(overrides: &Properties) -> Vec<ConfigDescription> {
         let describe = |row: &'static Setting| {
             let override_synonym =
@@ -169,14 +169,16 @@ fn layer_synonym(row: &Setting, entry: LayerEntry<'_>) -> Synonym {
     Synonym { key: entry.alias.key, value, source: entry.source }
 }
 
-/// The default that a topic setting inherits, if its first broker-wide name has one. Kafka omits those in other units.
+/// Returns the default that a topic setting inherits, if its first broker-wide name has one. Kafka
+/// omits defaults in other units.
 fn broker_default(row: &Setting) -> Option<Synonym> {
     let key = row.aliases.first()?.key;
     let default = broker::find(key).ok()?.default?;
     Some(Synonym { key, value: Some(default.to_owned()), source: Source::Default })
 }
 
-/// The documentation, with a note about what the setting does not do.
+/// Returns the setting's documentation, with a note if the setting is ignored or accepts only its
+/// default.
 fn documentation(row: &Setting) -> String {
     let doc = row.doc.trim();
     match row.effect {

@@ -1,4 +1,4 @@
-//! What DescribeConfigs shows.
+//! Tests of the DescribeConfigs output.
 
 use std::fmt::Write;
 

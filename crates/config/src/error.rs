@@ -1,20 +1,20 @@
-//! What is wrong with a key or a value, and what to do about it.
+//! Configuration errors, with hints on how to fix them.
 
 use strsim::levenshtein as edits;
 
 use crate::settings::Scope;
 
-/// Why a setting is refused.
+/// The reason that a setting is rejected.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ConfigError {
-    /// No table has this key.
+    /// The key is unknown.
     #[error("unknown {resource} setting: {key}{}", hint(nearest.as_deref()))]
     Unknown {
-        /// `topic`, `broker` or `group`.
+        /// The resource type, such as `topic`, `broker` or `group`.
         resource: &'static str,
         /// The key as written.
         key: String,
-        /// The known key that looks most like it.
+        /// The most similar known key.
         nearest: Option<String>,
     },
     /// The value has the wrong type or is out of range.
@@ -24,25 +24,25 @@ pub enum ConfigError {
         key: String,
         /// The value as written; `[hidden]` for a password.
         value: String,
-        /// What the key takes, in words.
+        /// A description of the valid values.
         expected: String,
     },
-    /// The feature behind the key does not exist in this version.
+    /// The value enables a feature that this version does not support.
     #[error("{key} cannot be set to {value:?} in this version; hint: {hint}")]
     Refused {
         /// The key.
         key: String,
         /// The value as written; `[hidden]` for a password.
         value: String,
-        /// What to do.
+        /// How to fix the error.
         hint: String,
     },
-    /// The key belongs to a feature that does not exist in this version.
+    /// The key belongs to a feature that this version does not support.
     #[error("{key} is not supported; hint: {hint}")]
     Unsupported {
         /// The key.
         key: String,
-        /// What to do.
+        /// How to fix the error.
         hint: String,
     },
     /// The key cannot be changed while brokers run. Some programs look for Kafka's wording.
@@ -50,19 +50,19 @@ pub enum ConfigError {
     ReadOnly {
         /// The key.
         key: String,
-        /// Whose settings were to be changed.
+        /// The dynamic layer that the request tried to change.
         scope: Scope,
     },
-    /// Two settings do not go together.
+    /// Two settings conflict.
     #[error("{key} = {value} conflicts with {other}; hint: {hint}")]
     Conflict {
         /// The key.
         key: String,
-        /// Its value.
+        /// The key's value.
         value: String,
         /// The other key and its value.
         other: String,
-        /// What to do.
+        /// How to fix the error.
         hint: String,
     },
     /// The node is meant to join other controllers, but has no list of voters.
@@ -79,18 +79,18 @@ pub enum ConfigError {
     /// Security settings are incomplete or contradict each other.
     #[error("{0}")]
     Security(String),
-    /// A line, a variable or an argument that is no setting at all.
+    /// A line, environment variable or argument cannot be parsed as a setting.
     #[error("{location}: {problem}")]
     Syntax {
-        /// `line 3`, `--set`, …
+        /// The location of the error, such as `line 3` or `--set`.
         location: String,
-        /// What was expected and what was found.
+        /// A description of the problem.
         problem: String,
     },
 }
 
 impl ConfigError {
-    /// The error for a key that is not among `known`.
+    /// Creates the error for a key that is not in `known`.
     pub(crate) fn unknown(
         resource: &'static str,
         key: &str,
@@ -115,10 +115,11 @@ fn hint(nearest: Option<&str>) -> String {
     nearest.map(|key| format!("; hint: did you mean {key}?")).unwrap_or_default()
 }
 
-/// The longest key that is worth comparing: none of ours is half as long.
+/// Longer keys get no suggestion. Every known key is less than half this long.
 const SUGGESTION_KEY_LEN_MAX: usize = 128;
 
-/// The known key that takes the fewest edits, unless that would be a third of it or more.
+/// Returns the known key with the smallest edit distance, if the distance is less than a third of
+/// its length.
 fn nearest(key: &str, known: impl Iterator<Item = &'static str>) -> Option<&'static str> {
     if key.len() > SUGGESTION_KEY_LEN_MAX {
         return None;

@@ -1,18 +1,24 @@
-//! Every setting, once: key, type, default, range, documentation, precedence.
+//! The single definition of every setting: its key, type, default, range, documentation and
+//! precedence.
 //!
-//! The keys are Kafka's where Kafka has one, and `klamm.…` where it has none. A setting is one row of
-//! one table: [`TopicConfig`] and [`BrokerConfig`] (rows that the code reads, so they are also typed
-//! fields), [`rows::defaults`] (broker-wide defaults of topic settings), [`rows::known`] (Kafka's keys that are
-//! accepted without effect, or refused until their feature exists) and [`rows::group`]. DescribeConfigs,
-//! validation and `docs/reference/settings.md` are made from these rows.
+//! Keys are Kafka's where Kafka has an equivalent, and start with `klamm.` otherwise. Each setting
+//! is a row in one table:
 //!
-//! What is absent: reading files or the environment. Texts and pairs are handed in ([`sources`]).
+//! - [`TopicConfig`] and [`BrokerConfig`]: settings that the code reads, which are also typed
+//!   fields.
+//! - [`rows::defaults`]: broker-wide defaults of topic settings.
+//! - [`rows::known`]: Kafka settings that are ignored, or rejected because their feature is not
+//!   implemented.
+//! - [`rows::group`]: group settings.
+//!
+//! DescribeConfigs, validation and `docs/reference/settings.md` are derived from these rows. This
+//! crate reads neither files nor the environment; the caller passes their contents to [`sources`].
 //!
 //! # Precedence
 //!
-//! The first layer that names a key, from the top, decides:
+//! The highest layer that sets a key takes precedence:
 //!
-//! | Layer | Where it comes from | Source in DescribeConfigs |
+//! | Layer | Set by | Source in DescribeConfigs |
 //! | --- | --- | --- |
 //! | topic (or group) | CreateTopics, AlterConfigs, the `Topic` resource | `DYNAMIC_TOPIC_CONFIG` (`GROUP_CONFIG`) |
 //! | this broker, dynamic | AlterConfigs on broker `ID` | `DYNAMIC_BROKER_CONFIG` |
@@ -23,9 +29,9 @@
 //! | file | `--config FILE`, Java properties | `STATIC_BROKER_CONFIG` |
 //! | default | the tables here | `DEFAULT_CONFIG` |
 //!
-//! A topic setting that a topic does not override is looked up under its broker-wide names, in the order
-//! in which its row lists them, layer by layer: `log.retention.ms` of the file wins over
-//! `log.retention.hours` of the file, but a dynamic `log.retention.ms` wins over both.
+//! If a topic does not override a setting, its broker-wide names are looked up layer by layer, in
+//! the order that its row lists them. For example, `log.retention.ms` in the file overrides
+//! `log.retention.hours` in the file, and a dynamic `log.retention.ms` overrides both.
 
 pub mod describe;
 pub mod error;
@@ -61,5 +67,5 @@ pub use value::{
     Restore, ThrottledReplicas, TimestampType,
 };
 
-/// Keys and values as a person or a client wrote them, checked or not.
+/// Raw setting keys and values, not necessarily validated.
 pub type Properties = std::collections::BTreeMap<String, String>;

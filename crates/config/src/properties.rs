@@ -1,10 +1,13 @@
-//! Java's `.properties` syntax.
+//! A parser for Java's `.properties` format.
 //!
 //! ```text
-//! # a comment, as is !
-//! log.dirs = /data          \u0041 \t \n \\ and a backslash at the end of a line, which goes on
+//! # Comments start with # or !
+//! log.dirs = /data
 //! listeners: PLAINTEXT://:9092
 //! ```
+//!
+//! Escapes such as `\u0041`, `\t`, `\n` and `\\` are supported, and a trailing backslash continues
+//! the line.
 
 use std::iter::Peekable;
 use std::str::Chars;
@@ -12,7 +15,7 @@ use std::str::Chars;
 use crate::Properties;
 use crate::error::ConfigError;
 
-/// Parses a text. A key that appears twice keeps its last value, as in Java.
+/// Parses properties. If a key appears twice, its last value wins, as in Java.
 pub fn parse(text: &str) -> Result<Properties, ConfigError> {
     let mut properties = Properties::new();
     let text = text.trim_start_matches('\u{feff}').replace("\r\n", "\n");
@@ -39,7 +42,7 @@ pub fn parse(text: &str) -> Result<Properties, ConfigError> {
     Ok(properties)
 }
 
-/// A line goes on if it ends in an odd number of backslashes.
+/// Whether the line ends in an odd number of backslashes, which continues it on the next line.
 fn ends_in_continuation(line: &str) -> bool {
     line.bytes().rev().take_while(|&byte| byte == b'\\').count() % 2 == 1
 }
@@ -62,7 +65,7 @@ fn skip_spaces(chars: &mut Peekable<Chars<'_>>) {
     while chars.next_if(|c| c.is_whitespace()).is_some() {}
 }
 
-/// Reads up to a character that ends the text and is not escaped.
+/// Reads and unescapes characters up to the first unescaped terminator.
 fn read_until(
     chars: &mut Peekable<Chars<'_>>,
     is_terminator: impl Fn(char) -> bool,
@@ -83,7 +86,7 @@ fn read_until(
             None => {}
         }
     }
-    // Java's escapes are UTF-16: a character beyond 16 bits is two of them.
+    // Java's escapes are UTF-16 code units, so a character beyond 16 bits is a surrogate pair.
     String::from_utf16(&units).map_err(|_| "unpaired surrogate in a Unicode escape".to_owned())
 }
 

@@ -1,4 +1,4 @@
-//! `docs/reference/settings.md`, from the tables.
+//! Generates `docs/reference/settings.md` from the setting tables.
 
 use std::fmt::Write;
 
@@ -31,7 +31,7 @@ The highest layer that sets a key takes precedence.
 A topic or group that does not set a key takes the value of its *broker-wide names*, from left to right.
 ";
 
-/// The reference of all settings, as Markdown.
+/// Renders the settings reference as Markdown.
 pub fn reference_markdown() -> String {
     let mut out = PREAMBLE.to_owned();
     let is_effective = |row: &&Setting| row.effect == Effect::Effective;

@@ -1,4 +1,4 @@
-//! Resolves the security settings of each listener, and refuses incomplete ones.
+//! Resolves the security settings of each listener, and rejects incomplete ones.
 
 use std::net::IpAddr;
 
@@ -24,7 +24,7 @@ impl Protocol {
         Some(Self { tls: name.ends_with("SSL"), sasl: name.starts_with("SASL") })
     }
 
-    /// Kafka's name of the protocol.
+    /// Returns the protocol's name in Kafka.
     pub fn name(self) -> &'static str {
         Self::NAMES[usize::from(self.tls) + 2 * usize::from(self.sasl)]
     }
@@ -34,15 +34,15 @@ impl Protocol {
 pub struct ListenerSecurity {
     /// The listener's name.
     pub name: String,
-    /// Its protocol.
+    /// The listener's security protocol.
     pub protocol: Protocol,
     /// Whether only this machine can connect.
     pub is_loopback: bool,
-    /// Whether it is in `klamm.super.listeners`.
+    /// Whether the listener is in `klamm.super.listeners`.
     pub is_super: bool,
-    /// Whether other nodes connect to it.
+    /// Whether other nodes connect to the listener.
     pub is_inter_node: bool,
-    /// Its settings.
+    /// The listener's TLS and SASL settings.
     pub config: ListenerConfig,
 }
 
@@ -119,21 +119,21 @@ impl SecurityConfig {
         !self.authorizer.is_empty()
     }
 
-    /// The principals in `super.users`.
+    /// Returns the principals in `super.users`.
     pub fn super_principals(&self) -> impl Iterator<Item = &str> {
         self.super_users.split(';').map(str::trim).filter(|it| !it.is_empty())
     }
 }
 
 impl Settings {
-    /// The broker-wide security settings.
+    /// Resolves the broker-wide security settings.
     pub fn security(&self) -> Result<SecurityConfig, ConfigError> {
         SecurityConfig::read(|row| {
             self.static_layer.get(row.key).map(|it| it.trim()).or(row.default).map(str::to_owned)
         })
     }
 
-    /// The security settings of each listener.
+    /// Resolves the security settings of each listener.
     pub fn listener_security(&self) -> Result<Vec<ListenerSecurity>, ConfigError> {
         let (broker, security) = (&self.broker, self.security()?);
         let resolve = |Listener { name, host, .. }: &Listener| {
@@ -162,7 +162,7 @@ impl Settings {
         broker.listeners.iter().map(resolve).collect()
     }
 
-    /// The most specific value of a setting for one mechanism of a listener.
+    /// Returns the most specific value of a setting for one mechanism of a listener.
     pub fn mechanism_setting(&self, listener: &str, mechanism: &str, key: &str) -> Option<&str> {
         self.prefixed(&format!("{listener}.{mechanism}"), key)
             .or_else(|| self.listener_setting(listener, key))
@@ -263,7 +263,8 @@ impl Settings {
         }
     }
 
-    /// Refuses a TLS or SASL setting that no listener would use, since it suggests protection that is not there.
+    /// Rejects a TLS or SASL setting that no listener would use, since it would give a false
+    /// impression of security.
     fn check_applies(
         &self,
         key: &str,

@@ -1,133 +1,134 @@
-//! One row of a table: what a setting is called, what it may hold, what it does.
+//! The definition of a setting: its key, valid values and effect.
 
 use std::collections::BTreeSet;
 
 use crate::error::ConfigError;
 use crate::value::{BucketUrl, FromText, Listener, QuorumVoter, ThrottledReplicas, list};
 
-/// Kafka's `ConfigDef.Type`, with the codes that DescribeConfigs v3+ answers (KIP-569).
+/// Kafka's `ConfigDef.Type`. The discriminants are the codes of DescribeConfigs v3+ (KIP-569).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(i8)]
 pub enum Kind {
-    /// `true` or `false`, in any case.
+    /// `true` or `false`, case-insensitive.
     Boolean = 1,
-    /// Any text.
+    /// A string.
     String = 2,
-    /// 32 bits, signed.
+    /// A signed 32-bit integer.
     Int = 3,
-    /// 16 bits, signed.
+    /// A signed 16-bit integer.
     Short = 4,
-    /// 64 bits, signed.
+    /// A signed 64-bit integer.
     Long = 5,
     /// A floating-point number.
     Double = 6,
-    /// Texts divided by commas; spaces around them do not count.
+    /// A comma-separated list. Spaces around elements are ignored.
     List = 7,
-    /// The name of a class.
+    /// A Java class name.
     Class = 8,
-    /// A text that is never shown.
+    /// A sensitive string that is never displayed.
     Password = 9,
 }
 
 impl Kind {
-    /// The code of DescribeConfigs.
+    /// Returns the code used in DescribeConfigs.
     pub fn code(self) -> i8 {
         self as i8
     }
 }
 
-/// Which values of its [`Kind`] a setting takes.
+/// A constraint on a setting's values, in addition to its [`Kind`].
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub enum Validator {
-    /// All.
+    /// Any value.
     Any,
-    /// A number of at least this.
+    /// An integer with this minimum.
     AtLeast(i64),
-    /// A number between these two, both included.
+    /// An integer in this inclusive range.
     Between(i64, i64),
-    /// A number between these two, both included, or this one.
+    /// An integer in the inclusive range of the first two values, or equal to the third.
     BetweenOr(i64, i64, i64),
-    /// A fraction between these two, both included.
+    /// A floating-point number in this inclusive range.
     Fraction(f64, f64),
-    /// One of these texts.
+    /// One of these strings.
     OneOf(&'static [&'static str]),
-    /// A list whose every element is one of these.
+    /// A list whose elements are all among these strings.
     ListOf(&'static [&'static str]),
-    /// A text or a list that is not empty.
+    /// A non-empty string or list.
     NonEmpty,
-    /// A list of listeners that is not empty.
+    /// A non-empty list of listeners.
     Listeners,
-    /// A list of voters, each id once. May be empty.
+    /// A list of voters with unique IDs. May be empty.
     Voters,
     /// A list of replicas, or `*` for all. May be empty.
     ThrottledReplicas,
-    /// A bucket, or a folder in its place.
+    /// The URL of an S3 bucket or a directory.
     Bucket,
-    /// `http://host:port`, or with `https`.
+    /// `http://host:port` or `https://host:port`.
     HttpAddress,
-    /// One of these texts, in any case.
+    /// One of these strings, case-insensitive.
     AnyCaseOf(&'static [&'static str]),
-    /// Where a share group starts.
+    /// The offset reset strategy of a share group.
     OffsetReset,
     /// The name of a topic that is not internal. May be empty.
     TopicName,
 }
 
-/// Who may change a setting of a broker while it runs (KIP-226).
+/// The dynamic update mode of a broker setting (KIP-226).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum UpdateMode {
-    /// Nobody: it is read at the start.
+    /// Not dynamic: the setting is read at startup.
     ReadOnly,
-    /// AlterConfigs on one broker, or on all.
+    /// Can be set with AlterConfigs on an individual broker.
     PerBroker,
-    /// AlterConfigs on all brokers; on one broker it is accepted as well.
+    /// Can be set with AlterConfigs as a cluster-wide default, or on an individual broker.
     ClusterWide,
 }
 
-/// What a setting does in this version of Klamm.
+/// The effect of a setting in this version of Klamm.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Effect {
-    /// It acts.
+    /// The setting takes effect.
     Effective,
-    /// It is accepted, stored and shown, and changes nothing. The text says why.
+    /// The setting is accepted, stored and described, but has no effect. Contains the reason.
     Ignored(&'static str),
-    /// Its feature does not exist here, and to ignore it would do harm: only its default is accepted.
-    /// The text says what to do.
+    /// The feature is not supported and ignoring it would be unsafe, so only the default is
+    /// accepted. Contains a hint.
     Refused(&'static str),
 }
 
-/// A broker-wide name of a topic setting, and how many of the topic's units one of its units is.
+/// A broker-wide name of a topic setting, with its unit conversion.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Alias {
     /// The broker-wide key.
     pub key: &'static str,
-    /// `3_600_000` for hours where the topic setting counts milliseconds.
+    /// The factor that converts to the topic setting's unit, such as `3_600_000` for hours to
+    /// milliseconds.
     pub scale: i64,
 }
 
-/// One setting.
+/// The definition of one setting.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct Setting {
     /// The key, unique in its table.
     pub key: &'static str,
-    /// Its type.
+    /// The value's type.
     pub kind: Kind,
-    /// Its default; `None` is Kafka's null.
+    /// The default value; `None` means null.
     pub default: Option<&'static str>,
-    /// Its range.
+    /// The constraint on values.
     pub valid: Validator,
-    /// Other names of the same setting in the layers below, first one wins.
+    /// Other names of the setting in lower layers, in order of precedence.
     pub aliases: &'static [Alias],
-    /// Who may change it at run time. Topic and group settings are always dynamic.
+    /// The dynamic update mode. Topic and group settings are always dynamic.
     pub update: UpdateMode,
-    /// What it does.
+    /// Whether the setting takes effect.
     pub effect: Effect,
-    /// One or two sentences, Markdown.
+    /// The documentation: one or two sentences of Markdown.
     pub doc: &'static str,
 }
 
 impl Setting {
-    /// A row that takes any value of its kind, is read-only, and acts.
+    /// Creates a read-only, effective setting that accepts any value of its type.
     pub const fn new(key: &'static str, kind: Kind, default: Option<&'static str>) -> Self {
         Self {
             key,
@@ -141,59 +142,59 @@ impl Setting {
         }
     }
 
-    /// The same row with a range.
+    /// Sets the constraint on values.
     pub const fn valid(mut self, valid: Validator) -> Self {
         self.valid = valid;
         self
     }
 
-    /// The same row with other names.
+    /// Sets the aliases.
     pub const fn aliases(mut self, aliases: &'static [Alias]) -> Self {
         self.aliases = aliases;
         self
     }
 
-    /// The same row, changeable per broker.
+    /// Makes the setting dynamic per broker.
     pub const fn per_broker(mut self) -> Self {
         self.update = UpdateMode::PerBroker;
         self
     }
 
-    /// The same row, changeable for all brokers.
+    /// Makes the setting dynamic cluster-wide.
     pub const fn cluster_wide(mut self) -> Self {
         self.update = UpdateMode::ClusterWide;
         self
     }
 
-    /// The same row, accepted without effect.
+    /// Marks the setting as accepted without effect.
     pub const fn ignored(mut self, reason: &'static str) -> Self {
         self.effect = Effect::Ignored(reason);
         self
     }
 
-    /// The same row, refused unless it holds its default.
+    /// Rejects every value except the default.
     pub const fn refused(mut self, hint: &'static str) -> Self {
         self.effect = Effect::Refused(hint);
         self
     }
 
-    /// The same row, documented.
+    /// Sets the documentation.
     pub const fn doc(mut self, doc: &'static str) -> Self {
         self.doc = doc;
         self
     }
 
-    /// Whether its value is never shown.
+    /// Whether the value must be hidden.
     pub fn is_sensitive(&self) -> bool {
         self.kind == Kind::Password
     }
 
-    /// Whether nobody may change it while the broker runs.
+    /// Whether the setting cannot be changed dynamically.
     pub fn is_read_only(&self) -> bool {
         self.update == UpdateMode::ReadOnly
     }
 
-    /// Checks `value` against kind, range and effect.
+    /// Checks `value` against the setting's type, constraint and effect.
     pub fn check(&self, value: &str) -> Result<(), ConfigError> {
         let text = value.trim();
         if !(self.has_valid_type(text) && self.in_range(text)) {
@@ -209,7 +210,7 @@ impl Setting {
         }
     }
 
-    /// One spelling per value, as Kafka prints it, and DescribeConfigs answers.
+    /// Normalizes a value to the form that Kafka prints and DescribeConfigs returns.
     pub fn canonical(&self, text: &str) -> String {
         let text = text.trim();
         match self.kind {
@@ -226,7 +227,7 @@ impl Setting {
         }
     }
 
-    /// The error for a value that this setting does not take.
+    /// Creates the error for an invalid value.
     pub(crate) fn invalid(&self, value: &str) -> ConfigError {
         ConfigError::Invalid {
             key: self.key.to_owned(),
@@ -235,7 +236,7 @@ impl Setting {
         }
     }
 
-    /// What it takes, in words.
+    /// Describes the valid values, for error messages and documentation.
     pub fn expected(&self) -> String {
         let kind = match self.kind {
             Kind::Boolean => "true or false",
@@ -277,7 +278,7 @@ impl Setting {
         if self.is_sensitive() {
             return "[hidden]".to_owned();
         }
-        // Some write keys into an address.
+        // A URL may contain credentials.
         match (value.find("://"), value.rfind('@')) {
             (Some(scheme), Some(at)) if scheme + 3 <= at => {
                 format!("{}[hidden]{}", &value[..scheme + 3], &value[at..])

@@ -1,4 +1,4 @@
-//! All layers of one broker's settings, resolved.
+//! Resolves a broker's settings across all configuration layers.
 
 use crate::describe::Source;
 use crate::error::ConfigError;
@@ -12,18 +12,19 @@ use crate::{
 /// The ratio of the default session timeout to the default heartbeat interval.
 const HEARTBEATS_PER_SESSION: i32 = 6;
 
-/// All layers, and what they come to. Immutable: a dynamic change makes a new one.
+/// A broker's configuration layers and their resolved values. Immutable: a dynamic change creates a
+/// new instance.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Settings {
-    /// Dynamic, this broker.
+    /// The dynamic settings of this broker.
     node: Properties,
-    /// Dynamic, all brokers.
+    /// The dynamic defaults for all brokers.
     cluster: Properties,
-    /// File, environment and command line, merged.
+    /// The file, environment and command line, merged.
     pub(crate) static_layer: Properties,
-    /// What the broker reads.
+    /// The effective broker settings.
     pub broker: BrokerConfig,
-    /// What the group and share coordinators read.
+    /// The effective settings of the group and share coordinators.
     pub groups: GroupCoordinatorConfig,
     /// The limits on client metrics.
     pub telemetry: TelemetryConfig,
@@ -31,16 +32,16 @@ pub struct Settings {
     pub(crate) group_defaults: GroupSettings,
 }
 
-/// Which dynamic layer an AlterConfigs on a broker resource goes to.
+/// The dynamic layer that an AlterConfigs request on a broker resource changes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Scope {
-    /// The resource `""`.
+    /// The cluster-wide defaults: the resource `""`.
     AllBrokers,
-    /// The resource named after a node id.
+    /// One broker: the resource named by its node ID.
     OneBroker,
 }
 
-/// One name under which a layer holds a value.
+/// A value in one layer, with the key under which it is set.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct LayerEntry<'a> {
     pub(crate) alias: Alias,
@@ -49,11 +50,11 @@ pub(crate) struct LayerEntry<'a> {
 }
 
 impl LayerEntry<'_> {
-    /// The value in the unit of the setting that was looked for.
+    /// Returns the value converted to the unit of the requested setting.
     pub(crate) fn scaled(&self) -> String {
         match (self.alias.scale, self.text.trim().parse::<i64>()) {
             (1, _) | (_, Err(_)) => self.text.trim().to_owned(),
-            // A negative number is "no limit" in every unit.
+            // A negative number means "no limit" in every unit.
             (_, Ok(number)) if number < 0 => "-1".to_owned(),
             (scale, Ok(number)) => number.saturating_mul(scale).to_string(),
         }
@@ -61,7 +62,7 @@ impl LayerEntry<'_> {
 }
 
 impl Settings {
-    /// Checks and resolves the static layers ([`crate::sources`] merges them).
+    /// Validates and resolves the static layers, as merged by [`crate::sources`].
     pub fn resolve(static_layer: Properties) -> Result<Self, ConfigError> {
         for (key, value) in &static_layer {
             broker::find(key)?.check(value)?;
@@ -71,14 +72,15 @@ impl Settings {
         Ok(settings)
     }
 
-    /// The same static layers under other dynamic ones.
+    /// Returns these settings with the dynamic layers replaced.
     pub fn with_dynamic(&self, cluster: Properties, node: Properties) -> Result<Self, ConfigError> {
         validate_broker_config(&cluster, Scope::AllBrokers)?;
         validate_broker_config(&node, Scope::OneBroker)?;
         Self::from_layers(node, cluster, self.static_layer.clone())
     }
 
-    /// The same with what this build takes of the dynamic ones: a controller of a newer version may have taken more.
+    /// Like [`Self::with_dynamic`], but skips entries that this build rejects. A newer controller
+    /// may have accepted them.
     pub fn with_dynamic_lenient(
         &self,
         cluster: &Properties,
@@ -115,13 +117,14 @@ impl Settings {
         Ok(Self { node, cluster, static_layer, broker, groups, telemetry, group_defaults })
     }
 
-    /// What a topic with these overrides reads.
+    /// Resolves the settings of a topic with these overrides.
     pub fn topic(&self, overrides: &Properties) -> Result<TopicConfig, ConfigError> {
         TopicConfig::read(|row| self.topic_value(row, overrides))
     }
 
-    /// The same with those overrides that this build takes: a controller of a newer version may have taken more.
-    /// Without the others a log would be kept no longer than by default, or not be compacted.
+    /// Like [`Self::topic`], but skips overrides that this build rejects. A newer controller may
+    /// have accepted them. The valid overrides must still apply, or the log would fall back to the
+    /// default retention or stop being compacted.
     pub fn topic_lenient(&self, overrides: &Properties) -> TopicConfig {
         self.topic(overrides).unwrap_or_else(|_| {
             let valid = filter_valid(overrides, |single| self.topic(single).is_ok());
@@ -129,8 +132,8 @@ impl Settings {
         })
     }
 
-    /// `min.insync.replicas` of a topic with these overrides, as [`Self::topic_as_known`] has it. By itself, for
-    /// controllers ask for it about each of thousands of partitions, and a lease is short.
+    /// Returns the `min.insync.replicas` that [`Self::topic_lenient`] would, without resolving the
+    /// other settings. The controller needs it for thousands of partitions within a short lease.
     pub fn min_insync_replicas(&self, overrides: &Properties) -> i32 {
         let row = topic::find("min.insync.replicas").expect("it is one of the rows");
         let override_value =
@@ -141,7 +144,7 @@ impl Settings {
         })
     }
 
-    /// Checks the overrides of one topic together with what it would inherit.
+    /// Validates a topic's overrides together with the values that it would inherit.
     pub fn validate_topic(&self, overrides: &Properties) -> Result<(), ConfigError> {
         topic::validate_topic_config(overrides)?;
         let topic = self.topic(overrides)?;
@@ -149,7 +152,7 @@ impl Settings {
         topic.check_tiering(&self.broker)
     }
 
-    /// The value of one setting of a topic with these overrides, as text; `None` is null.
+    /// Returns the effective value of one topic setting as text; `None` means null.
     pub fn topic_value(&self, row: &Setting, overrides: &Properties) -> Option<String> {
         let override_value = overrides.get(row.key).map(|text| text.trim().to_owned());
         override_value.or_else(|| self.layers().inherited(row))
@@ -164,7 +167,7 @@ impl Settings {
     }
 }
 
-/// The layers of a broker, highest first.
+/// A broker's layers, in order of precedence.
 #[derive(Clone, Copy)]
 pub(crate) struct Layers<'a> {
     node: &'a Properties,
@@ -173,13 +176,13 @@ pub(crate) struct Layers<'a> {
 }
 
 impl<'a> Layers<'a> {
-    /// The effective value of a broker setting.
+    /// Returns the effective value of a broker setting.
     pub(crate) fn value(self, row: &Setting) -> Option<String> {
         let resolved = self.broker_entries(row).next().map(|resolved| resolved.scaled());
         resolved.or_else(|| row.default.map(str::to_owned))
     }
 
-    /// The value of a topic or group setting that is not overridden.
+    /// Returns the value that a topic or group inherits if it does not override the setting.
     pub(crate) fn inherited(self, row: &Setting) -> Option<String> {
         let resolved = self.aliases(row).next().map(|resolved| resolved.scaled());
         resolved.or_else(|| row.default.map(str::to_owned))
@@ -193,7 +196,7 @@ impl<'a> Layers<'a> {
         ]
     }
 
-    /// Where a topic setting's broker-wide names stand, the one in force first.
+    /// Finds the values of a topic setting's broker-wide names, in order of precedence.
     pub(crate) fn aliases(self, row: &Setting) -> impl Iterator<Item = LayerEntry<'a>> {
         let aliases = row.aliases;
         self.in_order().into_iter().flat_map(move |(source, layer)| {
@@ -204,7 +207,7 @@ impl<'a> Layers<'a> {
         })
     }
 
-    /// Where a broker setting stands, under its own name or another, the one in force first.
+    /// Finds the values of a broker setting under its key or an alias, in order of precedence.
     pub(crate) fn broker_entries(self, row: &Setting) -> impl Iterator<Item = LayerEntry<'a>> {
         let primary = Alias { key: row.key, scale: 1 };
         let aliases = row.aliases;
@@ -217,14 +220,14 @@ impl<'a> Layers<'a> {
     }
 }
 
-/// The pairs that are taken by themselves.
+/// Keeps the entries that are valid individually.
 fn filter_valid(config: &Properties, is_valid: impl Fn(&Properties) -> bool) -> Properties {
     let singletons =
         config.iter().map(|(key, value)| Properties::from([(key.clone(), value.clone())]));
     singletons.filter(is_valid).flatten().collect()
 }
 
-/// Checks the keys and values of one dynamic broker layer.
+/// Validates the keys and values of one dynamic broker layer.
 pub fn validate_broker_config(config: &Properties, scope: Scope) -> Result<(), ConfigError> {
     for (key, value) in config {
         let row = broker::find(key)?;

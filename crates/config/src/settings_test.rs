@@ -1,4 +1,4 @@
-//! Layers.
+//! Tests of layer precedence and validation.
 
 use super::*;
 

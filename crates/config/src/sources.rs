@@ -1,11 +1,13 @@
-//! The static layers: file, environment, command line.
+//! Merges the static layers: file, environment and command line.
 //!
-//! `KLAMM_LOG_DIRS` is `log.dirs`: the prefix off, lower case, `_` to `.`. Of our own keys the prefix
-//! counts once: `KLAMM_SHARDS` is `klamm.shards`.
+//! A variable name becomes a key by removing the prefix, lowercasing and replacing `_` with `.`, so
+//! `KLAMM_LOG_DIRS` sets `log.dirs`. Klamm's own keys need the prefix only once: `KLAMM_SHARDS`
+//! sets `klamm.shards`.
 //!
-//! `${env:NAME}` within a value is what the variable holds, as with Kafka's `EnvVarConfigProvider` (KIP-887):
-//! what only the machine knows, such as the address of a pod's node. A reference to any other provider is refused,
-//! because its text could otherwise become a password.
+//! `${env:NAME}` in a value expands to that environment variable, as with Kafka's
+//! `EnvVarConfigProvider` (KIP-887). This supplies machine-specific values, such as the address of
+//! a pod's node. References to other providers are rejected, because the unexpanded text could
+//! otherwise become a password.
 
 use std::collections::BTreeMap;
 
@@ -14,10 +16,10 @@ use crate::rows::broker;
 use crate::{Properties, properties};
 
 const PREFIX: &str = "KLAMM_";
-/// Begins the name of a variable within a file's value.
+/// The start of a reference to an environment variable in a value.
 const ENV_REFERENCE_PREFIX: &str = "${env:";
 
-/// Variables with our prefix that are no settings: they belong to the command line and to the tests.
+/// Variables with the `KLAMM_` prefix that are used by the CLI and the tests, and are not settings.
 const NON_SETTING_VARIABLES: &[&str] = &[
     "KLAMM_BIN",
     "KLAMM_CACHE",
@@ -30,9 +32,9 @@ const NON_SETTING_VARIABLES: &[&str] = &[
     "KLAMM_SASL_PASSWORD",
 ];
 
-/// Merges the text of a properties file, the process environment and `--set key=value` arguments; the
-/// later wins. Variables that do not begin with `KLAMM_` are skipped; keys are checked by
-/// [`crate::Settings::resolve`].
+/// Merges the text of a properties file, the environment and `--set key=value` arguments, in
+/// increasing precedence. Variables without the `KLAMM_` prefix are skipped. Keys are validated
+/// later, by [`crate::Settings::resolve`].
 pub fn merge(
     file: &str,
     environment: impl IntoIterator<Item = (String, String)>,
@@ -41,7 +43,8 @@ pub fn merge(
     merge_with_kafka(file, Properties::new(), environment, set)
 }
 
-/// As [`merge`], with the settings of [`crate::kafka_env`] between the file and the `KLAMM_` variables.
+/// Like [`merge`], with the settings of [`crate::kafka_env`] between the file and the `KLAMM_`
+/// variables.
 pub fn merge_with_kafka(
     file: &str,
     kafka: Properties,
@@ -74,7 +77,7 @@ pub fn merge_with_kafka(
     Ok(merged)
 }
 
-/// The provider of the first `${PROVIDER:...}` that does not name a variable.
+/// Returns the provider of the first `${PROVIDER:...}` reference that is not `env`.
 fn unsupported_provider(value: &str) -> Option<&str> {
     value.split("${").skip(1).find_map(|rest| {
         let (provider, _) = rest.split_once('}')?.0.split_once(':')?;
@@ -83,7 +86,7 @@ fn unsupported_provider(value: &str) -> Option<&str> {
     })
 }
 
-/// The value with its variables replaced by what they hold.
+/// Expands the `${env:NAME}` references in a value.
 fn expand_variables(value: &str, environment: &BTreeMap<String, String>) -> Result<String, String> {
     let (mut expanded, mut rest) = (String::with_capacity(value.len()), value);
     while let Some((before, after)) = rest.split_once(ENV_REFERENCE_PREFIX) {
@@ -101,7 +104,7 @@ fn expand_variables(value: &str, environment: &BTreeMap<String, String>) -> Resu
     Ok(expanded)
 }
 
-/// The key that an environment variable sets.
+/// Returns the key that an environment variable sets, if any.
 fn variable_key(name: &str) -> Option<String> {
     let rest = name.strip_prefix(PREFIX)?;
     if NON_SETTING_VARIABLES.contains(&name) || is_service_link(rest) {
@@ -113,8 +116,8 @@ fn variable_key(name: &str) -> Option<String> {
     Some(if is_klamm_key { klamm_key } else { key })
 }
 
-/// Kubernetes describes a Service called `klamm` or `klamm-…` to every pod of its namespace in variables
-/// such as `KLAMM_PORT_9092_TCP_ADDR`. They are no settings.
+/// Whether a variable is a Kubernetes service link and not a setting. A Service named `klamm` or
+/// `klamm-…` adds variables such as `KLAMM_PORT_9092_TCP_ADDR` to every pod in its namespace.
 pub(crate) fn is_service_link(rest: &str) -> bool {
     let words: Vec<&str> = rest.split('_').collect();
     let is_number = |word: &&str| word.bytes().all(|byte| byte.is_ascii_digit());
@@ -188,7 +191,7 @@ mod tests {
                 "{error}"
             );
         }
-        // What a variable holds is never a reference.
+        // The value of a variable is not expanded again.
         assert_eq!(merge("", variable("X"), &["a=${env:X}".to_owned()]).unwrap()["a"], value);
         assert_eq!(merge("a=${b} c:d}", [], &[]).unwrap()["a"], "${b} c:d}");
     }

@@ -1,8 +1,8 @@
-//! `settings!`: rows that are typed fields as well.
+//! The `settings!` macro, which declares settings as both table rows and typed fields.
 
-/// Declares a struct whose fields are settings. The doc comment of a field is the documentation of its
-/// row. Gives the struct, its rows as `Struct::ROWS`, and `Struct::read`, which takes each value from a
-/// lookup that has already applied layers and defaults.
+/// Declares a struct whose fields are settings. A field's doc comment becomes the documentation of
+/// its row. Generates the struct, its rows as `Struct::ROWS`, and `Struct::read`, which takes each
+/// value from a lookup that has already applied layers and defaults.
 macro_rules! settings {
     (
         $(#[$struct_doc:meta])*
@@ -17,11 +17,11 @@ macro_rules! settings {
         }
 
         impl $name {
-            /// The rows behind the fields, in their order.
+            /// The definitions of the fields, in declaration order.
             pub const ROWS: &'static [$crate::setting::Setting] =
                 &[ $( $row.doc(concat!($($doc),+)), )+ ];
 
-            /// Fills every field from `lookup`, which answers the value that is in force.
+            /// Fills every field from `lookup`, which returns a setting's effective value.
             pub(crate) fn read(
                 mut lookup: impl FnMut(&'static $crate::setting::Setting) -> Option<String>,
             ) -> Result<Self, $crate::error::ConfigError> {

@@ -1,4 +1,4 @@
-//! All that is wrong with settings at once, for whoever wants to know before setting them.
+//! Reports all errors in a set of settings at once, for validation before they are applied.
 
 use std::collections::BTreeMap;
 
@@ -6,14 +6,14 @@ use crate::Properties;
 use crate::error::ConfigError;
 use crate::settings::Settings;
 
-/// What is wrong with the settings of a broker's file, by key; under the empty key, what is wrong with all
-/// of them together.
+/// Returns the errors in a broker's configuration file, by key. An error that involves several
+/// settings has the empty key.
 pub fn broker_config_errors(file: &Properties) -> BTreeMap<String, String> {
     collect_errors(file, |subset| Settings::resolve(subset.clone()).map(|_| ()))
 }
 
 impl Settings {
-    /// What is wrong with the overrides of a topic, in the same form.
+    /// Returns the errors in a topic's overrides, in the same form as [`broker_config_errors`].
     pub fn topic_config_errors(&self, overrides: &Properties) -> BTreeMap<String, String> {
         collect_errors(overrides, |subset| self.validate_topic(subset))
     }
@@ -25,7 +25,7 @@ fn collect_errors(
 ) -> BTreeMap<String, String> {
     let per_key = config.iter().filter_map(|(key, value)| {
         match check(&Properties::from([(key.clone(), value.clone())])) {
-            // Another one of them may go with it.
+            // Another setting may resolve these errors, so they are checked on the whole set.
             Ok(())
             | Err(
                 ConfigError::Conflict { .. }

@@ -1,4 +1,4 @@
-//! Texts to typed values.
+//! Typed setting values and their parsing.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -6,28 +6,28 @@ use std::fmt;
 use crate::error::ConfigError;
 use crate::setting::Setting;
 
-/// A type that a field of a settings struct may have.
+/// A type that a field of a settings struct can have.
 pub trait FromText: Sized {
-    /// Reads the text, which [`Setting::check`] has passed. `None` is Kafka's null.
-    /// Answers `None` if the type cannot hold it.
+    /// Parses a value that has passed [`Setting::check`]; a `text` of `None` means null. Returns
+    /// `None` if the type cannot represent the value.
     fn from_text(text: Option<&str>) -> Option<Self>;
 }
 
-/// What happens to old segments of a topic. Kafka's `cleanup.policy`; neither is an empty list (4.x).
+/// Kafka's `cleanup.policy`. Both flags are false for an empty list, which Kafka 4.x allows.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct CleanupPolicy {
     /// Keep the latest record of every key.
     pub compact: bool,
-    /// Drop segments by age and size.
+    /// Delete segments by age and size.
     pub delete: bool,
 }
 
 /// Kafka's `compression.type` of a topic.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Compression {
-    /// As the producer sent it.
+    /// Keep the producer's codec.
     Producer,
-    /// None.
+    /// No compression.
     Uncompressed,
     /// gzip.
     Gzip,
@@ -42,65 +42,65 @@ pub enum Compression {
 /// Kafka's `message.timestamp.type`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum TimestampType {
-    /// The producer's clock.
+    /// Set by the producer.
     CreateTime,
-    /// The leader's clock.
+    /// Set by the leader.
     LogAppendTime,
 }
 
-/// When a record counts as stored.
+/// The condition for acknowledging a write.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Durability {
-    /// `min.insync.replicas` replicas have it on disk.
+    /// `min.insync.replicas` replicas have flushed the records to disk.
     Fsync,
-    /// The in-sync replicas have it in memory; disks follow within the flush interval.
+    /// The in-sync replicas have the records in memory, and flush them within the flush interval.
     Replicated,
 }
 
-/// Kafka's `replica.selector.class`: which replica consumers read from.
+/// Kafka's `replica.selector.class`, which selects the replica that consumers read from.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ReplicaSelector {
     /// The leader.
     Leader,
-    /// One in sync that is in the consumer's rack, if there is one.
+    /// An in-sync replica in the consumer's rack, if there is one.
     RackAware,
 }
 
 impl ReplicaSelector {
-    /// Kafka's names.
+    /// The class names in Kafka.
     pub const CLASSES: [&'static str; 2] = [
         "org.apache.kafka.common.replica.LeaderSelector",
         "org.apache.kafka.common.replica.RackAwareReplicaSelector",
     ];
 }
 
-/// What a new cluster does with what another one has in its bucket.
+/// Whether a new cluster is restored from another cluster's bucket.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Restore {
-    /// Nothing: it begins empty.
+    /// The cluster starts empty.
     Disabled,
-    /// It goes on with it, in the place of the other one.
+    /// The cluster restores the data and takes over the bucket.
     Full,
-    /// It shows it, and leaves the bucket to the other one.
+    /// The cluster serves the data, and the other cluster keeps ownership of the bucket.
     ReadOnly,
 }
 
 impl Restore {
-    /// How they are written.
+    /// The setting's values, in variant order.
     pub const NAMES: [&'static str; 3] = ["false", "true", "read-only"];
 }
 
-/// Replicas whose copying is throttled.
+/// The replicas whose replication is throttled.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ThrottledReplicas {
-    /// All of the topic's.
+    /// All replicas of the topic.
     All,
-    /// These: partition and broker.
+    /// The listed partition and broker pairs.
     List(BTreeSet<(i32, i32)>),
 }
 
 impl ThrottledReplicas {
-    /// Whether the replica of a partition on a broker is one of them.
+    /// Whether the replica of `partition` on `broker` is throttled.
     pub fn contains(&self, partition: i32, broker: i32) -> bool {
         match self {
             Self::All => true,
@@ -109,14 +109,14 @@ impl ThrottledReplicas {
     }
 }
 
-/// `PLAINTEXT://host:port`.
+/// A listener, such as `PLAINTEXT://host:port`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Listener {
-    /// The listener's name, upper case.
+    /// The listener's name, in upper case.
     pub name: String,
-    /// Host or address without brackets; empty binds all interfaces.
+    /// The host name or address, without brackets; empty binds all interfaces.
     pub host: String,
-    /// The port; 0 lets the system choose.
+    /// The port; 0 picks a free port.
     pub port: u16,
 }
 
@@ -133,25 +133,25 @@ impl fmt::Display for Listener {
 /// A voter of the metadata quorum: `id@host:port`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct QuorumVoter {
-    /// Its node id.
+    /// The voter's node ID.
     pub id: i32,
-    /// Host or address without brackets.
+    /// The host name or address, without brackets.
     pub host: String,
-    /// The port of one of its listeners.
+    /// The port of one of the voter's listeners.
     pub port: u16,
 }
 
-/// Where old segments go: `s3://BUCKET/PREFIX` or `file:///FOLDER`.
+/// The remote storage location: `s3://BUCKET/PREFIX` or `file:///FOLDER`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum BucketUrl {
     /// A bucket of an S3-compatible store.
     S3 {
         /// The bucket's name.
         name: String,
-        /// What all keys begin with, without slashes at its ends; may be empty.
+        /// The key prefix, without leading or trailing slashes; may be empty.
         prefix: String,
     },
-    /// A folder, which all brokers see.
+    /// A directory shared by all brokers.
     Dir(String),
 }
 
@@ -165,12 +165,12 @@ impl fmt::Display for BucketUrl {
     }
 }
 
-/// The elements of a list: divided by commas, spaces around them dropped, an empty text is no element.
+/// Splits a comma-separated list, trimming spaces and skipping empty elements.
 pub fn list(text: &str) -> impl Iterator<Item = &str> {
     text.split(',').map(str::trim).filter(|element| !element.is_empty())
 }
 
-/// Reads one field.
+/// Validates and parses the value of one setting.
 pub(crate) fn parse_field<T: FromText>(
     row: &Setting,
     text: Option<&str>,
@@ -349,7 +349,7 @@ impl FromText for Vec<QuorumVoter> {
 impl std::str::FromStr for Listener {
     type Err = String;
 
-    /// Reads `NAME://host:port`, with brackets around an IPv6 address. The error says what is wrong.
+    /// Parses `NAME://host:port`, with brackets around an IPv6 address.
     fn from_str(text: &str) -> Result<Self, Self::Err> {
         let (name, address) =
             text.split_once("://").ok_or_else(|| format!("{text:?} is not NAME://host:port"))?;
@@ -376,7 +376,7 @@ impl std::str::FromStr for Listener {
 impl std::str::FromStr for BucketUrl {
     type Err = String;
 
-    /// Reads what [`BucketUrl`] says. The error says what is wrong.
+    /// Parses `s3://BUCKET/PREFIX` or `file:///FOLDER`.
     fn from_str(text: &str) -> Result<Self, Self::Err> {
         if let Some(dir) = text.strip_prefix("file://") {
             return match dir.starts_with('/') {
@@ -386,7 +386,8 @@ impl std::str::FromStr for BucketUrl {
         }
         let path = text.strip_prefix("s3://").ok_or("the URL must start with s3:// or file://")?;
         let (name, prefix) = path.split_once('/').unwrap_or((path, ""));
-        // Other programs take keys there. They would be told wherever the address is.
+        // Some tools accept credentials in the URL. Here they would be exposed wherever the URL is
+        // shown.
         if name.contains(['@', ':']) {
             return Err("the bucket URL must not contain credentials".to_owned());
         }

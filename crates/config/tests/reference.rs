@@ -1,4 +1,4 @@
-//! `docs/reference/settings.md` says what the tables say.
+//! Checks that `docs/reference/settings.md` matches the setting tables.
 
 #![expect(
     clippy::disallowed_methods,

@@ -1,12 +1,13 @@
 //! Quotes names in suggested commands, so that pasting a command never runs text that a client chose.
 
-/// `name` as the last positional argument of a command.
+/// Formats `name` as the last positional argument of a command.
 pub fn operand(name: &str) -> String {
     let end_of_options = if name.starts_with('-') { "-- " } else { "" };
     format!("{end_of_options}{}", quote(name))
 }
 
-/// `text` as one shell word on one line. It contains no backtick, because messages put commands in backticks.
+/// Quotes `text` as one shell word on one line. The result contains no backtick, because messages
+/// put commands in backticks.
 pub fn quote(text: &str) -> String {
     let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"._-/:@+,".contains(&byte);
     if !text.is_empty() && text.bytes().all(is_plain) {

@@ -1,6 +1,6 @@
 //! Formats quantities and untrusted text for people.
 
-/// About how long, in the largest unit of which there are two.
+/// Formats a duration in the largest unit that gives a value of at least two.
 pub fn age(ms: i64) -> String {
     const UNITS: [(i64, &str); 3] =
         [(86_400_000, "days"), (3_600_000, "hours"), (60_000, "minutes")];
@@ -11,7 +11,7 @@ pub fn age(ms: i64) -> String {
     }
 }
 
-/// Bytes for people: `1.5 MiB`.
+/// Formats a byte count with a binary unit: `1.5 MiB`.
 pub fn bytes(count: i64) -> String {
     const UNITS: [&str; 6] = ["KiB", "MiB", "GiB", "TiB", "PiB", "EiB"];
     if count < 1024 {
@@ -26,7 +26,7 @@ pub fn bytes(count: i64) -> String {
     format!("{amount:.1} {}", UNITS[unit])
 }
 
-/// `1 partition`, `2 partitions`.
+/// Formats a count with its noun: `1 partition`, `2 partitions`.
 pub fn pluralize(count: usize, noun: &str) -> String {
     if count == 1 { format!("1 {noun}") } else { format!("{count} {noun}s") }
 }

@@ -1,22 +1,22 @@
-//! Which brokers the controller hears of, and when one that is silent is fenced. (What clients fetch is the
-//! matter of `session.rs`.)
+//! Broker sessions on the controller, which determine when an unresponsive broker is fenced.
 //!
-//! Heartbeats extend a session, from when all are answered: the broker waits for that, and how long the
-//! controller takes is no silence. That nobody listens at its address any more shortens it: the process is gone, unless
-//! it is just starting again. Nothing else does. A connection that has ended is no proof: a broker whom no answer reaches
-//! ends it itself, and leads until its lease ends. Only the monotonic clock counts.
+//! A heartbeat extends the session from the moment when all of the broker's heartbeats have been
+//! answered, because time spent waiting for the controller is not the broker's silence. Only a
+//! refused connection to the broker's address shortens it: the process is gone, unless it is just
+//! restarting. A closed connection proves nothing, because an isolated broker closes it too, and
+//! keeps leading until its lease ends. Only the monotonic clock is used.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 use crate::{BrokerId, Now};
 
-/// How long silence is borne.
+/// The session timeouts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct SessionConfig {
-    /// `broker.session.timeout.ms`: without any other sign.
+    /// The session timeout (`broker.session.timeout.ms`).
     pub timeout: Duration,
-    /// After nobody listened at its address.
+    /// The time left after the broker's address has refused a connection.
     pub refused_grace: Duration,
 }
 
@@ -26,65 +26,66 @@ impl Default for SessionConfig {
     }
 }
 
-/// What happens.
+/// An input to [`BrokerSessions::step`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Event {
-    /// This node has become the active controller; these brokers are not fenced. It has heard of none of
-    /// them, and gives each a full session from now on.
+    /// This node has become the active controller. Each of these unfenced brokers gets a full
+    /// session from now.
     BecameController(Vec<(BrokerId, i64)>),
-    /// A heartbeat has arrived, and waits for its answer.
+    /// A heartbeat has arrived and awaits its response.
     HeartbeatReceived {
-        /// Who.
+        /// The broker ID.
         id: BrokerId,
-        /// Its epoch.
+        /// The broker epoch.
         epoch: i64,
     },
-    /// A heartbeat waits no more.
+    /// A heartbeat was answered or abandoned.
     HeartbeatCompleted {
-        /// Who.
+        /// The broker ID.
         id: BrokerId,
-        /// Its epoch.
+        /// The broker epoch.
         epoch: i64,
     },
-    /// A broker was heard of, and waits for nothing.
+    /// A broker has made contact and awaits no response.
     Contact {
-        /// Who.
+        /// The broker ID.
         id: BrokerId,
-        /// Its epoch.
+        /// The broker epoch.
         epoch: i64,
     },
-    /// Nobody listens at a broker's address.
+    /// A broker's address refused a connection.
     ConnectionRefused {
-        /// Whose.
+        /// The broker ID.
         id: BrokerId,
     },
-    /// A silent broker is fenced, or not registered any more.
+    /// A broker whose session expired has been fenced, or is no longer registered.
     Fenced {
-        /// Who.
+        /// The broker ID.
         id: BrokerId,
-        /// The epoch that was silent.
+        /// The broker epoch of the expired session.
         epoch: i64,
     },
-    /// This node could not read heartbeats until now. Sessions that ended meanwhile are extended, once for each silence.
+    /// This node was stalled and could not read heartbeats. Sessions are extended, but an expired
+    /// one only once until its next heartbeat.
     Stalled,
-    /// Time has passed.
+    /// Checks for expired sessions, without any other change.
     Tick,
 }
 
-/// What to do.
+/// An action for the controller to take.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Effect {
-    /// Fence a broker. Said again with every event, until it is done or the broker is heard of: the
-    /// controller may not be able to decide now.
+    /// Fence a broker. This is repeated on every event until it is done or the broker makes
+    /// contact, because the controller may be unable to commit it.
     Fence {
-        /// Who.
+        /// The broker ID.
         id: BrokerId,
-        /// The epoch that was silent.
+        /// The broker epoch of the expired session.
         epoch: i64,
     },
 }
 
-/// The sessions of all brokers that are heard of.
+/// The sessions of all brokers that the controller tracks.
 #[derive(Clone, Debug, Default)]
 pub struct BrokerSessions {
     brokers: BTreeMap<BrokerId, Session>,
@@ -94,24 +95,25 @@ pub struct BrokerSessions {
 struct Session {
     epoch: i64,
     expires_at: Duration,
-    /// How many of its heartbeats wait for an answer. A broker that has waited for long asks again.
+    /// The number of heartbeats that await a response. It can exceed 1, because a broker retries
+    /// after a timeout.
     in_flight: usize,
-    /// Whether a stall of the controller can no longer explain its silence.
+    /// Whether a controller stall can no longer extend the session.
     is_final: bool,
 }
 
 impl BrokerSessions {
-    /// Nobody was heard of.
+    /// Creates a tracker without sessions.
     pub fn new() -> Self {
         Self::default()
     }
 
-    /// Takes an event; names all brokers whose sessions have ended and who are not known to be fenced.
+    /// Applies an event. Returns a fence for each expired session that is not known to be fenced.
     pub fn step(&mut self, event: Event, config: &SessionConfig, now: Now) -> Vec<Effect> {
         let expires_at = now.after(config.timeout);
         match event {
             Event::BecameController(brokers) => {
-                // Heartbeats that wait for an answer still do.
+                // Keep existing sessions, so that heartbeats in flight still count.
                 self.brokers.retain(|id, session| brokers.contains(&(*id, session.epoch)));
                 for (id, epoch) in brokers {
                     self.extend(id, epoch, expires_at, |in_flight| in_flight);
@@ -127,7 +129,8 @@ impl BrokerSessions {
                 self.extend(id, epoch, expires_at, |in_flight| in_flight)
             }
             Event::ConnectionRefused { id } => self.shorten(id, now.after(config.refused_grace)),
-            // One that was heard of again meanwhile may be let in before it is said that it was fenced.
+            // Keep a session that was renewed meanwhile. The broker may be unfenced again before
+            // this event arrives.
             Event::Fenced { id, epoch } => self.brokers.retain(|broker, session| {
                 *broker != id || session.epoch > epoch || session.expires_at > now.tick
             }),
@@ -143,7 +146,7 @@ impl BrokerSessions {
         expired.map(|(id, session)| Effect::Fence { id: *id, epoch: session.epoch }).collect()
     }
 
-    /// A broker is there; `count` says how many of its heartbeats wait by now.
+    /// Extends a session. `update_in_flight` computes the new number of heartbeats in flight.
     fn extend(
         &mut self,
         id: BrokerId,
@@ -152,7 +155,7 @@ impl BrokerSessions {
         update_in_flight: impl FnOnce(usize) -> usize,
     ) {
         let existing = self.brokers.get(&id);
-        // A delayed heartbeat of an older process says nothing of the one that there is.
+        // Ignore a delayed heartbeat from an older process.
         if existing.is_some_and(|existing| existing.epoch > epoch) {
             return;
         }
@@ -168,12 +171,13 @@ impl BrokerSessions {
         }
     }
 
-    /// Whether a broker was heard of within its session: looked at again when its fence is decided.
+    /// Whether a broker's session is still valid. The controller checks this again when it decides
+    /// to fence.
     pub fn is_alive(&self, id: BrokerId, now: Now) -> bool {
         self.brokers.get(&id).is_some_and(|session| session.expires_at > now.tick)
     }
 
-    /// When the next session ends, if nothing is heard.
+    /// Returns when the next session expires if no heartbeat arrives.
     pub fn next_deadline(&self) -> Option<Duration> {
         let deadlines = self.brokers.values().map(|session| session.expires_at);
         deadlines.filter(|expires_at| *expires_at < Duration::MAX).min()
@@ -196,7 +200,8 @@ mod tests {
         Now { wall_ms: 0, tick: Duration::from_millis(ms) }
     }
 
-    /// The events at these milliseconds; then who is fenced when, as `id@ms`.
+    /// Applies the events at their times in milliseconds, and checks the resulting fences, written
+    /// as `id:epoch@ms`.
     fn check(events: &[(u64, Event)], expected: &str) {
         let mut sessions = BrokerSessions::new();
         let mut fenced = Vec::new();
@@ -278,10 +283,10 @@ mod tests {
         step(heartbeat(1, 1), 0);
         step(heartbeat(2, 2), 100);
         assert_eq!(step(Event::Tick, 2000), fence(1, 1));
-        // It could not be decided.
+        // The fence could not be committed, so it is repeated.
         assert_eq!(step(Event::Tick, 2050), fence(1, 1));
         assert_eq!(step(heartbeat(1, 1), 2060), []);
-        // Whoever is heard of stays, although an earlier silence was decided on.
+        // The renewed session survives the fencing of its earlier expiry.
         assert_eq!(step(fenced(1, 1), 2070), []);
         assert_eq!(step(fenced(2, 1), 2100), fence(2, 2), "another process was fenced");
         assert_eq!(step(fenced(2, 2), 2110), []);
@@ -293,7 +298,7 @@ mod tests {
         let received = |id, epoch| Event::HeartbeatReceived { id: BrokerId(id), epoch };
         let completed = |id, epoch| Event::HeartbeatCompleted { id: BrokerId(id), epoch };
         check(&[(0, heartbeat(1, 1)), (1000, received(1, 1)), (3500, completed(1, 1))], "1:1@5500");
-        // A broker that has waited for long asks again.
+        // The broker retries after a timeout.
         let retried = [(0, received(1, 1)), (2000, received(1, 1)), (2100, completed(1, 1))];
         check(&retried, "");
         check(&[&retried[..], &[(2200, completed(1, 1))]].concat(), "1:1@4200");

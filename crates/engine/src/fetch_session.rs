@@ -1,14 +1,13 @@
-//! Incremental fetch sessions (KIP-227): what a client reads, and what it was last told.
+//! Incremental fetch sessions (KIP-227): the partitions that a client reads, and the offsets last
+//! reported to it.
 //!
-//! ```text
-//!   Fetch ─► FetchSessions::begin ─► FetchPlan { partitions to read, in turn } ─► (host reads)
-//!                                          │
-//!   answer ◄── session id, partitions ◄────┴── FetchSessions::finish(plan, what was read)
-//! ```
+//! The broker passes a Fetch to [`FetchSessions::begin`], reads the partitions of the returned
+//! [`FetchPlan`], and passes the results to [`FetchSessions::finish`]. That returns the session ID
+//! and the partitions to include in the response.
 //!
-//! A client names its partitions once; later requests carry changes only, and later answers carry
-//! only partitions that have records, an error or a mark (high watermark, log start, …) that the
-//! client was not told. Pure data: the host draws the ids, reads the logs and waits.
+//! A client lists its partitions once. Later requests carry only changes, and later responses carry
+//! only partitions with records, an error, or a changed offset such as the high watermark or log
+//! start. This module is pure state: the broker generates the IDs, reads the logs and waits.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -16,14 +15,14 @@ use std::time::Duration;
 
 use crate::{BrokerId, Now, Offset, TopicId};
 
-/// What bounds the cache.
+/// The limits of the session cache.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SessionConfig {
-    /// `max.incremental.fetch.session.cache.slots`.
+    /// The maximum number of sessions (`max.incremental.fetch.session.cache.slots`).
     pub max_sessions: usize,
-    /// Partitions of all sessions together.
+    /// The maximum number of partitions across all sessions.
     pub max_partitions: usize,
-    /// How long a session must have been idle before a new one may take its place.
+    /// How long a session must have been idle before a new one may evict it.
     pub min_eviction_age: Duration,
 }
 
@@ -37,24 +36,24 @@ impl Default for SessionConfig {
     }
 }
 
-/// A topic as the client names it: by id from version 13 on, by name before.
+/// A topic as a request identifies it: by ID from version 13, and by name before that.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum TopicKey {
-    /// By id.
+    /// A topic ID.
     Id(TopicId),
-    /// By name.
+    /// A topic name.
     Name(Arc<str>),
 }
 
-/// A partition as the client names it.
+/// A partition as a request identifies it.
 pub type PartitionKey = (TopicKey, i32);
 
-/// What a client wants of one partition.
+/// The fetch parameters of one partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct PartitionFetch {
-    /// Read from here.
+    /// The offset to read from.
     pub fetch_offset: Offset,
-    /// At most this many bytes.
+    /// The maximum number of bytes to return.
     pub max_bytes: i32,
     /// The leader epoch that the client knows; `-1` for unknown.
     pub current_leader_epoch: i32,
@@ -67,47 +66,50 @@ pub struct PartitionFetch {
 /// The session part of a Fetch request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SessionRequest {
-    /// 0 for none.
+    /// The session ID, or 0 for none.
     pub session_id: i32,
-    /// 0 to create, -1 to close or to do without, else the next of the session.
+    /// 0 to create a session, -1 to close it or fetch without one, and otherwise the session's next
+    /// epoch.
     pub epoch: i32,
-    /// Version 13 on.
+    /// Whether topics are identified by ID, as they are from version 13.
     pub uses_topic_ids: bool,
-    /// The follower, if it is one's; the client's own sessions never displace these.
+    /// The follower's ID, or `None` for a consumer. Consumer sessions have a lower priority for
+    /// eviction.
     pub replica: Option<BrokerId>,
-    /// Partitions added or changed; all of them when there is no session.
+    /// The added or changed partitions, or all of them in a full fetch.
     pub partitions: Vec<(PartitionKey, PartitionFetch)>,
-    /// Partitions no longer wanted.
+    /// The partitions to remove from the session.
     pub forgotten: Vec<PartitionKey>,
 }
 
-/// Why a session cannot be used: the whole answer is this error, with session id 0.
+/// The reason why a session cannot be used. It is the response's top-level error, with session
+/// ID 0.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[repr(i16)]
 pub enum SessionError {
-    /// No such session: it was evicted, or never was here.
+    /// The session was evicted or never existed on this shard.
     #[error("FETCH_SESSION_ID_NOT_FOUND")]
     IdNotFound = 70,
-    /// Not the epoch that follows.
+    /// The request does not have the expected epoch.
     #[error("INVALID_FETCH_SESSION_EPOCH")]
     InvalidEpoch = 71,
-    /// The session names topics by id and the request by name, or the other way.
+    /// The session identifies topics by ID and the request by name, or the reverse.
     #[error("FETCH_SESSION_TOPIC_ID_ERROR")]
     TopicIdError = 106,
 }
 
 impl SessionError {
-    /// The error's number on the wire.
+    /// Returns the Kafka error code.
     pub fn code(self) -> i16 {
         self as i16
     }
 }
 
-/// One Fetch under way.
+/// A Fetch in progress.
 #[derive(Debug)]
 #[must_use = "a plan ends in FetchSessions::finish"]
 pub struct FetchPlan {
-    /// What to read, in this order: those that had to wait longest come first.
+    /// The partitions to read, in order. Those that have waited longest come first.
     pub partitions: Vec<(PartitionKey, PartitionFetch)>,
     kind: PlanKind,
 }
@@ -119,7 +121,7 @@ enum PlanKind {
         uses_topic_ids: bool,
         replica: Option<BrokerId>,
     },
-    /// With the epoch that the session expects next.
+    /// An incremental fetch, with the epoch that the session expects next.
     Incremental {
         session_id: i32,
         next_epoch: i32,
@@ -127,13 +129,13 @@ enum PlanKind {
 }
 
 impl FetchPlan {
-    /// Whether the answer names only what changed.
+    /// Whether the response includes only the partitions that changed.
     pub fn is_incremental(&self) -> bool {
         matches!(self.kind, PlanKind::Incremental { .. })
     }
 
-    /// The session of an incremental fetch, else 0: what an answer without partitions (to a client
-    /// that is throttled) must carry.
+    /// Returns the session ID of an incremental fetch, or 0. Even an empty response to a throttled
+    /// client must carry it.
     pub fn session_id(&self) -> i32 {
         match self.kind {
             PlanKind::Incremental { session_id, .. } => session_id,
@@ -142,37 +144,38 @@ impl FetchPlan {
     }
 }
 
-/// What was read of one partition, as far as sessions care.
+/// The parts of a partition's read result that sessions need.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ReadSummary {
-    /// The answer has records.
+    /// Whether the response has records.
     pub has_records: bool,
-    /// It has records, or would have if there were any: nobody before it had taken the room.
+    /// Whether the partition returned records, or could have because the byte budget was not yet
+    /// used up.
     pub had_turn: bool,
     /// Kafka's error code, 0 for none.
     pub error: i16,
-    /// As answered.
+    /// The high watermark in the response.
     pub high_watermark: Offset,
-    /// As answered.
+    /// The last stable offset in the response.
     pub last_stable_offset: Offset,
-    /// As answered.
+    /// The log start offset in the response.
     pub log_start_offset: Offset,
-    /// As answered; `-1` for none.
+    /// The preferred read replica in the response, or `-1` for none.
     pub preferred_read_replica: i32,
-    /// The answer tells a diverging epoch (KIP-595).
+    /// Whether the response has a diverging epoch (KIP-595).
     pub diverging: bool,
 }
 
-/// What to answer.
+/// The session's part of a Fetch response.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SessionResponse {
-    /// 0 if there is no session.
+    /// The session ID, or 0 if there is no session.
     pub session_id: i32,
-    /// For each outcome given to [`FetchSessions::finish`], in order: whether it is answered.
+    /// Whether to include each result that was passed to [`FetchSessions::finish`], in order.
     pub include: Vec<bool>,
 }
 
-/// What a client was told of a partition.
+/// The offsets of a partition that were last sent to the client.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct ReportedOffsets {
     high_watermark: Offset,
@@ -181,7 +184,7 @@ struct ReportedOffsets {
 }
 
 impl ReportedOffsets {
-    /// After an error the next answer names the partition too, whatever it is.
+    /// Returns `None` after an error, so that the next response includes the partition in any case.
     fn from_outcome(outcome: &ReadSummary) -> Option<Self> {
         (outcome.error == 0).then_some(Self {
             high_watermark: outcome.high_watermark,
@@ -193,7 +196,7 @@ impl ReportedOffsets {
 
 #[derive(Debug)]
 struct Entry {
-    /// Its place in the order of reading.
+    /// The partition's position in the read order.
     position: u64,
     params: PartitionFetch,
     reported: Option<ReportedOffsets>,
@@ -201,7 +204,7 @@ struct Entry {
 
 #[derive(Debug)]
 struct Session {
-    /// The follower, if it is one's.
+    /// The follower's ID, or `None` for a consumer.
     replica: Option<BrokerId>,
     uses_topic_ids: bool,
     /// The epoch of the next request.
@@ -209,7 +212,7 @@ struct Session {
     created: Duration,
     last_used: Duration,
     partitions: BTreeMap<PartitionKey, Entry>,
-    /// The partitions that are not quiet, in the order of reading.
+    /// The partitions that are not quiet, in read order.
     read_order: BTreeMap<u64, PartitionKey>,
     next_position: u64,
 }
@@ -233,8 +236,8 @@ impl Session {
         }
     }
 
-    /// Notes what the client is told and returns whether the answer must name the partition. One that
-    /// has had its turn goes to the back.
+    /// Records the offsets that are sent, and returns whether the response must include the
+    /// partition. A partition that has had its turn moves to the back of the read order.
     fn record_response(&mut self, key: &PartitionKey, outcome: &ReadSummary) -> bool {
         let Some(entry) = self.partitions.get_mut(key) else { return false };
         let reported = ReportedOffsets::from_outcome(outcome);
@@ -258,30 +261,32 @@ impl Session {
         keys.map(|key| (key.clone(), self.partitions[key].params)).collect()
     }
 
-    /// What is worth less goes first: clients before followers, small before large.
+    /// Returns the eviction priority. Consumers are evicted before followers, and small sessions
+    /// before large ones.
     fn priority(&self) -> (bool, usize) {
         (self.replica.is_some(), self.partitions.len())
     }
 }
 
-/// The sessions of one shard.
+/// The fetch sessions of one shard.
 #[derive(Debug)]
 pub struct FetchSessions {
     config: SessionConfig,
     sessions: BTreeMap<i32, Session>,
-    /// Of all sessions.
+    /// The number of partitions across all sessions.
     partitions: usize,
 }
 
 impl FetchSessions {
-    /// No sessions yet.
+    /// Creates an empty cache.
     pub fn new(config: SessionConfig) -> Self {
         Self { config, sessions: BTreeMap::new(), partitions: 0 }
     }
 
-    /// Takes the session part of a request and tells what to read.
+    /// Applies the session part of a request, and returns the partitions to read.
     ///
     /// # Errors
+    ///
     /// See [`SessionError`].
     pub fn begin(&mut self, request: SessionRequest, now: Now) -> Result<FetchPlan, SessionError> {
         // A consumer must not use or close a follower's session.
@@ -290,7 +295,7 @@ impl FetchSessions {
             .get(&request.session_id)
             .is_some_and(|it| it.replica.is_some() && request.replica.is_none());
         if request.epoch == 0 || request.epoch == -1 {
-            // All is said anew: whatever session there was ends.
+            // A full fetch closes the existing session, if any.
             if !is_foreign {
                 self.close(request.session_id);
             }
@@ -337,13 +342,14 @@ impl FetchSessions {
         Ok(FetchPlan { partitions, kind: PlanKind::Incremental { session_id, next_epoch } })
     }
 
-    /// Before the answer: opens the session if one was asked for and there is room, notes what the
-    /// client is told, and tells which partitions the answer names. `outcomes` are those of the
-    /// plan's partitions that were read, by index. `fresh_id` is the host's chance for a new session
-    /// id; one that is in use or below 1 is moved on.
+    /// Completes a fetch: creates the session if one was requested and fits, records the offsets
+    /// that are sent, and returns which partitions to include. `outcomes` holds the results by
+    /// their index in the plan. `candidate_id` is a random ID for a new session; if it is in use or
+    /// below 1, the next free one is taken.
     ///
     /// # Errors
-    /// When the session was closed or moved on meanwhile.
+    ///
+    /// Fails if the session was closed or advanced to another epoch in the meantime.
     pub fn finish(
         &mut self,
         plan: FetchPlan,
@@ -382,9 +388,9 @@ impl FetchSessions {
         }
     }
 
-    /// Leaves a partition out of the plans of a session until [`FetchSessions::mark`], so that a
-    /// fetch of many idle partitions costs nothing for them. The host promises to mark it as soon as
-    /// there is anything to tell. Call it after [`FetchSessions::finish`].
+    /// Excludes a partition from the session's plans until [`FetchSessions::mark_dirty`], so that
+    /// idle partitions cost nothing. The caller must mark it dirty as soon as it changes. Call this
+    /// after [`FetchSessions::finish`].
     pub fn mark_quiet(&mut self, session_id: i32, key: &PartitionKey) {
         if let Some(session) = self.sessions.get_mut(&session_id)
             && let Some(entry) = session.partitions.get(key)
@@ -393,7 +399,7 @@ impl FetchSessions {
         }
     }
 
-    /// Ends [`FetchSessions::quiet`] for a partition: it keeps the turn that it had.
+    /// Reverses [`FetchSessions::mark_quiet`]. The partition keeps its position in the read order.
     pub fn mark_dirty(&mut self, session_id: i32, key: &PartitionKey) {
         if let Some(session) = self.sessions.get_mut(&session_id)
             && let Some(entry) = session.partitions.get(key)
@@ -402,15 +408,16 @@ impl FetchSessions {
         }
     }
 
-    /// What the session of a waiting fetch would read now: its plan, and what was marked since.
-    /// Positions in the plan are those of the answer.
+    /// Updates the plan of a waiting fetch with the partitions that were marked dirty since. Result
+    /// indexes refer to the updated plan.
     pub fn refresh(&self, plan: &mut FetchPlan) {
         if let Some(session) = self.sessions.get(&plan.session_id()) {
             plan.partitions = session.read_plan();
         }
     }
 
-    /// Whether a partition of an incremental fetch has another mark than the client was told.
+    /// Whether a partition of an incremental fetch has different offsets from those last sent to
+    /// the client.
     pub fn has_changed_offsets(
         &self,
         plan: &FetchPlan,
@@ -422,22 +429,22 @@ impl FetchSessions {
         entry.is_some_and(|entry| entry.reported != ReportedOffsets::from_outcome(outcome))
     }
 
-    /// Sessions open now.
+    /// Returns the number of sessions.
     pub fn len(&self) -> usize {
         self.sessions.len()
     }
 
-    /// Whether there is a session of this id.
+    /// Whether a session with this ID exists.
     pub fn contains(&self, session_id: i32) -> bool {
         self.sessions.contains_key(&session_id)
     }
 
-    /// Whether there is no session.
+    /// Whether there are no sessions.
     pub fn is_empty(&self) -> bool {
         self.sessions.is_empty()
     }
 
-    /// Partitions of all sessions.
+    /// Returns the number of partitions across all sessions.
     pub fn partitions(&self) -> usize {
         self.partitions
     }
@@ -448,7 +455,8 @@ impl FetchSessions {
         }
     }
 
-    /// Opens a session if there is room; 0 if not, and the client names all its partitions again.
+    /// Adds a session and returns its ID. Returns 0 if it does not fit, and the client then
+    /// continues with full fetches.
     fn create(
         &mut self,
         mut session: Session,
@@ -485,8 +493,8 @@ impl FetchSessions {
         id
     }
 
-    /// Closes the sessions of this follower that name a partition of its new one: it copies each over one
-    /// connection at a time, and has left the others.
+    /// Closes this follower's sessions that share a partition with its new one. A follower fetches
+    /// each partition over one connection at a time, so it has abandoned them.
     fn close_superseded(&mut self, new: &Session) {
         if new.replica.is_none() {
             return;
@@ -500,9 +508,10 @@ impl FetchSessions {
         superseded.into_iter().for_each(|id| self.close(id));
     }
 
-    /// Who makes room for a new session: one that was idle for long, else the least worth of those
-    /// that may be displaced, unless the new one is worth less still. A young session is safe from
-    /// all, except a client's from a follower.
+    /// Chooses the session to evict for a new one. A long-idle session goes first. Otherwise it is
+    /// the evictable session with the lowest priority, unless the new one has an even lower
+    /// priority. A young session is evictable only if it is a consumer's and the new one is a
+    /// follower's.
     fn eviction_candidate(&self, new: &Session) -> Option<i32> {
         let is_old =
             |since: Duration| new.created.saturating_sub(since) > self.config.min_eviction_age;
@@ -514,12 +523,12 @@ impl FetchSessions {
             is_old(session.created) || (new.replica.is_some() && session.replica.is_none())
         });
         let (id, lowest) = evictable.min_by_key(|(id, session)| (session.priority(), **id))?;
-        // An equal one makes room, as in Kafka.
+        // As in Kafka, a session of equal priority is evicted.
         (new.priority() >= lowest.priority()).then_some(*id)
     }
 }
 
-/// Epochs run from 1 to the largest, and around.
+/// Returns the epoch after `epoch`, wrapping around from the maximum to 1.
 fn next_epoch(epoch: i32) -> i32 {
     epoch.checked_add(1).unwrap_or(1)
 }

@@ -1,4 +1,4 @@
-//! Sessions that grow, shrink, move on and make room.
+//! Tests of fetch session updates, epochs and eviction.
 
 use super::*;
 
@@ -51,7 +51,8 @@ fn planned(plan: &FetchPlan) -> Vec<i32> {
     plan.partitions.iter().map(|((_, partition), _)| *partition).collect()
 }
 
-/// Fetches, and answers each partition that is read with `outcome`.
+/// Runs a fetch in which each partition has the given `outcome`. Returns the session ID and the
+/// partitions in the response.
 fn fetch(
     sessions: &mut FetchSessions,
     request: SessionRequest,
@@ -213,7 +214,7 @@ fn quiet_partitions_are_skipped_until_marked_dirty() {
     sessions.mark_dirty(7, &key(0));
     sessions.refresh(&mut plan);
     assert_eq!(planned(&plan), [0, 1]);
-    // What the client changes is looked at again.
+    // A partition that the client updates is read again.
     let plan = sessions.begin(request_for(7, 2, &[2]), at(0)).unwrap();
     assert_eq!(planned(&plan), [0, 1, 2]);
 }
@@ -283,7 +284,7 @@ fn new_follower_session_closes_its_overlapping_sessions() {
         fetch(&mut sessions, from_follower(replica, partitions), |_| IDLE, at(0)).unwrap();
     }
     open(&mut sessions, &[1], at(0));
-    // Those with 2 and 3, of the other follower, with 1 and 4, and the client's.
+    // The sessions left are follower 1's with [2, 3] and [1, 4], follower 2's, and the consumer's.
     assert_eq!((sessions.len(), sessions.partitions()), (4, 7));
 }
 

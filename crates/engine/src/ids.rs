@@ -1,4 +1,4 @@
-//! The names of things: offsets, epochs, brokers, topics, producers.
+//! Identifier types: offsets, epochs, brokers, topics and producers.
 
 use std::fmt;
 use std::sync::Arc;
@@ -6,14 +6,14 @@ use std::sync::Arc;
 /// A position in a partition's log, from 0, counted in records. `-1` on the wire means "none".
 pub type Offset = i64;
 
-/// The 128-bit id of a topic (KIP-516). A deleted and recreated topic has another one.
+/// The 128-bit ID of a topic (KIP-516). A recreated topic gets a new one.
 pub type TopicId = wire::Uuid;
 
 /// The node id of a broker, `0..=i32::MAX`. `-1` on the wire means "none".
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct BrokerId(pub i32);
 
-/// Counts the leaders that a partition has had (KIP-101). `-1` on the wire means "unknown".
+/// The epoch of a partition's leadership (KIP-101). `-1` on the wire means "unknown".
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct LeaderEpoch(pub i32);
 
@@ -21,7 +21,7 @@ pub struct LeaderEpoch(pub i32);
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ProducerId(pub i64);
 
-/// A partition by its topic's name.
+/// A partition, identified by topic name and index.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct TopicPartition {
     /// The topic's name, 1..=249 characters of `[a-zA-Z0-9._-]`.
@@ -31,7 +31,7 @@ pub struct TopicPartition {
 }
 
 impl TopicPartition {
-    /// Names partition `partition` of `topic`.
+    /// Creates the identifier of partition `partition` of `topic`.
     pub fn new(topic: impl Into<Arc<str>>, partition: i32) -> Self {
         Self { topic: topic.into(), partition }
     }
@@ -70,6 +70,6 @@ pub struct ProducerEpoch {
     pub epoch: i16,
 }
 
-/// Names one request of the host; its reply carries it back. Each token is answered exactly once.
+/// Correlates a request with its reply. Each token gets exactly one reply.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Token(pub u64);

@@ -1,15 +1,18 @@
-//! All of Klamm's decisions, and no I/O.
+//! Klamm's decision logic, without any I/O.
 //!
-//! Three shapes, and no others (ADR 0001):
+//! The code has one of three shapes (ADR 0001):
 //!
-//! - `step(event, now) -> effects`: a protocol. A group's rebalance, a replica, a fetch session.
-//! - `decide(request) -> records + reply`, then `apply(record)`: replicated state. Topics, configs,
-//!   committed offsets. `decide` reads, `apply` writes; nothing else may write, so replaying the
-//!   records rebuilds the state.
-//! - `plan(facts) -> steps`: background work. Which segment to drop, where to place a replica.
+//! - `step(event, now) -> effects` for protocols, such as a group rebalance, a replica or a fetch
+//!   session.
+//! - `decide(request) -> records + reply`, then `apply(record)`, for replicated state such as
+//!   topics, configs and committed offsets. `decide` only reads and only `apply` writes, so
+//!   replaying the records rebuilds the state.
+//! - `plan(facts) -> steps` for background work, such as choosing segments to delete or placing
+//!   replicas.
 //!
-//! What is absent: this crate knows no clock, no disk, no socket, no dice and no task. Time arrives as
-//! [`Now`], chance as a number, bytes as slices. That is what lets a whole cluster run from a seed.
+//! This crate uses no clock, disk, socket, random number generator or task. Time is passed in as
+//! [`Now`], randomness as numbers and data as slices. That is what lets a whole cluster run
+//! deterministically from a seed.
 
 pub mod broker_sessions;
 pub mod fetch_session;

@@ -1,4 +1,5 @@
-//! `cargo run -p model --example search`: searches the deep scenarios, minutes each; or those that are named.
+//! `cargo run -p model --example search`: checks the named scenarios or, by default, all deep ones,
+//! which take minutes each.
 
 #![allow(clippy::print_stdout, reason = "it is a program")]
 

@@ -1,6 +1,8 @@
-//! A broker: what survives its process, its machine and its disk; and the process.
+//! A broker in the model: its process, and the state that survives a process, machine or disk
+//! failure.
 //!
-//! It executes the decisions of [`Replica`], [`Progress`] and [`Follow`], as `broker/src/partition/` does.
+//! It executes the decisions of [`LeaderState`] and [`FollowerState`], as `broker/src/partition/`
+//! does.
 
 use std::ops::RangeInclusive;
 use std::sync::Arc;
@@ -19,31 +21,32 @@ use crate::scenario::Durability;
 
 /// `min.insync.replicas`.
 pub(crate) const MIN_ISR: usize = 2;
-/// `replica.lag.time.max.ms`. The model's clock moves by hours, so one tick is too long a silence.
+/// `replica.lag.time.max.ms`. The model's clock advances by hours, so one tick exceeds it.
 const MAX_LAG: Duration = Duration::from_secs(30);
-/// The leader's pause after a refusal, which the model does not wait for.
+/// The leader's backoff after a rejected proposal, which the model skips.
 const PROPOSAL_BACKOFF: Duration = Duration::from_millis(250);
 
-/// A record: the epoch of its leader, and a value that no other has.
+/// A record: its leader epoch and a unique value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(crate) struct Entry {
     pub(crate) epoch: LeaderEpoch,
     pub(crate) value: u8,
 }
 
-/// What is stored. A process that dies leaves all of it but the watermark, a machine what was flushed, a
-/// disk nothing.
+/// A broker's stored state. A process crash keeps everything but the high watermark, a power loss
+/// only what was flushed, and a lost disk nothing.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub(crate) struct Disk {
-    /// Its directory id: another one is another disk.
+    /// The directory id, which changes when the disk is replaced.
     pub(crate) directory: u8,
     pub(crate) log: Vec<Entry>,
     epochs: Epochs,
-    /// Up to here the log is known to be flushed; what is behind it may be, or not.
+    /// The number of records known to be flushed. Later ones may or may not be.
     pub(crate) flushed: usize,
-    /// The broker epoch under which the log is whole; -1 after the machine has crashed (`proof.rs`).
+    /// The broker epoch for which the log is complete, or -1 after a machine crash
+    /// (`previous_broker_epoch.rs`).
     pub(crate) previous_broker_epoch: i64,
-    /// Whether the last process has closed the log: then a crash of the machine takes nothing.
+    /// Whether the last process closed the log cleanly, so that a power loss loses nothing.
     pub(crate) is_closed: bool,
     pub(crate) high_watermark: Offset,
 }
@@ -62,7 +65,7 @@ impl Disk {
         self.log.push(entry);
     }
 
-    /// How many records may be left after a power loss.
+    /// Returns the possible log lengths after a power loss.
     pub(crate) fn surviving_lengths(&self) -> RangeInclusive<usize> {
         let min = if self.is_closed { self.log.len() } else { self.flushed };
         min..=self.log.len()
@@ -80,7 +83,7 @@ impl Disk {
         self.high_watermark = self.high_watermark.min(end);
     }
 
-    /// The epoch that a Fetch names: that of the last record.
+    /// Returns the last fetched epoch for a Fetch request: that of the last record.
     fn last_epoch(&self, mutant: Option<Mutant>) -> Option<LeaderEpoch> {
         if mutant == Some(Mutant::FetchesWithEmptyEpoch) {
             return self.epochs.latest().map(|latest| latest.epoch);
@@ -89,11 +92,11 @@ impl Disk {
     }
 }
 
-/// The metadata as far as a broker has followed them, without what does not concern it.
+/// The relevant part of the metadata that a broker has applied.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct MetadataView {
     pub(crate) partition: Arc<Partition>,
-    /// The registration that they have of this broker.
+    /// This broker's epoch according to the metadata.
     pub(crate) epoch: i64,
     pub(crate) is_fenced: bool,
 }
@@ -110,34 +113,35 @@ pub(crate) enum LogJob {
 /// A running broker.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct Process {
-    /// Its registration.
+    /// The broker epoch of this process.
     pub(crate) epoch: i64,
-    /// The place that gives it its role; none before the metadata know its registration.
+    /// The partition state that determines the role. `None` until the metadata include this
+    /// process's registration.
     pub(crate) partition: Option<Arc<Partition>>,
     /// `None` while it has no assignment that includes it.
     replica: Option<Replica>,
     /// The job that is running on its log.
     pub(crate) job: Option<LogJob>,
-    /// The records whose producers wait, with `acks=all`.
+    /// The offsets of `acks=all` records that await acknowledgement.
     pending_acks: Vec<Offset>,
-    /// The leader's watermark, as it told last.
+    /// The high watermark in the leader's last response.
     leader_high_watermark: Offset,
     pub(crate) is_stopping: bool,
 }
 
-/// A broker, running or not.
+/// A broker, running or stopped.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct Node {
     pub(crate) id: BrokerId,
     pub(crate) disk: Disk,
-    /// The metadata that it has followed. What its predecessor followed is worth nothing to a process.
+    /// The applied metadata. A process does not inherit those of its predecessor.
     pub(crate) metadata: Option<MetadataView>,
     pub(crate) process: Option<Process>,
-    /// Whether its log may lack records and the controller does not know yet.
+    /// Whether the log may have lost records without the controller knowing yet.
     pub(crate) may_have_lost_records: bool,
 }
 
-/// A follower asks for what comes next.
+/// A follower's Fetch request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct Fetch {
     from: BrokerId,
@@ -148,7 +152,7 @@ pub(crate) struct Fetch {
     last_epoch: Option<LeaderEpoch>,
 }
 
-/// The answer, with at most one record.
+/// A Fetch response, with at most one record.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct FetchResponse {
     response: PartitionResponse,
@@ -157,7 +161,7 @@ pub(crate) struct FetchResponse {
 }
 
 impl Node {
-    /// A broker that runs, with an empty log.
+    /// Creates a running broker with an empty log.
     pub(crate) fn new(id: BrokerId, metadata: MetadataView) -> Self {
         let mut node = Self {
             id,
@@ -171,7 +175,8 @@ impl Node {
         node
     }
 
-    /// A process starts, has flushed what it found (`broker/src/replica_manager/logs.rs`), and has registered.
+    /// Starts a process that has flushed its existing log (`broker/src/replica_manager/logs.rs`)
+    /// and has registered.
     pub(crate) fn start(&mut self, epoch: i64) {
         self.disk.flush();
         self.disk.previous_broker_epoch = epoch;
@@ -187,7 +192,7 @@ impl Node {
         });
     }
 
-    /// What it knows of its followers, if it believes that it leads.
+    /// Returns the leader state, if this broker believes that it is the leader.
     pub(crate) fn leader_state(&self) -> Option<&LeaderState> {
         self.replica()?.progress()
     }
@@ -274,8 +279,8 @@ impl Node {
         }
     }
 
-    /// The process is gone, and with it what nobody has written down: the checkpoint of the watermark may be
-    /// as old as it likes.
+    /// Kills the process and discards its volatile state. The high watermark is reset, because its
+    /// checkpoint may be arbitrarily old.
     pub(crate) fn kill(&mut self, mutant: Option<Mutant>) {
         self.process = None;
         self.disk.high_watermark = 0;
@@ -284,13 +289,13 @@ impl Node {
         }
     }
 
-    /// In which epoch it believes that it leads.
+    /// Returns the epoch in which this broker believes that it is the leader.
     pub(crate) fn leader_epoch(&self) -> Option<LeaderEpoch> {
         self.leader_state()?;
         Some(self.process.as_ref()?.partition.as_ref()?.leader_epoch)
     }
 
-    /// The process stops in order.
+    /// Stops the process gracefully.
     pub(crate) fn close(&mut self, mutant: Option<Mutant>) {
         let high_watermark = self.disk.high_watermark;
         self.disk.flush();
@@ -299,7 +304,7 @@ impl Node {
         self.disk.high_watermark = high_watermark;
     }
 
-    /// The machine loses power, with this many records on its disk.
+    /// Cuts the machine's power, leaving `surviving` records on its disk.
     pub(crate) fn lose_power(&mut self, surviving: usize, mutant: Option<Mutant>) {
         if !self.disk.is_closed {
             self.may_have_lost_records = true;
@@ -311,7 +316,7 @@ impl Node {
         self.kill(mutant);
     }
 
-    /// The disk is replaced by an empty one.
+    /// Replaces the disk with an empty one.
     pub(crate) fn lose_disk(&mut self, mutant: Option<Mutant>) {
         self.may_have_lost_records = true;
         self.disk = Disk {
@@ -322,25 +327,25 @@ impl Node {
         self.kill(mutant);
     }
 
-    /// Whether it leads, and consumers are told its watermark.
+    /// Whether this broker leads and serves its high watermark to consumers.
     pub(crate) fn knows_high_watermark(&self) -> bool {
         self.leader_state().is_some_and(LeaderState::is_high_watermark_known)
     }
 
-    /// Whether a producer waits for its acknowledgement.
+    /// Whether a producer is waiting for an acknowledgement.
     pub(crate) fn has_pending_acks(&self) -> bool {
         self.process.as_ref().is_some_and(|process| !process.pending_acks.is_empty())
     }
 
-    /// The metadata are another: takes the role that they give. Metadata from before its registration give
-    /// none: they speak of the process before, which may have had a longer log.
+    /// Applies new metadata and takes the role that they assign. Metadata from before this process
+    /// registered assign none: they refer to its predecessor, which may have had a longer log.
     pub(crate) fn apply_metadata(&mut self, metadata: MetadataView, mutant: Option<Mutant>) {
         let Some(process) = &mut self.process else { return };
         let is_current =
             metadata.epoch == process.epoch || mutant == Some(Mutant::TrustsStaleMetadata);
         let mut partition = is_current.then(|| Arc::clone(&metadata.partition));
         if !metadata.partition.replicas.contains(&self.id) {
-            // Its folder is deleted.
+            // The partition's directory is deleted.
             self.disk.truncate(0);
         }
         self.metadata = Some(metadata);
@@ -359,7 +364,8 @@ impl Node {
         self.step(Event::Assigned, mutant);
     }
 
-    /// Takes a record of a producer with `acks=all`, if it leads and enough are in sync; says whether it did.
+    /// Appends an `acks=all` record if this broker leads and the ISR is large enough. Returns
+    /// whether it did.
     pub(crate) fn produce(&mut self, value: u8, mutant: Option<Mutant>) -> bool {
         let is_leader = self.leader_state().is_some();
         let Some(Process { partition: Some(partition), pending_acks, .. }) =
@@ -375,7 +381,7 @@ impl Node {
         true
     }
 
-    /// Moves the watermark of a leader; the records that are acknowledged now.
+    /// Advances a leader's high watermark and returns the newly acknowledged offsets.
     pub(crate) fn advance_high_watermark(
         &mut self,
         durability: Durability,
@@ -411,13 +417,13 @@ impl Node {
         acked
     }
 
-    /// Whether it is in sync, as far as it knows.
+    /// Whether this broker is in the ISR according to its own metadata.
     pub(crate) fn is_in_sync(&self) -> bool {
         let partition = self.process.as_ref().and_then(|process| process.partition.as_ref());
         partition.is_some_and(|partition| partition.isr.contains(&self.id))
     }
 
-    /// Asks its leader for what comes next.
+    /// Returns the follower's next Fetch request, if it may fetch now.
     pub(crate) fn fetch(&self, durability: Durability, mutant: Option<Mutant>) -> Option<Fetch> {
         let process = self.process.as_ref()?;
         let State::Follower(follower) = self.replica()?.state() else { return None };
@@ -440,7 +446,8 @@ impl Node {
         })
     }
 
-    /// Answers a Fetch, as `broker/src/api/data/fetch.rs` does, if it leads in that epoch.
+    /// Responds to a Fetch if this broker leads in the request's epoch, as
+    /// `broker/src/api/data/fetch.rs` does.
     pub(crate) fn handle_fetch(
         &mut self,
         fetch: Fetch,
@@ -520,7 +527,7 @@ impl Node {
         self.planned_truncation()
     }
 
-    /// Who should be in sync, if it leads and that is news.
+    /// Returns an ISR proposal, if this broker leads and the ISR should change.
     pub(crate) fn propose(&mut self, now: Now) -> Option<IsrProposal> {
         let end = self.disk.end();
         self.process.as_mut()?.replica.as_mut()?.progress_mut()?.propose_isr(
@@ -531,7 +538,7 @@ impl Node {
         )
     }
 
-    /// The controller's answer to its proposal, or that there is none.
+    /// Handles the controller's response to a proposal. `None` means that the outcome is unknown.
     pub(crate) fn on_proposal_result(
         &mut self,
         is_accepted: Option<bool>,
@@ -552,14 +559,15 @@ impl Node {
             None => state.on_proposal_outcome_unknown(),
         }
         if *state != previous {
-            // Its pause begins with the next look at it: as if that had been so long ago that it is over.
+            // The backoff starts at the next proposal check. Backdate that check so that the
+            // backoff has already expired.
             let backoff_start = Now { tick: now.tick.saturating_sub(PROPOSAL_BACKOFF), ..now };
             state.propose_isr(end, backoff_start, MAX_LAG, &|_| true);
         }
     }
 }
 
-/// An offset as the index of its record.
+/// Converts an offset to the index of its record.
 pub(crate) fn index(offset: Offset) -> usize {
     usize::try_from(offset).expect("offsets count from 0")
 }

@@ -1,32 +1,33 @@
-//! The replication protocol of one partition on three brokers, with every order of events searched.
+//! An exhaustive model checker for the replication protocol of one partition on three brokers.
 //!
-//! The rules are the engine's own code: [`Replica`](engine::replication::replica::Replica), [`Progress`](engine::replication::leader::Progress),
-//! [`Follow`](engine::replication::follower::Follow), [`Epochs`](engine::log::Epochs) and
-//! [`Controller`](engine::metadata::Controller) decide here as they do in a broker. What is modelled is the
-//! world around them: processes, machines and disks that fail, metadata that are followed late, proposals
-//! whose answers are lost. `stateright` searches each [`Scenario`] whole; a [`Mutant`] breaks one rule, and the
-//! property that it is to break must break.
+//! The rules are the engine's own code: [`LeaderState`](engine::replication::leader::LeaderState),
+//! [`FollowerState`](engine::replication::follower::FollowerState), [`Epochs`](engine::log::Epochs)
+//! and [`Controller`](engine::metadata::Controller) make the same decisions here as in a broker.
+//! The model supplies their environment: failing processes, machines and disks, delayed metadata,
+//! and lost responses to ISR proposals. `stateright` explores every order of events in each
+//! [`Scenario`]. A [`Mutant`] breaks one rule and must violate a specific property.
 //!
-//! | Action | stands for |
+//! | Action | Models |
 //! | --- | --- |
-//! | `Produce` | `broker/src/replica_manager/mod.rs` (`append`): leads, and enough are in sync |
-//! | `Copy`, `Delay`, `Arrive`, `Flush` | `broker/src/replication/fetcher.rs`, `api/data/fetch.rs`, `partition/` |
-//! | `Follow` | `broker/src/replica_manager/apply_metadata.rs`: the newest state, any time after it was made |
-//! | `Propose`, `Decide`, `GiveUp` | `broker/src/replication/isr.rs`, `engine/metadata/partitions/alter_partition.rs` |
-//! | `Start` | `broker/src/previous_broker_epoch.rs`, `controller_client/broker_lifecycle.rs` (`join`), `engine/metadata/brokers.rs` |
-//! | `Beat`, `Fence`, `Stop` | `controller_client/broker_lifecycle.rs` (`stay`), `controller/sessions.rs`, `engine/metadata/heartbeat.rs` |
-//! | `Kill`, `LosePower`, `LoseDisk` | the three kinds of restart, `docs/internals/restarts.md` |
-//! | `Prefer` | `engine/metadata/partitions/elections.rs` |
-//! | `Pass` | time: whoever has not caught up since lags |
+//! | `Produce` | `broker/src/replica_manager/mod.rs`: appends on a leader with enough in-sync replicas |
+//! | `Fetch`, `DelayFetch`, `DeliverFetch`, `Flush` | `broker/src/replication/fetcher.rs`, `api/data/fetch.rs`, `partition/` |
+//! | `ApplyMetadata` | `broker/src/replica_manager/apply_metadata.rs`: applies the latest state after any delay |
+//! | `ProposeIsr`, `HandleProposal`, `TimeOutProposal` | `broker/src/replication/isr.rs`, `engine/metadata/partitions/alter_partition.rs` |
+//! | `Start` | `broker/src/previous_broker_epoch.rs`, registration in `controller_client/broker_lifecycle.rs`, `engine/metadata/brokers.rs` |
+//! | `Heartbeat`, `Fence`, `Stop` | heartbeats in `controller_client/broker_lifecycle.rs`, `controller/sessions.rs`, `engine/metadata/heartbeat.rs` |
+//! | `Kill`, `LosePower`, `LoseDisk` | the three kinds of restart in `docs/internals/restarts.md` |
+//! | `ElectPreferred` | `engine/metadata/partitions/elections.rs` |
+//! | `AdvanceTime` | time passes, and followers that have not caught up since count as lagging |
 //!
-//! What is left out: moves of replicas, drains, unclean elections (but as a mutant), retention (all logs begin
-//! at 0), transactions, damaged logs, and the leader's lease, so that one that was replaced goes on for as long
-//! as it likes. The quorum is one reliable register. A Fetch is answered at once, or comes late and its answer
-//! never. `crates/engine/tests/replication/` has moves and a fourth broker, and goes through some histories of
-//! them, not all.
+//! Not modelled: drains, unclean elections (except as a mutant), retention (all logs start at 0),
+//! transactions, corrupt logs, and the leader's lease, so a replaced leader may continue
+//! indefinitely. A reassignment adds or removes one of the three replicas. The quorum is a single
+//! reliable register. A Fetch is either answered immediately, or delivered late with its response
+//! lost. `crates/engine/tests/replication/` covers reassignments with a fourth broker, using random
+//! histories.
 //!
-//! To read: `broker` (what a broker stores and does), `transitions` (what follows from each action),
-//! `model` (what may happen when), [`properties`].
+//! Suggested reading order: `broker` (a broker's state and behavior), `transitions` (the effect of
+//! each action), `model` (which actions are enabled), [`properties`].
 
 mod broker;
 mod metadata;

@@ -1,5 +1,5 @@
-//! The committed metadata, and the controller that decides about them: one reliable register. That a majority
-//! of voters makes it one is the matter of `docs/internals/quorum.md`.
+//! The committed metadata and the controller, modelled as a single reliable register.
+//! `docs/internals/quorum.md` explains how a majority of voters provides one.
 
 use std::hash::{Hash, Hasher};
 use std::sync::Arc;
@@ -17,16 +17,16 @@ use crate::mutant::Mutant;
 pub(crate) const TOPIC: TopicId = wire::Uuid([7; 16]);
 pub(crate) const TOPIC_NAME: &str = "t";
 
-/// The state that all decisions so far have made.
+/// The state that results from all decisions so far.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct Metadata {
     image: Image,
-    /// The partition's place in it.
+    /// The partition's state in `image`.
     pub(crate) partition: Arc<Partition>,
 }
 
 impl Metadata {
-    /// The brokers of these nodes are in, and the partition has this place.
+    /// Creates metadata in which `nodes` are registered and the partition has the given state.
     pub(crate) fn new(nodes: &[Arc<Node>], partition: &Partition) -> Self {
         let mut image = Image::default();
         for node in nodes {
@@ -54,7 +54,7 @@ impl Metadata {
         metadata
     }
 
-    /// What a broker learns of them.
+    /// Returns the part of the metadata that broker `id` sees.
     pub(crate) fn view_for(&self, id: BrokerId) -> MetadataView {
         let broker = self.broker(id);
         MetadataView {
@@ -64,7 +64,7 @@ impl Metadata {
         }
     }
 
-    /// Who is to leave, and has obeyed that somebody else leads.
+    /// Returns the pending ISR removals whose brokers have applied the leadership change.
     pub(crate) fn pending_isr_removals(
         &self,
         nodes: &[Arc<Node>],
@@ -80,7 +80,7 @@ impl Metadata {
         removals
     }
 
-    /// The replicas, with a broker more than are to be there, or without it.
+    /// Returns the target replicas with `id` added, or removed if it is already among them.
     pub(crate) fn toggled_replicas(&self, id: BrokerId) -> Vec<BrokerId> {
         let Partition { replicas, removing, .. } = &*self.partition;
         let stays = |other: &&BrokerId| !removing.contains(other);
@@ -98,7 +98,7 @@ impl Metadata {
         self.image.broker(id).expect("nobody is forgotten")
     }
 
-    /// Decides, and all of it is committed.
+    /// Runs a controller decision and commits its records.
     pub(crate) fn decide<R>(
         &mut self,
         settings: &Settings,
@@ -124,7 +124,8 @@ impl Metadata {
         reply
     }
 
-    /// Registers a process whose log is whole, or not (`broker/src/previous_broker_epoch.rs`); its epoch.
+    /// Registers a process with its previous broker epoch (`broker/src/previous_broker_epoch.rs`),
+    /// and returns its new epoch.
     pub(crate) fn register(
         &mut self,
         node: &Node,
@@ -162,7 +163,7 @@ impl Hash for Metadata {
     }
 }
 
-/// Whoever is eligible stays so, unless it is in sync.
+/// For a mutant: keeps every replica in the ELR unless it is in the ISR.
 fn keep_eligible(previous: &Partition, next: &mut Partition) {
     let stays = |id: &BrokerId| {
         !next.isr.contains(id) && (previous.elr.contains(id) || next.elr.contains(id))
@@ -170,14 +171,14 @@ fn keep_eligible(previous: &Partition, next: &mut Partition) {
     next.elr = next.replicas.iter().copied().filter(stays).collect();
 }
 
-/// Whoever led does not stay in sync until it follows.
+/// For a mutant: removes the previous leader from the ISR before it has become a follower.
 fn drop_old_leader(previous: &Partition, next: &mut Partition) {
     if previous.leader != next.leader && next.leader.is_some() {
         next.isr.retain(|id| Some(*id) != previous.leader);
     }
 }
 
-/// What a broker says of itself.
+/// Builds a broker's registration request.
 fn registration(node: &Node, incarnation: i64) -> Registration {
     Registration {
         id: node.id,

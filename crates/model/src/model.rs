@@ -1,4 +1,4 @@
-//! The protocol as stateright sees it: where it begins, what may happen, what must hold.
+//! The `stateright` model of the protocol: its initial state, enabled actions and properties.
 
 use std::sync::Arc;
 
@@ -14,7 +14,7 @@ use crate::properties;
 use crate::scenario::{Budget, Durability, Scenario};
 use crate::state::{Action, BROKERS, History, State};
 
-/// The protocol in one scenario, whole or with one rule broken.
+/// The protocol in one scenario, optionally with a mutant.
 #[derive(Debug)]
 pub struct Replication {
     pub(crate) scenario: Scenario,
@@ -23,7 +23,7 @@ pub struct Replication {
 }
 
 impl Replication {
-    /// The protocol in `scenario`, with a rule broken or none.
+    /// Creates the model for `scenario`, optionally with a mutant.
     pub fn new(scenario: Scenario, mutant: Option<Mutant>) -> Self {
         let properties =
             Properties::from([("min.insync.replicas".to_owned(), MIN_ISR.to_string())]);
@@ -31,7 +31,7 @@ impl Replication {
         Self { scenario, mutant, settings }
     }
 
-    /// What happens by itself, sooner or later.
+    /// Adds the actions that the protocol eventually takes by itself.
     fn protocol_actions(&self, state: &State, actions: &mut Vec<Action>) {
         let Scenario { durability, .. } = self.scenario;
         for (idx, node) in state.nodes.iter().enumerate() {
@@ -74,7 +74,7 @@ impl Replication {
         actions.extend((0..state.delayed_fetches.len()).map(Action::DeliverFetch));
     }
 
-    /// What a client, a person or bad luck does, as often as the scenario allows.
+    /// Adds the client, administrator and fault actions that the remaining budget allows.
     fn external_actions(&self, state: &State, actions: &mut Vec<Action>) {
         let budget = state.budget;
         for (idx, node) in state.nodes.iter().enumerate() {
@@ -134,7 +134,8 @@ impl Replication {
         }
     }
 
-    /// Machines and disks: no more at once than is promised (`docs/internals/restarts.md`).
+    /// Adds machine and disk failures, with no more at once than the protocol tolerates
+    /// (`docs/internals/restarts.md`).
     fn storage_faults(&self, state: &State, idx: usize, actions: &mut Vec<Action>) {
         let Budget { power_losses, lost_disks, .. } = state.budget;
         let node = &state.nodes[idx];
@@ -155,7 +156,7 @@ impl Replication {
         }
     }
 
-    /// Whether nothing is left to do.
+    /// Whether no protocol action changes the state.
     pub(crate) fn is_quiescent(&self, state: &State) -> bool {
         let mut actions = Vec::new();
         self.protocol_actions(state, &mut actions);

@@ -1,66 +1,67 @@
-//! The protocol with one rule broken. Each is caught by the property that is named, in a scenario that holds
-//! without it.
+//! Mutants of the protocol, each with one rule broken. Each must violate a specific property, in a
+//! scenario that passes without it.
 
 use crate::properties::{
     ACKED_SURVIVES, CONVERGES, ENOUGH_REPLICAS, FLUSHED_SURVIVES, LOGS_MATCH,
     NO_COMMITTED_TRUNCATION, ONE_LEADER, PREFIXES_AGREE, STABLE_END, WATERMARK_MONOTONIC,
 };
 
-/// A broken rule.
+/// A deliberately broken rule.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Mutant {
-    /// A machine that lost power says that its log is whole: the boot id is ignored.
+    /// A machine that lost power claims that its log is complete, because the boot id is ignored.
     IgnoresBootId,
-    /// An ISR change is taken whatever registrations it names (KIP-841, KIP-903).
+    /// An ISR change is accepted regardless of its broker epochs (KIP-841, KIP-903).
     IgnoresBrokerEpochs,
-    /// An ISR change is taken on another state than it was made for (KIP-497).
+    /// An ISR change is accepted with a stale partition epoch (KIP-497).
     IgnoresPartitionEpochs,
-    /// A leader acknowledges what it has written.
+    /// A leader acknowledges records as soon as it has written them.
     AcksBeforeReplication,
-    /// The watermark moves although fewer than `min.insync.replicas` are in sync.
+    /// The high watermark advances although the ISR is smaller than `min.insync.replicas`.
     CommitsBelowMinIsr,
-    /// Whoever was eligible stays so when enough are in sync again, and the watermark moves on (KIP-966).
+    /// Replicas stay in the ELR after the ISR has recovered and the high watermark advances
+    /// (KIP-966).
     KeepsStaleElr,
-    /// Whoever was eligible stays so after its machine lost power.
+    /// A replica stays in the ELR after its machine lost power.
     KeepsElrAfterPowerLoss,
-    /// The watermark does not wait for those whom a proposal under way would add (KIP-497).
+    /// The high watermark does not wait for replicas that an in-flight proposal adds (KIP-497).
     IgnoresProposedIsr,
-    /// A follower joins before it has what is committed.
+    /// A follower joins the ISR before it has all committed records.
     JoinsEarly,
-    /// A follower joins before what it has copied is on its disk.
+    /// A follower joins the ISR before it has flushed the fetched records.
     JoinsUnflushed,
-    /// A follower cuts its log to its own watermark, not to where the leader's diverges (KIP-101).
+    /// A follower truncates to its own high watermark instead of the point of divergence (KIP-101).
     TruncatesToHighWatermark,
-    /// A leader does not compare the epochs of its log with its follower's (KIP-320).
+    /// A leader does not check a follower's last fetched epoch for divergence (KIP-320).
     IgnoresDivergence,
-    /// A Fetch names the newest epoch that the follower knows, which may have no records.
+    /// A follower fetches with the latest epoch that it knows, which may have no records.
     FetchesWithEmptyEpoch,
-    /// If nobody who has all that is committed can lead, anybody does.
+    /// If no replica with all committed records can lead, any replica is elected.
     ElectsUncleanly,
-    /// A new leader leads in the epoch of the one before (KIP-101).
+    /// A new leader reuses its predecessor's epoch (KIP-101).
     ReusesLeaderEpoch,
-    /// A leader that starts anew leads on in the same leader epoch.
+    /// A restarted leader keeps leading in the same leader epoch.
     KeepsLeadingAfterRestart,
-    /// A process takes its role from metadata that speak of the one before.
+    /// A process takes its role from metadata that refer to its predecessor.
     TrustsStaleMetadata,
-    /// A proposal that was not answered is taken for refused.
+    /// A proposal without a response is treated as rejected.
     TreatsTimeoutAsRejection,
-    /// A leader whose proposal was taken, and made somebody else the leader, takes it for refused.
+    /// A proposal that was applied and changed the leader is treated as rejected.
     TreatsLeaderChangeAsRejection,
-    /// Who led, lives and is replaced leaves the in-sync replicas before it knows.
+    /// A live leader that is replaced leaves the ISR before it learns of the change.
     DropsOldLeaderFromIsr,
-    /// A leader tells its watermark before it has one of its own epoch (KIP-207).
+    /// A leader exposes its high watermark before that has reached its own epoch (KIP-207).
     ExposesWatermarkEarly,
-    /// Nobody joins the in-sync replicas again.
+    /// No replica ever rejoins the ISR.
     NeverExpandsIsr,
-    /// A machine loses power before the one that did last is back: more than is promised.
+    /// A machine loses power before the previous one has recovered, which exceeds the guarantee.
     OverlappingPowerLosses,
     /// A replica starts to lead while a write from its time as a follower is still running.
     IgnoresRunningWrite,
 }
 
 impl Mutant {
-    /// All of them, each with the property that catches it and the scenario in which it does.
+    /// Every mutant, with the property that it violates and the scenario in which it does.
     pub const ALL: [(Mutant, &str, &str); 24] = [
         (Mutant::IgnoresBootId, ACKED_SURVIVES, "two power losses"),
         (Mutant::IgnoresBrokerEpochs, ACKED_SURVIVES, "a lost disk, a late proposal"),

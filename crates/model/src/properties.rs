@@ -1,4 +1,5 @@
-//! What holds in every state, and what must have been seen so that this says something.
+//! The invariants that hold in every state, and the reachability properties that show that they are
+//! not vacuous.
 
 use std::collections::BTreeMap;
 
@@ -10,23 +11,23 @@ use crate::model::Replication;
 use crate::scenario::Budget;
 use crate::state::{BROKERS, State};
 
-/// Whoever may be elected, and the leader, have all that was acknowledged.
+/// The leader and every electable replica have all acknowledged records.
 pub const ACKED_SURVIVES: &str = "what was acknowledged survives";
-/// Whoever may be elected, and the leader, have all that was acknowledged and on the disks.
+/// The leader and every electable replica have all records that were acknowledged and flushed.
 pub const FLUSHED_SURVIVES: &str = "what was acknowledged and flushed survives";
-/// What is acknowledged has `min.insync.replicas` copies.
+/// Every acknowledged record is on at least `min.insync.replicas` replicas.
 pub const ENOUGH_REPLICAS: &str = "what is acknowledged has enough copies";
-/// One offset and epoch is one record, and so are all before it.
+/// An offset and epoch identify one record and all records before it.
 pub const LOGS_MATCH: &str = "logs match";
-/// Replicas agree on what both know to be committed.
+/// Any two replicas agree on the records that both know to be committed.
 pub const PREFIXES_AGREE: &str = "committed prefixes agree";
-/// No follower cuts what it knew to be committed.
+/// No follower truncates records that it knew to be committed.
 pub const NO_COMMITTED_TRUNCATION: &str = "nothing committed is cut";
-/// The watermark that consumers were told does not go back.
+/// The high watermark exposed to consumers never decreases.
 pub const WATERMARK_MONOTONIC: &str = "the watermark does not go back";
-/// One process acknowledges in a leader epoch.
+/// At most one process acknowledges records in each leader epoch.
 pub const ONE_LEADER: &str = "one leader acknowledges in an epoch";
-/// When nothing is left to do, somebody leads, all are in sync, and all producers were answered.
+/// In a quiescent state there is a leader, all replicas are in sync, and no producer is waiting.
 pub const CONVERGES: &str = "everything heals";
 /// Only a leader's own appends change the end of its log.
 pub const STABLE_END: &str = "no job of an earlier role runs on a leader's log";
@@ -39,7 +40,7 @@ pub(crate) fn all() -> Vec<Property<Replication>> {
         Property::always(FLUSHED_SURVIVES, |_, state: &State| {
             survives(state, &state.history.flushed)
         }),
-        // Which copies there were before a machine or a disk was lost, nobody can see.
+        // The state does not show how many replicas existed before a power or disk loss.
         Property::always(ENOUGH_REPLICAS, |model, state: &State| {
             let Budget { power_losses, lost_disks, .. } = model.scenario.budget;
             power_losses + lost_disks > 0 || !state.history.was_under_replicated
@@ -51,7 +52,7 @@ pub(crate) fn all() -> Vec<Property<Replication>> {
         Property::always(NO_COMMITTED_TRUNCATION, |model: &Replication, state: &State| {
             model.scenario.may_lose_unflushed() || !state.history.was_committed_truncated
         }),
-        // Whoever is fenced may go on for what is left of its lease, which has no clock here.
+        // A fenced leader may serve until its lease expires, which the model does not time.
         Property::always(WATERMARK_MONOTONIC, |model, state: &State| {
             let is_exposed =
                 |idx: &usize| !state.is_fenced(*idx) && model.exposes_watermark(&state.nodes[*idx]);
@@ -107,7 +108,8 @@ pub(crate) fn all() -> Vec<Property<Replication>> {
     ]
 }
 
-/// Of a machine that lost power the controller hears only when it is back.
+/// Whether the leader and all electable replicas have `records`. A machine that lost power is
+/// exempt until it registers again, because the controller does not know of the loss before that.
 fn survives(state: &State, records: &[(Offset, Entry)]) -> bool {
     let partition = &state.metadata.partition;
     let electable = partition.isr.iter().chain(&partition.elr).map(|id| state.node(*id));

@@ -1,69 +1,71 @@
-//! What may happen, and how often: each scenario is a bounded history space that is searched whole.
+//! Scenarios: bounds on how often each event may occur. Each defines a finite state space that is
+//! searched exhaustively.
 
-/// What a replica vouches for.
+/// When a replica counts a record as stored.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Durability {
-    /// What it has written.
+    /// Once it is written.
     Replicated,
-    /// What is on its disk.
+    /// Once it is flushed to disk.
     Fsync,
 }
 
-/// How often each thing may still happen. What heals (starts, Fetches, proposals, metadata that are
-/// followed) is not counted.
+/// How often each event may still occur. Recovery actions are unlimited: starts, fetches, proposals
+/// and metadata updates.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Budget {
-    /// Records that are produced.
+    /// Produced records.
     pub records: u8,
-    /// Processes that are killed; the machine stays up.
+    /// Process kills, in which the machine stays up.
     pub kills: u8,
-    /// Machines that lose power: with `durability=replicated` never one before the last that did has
-    /// registered again and the others have flushed.
+    /// Power losses of one machine. With `durability=replicated`, the previous machine must have
+    /// registered again and the others must have flushed.
     pub power_losses: u8,
-    /// All machines that lose power at once.
+    /// Power losses of all machines at once.
     pub outages: u8,
-    /// Disks that are lost, as long as somebody else has what is committed.
+    /// Disk losses, provided that another replica has the committed records.
     pub lost_disks: u8,
-    /// Processes that are not heard of, and live.
+    /// Fencings of a live broker whose heartbeats were lost.
     pub fencings: u8,
-    /// Processes that are told to stop.
+    /// Controlled shutdowns.
     pub stops: u8,
-    /// Hours that pass: whoever has not caught up since the last one lags.
+    /// Clock advances of one hour. A follower that has not caught up since the last one counts as
+    /// lagging.
     pub hours: u8,
-    /// Proposals whose answer does not come in time.
+    /// ISR proposals that time out.
     pub proposal_timeouts: u8,
     /// Elections of the preferred leader.
     pub elections: u8,
-    /// Reassignments that take a replica away, or add one.
+    /// Reassignments that add or remove one replica.
     pub reassignments: u8,
-    /// Fetches that arrive late, and whose answers nobody waits for.
+    /// Fetches that are delivered late, and whose responses are discarded.
     pub late_fetches: u8,
     /// Writes and truncations of followers during which other events can occur.
     pub slow_jobs: u8,
 }
 
-/// A space of histories.
+/// A bounded space of histories.
 #[derive(Clone, Copy, Debug)]
 pub struct Scenario {
-    /// What it is about.
+    /// The name, which summarizes the budget.
     pub name: &'static str,
-    /// What a replica vouches for.
+    /// When a replica counts a record as stored.
     pub durability: Durability,
-    /// How many of the three replicas are in sync when it begins. The third joins by itself, so what begins
-    /// with two goes through all that begins with three as well.
+    /// The initial ISR size, out of three replicas. The third replica joins by itself, so starting
+    /// with two also covers every history that starts with three.
     pub in_sync: usize,
-    /// What may happen.
+    /// The events that may occur.
     pub budget: Budget,
 }
 
 impl Scenario {
-    /// Whether what was acknowledged may be lost as long as it is not on the disks.
+    /// Whether acknowledged records may be lost until they are flushed.
     pub(crate) fn may_lose_unflushed(&self) -> bool {
         self.budget.outages > 0 && self.durability == Durability::Replicated
     }
 }
 
-/// One record, and nothing goes wrong.
+/// One record and no faults.
 const NO_FAULTS: Budget = Budget {
     records: 1,
     kills: 0,
@@ -84,7 +86,7 @@ const fn scenario(name: &'static str, in_sync: usize, budget: Budget) -> Scenari
     Scenario { name, durability: Durability::Replicated, in_sync, budget }
 }
 
-/// What every test run searches: some seconds each.
+/// The scenarios that every test run checks, which take a few seconds each.
 pub const SCENARIOS: &[Scenario] = &[
     scenario("two records, a kill", 2, Budget { records: 2, kills: 1, ..NO_FAULTS }),
     scenario("two kills", 2, Budget { kills: 2, ..NO_FAULTS }),
@@ -128,7 +130,7 @@ pub const SCENARIOS: &[Scenario] = &[
     scenario("two moves", 3, Budget { reassignments: 2, ..NO_FAULTS }),
 ];
 
-/// More of it, searched by hand: minutes each.
+/// Larger scenarios, which are run manually and take minutes each.
 pub const DEEP_SCENARIOS: &[Scenario] = &[
     scenario("two records, an outage", 2, Budget { records: 2, outages: 1, ..NO_FAULTS }),
     scenario("a lost disk, an outage", 2, Budget { lost_disks: 1, outages: 1, ..NO_FAULTS }),

@@ -1,4 +1,4 @@
-//! Goes through all histories of a scenario.
+//! Explores all histories of a scenario.
 
 use std::collections::BTreeSet;
 
@@ -9,32 +9,32 @@ use crate::mutant::Mutant;
 use crate::scenario::Scenario;
 use crate::state::Action;
 
-/// What there was in a scenario that holds.
+/// The statistics of a search that found no violation.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SearchStats {
-    /// How many states.
+    /// The number of unique states.
     pub states: usize,
-    /// How many ways from one to another.
+    /// The number of transitions.
     pub transitions: usize,
-    /// How long the longest history is that goes nowhere twice.
+    /// The maximum search depth.
     pub depth: usize,
-    /// Which of the things happened that should be seen.
+    /// The reachability properties that were satisfied.
     pub sometimes: BTreeSet<&'static str>,
 }
 
-/// What does not hold.
+/// A violated property and its counterexample.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Violation {
-    /// Which property.
+    /// The property's name.
     pub property: &'static str,
-    /// How it comes to that.
+    /// The actions that lead to the violation.
     pub history: Vec<Action>,
 }
 
-/// Goes through all histories of the whole protocol in `scenario`.
+/// Explores all histories of the unmodified protocol in `scenario`.
 ///
 /// # Errors
-/// When a property does not hold.
+/// Returns a counterexample if a property is violated.
 pub fn search(scenario: &Scenario) -> Result<SearchStats, Violation> {
     let model = Replication::new(*scenario, None);
     let checker = model.checker().finish_when(HasDiscoveries::AnyFailures).spawn_bfs().join();
@@ -50,7 +50,7 @@ pub fn search(scenario: &Scenario) -> Result<SearchStats, Violation> {
     Ok(SearchStats { states, transitions, depth: checker.max_depth(), sometimes })
 }
 
-/// A history in which a mutant breaks `property`.
+/// Returns a history in which `mutant` violates `property`, if there is one.
 pub fn counter_example(
     scenario: &Scenario,
     mutant: Mutant,

@@ -1,4 +1,4 @@
-//! Everything at one moment, and what may happen next.
+//! The state of the model and the actions that change it.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -10,118 +10,120 @@ use crate::broker::{Entry, Fetch, Node};
 use crate::metadata::Metadata;
 use crate::scenario::Budget;
 
-/// How many brokers there are; each has a replica.
+/// The number of brokers, each with one replica.
 pub(crate) const BROKERS: usize = 3;
 
-/// Everything at one moment.
+/// The complete state of the modelled cluster.
 #[derive(Clone, Debug, PartialEq, Hash)]
 pub struct State {
     pub(crate) metadata: Metadata,
     pub(crate) nodes: [Arc<Node>; BROKERS],
     pub(crate) proposals: Vec<InFlightProposal>,
-    /// Fetches that are late.
+    /// Fetch requests that are still in flight.
     pub(crate) delayed_fetches: Vec<Fetch>,
-    /// What may still happen.
+    /// The remaining budget of records and faults.
     pub(crate) budget: Budget,
     pub(crate) hour: u8,
     pub(crate) history: History,
 }
 
-/// A proposal on its way to the controller.
+/// An ISR proposal in flight to the controller.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct InFlightProposal {
     pub(crate) leader: BrokerId,
     pub(crate) broker_epoch: i64,
     pub(crate) request: AlterPartition,
-    /// Whether the process that asks waits for the answer.
+    /// Whether the proposing process is still waiting for the response.
     pub(crate) is_awaited: bool,
 }
 
-/// What has happened that the present does not show.
+/// Past events that the properties need and the current state does not show.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub(crate) struct History {
-    /// What producers were told to be stored, ascending.
+    /// The records acknowledged to producers, sorted.
     pub(crate) acked: Vec<(Offset, Entry)>,
-    /// Those of them that were on the disks of all who could be elected, at one time; ascending. Noted where more is
-    /// not promised.
+    /// The acknowledged records that were at some point flushed on every ISR and ELR member,
+    /// sorted. Tracked only in scenarios that may lose unflushed records.
     pub(crate) flushed: Vec<(Offset, Entry)>,
-    /// Who told them so in which leader epoch, under which registration; ascending.
+    /// The leader epoch, broker ID and broker epoch of each leader that acknowledged a record,
+    /// sorted.
     pub(crate) ackers: Vec<(LeaderEpoch, BrokerId, i64)>,
-    /// Whether something had fewer than `min.insync.replicas` copies then.
+    /// Whether a record was acknowledged with fewer than `min.insync.replicas` copies.
     pub(crate) was_under_replicated: bool,
-    /// The highest watermark that consumers were told.
+    /// The largest high watermark exposed to consumers.
     pub(crate) exposed_watermark: Offset,
-    /// Whether a follower cut what its leader does not have.
+    /// Whether a follower truncated records that its leader lacks.
     pub(crate) was_truncated: bool,
-    /// Whether that was committed, as far as the follower knew.
+    /// Whether a follower truncated records that it considered committed.
     pub(crate) was_committed_truncated: bool,
-    /// Whether a machine lost records with its power.
+    /// Whether a power loss destroyed records.
     pub(crate) lost_unflushed: bool,
-    /// Whether somebody was elected who was eligible, and not in sync.
+    /// Whether a leader was elected from the ELR instead of the ISR.
     pub(crate) was_elr_elected: bool,
 }
 
-/// What may happen; brokers by their index.
+/// A step of the model. Brokers are identified by their node index.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Action {
-    /// A producer sends a record with `acks=all` to one that believes that it leads.
+    /// A producer sends a record with `acks=all` to a broker that considers itself the leader.
     Produce(usize),
-    /// A follower asks for a record, gets it and writes it.
+    /// A follower fetches a record and appends it.
     Fetch(usize),
     /// A follower fetches, and the resulting write or truncation takes time.
     FetchSlowly(usize),
     /// That job starts or ends.
     AdvanceJob(usize),
-    /// A follower's Fetch is late.
+    /// A follower sends a Fetch request that is delayed.
     DelayFetch(usize),
-    /// It arrives.
+    /// A delayed Fetch request reaches the leader.
     DeliverFetch(usize),
-    /// All that is written is on the disk.
+    /// A broker flushes its log.
     Flush(usize),
     /// A broker applies the newest metadata, as a shard does (`broker/src/replica_manager/apply_metadata.rs`).
     ApplyMetadata(usize),
-    /// A leader proposes who is in sync.
+    /// A leader proposes a new ISR.
     ProposeIsr(usize),
-    /// A proposal reaches the controller, and the answer the leader if it still waits.
+    /// A proposal reaches the controller. The leader gets the response if it is still waiting.
     HandleProposal(usize),
-    /// A leader waits no longer for an answer. The proposal is lost, or comes later.
+    /// A leader stops waiting for a response. The proposal is lost, or arrives later.
     TimeOutProposal {
-        /// Which proposal.
+        /// The index of the proposal.
         proposal: usize,
-        /// Whether it is lost.
+        /// Whether the proposal is lost.
         is_lost: bool,
     },
-    /// A process starts and registers.
+    /// A broker starts and registers.
     Start(usize),
-    /// A heartbeat: a broker wants in, or stops.
+    /// A broker sends a heartbeat, to be unfenced or to shut down.
     Heartbeat(usize),
-    /// The controller fences a broker that it has not heard of.
+    /// The controller fences a broker whose heartbeats have stopped.
     Fence(usize),
-    /// A process is told to stop.
+    /// A broker starts a controlled shutdown.
     Stop(usize),
-    /// A process dies.
+    /// A broker's process is killed.
     Kill(usize),
-    /// A machine loses power.
+    /// One machine loses power.
     LosePower {
-        /// Whose.
+        /// The index of the node.
         node: usize,
-        /// How many records were on the disk.
+        /// The number of records that survive on disk.
         surviving: usize,
     },
     /// All machines lose power.
     LosePowerEverywhere {
-        /// How many records were on each one's disk.
+        /// The number of records that survive on each disk.
         surviving: [usize; BROKERS],
     },
     /// A disk is replaced by an empty one.
     LoseDisk(usize),
-    /// The preferred leader is asked for.
+    /// A preferred leader election is requested.
     ElectPreferred,
-    /// A broker is to have a replica no more, or again.
+    /// A reassignment removes a broker's replica, or adds it again.
     Reassign(usize),
-    /// Brokers have said by heartbeats that they have obeyed that somebody else leads, and are let go.
+    /// The controller removes brokers from the ISR after their heartbeats show that they have
+    /// applied the leader change.
     RemoveFromIsr,
-    /// An hour passes.
+    /// The clock advances by an hour.
     AdvanceTime,
 }
 
@@ -134,7 +136,7 @@ impl State {
         Arc::make_mut(&mut self.nodes[idx])
     }
 
-    /// Whom the controller has made the leader, if it knows.
+    /// Returns the leader that the controller elected, if that broker has applied the election.
     pub(crate) fn leader(&self) -> Option<&Node> {
         let partition = &self.metadata.partition;
         let node = self.node(partition.leader?);
@@ -145,7 +147,7 @@ impl State {
         self.metadata.broker(self.nodes[idx].id).fenced
     }
 
-    /// Whether a broker has followed all that concerns it.
+    /// Whether a broker has applied all metadata that concerns it.
     pub(crate) fn is_caught_up(&self, idx: usize) -> bool {
         let node = &self.nodes[idx];
         node.metadata.as_ref().is_some_and(|applied| *applied == self.metadata.view_for(node.id))
@@ -156,7 +158,7 @@ impl State {
     }
 }
 
-/// Where a broker is among the nodes.
+/// Returns the index of a broker in `nodes`.
 pub(crate) fn node_index(id: BrokerId) -> usize {
     usize::try_from(id.0 - 1).expect("ids count from 1")
 }

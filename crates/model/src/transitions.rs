@@ -1,4 +1,5 @@
-//! What follows from each action. The rules are the engine's; this says when they are asked, and by whom.
+//! The effect of each action. The rules come from the engine; this module decides which component
+//! calls them, and when.
 
 use std::sync::Arc;
 
@@ -123,7 +124,8 @@ impl Replication {
         self.normalize(state);
     }
 
-    /// A Fetch and its answer without delay (`broker/src/replication/fetcher.rs`, `api/data/fetch.rs`).
+    /// Runs a Fetch request and its response without delay (`broker/src/replication/fetcher.rs`,
+    /// `api/data/fetch.rs`).
     fn fetch_and_append(&self, state: &mut State, follower: usize) {
         let now = state.now();
         let request = state.nodes[follower].fetch(self.scenario.durability, self.mutant);
@@ -131,7 +133,7 @@ impl Replication {
         let leader = fetch.to;
         let response = state.node_mut(node_index(leader)).handle_fetch(fetch, now, self.mutant);
         let Some(mut response) = response else { return };
-        // What this very request has let move is in its answer.
+        // The response includes any high watermark advance that this request caused.
         self.acknowledge(state);
         response.high_watermark = state.node(leader).disk.high_watermark;
         if let Some(plan) =
@@ -142,7 +144,7 @@ impl Replication {
         }
     }
 
-    /// `broker/src/replication/isr.rs`.
+    /// Proposes an ISR change, as `broker/src/replication/isr.rs` does.
     fn propose(&self, state: &mut State, idx: usize) {
         let now = state.now();
         let node = state.node_mut(idx);
@@ -165,7 +167,7 @@ impl Replication {
         state.proposals.push(InFlightProposal { leader, broker_epoch, request, is_awaited: true });
     }
 
-    /// The controller compares and sets; the leader hears of it, if it still waits.
+    /// Runs the controller's compare-and-set, and notifies the leader if it is still waiting.
     fn handle_proposal(&self, state: &mut State, proposal_idx: usize) {
         let InFlightProposal { leader, mut broker_epoch, mut request, .. } =
             state.proposals[proposal_idx].clone();
@@ -202,7 +204,7 @@ impl Replication {
         let node = &state.nodes[idx];
         let epoch = state.metadata.register(node, &self.settings, self.mutant);
         if node.may_have_lost_records && !self.scenario.may_lose_unflushed() {
-            // From now on another machine may lose power, as soon as all have flushed.
+            // Flush every log, because only then may another machine lose power.
             (0..BROKERS).for_each(|idx| state.node_mut(idx).disk.flush());
         }
         let node = state.node_mut(idx);
@@ -213,7 +215,8 @@ impl Replication {
         }
     }
 
-    /// `broker/src/controller_client/broker_lifecycle.rs` and `requests.rs`.
+    /// Sends a heartbeat, as `broker/src/controller_client/broker_lifecycle.rs` and `requests.rs`
+    /// do.
     fn send_heartbeat(&self, state: &mut State, idx: usize) {
         let is_caught_up = state.is_caught_up(idx);
         let node = &state.nodes[idx];
@@ -236,7 +239,7 @@ impl Replication {
         state.metadata.decide(&self.settings, self.mutant, elect);
     }
 
-    /// Leaders move their watermarks, tell them, and acknowledge what is below.
+    /// Lets each leader advance its high watermark, expose it and acknowledge the records below it.
     fn acknowledge(&self, state: &mut State) {
         for idx in 0..BROKERS {
             if state.nodes[idx].leader_state().is_none() {
@@ -265,7 +268,7 @@ impl Replication {
         }
     }
 
-    /// What was acknowledged and is on the disk of everybody who may be elected.
+    /// Records the acknowledged records that are flushed on every ISR and ELR member.
     fn record_flushed(&self, state: &mut State) {
         if !self.scenario.may_lose_unflushed() {
             return;
@@ -285,14 +288,14 @@ impl Replication {
         state.history.flushed.sort();
     }
 
-    /// Whether consumers are told the watermark of a leader (KIP-207).
+    /// Whether a leader exposes its high watermark to consumers (KIP-207).
     pub(crate) fn exposes_watermark(&self, leader: &Node) -> bool {
         leader.knows_high_watermark() || self.mutant == Some(Mutant::ExposesWatermarkEarly)
     }
 
-    /// Metadata that can make no difference later than now are followed now: those that leave a follower its
-    /// leader and epoch, and those that come when nobody leads in its epoch any more. It could have done
-    /// nothing with older ones.
+    /// Applies metadata immediately where a delay cannot change the outcome: if the follower keeps
+    /// its leader and epoch, or if no broker still leads in the follower's epoch. In that case the
+    /// follower could do nothing with its old metadata.
     fn apply_metadata_eagerly(&self, state: &mut State) {
         for idx in 0..BROKERS {
             let node = &state.nodes[idx];
@@ -315,7 +318,7 @@ impl Replication {
         }
     }
 
-    /// States that differ in nothing that matters are one.
+    /// Drops details that cannot affect the outcome, so that equivalent states compare equal.
     fn normalize(&self, state: &mut State) {
         let State { metadata, nodes, proposals, delayed_fetches, budget, .. } = state;
         let keeps_stale = matches!(
@@ -325,7 +328,7 @@ impl Replication {
         proposals.retain_mut(|it| {
             let process = nodes[node_index(it.leader)].process.as_ref();
             it.is_awaited &= process.is_some_and(|process| process.epoch == it.broker_epoch);
-            // Epochs only grow: it is refused whenever it comes.
+            // Epochs only increase, so this proposal is rejected whenever it arrives.
             let is_stale = it.request.partition_epoch < metadata.partition.partition_epoch
                 || it.broker_epoch < metadata.broker(it.leader).epoch;
             it.is_awaited || keeps_stale || !is_stale

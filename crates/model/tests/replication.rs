@@ -1,6 +1,8 @@
-//! The protocol holds in every order of events, and each mutant of it is caught.
+//! Checks that the replication protocol holds in every interleaving, and that every mutant is
+//! detected.
 //!
-//! `cargo test -p model -- --nocapture` tells how much was searched, and how each mutant fails.
+//! `cargo test -p model -- --nocapture` prints the size of each search and each mutant's
+//! counterexample.
 
 use std::collections::BTreeSet;
 

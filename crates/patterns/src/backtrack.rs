@@ -6,14 +6,14 @@ use crate::program::{GROUP_REGISTERS, Instruction, Isolation, Matcher};
 use crate::syntax::{Assertion, Folding, Repeat, Set};
 use crate::{Error, Result};
 
-/// 16 MiB. Java's stack overflows much earlier.
+/// Limits the stack to 16 MiB. Java's stack overflows much earlier.
 const FRAMES_MAX: usize = 1 << 19;
 const UNSET: usize = usize::MAX;
 
 /// The byte ranges of a match, at index 0, and of its groups.
 pub type Captures = Vec<Option<Range<usize>>>;
 
-/// What to do after a failure.
+/// An entry of the backtracking stack: an action to take when matching fails.
 enum Frame {
     Resume {
         address: usize,
@@ -101,8 +101,8 @@ impl<'a> Search<'a> {
         self.stack.push(Frame::Restore { register, value });
     }
 
-    /// Returns where the match ends, which must be `end` if that is given. As in Java, the groups that it has set
-    /// stay set if the caller backtracks.
+    /// Runs the program from `address`, and returns where the match ends, which must be `end` if
+    /// that is given. As in Java, captured groups stay set if the caller backtracks.
     fn run(
         &mut self,
         mut address: usize,

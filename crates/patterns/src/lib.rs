@@ -1,7 +1,9 @@
-//! Users' regular expressions, read as Kafka and Confluent's serializers read them (ADR 0032).
+//! User-supplied regular expressions, interpreted as Kafka and Confluent's serializers interpret
+//! them (ADR 0032).
 //!
-//! One parser reads both dialects. [`Re2`] always matches in linear time. A [`Java`] expression is translated for a
-//! library where that keeps its meaning, and otherwise runs in a [`Matcher`], which counts its steps.
+//! One parser reads both dialects. [`Re2`] always matches in linear time. A [`Java`] expression is
+//! translated for a library where that keeps its meaning, and otherwise runs in a [`Matcher`],
+//! which counts its steps.
 
 mod backtrack;
 mod parse;
@@ -16,16 +18,16 @@ pub use self::program::Matcher;
 use self::syntax::Tree;
 use self::translate::Target;
 
-/// Why a pattern cannot be used.
+/// An error in parsing or matching a pattern.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Error {
-    /// The dialect's own implementation refuses it too.
+    /// The pattern is invalid. The dialect's own implementation rejects it too.
     #[error("{0}")]
     Invalid(String),
-    /// It uses this feature, or exceeds this limit.
+    /// The pattern uses this unsupported feature, or exceeds this limit.
     #[error("{0} is not supported")]
     Unsupported(String),
-    /// A match was abandoned.
+    /// Matching exceeded its step or stack limit.
     #[error("matching takes too many steps")]
     TooComplex,
 }
@@ -41,12 +43,13 @@ impl Java {
         parse::parse(pattern, Dialect::Java).map(Self)
     }
 
-    /// Compiles it for backtracking.
+    /// Compiles the expression for the backtracking matcher.
     pub fn matcher(&self) -> Matcher {
         Matcher::new(&self.0)
     }
 
-    /// A pattern for the `regex` crate that finds a match in the same texts, if there is one.
+    /// Returns a pattern for the `regex` crate that finds a match in the same texts, or `None` if
+    /// it cannot be translated.
     pub fn to_linear_syntax(&self) -> Option<String> {
         translate::translate(&self.0.root, Target::Linear)
     }
@@ -81,12 +84,13 @@ impl Re2 {
         })
     }
 
-    /// The limit that it fits. Matching costs at most this much for each byte of text.
+    /// Returns the size limit within which the pattern compiled. Matching costs at most this much
+    /// for each byte of text.
     pub fn size(&self) -> usize {
         self.size
     }
 
-    /// Whether it matches the whole text.
+    /// Whether the pattern matches the whole text.
     pub fn matches(&self, text: &str) -> bool {
         self.regex.is_match(text)
     }

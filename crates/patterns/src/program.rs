@@ -76,7 +76,7 @@ impl Matcher {
         self.group_count
     }
 
-    /// An estimate of its size in memory.
+    /// Returns an estimate of the matcher's size in memory.
     pub fn memory_bytes(&self) -> usize {
         let sets = self.instructions.iter().map(|it| match it {
             Instruction::Character(set) | Instruction::Run(set, _) => size_of_val(set.ranges()),

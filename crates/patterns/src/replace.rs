@@ -36,7 +36,8 @@ impl Matcher {
         Ok(out)
     }
 
-    /// Reads `{name}`, or as many digits as are the number of a group. Returns the group and the rest.
+    /// Reads `{name}`, or the longest run of digits that is a valid group number. Returns the group
+    /// and the rest.
     fn reference<'a>(&self, text: &'a str) -> Option<(usize, &'a str)> {
         if let Some(named) = text.strip_prefix('{') {
             let (name, rest) = named.split_once('}')?;

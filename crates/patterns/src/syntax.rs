@@ -37,7 +37,7 @@ pub(crate) struct Repeat {
     pub(crate) is_lazy: bool,
 }
 
-/// Which letters match in either case.
+/// The case folding mode: which letters match case-insensitively.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Folding {
     None,
@@ -45,12 +45,12 @@ pub(crate) enum Folding {
     Unicode,
 }
 
-/// With `is_unix`, only `\n` ends a line.
+/// A zero-width assertion. With `is_unix`, only `\n` ends a line.
 #[derive(Clone, Copy)]
 pub(crate) enum Assertion {
     TextStart,
     TextEnd,
-    /// Java's, which never holds at the end of the text.
+    /// Java's multiline `^`, which never matches at the end of the text.
     LineStart {
         is_unix: bool,
     },
@@ -69,7 +69,7 @@ pub(crate) enum Assertion {
 }
 
 impl Node {
-    /// The least and the greatest number of characters that it matches.
+    /// Returns the minimum and maximum number of characters that the node matches.
     pub(crate) fn lengths(&self) -> (usize, usize) {
         match self {
             Self::Set(_) => (1, 1),

@@ -1,4 +1,5 @@
-//! Prints a syntax tree for a library. The result matches the same texts, but its matches may have other bounds.
+//! Translates a syntax tree to the syntax of a regex library. The result matches the same texts,
+//! but its matches may have other bounds.
 
 use crate::syntax::{Assertion, Folding, Node, Repeat, Set, UNBOUNDED};
 
@@ -15,7 +16,7 @@ pub(crate) enum Target {
     Fancy,
 }
 
-/// Returns `None` if the target cannot express it.
+/// Translates a tree. Returns `None` if the target cannot express it.
 pub(crate) fn translate(root: &Node, target: Target) -> Option<String> {
     let mut printer = Printer { target, out: String::new() };
     printer.node(root, true)?;
@@ -28,7 +29,7 @@ struct Printer {
 }
 
 impl Printer {
-    /// `is_last` is whether nothing needs to match after the node.
+    /// Prints a node. `is_last` is whether nothing needs to match after it.
     fn node(&mut self, node: &Node, is_last: bool) -> Option<()> {
         let is_fancy = self.target == Target::Fancy;
         match node {

@@ -1,4 +1,5 @@
-//! How a record names its schema: Confluent's prefix before the payload, or the same bytes in a header.
+//! The framing that identifies a record's schema: Confluent's prefix before the payload, or the
+//! same bytes in a header.
 
 use std::fmt;
 
@@ -68,10 +69,10 @@ impl<'a> Payload<'a> {
     }
 }
 
-/// Separates a key or value from its schema id. As in deserializers, the header takes precedence.
+/// Separates a key or value from its schema ID. As in deserializers, the header takes precedence.
 ///
 /// # Errors
-/// When there is no schema id.
+/// If there is no schema ID.
 #[inline]
 pub fn split<'a>(data: &'a [u8], header: Option<&'a [u8]>) -> Result<(SchemaId, Payload<'a>)> {
     let parsed = match header.unwrap_or(data) {

@@ -51,7 +51,7 @@ impl<'a> Input<'a> {
         Ok(size)
     }
 
-    /// Bytes that follow their zigzag-encoded length.
+    /// Reads bytes that are prefixed with their zigzag-encoded length.
     #[inline]
     pub(crate) fn length_prefixed(&mut self) -> Result<&'a [u8]> {
         let size = self.size()?;

@@ -5,23 +5,23 @@ use serde_json::Value;
 use crate::error::ensure;
 use crate::{Error, Result};
 
-/// The text of one schema.
+/// Maximum size of one schema's text.
 pub const SCHEMA_BYTES_MAX: usize = 512 << 10;
-/// The text of a schema and all that it references.
+/// Maximum size of a schema's text together with all its references.
 pub const RESOLVED_BYTES_MAX: usize = 1 << 20;
-/// Direct and indirect references of a schema.
+/// Maximum number of direct and indirect references of a schema.
 pub const REFERENCES_MAX: usize = 100;
-/// Types, fields, symbols and subschemas of a schema and all that it references.
+/// Maximum number of types, fields, symbols and subschemas in a schema and its references.
 pub const ELEMENTS_MAX: usize = 10_000;
-/// A qualified name or path within a schema.
+/// Maximum length of a qualified name or path within a schema.
 pub const NAME_BYTES_MAX: usize = 1024;
-/// Levels of nesting in a schema or a payload.
+/// Maximum nesting depth of a schema or a payload.
 pub const DEPTH_MAX: usize = 64;
-/// Values in a document that is parsed into memory.
+/// Maximum number of values in a document that is parsed into memory.
 pub const VALUES_MAX: usize = 100_000;
-/// A decompressed batch, or a record after conversion from or to JSON.
+/// Maximum size of a decompressed batch, or of a record after conversion from or to JSON.
 pub const DECODED_BYTES_MAX: usize = 32 << 20;
-/// The steps for validating one key or value.
+/// Maximum number of steps for validating one key or value.
 pub const RECORD_STEPS_MAX: usize = 50_000_000;
 
 /// The remaining steps of an operation. A step is about the work of checking one binary field.
@@ -67,7 +67,7 @@ impl Budget {
     /// Takes `steps` from the budget.
     ///
     /// # Errors
-    /// When none are left.
+    /// If the budget is exhausted.
     #[inline]
     pub fn spend(&mut self, steps: usize) -> Result {
         self.remaining = self.remaining.saturating_sub(steps);
@@ -76,7 +76,7 @@ impl Budget {
     }
 }
 
-/// The next level of nesting.
+/// Returns `depth + 1`, or fails at the nesting limit.
 #[inline]
 pub(crate) fn deeper(depth: usize) -> Result<usize> {
     ensure!(depth < DEPTH_MAX, "nested more than {DEPTH_MAX} levels deep");
@@ -88,7 +88,7 @@ pub(crate) fn deeper(depth: usize) -> Result<usize> {
 pub(crate) struct Elements(usize);
 
 impl Elements {
-    /// Adds one whose qualified name has `name_bytes` bytes.
+    /// Counts an element whose qualified name has `name_bytes` bytes.
     pub(crate) fn add(&mut self, name_bytes: usize) -> Result {
         self.0 += 1;
         ensure!(self.0 <= ELEMENTS_MAX, "more than {ELEMENTS_MAX} types, fields and symbols");

@@ -11,7 +11,7 @@ use crate::limits::{REFERENCES_MAX, RESOLVED_BYTES_MAX, SCHEMA_BYTES_MAX, parse_
 use crate::protobuf::{Compiled, Style};
 use crate::{Budget, Error, Result, avro, json, protobuf};
 
-/// The steps for comparing two schemas, or converting one record.
+/// Maximum number of steps for comparing two schemas, or converting one record.
 const STEPS_MAX: usize = 2_000_000;
 
 /// A schema language.
@@ -38,7 +38,7 @@ pub type Dependency<'a> = (&'a str, &'a str);
 
 /// A schema with its references resolved.
 pub struct Schema {
-    /// What the registry stores and returns.
+    /// The text that the registry stores and returns.
     pub(crate) text: String,
     /// Equal for texts that differ only in layout.
     pub(crate) canonical: String,
@@ -61,11 +61,11 @@ enum Plan {
 }
 
 impl Schema {
-    /// Parses a schema. Each of `dependencies` must follow those that it references itself. Protobuf may also be a
-    /// base64-encoded `FileDescriptorProto`.
+    /// Parses a schema. Each of `dependencies` must come after the schemas that it references.
+    /// Protobuf may also be a base64-encoded `FileDescriptorProto`.
     ///
     /// # Errors
-    /// When it is invalid or exceeds a limit.
+    /// If the schema is invalid or exceeds a limit.
     pub fn parse(format: Format, text: &str, dependencies: &[Dependency<'_>]) -> Result<Self> {
         // Registration must not depend on three parsers never panicking.
         catch_unwind(AssertUnwindSafe(|| Self::build(format, text, dependencies)))
@@ -161,7 +161,7 @@ impl Schema {
         }
     }
 
-    /// Drops all that validation does not need.
+    /// Drops everything that validation does not need.
     pub fn into_validator(self) -> Validator {
         self.validator
     }
@@ -183,7 +183,8 @@ impl Schema {
         self.descriptor.as_ref().map(Compiled::shifted_messages).unwrap_or_default()
     }
 
-    /// A Protobuf schema with the types that it imports, and the same if its map fields followed its nested messages.
+    /// Returns two forms of a Protobuf schema with its imported types: as declared, and with its
+    /// map fields after its nested messages.
     pub(crate) fn resolved_forms(&self) -> Option<[String; 2]> {
         let compiled = self.descriptor.as_ref()?;
         let imports = protobuf::describe_imports(&compiled.file);
@@ -229,7 +230,7 @@ impl Validator {
         }
     }
 
-    /// An estimate of its size in memory.
+    /// Estimates the validator's size in memory.
     pub fn memory_bytes(&self) -> usize {
         match &self.plan {
             Plan::Avro(plan) => 2 * self.source_bytes + plan.memory_bytes(),

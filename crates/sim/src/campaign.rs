@@ -1,5 +1,6 @@
-//! Many seeds: one line of JSON per run, so that a campaign can be interrupted and resumed, and totals
-//! that fail if some fault never struck or some property was never evaluated.
+//! Campaigns of many seeds. Each run is stored as one line of JSON, so that a campaign can be
+//! interrupted and resumed. A campaign also fails if a fault was never injected or a property was
+//! never evaluated.
 
 use std::collections::BTreeMap;
 
@@ -9,35 +10,35 @@ use crate::checks;
 use crate::faults::{FaultKind, tiers};
 use crate::runner::Outcome;
 
-/// One run, as a line of the campaign's file.
+/// The result of one run, as a line of the campaign's file.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Trial {
-    /// What was run.
+    /// The commit that was tested.
     pub commit: String,
-    /// How many brokers.
+    /// The number of brokers.
     pub brokers: usize,
-    /// Where all its chance came from.
+    /// The random seed.
     pub seed: u64,
     /// The trace's hash, in hexadecimal.
     pub hash: String,
-    /// Virtual milliseconds.
+    /// The simulated duration in milliseconds.
     pub elapsed_ms: u64,
-    /// Records that were acknowledged.
+    /// The number of acknowledged records.
     pub acked: u64,
-    /// Whether it had enough in it to count.
+    /// Whether the run had enough activity to count towards coverage.
     #[serde(rename = "counts")]
     pub is_significant: bool,
-    /// How often each kind of fault struck.
+    /// How often each kind of fault was injected.
     pub faults: BTreeMap<String, u64>,
     /// How often each property was evaluated.
     pub evaluated: BTreeMap<String, u64>,
-    /// What is broken, and how.
+    /// The violations, each as `property: message`.
     #[serde(rename = "broken")]
     pub violations: Vec<String>,
 }
 
 impl Trial {
-    /// The line for a run of `commit` with so many brokers from `seed`.
+    /// Summarizes the outcome of one run.
     pub fn new(commit: &str, brokers: usize, seed: u64, outcome: &Outcome) -> Self {
         let owned = |counts: &BTreeMap<&'static str, u64>| {
             counts.iter().map(|(name, count)| ((*name).to_owned(), *count)).collect()
@@ -60,7 +61,7 @@ impl Trial {
         }
     }
 
-    /// Whether it broke `property`.
+    /// Whether the run violated `property`.
     pub fn violates(&self, property: &str) -> bool {
         self.violations
             .iter()
@@ -68,28 +69,28 @@ impl Trial {
     }
 }
 
-/// What a campaign came to.
+/// The aggregated results of a campaign.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Totals {
-    /// Runs that count, and that do not.
+    /// The numbers of significant and insignificant runs.
     pub trials: (u64, u64),
-    /// Acknowledged records.
+    /// The number of acknowledged records.
     pub acked: u64,
-    /// How often each kind of fault struck, in runs that count.
+    /// How often each kind of fault was injected, in significant runs.
     pub faults: BTreeMap<String, u64>,
-    /// How often each property was evaluated, in runs that count.
+    /// How often each property was evaluated, in significant runs.
     pub evaluated: BTreeMap<String, u64>,
-    /// The seeds in which something is broken.
+    /// The seeds that violated a property.
     pub failed_seeds: Vec<u64>,
 }
 
 impl Totals {
-    /// Adds up trials with so many brokers.
+    /// Aggregates the trials of the default workload with the given number of brokers.
     pub fn from_trials(trials: &[Trial], brokers: usize) -> Self {
         Self::with_checks(trials, brokers, &checks::ALL)
     }
 
-    /// Adds up the trials of a workload that has these properties.
+    /// Aggregates the trials of a workload that has these properties.
     pub fn with_checks(trials: &[Trial], brokers: usize, checks: &[checks::Check]) -> Self {
         let mut totals = Self::default();
         for kind in FaultKind::applicable(brokers) {
@@ -99,7 +100,7 @@ impl Totals {
             totals.evaluated.insert(check.name.to_owned(), 0);
         }
         for trial in trials {
-            // A broken property is one whether or not the run was long enough.
+            // A violation counts even in an insignificant run.
             if !trial.violations.is_empty() {
                 totals.failed_seeds.push(trial.seed);
             }
@@ -119,7 +120,7 @@ impl Totals {
         totals
     }
 
-    /// It is about the bucket: then it proves nothing, either, unless faults have met each step there.
+    /// Also requires that each of the tiered storage faults has occurred.
     pub fn expect_bucket_faults(&mut self) {
         for name in tiers::BUCKET_FAULTS {
             self.faults.entry(name.to_owned()).or_default();
@@ -133,7 +134,7 @@ impl Totals {
         self.faults = faults.iter().map(count).collect();
     }
 
-    /// Why the campaign proves nothing, or what it disproved; empty if all is well.
+    /// Returns the campaign's coverage gaps and failed seeds. Empty if it passed.
     pub fn failures(&self) -> Vec<String> {
         let missing = |counts: &BTreeMap<String, u64>, verb: &str| -> Vec<String> {
             let zero = counts.iter().filter(|(_, count)| **count == 0);

@@ -1,6 +1,6 @@
-//! What clients did and saw in one run, in the order in which it happened.
+//! The ordered history of the clients' operations and observations in one run.
 //!
-//! The workload records; the checks read. Nothing here judges.
+//! The workload records it, and the checks read it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -11,10 +11,10 @@ use bytes::Bytes;
 use crate::checks::queues::{Job, JobEvent};
 use crate::txn_history::TxnEvent;
 
-/// The most events of one history; a run that has more is too long to be read by anyone.
+/// The maximum number of events in a history. A longer run would be impractical to debug.
 const MAX_EVENTS: usize = 4_000_000;
 
-/// A partition as a client names it.
+/// A partition, identified by topic name and index.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Partition {
     /// The topic's name.
@@ -23,25 +23,25 @@ pub struct Partition {
     pub index: i32,
 }
 
-/// A record that exists once in a run: what a producer wrote as its so-manieth into a partition. Its
-/// value on the wire is these two numbers.
+/// Identifies a record within a partition by its producer and sequence number. The record's value
+/// encodes both.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct RecordId {
-    /// Which producer; producers are numbered through the run, a restarted one anew.
+    /// The producer's number, unique in a run. A restarted producer gets a new one.
     pub producer: u32,
-    /// Counts what this producer sent to one partition, from 0.
+    /// The record's position among those that this producer sent to the partition, from 0.
     pub sequence: u32,
 }
 
-/// A position in a history: which events came before.
+/// A position in a history: the number of preceding events.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Moment(usize);
 
-/// Names an attempt to commit an offset.
+/// Identifies one attempt to commit an offset.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct CommitId(pub u64);
 
-/// One thing that a client did or saw.
+/// An operation or observation of a client.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Event {
     /// A member of the group workload reports its partitions.
@@ -54,193 +54,196 @@ pub enum Event {
     Transaction(TxnEvent),
     /// An event of the recovery workload.
     Recovery(crate::checks::recovery::RecoveryEvent),
-    /// Clients are going to write here, whether or not they are ever able to.
+    /// Clients intend to produce to this partition, whether or not they ever succeed.
     ProduceTarget {
-        /// Where.
+        /// The partition.
         partition: Partition,
     },
-    /// A producer sends a record, for the first time. It may be written from now on, and at most once
+    /// A producer sends a record for the first time. From now on it may be appended, at most once
     /// if the producer is idempotent.
     Sent {
-        /// Where to.
+        /// The destination.
         partition: Partition,
-        /// What.
+        /// The record.
         record: RecordId,
         /// Whether the producer is idempotent and has never given up on an earlier record.
         idempotent: bool,
     },
-    /// The broker promised that the record is kept at this offset.
+    /// The broker acknowledged a record.
     Acked {
-        /// Where.
+        /// The partition.
         partition: Partition,
-        /// What.
+        /// The record.
         record: RecordId,
-        /// At which offset.
+        /// The acknowledged offset.
         offset: i64,
-        /// When, in virtual time since the beginning of the run.
+        /// The simulated time since the start of the run.
         at: Duration,
     },
-    /// A consumer was served a record.
+    /// A consumer received a record.
     Read {
-        /// Where.
+        /// The partition.
         partition: Partition,
-        /// At which offset.
+        /// The record's offset.
         offset: i64,
-        /// What.
+        /// The record.
         record: RecordId,
     },
-    /// A consumer was served bytes that are no records.
+    /// A consumer received bytes that are not valid records.
     CorruptRead {
-        /// Where.
+        /// The partition.
         partition: Partition,
-        /// What is wrong with them.
+        /// A description of the corruption.
         reason: String,
     },
-    /// A client was told the high watermark.
+    /// A client received the high watermark.
     Watermark {
-        /// Of which partition.
+        /// The partition.
         partition: Partition,
-        /// When it asked.
+        /// The moment at which the request was sent.
         requested_at: Moment,
         /// The offset after the last record that consumers may see.
         offset: i64,
     },
-    /// A member asks for a position to be kept. It may be kept from now on.
+    /// A member sends an offset commit, which may take effect from now on.
     CommitRequested {
-        /// Names this attempt.
+        /// The id of this attempt.
         commit: CommitId,
-        /// Whose position.
+        /// The group.
         group: String,
-        /// In which partition.
+        /// The partition.
         partition: Partition,
         /// The next offset to read.
         offset: i64,
     },
-    /// The broker promised that the position is kept.
+    /// The broker acknowledged an offset commit.
     CommitAcked {
-        /// Which attempt.
+        /// The attempt.
         commit: CommitId,
     },
-    /// The broker said that the position is not kept.
+    /// The broker rejected an offset commit, so it has no effect.
     CommitRejected {
-        /// Which attempt.
+        /// The attempt.
         commit: CommitId,
     },
-    /// A client was told a group's position.
+    /// A client fetched a group's committed offset.
     OffsetFetched {
-        /// Whose.
+        /// The group.
         group: String,
-        /// In which partition.
+        /// The partition.
         partition: Partition,
-        /// When it asked.
+        /// The moment at which the request was sent.
         requested_at: Moment,
-        /// The position, if there is one.
+        /// The committed offset, if there is one.
         offset: Option<i64>,
     },
-    /// A member was told what to read.
+    /// A member received its assignment.
     Assigned {
-        /// Of which group.
+        /// The group.
         group: String,
-        /// In which generation.
+        /// The generation.
         generation: i32,
-        /// Which member.
+        /// The member id.
         member: String,
-        /// All that it is to read.
+        /// The assigned partitions.
         partitions: Vec<Partition>,
     },
-    /// This topic does not wait for the disk: a power loss may take what was acknowledged just before.
+    /// This topic acknowledges without fsync, so a power loss may lose its most recently
+    /// acknowledged records.
     Lossy {
         /// The topic's name.
         topic: String,
     },
-    /// The machine lost power.
+    /// A machine lost power.
     PowerLost {
-        /// Until when the broker had been able to flush, in virtual time since the beginning of the run.
+        /// The last time at which its broker was able to flush, in simulated time since the start
+        /// of the run.
         at: Duration,
     },
-    /// All faults are over. From here on the system must serve.
+    /// All faults have ended. From now on the system must become available.
     Healed,
-    /// Who had a partition and who was in sync at the end, after as long as that may take.
+    /// A partition's replicas and ISR at the end of the run, after time to converge.
     ReplicaState {
-        /// Which partition.
+        /// The partition.
         partition: Partition,
         /// The brokers that have a replica.
         replicas: Vec<i32>,
-        /// Those of them that are in sync.
+        /// The in-sync replicas.
         in_sync: Vec<i32>,
     },
-    /// What was left at the end of what people had done to the cluster, after as long as that may take.
+    /// The maintenance state that remained at the end of the run, after time to converge.
     MaintenanceLeftovers {
-        /// In words; nothing if all is as the settings say.
+        /// A description of each leftover; empty if the cluster is back to its configured state.
         items: Vec<String>,
     },
-    /// What the bucket held at the end, after as long as brokers may take to tidy up.
+    /// The state of a partition's objects in the bucket at the end of the run, after time for
+    /// cleanup.
     BucketState {
-        /// Whose objects: a partition's, by its topic's id.
+        /// The partition's directory in the bucket, named by topic id.
         dir: String,
-        /// Those that nothing names.
+        /// Objects that the manifest does not reference.
         orphans: Vec<String>,
-        /// Offsets, and objects that are named and not there as they were written.
+        /// Offset gaps, and referenced objects that are missing or corrupt.
         missing: Vec<String>,
     },
-    /// What one broker's disk held of a partition at the end, when nobody wrote any more.
+    /// One replica's log on disk at the end of the run, after all writes have stopped.
     ReplicaLog {
-        /// Of which partition.
+        /// The partition.
         partition: Partition,
-        /// Whose disk.
+        /// The broker.
         broker: i32,
-        /// The bytes of all its segments, one after the other.
+        /// The concatenated bytes of all segments.
         log: Bytes,
     },
-    /// What a partition holds at the end, read after the healing.
+    /// A partition's contents at the end of the run, read after all faults have ended.
     Final {
-        /// Which partition.
+        /// The partition.
         partition: Partition,
-        /// The first offset that is still there.
+        /// The log start offset.
         start: i64,
-        /// All records, with their offsets, in order.
+        /// All records with their offsets, in order.
         records: Vec<(i64, RecordId)>,
     },
 }
 
-/// A run, as its clients know it.
+/// The events of a run, as its clients observed them.
 #[derive(Clone, Debug, Default)]
 pub struct History {
     events: Vec<Event>,
 }
 
-/// A partition at the end of a run.
+/// A partition's contents at the end of a run.
 #[derive(Clone, Copy, Debug)]
 pub struct FinalLog<'a> {
-    /// The first offset that is still there.
+    /// The log start offset.
     pub start: i64,
-    /// All records, with their offsets, in order.
+    /// All records with their offsets, in order.
     pub records: &'a [(i64, RecordId)],
 }
 
 impl History {
-    /// A history in which nothing has happened.
+    /// Creates an empty history.
     pub fn new() -> Self {
         Self::default()
     }
 
-    /// Adds what happened just now.
+    /// Appends an event.
     pub fn record(&mut self, event: Event) {
         assert!(self.events.len() < MAX_EVENTS, "a history has at most {MAX_EVENTS} events");
         self.events.push(event);
     }
 
-    /// Now: after all events so far.
+    /// Returns the moment after all events so far.
     pub fn now(&self) -> Moment {
         Moment(self.events.len())
     }
 
-    /// All events with their moments, in order.
+    /// Returns all events with their moments, in order.
     pub fn events(&self) -> impl Iterator<Item = (Moment, &Event)> {
         self.events.iter().enumerate().map(|(index, event)| (Moment(index), event))
     }
 
-    /// What each partition holds at the end; the last reading counts.
+    /// Returns the final contents of each partition. The last read is used.
     pub fn final_logs(&self) -> BTreeMap<&Partition, FinalLog<'_>> {
         let mut logs = BTreeMap::new();
         for event in &self.events {
@@ -251,8 +254,8 @@ impl History {
         logs
     }
 
-    /// The topics that may have lost something: they do not wait for the disk, and there was a power
-    /// loss. Without one they are held to what all others are.
+    /// Returns the topics that may have lost records: those without fsync, provided that a power
+    /// loss occurred. Otherwise they must meet the same guarantees as all others.
     pub fn lossy_topics(&self) -> BTreeSet<&str> {
         if !self.events.iter().any(|event| matches!(event, Event::PowerLost { .. })) {
             return BTreeSet::new();
@@ -264,7 +267,7 @@ impl History {
         lossy.collect()
     }
 
-    /// Whether something was acknowledged since `since` in every partition that clients want to write to.
+    /// Whether every partition that clients produce to has acknowledged a record after `since`.
     pub fn is_served_since(&self, since: Moment) -> bool {
         if self.events.iter().any(|event| matches!(event, Event::Transaction(_))) {
             return crate::txn_history::all_workers_commit(self.events[since.0..].iter());

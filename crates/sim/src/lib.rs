@@ -1,19 +1,21 @@
-//! The storm: whole brokers in one thread, bad luck from a seed, an oracle, checks.
+//! The deterministic simulator: whole brokers on one thread, with seeded fault injection and
+//! property checks.
 //!
-//! A run is a function of its seed. What is in the storm implements [`storm::System`]; its clients
-//! record a [`history::History`]; [`checks`] judge it; [`campaign`] adds up many runs.
+//! A run is fully determined by its seed. The system under test implements [`runner::System`], its
+//! clients record a [`history::History`], [`checks`] verify that history, and [`campaign`]
+//! aggregates many runs.
 //!
-//! | file | knows |
+//! | Module | Purpose |
 //! | --- | --- |
-//! | `storm` | the course of one run |
-//! | `faults` | which bad luck strikes when |
-//! | `history` | what clients did and saw |
-//! | `txn_history` | the same for the transaction workload |
-//! | `oracle` | what they were promised |
+//! | `runner` | the phases of one run |
+//! | `faults` | fault schedules and their injection |
+//! | `history` | the operations and observations of clients |
+//! | `txn_history` | the events of the transaction workload |
+//! | `oracle` | the committed offsets that a client may observe |
 //! | `checks/` | one property per file |
-//! | `panics` | tasks that ended in silence |
-//! | `klamm/` | a real broker, and clients that use it |
-//! | `campaign` | many seeds, resumable |
+//! | `panics` | captures panics in spawned tasks |
+//! | `klamm/` | real brokers and their client workloads |
+//! | `campaign` | resumable runs of many seeds |
 
 pub mod campaign;
 pub mod checks;

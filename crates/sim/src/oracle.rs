@@ -1,27 +1,28 @@
-//! What clients were promised, drawn from a history: which position a group may find.
+//! Derives from a history which committed offsets a client may observe.
 
 use std::collections::BTreeMap;
 
 use crate::history::{CommitId, Event, History, Moment, Partition};
 
-/// One attempt to commit a position.
+/// One attempt to commit an offset.
 #[derive(Clone, Debug)]
 struct CommitAttempt {
     offset: i64,
     requested_at: Moment,
-    /// When it was acknowledged or refused; it may still happen while it is neither.
+    /// The moment of the acknowledgement. An attempt that is neither acknowledged nor rejected may
+    /// still take effect.
     acked_at: Option<Moment>,
     is_rejected: bool,
 }
 
-/// The attempts of all groups.
+/// The commit attempts of all groups.
 #[derive(Debug, Default)]
 pub struct OffsetOracle<'a> {
     attempts: BTreeMap<(&'a str, &'a Partition), Vec<CommitAttempt>>,
 }
 
 impl<'a> OffsetOracle<'a> {
-    /// All that was promised about positions.
+    /// Collects the commit attempts of a history.
     pub fn from_history(history: &'a History) -> Self {
         let mut attempts: BTreeMap<_, Vec<CommitAttempt>> = BTreeMap::new();
         let mut locations: BTreeMap<CommitId, ((&str, &Partition), usize)> = BTreeMap::new();
@@ -74,11 +75,12 @@ impl<'a> OffsetOracle<'a> {
         Self { attempts }
     }
 
-    /// The positions that a reading may have shown which was asked for at `asked` and answered at
-    /// `told`. `None` among them: that there is no position.
+    /// Returns the offsets that a fetch sent at `requested_at` and answered at `responded_at` may
+    /// return. `None` stands for no committed offset.
     ///
-    /// Some order of the attempts must explain it: the last acknowledged one before the question, or
-    /// any that was not over when that one was asked, or that nobody knows the end of.
+    /// Some order of the attempts must explain the result. That allows the last attempt
+    /// acknowledged before the fetch, any attempt that had not completed when that one was sent,
+    /// and any whose outcome is unknown.
     pub fn possible(
         &self,
         group: &str,

@@ -1,20 +1,21 @@
-//! Panics: a task that panics is dropped by the runtime without a word, so whoever runs a storm listens.
+//! Records panics. The runtime drops a panicking task silently, so the simulator needs a panic hook
+//! to notice.
 
 use std::panic;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::thread::{self, ThreadId};
 
-/// Panics that are kept; the first few tell enough.
+/// The maximum number of recorded panics.
 const MAX_PANICS: usize = 100;
 
-/// Hears all panics of the process from now on.
+/// Records all panics in the process.
 #[derive(Clone, Debug)]
 pub struct PanicRecorder {
     recorded: Arc<Mutex<Vec<(ThreadId, String)>>>,
 }
 
 impl PanicRecorder {
-    /// Begins to listen, and goes on until the process ends. Whoever listened before still does.
+    /// Installs a panic hook for the rest of the process's life. The previous hook is still called.
     pub fn install() -> Self {
         let recorded: Arc<Mutex<Vec<(ThreadId, String)>>> = Arc::default();
         let panics = Arc::clone(&recorded);
@@ -30,7 +31,7 @@ impl PanicRecorder {
         Self { recorded }
     }
 
-    /// The panics of the calling thread since this was last asked.
+    /// Removes and returns the recorded panics of the calling thread.
     pub fn take_for_this_thread(&self) -> Vec<String> {
         let mut recorded = self.recorded.lock().unwrap_or_else(PoisonError::into_inner);
         let own = recorded.extract_if(.., |(thread, _)| *thread == thread::current().id());

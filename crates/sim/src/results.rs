@@ -11,10 +11,11 @@ use anyhow::{Context, Result};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-/// The checked-out commit, with `-dirty` appended if tracked files have changed; `unknown` without git.
+/// Returns the checked-out commit, with `-dirty` appended if tracked files have changed, or
+/// `unknown` without git.
 ///
 /// # Errors
-/// When git is installed but cannot be started.
+/// Fails if git is installed but cannot be started.
 pub fn commit() -> Result<String> {
     let arguments = ["describe", "--always", "--dirty", "--exclude=*"];
     let output = match Command::new("git").args(arguments).output() {
@@ -27,10 +28,10 @@ pub fn commit() -> Result<String> {
     Ok(String::from_utf8_lossy(&output.stdout).trim().to_owned())
 }
 
-/// The trials in `file`, of any commit. Incomplete lines are skipped.
+/// Reads the trials in `file`, of any commit. Incomplete lines are skipped.
 ///
 /// # Errors
-/// When the file exists and cannot be read.
+/// Fails if the file exists but cannot be read.
 pub fn read<T: DeserializeOwned>(file: Option<&Path>) -> Result<Vec<T>> {
     let Some(file) = file.filter(|file| file.exists()) else { return Ok(Vec::new()) };
     let text = fs::read_to_string(file).with_context(|| file.display().to_string())?;
@@ -40,7 +41,7 @@ pub fn read<T: DeserializeOwned>(file: Option<&Path>) -> Result<Vec<T>> {
 /// Appends a trial, creating the file and its directory if needed.
 ///
 /// # Errors
-/// When the file cannot be written.
+/// Fails if the file cannot be written.
 pub fn append(file: &Path, trial: &impl Serialize) -> Result<()> {
     file.parent().map(fs::create_dir_all).transpose()?;
     let line = serde_json::to_string(trial)? + "\n";

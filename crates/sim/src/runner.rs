@@ -1,9 +1,9 @@
-//! One run: a system under test and its clients, a schedule of faults, then quiet, then the checks.
+//! One simulation run: the system under test, its clients, a fault schedule and the final checks.
 //!
-//! ```text
-//! build ── clients write and read ──────────────────────────── settle ── collect ── checks
-//!           └─ fault ─ heal ─ fault ─ heal ─ … ─ heal all ─┘   (no faults)
-//! ```
+//! 1. Build the hosts, and start the system and its clients.
+//! 2. Inject and heal faults while the clients produce and consume.
+//! 3. Heal everything and let the system settle.
+//! 4. Collect the final state and check the history.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -18,25 +18,27 @@ use crate::faults::{Fault, FaultCounts, FaultKind, Schedule, tiers};
 use crate::history::{Event, History};
 use crate::panics::PanicRecorder;
 
-/// How long clients go on after the last fault, for the system to recover and serve.
+/// The longest time that clients keep running after the last fault, for the system to recover and
+/// serve.
 const MAX_SETTLE_TIME: Duration = Duration::from_secs(20);
-/// How long of that at least once it serves: groups miss their dead in less.
+/// How long clients keep running once the system serves again. Groups expire dead members in less
+/// time.
 const MIN_SERVING_TIME: Duration = Duration::from_secs(8);
 
-/// The property that no task panics, which a history does not show.
+/// The property that no task panics. It is checked here, because a history does not record panics.
 const NO_PANIC: &str = "no_panic";
 
-/// How long reading everything at the end may take.
+/// The timeout for reading the final state.
 const COLLECT_TIMEOUT: Duration = Duration::from_secs(240);
 /// How long a scripted run may take.
 const SCRIPT_TIMEOUT: Duration = Duration::from_secs(1200);
 
-/// A history that clients share.
+/// A history shared by all clients.
 pub type SharedHistory = Rc<RefCell<History>>;
 
-/// What is put into the storm.
+/// A system under test.
 pub trait System {
-    /// The properties that its workload is judged by.
+    /// Returns the properties that the workload is checked against.
     fn checks(&self) -> &'static [checks::Check] {
         &checks::ALL
     }
@@ -60,30 +62,31 @@ pub trait System {
         None
     }
 
-    /// Adds the hosts of the system itself, which faults strike. Nothing runs yet.
+    /// Adds the system's own hosts, which are the targets of faults. Nothing is started yet.
     fn build(&self, simulation: &Simulation) -> Vec<HostId>;
 
-    /// Starts the process of one of these hosts, at first or again.
+    /// Starts or restarts the process on `host`.
     fn start(&self, simulation: &Simulation, host: HostId);
 
-    /// Asks the process of one of these hosts to stop, cleanly; nothing if there is none.
+    /// Asks the process on `host` to stop gracefully, if it is running.
     fn stop(&self, simulation: &Simulation, host: HostId);
 
-    /// The disk of one of these hosts fails now and then from now on, or not any more: until then its process
-    /// may refuse to start, and end by itself.
+    /// Tells the system whether the disk of `host` is failing. While it is, the process may refuse
+    /// to start, or exit by itself.
     fn set_disk_failing(&self, host: HostId, is_failing: bool);
 
-    /// Has a bit of what the host's process has stored rot, which one `draw` says; false if there is nothing.
+    /// Flips one stored bit on `host`, chosen by `seed`. Returns `false` if there is nothing to
+    /// corrupt.
     fn flip_bit(&self, simulation: &Simulation, host: HostId, seed: u64) -> bool;
 
-    /// Whether the system says that it loses nothing with the disk of one of these hosts.
+    /// Whether the system reports that it can lose the disk of `host` without losing data.
     fn can_lose_disk(&self, simulation: &Simulation, host: HostId) -> LocalFuture<bool>;
 
-    /// Whether the system says that one of these hosts has all that belongs on its disk.
+    /// Whether the system reports that all replicas on `host` are in sync.
     fn is_in_sync(&self, simulation: &Simulation, host: HostId) -> LocalFuture<bool>;
 
-    /// Has done to one of these hosts what people do to a cluster, and has it undone: `fault` is of such a kind.
-    /// Tells whether it came about.
+    /// Performs the maintenance operation `fault` on `host`, then reverts it. Returns whether it
+    /// took effect.
     fn maintenance(
         &self,
         simulation: &Simulation,
@@ -91,46 +94,47 @@ pub trait System {
         fault: &Fault,
     ) -> LocalFuture<bool>;
 
-    /// Whether the system uses the bucket, which may fail.
+    /// Whether the system uses the bucket, so that bucket faults apply.
     fn has_bucket(&self, _simulation: &Simulation) -> bool {
         false
     }
 
-    /// Adds the clients' hosts and starts them. They work until they are stopped.
+    /// Adds and starts the client hosts. Clients run until they are stopped.
     fn start_clients(&self, simulation: &Simulation, history: &SharedHistory);
 
-    /// Ends their processes.
+    /// Kills the client processes.
     fn stop_clients(&self, _simulation: &Simulation) {}
 
-    /// Topics that may have lost what was acknowledged shortly before a power loss, after so many.
+    /// Returns the topics that may have lost recently acknowledged records after this many power
+    /// losses.
     fn lossy_topics(&self, power_losses: usize) -> Vec<String>;
 
     /// Stops the clients, and records an [`Event::Final`] for each partition.
     fn collect(&self, simulation: &Simulation, history: &SharedHistory) -> LocalFuture<()>;
 }
 
-/// What came of one run.
+/// The result of one run.
 #[derive(Debug)]
 pub struct Outcome {
-    /// All that was observable.
+    /// The trace of all observable events.
     pub trace: Trace,
-    /// Virtual time that passed.
+    /// The simulated duration.
     pub elapsed: Duration,
-    /// Records that were acknowledged.
+    /// The number of acknowledged records.
     pub acked: u64,
-    /// How often each kind of fault struck, and each of [`tiers::MISHAPS`] came about.
+    /// How often each kind of fault, and each of [`tiers::BUCKET_FAULTS`], occurred.
     pub faults: BTreeMap<&'static str, u64>,
     /// How often each property was evaluated.
     pub evaluated: BTreeMap<&'static str, u64>,
-    /// Which property is broken, and how.
+    /// The violations, each with its property and a message.
     pub violations: Vec<(&'static str, String)>,
     /// Whether a script chose the faults.
     pub is_scripted: bool,
 }
 
 impl Outcome {
-    /// Whether the run had enough in it to say anything: 10 seconds, 200 acknowledged records, 3
-    /// faults with a recovery among them.
+    /// Whether the run had enough activity to be meaningful: 10 seconds, 200 acknowledged records,
+    /// and 3 faults that include a restart.
     pub fn is_significant(&self) -> bool {
         if self.is_scripted {
             return !self.faults.is_empty();
@@ -144,14 +148,14 @@ impl Outcome {
     }
 }
 
-/// Runs `system` through the storm of `seed`, keeping `trace_lines_max` lines of its trace.
+/// Simulates `system` with `seed`, keeping up to `max_trace_lines` lines of the trace.
 pub fn run(
     system: &impl System,
     seed: u64,
     max_trace_lines: usize,
     panics: &PanicRecorder,
 ) -> Outcome {
-    // What another run on this thread left.
+    // Discard the panics of earlier runs on this thread.
     panics.take_for_this_thread();
     let options =
         SimulationOptions { trace_lines_max: max_trace_lines, ..SimulationOptions::new(seed) };
@@ -187,7 +191,8 @@ pub fn run(
     outcome
 }
 
-/// The run itself; how long it took, what struck, and whether all could be read at the end.
+/// Runs the simulation. Returns its duration, the injected faults, and whether the final state
+/// could be read.
 async fn simulate(
     system: &impl System,
     simulation: &Simulation,
@@ -231,7 +236,7 @@ async fn simulate(
     (simulation.elapsed(), fault_counts, collected.is_some())
 }
 
-/// Lets clients go on, until all that they write to is served again and for a while after that.
+/// Lets the clients run until all their partitions accept writes again, and for a while longer.
 async fn settle(simulation: &Simulation, history: &SharedHistory) {
     const STEP: Duration = Duration::from_millis(500);
     let healed = history.borrow().now();

@@ -1,4 +1,4 @@
-//! What the clients of the transaction workload did and saw.
+//! The history events of the transaction workload.
 
 use std::collections::BTreeSet;
 
@@ -33,7 +33,7 @@ impl Txn {
     }
 }
 
-/// One thing that a client did or saw.
+/// An operation or observation of a client.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum TxnEvent {
     /// All writes were acknowledged, and the commit is being requested.

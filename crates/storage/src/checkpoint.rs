@@ -21,7 +21,8 @@ const COMBINED: &str = "klamm-checkpoint";
 const FORMAT: &str = "klamm-checkpoint 1\n";
 /// Ends each section of the combined file.
 const SEPARATOR: &str = "=\n";
-/// In the order in which they are written. The cleaner's is first: without it, a gap would be taken for damage.
+/// The text files, in the order in which they are written. The cleaner's is first, because without
+/// it a compaction gap would be mistaken for corruption.
 const FILES: [&str; 4] = [
     "cleaner-offset-checkpoint",
     "log-start-offset-checkpoint",
@@ -29,7 +30,7 @@ const FILES: [&str; 4] = [
     "replication-offset-checkpoint",
 ];
 
-/// Offsets by partition.
+/// An offset for each partition.
 pub(crate) type Offsets = BTreeMap<TopicPartition, Offset>;
 
 /// The checkpoints as they are on disk. The fields are those of [`Checkpoint`].
@@ -41,7 +42,7 @@ pub(crate) struct Checkpoints {
 }
 
 impl Checkpoints {
-    /// Reads them; missing files count as empty. Blocks.
+    /// Reads the checkpoints. Missing files count as empty. This blocks.
     pub(crate) fn read(disk: &dyn Disk, root: &Path) -> Result<Self, OpenError> {
         let mut copies = read_combined(disk, &root.join(COMBINED))?.unwrap_or_default().into_iter();
         let [cleaned, log_starts, recovery_points, high_watermarks] =
@@ -74,7 +75,8 @@ pub(crate) struct Writer {
 }
 
 impl Writer {
-    /// Works on a full disk too, where nothing can be deleted before this succeeds. Blocks.
+    /// Writes the checkpoints. This works on a full disk too, where nothing can be deleted until it
+    /// succeeds. It blocks.
     pub(crate) fn write(
         &mut self,
         disk: &dyn Disk,
@@ -114,7 +116,7 @@ impl Writer {
                 continue;
             }
             written.clear();
-            // An empty file is written too: that reserves space for the day when it has entries.
+            // An empty file is written too, which reserves space for later entries.
             match disk.replace(&path, text.as_bytes()) {
                 Ok(()) => *written = text,
                 Err(error) if is_full(&error) && lines.is_empty() && !disk.exists(&path) => {}
@@ -197,7 +199,7 @@ mod tests {
         }
     }
 
-    /// What is read after files were overwritten.
+    /// Writes a checkpoint, overwrites the given files, and returns what is read back.
     fn read_after(changes: &[(&str, &str)]) -> Result<Option<Checkpoint>, OpenError> {
         let (disk, dir) = (RealDisk::new("boot_id".into()), tempfile::tempdir().unwrap());
         Writer::default().write(&disk, dir.path(), &[checkpoint()]).unwrap();

@@ -1,8 +1,8 @@
-//! Looks into a partition's folder without opening it as a log: for `klamm doctor log`.
+//! Inspects a partition directory without opening it as a log, for `klamm doctor log`.
 //!
-//! Nothing is changed, nothing is believed: every batch is walked and hashed, every index entry compared
-//! with the batch that it names. What is found is told one [`Line`] at a time, so a folder of any size
-//! needs little memory.
+//! It changes nothing and verifies everything: each batch's checksum, and each index entry against
+//! the batch that it points to. Results are reported one [`DumpEntry`] at a time, so a directory of
+//! any size needs little memory.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -17,72 +17,72 @@ use crate::segment::index::{AbortedEntry, Entry, OffsetEntry, TimeEntry, read_in
 use crate::segment::name;
 use crate::segment::scan::{Scan, ScanDepth, ScanEnd, end_marker};
 
-/// Something found in a folder.
+/// An item found in a partition directory.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum DumpEntry {
-    /// The topic's id.
+    /// The topic ID.
     TopicId(TopicId),
     /// The leader epochs.
     Epochs(Vec<EpochStart>),
-    /// A segment begins; its batches follow.
+    /// The start of a segment, whose batches follow.
     Segment {
-        /// Its log file.
+        /// The segment's log file.
         path: PathBuf,
-        /// Offset in its name.
+        /// The base offset, as in the file name.
         base: Offset,
-        /// Bytes.
+        /// The size in bytes.
         size: u64,
     },
-    /// A batch.
+    /// A record batch.
     Batch {
-        /// Where it begins.
+        /// The byte position in the segment.
         position: u64,
-        /// Its header.
+        /// The batch header.
         header: Header,
-        /// Whether the checksum holds.
+        /// Whether the checksum matches.
         is_valid: bool,
-        /// What a control batch says.
+        /// The transaction marker, if this is a control batch.
         marker: Option<EndMarker>,
     },
     /// An aborted transaction, from the segment's `.txnindex`.
     Aborted {
-        /// Its producer.
+        /// The producer ID.
         producer_id: i64,
-        /// Its first offset.
+        /// The offset of the transaction's first record.
         first_offset: Offset,
-        /// Offset of its marker.
+        /// The offset of the abort marker.
         last_offset: Offset,
-        /// The last stable offset when it ended.
+        /// The last stable offset after the transaction ended.
         last_stable_offset: Offset,
     },
-    /// A producer, from a snapshot file.
+    /// A producer's state, from a snapshot file.
     Producer {
         /// The snapshot's offset.
         snapshot: Offset,
-        /// Its id.
+        /// The producer ID.
         id: i64,
-        /// Its epoch.
+        /// The producer epoch.
         epoch: i16,
-        /// Its last batch.
+        /// The producer's last batch.
         last: Option<BatchMetadata>,
-        /// Epoch of the coordinator of its last transaction; -1 if none.
+        /// The coordinator epoch of the producer's last transaction, or -1 if there is none.
         coordinator_epoch: i32,
-        /// First offset of its open transaction.
+        /// The first offset of the producer's open transaction.
         transaction_first_offset: Option<Offset>,
     },
-    /// Something is wrong.
+    /// A corruption or inconsistency.
     Problem {
-        /// With this file.
+        /// The affected file.
         path: PathBuf,
-        /// What.
+        /// A description of the problem.
         problem: String,
     },
 }
 
-/// Walks the folder `dir` and tells `each` what is in it. Blocks.
+/// Scans the directory `dir`, and calls `emit` for each item in it. This blocks.
 ///
 /// # Errors
-/// When a file cannot be read; what is wrong *within* files is a [`Line::Problem`].
+/// If a file cannot be read. Corruption *within* a file is reported as a [`DumpEntry::Problem`].
 pub fn dump(disk: &dyn Disk, dir: &Path, emit: &mut dyn FnMut(DumpEntry)) -> io::Result<()> {
     let entries = disk.read_dir(dir)?;
     let has_file = |file: &str| entries.iter().any(|entry| entry.name == file);
@@ -173,7 +173,8 @@ fn dump_segment(
     Ok(())
 }
 
-/// Reads a batch whole: is its checksum right, and what does it say if it is a control batch?
+/// Reads a whole batch. Returns whether its checksum matches, and its marker if it is a control
+/// batch.
 fn verify_batch(
     file: &dyn File,
     position: u64,
@@ -214,7 +215,7 @@ fn dump_snapshot(
     Ok(())
 }
 
-/// An index whose entries are compared with the batches as these go by.
+/// Compares an index's entries with the batches as they are scanned.
 struct IndexCheck<T> {
     path: PathBuf,
     entries: std::vec::IntoIter<T>,
@@ -230,11 +231,11 @@ impl<T: Entry> IndexCheck<T> {
     ) -> io::Result<Self> {
         let path = name::file(dir, base, kind);
         if !disk.exists(&path) {
-            // It had no entry, or is built again when the log is opened.
+            // A missing index had no entries, or is rebuilt when the log is opened.
             return Ok(Self { path, entries: Vec::new().into_iter() });
         }
         let (mut entries, trailing_bytes) = read_index_file::<T>(disk, &path)?;
-        // Kafka sets space aside behind the entries of an active segment.
+        // Kafka preallocates the indexes of an active segment with zeros.
         let zeros = entries.iter().rev().take_while(|entry| entry.is_zero()).count();
         entries.truncate(entries.len() - zeros);
         if trailing_bytes > 0 {

@@ -1,4 +1,4 @@
-//! What can go wrong with a log, by operation.
+//! The errors of log operations.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -10,81 +10,82 @@ use crate::segment::name;
 
 pub(crate) use world::disk::is_full;
 
-/// Why records were not appended. Nothing of the failed round is in the log.
+/// The reason an append failed. No record of the failed write is in the log.
 #[derive(Debug, thiserror::Error)]
 pub enum AppendError {
-    /// The batch itself is at fault; see its variants for Kafka's codes.
+    /// The batch is invalid. See [`AdmitError`] for Kafka's error codes.
     #[error(transparent)]
     Rejected(#[from] AdmitError),
-    /// The producer is at fault.
+    /// The batch conflicts with its producer's state.
     #[error(transparent)]
     Sequence(#[from] SequenceError),
-    /// A follower was sent records that do not continue its log. → `KAFKA_STORAGE_ERROR`, refetch.
+    /// A follower received records that do not continue its log, and must fetch again. Maps to
+    /// `KAFKA_STORAGE_ERROR`.
     #[error("cannot append records at offset {found}: the log end offset is {expected}")]
     NotContiguous {
-        /// The log's end.
+        /// The log end offset.
         expected: Offset,
         /// The batch's base offset.
         found: Offset,
     },
-    /// A follower was sent records of an older leader than those it has.
+    /// A follower received records from an older leader epoch than its log already has.
     #[error("cannot append records of leader epoch {found}: the log is at epoch {current}")]
     StaleLeaderEpoch {
-        /// The newest epoch in the log.
+        /// The latest epoch in the log.
         current: i32,
-        /// The batch's.
+        /// The batch's leader epoch.
         found: i32,
     },
-    /// The volume is full, or too many files are open. → `KAFKA_STORAGE_ERROR`; the log still serves reads, and later
-    /// appends.
+    /// The volume is full, or too many files are open. The log still serves reads, and later
+    /// appends may succeed. Maps to `KAFKA_STORAGE_ERROR`.
     #[error(
         "no space left for {path}, or too many open files; hint: free disk space, lower retention \
          or raise the open file limit"
     )]
     DiskFull {
-        /// The file that could not grow.
+        /// The file that could not be written.
         path: PathBuf,
     },
-    /// The log is out of service (see [`crate::PartitionLog::failure`]). → `KAFKA_STORAGE_ERROR`.
+    /// The log is offline (see [`crate::PartitionLog::failure`]). Maps to `KAFKA_STORAGE_ERROR`.
     #[error("log is offline: {0}")]
     Failed(String),
 }
 
-/// Why a read gave nothing.
+/// The reason a read failed.
 #[derive(Debug, thiserror::Error)]
 pub enum ReadError {
-    /// → `OFFSET_OUT_OF_RANGE`.
+    /// Maps to `OFFSET_OUT_OF_RANGE`.
     #[error("offset {offset} is not in the log, which holds {start}..{end}")]
     OutOfRange {
-        /// What was asked for.
+        /// The requested offset.
         offset: Offset,
-        /// First offset.
+        /// The log start offset.
         start: Offset,
-        /// The limit that was given, or the log's end.
+        /// The read's upper limit, or the log end offset.
         end: Offset,
     },
-    /// The disk would have to be asked: run the read on `Pool::Read`.
+    /// The read needs disk I/O, and must run in `Pool::Read`.
     #[error("not in memory")]
     WouldBlock,
-    /// The bytes on disk are not those that were written: never served. → `CORRUPT_MESSAGE`.
+    /// The data on disk is corrupt, and is never served. Maps to `CORRUPT_MESSAGE`.
     #[error("corrupt batch in {path} at position {position}: {problem}")]
     Corrupt {
-        /// The segment.
+        /// The segment file.
         path: PathBuf,
-        /// Where in it.
+        /// The byte position in the file.
         position: u64,
-        /// What is wrong.
+        /// A description of the corruption.
         problem: String,
     },
-    /// The segment was removed or cut meanwhile: ask the log again.
+    /// The segment was deleted or truncated during the read. Retry the read from the log.
     #[error("segment changed while it was read: {0}")]
     SegmentChanged(PathBuf),
-    /// → `KAFKA_STORAGE_ERROR`.
+    /// Maps to `KAFKA_STORAGE_ERROR`.
     #[error("cannot read {path}: {source}")]
     Io {
-        /// The file.
+        /// The file that could not be read.
         path: PathBuf,
-        /// The system's answer.
+        /// The I/O error.
         source: io::Error,
     },
 }
@@ -97,7 +98,7 @@ impl ReadError {
         }
     }
 
-    /// The first offset of the segment in which something is damaged, if that is it.
+    /// Returns the base offset of the corrupt segment, if this is a corruption error.
     pub fn corrupt_segment_base(&self) -> Option<Offset> {
         let Self::Corrupt { path, .. } = self else { return None };
         let file = path.file_name()?.to_str()?;
@@ -105,38 +106,40 @@ impl ReadError {
     }
 }
 
-/// A flush failed. Final: the log dir goes out of service, and no flush is tried again.
+/// A flush failed. Unless [`FlushError::is_full`] holds, this is fatal: the log directory goes
+/// offline, and the flush is never retried.
 #[derive(Debug, thiserror::Error)]
 #[error("cannot flush {path}: {source}")]
 pub struct FlushError {
-    /// The file.
+    /// The file that could not be flushed.
     pub path: PathBuf,
-    /// The system's answer.
+    /// The I/O error.
     pub source: io::Error,
 }
 
 impl FlushError {
-    /// Whether there was no room to write something, or a file could not be opened as too many are, and no sync has failed:
-    /// all that was written before is there, and the job can be run again.
+    /// Whether the disk was full or too many files were open, without any sync having failed. All
+    /// earlier writes are then intact, and the job can be retried.
     pub fn is_full(&self) -> bool {
         is_full(&self.source)
     }
 }
 
-/// Why a log could not be opened.
+/// The reason a log could not be opened.
 #[derive(Debug, thiserror::Error)]
 pub enum OpenError {
-    /// Damage below the recovery point: bit rot or a lost file, not a torn tail. The folder is left as
-    /// it is, nothing is served from it; refetch it from another replica.
+    /// Data below the recovery point is damaged, which indicates corruption or a lost file rather
+    /// than an incomplete write. The directory is left unchanged and is not served. It must be
+    /// replicated again from another replica.
     #[error("{path} is damaged below the recovery point {recovery_point}: {problem}")]
     Quarantined {
-        /// The segment.
+        /// The segment file.
         path: PathBuf,
-        /// Where in it.
+        /// The byte position in the file.
         position: u64,
-        /// Everything below this had been flushed.
+        /// The offset below which everything had been flushed.
         recovery_point: Offset,
-        /// What is wrong.
+        /// A description of the damage.
         problem: String,
     },
     /// A checkpoint file is corrupt, and so is its copy.
@@ -145,7 +148,7 @@ pub enum OpenError {
          which rebuilds it from the logs (records removed with DeleteRecords may reappear)"
     )]
     Checkpoint {
-        /// The file.
+        /// The checkpoint file.
         path: PathBuf,
     },
     /// The oldest segments are gone, although nothing deleted their records. The directory is left as it is.
@@ -159,28 +162,29 @@ pub enum OpenError {
         /// The base offset of the oldest segment.
         first: Offset,
     },
-    /// The folder belongs to another topic of the same name: one that was deleted, or a foreign disk.
+    /// The directory belongs to another topic of the same name: a deleted one, or one from another
+    /// cluster's disk.
     #[error("{path} belongs to topic id {found}, not {expected}")]
     TopicIdMismatch {
-        /// The folder.
+        /// The partition's directory.
         path: PathBuf,
-        /// What its metadata says.
+        /// The topic ID in the directory's metadata.
         found: TopicId,
-        /// Who asked.
+        /// The expected topic ID.
         expected: TopicId,
     },
-    /// The system refused.
+    /// An I/O operation failed.
     #[error("cannot open {path}: {source}")]
     Io {
-        /// The file.
+        /// The file that could not be opened.
         path: PathBuf,
-        /// The system's answer.
+        /// The I/O error.
         source: io::Error,
     },
 }
 
 impl OpenError {
-    /// Whether there was no room for what has to be written first, or too many files are open.
+    /// Whether the disk had no space for a write that opening requires, or too many files are open.
     pub fn is_full(&self) -> bool {
         matches!(self, Self::Io { source, .. } if is_full(source))
     }

@@ -1,14 +1,15 @@
-//! Carries the engine's decisions to a disk: segments, indexes, checkpoints.
+//! The on-disk log: segments, indexes and checkpoints. This crate executes the engine's decisions.
 //!
-//! [`LogDir`] is a disk's worth of partitions, [`PartitionLog`] one of them. A log has one owner, which
-//! calls it without locks; what may block leaves it as a `Send` job ([`FlushJob`], [`FileRead`],
-//! [`TimestampSearch`], [`RemoveJob`], …) to be run on a pool, and comes back as its result.
+//! [`LogDir`] is a directory of partitions, and [`PartitionLog`] is one of them. A log has a single
+//! owner, which calls it without locks. Work that may block is returned as a `Send` job, such as
+//! [`FlushJob`], [`FileRead`], [`TimestampSearch`] or [`RemoveJob`]. The owner runs the job in a
+//! thread pool and passes its result back.
 //!
-//! ```text
-//! produce  admit × n → write (one per poll round) → acknowledge
-//! fetch    read → Read::Memory | Read::File → try_now, else run on Pool::Read
-//! once a second   flush_job → run on Pool::Flush → flushed; LogDir::write_checkpoints
-//! ```
+//! | Path | Steps |
+//! | --- | --- |
+//! | Produce | Admit each batch, write once per poll round, then acknowledge |
+//! | Fetch | Read from memory, or try the file inline and fall back to `Pool::ReadSource` |
+//! | Every second | Run a flush job in `Pool::Flush`, apply its result, and write the checkpoints |
 
 mod checkpoint;
 pub mod dump;

@@ -1,4 +1,5 @@
-//! A disk's worth of partitions: what is there, what was flushed, how it was left.
+//! A log directory: partition discovery, checkpoints, stray directories and the clean shutdown
+//! marker.
 
 use std::collections::BTreeSet;
 use std::io::{self, IoSlice};
@@ -23,24 +24,26 @@ use crate::segment::fetch::BUFFER_BYTES;
 use crate::segment::name;
 use crate::tier::RemoteSegmentReader;
 
-/// Says that the last owner stopped cleanly. Kafka's name and content, so that either opens the other's.
+/// Marks a clean shutdown. The name and content are Kafka's, so that each can open the other's
+/// directory.
 pub(crate) const CLEAN_SHUTDOWN_MARKER: &str = ".kafka_cleanshutdown";
 
-/// Names the boot during which all logs were last opened.
+/// The file that holds the ID of the boot during which all logs were last opened.
 const BOOT_ID_FILE: &str = ".klamm_boot";
 
-/// Suffix of a folder that was set aside. Kafka's.
+/// The suffix of a stray partition directory, as in Kafka.
 const STRAY_SUFFIX: &str = "-stray";
 
-/// A file in such a folder: as old as it is known that the folder is one.
+/// A file in a stray directory. Its modification time is when the directory was first seen as a
+/// stray.
 const STRAY_MARKER: &str = ".klamm_aside";
 
-/// Buffers that are kept for the next reads, at most.
+/// The maximum number of idle read buffers kept for reuse.
 const BUFFERS_IDLE_MAX: usize = 32;
 /// The most files that stay open for readers.
 const READ_FILES_MAX: usize = 4096;
 
-/// One log dir. Cheap to clone, may be used from any thread.
+/// A log directory. Cheap to clone, and usable from any thread.
 #[derive(Clone)]
 pub struct LogDir {
     inner: Arc<Inner>,
@@ -57,18 +60,18 @@ struct Inner {
     is_same_boot: bool,
     discovered: Vec<DiscoveredPartition>,
     checkpoints: Checkpoints,
-    /// Folders that were set aside, as far as they are still there.
+    /// The stray directories that have not been deleted yet.
     strays: Mutex<BTreeSet<PathBuf>>,
     /// `None` once the directory is closed.
     writer: Mutex<Option<checkpoint::Writer>>,
 }
 
-/// A partition's folder that was found at the start.
+/// A partition discovered at startup.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DiscoveredPartition {
-    /// From the folder's name.
+    /// The partition, parsed from the directory name.
     pub partition: TopicPartition,
-    /// From `partition.metadata`, if it is there.
+    /// The topic ID in `partition.metadata`, if the file exists and is valid.
     pub topic_id: Option<TopicId>,
 }
 
@@ -79,68 +82,71 @@ impl DiscoveredPartition {
     }
 }
 
-/// What became of the folders that were set aside.
+/// The result of [`LogDir::remove_strays`].
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct StrayCleanup {
-    /// Those that were removed.
+    /// The stray directories that were deleted.
     pub removed: Vec<PathBuf>,
-    /// Bytes of the others.
+    /// The total size of the stray directories that remain.
     pub remaining_bytes: u64,
 }
 
-/// What the checkpoint files say of one partition.
+/// One partition's entries in the checkpoint files.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Checkpoint {
-    /// Whose.
+    /// The partition.
     pub partition: TopicPartition,
-    /// Everything below is on disk.
+    /// The offset below which the log is flushed to disk.
     pub recovery_point: Offset,
-    /// The log starts here.
+    /// The log start offset.
     pub log_start: Offset,
-    /// Everything below was committed.
+    /// The offset below which all records are committed.
     pub high_watermark: Offset,
-    /// Below, each key has one record. `None` of a log from which nothing was ever taken out.
+    /// The offset below which the log is compacted to one record per key. `None` if compaction has
+    /// never left gaps in the log.
     pub cleaned_offset: Option<Offset>,
 }
 
-/// What opening a log did.
+/// A summary of a log's recovery.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct RecoveryReport {
-    /// Segments found.
+    /// The number of segments found.
     pub segments: usize,
-    /// Bytes whose checksums were verified; 0 after a clean stop.
+    /// The number of bytes whose checksums were verified; 0 after a clean shutdown.
     pub verified_bytes: u64,
-    /// What was cut off the end.
+    /// The invalid tail that was truncated, if any.
     pub truncated: Option<TruncatedTail>,
-    /// Indexes that were missing or wrong and have been built again: path and reason.
+    /// The path of each missing or invalid index that was rebuilt, and the reason.
     pub rebuilt_indexes: Vec<(PathBuf, String)>,
-    /// Leftovers of interrupted work that were removed.
+    /// The names of the deleted files, left over from interrupted operations.
     pub removed_files: Vec<String>,
-    /// How many offsets that were known to be committed the log does not reach any more.
+    /// The number of offsets between the log end offset and the checkpointed high watermark:
+    /// committed, but lost locally.
     pub missing_offsets: i64,
 }
 
-/// A torn tail that was cut off.
+/// A torn tail that recovery truncated.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TruncatedTail {
-    /// The log now ends here.
+    /// The log end offset after the truncation.
     pub end: Offset,
-    /// The segment.
+    /// The truncated segment.
     pub path: PathBuf,
-    /// Where it was cut.
+    /// The file position of the truncation.
     pub position: u64,
-    /// Bytes cut off, in this and later segments.
+    /// The number of bytes removed from this and later segments.
     pub bytes: u64,
-    /// What was wrong with the first of them.
+    /// The reason why the first removed batch was invalid.
     pub problem: String,
 }
 
 impl LogDir {
-    /// Reads the checkpoints and lists the folders; opens no log. Removes what interrupted deletions
-    /// left. The marker of a clean stop is consumed: it is gone, durably, when this returns. Blocks.
+    /// Reads the checkpoints and lists the partition directories, without opening any log.
+    /// Completes interrupted deletions. Durably removes the clean shutdown marker before it
+    /// returns. Blocks.
     ///
     /// # Errors
-    /// When the folder or a checkpoint file cannot be read.
+    /// Fails if the directory or a checkpoint file cannot be read.
     pub fn open(disk: Arc<dyn Disk>, root: &Path) -> Result<Self, OpenError> {
         let io_error = |source| OpenError::Io { path: root.to_owned(), source };
         create_root(&*disk, root).map_err(io_error)?;
@@ -193,24 +199,26 @@ impl LogDir {
         Ok(Self { inner: Arc::new(inner) })
     }
 
-    /// Where it is.
+    /// Returns the path of the directory.
     pub fn path(&self) -> &Path {
         &self.inner.root
     }
 
-    /// Whether the last owner closed it cleanly.
+    /// Whether the previous process shut down cleanly.
     pub fn was_clean(&self) -> bool {
         self.inner.was_clean
     }
 
-    /// Whether the machine has been up since the last owner opened its logs ([`LogDir::trust`]): then all that it wrote is
-    /// there, though not all of it may be on disk.
+    /// Whether the machine has stayed up since the previous process opened its logs
+    /// ([`LogDir::record_boot_id`]). If so, everything that process wrote is readable, although
+    /// some of it may not be on disk yet.
     pub fn is_same_boot(&self) -> bool {
         self.inner.is_same_boot
     }
 
-    /// What all logs together may remember of their producers takes so many bytes, about. Those silent for longest are
-    /// forgotten beyond it, also while logs are opened: say so before.
+    /// Limits the producer state of all logs together to about `bytes`. Beyond the limit, the
+    /// producers that have been idle longest are evicted. This also applies during recovery, so
+    /// call it before loading logs.
     pub fn limit_producer_memory(&self, bytes: usize) {
         self.inner.producer_budget.set_limit_bytes(bytes);
     }
@@ -220,32 +228,34 @@ impl LogDir {
         self.inner.file_budget.0.fetch_min(count, Ordering::Relaxed);
     }
 
-    /// The partitions that had a folder when the dir was opened, sorted.
+    /// Returns the partitions discovered when the directory was opened, sorted.
     pub fn discovered_partitions(&self) -> &[DiscoveredPartition] {
         &self.inner.discovered
     }
 
-    /// What the checkpoint files said of a partition when the dir was opened; `None` if nothing. To be
-    /// written again for a log that could not be opened: forgetting its recovery point would turn damage
-    /// below it into a tail that may be cut.
+    /// Returns the partition's checkpoint as it was when the directory was opened, if it had one.
+    ///
+    /// The caller must keep writing it for a log that failed to open. Without the recovery point,
+    /// corruption below it would look like a torn tail and be truncated.
     pub fn stored_checkpoint(&self, partition: &TopicPartition) -> Option<Checkpoint> {
         self.inner.checkpoints.get(partition)
     }
 
-    /// Moves the folder of a partition that is not to be here any more out of the way, so that a new topic of the
-    /// same name does not find it. Nothing is removed for now: a missing record is no order to delete.
+    /// Renames the directory of a partition that is no longer assigned to this broker, so that a
+    /// new topic with the same name does not load it. The data is kept for the time being: absence
+    /// from the metadata does not prove that the partition was deleted.
     ///
     /// # Errors
-    /// The system's answer.
+    /// Fails if the directory cannot be renamed, or the rename cannot be synced.
     pub fn mark_as_stray(&self, discovered: &DiscoveredPartition) -> io::Result<PathBuf> {
         let stray_path = self.rename_to_stray(discovered)?;
-        // Of one that somebody had put back: from now on it is one again.
+        // A stray that an operator restored still has its old marker. Restart its retention period.
         let _ = self.inner.disk.remove_file(&stray_path.join(STRAY_MARKER));
         self.strays().insert(stray_path.clone());
         Ok(stray_path)
     }
 
-    /// Names a stray directory for [`crate::TruncateJob::setting_aside`]. It expires like the others.
+    /// Names a stray directory for [`crate::TruncateJob::with_stray_dir`]. It expires like the others.
     pub fn stray_for_truncation(&self, partition: &TopicPartition, unique: u64) -> PathBuf {
         let suffix = format!("-truncated.{unique:016x}{STRAY_SUFFIX}");
         self.inner.root.join(name::dir_with_suffix(partition, &suffix))
@@ -279,7 +289,7 @@ impl LogDir {
         self.inner.strays.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// The directories that were set aside.
+    /// Returns the paths of the stray directories.
     pub fn stray_paths(&self) -> Vec<PathBuf> {
         self.strays().iter().cloned().collect()
     }
@@ -289,12 +299,13 @@ impl LogDir {
         checkpoint::exist(disk, root)
     }
 
-    /// Whether there are folders that were set aside.
+    /// Whether there are stray directories.
     pub fn has_strays(&self) -> bool {
         !self.strays().is_empty()
     }
 
-    /// Removes the folders that were set aside so long ago, or earlier. Blocks: run it on `Pool::Files`.
+    /// Deletes the directories that have been strays for at least `retention_ms`. Blocks, so run it
+    /// on `Pool::Files`.
     pub fn remove_strays(&self, now_ms: i64, retention_ms: i64) -> StrayCleanup {
         let (disk, mut cleanup) = (&*self.inner.disk, StrayCleanup::default());
         let paths = self.strays().clone();
@@ -302,7 +313,7 @@ impl LogDir {
             let stray_since_ms =
                 || disk.open(&path.join(STRAY_MARKER), OpenMode::Create)?.modified_ms();
             let is_removed = disk.read_dir(&path).and_then(|entries| {
-                // Where that cannot be noted, or told, it has just begun to be one.
+                // If the marker cannot be created or read, treat the directory as a new stray.
                 if now_ms - stray_since_ms().unwrap_or(now_ms) < retention_ms {
                     cleanup.remaining_bytes += entries.iter().map(|entry| entry.len).sum::<u64>();
                     return Ok(false);
@@ -315,7 +326,7 @@ impl LogDir {
                     self.strays().remove(&path);
                     cleanup.removed.push(path);
                 }
-                // Somebody did not miss it.
+                // The directory was already removed externally.
                 Err(error) if error.kind() == io::ErrorKind::NotFound => {
                     self.strays().remove(&path);
                 }
@@ -328,12 +339,14 @@ impl LogDir {
         cleanup
     }
 
-    /// Opens a partition's log, recovering it after a crash. Blocks: run it on `Pool::Files`. Also right
-    /// for a partition that never had a folder; then it touches nothing. `tier` is what the quorum says of the bucket: what
-    /// is there may be missing here.
+    /// Opens a partition's log, and recovers it after a crash. Blocks, so run it on `Pool::Files`.
+    ///
+    /// If the partition never had a directory, this returns an empty log and writes nothing. `tier`
+    /// is the quorum's record of the remote data, which may be missing locally.
     ///
     /// # Errors
-    /// When the folder cannot be read, belongs to another topic, or is damaged below its recovery point.
+    /// Fails if the directory cannot be read, belongs to another topic, or is corrupt below its
+    /// recovery point.
     pub fn load(
         &self,
         partition: &TopicPartition,
@@ -350,7 +363,8 @@ impl LogDir {
         {
             return Err(OpenError::TopicIdMismatch { path: dir, found, expected: topic_id });
         }
-        // What is remembered may be of an earlier topic of that name, whose folder is set aside.
+        // The checkpoints may belong to an earlier topic with this name, whose directory has become
+        // a stray.
         let found = inner.discovered.binary_search_by(|found| found.partition.cmp(partition));
         let found = found.ok().and_then(|index| inner.discovered[index].topic_id);
         let is_same_topic_id = stored_id.is_some() || found.is_none_or(|found| found == topic_id);
@@ -363,7 +377,7 @@ impl LogDir {
             partition: partition.clone(),
             topic_id,
             config,
-            // Without a checkpoint nothing is known to be safe below the first segment.
+            // Without a checkpoint, no part of the log is known to be flushed.
             recovery_point: checkpointed(&inner.checkpoints.recovery_points),
             log_start: log_start.unwrap_or(0),
             is_start_known: log_start.is_some(),
@@ -388,8 +402,10 @@ impl LogDir {
         Ok((log, report))
     }
 
-    /// A new, empty partition. No I/O: folder and files appear with the first append. The checkpoint files are not to tell
-    /// of another log of its name: the next start would take that for this one.
+    /// Creates an empty log without I/O; the first append creates its directory and files.
+    ///
+    /// The checkpoint files must not list an earlier log with the same name, or the next startup
+    /// would apply those offsets to this log.
     pub fn create(
         &self,
         partition: &TopicPartition,
@@ -414,11 +430,11 @@ impl LogDir {
         )
     }
 
-    /// A segment in the bucket, to be read from. `notes` are the last [`Stored::notes_bytes`] of its object, `epochs` those
-    /// of its manifest.
+    /// Opens a remote segment for reading. `indexes` are the last [`RemoteSegment::index_bytes`]
+    /// bytes of its object, and `epochs` come from its manifest.
     ///
     /// # Errors
-    /// When the notes are damaged.
+    /// Fails if the indexes are corrupt.
     pub fn open_remote_segment(
         &self,
         segment: &RemoteSegment,
@@ -428,16 +444,18 @@ impl LogDir {
         RemoteSegmentReader::new(*segment, indexes, epochs, Arc::clone(&self.inner.buffers))
     }
 
-    /// Gives back memory that reads have not needed since the last call. Cheap: call it every few seconds.
+    /// Frees the read buffers that were unused since the last call. Cheap; call it every few
+    /// seconds.
     pub fn release_idle_buffers(&self) {
         self.inner.buffers.release_idle();
     }
 
-    /// Writes the checkpoint files, all partitions at once. Blocks, also while somebody else writes them: run
-    /// it on `Pool::Flush`. Partitions that are not named are forgotten.
+    /// Writes the checkpoint files for all partitions at once, dropping any partition that is not
+    /// in `checkpoints`. Blocks, also on a concurrent call, so run it on `Pool::Flush`.
     ///
     /// # Errors
-    /// The system's answer; [`io::ErrorKind::BrokenPipe`] once the dir was closed, which had the last word.
+    /// Fails on an I/O error, or with [`io::ErrorKind::BrokenPipe`] after [`LogDir::close`] has
+    /// written the final checkpoints.
     pub fn write_checkpoints(&self, checkpoints: &[Checkpoint]) -> io::Result<()> {
         let mut writer = self.inner.writer.lock().unwrap_or_else(PoisonError::into_inner);
         let closed_error =
@@ -449,8 +467,9 @@ impl LogDir {
         )
     }
 
-    /// All logs were opened, and what a power loss had torn is cut off. As long as the machine stays up, the next start
-    /// may believe what it finds. Blocks.
+    /// Records the current boot ID. Call it once all logs are open and their torn tails are
+    /// truncated. Until the machine reboots, the next startup can then trust unflushed data.
+    /// Blocks.
     pub fn record_boot_id(&self) {
         let Inner { disk, root, is_same_boot, .. } = &*self.inner;
         if let Some(boot_id) = disk.boot_id(root).filter(|_| !is_same_boot)
@@ -463,8 +482,9 @@ impl LogDir {
         }
     }
 
-    /// The disk has failed: what was written may be gone although the machine stays up. The next start believes
-    /// only what it has looked at, if the disk can still be told so.
+    /// Removes the boot ID file after a disk failure, which can lose writes even without a reboot.
+    /// The next startup then trusts no unflushed data without verifying it. Best effort, because
+    /// the disk may reject the removal too.
     pub fn clear_boot_id(&self) {
         if let Err(error) = self.inner.disk.remove_file(&self.inner.root.join(BOOT_ID_FILE))
             && error.kind() != io::ErrorKind::NotFound
@@ -473,13 +493,14 @@ impl LogDir {
         }
     }
 
-    /// Writes the checkpoints and the marker of a clean stop, and nothing after it. All logs were closed before, and
-    /// none had failed. Blocks.
+    /// Writes the final checkpoints and then the clean shutdown marker. All logs must have been
+    /// closed without failure. Blocks.
     ///
     /// # Errors
-    /// The system's answer.
+    /// Fails if a file cannot be written or synced.
     pub fn close(&self, checkpoints: &[Checkpoint]) -> io::Result<()> {
-        // Whoever is slow knows less than the stop: what it writes must not come after it.
+        // Drop the writer, so that a delayed write of stale checkpoints cannot overwrite the final
+        // ones.
         let mut writer = self.inner.writer.lock().unwrap_or_else(PoisonError::into_inner);
         *writer = None;
         checkpoint::Writer::default().write(&*self.inner.disk, &self.inner.root, checkpoints)?;
@@ -491,7 +512,8 @@ impl LogDir {
     }
 }
 
-/// Makes the root, so that no power loss takes it away again with all that is in it.
+/// Creates the log directory and syncs each new directory entry, so that a power loss cannot remove
+/// it with its contents.
 fn create_root(disk: &dyn Disk, root: &Path) -> io::Result<()> {
     let missing: Vec<&Path> = root
         .ancestors()
@@ -505,7 +527,7 @@ fn create_root(disk: &dyn Disk, root: &Path) -> io::Result<()> {
     Ok(())
 }
 
-/// Whether the current boot is the one that was noted; another one is forgotten.
+/// Whether the stored boot ID is the current one. Removes the file if it is not.
 fn is_same_boot(disk: &dyn Disk, root: &Path) -> io::Result<bool> {
     let path = root.join(BOOT_ID_FILE);
     if !disk.exists(&path) {
@@ -601,7 +623,7 @@ mod tests {
         log.write_all_at(&[IoSlice::new(&[1; 100])], 0).expect("it is written");
         let discovered = DiscoveredPartition { partition, topic_id: None };
         let stray_path = dir.mark_as_stray(&discovered).expect("it is set aside");
-        // Also by a start that finds it, as one of an older version has left it.
+        // A reopened directory also discovers the stray, as it would one left by an older version.
         for dir in [dir.clone(), LogDir::open(disk, dir.path()).expect("it opens")] {
             assert!(dir.has_strays());
             let now_ms = log.modified_ms().expect("it is there");
@@ -618,7 +640,7 @@ mod tests {
     fn checkpoints_cannot_be_overwritten_after_clean_shutdown() {
         let (_temp_dir, dir) = open_temp_dir();
         dir.close(&checkpoint(5)).expect("it closes");
-        // Somebody who was slow, and knows less.
+        // A delayed write of stale checkpoints.
         assert!(dir.write_checkpoints(&checkpoint(1)).is_err());
         assert_eq!(log_start(&dir), "orders 0 5");
     }

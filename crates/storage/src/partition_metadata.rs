@@ -1,7 +1,8 @@
-//! `partition.metadata` tells which topic a folder belongs to.
+//! Creates `partition.metadata`, which records the topic ID of a partition directory.
 //!
-//! The partitions of a topic share one such file, under a name in each folder: where thousands of them begin at once, files
-//! of their own would take as long as their records. So it is never written to again, only replaced.
+//! The partitions of a topic share one file through hard links. When thousands of partitions start
+//! at once, creating a file for each would take as long as writing their records. The file must
+//! therefore never be modified in place, only replaced.
 
 use std::io::{self, IoSlice};
 use std::path::Path;
@@ -12,18 +13,20 @@ use world::{Disk, File, OpenMode};
 
 use crate::segment::name;
 
-/// The file that was made last, which the topic's next folder can have as well.
+/// The most recently created file and its topic ID. The topic's next partition directory links to
+/// it.
 #[derive(Default)]
 pub(crate) struct PartitionMetadataFile(Mutex<Option<(TopicId, Arc<dyn File>)>>);
 
 impl PartitionMetadataFile {
-    /// Puts it into `dir`, readable at once, so that a killed process leaves no folder without a topic. Syncs nothing.
+    /// Creates or links the file in `dir`. It is readable immediately, so that a killed process
+    /// leaves no directory without a topic ID. A new file is not synced.
     pub(crate) fn create(&self, disk: &dyn Disk, dir: &Path, topic_id: TopicId) -> io::Result<()> {
         let path = dir.join(name::PARTITION_METADATA);
         let lock_latest = || self.0.lock().unwrap_or_else(PoisonError::into_inner);
         let shared =
             lock_latest().as_ref().filter(|(id, _)| *id == topic_id).map(|(_, file)| file.clone());
-        // A file has so many names at most, and not every file system knows of more than one.
+        // Linking can fail: the link count is limited, and some file systems have no hard links.
         if shared.is_some_and(|file| disk.link(&*file, &path).is_ok()) {
             return Ok(());
         }

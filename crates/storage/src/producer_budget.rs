@@ -1,8 +1,9 @@
-//! How many producers the logs of a dir remember: all together as many as there is memory for.
+//! The memory budget for producer state, shared by all logs in a log directory.
 //!
-//! Whoever writes under ever new ids would else fill the memory of all replicas at the same time, and again whenever they
-//! start. A log may have half of what the others leave, so that the next one finds something, and a few hundred in any
-//! case. What is too much is forgotten when the log is opened, hears of somebody new, or is looked at for silent ones.
+//! Without it, a client that keeps using new producer IDs would exhaust the memory of all replicas
+//! at once, and again at every restart. A log may use half of what the other logs leave, so that
+//! some remains for the next log, and always at least `GUARANTEED_PRODUCERS` entries. Excess
+//! producers are evicted when a log is opened, sees a new producer, or expires idle producers.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -10,16 +11,16 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use engine::log::Producers;
 use engine::log::producers::{GUARANTEED_PRODUCERS, PRODUCER_BYTES};
 
-/// What the logs of a dir have together.
+/// The limit and usage of all logs in a log directory.
 pub(crate) struct ProducerBudget {
-    /// How many producers they may remember.
+    /// The maximum number of producers.
     limit: AtomicUsize,
-    /// How many they do.
+    /// The current number of producers.
     used: AtomicUsize,
 }
 
 impl Default for ProducerBudget {
-    /// Without a bound.
+    /// Returns an unlimited budget.
     fn default() -> Self {
         Self { limit: AtomicUsize::new(usize::MAX), used: AtomicUsize::new(0) }
     }
@@ -31,10 +32,10 @@ impl ProducerBudget {
     }
 }
 
-/// A log's part of it, given back when dropped.
+/// One log's share of the budget, released on drop.
 pub(crate) struct ProducerShare {
     budget: Arc<ProducerBudget>,
-    /// How many producers it was told of last.
+    /// The number of producers that the log last reported.
     used: usize,
 }
 
@@ -43,19 +44,19 @@ impl ProducerShare {
         Self { budget, used: 0 }
     }
 
-    /// Takes note of what a log knows of its producers now, and has it forget those that are too many.
+    /// Evicts the producers that exceed the log's limit, and updates the usage.
     pub(crate) fn enforce_limit(&mut self, producers: &mut Producers) {
         producers.retain_most_recent(self.limit());
         self.set_used(producers.len());
     }
 
-    /// The log is about to hear of somebody new.
+    /// Reserves an entry for a new producer, evicting others if necessary.
     pub(crate) fn reserve_one(&mut self, producers: &mut Producers) {
         producers.evict_if_full(self.limit());
         self.set_used(producers.len() + 1);
     }
 
-    /// How many producers the log may remember.
+    /// Returns the maximum number of producers for this log.
     fn limit(&self) -> usize {
         let total = self.budget.used.load(Ordering::Relaxed);
         let used_by_others = total.saturating_sub(self.used);
@@ -64,7 +65,7 @@ impl ProducerShare {
     }
 
     fn set_used(&mut self, used: usize) {
-        // Where it is less, the sum wraps around.
+        // A decrease is applied through wrapping arithmetic.
         self.budget.used.fetch_add(used.wrapping_sub(self.used), Ordering::Relaxed);
         self.used = used;
     }

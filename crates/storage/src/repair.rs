@@ -26,7 +26,7 @@ use crate::segment::scan::{Scan, ScanDepth, ScanEnd};
 const BUFFER_BYTES: u64 = 1 << 20;
 const ABORT: EndMarker = EndMarker { kind: ControlType::Abort, coordinator_epoch: 0 };
 
-/// Why a log cannot be repaired.
+/// An error that prevents the repair of a log.
 #[derive(Debug, thiserror::Error)]
 pub enum RepairError {
     /// The path is not `DATA_DIR/TOPIC-N`.
@@ -52,9 +52,9 @@ pub struct Damage {
     pub bytes: Range<u64>,
     /// The offsets that are lost.
     pub offsets: Range<Offset>,
-    /// What is wrong.
+    /// A description of the corruption.
     pub problem: String,
-    /// What is written in place of the bytes.
+    /// The bytes to write in place of the damaged ones.
     replacement: Vec<u8>,
 }
 
@@ -67,7 +67,7 @@ pub struct Repair<'a> {
     epochs: Epochs,
     /// The epoch and latest timestamp of each open transaction, at the position that the check has reached.
     open_transactions: BTreeMap<i64, (i16, i64)>,
-    /// What [`Repair::remove_damage`] removes, in log order.
+    /// The damage that [`Repair::remove_damage`] removes, in log order.
     pub damage: Vec<Damage>,
     /// Offsets from the log's start that have no local segment. Normal for a tiered topic.
     pub missing_start: Range<Offset>,
@@ -75,10 +75,10 @@ pub struct Repair<'a> {
 }
 
 impl<'a> Repair<'a> {
-    /// Verifies every batch in `dir`, an absolute path. Changes nothing. Blocks.
+    /// Verifies every batch in `dir`, which must be an absolute path. Changes nothing. Blocks.
     ///
     /// # Errors
-    /// As [`RepairError`] says.
+    /// See [`RepairError`].
     pub fn plan(disk: &'a dyn Disk, dir: &'a Path) -> Result<Self, RepairError> {
         let not_a_partition = || RepairError::NotAPartition(dir.to_owned());
         let partition = dir.file_name().and_then(|it| name::parse_dir(it.to_str()?));
@@ -172,8 +172,9 @@ impl<'a> Repair<'a> {
         }
     }
 
-    /// The checksum does not cover the leader epoch, so a wrong one is corrected without loss. Above the recovery point,
-    /// the epoch file may be out of date.
+    /// Returns a correction if the batch has the wrong leader epoch. The checksum does not cover
+    /// the epoch, so no data is lost. Batches above the recovery point are skipped, because the
+    /// epoch file may be out of date there.
     fn check_leader_epoch(
         &self,
         segment: Offset,
@@ -190,10 +191,11 @@ impl<'a> Repair<'a> {
         })
     }
 
-    /// Rewrites the damaged segments. Each original stays beside its replacement as `*.log.damaged`. Blocks.
+    /// Rewrites the damaged segments. Each original is kept beside its replacement as
+    /// `*.log.damaged`. Blocks.
     ///
     /// # Errors
-    /// When a file cannot be written. It is safe to run the repair again.
+    /// Fails if a file cannot be written. It is safe to run the repair again.
     pub fn remove_damage(&self) -> io::Result<()> {
         for damage in self.damage.chunk_by(|a, b| a.segment == b.segment) {
             let base = damage[0].segment;
@@ -240,8 +242,8 @@ impl<'a> Repair<'a> {
         }
     }
 
-    /// The producers whose abort markers may be among the damaged bytes without being in the index, which is flushed only up
-    /// to the recovery point.
+    /// Returns the producers whose abort markers may be among the damaged bytes without being in
+    /// the index, which is flushed only up to the recovery point.
     fn unknown_outcomes(
         &self,
         file: &dyn File,
@@ -254,7 +256,7 @@ impl<'a> Repair<'a> {
         }
         let mut header = [0; HEADER_LEN];
         file.read_exact_at(&mut header, bytes.start)?;
-        // One batch of another size is no marker.
+        // A single batch whose size differs from a marker's cannot be a marker.
         let marker_len = BatchBuilder::end_marker(0, 0, ABORT, 0).len();
         if Header::parse(&header).is_ok_and(|it| it.size as u64 == len && it.size != marker_len) {
             return Ok(Vec::new());
@@ -263,7 +265,8 @@ impl<'a> Repair<'a> {
         Ok(self.open_transactions.keys().copied().take(count).collect())
     }
 
-    /// The batches that replace lost offsets: the abort markers that either copy of the index lists, and gaps between them.
+    /// Builds the batches that replace lost offsets: the abort markers that either copy of the
+    /// index lists, and empty batches between them.
     fn replacement(
         &mut self,
         base: Offset,
@@ -303,7 +306,7 @@ impl<'a> Repair<'a> {
         Ok(bytes)
     }
 
-    /// One empty batch for each leader epoch among the lost offsets.
+    /// Builds one empty batch for each leader epoch among the lost offsets.
     fn gaps(&self, offsets: &Range<Offset>, previous_epoch: i32) -> io::Result<Vec<u8>> {
         let (mut start, mut bytes) = (offsets.start, Vec::new());
         let boundaries = self.epochs.starts().iter().map(|it| it.start.min(offsets.end));
@@ -321,7 +324,7 @@ impl<'a> Repair<'a> {
     /// Advances the log start offset past [`Repair::missing_start`]. Blocks.
     ///
     /// # Errors
-    /// When the checkpoints cannot be read or written.
+    /// Fails if the checkpoints cannot be read or written.
     pub fn advance_start(&self) -> Result<(), RepairError> {
         let stored = Checkpoints::read(self.disk, self.root)?;
         let mut checkpoints: Vec<Checkpoint> =
@@ -335,7 +338,8 @@ impl<'a> Repair<'a> {
     }
 }
 
-/// Position and base offset of the first batch in `bytes` that has a valid checksum and lies within `offsets`.
+/// Returns the position and base offset of the first batch in `bytes` that has a valid checksum and
+/// lies within `offsets`.
 fn next_valid_batch(
     file: &dyn File,
     bytes: Range<u64>,

@@ -1,8 +1,8 @@
-//! Whether a log's files are still those that somebody was told of.
+//! Detects reads that race with the replacement of a log's files.
 //!
-//! Compaction and cuts put other files at names where reads look for what they were told of. What such a read finds is
-//! whole and was written, but where it lies says nothing any more: damage may be seen where there is none, and records
-//! passed over that are there.
+//! Compaction and truncation put different files at the paths that a pending read will open. The
+//! read would then apply stale positions to valid data, and could report false corruption or skip
+//! records.
 
 use std::path::Path;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -10,7 +10,8 @@ use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard};
 
 use crate::error::ReadError;
 
-/// Counts how often a log's files took the place of others: odd while they do, until the log's owner knows of it.
+/// A sequence counter for file swaps, as in a seqlock. It is odd from the start of a swap until the
+/// log's owner has applied the result.
 #[derive(Clone, Default)]
 pub(crate) struct SwapCounter(Arc<Counters>);
 
@@ -22,18 +23,19 @@ struct Counters {
 }
 
 impl SwapCounter {
-    /// From here on a name may stand for another file.
+    /// Starts a swap. From this point, a path may refer to a different file.
     pub(crate) fn begin(&self) {
         self.0.sequence.fetch_or(1, Ordering::AcqRel);
     }
 
-    /// The owner knows which files there are. Nobody else begins or ends a swap meanwhile.
+    /// Ends a swap, once the log's owner has updated its segment list. No other thread may begin or
+    /// end a swap concurrently.
     pub(crate) fn end(&self) {
         let sequence = self.0.sequence.load(Ordering::Acquire);
         self.0.sequence.store((sequence | 1) + 1, Ordering::Release);
     }
 
-    /// What a read that is made now goes by.
+    /// Captures the counters for a new read.
     pub(crate) fn snapshot(&self) -> SwapSnapshot {
         SwapSnapshot {
             sequence: self.0.sequence.load(Ordering::Acquire),
@@ -52,7 +54,7 @@ impl SwapCounter {
     }
 }
 
-/// The count when a read was made.
+/// The counters at the time a read was planned.
 #[derive(Clone)]
 pub(crate) struct SwapSnapshot {
     sequence: u64,
@@ -61,13 +63,16 @@ pub(crate) struct SwapSnapshot {
 }
 
 impl SwapSnapshot {
-    /// Delays truncation until the guard is dropped; `None` if the log was truncated since the read was made.
+    /// Delays truncation until the guard is dropped. Returns `None` if the log was truncated since
+    /// the snapshot.
     pub(crate) fn block_truncation(&self) -> Option<RwLockReadGuard<'_, u64>> {
         Some(self.counter.truncations()).filter(|count| **count == self.truncations)
     }
 
+    /// Checks that no swap has overlapped with the read.
+    ///
     /// # Errors
-    /// When a file that was opened by its name until now may be another one than was meant.
+    /// Fails if a file opened by path since the snapshot may not be the intended one.
     pub(crate) fn check(&self, path: &Path) -> Result<(), ReadError> {
         let is_unchanged = self.sequence.is_multiple_of(2)
             && self.counter.0.sequence.load(Ordering::Acquire) == self.sequence;

@@ -1,4 +1,5 @@
-//! The newest records, in memory: what most consumers want, without a file.
+//! The tail cache: a partition's newest batches, kept in memory to serve most fetches without file
+//! I/O.
 
 use std::collections::VecDeque;
 
@@ -8,25 +9,26 @@ use wire::record::Header;
 
 use crate::partition_log::ReadRequest;
 
-/// Pieces given for one read, at most: what one `writev` takes, with room for the frame.
+/// The maximum number of slices per read. It fits into one `writev`, together with the rest of the
+/// response frame.
 const SLICES_MAX: usize = 512;
 
 /// After this many bytes without a consumer, only followers still need the tail.
 const UNREAD_BYTES_MAX: usize = 2 << 20;
-/// Enough for consumers that keep up.
+/// The cache size that suffices for consumers that keep up.
 const CAUGHT_UP_BYTES: usize = 1 << 20;
 
-/// Batches written together.
+/// Batches that were written together.
 struct Chunk {
-    /// The log's end before it.
+    /// The log end offset before the write.
     base: Offset,
-    /// The log's end after it.
+    /// The log end offset after the write.
     end: Offset,
-    /// Whole batches.
+    /// Complete batches.
     bytes: Bytes,
 }
 
-/// A run of chunks that ends at the log's end.
+/// Contiguous chunks that end at the log end offset.
 #[derive(Default)]
 pub(crate) struct TailCache {
     chunks: VecDeque<Chunk>,
@@ -52,7 +54,7 @@ impl TailCache {
         self.trim(cap);
     }
 
-    /// Adds what was written from `base` to `end`.
+    /// Appends the batches that cover the offsets `base..end`.
     pub(crate) fn push(&mut self, base: Offset, end: Offset, bytes: Bytes) {
         assert!(self.chunks.back().is_none_or(|last| last.end == base), "the tail has no gaps");
         if self.cap == 0 {
@@ -64,7 +66,8 @@ impl TailCache {
         self.trim(self.cap);
     }
 
-    /// Lets go of the oldest until at most `keep` bytes are left; returns the bytes let go of.
+    /// Evicts the oldest chunks until at most `max_bytes` remain. Returns the number of bytes
+    /// evicted.
     pub(crate) fn trim(&mut self, max_bytes: usize) -> usize {
         let before = self.bytes;
         while self.bytes > max_bytes
@@ -96,7 +99,8 @@ impl TailCache {
         }
     }
 
-    /// Lets go of what begins before `offset`: the files say something else of it now.
+    /// Evicts the chunks that start before `offset`, because they no longer match the segment
+    /// files.
     pub(crate) fn evict_before(&mut self, offset: Offset) {
         while self.chunks.front().is_some_and(|oldest| oldest.base < offset)
             && let Some(oldest) = self.chunks.pop_front()
@@ -105,7 +109,7 @@ impl TailCache {
         }
     }
 
-    /// Whole batches for `request`, if all it wants from its start on is here.
+    /// Returns complete batches for `request`, or `None` if its first offset is not cached.
     pub(crate) fn read(&self, request: &ReadRequest) -> Option<Vec<Bytes>> {
         if self.chunks.front()?.base > request.from {
             return None;
@@ -128,7 +132,8 @@ impl TailCache {
     }
 }
 
-/// The range of whole batches in `bytes` that the request wants when it has `taken` bytes already.
+/// Returns the range of complete batches in `bytes` to add to a response that already has
+/// `selected_bytes`.
 fn select_batches(
     bytes: &[u8],
     request: &ReadRequest,

@@ -1,4 +1,4 @@
-//! What a log does while it is in use.
+//! Appends, reads, timestamp lookups and retention on an open log.
 
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on has failed")]
 
@@ -106,7 +106,8 @@ fn duplicate_returns_original_offset_and_sequence_gap_is_rejected() {
     let gap = fixture.admit(&batch(6)).unwrap_err();
     let expected = SequenceError::OutOfOrder { producer_id: 9, expected: 4, found: 6 };
     assert!(matches!(gap, AppendError::Sequence(found) if found == expected));
-    // Two of one round: the second is checked against the first, which is not written yet.
+    // A duplicate within one write: the second batch is checked against the first, which is only
+    // queued.
     fixture.admit(&batch(4)).unwrap();
     assert!(fixture.admit(&batch(4)).unwrap().is_duplicate);
     fixture.log.write(now()).unwrap();
@@ -189,7 +190,7 @@ fn timestamp_lookup_skips_many_earlier_records() {
         fixture.append(&LogFixture::batch(&[&early], 50));
     }
     let late = fixture.append(&LogFixture::batch(&["late"], 200)).base_offset;
-    // The search begins at the log's start, which the index does not name.
+    // The search starts at the log start offset, which has no index entry.
     for start in [0, 10, 17, 1500] {
         fixture.log.advance_start(start);
         let found = fixture.log.search_timestamp(TimestampQuery::AtOrAfter(150)).run();
@@ -197,7 +198,7 @@ fn timestamp_lookup_skips_many_earlier_records() {
     }
 }
 
-/// A producer has sent it so: that is no damage, which other replicas could repair.
+/// The producer sent the batch that way, so it is not corruption that other replicas could repair.
 #[test]
 fn timestamp_lookup_finds_batch_that_cannot_be_decompressed() {
     let mut fixture =
@@ -222,7 +223,8 @@ fn timestamp_lookup_finds_batch_that_cannot_be_decompressed() {
     }
 }
 
-/// A packed batch is not unpacked when it comes: what its header says of time is the producer's claim.
+/// The timestamp in a compressed batch's header comes from the producer, and may not match the
+/// records.
 #[test]
 fn max_timestamp_lookup_tolerates_wrong_batch_headers() {
     let mut fixture = LogFixture::new(LogConfig::default());
@@ -241,7 +243,7 @@ fn max_timestamp_lookup_tolerates_wrong_batch_headers() {
     assert_eq!((found.offset, found.timestamp), (2, NOW_MS + 5));
 }
 
-/// Clients exist that leave it to the broker to find out, as Kafka's does.
+/// Some clients leave the max timestamp for the broker to fill in, as Kafka does.
 #[test]
 fn timestamp_lookup_finds_batch_without_max_timestamp() {
     let mut fixture = LogFixture::new(LogConfig::default());
@@ -389,7 +391,7 @@ fn retention_deletes_expired_segments_and_their_files() {
     assert_eq!(job.run().unwrap().segments, before - fixture.log.segment_count());
     assert!(matches!(fixture.read(start - 1, 10), Err(ReadError::OutOfRange { .. })));
     assert_eq!(fixture.records(start).len(), usize::try_from(60 - start).unwrap());
-    // All of it is old in a day: an empty segment keeps the end.
+    // A day later, all segments have expired, and an empty one preserves the log end offset.
     let later = Now { wall_ms: NOW_MS + 86_400_000, ..now() };
     fixture.log.apply_retention(later).unwrap().run().unwrap();
     assert_eq!((fixture.log.state().start(), fixture.log.state().end()), (60, 60));
@@ -525,7 +527,7 @@ fn deleting_a_partition_removes_its_directory() {
     assert!(!disk.exists(&partition_dir));
 }
 
-/// Its name would stay taken.
+/// Otherwise the directory's name would stay in use.
 #[test]
 fn failed_deletion_can_be_retried() {
     let simulation = Simulation::new(SimulationOptions::new(1));

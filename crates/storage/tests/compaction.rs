@@ -1,4 +1,4 @@
-//! What is left of a compacted log, whatever ends a pass.
+//! Log compaction, including passes that are interrupted or crash.
 
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on has failed")]
 
@@ -25,13 +25,13 @@ fn compact_config() -> LogConfig {
     LogConfig { compact: true, delete: false, dirty_ratio_min: 0.0, ..small_config() }
 }
 
-/// As [`readable`], of what is on disk.
+/// Like [`read_all_keys`], but bypasses the tail cache.
 fn keys_on_disk(fixture: &mut LogFixture) -> Vec<(Offset, char)> {
     fixture.log.trim_tail(0);
     read_all_keys(fixture)
 }
 
-/// Offsets and keys that can be read; in upper case where there is a value.
+/// Reads the offsets and keys of the whole log. A key is in upper case if its record has a value.
 fn read_all_keys(fixture: &mut LogFixture) -> Vec<(Offset, char)> {
     let (mut keys_read, mut offset) = (Vec::new(), fixture.log.state().start());
     while offset < fixture.log.state().end() {
@@ -71,7 +71,7 @@ fn compaction_keeps_the_latest_record_of_each_key_and_its_offset() {
     }
 }
 
-/// What a leader wrote first may be gone: its epoch begins there all the same.
+/// An epoch keeps its start offset even if compaction removes its first records.
 #[test]
 fn epoch_start_offsets_survive_compaction() {
     let mut fixture = LogFixture::new(compact_config());
@@ -88,8 +88,8 @@ fn epoch_start_offsets_survive_compaction() {
     assert_eq!(read_all_keys(&mut fixture), retained);
 }
 
-/// A copy knows them from its batches alone. If it took one to begin later, or missed one, it would seem to differ from
-/// the logs of others, and from the bucket (seed 6513 of the storm).
+/// A follower learns the epochs only from the batches. If it missed one or saw it start later, its
+/// log would seem to diverge from the other replicas and from remote storage (simulator seed 6513).
 #[test]
 fn follower_of_a_compacted_log_has_all_epochs() {
     let mut leader = LogFixture::new(compact_config());
@@ -104,7 +104,7 @@ fn follower_of_a_compacted_log_has_all_epochs() {
     assert_eq!(follower.log.epochs(), leader.log.epochs());
 }
 
-/// Where a log is dense, the next batch takes the place of such an epoch.
+/// In a log without gaps, the next batch replaces such an epoch.
 #[test]
 fn empty_epoch_before_a_gap_is_dropped() {
     for is_killed in [false, true] {
@@ -169,7 +169,7 @@ fn tombstone_is_retained_until_it_expires_and_key_stays_deleted() {
     );
 }
 
-/// Whoever has read there what it deletes is on the way to it.
+/// A consumer that read the value from this replica must still reach the tombstone.
 #[test]
 fn follower_ignores_the_expired_delete_horizon_of_its_leader() {
     let mut fixture =
@@ -190,7 +190,8 @@ fn follower_ignores_the_expired_delete_horizon_of_its_leader() {
     }
 }
 
-/// Else the value that it deletes, which was not compared with it yet, would be the key's newest.
+/// Otherwise the value, which has not been compared with the tombstone yet, would become the key's
+/// latest record.
 #[test]
 fn tombstone_stays_until_its_key_fits_into_the_offset_map() {
     let mut fixture =
@@ -198,11 +199,11 @@ fn tombstone_stays_until_its_key_fits_into_the_offset_map() {
     for keys in ["Z", "ABCDEFGHIJKLMNOPQRSTUVWXY", "z"] {
         append(&mut fixture, keys, Codec::None);
     }
-    // Only the pass that takes the value knows of the deletion: it is told for a while from then on.
+    // The tombstone's retention starts only with the pass that maps its key and removes the value.
     for (ms, expected) in [(0, "Zz"), (2000, "Zz"), (2000, "z"), (4000, "")] {
         (0..30).for_each(|_| append(&mut fixture, "Y", Codec::None));
         let time = Now { wall_ms: NOW_MS + ms, ..now() };
-        // Ten keys is the least there is room for.
+        // The smallest offset map holds ten keys.
         let job = start_compaction_with(&mut fixture, time, 1).unwrap();
         run_steps(&mut fixture, job, usize::MAX);
         let keys = keys_on_disk(&mut fixture).into_iter().map(|(_, key)| key);
@@ -242,7 +243,7 @@ fn last_batch_of_a_producer_is_deduplicated_after_compaction() {
     assert!(fixture.append(&batch).is_duplicate);
 }
 
-/// Each segment begins with one, and where there is a bucket a new one begins every minute.
+/// Every roll writes a snapshot, and a tiered topic may roll every minute.
 #[test]
 fn merged_segments_leave_no_producer_snapshots() {
     let simulation = Simulation::new(SimulationOptions::new(1));
@@ -260,7 +261,7 @@ fn merged_segments_leave_no_producer_snapshots() {
         entries.iter().filter(|entry| entry.name.ends_with(".snapshot")).count()
     };
     assert!(snapshots(&fixture) <= fixture.log.segment_count() + 1, "{}", snapshots(&fixture));
-    // As earlier versions have left them.
+    // Add the leftover snapshots of an earlier version.
     for offset in 1..100 {
         let path = fixture.partition_dir().join(format!("{offset:020}.snapshot"));
         fixture.disk.open(&path, OpenMode::Create).unwrap();
@@ -300,7 +301,8 @@ fn truncation_cancels_the_pass() {
     assert!(!fixture.log.is_compaction_active(&job));
 }
 
-/// No checksum covers where a batch begins, and behind the last one of a segment none follows that would tell.
+/// The checksum does not cover the base offset, and a segment's last batch has no successor that
+/// would expose a wrong one.
 #[test]
 fn corrupt_base_offset_is_reported_and_not_compacted() {
     let mut fixture = LogFixture::new(compact_config());
@@ -315,7 +317,7 @@ fn corrupt_base_offset_is_reported_and_not_compacted() {
     assert_eq!(position, last);
 }
 
-/// Where batches were taken out before it, it may as well be an earlier one.
+/// After a compaction gap, a base offset that is too low does not overlap the previous batch.
 #[test]
 fn corrupt_base_offset_inside_a_gap_is_reported() {
     let mut fixture = LogFixture::new(compact_config());
@@ -346,7 +348,7 @@ fn cancelled_pass_stops_immediately_and_leaves_no_files() {
     assert!(start_compaction(&mut fixture, now()).is_some());
 }
 
-/// If a pass gave way, none would come to its end where records expire more often than one takes.
+/// If retention cancelled passes, compaction would never finish on a log with frequent expiry.
 #[test]
 fn retention_waits_for_a_pass_and_runs_before_the_next() {
     let config = LogConfig { delete: true, retention_ms: Some(1000), ..compact_config() };
@@ -419,7 +421,7 @@ fn read_during_a_swap_is_correct_or_retried() {
     };
     let before_swap = plan_reads(&mut fixture);
     let replacement = job.step().unwrap().unwrap();
-    // The log does not know yet.
+    // The log has not applied the replacement yet.
     let during_swap = plan_reads(&mut fixture);
     check(during_swap);
     fixture.log.apply_compaction(replacement);
@@ -428,7 +430,8 @@ fn read_during_a_swap_is_correct_or_retried() {
     assert_eq!(latest_offsets(&keys_on_disk(&mut fixture)), latest_offsets(&before));
 }
 
-/// Who copies a compacted log gets gaps; that they are none of damage must be known when the topic is compacted no more.
+/// A follower of a compacted log has offset gaps. They must not count as corruption after
+/// compaction is disabled.
 #[test]
 fn follower_keeps_compaction_gaps_after_compaction_is_disabled() {
     let mut leader = LogFixture::new(compact_config());
@@ -451,7 +454,7 @@ fn follower_keeps_compaction_gaps_after_compaction_is_disabled() {
     assert_eq!(keys_on_disk(&mut follower), expected);
 }
 
-/// A disk of which nothing more is heard after so many changes of names.
+/// A disk that fails all directory operations after a given number of them.
 struct FailingDisk {
     disk: Arc<dyn Disk>,
     remaining: AtomicU32,
@@ -512,10 +515,10 @@ impl Disk for FailingDisk {
     }
 }
 
-/// A record, that it was deleted, and much else. If a pass has met the deletion, the record is gone, and a late one takes
-/// the deletion out as well.
+/// Builds a log with a value, its tombstone and many other records. If `is_precompacted`, a pass
+/// has already removed the value, so that a late pass removes the tombstone too.
 fn with_deleted_key(disk: Arc<dyn Disk>, is_precompacted: bool) -> LogFixture {
-    // Several segments make one.
+    // Use smaller segments at first, so that the tested pass merges several.
     let mut fixture = LogFixture::on_disk(
         disk,
         "/data".into(),

@@ -1,4 +1,4 @@
-//! In which codec a log keeps batches, and how large records may be behind it.
+//! Recompression into the topic's codec, and the size limits of compressed records.
 
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on has failed")]
 
@@ -46,7 +46,8 @@ fn batches_are_recompressed_into_the_topic_codec() {
             let bytes = fixture.read(0, 1 << 20).unwrap().concat();
             let codecs = Batches::new(&bytes).map(|batch| batch.unwrap().header().codec().unwrap());
             assert!(codecs.eq([topic_codec; 4]), "{producer_codec} to {topic_codec}");
-            // What needs no packing is kept byte by byte, but for offset and epoch.
+            // A batch that is already in the topic's codec is stored unchanged, apart from its
+            // offset and epoch.
             assert!(bytes.ends_with(&in_topic_codec.finish()[16..]));
             fixture = fixture.close().0;
         }
@@ -84,7 +85,7 @@ fn record_above_the_decompressed_size_limit_is_rejected_with_its_index() {
         assert_eq!(admit_error.record_errors()[0].index, 1);
         assert!(error.to_string().contains("max.decompressed.message.bytes: 1000"), "{error}");
     }
-    // Only what unpacks is bound: the rest is as large as it looks.
+    // The limit applies only to compressed batches.
     fixture.append(&LogFixture::batch(&[&large], NOW_MS));
 }
 

@@ -1,4 +1,4 @@
-//! What a follower makes of what its leader sends.
+//! Appends of batches that a follower has fetched from its leader.
 
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on has failed")]
 
@@ -57,7 +57,8 @@ fn former_leader_without_records_accepts_batches_of_older_epochs() {
     assert_eq!(follower.log.epochs(), leader.log.epochs());
 }
 
-/// Records are deleted up to any offset, and batches are sent whole.
+/// DeleteRecords can move the log start offset into a batch, and the leader always sends complete
+/// batches.
 #[test]
 fn log_that_starts_inside_a_batch_is_replicated() {
     for is_truncated in [false, true] {
@@ -82,7 +83,7 @@ fn log_that_starts_inside_a_batch_is_replicated() {
             assert_eq!((follower.records(5).len(), follower.log.segment_count()), (6, 1));
         };
         check(&mut follower);
-        // Before a checkpoint tells of what was copied.
+        // Crash before a checkpoint covers the replicated batches.
         let (mut follower, report) = follower.kill().unwrap();
         follower.log.advance_high_watermark(11);
         check(&mut follower);
@@ -92,7 +93,8 @@ fn log_that_starts_inside_a_batch_is_replicated() {
     }
 }
 
-/// Its checkpoint says that all below the start is on disk, and the batch came later.
+/// The checkpoint claims that everything below the log start offset is flushed, but this batch was
+/// written later.
 #[test]
 fn torn_batch_containing_the_log_start_is_replicated_again() {
     for is_short in [false, true] {
@@ -106,7 +108,7 @@ fn torn_batch_containing_the_log_start_is_replicated_again() {
         let file = follower.disk.open(&path, OpenMode::Write).unwrap();
         file.set_len(len / 2).unwrap();
         if !is_short {
-            // The other half is zeros.
+            // Fill the second half with zeros.
             file.set_len(len).unwrap();
         }
         let rebooted_disk = Arc::new(RealDisk::new(PathBuf::new()));
@@ -122,7 +124,7 @@ fn torn_batch_containing_the_log_start_is_replicated_again() {
 fn failed_roll_after_a_gap_does_not_block_records_in_the_gap() {
     let simulation = Simulation::new(SimulationOptions::new(1));
     let host = simulation.add_host("follower");
-    // Each batch begins a segment.
+    // Every batch rolls a new segment.
     let config = LogConfig { compact: true, segment_bytes: 100, ..small_config() };
     let mut follower =
         LogFixture::on_disk(simulation.world(host).disk, PathBuf::from("/data"), config);
@@ -136,7 +138,7 @@ fn failed_roll_after_a_gap_does_not_block_records_in_the_gap() {
     simulation.disk(host).set_capacity(1);
     assert!(matches!(replicate(50), Err(AppendError::DiskFull { .. })));
     simulation.disk(host).set_capacity(1 << 20);
-    // Another leader has compacted less.
+    // A new leader has compacted less, and still has offset 1.
     assert_eq!(replicate(1).unwrap(), 2);
     assert_eq!(replicate(50).unwrap(), 51);
     let (mut follower, _) = follower.kill().unwrap();

@@ -1,5 +1,5 @@
-//! Whatever happens to a log, it holds what a list of batches would: on a disk that tears and forgets
-//! what was not synced, under kills, power losses, failed writes and a full volume.
+//! A property test that compares a log with a list of batches, under kills, power losses, failed
+//! writes and a full volume. The simulated disk tears and loses unsynced writes.
 
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on has failed")]
 
@@ -15,15 +15,15 @@ use world::simulated::{HostId, Simulation, SimulationOptions};
 
 #[derive(Clone, Debug)]
 enum Op {
-    /// Queue batches of so many records of such a size, then write.
+    /// Queues batches, each given as a record count and a value size, and writes them.
     Append {
         batches: Vec<(usize, usize)>,
     },
     Flush {
-        /// As one of many.
+        /// Whether to flush through `FlushJob::run_all`.
         batched: bool,
     },
-    /// The volume fails at the first sync, then the machine loses power, or the process ends.
+    /// The first sync fails, followed by a power loss or a kill.
     FailedFlush {
         batched: bool,
         power_loss: bool,
@@ -65,14 +65,14 @@ fn op() -> impl Strategy<Value = Op> {
     ]
 }
 
-/// What the log must hold.
+/// The expected content of the log.
 #[derive(Default)]
 struct Model {
-    /// Base offset and values.
+    /// The base offset and values of each batch.
     batches: Vec<(Offset, Vec<String>)>,
     start: Offset,
     end: Offset,
-    /// Everything below survives a power loss.
+    /// The offset below which all records must survive a power loss.
     flushed_offset: Offset,
     batch_count: usize,
 }
@@ -84,7 +84,7 @@ impl Model {
         records.filter(|(offset, _)| *offset >= from).collect()
     }
 
-    /// The log ends here now: between batches.
+    /// Truncates the model to the last batch boundary at or before `end`.
     fn truncate(&mut self, end: Offset) {
         self.batches.retain(|(base, values)| base + values.len() as i64 <= end);
         let last = self.batches.last().map(|(base, values)| base + values.len() as i64);
@@ -195,7 +195,7 @@ impl ModelTest {
         self.check();
     }
 
-    /// After a clean stop every index agrees with its log.
+    /// Checks that every index matches its segment, as it must after a clean shutdown.
     fn check_files(&self) {
         if self.fixture.log.segment_count() == 0 {
             return;
@@ -213,7 +213,7 @@ impl ModelTest {
         self.simulation.disk(self.host).fail_writes(1);
         assert!(self.fixture.log.write(now()).is_err());
         self.simulation.disk(self.host).fail_writes(0);
-        // A write error takes the log out of service; nothing of the round is in it.
+        // A write error takes the log offline, and none of the queued batches is appended.
         assert!(self.fixture.log.failure().is_some());
         assert_eq!(self.fixture.log.state().end(), self.model.end);
         self.restart(false);
@@ -221,7 +221,8 @@ impl ModelTest {
 
     fn failed_flush(&mut self, batched: bool, power_loss: bool) {
         if self.fixture.log.segment_count() == 0 {
-            // Whether such a log has anything to sync, its folder for one, is not promised.
+            // It is unspecified whether a log without segments has anything to sync, such as its
+            // directory.
             return;
         }
         let Some(mut job) = self.fixture.log.flush_job() else { return };
@@ -274,7 +275,7 @@ impl ModelTest {
     }
 
     fn replace(&mut self, reopen: impl FnOnce(LogFixture) -> LogFixture) {
-        // A house that is not used: the disk of another host.
+        // A placeholder fixture on another host's disk, so that the real one can be moved out.
         let spare = Simulation::new(SimulationOptions::new(0));
         let disk = spare.world(spare.add_host("spare")).disk;
         let spare = LogFixture::on_disk(disk, PathBuf::from("/spare"), small_config());
@@ -283,7 +284,7 @@ impl ModelTest {
         self.fixture.log.advance_high_watermark(self.fixture.log.state().end());
     }
 
-    /// The next sequence is what the log says, and what the model says if it has any batch.
+    /// Continues from the producer's last sequence number in the log.
     fn resume_sequence(&mut self) {
         let producer = self.fixture.log.producers().get(1);
         self.sequence = producer.map_or(0, |producer| producer.last_sequence() + 1);
@@ -328,7 +329,7 @@ fn full_volume_rejects_appends_until_space_is_freed() {
         assert!(matches!(error, storage::AppendError::DiskFull { .. }), "{error}");
         assert_eq!(fixture.log.failure(), None);
         handle.disk(host).set_capacity(1 << 20);
-        // The sequence was taken back with the batch.
+        // The failed write rolled back the sequence number too.
         let retry = fixture.append(&LogFixture::batch(&["b"], NOW_MS).producer(1, 0, 1));
         assert_eq!((retry.base_offset, retry.is_duplicate), (1, false));
         assert_eq!(fixture.records(0).len(), 2);
@@ -353,8 +354,7 @@ fn append(batches: &[(usize, usize)]) -> Op {
     Op::Append { batches: batches.to_vec() }
 }
 
-/// A snapshot was left of a producer whose later batches are gone with the log; it named sequences that the
-/// next log uses again.
+/// A leftover snapshot of a lost log once held sequence numbers that the new log reused.
 #[test]
 fn restarted_log_has_no_producer_state_of_the_lost_log() {
     let ops = vec![
@@ -377,7 +377,7 @@ fn restarted_log_has_no_producer_state_of_the_lost_log() {
     run(3_833_179_910_079_733_231, ops);
 }
 
-/// The snapshot of the last roll was not on disk yet when the log was cut.
+/// The snapshot of the last roll is not on disk yet when the log is truncated.
 #[test]
 fn truncation_keeps_producer_state_of_retained_records() {
     let ops = vec![
@@ -394,7 +394,8 @@ fn truncation_keeps_producer_state_of_retained_records() {
     run(0, ops);
 }
 
-/// All of it was flushed before the segment was sealed, so its index was not; its beginning was on disk.
+/// The segment is fully flushed before it is sealed, so its index is only partially on disk and was
+/// never synced.
 #[test]
 fn unsynced_index_is_not_trusted() {
     let ops = vec![

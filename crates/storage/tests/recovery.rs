@@ -1,4 +1,4 @@
-//! What a log is after it was killed, cut, or damaged.
+//! Log recovery after kills, torn writes and corruption.
 
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on has failed")]
 
@@ -29,7 +29,7 @@ fn recovery_after_clean_shutdown_skips_verification() {
     assert_eq!(report.rebuilt_indexes, []);
     assert_eq!(fixture.records(0), expected);
     assert_eq!(fixture.append(&LogFixture::batch(&["x"], NOW_MS)).base_offset, 120);
-    // The marker was consumed.
+    // Opening the directory consumed the clean shutdown marker.
     let (fixture, _) = fixture.kill().unwrap();
     assert!(!fixture.dir.was_clean());
 }
@@ -61,7 +61,8 @@ fn torn_tail_of_any_length_leaves_complete_batches() {
         last_segment(&fixture).1
     };
     let batch_size = size / 4;
-    // Every byte around the batches' edges, and some between: each takes a few real syncs.
+    // Test every length near a batch boundary and a sample of the others, because each case takes
+    // several real syncs.
     let is_sampled = |truncated_len: &u64| {
         (truncated_len % batch_size) < 3
             || (truncated_len % batch_size) > batch_size - 3
@@ -107,7 +108,7 @@ fn torn_tail_of_any_length_leaves_complete_batches() {
     }
 }
 
-/// A loss of power may take the end of a file, and leave the name of the next one.
+/// A power loss can lose the end of a file but keep the directory entry of the next one.
 #[test]
 fn lost_tail_before_an_empty_segment_is_detected_even_if_compacted() {
     for compact in [false, true] {
@@ -156,14 +157,15 @@ fn corruption_below_the_recovery_point_quarantines_the_log() {
     let mut fixture = filled_log(small_config(), 60);
     fixture.flush();
     let (path, len) = last_segment(&fixture);
-    // A header near the end of what was flushed.
+    // Truncate the last flushed batch.
     let file = fixture.disk.open(&path, OpenMode::Write).unwrap();
     file.set_len(len - 20).unwrap();
     let error = fixture.kill().err().unwrap();
     assert!(matches!(error, OpenError::Quarantined { recovery_point: 120, .. }), "{error}");
 }
 
-/// Cut there, the log would lose all that follows; not cut, it would say that it holds records that nobody wrote.
+/// Truncating at the batch would lose all later records, and accepting it would claim offsets that
+/// were never written.
 #[test]
 fn corrupt_base_offset_quarantines_the_log() {
     for (is_sealed, bit) in [(true, 8), (true, 60), (false, 8), (false, 60)] {
@@ -188,7 +190,7 @@ fn missing_segment_below_the_recovery_point_quarantines_the_log() {
     assert!(matches!(fixture.kill().err(), Some(OpenError::Quarantined { .. })));
 }
 
-/// The start after it finds a log that nobody could write to, and that claims no more than it did before.
+/// The log was offline, so a clean shutdown must carry its old checkpoint over to the next startup.
 #[test]
 fn quarantine_persists_across_a_clean_shutdown() {
     for is_removed in [false, true] {
@@ -213,7 +215,7 @@ fn quarantine_persists_across_a_clean_shutdown() {
     }
 }
 
-/// What was written before a power loss may not be what is found, until somebody has looked at all of it.
+/// After a power loss, unflushed data stays suspect until a startup has verified all logs.
 #[test]
 fn boot_is_trusted_only_after_its_id_is_recorded() {
     let simulation = Simulation::new(SimulationOptions::new(1));
@@ -271,7 +273,8 @@ fn missing_or_corrupt_index_is_rebuilt() {
     }
 }
 
-/// Thousands of partitions hold little, and each file more takes its time when all begin at once.
+/// Thousands of partitions hold little data, and every extra file is costly when they all start at
+/// once.
 #[test]
 fn index_has_no_file_before_its_first_entry() {
     let indexes = |fixture: &LogFixture| {
@@ -294,7 +297,7 @@ fn index_has_no_file_before_its_first_entry() {
     assert_eq!(indexes(&fixture), 2);
 }
 
-/// As above: most partitions hold little, and a start reads it whole.
+/// A small log needs no epoch checkpoint, because recovery scans it completely.
 #[test]
 fn small_log_has_two_files_and_recovers_its_epochs() {
     let files =
@@ -311,7 +314,7 @@ fn small_log_has_two_files_and_recovers_its_epochs() {
     let (mut fixture, _) = fixture.kill().unwrap();
     fixture.flush();
     assert_eq!((fixture.log.epochs(), files(&fixture)), (&expected, 2));
-    // What is there has to be right from now on.
+    // Closing writes the epoch checkpoint, which must be kept up to date from then on.
     let (mut fixture, _) = fixture.close();
     fixture.epoch = 9;
     fixture.append(&LogFixture::batch(&["three"], NOW_MS));
@@ -356,7 +359,7 @@ fn corrupt_producer_snapshot_is_skipped() {
     assert_eq!(fixture.log.producers(), &producers);
 }
 
-/// Each start would else keep them for another day.
+/// Otherwise every restart would keep the producers for another day.
 #[test]
 fn idle_producers_expire_across_a_restart() {
     let mut fixture = LogFixture::new(small_config());
@@ -373,7 +376,8 @@ fn idle_producers_expire_across_a_restart() {
     assert_eq!(producer_ids, [3]);
 }
 
-/// Who copies old records here writes their times, and tries again like anybody else.
+/// A producer that mirrors old records writes their timestamps, and retries like any other
+/// producer.
 #[test]
 fn batch_with_old_timestamps_is_deduplicated_after_a_restart() {
     for is_clean in [false, true] {
@@ -385,7 +389,8 @@ fn batch_with_old_timestamps_is_deduplicated_after_a_restart() {
     }
 }
 
-/// Whoever writes under ever new ids would else fill the memory of all replicas, and again with each start.
+/// Otherwise a client that keeps using new producer IDs would exhaust the memory of all replicas,
+/// and again at every restart.
 #[test]
 fn logs_share_one_producer_memory_budget() {
     const PRODUCERS_MAX: usize = 4000;
@@ -468,7 +473,8 @@ fn loading_many_partitions_leaves_no_files_open() {
     }
 }
 
-/// Its topic was deleted while the broker was away: the folder is gone, and the checkpoints still tell of it.
+/// The topic was deleted while the broker was offline, so the directory is gone but the checkpoints
+/// still list it.
 #[test]
 fn recreated_log_ignores_the_checkpoint_of_its_predecessor() {
     let mut fixture = LogFixture::new(small_config());
@@ -483,7 +489,7 @@ fn recreated_log_ignores_the_checkpoint_of_its_predecessor() {
     fixture.disk.create_dir_all(&fixture.partition_dir().with_extension("unknown-stray")).unwrap();
     fixture.dir = LogDir::open(fixture.disk.clone(), &fixture.root).unwrap();
     assert!(fixture.dir.stored_checkpoint(&partition()).is_some());
-    // As a broker does before it opens a log.
+    // Rewrite the checkpoints, as a broker does before it opens a log.
     let discovered = fixture.dir.discovered_partitions().iter();
     let checkpoints: Vec<_> =
         discovered.filter_map(|entry| fixture.dir.stored_checkpoint(&entry.partition)).collect();
@@ -510,7 +516,7 @@ fn directory_of_another_topic_with_the_same_name_is_rejected() {
 fn scanning_only_segment_tails_preserves_epoch_start_offsets() {
     let mut fixture = LogFixture::new(small_config());
     for number in 0..120 {
-        // Epochs begin in the middle of segments.
+        // Make the epochs start in the middle of segments.
         fixture.epoch = (number + 11) / 23;
         fixture.append(&LogFixture::batch(&["value"], NOW_MS));
         if number == 110 {
@@ -523,7 +529,8 @@ fn scanning_only_segment_tails_preserves_epoch_start_offsets() {
     assert_eq!(fixture.log.epochs().starts(), epochs.starts());
 }
 
-/// No checksum covers it, and what the epochs' file says was right when the batch was flushed.
+/// The checksum does not cover the epoch, and the epoch checkpoint was correct when the batch was
+/// flushed.
 #[test]
 fn corrupt_leader_epoch_fails_reads_and_is_not_recorded() {
     let mut fixture = LogFixture::new(small_config());
@@ -544,10 +551,11 @@ fn corrupt_leader_epoch_fails_reads_and_is_not_recorded() {
     assert!(matches!(result, Err(ReadError::Corrupt { .. })), "{result:?}");
 }
 
-/// Where no checkpoint tells of the new start yet, the log begins before the first epoch that is known.
+/// If the new start offset was not checkpointed yet, the recovered log starts before the first
+/// known epoch.
 #[test]
 fn epoch_start_offsets_survive_advancing_the_log_start() {
-    // Within the first segment's only batch, and behind two segments.
+    // Inside the first segment's only batch, and after two segments.
     for start in [5, 47] {
         for is_clean in [true, false] {
             let mut fixture = LogFixture::new(small_config());

@@ -1,4 +1,4 @@
-//! A compacted log whose old segments are in the bucket, and compacted there as well.
+//! Compaction of a tiered log, both locally and in remote storage.
 
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on has failed")]
 
@@ -14,7 +14,7 @@ use engine::{Now, Offset};
 use storage::{ReadError, ReadRequest, ReadSource};
 use wire::record::Codec;
 
-/// For so long readers are told that a key is gone.
+/// The `delete.retention.ms` of these tests.
 const DELETE_RETENTION_MS: i64 = 5000;
 
 fn config() -> LogConfig {
@@ -32,7 +32,7 @@ fn after(ms: i64) -> Now {
     Now { wall_ms: NOW_MS + ms, tick: Duration::from_millis(ms.unsigned_abs()) }
 }
 
-/// What a reader finds from the start on, wherever it is.
+/// Reads the offsets and keys of the whole log, from both tiers.
 fn read_all_keys(fixture: &mut LogFixture, bucket: &MemoryBucket) -> Vec<(Offset, char)> {
     fixture.log.trim_tail(0);
     let (mut keys_read, mut offset) = (Vec::new(), fixture.log.state().start());
@@ -61,7 +61,7 @@ fn latest_record_of_each_key_is_kept_across_tiers() {
             (latest_offsets(&read_all_keys(&mut fixture, &bucket)), bucket.manifest.log_bytes());
         assert!(bucket.compact(&mut fixture, now()));
         assert!(bucket.manifest.log_bytes() < bytes_before / 2, "of {bytes_before} bytes");
-        // All that was copied leaves the disk.
+        // Delete all uploaded segments locally.
         let removal = fixture.log.apply_retention(after(200_000)).expect("it is too old");
         removal.run().unwrap();
         assert_eq!(latest_offsets(&read_all_keys(&mut fixture, &bucket)), before);
@@ -75,7 +75,7 @@ fn latest_record_of_each_key_is_kept_across_tiers() {
     assert_eq!(latest_offsets(&read_all_keys(&mut fixture, &bucket)).len(), 7);
 }
 
-/// Whether somebody who reads what is on disk finds out that a key is gone.
+/// Whether the local segments contain the tombstone of key `a`.
 fn has_local_tombstone(fixture: &mut LogFixture) -> bool {
     fixture.log.trim_tail(0);
     let (mut keys_read, mut offset) = (Vec::new(), fixture.log.local_start());
@@ -92,7 +92,7 @@ fn local_tombstone_stays_until_its_value_is_removed_from_remote_storage() {
     bucket.upload_all(&mut fixture, 1000);
     fill(&mut fixture, "a", 1);
     fill(&mut fixture, "B", 60);
-    // The first pass gives it a time to go.
+    // The first pass sets the tombstone's delete horizon.
     compact(&mut fixture, now(), usize::MAX);
     fill(&mut fixture, "B", 60);
     compact(&mut fixture, after(2 * DELETE_RETENTION_MS), usize::MAX);
@@ -111,7 +111,7 @@ fn local_tombstone_stays_until_its_value_is_removed_from_remote_storage() {
     assert!(!keys_read.iter().any(|(_, key)| *key == 'A'), "{keys_read:?}");
 }
 
-/// Whoever has read it there just before is on the way to its tombstone.
+/// A consumer that read the value just before its removal must still reach the tombstone.
 #[test]
 fn remote_tombstone_outlives_its_value_by_the_delete_retention() {
     let (mut fixture, mut bucket) = (LogFixture::new(config()), MemoryBucket::default());
@@ -119,7 +119,7 @@ fn remote_tombstone_outlives_its_value_by_the_delete_retention() {
     bucket.upload_all(&mut fixture, 1000);
     fill(&mut fixture, "a", 1);
     fill(&mut fixture, "B", 60);
-    // It was compacted on disk long before it is in the bucket.
+    // Compact the local log long before remote storage.
     compact(&mut fixture, now(), usize::MAX);
     bucket.upload_all(&mut fixture, 1000);
     fixture.log.apply_retention(after(200_000)).expect("it is too old").run().unwrap();
@@ -178,7 +178,8 @@ fn upload_during_compaction_reads_the_original_segment_or_fails() {
     assert_eq!(latest_offsets(&read_all_keys(&mut fixture, &bucket)), before);
 }
 
-/// Readers pass over what a compacted log lacks for good. They must not do so with what is only not here.
+/// Consumers skip the gaps that compaction leaves, but must not skip offsets that are merely not
+/// local.
 #[test]
 fn range_lost_in_quorum_recovery_is_reported_as_missing() {
     let (mut fixture, mut bucket) = (LogFixture::new(config()), MemoryBucket::default());
@@ -232,19 +233,19 @@ fn missing_local_segment_is_read_from_remote_storage() {
     fill(&mut fixture, "ABC", 100);
     let expected = read_all_keys(&mut fixture, &bucket);
     bucket.upload_all(&mut fixture, 1000);
-    // A removal was interrupted, and the power loss brought the oldest one back.
+    // Simulate an interrupted deletion, after which a power loss restored the oldest segment.
     let second = fixture.partition_dir().join(format!("{:020}.log", bucket.objects[1].0.base));
     fixture.disk.remove_file(&second).unwrap();
     let (mut fixture, _) = fixture.kill().unwrap();
     assert_eq!(read_all_keys(&mut fixture, &bucket), expected);
 }
 
-/// Nobody would hear that nothing was copied for days.
+/// Otherwise the upload lag would never show that nothing was uploaded for days.
 #[test]
 fn compaction_preserves_the_age_of_local_only_records() {
     let mut fixture = LogFixture::new(config());
     fill(&mut fixture, "AB", 60);
-    // What it has made small becomes one with the next.
+    // The second pass merges the output of the first with the next segment.
     compact(&mut fixture, after(1000), usize::MAX);
     fill(&mut fixture, "AB", 60);
     let segments = fixture.log.segment_count();
@@ -253,7 +254,7 @@ fn compaction_preserves_the_age_of_local_only_records() {
     assert_eq!(fixture.log.oldest_local_only_ms(), Some(NOW_MS));
 }
 
-/// A pass may make one segment of what is in the bucket and what has just come.
+/// Compaction can merge uploaded records and new ones into one segment.
 #[test]
 fn new_record_in_a_partially_uploaded_segment_has_its_own_age() {
     let (mut fixture, mut bucket) = (LogFixture::new(config()), MemoryBucket::default());

@@ -1,4 +1,4 @@
-//! Segments on their way to a bucket and back, and logs that begin behind them.
+//! Uploading and reading remote segments, and resetting a log to the remote end offset.
 
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on has failed")]
 
@@ -15,7 +15,7 @@ use storage::{ReadError, ReadRequest, ResetState, SegmentInspector, TimestampAnd
 use wire::record::{BatchBuilder, ControlType, EndMarker};
 use world::OpenMode;
 
-/// Nothing that was copied stays here for long.
+/// Returns a tiered configuration with a short local retention.
 fn tiered_config() -> LogConfig {
     let tiering = TieringConfig { local_retention_ms: 1000, ..TieringConfig::default() };
     LogConfig { tiering: Some(tiering), ..small_config() }
@@ -25,7 +25,7 @@ fn later() -> Now {
     Now { wall_ms: NOW_MS + 100_000, ..now() }
 }
 
-/// A log of several leaders, whose records differ in size.
+/// Builds a log with several leader epochs and varying record sizes.
 fn filled_with_epochs(config: LogConfig, batches: usize) -> LogFixture {
     let mut fixture = LogFixture::new(config);
     for index in 0..batches {
@@ -69,7 +69,7 @@ fn uploaded_records_are_read_remotely_after_local_deletion() {
             let skipped = usize::try_from(from).unwrap();
             assert_eq!(read_all(&mut fixture, &bucket, from), expected[skipped..]);
         }
-        // After a restart as well, whatever ended it.
+        // The result is the same after a clean shutdown and after a kill.
         let (mut fixture, _) = fixture.close();
         assert_eq!(read_all(&mut fixture, &bucket, 0), expected);
         let (mut fixture, _) = fixture.kill().unwrap();
@@ -105,7 +105,7 @@ fn manifest_entry_is_rebuilt_from_its_object() {
             assert_eq!(inspect(object, part), Some(*entry), "in parts of {part}");
         }
         assert_eq!(inspect(&object[..object.len() - 1], 700), None);
-        // An offset, an epoch, and what has a checksum.
+        // Corrupt a base offset, an epoch, and bytes that a checksum covers.
         for position in [7, 15, object.len() / 2, object.len() - 1] {
             let mut corrupt = object.clone();
             corrupt[position] ^= 1;
@@ -116,7 +116,7 @@ fn manifest_entry_is_rebuilt_from_its_object() {
 
 #[test]
 fn corrupt_batch_length_does_not_download_the_whole_object() {
-    // Large enough for the index of an object to have several entries.
+    // Use a segment large enough for its remote index to have several entries.
     let config = LogConfig { segment_bytes: 400_000, ..tiered_config() };
     let (mut fixture, mut bucket) = (LogFixture::new(config), MemoryBucket::default());
     for _ in 0..50 {
@@ -126,7 +126,7 @@ fn corrupt_batch_length_does_not_download_the_whole_object() {
     bucket.upload_all(&mut fixture, 1 << 20);
     let (segment, log) = bucket.segment(&fixture, 0);
     let mut corrupt = log.to_vec();
-    // The first batch seems to end where the segment does.
+    // Make the first batch appear to extend to the end of the segment.
     corrupt[8..12].copy_from_slice(&u32::try_from(log.len() - 12).unwrap().to_be_bytes());
     let read = |position: u64, needed: usize| {
         assert!(needed < log.len() / 2, "{needed} of {} bytes are asked for", log.len());
@@ -186,7 +186,7 @@ fn new_leader_continues_uploading_at_the_remote_end() {
     let (mut fixture, mut bucket) =
         (filled_with_epochs(tiered_config(), 60), MemoryBucket::default());
     let expected = fixture.records(0);
-    // Its segments had begun elsewhere.
+    // The previous leader had different segment boundaries.
     let previous_config = LogConfig { segment_bytes: 1500, ..tiered_config() };
     let previous_leader = filled_with_epochs(previous_config, 60);
     let job = previous_leader.log.copy_job(now()).unwrap();
@@ -214,7 +214,7 @@ fn unflushed_or_corrupt_segment_is_not_uploaded() {
     let path = fixture.partition_dir().join("00000000000000000000.log");
     let original = fixture.disk.read(&path).unwrap();
     let file = fixture.disk.open(&path, OpenMode::Write).unwrap();
-    // An offset, an epoch, a value: of these the first two have no checksum.
+    // Corrupt a base offset, an epoch and record data. The checksum covers only the data.
     for position in [7, 15, original.len() / 2, original.len() - 1] {
         file.write_all_at(&[IoSlice::new(&[original[position] ^ 1])], position as u64).unwrap();
         let mut bucket = MemoryBucket::default();
@@ -249,7 +249,7 @@ fn old_active_segment_is_rolled_and_uploaded_with_producer_state() {
     assert_eq!(read_all(&mut fixture, &bucket, 0), expected);
 }
 
-/// Two batches of one producer, of which another replica has told the bucket.
+/// Returns a follower with two batches of one producer, which its leader has uploaded.
 fn follower_of_uploaded_log() -> LogFixture {
     let (mut leader, mut follower) =
         (LogFixture::new(tiered_config()), LogFixture::new(tiered_config()));
@@ -266,7 +266,8 @@ fn follower_of_uploaded_log() -> LogFixture {
     follower
 }
 
-/// Removes what retention lets go of, kills the process, and sends the producer's last batch again.
+/// Applies retention, kills the process, and checks that the producer's last batch is still
+/// deduplicated.
 fn retain_and_kill(mut fixture: LogFixture) -> LogFixture {
     if let Some(removal) = fixture.log.apply_retention(later()) {
         fixture.checkpoint();
@@ -302,7 +303,7 @@ fn producer_snapshot_lost_in_a_kill_is_written_after_restart() {
     assert_eq!(retain_and_kill(fixture).log.local_start(), 2);
 }
 
-/// It would else be on this disk alone for as long as a clock was ahead.
+/// Otherwise the segment would not be uploaded for as long as the clock had been ahead.
 #[test]
 fn segment_created_in_the_future_is_rolled_immediately() {
     let mut fixture = LogFixture::new(tiered_config());
@@ -333,7 +334,7 @@ fn transactional(value: &str, sequence: i32) -> BatchBuilder {
     batch
 }
 
-/// Ends the transaction; says where the log ends then.
+/// Aborts the transaction, and returns the log end offset.
 fn abort(fixture: &mut LogFixture) -> Offset {
     let marker = EndMarker { kind: ControlType::Abort, coordinator_epoch: 3 };
     let bytes = BatchBuilder::end_marker(5, 0, marker, NOW_MS);
@@ -427,7 +428,7 @@ fn lost_transaction_marker_does_not_block_the_last_stable_offset() {
     replica.log.reset_to_remote_end(ResetState { start: 0, end, epochs, producers }).unwrap();
     fill(&mut replica, 1);
     assert_eq!(replica.log.last_stable_offset(), end + 1);
-    // What it writes next is another one, or the rest.
+    // The producer's next batch starts a new transaction or continues the old one.
     replica.append(&transactional("void", 1));
     assert_eq!(replica.log.last_stable_offset(), end + 1);
     let end_after_abort = abort(&mut replica);
@@ -454,7 +455,7 @@ fn replica_resets_to_the_remote_end_offset() {
     let (mut replica, _) = replica.kill().unwrap();
     assert_eq!(*replica.log.state(), state);
     assert_eq!(replica.log.latest_epoch(), leader.log.epochs().epoch_of(end - 1));
-    // The producer's last batch there is known, and the next one is the next.
+    // The producer's last remote batch is deduplicated, and its sequence continues from there.
     let sequence = i32::try_from(end).unwrap();
     replica.epoch = 9;
     let retry = LogFixture::batch(&["x", "other"], NOW_MS).producer(4, 0, sequence - 2);
@@ -466,7 +467,8 @@ fn replica_resets_to_the_remote_end_offset() {
     let before = read_all(&mut leader, &bucket, 5);
     let count = usize::try_from(end - 5).unwrap();
     assert_eq!(read_all(&mut replica, &bucket, 5)[..count], before[..count]);
-    // Another leader wrote what is here. That is so little that a start could find out, but for what is in the bucket.
+    // The local records have a later epoch. The log is small enough to scan at startup, but a scan
+    // would miss the epochs of the remote data.
     fill(&mut replica, 12);
     replica.flush();
     let (expected, epochs) = (read_all(&mut replica, &bucket, 5), replica.log.epochs().clone());
@@ -571,7 +573,7 @@ fn deleted_records_stay_deleted_when_the_log_starts_remotely() {
     let (mut fixture, _) = fixture.kill().unwrap();
     assert_eq!(fixture.log.state().start(), 7);
     assert!(matches!(fixture.read(6, 100), Err(ReadError::OutOfRange { start: 7, .. })));
-    // The quorum hears of it later.
+    // The quorum does not have the new log start offset yet.
     let (end, epochs) = (bucket.manifest.end().unwrap(), bucket.manifest.epochs().clone());
     fixture.log.reset_to_remote_end(ResetState { end, epochs, ..ResetState::default() }).unwrap();
     assert_eq!((fixture.log.state().start(), fixture.log.state().end()), (7, end));

@@ -1,4 +1,4 @@
-//! What is left of a log whose end was cut off.
+//! Log truncation, and crashes before, during and after it.
 
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on has failed")]
 
@@ -40,11 +40,12 @@ fn truncation_rounds_down_to_a_batch_and_reverts_epochs_and_producers() {
 
 #[test]
 fn log_is_intact_after_a_kill_before_or_after_truncation() {
-    // Within a batch, between two, in the segment of the start, below it.
+    // Inside a batch, between batches, in the segment of the log start offset, and below that
+    // offset.
     for to in [171, 170, 60, 51, 45, 0] {
         for truncates in [false, true] {
             let mut fixture = filled_log(small_config(), 120);
-            // Nobody has removed what lies below yet.
+            // The job is dropped, so the segments below the start stay on disk.
             assert!(fixture.log.advance_start(50).is_some());
             fixture.flush();
             fixture.dir.write_checkpoints(&[fixture.log.checkpoint_before_truncation(to)]).unwrap();
@@ -168,13 +169,13 @@ fn truncation_near_the_end_reads_little_of_a_large_segment() {
     for to in [3990, 3900] {
         let before = simulation.trace().events();
         assert_eq!(fixture.log.truncate_to(to).unwrap(), to);
-        // Each read of the disk is an event, and each is of some batches.
+        // Each disk read is one trace event and covers several batches.
         let events = simulation.trace().events() - before;
         assert!(events < 100, "{events}");
         fixture.checkpoint();
         assert_eq!(fixture.records(to - 5).len(), 5);
         fixture.flush();
-        // The next one knows the index from the disk.
+        // Restart, so that the next truncation reads the index from disk.
         fixture = fixture.kill().unwrap().0;
     }
     assert_eq!(fixture.append(&LogFixture::batch(&["y"], NOW_MS)).base_offset, 3900);

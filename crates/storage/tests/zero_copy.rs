@@ -1,4 +1,4 @@
-//! Which reads skip verification, and what ends a send in progress.
+//! Zero-copy reads: which reads skip verification, and which events abort a send in progress.
 
 #![allow(clippy::unwrap_used, reason = "test helpers fail by panicking")]
 

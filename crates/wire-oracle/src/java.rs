@@ -1,12 +1,12 @@
-//! Runs Kafka's own classes: `java/Oracle.java`, compiled against the jars that `cargo xtask codegen`
-//! fetches into the cache.
+//! Runs Kafka's Java classes through `java/Oracle.java`, compiled against the jars that
+//! `cargo xtask codegen` downloads into the cache.
 
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
 
 use anyhow::{Context, ensure};
 
-/// Kafka's jars, and what their classes need to run.
+/// Kafka's jars and their runtime dependencies.
 const ARTIFACTS: [&str; 7] = [
     "org.apache.kafka:kafka-clients:4.4.0",
     "org.apache.kafka:kafka-group-coordinator:4.4.0",
@@ -17,14 +17,15 @@ const ARTIFACTS: [&str; 7] = [
     "com.fasterxml.jackson.core:jackson-annotations:2.20",
 ];
 
-/// A Java that can run the oracle.
+/// A Java installation with the compiled oracle on its class path.
 #[derive(Clone, Debug)]
 pub struct Java {
     class_path: String,
 }
 
 impl Java {
-    /// Finds Java, fetches what is missing, and compiles the oracle into `scratch`.
+    /// Checks that Java is installed, downloads missing jars and compiles the oracle into
+    /// `out_dir`.
     pub fn prepare(out_dir: &Path) -> anyhow::Result<Self> {
         run(Command::new("javac").arg("-version"))?;
         let jars = jar_dir()?;
@@ -34,7 +35,7 @@ impl Java {
         Ok(Self { class_path: format!("{class_path}:{}", out_dir.display()) })
     }
 
-    /// Runs one of the oracle's commands; gives its output.
+    /// Runs an oracle command and returns its standard output.
     pub fn run_oracle(&self, arguments: &[&str]) -> anyhow::Result<String> {
         let jvm_args = ["-XX:+UseSerialGC", "-Xmx768m", "-cp", &self.class_path, "Oracle"];
         let output = run(Command::new("java").args(jvm_args).args(arguments))?;
@@ -53,7 +54,7 @@ fn run(command: &mut Command) -> anyhow::Result<Output> {
     Ok(output)
 }
 
-/// The folder with the jars: the one of `cargo xtask codegen`.
+/// Downloads missing jars and returns their directory, which is shared with `cargo xtask codegen`.
 fn jar_dir() -> anyhow::Result<PathBuf> {
     let cache = match std::env::var_os("KLAMM_CACHE") {
         Some(cache) => PathBuf::from(cache),

@@ -1,16 +1,16 @@
-//! Tests of `wire` against others who speak Kafka: Kafka's own classes, and `kafka-protocol`.
+//! Differential tests of `wire` against Kafka's Java classes and the `kafka-protocol` crate.
 //!
-//! What is absent: anything that ships. This crate exists so that `wire`, which stands under
-//! everything, compiles without its oracles.
+//! Nothing here is shipped. The tests have their own crate so that `wire`, which most crates depend
+//! on, compiles without these reference implementations.
 //!
 //! ```text
 //! seed ─ random.rs ─ bytes ─┬─ wire decodes, encodes ──────────────── same bytes
-//!          (schema)         ├─ kafka-protocol decodes, encodes ────── same bytes
+//!           (schema)        ├─ kafka-protocol decodes, encodes ────── same bytes
 //!                           └─ Java decodes, encodes, prints JSON ─── same bytes, same fields
 //! seed ─ Java's setters ─ bytes, JSON ─ wire decodes, encodes ─────── same bytes, same fields
 //! ```
 //!
-//! "Same fields" is judged by `tree.rs`, which reads Rust's debug text and Kafka's JSON.
+//! `tree.rs` checks for "same fields" by comparing Rust's `Debug` output with Kafka's JSON.
 
 mod generated;
 pub mod java;

@@ -1,13 +1,13 @@
-//! Values of a message as bytes, made from its schema and a seed: an encoder that shares nothing with
-//! the generated one.
+//! Generates encoded messages from a schema and a seed, with an encoder that is independent of the
+//! generated codec.
 
 use crate::registry::Entry;
 use crate::schema::{Field, Struct, Type};
 
-/// What a value is like.
+/// The kind of values to generate.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Style {
-    /// Null wherever allowed, else empty; numbers are zero.
+    /// Null where allowed, otherwise empty; numbers are zero.
     Null,
     /// Empty wherever allowed; numbers are one.
     Empty,
@@ -15,12 +15,12 @@ pub enum Style {
     Maximum,
     /// The smallest numbers, unknown tags.
     Minimum,
-    /// Anything.
+    /// Random values.
     Random,
 }
 
 impl Style {
-    /// The style of the value with number `n`: one of each, then random ones.
+    /// Returns the style of the `n`th value: each fixed style once, then `Random`.
     pub fn for_index(n: u64) -> Self {
         match n {
             0 => Self::Null,
@@ -32,7 +32,7 @@ impl Style {
     }
 }
 
-/// Splitmix64: small, and the same on every machine.
+/// The SplitMix64 generator, which gives the same sequence on every machine.
 #[derive(Clone, Debug)]
 struct Rng(u64);
 
@@ -54,7 +54,8 @@ impl Rng {
     }
 }
 
-/// The bytes of a value of `entry` at `version`; the same for the same `seed`.
+/// Generates an encoded `entry` message at `version`. The result is deterministic for a given
+/// `seed`.
 pub fn value(entry: &Entry, version: i16, style: Style, seed: u64) -> Vec<u8> {
     let flexible = version >= entry.twins.ours.flexible_from;
     let salt = entry.name().bytes().fold(seed, |h, b| h.wrapping_mul(31) ^ u64::from(b));
@@ -77,7 +78,7 @@ struct Generator<'a> {
     flexible: bool,
     style: Style,
     rng: Rng,
-    /// How many structs we are inside of: arrays get shorter.
+    /// Struct nesting depth. Deeper arrays are shorter.
     depth: u64,
 }
 
@@ -98,7 +99,7 @@ impl Generator<'_> {
         self.depth -= 1;
     }
 
-    /// Known tags whose value is not the default (those are never written), then unknown ones.
+    /// Writes the known tagged fields, omitting those with default values, and then unknown ones.
     fn tags(&mut self, known: &[&Field], out: &mut Vec<u8>) {
         let mut fields = Vec::new();
         for field in known {
@@ -160,7 +161,7 @@ impl Generator<'_> {
 
     fn null(&self, field: &Field, out: &mut Vec<u8>) {
         match field.ty {
-            // A struct in a tagged field says so by a variable-length number: 0, else 1.
+            // In a tagged field, a struct's presence is a varint: 0 for null, otherwise 1.
             Type::Struct(_) if field.tagged.contains(self.version) => out.push(0),
             Type::Struct(_) => out.push(0xff),
             _ if self.flexible => out.push(0),
@@ -244,7 +245,7 @@ impl Generator<'_> {
         }
     }
 
-    /// Finite numbers only: JSON has no others.
+    /// Writes a finite number, because JSON cannot represent the others.
     fn float(&mut self, out: &mut Vec<u8>) {
         let value = match self.style {
             Style::Null => 0.0,
@@ -262,7 +263,8 @@ impl Generator<'_> {
         let len = match self.style {
             Style::Null | Style::Empty => 0,
             Style::Minimum => 1,
-            // The longest string there is, now and then: a message of such strings takes its time.
+            // Use the maximum string length only occasionally, because such messages are slow to
+            // test.
             Style::Maximum if self.rng.one_in(60) => return "m".repeat(i16::MAX as usize),
             Style::Maximum => 130,
             Style::Random => self.rng.below(20),
@@ -272,7 +274,7 @@ impl Generator<'_> {
         (0..len).map(|_| alphabet[random_index(&mut self.rng).expect("small")]).collect()
     }
 
-    /// The bytes of a tagged field's default.
+    /// Returns the encoded default value of a tagged field.
     fn default(&self, field: &Field) -> Vec<u8> {
         let mut out = Vec::new();
         if field.default == "null" {

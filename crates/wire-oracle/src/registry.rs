@@ -1,4 +1,4 @@
-//! One row per message: our codec, its twin in `kafka-protocol`, its twin in Java.
+//! The table of all messages, with their implementations in `wire`, `kafka-protocol` and Java.
 
 use std::fmt::Debug;
 use std::ops::RangeInclusive;
@@ -10,65 +10,65 @@ use wire::{DecodeError, EncodeError, Message};
 use crate::generated::{SCHEMAS, TWINS};
 use crate::schema::{self, Struct};
 
-/// Reads bytes at a version, and writes what was read.
+/// A function that decodes bytes at a version and encodes the result again.
 pub type RoundTripFn = fn(Bytes, i16) -> Result<Result<Bytes, EncodeError>, DecodeError>;
 
-/// A message in our codec.
+/// A message's implementation in `wire`.
 #[derive(Clone, Debug)]
 pub struct WireCodec {
-    /// Kafka's name.
+    /// The message's name in Kafka.
     pub name: &'static str,
-    /// Its versions.
+    /// The supported versions.
     pub versions: RangeInclusive<i16>,
-    /// Its first flexible version.
+    /// The first flexible version.
     pub flexible_from: i16,
-    /// Reads and writes.
+    /// Decodes and re-encodes a message.
     pub round_trip: RoundTripFn,
-    /// Reads, and prints what was read.
+    /// Decodes a message and returns its `Debug` output.
     pub debug: fn(Bytes, i16) -> Result<String, DecodeError>,
 }
 
-/// A message in `kafka-protocol`.
+/// A message's implementation in `kafka-protocol`.
 #[derive(Clone, Debug)]
 pub struct KafkaProtocolCodec {
-    /// Its versions there.
+    /// The versions that `kafka-protocol` supports.
     pub versions: RangeInclusive<i16>,
-    /// Reads and writes.
+    /// Decodes and re-encodes a message.
     pub round_trip: fn(Bytes, i16) -> anyhow::Result<Bytes>,
 }
 
-/// A message, wherever it exists.
+/// All implementations of one message.
 #[derive(Clone, Debug)]
 pub struct Twins {
-    /// In our codec.
+    /// The implementation in `wire`.
     pub ours: WireCodec,
-    /// In `kafka-protocol`.
+    /// The implementation in `kafka-protocol`, if any.
     pub theirs: Option<KafkaProtocolCodec>,
-    /// The name of its Java class.
+    /// The name of the Java class, if any.
     pub java: Option<&'static str>,
 }
 
-/// A message, and what its values look like.
+/// A message's implementations and schema.
 #[derive(Clone, Debug)]
 pub struct Entry {
-    /// The message in each codec.
+    /// The message's implementations.
     pub twins: &'static Twins,
-    /// Its structs; the first is the message itself.
+    /// The struct definitions; the first is the message itself.
     pub structs: Vec<Struct>,
 }
 
 impl Entry {
-    /// Kafka's name.
+    /// Returns the message's name in Kafka.
     pub fn name(&self) -> &'static str {
         self.twins.ours.name
     }
 
-    /// The versions that we speak.
+    /// Returns the versions that `wire` supports.
     pub fn versions(&self) -> RangeInclusive<i16> {
         self.twins.ours.versions.clone()
     }
 
-    /// Reads bytes, and writes what was read.
+    /// Decodes and re-encodes `bytes` with `wire`.
     pub fn round_trip(
         &self,
         bytes: Bytes,
@@ -78,7 +78,7 @@ impl Entry {
     }
 }
 
-/// Every message.
+/// Returns an entry for every message.
 pub fn messages() -> Vec<Entry> {
     let schemas = schema::parse(SCHEMAS);
     assert!(schemas.len() == TWINS.len(), "one schema per message");

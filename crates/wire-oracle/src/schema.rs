@@ -1,20 +1,20 @@
-//! What a message's values look like: Kafka's specification, one line per field.
+//! Message schemas: Kafka's specifications in a compact format with one line per field.
 //!
 //! ```text
 //! message FetchRequest
 //! struct
 //! ClusterId Str 12+ 12+ 12+ 0 null -
-//! │         │   │   │   │   │ │    └ "fixed": keeps the fixed encoding for ever
-//! │         │   │   │   │   │ └ default, "-" for the type's own
+//! │         │   │   │   │   │ │    └ "fixed" if it never uses the compact encoding
+//! │         │   │   │   │   │ └ default, "-" for the type's default
 //! │         │   │   │   │   └ tag
 //! │         │   │   │   └ versions in which it is tagged
-//! │         │   │   └ versions in which it may be null
+//! │         │   │   └ versions in which it is nullable
 //! │         │   └ versions in which it exists
-//! │         └ type; a number is one of the message's structs
+//! │         └ type; a number is an index into the message's structs
 //! └ name
 //! ```
 
-/// A range of versions, both ends included.
+/// An inclusive range of versions.
 #[derive(Clone, Copy, Debug)]
 pub struct Versions {
     first: i16,
@@ -22,7 +22,7 @@ pub struct Versions {
 }
 
 impl Versions {
-    /// Whether the range has `version`.
+    /// Whether the range contains `version`.
     pub fn contains(self, version: i16) -> bool {
         (self.first..=self.last).contains(&version)
     }
@@ -52,7 +52,7 @@ pub enum Type {
     Str,
     Bytes,
     Records,
-    /// By its place among the message's structs.
+    /// A struct, by its index in the message's structs.
     Struct(usize),
     Array(Box<Self>),
 }
@@ -79,38 +79,38 @@ impl Type {
     }
 }
 
-/// A field.
+/// A field definition.
 #[derive(Clone, Debug)]
 pub struct Field {
-    /// Kafka's name.
+    /// The field's name in Kafka.
     pub name: String,
-    /// Its type.
+    /// The field's type.
     pub ty: Type,
-    /// When it exists.
+    /// The versions in which the field exists.
     pub versions: Versions,
-    /// When it may be null.
+    /// The versions in which the field is nullable.
     pub nullable: Versions,
-    /// When it is a tagged field.
+    /// The versions in which the field is tagged.
     pub tagged: Versions,
-    /// Its tag, if it is ever tagged.
+    /// The tag, if the field is tagged in any version.
     pub tag: u32,
-    /// Its default as the specification writes it; empty for the type's own.
+    /// The default as written in the specification; empty for the type's default.
     pub default: String,
-    /// Whether it keeps the fixed encoding for ever.
+    /// Whether the field keeps the non-compact encoding in flexible versions.
     pub never_flexible: bool,
 }
 
-/// A struct.
+/// A struct definition.
 #[derive(Clone, Debug, Default)]
 pub struct Struct {
-    /// Its fields, in the order of the specification.
+    /// The fields, in specification order.
     pub fields: Vec<Field>,
 }
 
-/// The messages of a text, each with its structs, of which the first is the message itself.
+/// Parses schema text into message names and their structs. The first struct is the message itself.
 ///
 /// # Panics
-/// When the text is not what the generator writes.
+/// If the text is not in the generator's format.
 pub fn parse(text: &str) -> Vec<(String, Vec<Struct>)> {
     let mut messages: Vec<(String, Vec<Struct>)> = Vec::new();
     for line in text.lines().filter(|line| !line.starts_with('#')) {

@@ -1,18 +1,19 @@
-//! Compares Rust's debug text with Kafka's JSON, field by field.
+//! Compares Rust's `Debug` output with Kafka's JSON, field by field.
 //!
-//! Names are compared without case and underscores (`sessionId` is `session_id`). A field that the
-//! JSON leaves out is not in the version or holds its default: the bytes tell.
+//! Names are compared ignoring case and underscores (`sessionId` matches `session_id`). A field
+//! that the JSON omits is either not in the version or has its default value; the byte comparison
+//! covers it.
 
 use anyhow::{Context, bail, ensure};
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use serde_json::Value;
 
-/// A value as `{:?}` prints it.
+/// A value parsed from `{:?}` output.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Tree {
     /// A number, a bool, a unit variant or an id.
     Atom(String),
-    /// A text.
+    /// A string.
     Text(String),
     /// A byte string.
     Bytes(Vec<u8>),
@@ -25,7 +26,7 @@ pub enum Tree {
 }
 
 impl Tree {
-    /// Parses debug text.
+    /// Parses `Debug` output.
     pub fn parse(text: &str) -> anyhow::Result<Self> {
         let mut parser = Parser { rest: text };
         let tree = parser.value()?;
@@ -33,12 +34,13 @@ impl Tree {
         Ok(tree)
     }
 
-    /// Fails, saying where, unless all that `json` says is what the tree says.
+    /// Checks that every value in `json` equals the corresponding one in this tree. The error names
+    /// the path of the mismatch.
     pub fn check_matches(&self, json: &Value) -> anyhow::Result<()> {
         match (self, json) {
             (Self::Struct(fields), Value::Object(object)) => {
                 for (name, value) in object {
-                    // Of records Kafka prints the size, not the bytes.
+                    // For records, Kafka prints the size instead of the bytes.
                     if name.ends_with("SizeInBytes") {
                         continue;
                     }
@@ -77,8 +79,8 @@ impl Tree {
     }
 }
 
-/// Whether two texts are one number. Fractions only nearly: Java prints some a digit off, and their
-/// bytes are compared anyway.
+/// Whether two numbers are equal. Floats are compared approximately, because Java prints some with
+/// a different last digit; their bytes are compared separately.
 fn same_number(actual: &str, expected: &serde_json::Number) -> bool {
     if let (Ok(actual), Some(expected)) = (actual.parse::<i64>(), expected.as_i64()) {
         return actual == expected;
@@ -170,7 +172,8 @@ impl<'a> Parser<'a> {
         Ok(Tree::Struct(fields))
     }
 
-    /// The rest of a quoted text, its escapes resolved. In a byte string each char is a byte.
+    /// Parses the rest of a quoted string and resolves its escapes. In a byte string, each char is
+    /// one byte.
     fn quoted(&mut self, bytes: bool) -> anyhow::Result<Vec<u8>> {
         let mut out = Vec::new();
         let mut chars = self.rest.char_indices();
@@ -193,7 +196,7 @@ impl<'a> Parser<'a> {
     }
 }
 
-/// The character that an escape stands for.
+/// Parses an escape sequence after its backslash.
 fn escape(chars: &mut std::str::CharIndices<'_>) -> anyhow::Result<char> {
     let mut next = || chars.next().map(|(_, c)| c).context("an escape is cut off");
     Ok(match next()? {

@@ -1,4 +1,5 @@
-//! No input makes a decoder panic, hang or take memory that it did not bring.
+//! Checks that malformed input cannot make a decoder panic, hang or allocate out of proportion to
+//! the input.
 
 use bytes::Bytes;
 use proptest::prelude::*;
@@ -6,7 +7,8 @@ use proptest::prelude::*;
 use wire_oracle::messages;
 use wire_oracle::random::{self, Style};
 
-/// Reads, and if that works, writes: neither may panic.
+/// Whether `bytes` decode. If they do, also re-encodes them, so that a panic in either step fails
+/// the test.
 fn decodes(entry: &wire_oracle::Entry, version: i16, bytes: Bytes) -> bool {
     entry.round_trip(bytes, version).is_ok()
 }
@@ -23,7 +25,7 @@ fn oversized_counts_never_panic() {
     for entry in &messages() {
         for version in entry.versions() {
             let valid = random::value(entry, version, Style::Maximum, 1);
-            // Wherever a count may stand in the first bytes of the message.
+            // Insert the count at every position in the first bytes of the message.
             for position in 0..valid.len().min(64) {
                 for count in counts {
                     let bytes = [&valid[..position], count, &valid[position..]].concat();

@@ -1,4 +1,4 @@
-//! Every message and version against Kafka's own classes, both directions.
+//! Tests every message and version against Kafka's Java classes, in both directions.
 
 #![allow(
     clippy::unwrap_used,
@@ -20,10 +20,10 @@ use wire_oracle::random::{self, Style};
 use wire_oracle::tree::Tree;
 use wire_oracle::{Entry, messages};
 
-/// Values per message and version, in each direction.
+/// Number of generated values per message, version and direction.
 const SAMPLES: u64 = 24;
 
-/// Java, or `None` where there is none: then the suite is skipped, which CI does not allow.
+/// Prepares the Java oracle. If it cannot run, returns `None` to skip the test, or panics in CI.
 fn java(temp_dir: &Path) -> Option<Java> {
     match Java::prepare(temp_dir) {
         Ok(java) => Some(java),
@@ -36,7 +36,7 @@ fn java(temp_dir: &Path) -> Option<Java> {
     }
 }
 
-/// Every message that Java has, at each of its versions.
+/// Lists every version of every message that has a Java class.
 fn message_versions(entries: &[Entry]) -> Vec<(&Entry, &'static str, i16)> {
     let classes = entries.iter().filter_map(|entry| Some((entry, entry.twins.java?)));
     classes.flat_map(|(entry, class)| entry.versions().map(move |v| (entry, class, v))).collect()
@@ -56,7 +56,8 @@ fn unhex(text: &str) -> Bytes {
     digits.map(byte).collect::<Vec<_>>().into()
 }
 
-/// Ours must read the bytes, write the same, and see the fields that the JSON names.
+/// Checks that `wire` decodes the bytes, re-encodes them identically and has the same field values
+/// as the JSON.
 fn check(entry: &Entry, version: i16, bytes: &Bytes, json: &str) -> Result<(), String> {
     let context = format!("{} v{version} {}", entry.name(), hex(bytes));
     let reencoded = entry

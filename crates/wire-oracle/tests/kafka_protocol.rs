@@ -1,4 +1,4 @@
-//! Every message and version that `kafka-protocol` has, both directions.
+//! Tests every message and version that `kafka-protocol` supports, in both directions.
 
 #![allow(clippy::print_stdout, reason = "a test prints what it counted")]
 
@@ -7,10 +7,10 @@ use bytes::Bytes;
 use wire_oracle::messages;
 use wire_oracle::random::{self, Style};
 
-/// Values per message and version.
+/// Number of generated values per message and version.
 const SAMPLES: u64 = 24;
 
-/// What `kafka-protocol` 0.18 cannot do: it refuses every voter.
+/// Messages that `kafka-protocol` 0.18 cannot handle: it rejects every voter entry.
 const UNSUPPORTED: [&str; 1] = ["LeaderChangeMessage"];
 
 #[test]

@@ -1,5 +1,5 @@
-//! Every message and version by itself, Klamm's own among them: what an encoder that shares nothing
-//! with ours wrote is read, and written again with the same bytes.
+//! Round-trip tests of every message and version, including Klamm's private ones. Bytes from an
+//! independent encoder must decode and re-encode identically.
 
 use bytes::Bytes;
 

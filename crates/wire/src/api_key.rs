@@ -1,44 +1,45 @@
-//! The APIs: number, name, versions, and which headers they use.
+//! API keys, with their names, versions and header versions.
 //!
-//! The list itself is generated, from Kafka's specifications and ours.
+//! The list is generated from Kafka's and Klamm's message specifications.
 
 use std::fmt;
 use std::ops::RangeInclusive;
 
 pub use crate::generated::api_key::ApiKey;
 
-/// The first number of Klamm's own APIs. They are answered on internal listeners only.
+/// The first API key of Klamm's private APIs, which are served only on internal listeners.
 pub const FIRST_PRIVATE: i16 = 10_000;
 
 impl ApiKey {
-    /// The API with this number. Kafka retired 4 to 7: they are none.
+    /// Returns the API with this key. Keys 4 to 7 were removed from Kafka and return `None`.
     pub fn from_number(number: i16) -> Option<Self> {
         let index = Self::ALL.binary_search_by_key(&number, |key| key.number()).ok()?;
         Some(Self::ALL[index])
     }
 
-    /// The number on the wire.
+    /// Returns the API key as sent on the wire.
     pub const fn number(self) -> i16 {
         self as i16
     }
 
-    /// Kafka's name, such as `Fetch`.
+    /// Returns the API's name in Kafka, such as `Fetch`.
     pub const fn name(self) -> &'static str {
         self.facts().name
     }
 
-    /// Whether this is one of Klamm's own.
+    /// Whether this is one of Klamm's private APIs.
     pub const fn is_private(self) -> bool {
         self.number() >= FIRST_PRIVATE
     }
 
-    /// The stable versions of Kafka 4.4: what may be advertised once all of it works.
+    /// Returns the versions that are stable in Kafka 4.4. A broker may advertise them once it
+    /// implements them fully.
     pub const fn versions(self) -> RangeInclusive<i16> {
         let spec = self.facts();
         spec.first..=(spec.last - spec.latest_unstable as i16)
     }
 
-    /// The versions that can be read and written, including one that Kafka still calls unstable.
+    /// Returns all versions that the codec supports, including one that Kafka marks as unstable.
     pub const fn all_versions(self) -> RangeInclusive<i16> {
         let spec = self.facts();
         spec.first..=spec.last
@@ -49,13 +50,14 @@ impl ApiKey {
         version >= self.facts().flexible_from
     }
 
-    /// The version of the header before a request of this version.
+    /// Returns the request header version for an API version.
     pub const fn request_header_version(self, version: i16) -> i16 {
         if self.is_flexible(version) { 2 } else { 1 }
     }
 
-    /// The version of the header before a response of this version. ApiVersions always answers with
-    /// header 0: the client does not know yet what we speak (KIP-511).
+    /// Returns the response header version for an API version. ApiVersions always uses header
+    /// version 0, because the client does not yet know which versions the broker supports
+    /// (KIP-511).
     pub const fn response_header_version(self, version: i16) -> i16 {
         if self.is_flexible(version) && !matches!(self, Self::ApiVersions) { 1 } else { 0 }
     }

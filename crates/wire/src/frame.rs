@@ -1,13 +1,13 @@
-//! What stands around a body: length prefix and header.
+//! Framing of requests and responses: the length prefix and the header.
 //!
 //! ```text
 //! request    length | key  version  correlation  client id  [tags] | body
 //! response   length | correlation  [tags]                          | body
 //! ```
 //!
-//! The broker reads a frame into one buffer, asks [`Head::decode`] which API and version it is, and
-//! decodes the body that follows as that message. Which version a header has depends on the API and
-//! version of the body ([`ApiKey::request_header_version`]).
+//! The broker reads a frame into one buffer, gets its API and version from [`RequestHead::decode`],
+//! and decodes the rest as that message. The header version depends on the API and version of the
+//! body ([`ApiKey::request_header_version`]).
 
 use bytes::{Buf, Bytes};
 
@@ -15,47 +15,48 @@ use crate::header::{RequestHeader, ResponseHeader};
 use crate::{ApiKey, DecodeError, EncodeError, Message, Reader, Request, Response};
 use crate::{Segments, Str, TraceContext, Writer};
 
-/// Bytes of the length prefix.
+/// Size of the length prefix.
 pub const LENGTH_BYTES: usize = 4;
 
-/// Why the start of a frame is not a request's header.
+/// An error in decoding a request header.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum RequestHeadError {
-    /// Nobody knows this API: the connection cannot go on.
+    /// The API key is unknown, so the connection must be closed.
     #[error("unknown API key: {0}")]
     UnknownKey(i16),
-    /// The header cannot be read.
+    /// The header is malformed.
     #[error("request header: {0}")]
     Decode(#[from] DecodeError),
 }
 
-/// What a request's header says.
+/// A decoded request header.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RequestHead {
-    /// Which API is asked for.
+    /// The requested API.
     pub key: ApiKey,
-    /// The body's version; not checked against what the API has.
+    /// The API version, not checked against the supported range.
     pub version: i16,
-    /// Goes into the response, unchanged.
+    /// The ID that the response must echo.
     pub correlation_id: i32,
-    /// Who the client says it is; may be null or empty.
+    /// The client ID, which may be null or empty.
     pub client_id: Option<Str>,
-    /// On whose behalf it says that it asks.
+    /// The trace context that the sender propagated, if any.
     pub trace: Option<TraceContext>,
 }
 
 impl RequestHead {
-    /// The API key and version at the start of a frame without its length prefix: enough to route it.
+    /// Returns the API key and version of a frame without its length prefix, which is enough to
+    /// route it.
     pub fn peek(frame: &[u8]) -> Option<(i16, i16)> {
         let (key, rest) = frame.split_first_chunk::<2>()?;
         let version = rest.first_chunk::<2>()?;
         Some((i16::from_be_bytes(*key), i16::from_be_bytes(*version)))
     }
 
-    /// Reads the header off a frame without its length prefix; the body is what `r` then holds.
+    /// Decodes the header of a frame without its length prefix, leaving `r` at the body.
     ///
-    /// A version that the API lacks is read with the header of the nearest version it has, so that
-    /// it can be answered (ApiVersions: KIP-511).
+    /// An unsupported version is decoded with the header of the nearest supported one, so that the
+    /// broker can still respond (ApiVersions, KIP-511).
     pub fn decode(r: &mut Reader) -> Result<Self, RequestHeadError> {
         let (number, version) = (r.i16()?, r.i16()?);
         let key = ApiKey::from_number(number).ok_or(RequestHeadError::UnknownKey(number))?;
@@ -70,7 +71,7 @@ fn has_tags(key: ApiKey, version: i16) -> bool {
     key.request_header_version(version) >= 2
 }
 
-/// Kept in the fixed encoding in every header version (KIP-482).
+/// Reads the client ID, which uses the non-compact encoding in every header version (KIP-482).
 fn client_id(r: &mut Reader) -> Result<Option<Str>, DecodeError> {
     let len = match r.i16()? {
         -1 => return Ok(None),
@@ -79,7 +80,7 @@ fn client_id(r: &mut Reader) -> Result<Option<Str>, DecodeError> {
     Ok(Some(Str::from_utf8_lossy(&r.take(len)?)))
 }
 
-/// A whole request frame, length prefix included.
+/// Encodes a request frame, including the length prefix.
 pub fn request<R: Request>(
     body: &R,
     version: i16,
@@ -89,7 +90,7 @@ pub fn request<R: Request>(
     traced_request(body, version, correlation_id, client_id, None)
 }
 
-/// As [`request`], on behalf of another one. A version from before tagged fields cannot say so.
+/// Like [`request`], but propagates a trace context. Versions without tagged fields omit it.
 pub fn traced_request<R: Request>(
     body: &R,
     version: i16,
@@ -114,7 +115,7 @@ pub fn traced_request<R: Request>(
     w.finish_frame()
 }
 
-/// A whole response frame, length prefix included.
+/// Encodes a response frame, including the length prefix.
 pub fn response<R: Response>(
     body: &R,
     version: i16,
@@ -128,7 +129,7 @@ pub fn response<R: Response>(
     w.finish_frame()
 }
 
-/// Reads a response off a frame without its length prefix: its correlation id and its body.
+/// Decodes a response frame without its length prefix into its correlation ID and body.
 pub fn decode_response<R: Response>(frame: Bytes, version: i16) -> Result<(i32, R), DecodeError> {
     let mut r = Reader::new(frame);
     let header = ResponseHeader::decode(&mut r, R::API_KEY.response_header_version(version))?;
@@ -137,8 +138,8 @@ pub fn decode_response<R: Response>(frame: Bytes, version: i16) -> Result<(i32, 
     Ok((header.correlation_id, body))
 }
 
-/// The length that a frame's prefix announces, or `None` if the prefix is not there yet. Negative
-/// lengths, and those above `max`, are refused before anything is allocated.
+/// Parses a frame's length prefix, or returns `None` if it is incomplete. Rejects lengths that are
+/// negative or above `max`, so the caller never allocates for them.
 pub fn length(mut prefix: &[u8], max: usize) -> Result<Option<usize>, DecodeError> {
     if prefix.len() < LENGTH_BYTES {
         return Ok(None);

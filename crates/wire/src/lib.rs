@@ -1,18 +1,18 @@
-//! Kafka's language: bytes to values and back.
+//! Encoding and decoding of the Kafka wire protocol.
 //!
-//! What is absent: sockets, and every opinion about what a message means.
+//! This crate does no I/O and does not interpret messages.
 //!
-//! | bytes | here |
+//! | Protocol element | Code |
 //! | --- | --- |
-//! | length prefix and header of a request or response | [`frame`] |
-//! | bodies: `FetchRequest`, `fetch::request::FetchTopic`, … | generated, one file per API |
-//! | records of the internal topics | [`consumer_offsets`], [`transaction_state`] |
-//! | what travels inside other messages | [`embedded`] |
-//! | numbers, strings, arrays, tagged fields | [`codec`] |
-//! | Produce and Fetch requests, walked in place | [`visit`] |
-//! | record batches | [`record`] |
-//! | which APIs and versions there are | [`ApiKey`] |
-//! | error codes | [`ErrorCode`] |
+//! | Length prefix and header of a request or response | [`frame`] |
+//! | Bodies: `FetchRequest`, `fetch::request::FetchTopic`, … | generated, one file per API |
+//! | Records of the internal topics | [`consumer_offsets`], [`transaction_state`] |
+//! | Messages embedded in other messages | [`embedded`] |
+//! | Numbers, strings, arrays, tagged fields | [`codec`] |
+//! | Zero-copy parsing of Produce and Fetch requests | [`visit`] |
+//! | Record batches | [`record`] |
+//! | API keys and versions | [`ApiKey`] |
+//! | Error codes | [`ErrorCode`] |
 
 pub mod acl;
 pub mod api_key;

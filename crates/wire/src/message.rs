@@ -1,4 +1,4 @@
-//! What every message of the protocol can do, and how requests and responses belong together.
+//! Traits for protocol messages, and the pairing of requests with responses.
 
 use std::ops::RangeInclusive;
 
@@ -9,24 +9,25 @@ use crate::codec::{DecodeError, EncodeError, Reader, Writer};
 
 /// A versioned value: a request, a response, a header, or a record's key or value.
 pub trait Message: Sized {
-    /// Kafka's name, such as `FetchRequest`.
+    /// The message's name in Kafka, such as `FetchRequest`.
     const NAME: &'static str;
     /// The API key, or the record type of a coordinator's key and value.
     const KEY: Option<i16>;
-    /// The versions that exist.
+    /// The supported versions.
     const VERSIONS: RangeInclusive<i16>;
-    /// The first version with compact lengths and tagged fields (KIP-482); `i16::MAX` if none has.
+    /// The first version with compact lengths and tagged fields (KIP-482); `i16::MAX` if there is
+    /// none.
     const FLEXIBLE_FROM: i16;
 
-    /// Reads one message at `version`, leaving what follows. Fields that the version lacks get their
-    /// defaults.
+    /// Decodes one message at `version`, leaving any remaining bytes. Fields that are not in the
+    /// version get their defaults.
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError>;
 
-    /// Writes the message at `version`. A field that the version lacks must hold its default, unless
-    /// Kafka says that it may be ignored.
+    /// Encodes the message at `version`. A field that is not in the version must have its default
+    /// value, unless Kafka marks it as ignorable.
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError>;
 
-    /// Reads a message that takes all of `bytes`.
+    /// Decodes a message and fails if any bytes remain.
     fn decode_exact(bytes: Bytes, version: i16) -> Result<Self, DecodeError> {
         let mut r = Reader::new(bytes);
         let message = Self::decode(&mut r, version)?;
@@ -34,7 +35,7 @@ pub trait Message: Sized {
         Ok(message)
     }
 
-    /// The message at `version` as bytes, without any header.
+    /// Encodes the message at `version`, without a header.
     fn to_bytes(&self, version: i16) -> Result<Bytes, EncodeError> {
         let mut w = Writer::new();
         self.encode(&mut w, version)?;
@@ -42,21 +43,21 @@ pub trait Message: Sized {
     }
 }
 
-/// A message that asks.
+/// A request message.
 pub trait Request: Message {
-    /// Which API it is.
+    /// The request's API.
     const API_KEY: ApiKey;
-    /// What answers it, at the same version.
+    /// The response type, which uses the same version as the request.
     type Response: Response;
 }
 
-/// A message that answers.
+/// A response message.
 pub trait Response: Message {
-    /// Which API it is.
+    /// The response's API.
     const API_KEY: ApiKey;
 }
 
-/// Implements [`Message`] by the `read` and `write` of the generated struct.
+/// Implements [`Message`] with the generated struct's `read` and `write`.
 macro_rules! message {
     ($name:ident, $key:expr, $versions:expr, $flexible:expr) => {
         impl crate::Message for $name {

@@ -1,28 +1,31 @@
-//! On whose behalf a broker asks another one: the three parts of W3C's `traceparent`, in a tagged field of the request's
-//! header (KIP-482, ADR 0014). Whoever does not know the tag passes over it.
+//! Trace context propagation between brokers. The three parts of a W3C `traceparent` are sent in a
+//! tagged field of the request header (KIP-482, ADR 0014). Receivers that do not know the tag
+//! ignore it.
 
 use bytes::{Buf, BufMut};
 
 use crate::TaggedFields;
 
-/// Far from Kafka's own, which count from 0.
+/// The field's tag, far above Kafka's tags, which start at 0.
 const TAG: u32 = 10_000;
-/// Among the flags.
+/// The sampled bit of the trace flags.
 const SAMPLED: u8 = 1;
 
-/// One broker's part in a client's request.
+/// The context of one broker's span of a client request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct TraceContext {
-    /// The same for all that the client's request brings about, on any broker: its request id.
+    /// The trace ID, shared by all work that the request causes on any broker. Also serves as the
+    /// request ID.
     pub trace_id: u128,
-    /// Of this part alone.
+    /// The ID of this span.
     pub span_id: u64,
-    /// Whether all parts go to a collector, however they end.
+    /// Whether all spans of the trace are exported, regardless of their outcome.
     pub is_sampled: bool,
 }
 
 impl TraceContext {
-    /// The one among a header's tagged fields. One that is cut short is none, and no reason to refuse its request.
+    /// Reads the context from a header's tagged fields. A truncated context is treated as absent
+    /// and does not fail the request.
     pub(crate) fn read(fields: &TaggedFields) -> Option<Self> {
         let mut bytes = &*fields.as_slice().iter().find(|field| field.tag == TAG)?.bytes;
         Some(Self {

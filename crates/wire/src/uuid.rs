@@ -1,4 +1,4 @@
-//! 128-bit ids, printed as Kafka prints them.
+//! 128-bit IDs in Kafka's text format.
 
 use std::fmt;
 
@@ -7,10 +7,10 @@ use std::fmt;
 pub struct Uuid(pub [u8; 16]);
 
 impl Uuid {
-    /// All bits zero: "no id" on the wire.
+    /// The all-zero ID, which means "no ID" on the wire.
     pub const ZERO: Self = Self([0; 16]);
 
-    /// Whether this is "no id".
+    /// Whether this is [`Self::ZERO`].
     pub fn is_zero(self) -> bool {
         self == Self::ZERO
     }
@@ -39,7 +39,7 @@ impl fmt::Debug for Uuid {
     }
 }
 
-/// Why a text is not a [`Uuid`].
+/// The error returned when a string is not a valid [`Uuid`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("an id is 22 characters of URL-safe base64")]
 pub struct ParseUuidError;

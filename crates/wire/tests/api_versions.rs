@@ -1,5 +1,5 @@
-//! ApiVersions byte for byte, in every version: it is what a client and a broker must agree on before
-//! they agree on anything else. The wire oracle checks the same encodings against Kafka's classes.
+//! Checks the exact bytes of ApiVersions in every version, because all version negotiation depends
+//! on it. The wire oracle checks the same encodings against Kafka's classes.
 
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 

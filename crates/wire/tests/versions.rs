@@ -1,4 +1,5 @@
-//! What a version lacks is never dropped silently, and what is not known is kept.
+//! Tests that fields unsupported by a version are not dropped silently, and that unknown tagged
+//! fields are preserved.
 
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 

@@ -1,4 +1,5 @@
-//! The hand-written visitors see what the generated decoders see, in sound frames and in broken ones.
+//! Checks that the hand-written visitors agree with the generated decoders, on valid and corrupt
+//! frames.
 
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
@@ -18,7 +19,7 @@ fn text() -> impl Strategy<Value = Str> {
 }
 
 fn tags(flexible: bool) -> impl Strategy<Value = TaggedFields> {
-    // Tags that no version of these messages knows.
+    // No version of these messages defines tags in this range.
     vec((50u32..9000, vec(any::<u8>(), 0..9)), 0..if flexible { 3 } else { 1 }).prop_map(
         |entries| {
             let mut fields = TaggedFields::EMPTY;
@@ -181,7 +182,8 @@ fn assert_fetch_eq(parsed: &Fetch<'_>, decoded: &FetchRequest, version: i16) {
     assert_eq!(forgotten, expected.collect::<Vec<_>>());
 }
 
-/// Both must accept the same frames, and see the same in them.
+/// Asserts that the visitor and the decoder accept the same frames and read the same values.
+/// Returns whether the frame was accepted.
 fn check(version: i16, is_fetch: bool, frame: &[u8], body_start: usize) -> bool {
     let mut body = Reader::new(Bytes::copy_from_slice(&frame[body_start..]));
     if is_fetch {
@@ -196,7 +198,8 @@ fn check(version: i16, is_fetch: bool, frame: &[u8], body_start: usize) -> bool 
             ProduceRequest::decode(&mut body, version),
         ) {
             (Ok(parsed), Ok(decoded)) => assert_produce_eq(&parsed, frame, &decoded, version),
-            // No topic has such a name, and nobody waits for an answer about one.
+            // Only the visitor rejects invalid UTF-8. No topic can have such a name, so no client
+            // needs a response.
             (Err(_), Err(_)) | (Err(DecodeError::InvalidUtf8), Ok(_)) => return false,
             (parsed, decoded) => panic!("visitor: {parsed:?}\ndecoder: {decoded:?}"),
         }
@@ -204,7 +207,7 @@ fn check(version: i16, is_fetch: bool, frame: &[u8], body_start: usize) -> bool 
     true
 }
 
-/// A version and a body of either request.
+/// Generates a version, whether the request is a Fetch or a Produce, and its body.
 fn body() -> impl Strategy<Value = (i16, bool, Bytes)> {
     prop_oneof![
         (3i16..=13).prop_flat_map(|v| produce(v).prop_map(move |m| (

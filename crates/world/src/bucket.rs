@@ -1,4 +1,4 @@
-//! Objects with conditional writes, as S3-compatible stores offer them.
+//! The object store interface, with the conditional writes that S3-compatible stores offer.
 
 use std::ops::Range;
 
@@ -6,51 +6,52 @@ use bytes::Bytes;
 
 use crate::clock::LocalFuture;
 
-/// Why a bucket did not do what was asked.
+/// An error from an object store request.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum BucketError {
-    /// There is no such object, it ends before the bytes that were asked for, or what was written of it was given up.
+    /// The object does not exist, it ends before the requested range, or its multipart upload was
+    /// aborted.
     #[error("no object: {0}")]
     NotFound(String),
-    /// The condition of a conditional write did not hold.
+    /// The precondition of a conditional write failed.
     #[error("object exists or has changed: {0}")]
     Conflict(String),
-    /// Try again: it is not known whether the write happened.
+    /// A transient error, which the caller may retry. A write may or may not have taken effect.
     #[error("bucket unavailable: {0}")]
     Unavailable(String),
-    /// Trying again changes nothing before a person has: no such bucket, a wrong key, no permission. Says the cause and
-    /// what to do.
+    /// An error that needs an administrator, such as a missing bucket, wrong credentials or a
+    /// missing permission. The message gives the cause and a hint.
     #[error("{0}")]
     Refused(String),
 }
 
-/// The condition under which an object is written.
+/// The precondition of a write.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Condition {
-    /// Always.
+    /// Write unconditionally.
     None,
-    /// Only if there is no such object (`If-None-Match: *`).
+    /// Write only if the object does not exist (`If-None-Match: *`).
     Absent,
-    /// Only if the object still has this tag (`If-Match`).
+    /// Write only if the object still has this ETag (`If-Match`).
     Tag(String),
 }
 
-/// An object's content and its tag.
+/// An object's content and ETag.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Object {
-    /// The whole content.
+    /// The complete content.
     pub bytes: Bytes,
-    /// Another one for another content.
+    /// The ETag, which changes whenever the content does.
     pub etag: String,
 }
 
-/// All but the last part of an [`Upload`] have at least so many bytes: S3 takes no smaller ones.
+/// The minimum size of every part of an [`Upload`] except the last, as S3 requires.
 pub const PART_BYTES_MIN: usize = 5 << 20;
 
-/// Refuses a part that no [`Upload`] takes.
+/// Checks the size of a part that is not the last of its [`Upload`].
 ///
 /// # Errors
-/// When it is too small.
+/// Fails if the part is smaller than [`PART_BYTES_MIN`].
 pub fn check_part_size(key: &str, part: &Bytes) -> Result<(), BucketError> {
     match part.len() {
         PART_BYTES_MIN.. => Ok(()),
@@ -58,45 +59,51 @@ pub fn check_part_size(key: &str, part: &Bytes) -> Result<(), BucketError> {
     }
 }
 
-/// An object that is written in parts, and is there only when all of it is. One that is dropped leaves nothing that can be
-/// read, but parts that take room: [`Bucket::abort_uploads`] finds them. The key should be nobody else's, and one call
-/// ends before the next begins.
+/// A multipart upload. The object becomes visible only when the upload finishes.
+///
+/// A dropped upload leaves nothing readable, but its parts use space until
+/// [`Bucket::abort_uploads`] removes them. No other writer should use the same key, and each call
+/// must complete before the next one starts.
 pub trait Upload {
-    /// Adds a part of at least [`PART_BYTES_MIN`] bytes. It may be given again after [`BucketError::Unavailable`].
-    fn add_part(&mut self, part: Bytes) -> LocalFuture<Result<(), BucketError>>;
-    /// Adds the last part, of any size, and makes the object appear. It may be given again after
+    /// Adds a part of at least [`PART_BYTES_MIN`] bytes. The call may be retried after
     /// [`BucketError::Unavailable`].
+    fn add_part(&mut self, part: Bytes) -> LocalFuture<Result<(), BucketError>>;
+    /// Adds the last part, which may have any size, and makes the object visible. The call may be
+    /// retried after [`BucketError::Unavailable`].
     fn finish(&mut self, last_part: Bytes) -> LocalFuture<Result<(), BucketError>>;
-    /// Gives it up: no part stays that the writer knows to be there. Nothing else is asked for after that.
+    /// Aborts the upload, deleting the parts that this writer knows about. No other call may
+    /// follow.
     fn abort(&mut self) -> LocalFuture<Result<(), BucketError>>;
 }
 
 /// An object store.
 pub trait Bucket: Send + Sync {
-    /// Writes an object whole and returns its tag.
+    /// Writes an object in one request, and returns its ETag.
     fn put(
         &self,
         key: &str,
         bytes: Bytes,
         condition: Condition,
     ) -> LocalFuture<Result<String, BucketError>>;
-    /// Begins to write a large object. Nothing is sent yet.
+    /// Starts a multipart upload, without sending a request yet.
     fn upload(&self, key: &str) -> Box<dyn Upload>;
-    /// Reads an object whole.
+    /// Reads a whole object.
     fn get(&self, key: &str) -> LocalFuture<Result<Object, BucketError>>;
-    /// Reads bytes of an object; fewer than asked for if it ends before, but at least one.
+    /// Reads a byte range of an object. Returns fewer bytes if the object ends within the range,
+    /// but at least one.
     fn get_range(&self, key: &str, range: Range<u64>) -> LocalFuture<Result<Bytes, BucketError>>;
-    /// Removes an object. Succeeds if there is none.
+    /// Deletes an object. Succeeds if it does not exist.
     fn delete(&self, key: &str) -> LocalFuture<Result<(), BucketError>>;
-    /// The keys that begin with `prefix` and come after `after`, sorted, at most `limit`. Fewer than `limit` means that there
-    /// are no more.
+    /// Lists at most `limit` keys that begin with `prefix` and come after `after`, sorted. Fewer
+    /// than `limit` means that there are no more.
     fn list(
         &self,
         prefix: &str,
         after: Option<&str>,
         limit: usize,
     ) -> LocalFuture<Result<Vec<String>, BucketError>>;
-    /// Gives up uploads below `prefix` that were begun before `before_ms` since the Unix epoch; says how many.
+    /// Aborts the multipart uploads under `prefix` that started before the Unix time `before_ms`,
+    /// and returns their number.
     fn abort_uploads(
         &self,
         prefix: &str,

@@ -1,14 +1,14 @@
-//! Memory that reads go through, used again: to touch fresh memory costs more than to read.
+//! A pool of read buffers. Touching freshly allocated memory costs more than the read itself.
 
 use std::sync::{Arc, Mutex, PoisonError};
 
 use bytes::Bytes;
 
-/// Buffers of one size to read into. What was not needed for a while is given back ([`Buffers::breathe`]).
+/// A pool of equally sized read buffers. [`BufferPool::release_idle`] frees those that stay unused.
 pub struct BufferPool {
-    /// Bytes of each.
+    /// The size of each buffer in bytes.
     size: usize,
-    /// So many are kept for the next reads, at most.
+    /// The maximum number of idle buffers to keep.
     idle_max: usize,
     idle: Mutex<IdleBuffers>,
 }
@@ -16,25 +16,28 @@ pub struct BufferPool {
 #[derive(Default)]
 struct IdleBuffers {
     buffers: Vec<Vec<u8>>,
-    /// The fewest that were idle since the last breath: so many were not needed.
+    /// The lowest number of idle buffers since the last `release_idle`. That many were never
+    /// needed.
     low_watermark: usize,
 }
 
-/// Memory for one read. Goes back when it, or the last of the bytes made from it, is dropped.
+/// A buffer for one read. It returns to its pool when it is dropped, or when the last `Bytes` made
+/// from it is.
 pub struct Buffer {
     bytes: Vec<u8>,
-    /// Where it goes back to, if it came from there.
+    /// The pool to return to, if the buffer is pooled.
     pool: Option<Arc<BufferPool>>,
 }
 
 impl BufferPool {
-    /// Buffers of `size` bytes, `idle_max` of which are kept for the next reads.
+    /// Creates a pool of buffers of `size` bytes, which keeps at most `idle_max` idle ones.
     pub fn new(size: usize, idle_max: usize) -> Arc<Self> {
         Arc::new(Self { size, idle_max, idle: Mutex::default() })
     }
 
-    /// At least `len` bytes, of arbitrary content. A read of less than a quarter gets memory of its own size: a few bytes that
-    /// wait for a slow reader must not hold a whole buffer.
+    /// Returns a buffer of at least `len` bytes with arbitrary content. A request for less than a
+    /// quarter of the pool's buffer size gets its own allocation, so that a few bytes waiting for a
+    /// slow consumer do not pin a whole buffer.
     pub fn acquire(self: &Arc<Self>, len: usize) -> Buffer {
         if !(self.size / 4..=self.size).contains(&len) {
             return Buffer { bytes: vec![0; len], pool: None };
@@ -47,7 +50,8 @@ impl BufferPool {
         Buffer { bytes, pool: Some(Arc::clone(self)) }
     }
 
-    /// Lets go of what nobody needed since the last call. Cheap: call it every few seconds.
+    /// Frees the buffers that were not needed since the last call. Cheap; call it every few
+    /// seconds.
     pub fn release_idle(&self) {
         let mut idle = self.idle.lock().unwrap_or_else(PoisonError::into_inner);
         let keep = idle.buffers.len() - idle.low_watermark;
@@ -64,7 +68,8 @@ impl BufferPool {
 }
 
 impl Buffer {
-    /// Writes `bytes` from `at` on. More than was asked for takes memory that is not used again.
+    /// Writes `bytes` at `position`. A write past the end grows the buffer, which then no longer
+    /// returns to the pool.
     pub fn write_at(&mut self, position: usize, bytes: &[u8]) {
         let end = position + bytes.len();
         if end > self.bytes.len() {
@@ -74,7 +79,7 @@ impl Buffer {
         self.bytes[position..end].copy_from_slice(bytes);
     }
 
-    /// Makes it shareable; it goes back with the last share.
+    /// Converts the buffer into `Bytes`. It returns to the pool when the last reference is dropped.
     pub fn into_bytes(self) -> Bytes {
         Bytes::from_owner(self)
     }

@@ -1,19 +1,20 @@
-//! What time it is, by both clocks.
+//! The interface for wall-clock time, monotonic time and sleeping.
 
 use std::future::Future;
 use std::pin::Pin;
 use std::time::Duration;
 
-/// A boxed future that may stay on its thread. Used where a future is made per timer or connection,
-/// never per record batch.
+/// A boxed future that need not be `Send`. It is allocated per timer or connection, never per
+/// record batch.
 pub type LocalFuture<T> = Pin<Box<dyn Future<Output = T>>>;
 
-/// What time it is.
+/// A source of time.
 pub trait Clock: Send + Sync {
-    /// Wall clock, milliseconds since the Unix epoch. It may jump either way.
+    /// Returns the wall-clock time in milliseconds since the Unix epoch. It may jump in either
+    /// direction.
     fn wall_ms(&self) -> i64;
 
-    /// Monotonic time since this clock was made. It never goes back.
+    /// Returns the monotonic time since this clock was created.
     fn tick(&self) -> Duration;
 
     /// Completes when [`Clock::tick`] has reached `tick`.

@@ -1,48 +1,48 @@
-//! Where bytes stay: files by path, positional reads and writes, explicit syncs.
+//! The file system interface: files by path, positional reads and writes, and explicit syncs.
 //!
-//! Calls are synchronous and take a whole batch of buffers: a shard makes one call for all that a
-//! partition received in a poll round, and no future is boxed for it. A call that may block for long
-//! (sync, cold read, open, unlink) is made inside [`crate::Tasks::blocking`].
+//! Calls are synchronous and vectored: a shard makes one call for everything that a partition
+//! received in a poll round, without boxing a future. Calls that may block for long (sync, uncached
+//! read, open, unlink) belong inside [`crate::tasks::blocking`].
 //!
-//! What a crash leaves is decided here: bytes are safe after [`File::sync_data`], and a created,
-//! renamed or removed *name* is safe after [`Disk::sync_dir`] of its folder. The simulated twin takes
-//! full advantage of what was not synced.
+//! This module defines the crash model. File content is durable after [`File::sync_data`]. A
+//! created, renamed or removed *directory entry* is durable after [`Disk::sync_dir`] on its
+//! directory. The simulated disk may lose or tear anything that was not synced.
 
 use std::io::{self, IoSlice};
 use std::os::fd::BorrowedFd;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-/// How a file is opened.
+/// The mode in which a file is opened.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum OpenMode {
-    /// Must exist; read only.
+    /// Read only; the file must exist.
     Read,
-    /// Must exist; read and write.
+    /// Read and write; the file must exist.
     Write,
-    /// Created if absent; read and write.
+    /// Read and write; the file is created if it does not exist.
     Create,
-    /// Created; an error if it exists.
+    /// Read and write; the file is created and must not exist.
     CreateNew,
 }
 
-/// One entry of a folder.
+/// A directory entry.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct DirEntry {
-    /// The name within the folder.
+    /// The name within the directory.
     pub name: String,
-    /// Whether it is a folder.
+    /// Whether the entry is a directory.
     pub is_dir: bool,
-    /// The file's length in bytes; 0 for a folder.
+    /// The file's length in bytes; 0 for a directory.
     pub len: u64,
 }
 
-/// Bytes of space on the volume that holds a path.
+/// The size and free space of a volume, in bytes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Space {
-    /// Size of the volume, without what the file system reserves for others.
+    /// The size of the volume, excluding the blocks that the file system reserves.
     pub total: u64,
-    /// Bytes that can still be written.
+    /// The number of bytes that can still be written.
     pub available: u64,
 }
 
@@ -52,37 +52,40 @@ pub trait Disk: Send + Sync {
     fn open(&self, path: &Path, mode: OpenMode) -> io::Result<Arc<dyn File>>;
     /// Removes a file.
     fn remove_file(&self, path: &Path) -> io::Result<()>;
-    /// Removes a folder and all within. Succeeds if there is none.
+    /// Removes a directory and its contents. Succeeds if it does not exist.
     fn remove_dir_all(&self, path: &Path) -> io::Result<()>;
-    /// Moves a file or folder, replacing a file at `to` atomically.
+    /// Renames a file or directory, atomically replacing a file at `to`.
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()>;
-    /// Swaps the names of two files atomically, or moves `from` over `to` where that cannot be had.
+    /// Atomically swaps the names of two files. Where that is unsupported, renames `from` over `to`
+    /// instead.
     fn exchange(&self, from: &Path, to: &Path) -> io::Result<()>;
-    /// Gives an open file one more name, `path`, which must be free. Not every file system can do that, and the simulated
-    /// one never does.
+    /// Creates a hard link to an open file at `path`, which must not exist. Some file systems,
+    /// including the simulated one, do not support this.
     fn link(&self, file: &dyn File, path: &Path) -> io::Result<()> {
         let _ = (file, path);
         Err(io::ErrorKind::Unsupported.into())
     }
-    /// Makes a folder and its parents. Succeeds if it exists.
+    /// Creates a directory and its parents. Succeeds if it exists.
     fn create_dir_all(&self, path: &Path) -> io::Result<()>;
-    /// The entries of a folder, sorted by name.
+    /// Returns the entries of a directory, sorted by name.
     fn read_dir(&self, path: &Path) -> io::Result<Vec<DirEntry>>;
-    /// Whether there is a file or folder.
+    /// Whether a file or directory exists at `path`.
     fn exists(&self, path: &Path) -> bool;
-    /// Makes the names within a folder survive a power loss.
+    /// Makes the entries of a directory durable.
     fn sync_dir(&self, path: &Path) -> io::Result<()>;
-    /// Makes all that was written to the volume that holds `path` survive a power loss, contents and names.
-    /// `ErrorKind::Unsupported` where that cannot be had at once.
+    /// Makes all file contents and directory entries on the volume that holds `path` durable. Fails
+    /// with `ErrorKind::Unsupported` if the platform has no such call.
     fn sync_volume(&self, path: &Path) -> io::Result<()>;
-    /// Space on the volume that holds `path`.
+    /// Returns the size and free space of the volume that holds `path`.
     fn space(&self, path: &Path) -> io::Result<Space>;
-    /// Takes the exclusive lock file at `path`, held until the guard is dropped or the process dies.
-    /// `ErrorKind::WouldBlock` if somebody else holds it.
+    /// Takes an exclusive lock on the file at `path`, until the guard is dropped or the process
+    /// exits. Fails with `ErrorKind::WouldBlock` if the lock is already held.
     fn lock(&self, path: &Path) -> io::Result<Box<dyn LockGuard>>;
-    /// Names the boot under which what was written to `path`'s volume is there although it was not synced: equal
-    /// before and after a process crash, different after a power loss. `None` when it cannot be told, also of a
-    /// volume in the network, which may lose what this machine has given it.
+    /// Returns the ID of the current boot, within which unsynced writes to the volume of `path`
+    /// stay readable. It is the same after a process crash and different after a power loss.
+    ///
+    /// Returns `None` if it is unknown, and for a network volume, which can lose writes while this
+    /// machine stays up.
     fn boot_id(&self, path: &Path) -> Option<String>;
 
     /// Reads a whole small file.
@@ -93,8 +96,7 @@ pub trait Disk: Send + Sync {
         Ok(bytes)
     }
 
-    /// Makes a folder and its parents so that they survive a power loss: a name is safe only after its
-    /// own folder was synced.
+    /// Durably creates a directory and its parents, by syncing the parent of each new directory.
     fn create_dir_all_synced(&self, path: &Path) -> io::Result<()> {
         let current_dir = Path::new(".");
         let parent_of = |path: &Path| match path.parent() {
@@ -107,8 +109,8 @@ pub trait Disk: Send + Sync {
         if missing.is_empty()
             && let Some(parent_of) = parent_of(path)
         {
-            // A process that was killed may have made it and not synced it. Above a folder that
-            // somebody made for us there may be one that we may not open.
+            // A killed process may have created the directory without syncing its parent. If an
+            // administrator created it, this process may lack permission to open the parent.
             return match self.sync_dir(&parent_of) {
                 Err(error) if error.kind() == io::ErrorKind::PermissionDenied => Ok(()),
                 other => other,
@@ -120,8 +122,8 @@ pub trait Disk: Send + Sync {
             .try_for_each(|parent_of| self.sync_dir(&parent_of))
     }
 
-    /// Replaces a whole small file so that a crash leaves the old or the new content: writes a
-    /// neighbour, syncs it, renames it, syncs the folder.
+    /// Replaces a small file so that a crash leaves either the old or the new content. Writes and
+    /// syncs a temporary file, renames it, and syncs the directory.
     fn write_atomic(&self, path: &Path, bytes: &[u8]) -> io::Result<()> {
         let temp_path = temp_path_for(path);
         let file = self.open(&temp_path, OpenMode::Create)?;
@@ -130,7 +132,7 @@ pub trait Disk: Send + Sync {
             .and_then(|()| file.write_all_at(&[IoSlice::new(bytes)], 0))
             .and_then(|()| file.sync_data());
         if let Err(error) = result {
-            // On a full disk it would keep room from others.
+            // Free the space, because the disk may be full.
             let _ = self.remove_file(&temp_path);
             return Err(error);
         }
@@ -138,8 +140,8 @@ pub trait Disk: Send + Sync {
         self.sync_dir(path.parent().unwrap_or(Path::new("/")))
     }
 
-    /// As [`Disk::write_atomic`], for a file that has to be replaced on a full disk as well: the file before stays
-    /// beside it, and gives its blocks to the one after.
+    /// Like [`Disk::write_atomic`], but also works on a full disk. The previous version is kept as
+    /// the temporary file, and the next call reuses its blocks.
     fn replace(&self, path: &Path, bytes: &[u8]) -> io::Result<()> {
         let temp_path = temp_path_for(path);
         let (file, len) = (self.open(&temp_path, OpenMode::Create)?, bytes.len() as u64);
@@ -147,7 +149,8 @@ pub trait Disk: Send + Sync {
         if file.len()? > len {
             file.set_len(len)?;
         }
-        // The next one may be longer. A full disk refuses that, and may do without.
+        // Reserve space for a longer next version. This fails on a full disk, where the existing
+        // blocks may still suffice.
         let reserved_len = (len + SPARE_BYTES).next_multiple_of(SPARE_BYTES);
         let _ = file.preallocate(reserved_len);
         file.sync_data()?;
@@ -162,24 +165,24 @@ pub trait Disk: Send + Sync {
     }
 }
 
-/// What a file that is replaced again and again may grow by when there is no room.
+/// The headroom by which a file can grow in [`Disk::replace`] on a full disk.
 const SPARE_BYTES: u64 = 16 << 10;
 
-/// No file could be opened: the process, or its machine, has as many open as it may. The system's kind of error for that
-/// has no name that could be asked for.
+/// The process or system has reached its limit of open files. `io::ErrorKind` has no stable variant
+/// for this.
 #[derive(Debug, thiserror::Error)]
 #[error("{0}")]
 pub struct TooManyFiles(pub String);
 
-/// Whether a volume, or what somebody may use of it, is full, or too many files are open. Both pass, and what failed can
-/// be done again.
+/// Whether the error means that a volume or quota is full, or that too many files are open. These
+/// conditions are transient, so the operation can be retried.
 pub fn is_full(error: &io::Error) -> bool {
     matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded)
         || has_too_many_files(error)
 }
 
-/// Also within another error, by which somebody says that a sync has failed for good: a file that was not opened was not
-/// synced either.
+/// Whether the error is or wraps [`TooManyFiles`]. Callers wrap sync errors to mark them as fatal,
+/// but a sync whose file could not be opened never started.
 fn has_too_many_files(error: &io::Error) -> bool {
     error.get_ref().is_some_and(|inner| {
         inner.is::<TooManyFiles>()
@@ -193,39 +196,39 @@ fn temp_path_for(path: &Path) -> PathBuf {
     path.with_file_name(name)
 }
 
-/// Holds a lock of [`Disk::lock`] until it is dropped.
+/// Holds a lock from [`Disk::lock`] until it is dropped.
 pub trait LockGuard: Send + Sync {}
 
-/// An open file. Shared freely; the owner sees to it that writes do not race.
+/// An open file. It can be shared, but its owner must ensure that writes do not race.
 pub trait File: Send + Sync {
-    /// Writes all of `buffers` one after the other from `offset` on, in as few system calls as
-    /// possible. On error some prefix may have been written.
+    /// Writes all of `buffers` consecutively at `offset`, in as few system calls as possible. After
+    /// an error, a prefix may have been written.
     fn write_all_at(&self, buffers: &[IoSlice<'_>], offset: u64) -> io::Result<()>;
-    /// Reads up to `buffer.len()` bytes at `offset`; 0 at the end of the file.
+    /// Reads up to `buffer.len()` bytes at `offset`. Returns 0 at the end of the file.
     fn read_at(&self, buffer: &mut [u8], offset: u64) -> io::Result<usize>;
-    /// As [`File::read_at`], but only what is in memory already: `ErrorKind::WouldBlock` if the disk
-    /// would have to be asked (`RWF_NOWAIT`).
+    /// Like [`File::read_at`], but reads only from the page cache (`RWF_NOWAIT`). Fails with
+    /// `ErrorKind::WouldBlock` if the read needs the disk.
     fn read_at_nowait(&self, buffer: &mut [u8], offset: u64) -> io::Result<usize>;
-    /// Length in bytes.
+    /// Returns the length in bytes.
     fn len(&self) -> io::Result<u64>;
     /// Whether the file has no bytes.
     fn is_empty(&self) -> io::Result<bool> {
         Ok(self.len()? == 0)
     }
-    /// When its bytes were last changed: wall clock, milliseconds.
+    /// Returns the modification time in milliseconds since the Unix epoch.
     fn modified_ms(&self) -> io::Result<i64>;
-    /// Truncates, or extends with zeros.
+    /// Truncates the file, or extends it with zeros.
     fn set_len(&self, len: u64) -> io::Result<()>;
-    /// Asks for blocks up to `len` ahead of the writes; a hint.
+    /// Allocates blocks for the first `len` bytes without changing the length. This is a hint.
     fn preallocate(&self, len: u64) -> io::Result<()>;
-    /// Makes all written bytes and the length survive a power loss. An error is final: the caller
-    /// must treat the whole log dir as failed and never retry.
+    /// Makes the content and the length durable. An error is fatal: the caller must treat the whole
+    /// log directory as failed, and never retry.
     fn sync_data(&self) -> io::Result<()>;
-    /// Tells that a range will not be read again soon (`POSIX_FADV_DONTNEED`); a hint.
+    /// Advises the kernel to drop a range from the page cache (`POSIX_FADV_DONTNEED`).
     fn drop_cached(&self, offset: u64, len: u64);
     /// Whether the whole range is in the page cache; `false` if that is unknown.
     fn is_resident(&self, offset: u64, len: u64) -> bool;
-    /// The raw descriptor for `sendfile`, where there is one.
+    /// Returns the file descriptor for `sendfile`, if there is one.
     fn descriptor(&self) -> Option<BorrowedFd<'_>> {
         None
     }

@@ -1,18 +1,18 @@
-//! The only door to the outside.
+//! The abstraction over all I/O, time and randomness.
 //!
-//! Clock, disk, network, dice, tasks and object store are reached through [`World`], and through
-//! nothing else: a broker that is handed the [`simulated`] twin runs in one thread from one seed, with
-//! torn writes, lost syncs, cut links and jumping clocks, and does the same thing each time
-//! (ADR 0002).
+//! The broker reaches the clock, disk, network, random numbers, threads and object store only
+//! through these traits, most of them bundled in [`World`]. With the [`simulated`] implementations,
+//! it runs deterministically on one thread from one seed, under torn writes, lost syncs, network
+//! partitions and clock jumps (ADR 0002).
 //!
-//! | trait | promises | real twin | simulated twin |
+//! | Trait | Provides | Real | Simulated |
 //! | --- | --- | --- | --- |
-//! | [`Clock`] | wall time and monotonic time | the kernel | virtual, per-broker skew and jumps |
-//! | [`Disk`] | files by path, positional reads and writes, explicit syncs | the file system | unsynced bytes can be lost or torn |
-//! | [`Net`] | ordered byte streams, polled | TCP | in memory, delays, cuts |
-//! | [`Dice`] | random numbers | the kernel's | one seeded stream per concern |
-//! | [`Tasks`] | shards, bounded pools for blocking work, what they take | threads | local tasks on one thread |
-//! | [`Bucket`] | objects with conditional writes | a crate of its own (S3) | in memory |
+//! | [`Clock`] | Wall-clock and monotonic time | The kernel | Virtual, with skew and jumps per host |
+//! | [`Disk`] | Files, positional I/O, explicit syncs | The file system | Unsynced bytes can be lost or torn |
+//! | [`Net`] | Ordered, polled byte streams | TCP | In memory, with delays and partitions |
+//! | [`Rng`] | Random numbers | The kernel | One seeded stream per purpose |
+//! | [`Tasks`] | Shards, blocking pools, resource usage | Threads | Local tasks on one thread |
+//! | [`Bucket`] | Objects with conditional writes | The `bucket` crate (S3) | In memory |
 
 use std::sync::Arc;
 
@@ -34,17 +34,17 @@ pub use net::{Incoming, Listener, Net, Stream};
 pub use rng::Rng;
 pub use tasks::{Pool, ResourceUsage, Tasks};
 
-/// All that a broker may touch. Cheap to clone.
+/// A broker's interfaces to its environment. Cheap to clone.
 #[derive(Clone)]
 pub struct World {
-    /// What time it is.
+    /// The clock.
     pub clock: Arc<dyn Clock>,
-    /// Where bytes stay.
+    /// The file system.
     pub disk: Arc<dyn Disk>,
-    /// Who can be talked to.
+    /// The network.
     pub net: Arc<dyn Net>,
-    /// Chance.
+    /// The random number generator.
     pub rng: Arc<dyn Rng>,
-    /// Who does the work.
+    /// The shard threads and blocking pools.
     pub tasks: Arc<dyn Tasks>,
 }

@@ -1,4 +1,5 @@
-//! Who can be talked to: ordered byte streams, polled, so that no future is boxed per read or write.
+//! The network interface: ordered byte streams. They are polled, so that no future is boxed per
+//! read or write.
 
 use std::io;
 use std::net::{IpAddr, SocketAddr};
@@ -9,11 +10,11 @@ use tokio::io::{AsyncRead, AsyncWrite};
 use crate::clock::LocalFuture;
 use crate::disk::File;
 
-/// An ordered, reliable byte stream between two parties. TLS wraps it as it would wrap a socket.
+/// An ordered, reliable byte stream. TLS can wrap it like a socket.
 pub trait Stream: AsyncRead + AsyncWrite + Unpin + Send {
-    /// The other side's address.
+    /// Returns the remote address.
     fn peer(&self) -> SocketAddr;
-    /// This side's address.
+    /// Returns the local address.
     fn local(&self) -> SocketAddr;
     /// Whether the stream supports [`Self::poll_send_file`].
     fn sends_files(&self) -> bool {
@@ -29,12 +30,13 @@ pub trait Stream: AsyncRead + AsyncWrite + Unpin + Send {
     ) -> Poll<io::Result<usize>> {
         Poll::Ready(Err(io::ErrorKind::Unsupported.into()))
     }
-    /// Has the connection end with a reset when it is dropped, also with the whole process, where there is such a
-    /// thing: the other side takes that for a failure of the network, and not for an answer.
+    /// Sets whether dropping the stream, or exiting the process, resets the connection instead of
+    /// closing it, where supported. The peer then sees a network failure rather than a deliberate
+    /// close.
     fn set_reset_on_close(&self, reset: bool) {
         let _ = reset;
     }
-    /// Has the calling shard poll the socket, instead of the shard that opened it.
+    /// Moves the socket from the reactor of the shard that opened it to that of the calling shard.
     fn move_to_current_shard(&mut self) -> io::Result<()> {
         Ok(())
     }
@@ -42,35 +44,36 @@ pub trait Stream: AsyncRead + AsyncWrite + Unpin + Send {
     fn set_buffer_sizes(&self, _send: Option<usize>, _receive: Option<usize>) {}
 }
 
-/// A connection that was accepted and belongs to no shard yet.
+/// An accepted connection that is not registered with a shard yet.
 pub trait Incoming: Send {
-    /// The other side's address.
+    /// Returns the remote address.
     fn peer(&self) -> SocketAddr;
-    /// Makes it a stream of the calling shard: from now on that shard is woken for it.
+    /// Registers the connection with the calling shard, which receives its readiness events from
+    /// then on.
     fn open(self: Box<Self>) -> io::Result<Box<dyn Stream>>;
 }
 
 /// Accepts connections on one address.
 pub trait Listener: Send {
-    /// The address that was bound; tells the port when 0 was asked for.
+    /// Returns the bound address, with the actual port if 0 was requested.
     fn local(&self) -> SocketAddr;
-    /// The next connection, to be opened on the shard that will serve it.
+    /// Polls for the next connection. The shard that will serve it must open it.
     fn poll_accept(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<Box<dyn Incoming>>>;
 }
 
 /// A network.
 pub trait Net: Send + Sync {
-    /// Listens on `address` (`host:port`, port 0 for any). The bind happens before this returns. The
-    /// system may queue `backlog` connections until they are accepted.
+    /// Binds `address` and listens on it; port 0 selects any free port. The bind completes before
+    /// this returns. The kernel may queue up to `backlog` connections until they are accepted.
     fn listen(&self, address: SocketAddr, backlog: i32) -> io::Result<Box<dyn Listener>>;
-    /// The addresses of `host`. It may block, so it is meant for startup only.
+    /// Returns the addresses of `host`. It may block, so it is meant for startup only.
     fn resolve(&self, host: &str) -> io::Result<Vec<IpAddr>> {
         Ok(vec![host.parse().map_err(|_| io::ErrorKind::NotFound)?])
     }
-    /// The name of this machine.
+    /// Returns the name of this machine.
     fn host_name(&self) -> String {
         "localhost".to_owned()
     }
-    /// Connects to `host:port`; names are resolved each time, never cached.
+    /// Connects to `host:port`. The name is resolved on every call and never cached.
     fn connect(&self, host: &str, port: u16) -> LocalFuture<io::Result<Box<dyn Stream>>>;
 }

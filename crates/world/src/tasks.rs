@@ -1,4 +1,5 @@
-//! Who does the work: shards for what must not block, small bounded pools for what may.
+//! The interface for running work: shards for non-blocking tasks, and small bounded pools for
+//! blocking ones.
 
 use std::future::Future;
 use std::pin::Pin;
@@ -9,13 +10,13 @@ use tokio::sync::oneshot;
 
 use crate::clock::LocalFuture;
 
-/// A pool of threads for blocking work. Each is small, bounded and apart from the others, so that a
-/// slow kind of work starves only itself.
+/// A thread pool for blocking work. The pools are small, bounded and separate, so that one slow
+/// kind of work cannot starve the others.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Pool {
-    /// `fdatasync` of log segments: group commit, checkpoints.
+    /// `fdatasync` of log segments for group commit, and checkpoints.
     Flush,
-    /// Reads that miss the page cache, and index look-ups.
+    /// Reads that miss the page cache, and index lookups.
     Read,
     /// Opening, recovering, renaming.
     Files,
@@ -29,48 +30,50 @@ pub enum Pool {
     Codecs,
 }
 
-/// Runs work. A broker's work ends with its `Tasks`: nothing outlives it.
+/// Runs shards and blocking work. None of a broker's work outlives its `Tasks`.
 pub trait Tasks: Send + Sync {
-    /// How many shards the machine deserves: one per core.
+    /// Returns the number of available CPU cores.
     fn cores(&self) -> usize;
 
-    /// Starts a shard: a thread of its own with a current-thread runtime (a local task in the storm),
-    /// in which the future made by `main` runs to its end, and which may [`spawn_local`] more.
+    /// Starts a shard: a dedicated thread with a current-thread runtime, or a local task in the
+    /// simulator. The shard runs the future that `main` returns to completion, and may start more
+    /// tasks with [`spawn_local`].
     fn start_shard(
         &self,
         name: String,
         main: Box<dyn FnOnce() -> LocalFuture<()> + Send>,
     ) -> ShardHandle;
 
-    /// Runs `work` on `pool`. Prefer [`blocking`], which gives the result back.
+    /// Runs `work` on `pool`. Prefer [`blocking`], which returns the result.
     fn run(&self, pool: Pool, work: Box<dyn FnOnce() + Send>);
 
-    /// What the process takes of the machine; `None` where that cannot be told. Reads files: call it by [`blocking`].
+    /// Returns the resource usage of the process, or `None` if it is unavailable. This reads files,
+    /// so call it through [`blocking`].
     fn usage(&self) -> Option<ResourceUsage> {
         None
     }
 }
 
-/// What a process takes of its machine.
+/// The resource usage of a process.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ResourceUsage {
-    /// Bytes of memory that are its own now.
+    /// The resident set size in bytes.
     pub resident_bytes: u64,
-    /// CPU time of all its threads, since its start.
+    /// The CPU time of all threads since the process started.
     pub cpu: Duration,
-    /// Files and sockets that it has open.
+    /// The number of open files and sockets.
     pub open_files: u64,
-    /// How many it may have.
+    /// The limit on open files and sockets.
     pub open_files_max: u64,
 }
 
-/// Waits for a shard to end; `Err` if it panicked.
+/// A future that completes when a shard exits, with `Err` if it panicked.
 pub struct ShardHandle {
     exit_rx: oneshot::Receiver<Result<(), String>>,
 }
 
 impl ShardHandle {
-    /// A handle, and what the runner tells when the shard ended.
+    /// Returns a handle, and the sender through which the shard reports its exit.
     pub fn new() -> (Self, oneshot::Sender<Result<(), String>>) {
         let (exit_tx, exit_rx) = oneshot::channel();
         (Self { exit_rx }, exit_tx)
@@ -87,12 +90,13 @@ impl Future for ShardHandle {
     }
 }
 
-/// Runs `work` on `pool` and gives its result back. The calling shard does not run it, except when the
-/// pool's bounded queue is full (that slows down who asks for too much), and in the storm, where
-/// virtual time passes instead.
+/// Runs `work` on `pool` and returns its result.
+///
+/// The calling thread runs the work itself only if the pool's queue is full, which applies
+/// backpressure, and in the simulator, after a virtual delay.
 ///
 /// # Panics
-/// When `work` panicked, or its world ended.
+/// Panics if `work` panicked or the world was shut down.
 pub async fn blocking<T: Send + 'static>(
     tasks: &dyn Tasks,
     pool: Pool,
@@ -102,20 +106,20 @@ pub async fn blocking<T: Send + 'static>(
     tasks.run(
         pool,
         Box::new(move || {
-            // The receiver is gone if the asker was cancelled: then nobody wants the result.
+            // The receiver is dropped if the caller was cancelled.
             let _ = result_tx.send(work());
         }),
     );
     result_rx.await.expect("blocking work panicked or its world ended")
 }
 
-/// Starts a task on the calling shard. It ends with the shard.
+/// Spawns a task on the calling shard. The task ends with the shard.
 pub fn spawn_local(future: impl Future<Output = ()> + 'static) -> tokio::task::JoinHandle<()> {
     tokio::task::spawn_local(future)
 }
 
-/// Gives the other tasks of the thread, and what has arrived, their turn now and then in a loop that may be
-/// long: a leader of the quorum that is silent while thousands of files are made is taken for dead.
+/// Yields periodically in a long loop, so that the thread's other tasks and I/O make progress. A
+/// quorum leader that stayed silent while creating thousands of files would be considered dead.
 #[derive(Debug)]
 pub struct PeriodicYield {
     interval: u32,
@@ -123,12 +127,12 @@ pub struct PeriodicYield {
 }
 
 impl PeriodicYield {
-    /// A turn for the others after every `each` steps.
+    /// Creates a counter that yields after every `interval` steps.
     pub fn every(interval: u32) -> Self {
         Self { interval, remaining: interval }
     }
 
-    /// Counts a step.
+    /// Counts one step, and yields if the interval has elapsed.
     pub async fn step(&mut self) {
         self.remaining = self.remaining.saturating_sub(1);
         if self.remaining == 0 {

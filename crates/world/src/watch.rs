@@ -1,8 +1,8 @@
-//! A value that some set and others wait to see changed.
+//! A deterministic watch channel: senders set a value, and receivers wait for changes.
 //!
-//! As tokio's channel of this name, which is not used anywhere: it wakes its receivers in an order
-//! that it draws from a generator nobody can seed, and one such draw is enough for a seed to have two
-//! stories. Here they are woken in the order in which they began to wait.
+//! It replaces `tokio::sync::watch`, which wakes receivers in an order drawn from an unseeded
+//! generator and would make simulation runs irreproducible. This channel wakes receivers in the
+//! order in which they started to wait.
 
 use std::fmt;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
@@ -10,7 +10,7 @@ use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard};
 
 use tokio::sync::Notify;
 
-/// All senders are gone: the value will not change any more.
+/// All senders were dropped, so the value will not change again.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("nobody is left to change the value")]
 pub struct Closed;
@@ -24,23 +24,24 @@ struct Shared<T> {
 
 impl<T> Shared<T> {
     fn read(&self) -> RwLockReadGuard<'_, T> {
-        // A writer that panicked left the value as it was or as it wanted it: both can be read.
+        // Ignore poisoning. A writer that panicked left either the old or the new value, and both
+        // are valid.
         self.value.read().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-/// Sets the value.
+/// The sending half of a watch channel.
 pub struct Sender<T> {
     shared: Arc<Shared<T>>,
 }
 
-/// Sees the value.
+/// The receiving half of a watch channel.
 pub struct Receiver<T> {
     shared: Arc<Shared<T>>,
     seen_version: u64,
 }
 
-/// A channel that holds `value`.
+/// Creates a channel with the initial `value`.
 pub fn channel<T>(value: T) -> (Sender<T>, Receiver<T>) {
     let shared = Arc::new(Shared {
         value: RwLock::new(value),
@@ -52,7 +53,7 @@ pub fn channel<T>(value: T) -> (Sender<T>, Receiver<T>) {
 }
 
 impl<T> Sender<T> {
-    /// Sets the value and wakes all who wait.
+    /// Sets the value and wakes all waiting receivers.
     pub fn send(&self, value: T) {
         self.send_if_modified(|current| {
             *current = value;
@@ -60,8 +61,8 @@ impl<T> Sender<T> {
         });
     }
 
-    /// Changes the value in place; wakes all who wait if `modify` says that it did. Returns what it
-    /// said.
+    /// Modifies the value in place, and wakes all waiting receivers if `modify` returns `true`.
+    /// Returns the result of `modify`.
     pub fn send_if_modified(&self, modify: impl FnOnce(&mut T) -> bool) -> bool {
         let modified = {
             let mut value = self.shared.value.write().unwrap_or_else(PoisonError::into_inner);
@@ -77,44 +78,44 @@ impl<T> Sender<T> {
         modified
     }
 
-    /// The value. Nobody can set it while the guard lives, so do not hold it across an await.
+    /// Borrows the value. The guard blocks senders, so do not hold it across an await.
     pub fn borrow(&self) -> RwLockReadGuard<'_, T> {
         self.shared.read()
     }
 
-    /// A receiver for which the present value is not news.
+    /// Creates a receiver that has already seen the current value.
     pub fn subscribe(&self) -> Receiver<T> {
         let shared = Arc::clone(&self.shared);
         let seen_version = shared.version.load(Ordering::Acquire);
         Receiver { shared, seen_version }
     }
 
-    /// Whether nobody can see the value any more.
+    /// Whether all receivers were dropped.
     pub fn is_closed(&self) -> bool {
         Arc::strong_count(&self.shared) == self.shared.senders.load(Ordering::Acquire)
     }
 }
 
 impl<T> Receiver<T> {
-    /// The value. Nobody can set it while the guard lives, so do not hold it across an await.
+    /// Borrows the value. The guard blocks senders, so do not hold it across an await.
     pub fn borrow(&self) -> RwLockReadGuard<'_, T> {
         self.shared.read()
     }
 
-    /// The value, which is then not news any more.
+    /// Borrows the value and marks it as seen.
     pub fn borrow_and_update(&mut self) -> RwLockReadGuard<'_, T> {
         let value = self.shared.read();
         self.seen_version = self.shared.version.load(Ordering::Acquire);
         value
     }
 
-    /// Completes when the value is news, which it then is not any more.
+    /// Waits for a value that this receiver has not seen, and marks it as seen.
     ///
     /// # Errors
-    /// [`Closed`] when it is not news and never will be.
+    /// Returns [`Closed`] if the current value was seen and all senders were dropped.
     pub async fn changed(&mut self) -> Result<(), Closed> {
         loop {
-            // Made before looking, so that a change in between wakes it.
+            // Register before checking the version, so that a concurrent change is not missed.
             let changed = self.shared.changed.notified();
             let version = self.shared.version.load(Ordering::Acquire);
             if version != self.seen_version {

@@ -1,4 +1,4 @@
-//! What the simulated twins promise, seen through the same traits as the real ones.
+//! Tests the guarantees of the simulated implementations, through the same traits as the real ones.
 
 #![expect(clippy::unwrap_used, reason = "a test may stop")]
 
@@ -30,7 +30,7 @@ fn write(disk: &dyn Disk, path: &str, bytes: &[u8]) {
     file.write_all_at(&[IoSlice::new(bytes)], 0).unwrap();
 }
 
-/// Accepts connections on `port` for ever and answers every byte with itself.
+/// Runs an echo server on `port`.
 async fn echo(world: World, port: u16) {
     let mut listener = world.net.listen(([0, 0, 0, 0], port).into(), 16).unwrap();
     loop {
@@ -58,7 +58,7 @@ async fn round_trip(stream: &mut Box<dyn Stream>, text: &[u8]) -> io::Result<Vec
     Ok(response)
 }
 
-/// A server, a client with a connection to it.
+/// Starts an echo server and a client, and returns both hosts and the client's connection.
 async fn connected_pair(simulation: &Simulation) -> (HostId, HostId, Box<dyn Stream>) {
     let (server, client) = (simulation.add_host("server"), simulation.add_host("client"));
     start_echo(simulation, server);
@@ -186,7 +186,7 @@ fn stream_stays_ordered_under_random_delays() {
         let (mut read, mut write) = tokio::io::split(stream);
         let sent: Vec<u8> = (0..200_000_u32).flat_map(u32::to_le_bytes).collect();
         let expected = sent.clone();
-        // More than all buffers hold, so that writing and reading must go on together.
+        // The data exceeds all buffers, so writing and reading must run concurrently.
         let writer = spawn_local(async move {
             for chunk in sent.chunks(50_000) {
                 write.write_all(chunk).await.unwrap();
@@ -445,12 +445,13 @@ fn multipart_upload_survives_lost_responses() {
         simulation.set_bucket_faults(BucketFaults::default());
         upload.finish(Bytes::from_static(b"end")).await.unwrap();
         assert_eq!(bucket.get("a").await.unwrap().bytes, [&part[..], b"end"].concat());
-        // The first try left an upload that nobody knows.
+        // The first attempt left an orphaned multipart upload.
         assert_eq!(bucket.abort_uploads("", i64::MAX).await, Ok(1));
     });
 }
 
-/// Some of everything, with faults.
+/// Runs a scenario that uses the network, disk, clock and pools under faults, and returns its
+/// trace.
 fn run_scenario(seed: u64) -> Trace {
     let simulation = simulation(seed);
     simulation.run(async {

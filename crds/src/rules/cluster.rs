@@ -1,4 +1,4 @@
-//! The rules of a Cluster.
+//! Validation rules for the Cluster resource.
 
 use std::collections::BTreeSet;
 
@@ -8,7 +8,7 @@ use crate::cluster::{ListenerType, NamespacesFrom, NodePool, PoolRoles};
 use crate::registry::REGISTRY_PORT;
 use crate::security::AuthenticationType;
 
-/// Broker settings that follow from the Cluster itself, and may not be set in `config`.
+/// Broker settings that the operator derives from the Cluster, and that `config` must not set.
 pub const MANAGED_SETTINGS: [&str; 12] = [
     "advertised.listeners",
     "broker.id",
@@ -24,7 +24,7 @@ pub const MANAGED_SETTINGS: [&str; 12] = [
     "process.roles",
 ];
 
-/// Broker settings that say what `tieredStorage` says, and may not be set in `config`.
+/// Broker settings that duplicate `tieredStorage`, and that `config` must not set.
 pub const BUCKET_SETTINGS: [&str; 9] = [
     "klamm.remote.storage.enable",
     "klamm.tier.bucket",
@@ -37,7 +37,7 @@ pub const BUCKET_SETTINGS: [&str; 9] = [
     "klamm.tier.takeover",
 ];
 
-/// Names of listeners, of ports and of what a Service is called after: another listener may not have them.
+/// Names reserved for built-in listeners, ports and the suffixes of generated object names.
 pub const RESERVED_LISTENER_NAMES: [&str; 7] =
     ["bootstrap", "brokers", "connection", "controller", "forward", "http", "internal"];
 

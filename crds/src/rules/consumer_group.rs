@@ -1,4 +1,4 @@
-//! The rules of a ConsumerGroup.
+//! Validation rules for the ConsumerGroup resource.
 
 use super::{Predicate, Rule};
 use crate::ConsumerGroupSpec;

@@ -1,7 +1,8 @@
-//! Each rule that spans fields or time, once: as the CEL that goes into the CRD, and as the Rust that a
-//! laptop evaluates. `tests/agreement.rs` runs one table of good and bad objects through both. Each kind has a file.
+//! Cross-field and transition rules. Each is declared once, with the CEL for the CRD and the
+//! equivalent Rust for use outside Kubernetes. `tests/agreement.rs` runs one table of valid and
+//! invalid objects through both. Each kind has its own file.
 //!
-//! Rules about one field alone (type, bounds, pattern) stand in the schema; see [`crate::schema`].
+//! Rules about a single field (type, bounds, pattern) are in the schema; see [`crate::schema`].
 
 use std::fmt;
 
@@ -23,24 +24,24 @@ mod user;
 
 pub use cluster::{BUCKET_SETTINGS, MANAGED_SETTINGS, RESERVED_LISTENER_NAMES};
 
-/// What is wrong with one field.
+/// A validation error in one field.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct FieldError {
-    /// The field, for example `spec.topics[0].name`.
+    /// The field's path, such as `spec.topics[0].name`.
     pub path: String,
-    /// What is wrong: lower case, no full stop, the value last.
+    /// The message: in lower case, without a final period, and with the value last.
     pub message: String,
-    /// The next step, if there is an obvious one.
+    /// How to fix the error, if that is clear.
     pub hint: Option<String>,
 }
 
 impl FieldError {
-    /// Says `message` of the field at `path`.
+    /// Creates an error for the field at `path`.
     pub fn new(path: impl Into<String>, message: impl Into<String>) -> Self {
         Self { path: path.into(), message: message.into(), hint: None }
     }
 
-    /// Adds the next step.
+    /// Adds a hint.
     #[must_use]
     pub fn hint(mut self, hint: impl Into<String>) -> Self {
         self.hint = Some(hint.into());
@@ -58,15 +59,15 @@ impl fmt::Display for FieldError {
     }
 }
 
-/// One rule, twice.
+/// A validation rule, in CEL and in Rust.
 pub struct Rule<S: 'static> {
-    /// The field that is to blame, from the spec on, for example `.partitions`.
+    /// The field to report, relative to the spec, such as `.partitions`.
     pub field: &'static str,
-    /// The rule as CEL; `self` and `oldSelf` are the spec.
+    /// The CEL expression. `self` and `oldSelf` are the new and old spec.
     pub cel: &'static str,
-    /// What a person reads when it does not hold.
+    /// The error message if the rule is violated.
     pub message: &'static str,
-    /// The rule as Rust.
+    /// The equivalent Rust predicate.
     pub predicate: Predicate<S>,
 }
 
@@ -77,24 +78,23 @@ impl<S> Rule<S> {
     }
 }
 
-/// A rule as Rust.
+/// The Rust implementation of a rule.
 pub enum Predicate<S: 'static> {
-    /// It looks at the new spec only.
+    /// Checks the new spec.
     Always(fn(&S) -> bool),
-    /// It compares the new spec with the old one, and says nothing about a new resource. First argument:
-    /// the new one.
+    /// Compares the new spec (first argument) with the old one. Not evaluated on creation.
     OnUpdate(fn(&S, &S) -> bool),
 }
 
-/// A kind that has rules.
+/// A resource kind with validation rules.
 pub trait HasRules: CustomResourceExt + Serialize {
-    /// What a person declares.
+    /// The type of the spec.
     type Spec: 'static;
 
-    /// What this person declares.
+    /// Returns the resource's spec.
     fn spec(&self) -> &Self::Spec;
 
-    /// The kind's rules.
+    /// Returns the kind's rules.
     fn rules() -> &'static [Rule<Self::Spec>];
 }
 
@@ -158,15 +158,16 @@ impl HasRules for ConsumerGroup {
     }
 }
 
-/// What the API server would say of `new`, which replaces `old` if that is given: first the schema,
-/// then, if that holds, the rules. Empty: it is accepted.
+/// Validates `new` as the API server would, as an update of `old` if that is given. Checks the
+/// schema, and then the rules if the schema passes. An empty result means that the resource is
+/// valid.
 pub fn validate<T: HasRules>(old: Option<&T>, new: &T) -> Vec<FieldError> {
     let value = serde_json::to_value(new).expect("a resource is made of strings, numbers and maps");
     let errors = schema::check(&schema::for_kind::<T>(), &value);
     if errors.is_empty() { rule_violations(old, new) } else { errors }
 }
 
-/// The rules of its kind that `new` breaks.
+/// Returns an error for each rule that `new` violates.
 pub fn rule_violations<T: HasRules>(old: Option<&T>, new: &T) -> Vec<FieldError> {
     T::rules()
         .iter()
@@ -183,27 +184,27 @@ pub fn rule_violations<T: HasRules>(old: Option<&T>, new: &T) -> Vec<FieldError>
         .collect()
 }
 
-/// Puts the Cluster's rules into its schema.
+/// Adds the Cluster's rules to its schema.
 pub(crate) fn cluster_spec(schema: &mut Schema) {
     insert(schema, cluster::RULES);
 }
 
-/// Puts the Topic's rules into its schema.
+/// Adds the Topic's rules to its schema.
 pub(crate) fn topic_spec(schema: &mut Schema) {
     insert(schema, topic::RULES);
 }
 
-/// Puts the ConsumerGroup's rules into its schema.
+/// Adds the ConsumerGroup's rules to its schema.
 pub(crate) fn consumer_group_spec(schema: &mut Schema) {
     insert(schema, consumer_group::RULES);
 }
 
-/// Puts the User's rules into its schema.
+/// Adds the User's rules to its schema.
 pub(crate) fn user_spec(schema: &mut Schema) {
     insert(schema, user::RULES);
 }
 
-/// Puts the Schema resource's rules into its OpenAPI schema.
+/// Adds the Schema resource's rules to its OpenAPI schema.
 pub(crate) fn schema_spec(schema: &mut Schema) {
     insert(schema, registry::RULES);
 }
@@ -218,8 +219,8 @@ fn insert<S>(schema: &mut Schema, rules: &[Rule<S>]) {
     schema.insert("x-kubernetes-validations".to_owned(), Value::Array(rules));
 }
 
-/// Makes an optional field one that may be left out, not one that may be null: a null would pass
-/// `has()` and then fail every rule that reads it.
+/// Makes optional fields omittable but not nullable. A null would pass `has()` and then fail every
+/// rule that reads it.
 pub(crate) fn without_null(schema: &mut Schema) {
     if let Some(object) = schema.as_object_mut() {
         for value in object.values_mut() {
@@ -255,7 +256,7 @@ fn strip_null(value: &mut Value) {
     }
 }
 
-/// The schema of a map of at most `MAX` settings.
+/// Returns the schema of a map of at most `MAX` strings.
 pub(crate) fn config_schema<const MAX: usize>(_: &mut SchemaGenerator) -> Schema {
     json_schema!({
         "type": "object",

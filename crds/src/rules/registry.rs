@@ -1,4 +1,4 @@
-//! The rules of a Schema.
+//! Validation rules for the Schema resource.
 
 use super::{Predicate, Rule};
 use crate::SchemaSpec;

@@ -1,4 +1,4 @@
-//! The rules of a Topic.
+//! Validation rules for the Topic resource.
 
 use super::{Predicate, Rule};
 use crate::TopicSpec;

@@ -16,21 +16,22 @@ use clap::Parser;
 use e2e::cache;
 use e2e::monitoring::{self, alert_scenarios};
 
-/// Ask a real Prometheus, which watches three brokers under load, all that dashboards and alerts ask; draw it. The
-/// first time, Prometheus is built, which takes some minutes.
+/// Run all dashboard and alert queries on a real Prometheus that scrapes three brokers under load,
+/// and render the dashboards. The first run builds Prometheus, which takes a few minutes.
 #[derive(Parser)]
 #[command(name = "cargo xtask check dashboards")]
 struct Args {
-    /// For how many seconds brokers are watched.
+    /// How long to scrape the brokers, in seconds.
     #[arg(long, default_value_t = 90)]
     seconds: u64,
-    /// Where the pages are written, and pictures of them if there is a Chromium.
+    /// The directory for the rendered pages, and for screenshots if Chromium is installed.
     #[arg(long, value_name = "FOLDER", default_value = "target/dashboards")]
     to: PathBuf,
-    /// Only check the rules, and carry out their tests.
+    /// Only validate the rules and run their unit tests.
     #[arg(long)]
     rules: bool,
-    /// Instead, harm brokers in these ways, or in all, until each alert has fired; that takes 40 minutes.
+    /// Instead, run these fault scenarios, or all, until every alert has fired. This takes 40
+    /// minutes.
     #[arg(long, value_name = "MISHAP", num_args = 0.., value_parser = alert_scenarios::names(), conflicts_with = "rules")]
     alerts: Option<Vec<String>>,
 }

@@ -22,23 +22,23 @@ use e2e::results;
 use e2e::sandbox::{self, Sandbox};
 use e2e::server::klamm_binary;
 
-/// Harm one broker of three under load, again and again, and print how long acknowledgements paused.
+/// Repeatedly fail one of three brokers under load, and print the gaps in acknowledgements.
 #[derive(Parser)]
 #[command(name = "cargo xtask check failover")]
 struct Args {
-    /// How many trials of each kind and product there shall be in the end.
+    /// The total number of trials per fault and product.
     #[arg(long, default_value_t = 20)]
     trials: usize,
-    /// Only this kind.
+    /// Run only this kind of fault.
     #[arg(long, value_parser = ["kill", "stop-cont", "cut", "move"])]
     kind: Option<String>,
-    /// Whose brokers; all is one after the other.
+    /// The product to test; `all` tests each in turn.
     #[arg(long, default_value = "klamm", value_parser = ["klamm", "kafka", "kafka-3s", "all"])]
     against: String,
-    /// Where trials are written, and those of this commit taken from.
+    /// A file to append results to. Results that it has for this commit are reused.
     #[arg(long)]
     resume: Option<PathBuf>,
-    /// Only print what the trials in that file came to.
+    /// Only print the summary of the results in that file.
     #[arg(long, requires = "resume")]
     report: bool,
 }
@@ -60,7 +60,7 @@ fn run(args: &Args) -> Result<ExitCode> {
     if cache::is_skipped("failover", history::TOOLS)? {
         return Ok(ExitCode::SUCCESS);
     }
-    // There is no way to a registry from inside.
+    // Build first, because the sandbox cannot reach package registries.
     HistoryClient::build()?;
     if args.against != "klamm" && Kafka::find()?.is_none() {
         return Ok(ExitCode::SUCCESS);
@@ -78,7 +78,7 @@ fn run_trials(args: &Args, has_network: bool) -> Result<ExitCode> {
     let mut trials: Vec<TrialResult> = results::read(args.resume.as_deref())?;
     if !args.report {
         let is_selected = |target: &Target| ["all", target.name()].contains(&args.against.as_str());
-        // A room has one network, and one product after the other in it.
+        // A sandbox has one network, which the products use in turn.
         let mut network = if has_network { Some(Network::create(&[1, 2, 3])?) } else { None };
         for target in Target::ALL.into_iter().filter(is_selected) {
             network = run_product(args, target, network, &mut trials)?;
@@ -88,7 +88,7 @@ fn run_trials(args: &Args, has_network: bool) -> Result<ExitCode> {
     Ok(ExitCode::SUCCESS)
 }
 
-/// Does what is left to do on one product, the kinds in turn.
+/// Runs the remaining trials of one product, alternating between the kinds of fault.
 fn run_product(
     args: &Args,
     target: Target,

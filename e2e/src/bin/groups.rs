@@ -26,7 +26,7 @@ const GROUP: &str = "shop";
 const TOPIC: &str = "orders";
 const PARTITIONS: i32 = 6;
 
-/// Run the order story with the consumer protocol, and convert a live group to it and back.
+/// Run the order scenario with the consumer protocol, and convert a live group to it and back.
 #[derive(Parser)]
 #[command(name = "cargo xtask check groups")]
 struct Args {
@@ -54,7 +54,7 @@ fn program(library: Library, protocol: &str) -> Result<Program> {
     library.build()?.with_prefix(&["env".into(), format!("GROUP_PROTOCOL={protocol}").into()])
 }
 
-/// The story on three brokers that are killed in turn. It also kills a member.
+/// Runs the order scenario on three brokers that are killed in turn. It also kills a member.
 fn run_order_scenario(library: Library) -> Result<()> {
     let program = program(library, "consumer")?;
     let server = Server::launch(&ServerOptions {

@@ -1,4 +1,4 @@
-//! What is promised on Kubernetes, tried on a real one: `cargo xtask e2e`.
+//! Runs the end-to-end scenarios on a real Kubernetes: `cargo xtask e2e`.
 
 #![allow(
     clippy::print_stdout,
@@ -15,39 +15,42 @@ use anyhow::{Result, ensure};
 use clap::Parser;
 use e2e::kube::{self, Environment, Scenario, scenarios};
 
-/// Try what Klamm promises on a real Kubernetes: the testbed of `e2e/kube`, or the one that kubectl reaches.
+/// Test Klamm on a real Kubernetes: the testbed in `e2e/kube`, or the current kubectl context.
 #[derive(Parser)]
 #[command(name = "cargo xtask e2e")]
 struct Args {
-    /// Scenarios by their number; without any: all.
+    /// The numbers of the scenarios to run. Defaults to all.
     #[arg(value_name = "NUMBER", conflicts_with = "smoke")]
     numbers: Vec<u32>,
-    /// Only those that every change is tried with, and not what holds after each (a minute of silence).
+    /// Run only the smoke tests, without the invariant checks, which wait for a minute after each
+    /// scenario.
     #[arg(long)]
     smoke: bool,
-    /// Do not look at what always holds, which takes over a minute after each. Such a run counts for no campaign.
+    /// Skip the invariant checks, which take over a minute per scenario. A full run does not reuse
+    /// these results.
     #[arg(long)]
     quick: bool,
     /// Run only the Ith of N parts that take about equally long.
     #[arg(long, value_name = "I/N", value_parser = part, conflicts_with_all = ["numbers", "smoke"])]
     part: Option<(usize, usize)>,
-    /// Show the scenarios and try none.
+    /// List the scenarios without running them.
     #[arg(long)]
     list: bool,
-    /// Use the cluster of the current context (kind, minikube) and not the testbed: the image is loaded there, and
-    /// pods and Services are reached.
+    /// Use the current kubectl context (kind, minikube) instead of the testbed. The image must be
+    /// loaded there, and pods and Services must be reachable.
     #[arg(long)]
     current_context: bool,
-    /// The archive of the image, from `cargo xtask image`; without one the image is on the nodes already.
+    /// The image archive from `cargo xtask image`. Without it, the image must already be on the
+    /// nodes.
     #[arg(long, value_name = "FILE")]
     image: Option<PathBuf>,
-    /// Leave the testbed, and the operator in it, as they are in the end.
+    /// Leave the testbed and the operator running afterwards.
     #[arg(long)]
     keep: bool,
-    /// Go on with a campaign: one line of JSON per scenario that passed.
+    /// Resume from this file, which has one JSON line per passed scenario.
     #[arg(long, value_name = "FILE")]
     resume: Option<PathBuf>,
-    /// Where what is known of a failure is kept.
+    /// The directory for the diagnostics of failed scenarios.
     #[arg(long, value_name = "FOLDER", default_value = "target/e2e-evidence")]
     evidence: PathBuf,
 }
@@ -89,7 +92,7 @@ fn run(args: &Args) -> Result<()> {
         .and_then(|()| kube::run(&env, &selected, resume, evidence, !(args.smoke || args.quick)));
     if !args.keep {
         let cleanup = if was_up { env.uninstall() } else { env.stop() };
-        // What failed first is the one to tell.
+        // Report the first error.
         return result.and(cleanup);
     }
     result

@@ -27,41 +27,43 @@ use e2e::sandbox::{self, Sandbox};
 use e2e::server::klamm_binary;
 use e2e::{forwarder, volume};
 
-/// Where the brokers' disks are, told to the run inside of the room.
+/// The environment variable that passes the directory for the brokers' disks into the sandbox.
 const DIR_ENV: &str = "KLAMM_E2E_FOLDER";
 
-/// Who writes nothing for longer than that has no room on its disk.
+/// A longer pause in acknowledgements indicates a full disk.
 const FULL_DISK_PAUSE_MS: u64 = 5000;
 
-/// Harm three brokers while clients send and read, heal them, and judge what the clients saw.
+/// Inject faults into three brokers while clients produce and consume, heal them, and check the
+/// clients' history.
 #[derive(Parser)]
 #[command(name = "cargo xtask check nemesis")]
 struct Args {
-    /// How many runs there shall be in the end; each has a seed, from the first on.
+    /// The total number of runs, with consecutive seeds.
     #[arg(long, default_value_t = 1)]
     runs: u64,
     /// The first seed.
     #[arg(long, default_value_t = 0)]
     seed: u64,
-    /// How long brokers are harmed in a run.
+    /// How long to inject faults in each run, in seconds.
     #[arg(long, default_value_t = 60)]
     seconds: u64,
-    /// Only these faults, separated by commas.
+    /// Inject only these faults, separated by commas.
     #[arg(long, value_delimiter = ',')]
     faults: Vec<String>,
-    /// Have old segments go to a store that fails now and then.
+    /// Tier old segments to an object store that fails intermittently.
     #[arg(long, conflicts_with = "run_control")]
     bucket: bool,
-    /// Instead of harming brokers, have that store away for as long, and disks that are full before it returns.
+    /// Instead of broker faults, make the object store unavailable for the whole run, so that the
+    /// disks fill up.
     #[arg(long, conflicts_with_all = ["bucket", "control", "faults"])]
     outage: bool,
-    /// Where runs are written, and those of this commit taken from.
+    /// A file to append results to. Results that it has for this commit are reused.
     #[arg(long)]
     resume: Option<PathBuf>,
-    /// Only print what the runs in that file came to.
+    /// Only print the summary of the results in that file.
     #[arg(long, requires = "resume")]
     report: bool,
-    /// Instead, Apache Kafka with acks=1, which loses records: the judge must see that.
+    /// Instead, run Apache Kafka with acks=1, which loses records. The checker must detect that.
     #[arg(long, conflicts_with = "resume")]
     control: bool,
 }
@@ -109,7 +111,8 @@ fn run(args: &Args) -> Result<ExitCode> {
     if args.control && Kafka::find()?.is_none() {
         return Ok(ExitCode::SUCCESS);
     }
-    // There is no way to a registry from inside, and what is left when a run is killed is removed here.
+    // Build first, because the sandbox cannot reach package registries. The directory is created
+    // outside, so that it is removed even if the run is killed.
     HistoryClient::build()?;
     if args.store().is_some() {
         S3Server::build()?;
@@ -151,7 +154,7 @@ fn run_in_sandbox(args: &Args) -> Result<ExitCode> {
     report(&outcomes)
 }
 
-/// The judge must find what Apache Kafka loses if producers wait for the leader alone.
+/// Verifies that the checker detects the records that Apache Kafka loses with `acks=1`.
 fn run_control(args: &Args) -> Result<ExitCode> {
     let plan = Plan {
         seed: args.seed,
@@ -218,7 +221,7 @@ fn report(outcomes: &[Outcome]) -> Result<ExitCode> {
         outcomes.iter().filter(|it| !it.passed()).map(|outcome| outcome.seed).collect();
     ensure!(failed_seeds.is_empty(), "something is wrong with seeds {failed_seeds:?}");
     for outcome in outcomes {
-        // A run in which nothing was sent or done would prove nothing.
+        // A run without records or faults would prove nothing.
         let (acked, rejected) = (outcome.report.acked, outcome.report.rejected);
         let (seed, fault_count) = (outcome.seed, outcome.faults());
         ensure!(

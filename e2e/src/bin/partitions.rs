@@ -16,22 +16,23 @@ use e2e::cluster::{Product, partitions};
 use e2e::history;
 use e2e::kafka::Kafka;
 
-/// Create thousands of partitions on three brokers, kill one and start it again; print how long it takes until all
-/// is well, and the memory.
+/// Create thousands of partitions on three brokers, then kill and restart one broker. Print the
+/// recovery times and memory use.
 #[derive(Parser)]
 #[command(name = "cargo xtask check partitions")]
 struct Args {
-    /// How many partitions, in thousands that are topics.
+    /// The number of partitions, in topics of a thousand.
     #[arg(long, default_value_t = 10_000)]
     count: usize,
-    /// How often, each time with new brokers; the active controller is killed every second time. What one trial
-    /// deletes slows down the files of the next: with TMPDIR on a fresh file system, one trial shows what is so.
+    /// The number of trials, each with new brokers. Every second trial kills the active controller.
+    /// Deletions by one trial slow down file creation in the next; for accurate results, run one
+    /// trial with TMPDIR on a fresh file system.
     #[arg(long, default_value_t = 2)]
     trials: usize,
-    /// Kill the active controller each time.
+    /// Kill the active controller in every trial.
     #[arg(long)]
     controller: bool,
-    /// Whose brokers.
+    /// The product to test.
     #[arg(long, default_value = "klamm", value_parser = ["klamm", "kafka"])]
     against: String,
 }

@@ -20,21 +20,22 @@ use e2e::results;
 use e2e::sandbox::{self, Sandbox};
 use e2e::server::klamm_binary;
 
-/// Where the brokers' disks are, told to the run inside of the room.
+/// The environment variable that passes the directory for the brokers' disks into the sandbox.
 const DIR_ENV: &str = "KLAMM_E2E_FOLDER";
 
-/// Kill all brokers at once under load, again and again; their machines may lose power with them.
+/// Repeatedly kill all brokers at once under load, optionally with a simulated power loss.
 #[derive(Parser)]
 #[command(name = "cargo xtask check power")]
 struct Args {
-    /// What is lost: `processes` alone, the power of all machines (topics are synced), or of one; `unnoticed` is
-    /// one that keeps its boot id, which must be caught.
+    /// The failure: only the `processes`, the power of all machines (with fsync topics), or the
+    /// power of one. With `unnoticed`, one machine loses power but keeps its boot ID, and the
+    /// checker must detect the loss.
     #[arg(long, default_value = "all-power", value_parser = ["processes", "all-power", "one-power", "unnoticed"])]
     loss: String,
-    /// How often.
+    /// The number of rounds.
     #[arg(long, default_value_t = 20)]
     rounds: u64,
-    /// Where chance comes from.
+    /// The random seed.
     #[arg(long, default_value_t = 0)]
     seed: u64,
 }
@@ -56,7 +57,8 @@ fn run(args: &Args) -> Result<ExitCode> {
     let Some(sandbox) = Sandbox::find("power", &[network::TOOLS, history::TOOLS].concat())? else {
         return Ok(ExitCode::SUCCESS);
     };
-    // There is no way to a registry from inside, and what is left when a run is killed is removed here.
+    // Build first, because the sandbox cannot reach package registries. The directory is created
+    // outside, so that it is removed even if the run is killed.
     HistoryClient::build()?;
     let klamm = klamm_binary()?;
     let klamm = klamm.to_str().context("the program's path is not UTF-8")?;

@@ -1,5 +1,5 @@
-//! Takes the frames anew that mutations start from: real clients and tools talk to a broker through a
-//! recorder. `cargo xtask frames --record` runs it.
+//! Records the frames that mutations start from, by running real clients and tools through a
+//! recording proxy. `cargo xtask frames --record` runs this program.
 
 #![allow(
     clippy::print_stdout,
@@ -34,7 +34,7 @@ fn main() -> Result<()> {
     recorder.set_target(broker.port());
     let topic_id = broker.create_topic(TOPIC, 3)?;
     let address = format!("127.0.0.1:{}", recorder.port());
-    // kafkajs goes before franz-go: it cannot read the Snappy that franz-go writes.
+    // kafkajs must run before franz-go, whose Snappy batches it cannot read.
     for library in Library::ALL.into_iter().rev() {
         println!("recording {}", library.name());
         recorder.set_source(library.name());
@@ -53,7 +53,7 @@ fn main() -> Result<()> {
     broker.stop()
 }
 
-/// Sends orders, reads them as a group of two, and rewinds that.
+/// Produces orders, consumes them in a group of two, and resets that group.
 fn run_client(library: Library, address: &str) -> Result<()> {
     let program = library.build()?;
     let group = format!("{}-readers", library.name());
@@ -72,7 +72,7 @@ fn run_client(library: Library, address: &str) -> Result<()> {
     });
     read.with_context(|| first.recent_output())?;
     let mut second = program.consume(address, TOPIC, &group, TIMEOUTS)?;
-    // Both are told, and go on: heartbeats, commits, another join.
+    // Let both members rebalance and continue, to capture heartbeats, commits and another join.
     wait_until("the second one is in", TIMEOUT, || {
         Ok((second.with_events(<[_]>::len) > 0).then_some(()))
     })?;

@@ -19,7 +19,7 @@ struct Args {
     /// The first seed of `roundtrip`.
     #[arg(long, default_value_t = 1)]
     seed: u64,
-    /// The number of its seeds.
+    /// The number of seeds for `roundtrip`.
     #[arg(long, default_value_t = 20)]
     seeds: u64,
 }

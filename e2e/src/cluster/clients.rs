@@ -1,4 +1,4 @@
-//! What clients leave in a cluster, made to order: records, committed offsets, a member that never commits.
+//! Creates client state in a cluster: records, committed offsets and a member that never commits.
 
 use std::io::Write as _;
 use std::process::Command;
@@ -15,10 +15,11 @@ use crate::process::{Process, wait_until};
 use crate::requests::send_request;
 
 impl Cluster {
-    /// Sends a record for each line, by `klamm produce` with these words: a topic, and options.
+    /// Sends one record per line with `klamm produce`. `command_line` has the topic and any
+    /// options.
     ///
     /// # Errors
-    /// When they are refused.
+    /// If the records are rejected.
     pub fn produce(&self, command_line: &str, lines: &str) -> Result<()> {
         let mut file = tempfile::NamedTempFile::new()?;
         file.write_all(lines.as_bytes())?;
@@ -26,10 +27,10 @@ impl Cluster {
         crate::cache::run(produce.arg("--file").arg(file.path())).map(drop)
     }
 
-    /// Sends so many empty records to each partition of a topic, whose leaders are known.
+    /// Sends `records` empty records to each partition of a topic whose leaders are elected.
     ///
     /// # Errors
-    /// When a broker does not take them.
+    /// If a broker rejects them.
     pub fn write_to_each(&self, topic: &str, records: u32) -> Result<()> {
         let record = NewRecord { timestamp: now_ms(), key: None, value: None, headers: Vec::new() };
         let mut batch = BatchBuilder::new(Codec::None);
@@ -66,10 +67,11 @@ impl Cluster {
         Ok(())
     }
 
-    /// Commits offsets of a topic's first partitions for a group without members; also such as no log has.
+    /// Commits offsets for the first partitions of a topic in an empty group. The offsets need not
+    /// exist in the log.
     ///
     /// # Errors
-    /// When no coordinator takes them in time.
+    /// If no coordinator accepts them in time.
     pub fn commit(&self, group: &str, topic: &str, offsets: &[i64]) -> Result<()> {
         let partition = |(partition_index, offset): (i32, &i64)| OffsetCommitRequestPartition {
             partition_index,
@@ -90,7 +92,8 @@ impl Cluster {
             ..Default::default()
         };
         let commit = OffsetCommitRequest { group_id, topics: vec![topic], ..Default::default() };
-        // The first one to ask has the coordinators' topic made, which they then have to read.
+        // Retry, because the first lookup creates the offsets topic, which the coordinators must
+        // then load.
         wait_until(&format!("{group} has committed"), SETTLE_TIMEOUT, || {
             let coordinator =
                 self.send_to_any(&find)?.coordinators.pop().context("no group in the answer")?;
@@ -103,10 +106,11 @@ impl Cluster {
         })
     }
 
-    /// Has `kcat` read a topic as the only member of a group, and never commit; waits until it has its partitions.
+    /// Starts `kcat` as the only member of a group, without ever committing, and waits for its
+    /// assignment.
     ///
     /// # Errors
-    /// When it does not get them in time.
+    /// On timeout.
     pub fn start_member(&self, group: &str, topic: &str) -> Result<Process> {
         let mut kcat = Command::new("kcat");
         kcat.args(["-b", &self.bootstrap(), "-X", "enable.auto.offset.store=false"]);

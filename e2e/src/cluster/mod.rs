@@ -1,4 +1,5 @@
-//! Several brokers as processes of one cluster, to be harmed one by one: ours, or Apache Kafka's.
+//! A cluster of Klamm or Apache Kafka brokers, each a process that a test can kill, pause or
+//! isolate.
 
 mod clients;
 pub mod partitions;
@@ -35,39 +36,40 @@ use crate::server::free_port;
 
 pub use product::Product;
 
-/// How long a cluster may take until all its replicas are in sync.
+/// The timeout for all replicas to be in sync.
 const SETTLE_TIMEOUT: Duration = Duration::from_secs(90);
-/// How long one broker may take to answer one question.
+/// The timeout for one request to one broker.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
-/// The quorum's log, as DescribeQuorum names it.
+/// The name of the quorum's log in DescribeQuorum.
 const METADATA_TOPIC: &str = "__cluster_metadata";
 
-/// What a cluster is made of.
+/// The configuration of a cluster.
 pub struct ClusterSpec {
-    /// How many brokers, all of them controllers.
+    /// The number of brokers, which are all controllers too.
     pub count: i32,
-    /// Whose.
+    /// The broker implementation.
     pub product: Product,
-    /// Where they are; none is loopback.
+    /// A private network, or `None` for loopback.
     pub network: Option<Network>,
-    /// Settings beside what makes them a cluster; `{id}` stands for the broker's id.
+    /// Additional broker settings, in which `{id}` is replaced by the broker's ID.
     pub settings: Vec<String>,
-    /// What each broker is run by, a program and its first arguments; nothing is by itself.
+    /// A wrapper program and its arguments for each broker. If empty, brokers run directly.
     pub prefix: Vec<OsString>,
-    /// Where broker 1 runs, and so on; none is this machine, with data in a folder of the cluster's own.
+    /// The machine of each broker, from broker 1. With `None`, data is kept in the cluster's
+    /// temporary directory.
     pub machines: Option<Vec<Machine>>,
 }
 
-/// What one broker has of its own.
+/// The per-broker environment.
 #[derive(Clone, Debug)]
 pub struct Machine {
-    /// Where it has its data.
+    /// The data directory.
     pub data_dir: PathBuf,
-    /// The file that says since when this machine is up; none is the kernel's. Klamm only.
+    /// The file with the machine's boot ID, or `None` for the kernel's. Klamm only.
     pub boot_id: Option<PathBuf>,
 }
 
-/// Brokers 1, 2, …, all of them controllers.
+/// A running cluster of brokers 1, 2, …, which are all controllers too.
 pub struct Cluster {
     dir: TempDir,
     product: Product,
@@ -78,34 +80,34 @@ pub struct Cluster {
     brokers: BTreeMap<i32, Process>,
 }
 
-/// Where a broker is.
+/// The addresses and machine of a broker.
 #[derive(Clone, Debug)]
 struct Node {
     id: i32,
     address: SocketAddr,
-    /// The port of its controller, where that is another.
+    /// The controller's port, for products that use a separate one.
     controller_port: u16,
     http: SocketAddr,
     machine: Machine,
 }
 
-/// Who leads a partition and who is in sync.
+/// The leader, replicas and ISR of a partition.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PartitionState {
-    /// -1 if nobody does.
+    /// The leader's ID, or -1 if there is none.
     pub leader: i32,
-    /// The brokers that have it; the first should lead, if all were well.
+    /// The replicas, of which the first is the preferred leader.
     pub replicas: Vec<i32>,
-    /// The brokers in sync.
+    /// The in-sync replicas.
     pub isr: Vec<i32>,
 }
 
 impl Cluster {
-    /// Starts so many brokers of Klamm on loopback, with these settings beside what makes them a cluster; `{id}`
-    /// stands for the broker's id.
+    /// Starts `count` Klamm brokers on loopback with additional settings, in which `{id}` is
+    /// replaced by the broker's ID.
     ///
     /// # Errors
-    /// When they do not form a cluster in time.
+    /// If the brokers do not form a cluster in time.
     pub fn start(count: i32, settings: &[&str]) -> Result<Self> {
         let settings = settings.iter().map(ToString::to_string).collect();
         let product = Product::klamm()?;
@@ -113,10 +115,10 @@ impl Cluster {
         Self::launch(ClusterSpec { count, product, network, settings, prefix, machines })
     }
 
-    /// Starts brokers.
+    /// Starts a cluster.
     ///
     /// # Errors
-    /// When they do not form a cluster in time.
+    /// If the brokers do not form a cluster in time.
     pub fn launch(spec: ClusterSpec) -> Result<Self> {
         let ClusterSpec { count, product, network, settings, prefix, machines } = spec;
         let dir = tempfile::Builder::new().prefix("klamm-e2e-").tempdir()?;
@@ -138,37 +140,37 @@ impl Cluster {
         Ok(cluster)
     }
 
-    /// The brokers' ids.
+    /// Returns the broker IDs.
     pub fn ids(&self) -> Vec<i32> {
         self.nodes.iter().map(|node| node.id).collect()
     }
 
-    /// The network, if it is one of their own.
+    /// Returns the private network, if any.
     pub fn network(&self) -> Option<&Network> {
         self.network.as_ref()
     }
 
-    /// The same, to be changed.
+    /// Returns the private network mutably, if any.
     pub fn network_mut(&mut self) -> Option<&mut Network> {
         self.network.as_mut()
     }
 
-    /// Ends the brokers, and leaves the network.
+    /// Kills the brokers and returns the network for reuse.
     pub fn into_network(self) -> Option<Network> {
         self.network
     }
 
-    /// `host:port` of all brokers, separated by commas.
+    /// Returns the comma-separated `host:port` of all brokers.
     pub fn bootstrap(&self) -> String {
         self.nodes.iter().map(|node| node.address.to_string()).collect::<Vec<_>>().join(",")
     }
 
-    /// Where each broker serves its metrics, by its id.
+    /// Returns each broker's ID and metrics address.
     pub fn http_addresses(&self) -> Vec<(i32, SocketAddr)> {
         self.nodes.iter().map(|node| (node.id, node.http)).collect()
     }
 
-    /// Where clients reach one broker.
+    /// Returns a broker's address for clients.
     pub fn address(&self, id: i32) -> SocketAddr {
         self.nodes[index(id)].address
     }
@@ -176,7 +178,7 @@ impl Cluster {
     /// Starts a broker's process.
     ///
     /// # Errors
-    /// When it cannot be started.
+    /// If the process cannot be started.
     pub fn start_broker(&mut self, id: i32) -> Result<()> {
         let node = &self.nodes[index(id)];
         let expand_id = |setting: &String| setting.replace("{id}", &id.to_string());
@@ -192,10 +194,10 @@ impl Cluster {
         Ok(())
     }
 
-    /// Waits until the broker says that it serves.
+    /// Waits until a broker reports that it is ready.
     ///
     /// # Errors
-    /// When it does not in time.
+    /// On timeout.
     pub fn wait_until_ready(&mut self, id: i32) -> Result<()> {
         let node = self.nodes[index(id)].clone();
         let has_http = self.product.has_http();
@@ -213,10 +215,10 @@ impl Cluster {
         ready.with_context(|| self.recent_output())
     }
 
-    /// Starts a broker more, with the next id, and waits until it serves.
+    /// Starts another broker with the next ID, and waits until it is ready.
     ///
     /// # Errors
-    /// When it does not in time.
+    /// On timeout.
     pub fn add_broker(&mut self) -> Result<i32> {
         let id = i32::try_from(self.nodes.len())? + 1;
         let data_dir = self.dir.path().join(format!("data-{id}"));
@@ -227,10 +229,10 @@ impl Cluster {
         Ok(id)
     }
 
-    /// Asks the broker that joined last to stop, and forgets it.
+    /// Stops the broker that was added last, and removes it from the list.
     ///
     /// # Errors
-    /// When it does not end well.
+    /// If the broker does not exit cleanly.
     pub fn remove_broker(&mut self) -> Result<i32> {
         let id = self.nodes.last().context("there is a broker")?.id;
         self.terminate(id)?;
@@ -239,40 +241,40 @@ impl Cluster {
         Ok(id)
     }
 
-    /// Gives a broker that does not run an empty disk.
+    /// Deletes the data of a stopped broker.
     ///
     /// # Errors
-    /// When the old one cannot be emptied.
+    /// If the broker is running or its data cannot be deleted.
     pub fn replace_disk(&self, id: i32) -> Result<()> {
         ensure!(!self.brokers.contains_key(&id), "broker {id} runs");
         Ok(std::fs::remove_dir_all(self.disk(id))?)
     }
 
-    /// Where a broker has its data.
+    /// Returns a broker's data directory.
     pub fn disk(&self, id: i32) -> &Path {
         &self.nodes[index(id)].machine.data_dir
     }
 
-    /// Runs `klamm` with these arguments against the cluster; gives its output.
+    /// Runs `klamm` against the cluster and returns its output.
     ///
     /// # Errors
-    /// When it fails.
+    /// If the command fails.
     pub fn klamm(&self, arguments: &[&str]) -> Result<String> {
         cache::run(self.command("")?.args(arguments))
     }
 
-    /// The same with the words of a line.
+    /// Like [`Self::klamm`], with space-separated arguments.
     ///
     /// # Errors
-    /// When it fails.
+    /// If the command fails.
     pub fn run_klamm(&self, command_line: &str) -> Result<String> {
         cache::run(&mut self.command(command_line)?)
     }
 
-    /// That command, yet to be run.
+    /// Builds a `klamm` command for the cluster from space-separated arguments.
     ///
     /// # Errors
-    /// When the brokers are Kafka's.
+    /// If the brokers are Apache Kafka.
     pub fn command(&self, command_line: &str) -> Result<Command> {
         let Product::Klamm(binary) = &self.product else { bail!("Kafka has no klamm") };
         let mut command = launch::isolated(binary);
@@ -280,10 +282,10 @@ impl Cluster {
         Ok(command)
     }
 
-    /// The metrics of all brokers that run, one page behind the other.
+    /// Returns the concatenated metrics of all running brokers.
     ///
     /// # Errors
-    /// When one does not tell.
+    /// If a broker does not respond.
     pub fn metrics(&self) -> Result<String> {
         self.brokers
             .keys()
@@ -291,60 +293,60 @@ impl Cluster {
             .collect()
     }
 
-    /// The quorum's voters.
+    /// Returns the quorum's voters.
     ///
     /// # Errors
-    /// When nobody tells.
+    /// If the quorum cannot be described.
     pub fn voters(&self) -> Result<Vec<i32>> {
         let leader = self.controller()?;
         let quorum = self.describe_quorum(leader)?;
         Ok(quorum.current_voters.iter().map(|voter| voter.replica_id).collect())
     }
 
-    /// The processes that run.
+    /// Returns the process IDs of the running brokers.
     pub fn pids(&self) -> Vec<u32> {
         self.brokers.values().map(Process::id).collect()
     }
 
-    /// Whether its process is there.
+    /// Whether a broker's process is running.
     ///
     /// # Errors
-    /// When the system does not tell.
+    /// If its status cannot be read.
     pub fn is_running(&mut self, id: i32) -> Result<bool> {
         self.brokers.get_mut(&id).map_or(Ok(false), Process::is_running)
     }
 
-    /// Kills a broker (SIGKILL) and gives the moment.
+    /// Sends SIGKILL to a broker and returns the time.
     ///
     /// # Errors
-    /// When it does not run.
+    /// If the broker is not running.
     pub fn kill(&mut self, id: i32) -> Result<Instant> {
         self.brokers.remove(&id).context("it runs")?.kill()
     }
 
-    /// Asks a broker to stop (SIGTERM), and gives the moment.
+    /// Sends SIGTERM to a broker and returns the time.
     ///
     /// # Errors
-    /// When it does not run.
+    /// If the broker is not running.
     pub fn terminate(&mut self, id: i32) -> Result<Instant> {
         let signalled_at = Instant::now();
         self.brokers.get_mut(&id).context("it runs")?.terminate()?;
         Ok(signalled_at)
     }
 
-    /// Halts a broker where it stands (SIGSTOP), or lets it go on (SIGCONT).
+    /// Pauses a broker with SIGSTOP, or resumes it with SIGCONT.
     ///
     /// # Errors
-    /// When it does not run.
+    /// If the broker is not running.
     pub fn set_paused(&mut self, id: i32, is_paused: bool) -> Result<()> {
         let signal = if is_paused { "STOP" } else { "CONT" };
         self.brokers.get_mut(&id).context("it runs")?.signal(signal)
     }
 
-    /// Waits for a broker that was asked to stop.
+    /// Waits for a terminated broker to exit.
     ///
     /// # Errors
-    /// When it does not end, or not well.
+    /// If the broker does not exit cleanly in time.
     pub fn wait_for_exit(&mut self, id: i32) -> Result<()> {
         let mut broker = self.brokers.remove(&id).context("it runs")?;
         let status = broker.wait(SETTLE_TIMEOUT)?;
@@ -356,23 +358,23 @@ impl Cluster {
         Ok(())
     }
 
-    /// What all brokers said last.
+    /// Returns the most recent output of all brokers.
     pub fn recent_output(&self) -> String {
         self.brokers.values().map(Process::recent_output).collect()
     }
 
-    /// Creates a topic with three replicas, of which two must have what is acknowledged.
+    /// Creates a topic with three replicas and `min.insync.replicas=2`.
     ///
     /// # Errors
-    /// When that is refused.
+    /// If the topic is not created in time.
     pub fn create_topic(&self, name: &str, partitions: i32) -> Result<()> {
         self.create_topic_with(name, partitions, &[])
     }
 
-    /// As [`Cluster::create_topic`], with settings.
+    /// Like [`Cluster::create_topic`], with topic settings.
     ///
     /// # Errors
-    /// When that is refused.
+    /// If the topic is not created in time.
     pub fn create_topic_with(
         &self,
         name: &str,
@@ -392,7 +394,7 @@ impl Cluster {
             ..Default::default()
         };
         let request = CreateTopicsRequest { topics: vec![topic], ..Default::default() };
-        // A broker that is ready may not know yet that the others are.
+        // Retry, because a ready broker may not know yet that the others are ready.
         wait_until("the topic is created", SETTLE_TIMEOUT, || {
             let Ok(response) = self.send_to_any(&request) else { return Ok(None) };
             let codes = response.topics.iter().map(|topic| topic.error_code);
@@ -401,10 +403,10 @@ impl Cluster {
         })
     }
 
-    /// Where the partitions of a topic are, as broker `id` knows it.
+    /// Returns the state of a topic's partitions according to broker `id`.
     ///
     /// # Errors
-    /// When it does not tell.
+    /// If the Metadata request fails.
     pub fn partition_states(&self, id: i32, topic: &str) -> Result<Vec<PartitionState>> {
         let state = |partition: MetadataResponsePartition| PartitionState {
             leader: partition.leader_id,
@@ -414,7 +416,7 @@ impl Cluster {
         Ok(self.describe_topic(id, topic)?.partitions.into_iter().map(state).collect())
     }
 
-    /// A topic and its partitions in order, as broker `id` knows it.
+    /// Returns a topic's metadata according to broker `id`, with sorted partitions.
     fn describe_topic(&self, id: i32, topic: &str) -> Result<MetadataResponseTopic> {
         let topic = MetadataRequestTopic { name: Some(Str::from(topic)), ..Default::default() };
         let request = MetadataRequest { topics: Some(vec![topic]), ..Default::default() };
@@ -425,17 +427,17 @@ impl Cluster {
         Ok(topic)
     }
 
-    /// Waits until every partition has a leader and all replicas in sync, as all brokers know it.
+    /// Waits until all brokers report a leader and a full ISR for every partition.
     ///
     /// # Errors
-    /// When that does not come about.
+    /// On timeout.
     pub fn wait_until_in_sync(&self, topic: &str) -> Result<Vec<PartitionState>> {
         self.wait_for_partitions("all replicas are in sync", topic, |state| {
             state.leader >= 0 && state.isr.len() == state.replicas.len()
         })
     }
 
-    /// Waits until all brokers know every partition to be as it should.
+    /// Waits until all brokers agree on the leaders, and every partition satisfies `predicate`.
     fn wait_for_partitions(
         &self,
         description: &str,
@@ -458,10 +460,10 @@ impl Cluster {
         })
     }
 
-    /// Has every partition led by its preferred replica again. Gives those that moved.
+    /// Runs a preferred leader election and returns the partitions whose leader changed.
     ///
     /// # Errors
-    /// When that does not come about.
+    /// If the preferred replicas do not lead in time.
     pub fn elect_preferred(&self, topic: &str) -> Result<Vec<i32>> {
         let before = self.wait_until_in_sync(topic)?;
         let is_not_preferred =
@@ -478,10 +480,10 @@ impl Cluster {
         Ok(moved)
     }
 
-    /// The active controller's id.
+    /// Returns the active controller's ID.
     ///
     /// # Errors
-    /// When nobody tells within some time.
+    /// If no broker reports one in time.
     pub fn controller(&self) -> Result<i32> {
         let result = wait_until("somebody knows the controller", SETTLE_TIMEOUT, || {
             let result = self.ids().into_iter().filter_map(|id| self.describe_quorum(id).ok());
@@ -505,7 +507,7 @@ impl Cluster {
         Ok(partition)
     }
 
-    /// Asks brokers one after the other until one answers.
+    /// Sends a request to each broker in turn until one responds.
     fn send_to_any<R: Request>(&self, request: &R) -> Result<R::Response> {
         let mut last_error = None;
         for node in &self.nodes {

@@ -1,5 +1,5 @@
-//! Thousands of partitions on three brokers: how long until all of them can be used, until others lead what a
-//! killed broker led, and until it is back; and the memory that they take.
+//! Measures thousands of partitions on three brokers: the time until all are usable, the failover
+//! and recovery times after a kill, and memory use.
 
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
@@ -12,61 +12,63 @@ use crate::history::{HistoryClient, HistoryEvent};
 use crate::process::{Process, memory_bytes, wait_until};
 use crate::results;
 
-/// How many partitions one topic has: Kafka's controller refuses ten thousand in one request.
+/// The partitions per topic. Kafka's controller rejects ten thousand in one request.
 const PARTITIONS_PER_TOPIC: usize = 1000;
-/// How long anything may take.
+/// The timeout for each step.
 const TIMEOUT: Duration = Duration::from_secs(180);
-/// Pause between trials. For minutes ext4 gives out no inode that was just deleted, and walks past each: the next
-/// trial's files take many times as long. A fresh file system for each (`TMPDIR`) has nothing of it.
+/// The pause between trials. For minutes, ext4 skips over each recently deleted inode instead of
+/// reusing it, which makes file creation in the next trial many times slower. A fresh file system
+/// per trial (`TMPDIR`) avoids this.
 pub const TRIAL_PAUSE: Duration = Duration::from_secs(45);
-/// How long the brokers are left alone before one is killed.
+/// How long the brokers idle before one is killed.
 const SETTLE_TIME: Duration = Duration::from_secs(5);
 
-/// What one trial showed.
+/// The measurements of one trial.
 #[derive(Clone, Debug, Serialize)]
 pub struct TrialResult {
-    /// What was tried.
+    /// The commit under test.
     pub commit: String,
-    /// Partitions, each with three replicas.
+    /// The number of partitions, each with three replicas.
     pub partitions: usize,
-    /// From the first request to create a topic until the last one was answered, in seconds.
+    /// Seconds from the first CreateTopics request to the last response.
     pub created_s: f64,
-    /// From the first request to create a topic until each partition had acknowledged a record, in seconds.
+    /// Seconds from the first CreateTopics request until every partition had acknowledged a record.
     pub usable_s: f64,
-    /// Then one record more to each partition, in seconds.
+    /// Seconds to send a second record to every partition.
     #[serde(rename = "again_s")]
     pub second_round_s: f64,
-    /// How many the killed broker led.
+    /// The number of partitions that the killed broker led.
     pub led: usize,
-    /// Whether it was the active controller.
+    /// Whether the killed broker was the active controller.
     pub was_controller: bool,
-    /// From the kill until a broker that was left knew another leader for each of them, in seconds.
+    /// Seconds from the kill until a surviving broker reported new leaders for all those
+    /// partitions.
     pub moved_s: f64,
-    /// From the kill until each partition had acknowledged a record that was sent after it, in seconds.
+    /// Seconds from the kill until every partition had acknowledged a record sent after it.
     pub acknowledged_s: f64,
-    /// From the start of its process until it served again, in seconds.
+    /// Seconds from the restart until the broker was ready.
     pub ready_s: f64,
-    /// The same, until all replicas were in sync.
+    /// Seconds from the restart until all replicas were in sync.
     pub in_sync_s: f64,
-    /// Resident memory of each broker in the end, in MiB.
+    /// The resident memory of each broker at the end, in MiB.
     pub resident_mib: Vec<u64>,
-    /// The most that each had, in MiB; that of the killed one since its restart.
+    /// The peak memory of each broker in MiB; for the killed broker, since its restart.
     pub peak_mib: Vec<u64>,
 }
 
-/// Three brokers, topics, and a client that sends to each partition.
+/// Three brokers, their topics, and a client that produces to every partition.
 struct Fixture {
     cluster: Cluster,
     topics: Vec<String>,
     producer: Process<HistoryEvent>,
-    /// How many records each partition was sent.
+    /// The number of records sent to each partition.
     rounds: u64,
 }
 
-/// One trial with about so many partitions: whole topics of a thousand.
+/// Runs one trial, with `partitions` rounded up to whole topics of a thousand.
 ///
 /// # Errors
-/// When something takes too long, or the client gives up on a record.
+/// If a step times out, or the client fails to deliver a record.
 pub fn run_trial(
     product: Product,
     partitions: usize,
@@ -121,7 +123,7 @@ impl Fixture {
         self.topics.len() * PARTITIONS_PER_TOPIC
     }
 
-    /// Sends a record to each partition, and waits until all are acknowledged.
+    /// Sends a record to each partition and waits for all acknowledgements.
     fn send_to_each(&mut self) -> Result<()> {
         self.begin_round()?;
         self.end_round()
@@ -154,7 +156,8 @@ impl Fixture {
         })
     }
 
-    /// Kills a broker and starts it again: how many partitions it led, and the four times.
+    /// Kills and restarts a broker. Returns how many partitions it led, and the times until new
+    /// leaders, acknowledgements, readiness and a full ISR.
     fn kill_and_start(&mut self, kills_controller: bool) -> Result<(usize, [Duration; 4])> {
         for topic in &self.topics {
             self.cluster.wait_until_in_sync(topic)?;

@@ -1,4 +1,4 @@
-//! What is run as a cluster: Klamm, or Apache Kafka beside it.
+//! The broker implementation that a cluster runs: Klamm, or Apache Kafka for comparison.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -11,9 +11,9 @@ use crate::kafka::Kafka;
 use crate::launch;
 use crate::server::klamm_binary;
 
-/// 22 characters of URL-safe base64, as both want it.
+/// 22 characters of URL-safe base64, as both products require.
 const CLUSTER_ID: &str = "ZTJlLWNsdXN0ZXItb2YtMw";
-/// As Kafka's own start script has it.
+/// The JVM options of Kafka's start script.
 const JVM_OPTIONS: [&str; 7] = [
     "-Xms1G",
     "-Xmx1G",
@@ -24,43 +24,44 @@ const JVM_OPTIONS: [&str; 7] = [
     "-Djava.awt.headless=true",
 ];
 
-/// Whose brokers they are.
+/// A broker implementation.
 pub enum Product {
-    /// Ours, from this program.
+    /// Klamm, with the path of its binary.
     Klamm(PathBuf),
-    /// Apache Kafka's, from these jars.
+    /// Apache Kafka, with its jars.
     Kafka(Kafka),
 }
 
 impl Product {
-    /// Klamm, as `$KLAMM_BIN` says, or as it is built now.
+    /// Returns Klamm from `$KLAMM_BIN`, or a fresh build.
     ///
     /// # Errors
-    /// When it cannot be built.
+    /// If the build fails.
     pub fn klamm() -> Result<Self> {
         klamm_binary().map(Self::Klamm)
     }
 
-    /// Apache Kafka from Maven.
+    /// Returns Apache Kafka from Maven.
     ///
     /// # Errors
-    /// When it cannot be fetched.
+    /// If the download fails.
     pub fn kafka() -> Result<Self> {
         Kafka::find()?.context("Apache Kafka needs java and mvn").map(Self::Kafka)
     }
 
-    /// Whether it can be asked over HTTP how it is.
+    /// Whether the product has an HTTP health endpoint.
     pub(super) fn has_http(&self) -> bool {
         matches!(self, Self::Klamm(_))
     }
 
-    /// Whether this is how it ends when it was asked to.
+    /// Whether `status` is a normal exit after SIGTERM.
     pub(super) fn is_clean_exit(&self, status: std::process::ExitStatus) -> bool {
-        // Java ends with 143 then.
+        // The JVM exits with 143 on SIGTERM.
         status.success() || (matches!(self, Self::Kafka(_)) && status.code() == Some(143))
     }
 
-    /// How a broker is started that is one of `seats`; its data are there, or made ready now.
+    /// Returns the command that starts `node` as one of `nodes`, and prepares its data directory if
+    /// needed.
     pub(super) fn command(
         &self,
         node: &Node,
@@ -78,7 +79,8 @@ impl Product {
                     format!("listeners=PLAINTEXT://{}", node.address),
                     format!("klamm.http.listener={}", node.http),
                     format!("log.dirs={}", node.machine.data_dir.display()),
-                    // Whoever is asked to stop while another is away waits for that one, but not here.
+                    // A stopping broker waits for any other broker that is down. Keep that wait
+                    // short in tests.
                     "klamm.stop.wait.ms=5000".to_owned(),
                 ];
                 let boot_id = node.machine.boot_id.iter();

@@ -1,5 +1,5 @@
-//! A million old segments in a bucket, as far as brokers know: manifests name them, and the quorum points to those. The
-//! segments themselves would be terabytes, and nobody reads them here.
+//! Fakes a million remote segments with manifests that the quorum points to. The segments
+//! themselves would take terabytes and are never read, so they are not written.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -15,16 +15,19 @@ use super::{Cluster, REQUEST_TIMEOUT, index};
 use crate::history::now_ms;
 use crate::requests::send_request;
 
-/// How many each partition has: as many as a manifest names by itself, which is what takes the most memory.
+/// The most segments that a manifest lists directly, which is the case that uses the most memory.
 pub const SEGMENTS_PER_PARTITION: u32 = 1000;
-/// Bytes that one is said to have. Small neighbours would be made one.
+/// The declared size of a segment. Small neighbouring segments would be merged.
 const SEGMENT_BYTES: u64 = 64 << 20;
 
-/// Has the quorum know of [`EACH`] segments of each partition in `bucket`, a folder. The topic is tiered, and nothing of it
-/// was copied. It has a record for each segment: a log that ends before what is in the bucket would begin anew behind that.
+/// Commits a manifest of [`SEGMENTS_PER_PARTITION`] segments for each partition, in the directory
+/// `bucket`.
+///
+/// The topic must be tiered, with nothing uploaded yet. It needs one record per segment, because a
+/// log that ends before the remote end would be reset to it.
 ///
 /// # Errors
-/// When a manifest cannot be written, or the controller does not take the pointer to it.
+/// If a manifest cannot be written, or the controller rejects its pointer.
 pub fn commit_manifests(cluster: &Cluster, topic: &str, bucket: &Path) -> Result<()> {
     let controller = cluster.nodes[index(cluster.controller()?)].address;
     let brokers =
@@ -71,7 +74,7 @@ pub fn commit_manifests(cluster: &Cluster, topic: &str, bucket: &Path) -> Result
     Ok(())
 }
 
-/// Names a segment for each record.
+/// Builds a manifest with one segment per record.
 fn manifest(epoch: LeaderEpoch, id: ObjectId) -> Manifest {
     let epochs = Epochs::from_starts(vec![EpochStart { epoch, start: 0 }]).expect("one ascends");
     let mut manifest = Manifest::default();

@@ -17,7 +17,8 @@ impl Cluster {
         self.transaction(id, topic, "value", None)
     }
 
-    /// As [`Self::open_transaction`] with this value. It then commits or aborts, if `commits` is set.
+    /// Like [`Self::open_transaction`] with this value. If `commits` is set, it then commits or
+    /// aborts the transaction.
     ///
     /// # Errors
     /// If the brokers reject it.

@@ -1,11 +1,11 @@
-//! The pause in a partition's acknowledgements, from the last before to the first after.
+//! Measures gaps between consecutive acknowledgements of a partition.
 
 use std::collections::BTreeMap;
 
 use crate::history::HistoryEvent;
 use crate::process::TimedEvent;
 
-/// When each partition acknowledged, in microseconds since 1970.
+/// The acknowledgement times of each partition, in Unix microseconds.
 #[derive(Default)]
 pub struct AckTimeline {
     acked: BTreeMap<i32, Vec<i64>>,
@@ -13,7 +13,7 @@ pub struct AckTimeline {
 }
 
 impl AckTimeline {
-    /// Adds what a producer said.
+    /// Adds a producer's events.
     pub fn record(&mut self, events: impl IntoIterator<Item = TimedEvent<HistoryEvent>>) {
         for timed in events {
             match timed.event {
@@ -28,17 +28,19 @@ impl AckTimeline {
         }
     }
 
-    /// Records that the client gave up on.
+    /// Returns the records that the client failed to deliver.
     pub fn failed(&self) -> &[String] {
         &self.failed
     }
 
-    /// When the last of `partitions` acknowledged for the last time; `None` until all of them have.
+    /// Returns the oldest of the latest acknowledgements of `partitions`, or `None` until each has
+    /// one.
     pub fn last_ack(&self, partitions: &[i32]) -> Option<i64> {
         partitions.iter().map(|id| self.acked.get(id)?.last().copied()).min().flatten()
     }
 
-    /// The longest pause of one of `partitions` that ended in this time, and whose.
+    /// Returns the longest gap in `partitions` that ended after `from` and no later than `to`, with
+    /// its partition.
     pub fn longest_gap(&self, partitions: &[i32], from: i64, to: i64) -> Option<(i64, i32)> {
         let longest_of = |id: &i32| {
             let acked = self.acked.get(id)?;
@@ -48,7 +50,7 @@ impl AckTimeline {
         partitions.iter().filter_map(longest_of).max()
     }
 
-    /// Forgets what was acknowledged, but for the last of each partition.
+    /// Drops all acknowledgements except the latest of each partition.
     pub fn trim(&mut self) {
         for acked in self.acked.values_mut() {
             acked.drain(..acked.len().saturating_sub(1));

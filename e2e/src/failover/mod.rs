@@ -1,6 +1,6 @@
-//! Failover trials: a broker goes while a producer sends to twelve partitions without a pause, and the
-//! longest pause in the acknowledgements of the partitions that it led is measured. Then it comes back,
-//! and leadership moves to it again, which is measured too.
+//! Failover trials. A broker fails while a producer sends continuously to twelve partitions, and
+//! the trial measures the longest gap in the acknowledgements of the partitions that it led. The
+//! broker's return and the transfer of leadership back to it are measured too.
 
 mod gap;
 mod report;
@@ -21,78 +21,78 @@ pub use report::report;
 
 const TOPIC: &str = "order-placed";
 const PARTITIONS: i32 = 12;
-/// Two hundred records per second and partition: an acknowledgement every 5 ms.
+/// Two hundred records per second and partition, which is an acknowledgement every 5 ms.
 const PRODUCER: ProducerOptions = ProducerOptions { producer: 1, rate: 200 * 12, acks_all: true };
-/// How long all must be well before a broker goes, and after it came back.
+/// How long acknowledgements must be steady before a fault and after the recovery.
 const SETTLE_TIME: Duration = Duration::from_secs(2);
-/// How long the gap may be.
+/// The timeout for acknowledgements to resume.
 const TIMEOUT: Duration = Duration::from_secs(90);
 
-/// How a broker goes.
+/// The way in which a broker fails.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum FaultKind {
-    /// kill -9.
+    /// SIGKILL.
     Kill,
     /// SIGSTOP, and SIGCONT later.
     StopCont,
-    /// Cut off from everybody.
+    /// A network partition from all brokers and clients.
     #[serde(rename = "cut")]
     Isolate,
-    /// Asked to stop (SIGTERM).
+    /// A controlled shutdown (SIGTERM).
     #[serde(rename = "move")]
     Terminate,
 }
 
-/// Whose brokers, and how they are set.
+/// The product under test and its configuration.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Target {
-    /// Klamm as it comes.
+    /// Klamm with default settings.
     Klamm,
-    /// Apache Kafka as it comes.
+    /// Apache Kafka with default settings.
     Kafka,
-    /// Apache Kafka with a session of three seconds.
+    /// Apache Kafka with a broker session timeout of three seconds.
     #[serde(rename = "kafka-3s")]
     Kafka3s,
 }
 
-/// What one trial showed. Times are milliseconds.
+/// The measurements of one trial. Times are in milliseconds.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct TrialResult {
-    /// What was tried.
+    /// The commit under test.
     pub commit: String,
-    /// Whose brokers.
+    /// The product under test.
     #[serde(rename = "against")]
     pub target: Target,
-    /// How one went.
+    /// The injected fault.
     pub kind: FaultKind,
-    /// Which one.
+    /// The ID of the failed broker.
     pub victim: i32,
-    /// Whether it was the active controller.
+    /// Whether the failed broker was the active controller.
     pub was_controller: bool,
-    /// How many partitions it led.
+    /// The number of partitions that it led.
     pub led: usize,
-    /// The longest pause of these partitions.
+    /// The longest gap in those partitions.
     pub gap_ms: f64,
-    /// Whose it was.
+    /// The partition with that gap.
     #[serde(rename = "worst")]
     pub worst_partition: i32,
-    /// The longest pause of any partition while the broker came back.
+    /// The longest gap in any partition while the broker recovered.
     pub return_gap_ms: f64,
-    /// How long it took from its return until all replicas were in sync.
+    /// The time from the start of the recovery until all replicas were in sync.
     pub settled_ms: f64,
-    /// The longest pause of the partitions that were given back to it by ElectLeaders.
+    /// The longest gap in the partitions that ElectLeaders moved back.
     pub elect_gap_ms: Option<f64>,
-    /// How the client was set.
+    /// The client's settings.
     pub client: String,
 }
 
 impl FaultKind {
-    /// All of them.
+    /// All kinds of fault.
     pub const ALL: [Self; 4] = [Self::Kill, Self::StopCont, Self::Isolate, Self::Terminate];
 
-    /// Its name on the command line.
+    /// Returns the name used on the command line.
     pub fn name(self) -> &'static str {
         match self {
             Self::Kill => "kill",
@@ -104,10 +104,10 @@ impl FaultKind {
 }
 
 impl Target {
-    /// All of them.
+    /// All targets.
     pub const ALL: [Self; 3] = [Self::Klamm, Self::Kafka, Self::Kafka3s];
 
-    /// Its name on the command line.
+    /// Returns the name used on the command line.
     pub fn name(self) -> &'static str {
         match self {
             Self::Klamm => "klamm",
@@ -144,10 +144,10 @@ pub struct Fixture {
 }
 
 impl Fixture {
-    /// Starts cluster and load.
+    /// Starts the cluster and the producer.
     ///
     /// # Errors
-    /// When something cannot be started.
+    /// If either cannot be started.
     pub fn start(target: Target, network: Option<Network>) -> Result<Self> {
         let (product, settings) = (target.product()?, target.settings());
         let cluster = Cluster::launch(ClusterSpec {
@@ -166,10 +166,11 @@ impl Fixture {
         Ok(Self { target, cluster, producer, acks: AckTimeline::default(), commit })
     }
 
-    /// One trial; every second time the active controller goes, else one of the others in turn.
+    /// Runs one trial. Even-numbered trials fail the active controller, and the rest fail the other
+    /// brokers in turn.
     ///
     /// # Errors
-    /// When acknowledgements do not come back, or not all is well again.
+    /// If acknowledgements do not resume, or the cluster does not recover.
     pub fn run_trial(&mut self, kind: FaultKind, number: usize) -> Result<TrialResult> {
         let result = self.fail_and_recover(kind, number);
         result.with_context(|| {
@@ -177,7 +178,7 @@ impl Fixture {
         })
     }
 
-    /// Ends cluster and load, and leaves the network.
+    /// Stops the cluster and the producer, and returns the network for reuse.
     pub fn into_network(self) -> Option<Network> {
         self.cluster.into_network()
     }
@@ -198,7 +199,7 @@ impl Fixture {
         self.acks.trim();
         let failed_at = now_us();
         self.inject_fault(victim, kind)?;
-        // Later than what may still have been on its way.
+        // Ignore acknowledgements that were already in flight.
         let after_in_flight = now_us().max(failed_at + micros(Duration::from_secs(1)));
         let resumed_at = self.wait_for_acks(&led, after_in_flight)?;
         let (gap, worst_partition) =
@@ -256,7 +257,8 @@ impl Fixture {
         self.cluster.wait_until_ready(victim)
     }
 
-    /// Gives leadership back, and the longest pause of those partitions that moved.
+    /// Moves leadership back to the preferred replicas, and returns the longest gap in the moved
+    /// partitions.
     fn elect(&mut self, all_partitions: &[i32]) -> Result<Option<f64>> {
         self.acks.trim();
         let started_at = now_us();
@@ -266,7 +268,8 @@ impl Fixture {
         Ok(gap.map(|(gap, _)| millis(gap)))
     }
 
-    /// Waits until `partitions` have acknowledged something later than `at`; gives when all had.
+    /// Waits until each of `partitions` has an acknowledgement later than `after`, and returns the
+    /// time by which all had one.
     fn wait_for_acks(&mut self, partitions: &[i32], after: i64) -> Result<i64> {
         wait_until("every partition acknowledges", TIMEOUT, || {
             self.acks.record(self.producer.take_events());
@@ -274,7 +277,7 @@ impl Fixture {
         })
     }
 
-    /// Waits until nothing but small pauses was seen for a while.
+    /// Waits until there have been only short gaps for `SETTLE_TIME`.
     fn wait_until_steady(&mut self, partitions: &[i32]) -> Result<()> {
         let mut since = now_us();
         wait_until("all partitions acknowledge without a pause", TIMEOUT, || {

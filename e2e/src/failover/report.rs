@@ -1,11 +1,11 @@
-//! What many trials showed: percentiles per product and kind, and every single figure below.
+//! Summarizes failover trials: percentiles per product and fault, followed by every measurement.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
 
 use super::{FaultKind, Target, TrialResult};
 
-/// The figures as a table.
+/// Formats the results as a table.
 pub fn report(trials: &[TrialResult]) -> String {
     let mut rows: BTreeMap<(&str, Target), Vec<f64>> = BTreeMap::new();
     let mut controllers: BTreeMap<(&str, Target), usize> = BTreeMap::new();
@@ -51,7 +51,7 @@ fn label(kind: FaultKind) -> &'static str {
     }
 }
 
-/// The smallest of `sorted` that so large a share does not exceed.
+/// Returns the nearest-rank percentile of `sorted`.
 fn percentile(sorted: &[f64], quantile: f64) -> f64 {
     let rank = (quantile * sorted.len() as f64).ceil() as usize;
     sorted.get(rank.max(1) - 1).copied().unwrap_or(f64::NAN)

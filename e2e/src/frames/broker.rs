@@ -1,4 +1,4 @@
-//! A `klamm broker` in a process of its own, watched from outside: its log, its memory, its counters.
+//! A `klamm broker` process, observed from outside through its log, memory use and counters.
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};
@@ -15,7 +15,7 @@ use crate::process::{memory_bytes, wait_until};
 use crate::requests::{get, send_request};
 use crate::server::{free_port, klamm_binary};
 
-/// How long it may take to start, and to stop.
+/// The timeout for startup and shutdown.
 const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// A running broker. Killed when dropped.
@@ -26,20 +26,20 @@ pub struct Broker {
     http: u16,
 }
 
-/// What an API's frames came to, as the broker counts them.
+/// The broker's request counters for one API.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct RequestCounts {
-    /// Requests whose header was read.
+    /// Requests whose header was decoded.
     pub headers: u64,
-    /// Requests whose body was read to its end.
+    /// Requests whose body was decoded completely.
     pub bodies: u64,
 }
 
 impl Broker {
-    /// Starts one that tells clients to connect to `advertised`, if that is not where it listens.
+    /// Starts a broker that advertises the port `advertised`, or else its own.
     ///
     /// # Errors
-    /// When it is not ready in time.
+    /// If the broker is not ready in time.
     pub fn start(advertised: Option<u16>, settings: &[&str]) -> Result<Self> {
         let dir = tempfile::Builder::new().prefix("klamm-e2e-").tempdir()?;
         let (port, http) = (free_port()?, free_port()?);
@@ -68,23 +68,23 @@ impl Broker {
         Ok(broker)
     }
 
-    /// Where clients connect.
+    /// Returns the port for clients.
     pub fn port(&self) -> u16 {
         self.port
     }
 
-    /// Asks it something at the newest version of that API, on a connection of its own.
+    /// Sends a request with the newest version of its API, on a new connection.
     ///
     /// # Errors
-    /// When there is no answer, or none that can be read.
+    /// If there is no valid response.
     pub fn send<R: Request>(&self, request: &R) -> Result<R::Response> {
         send_request(([127, 0, 0, 1], self.port).into(), request, TIMEOUT)
     }
 
-    /// Creates a topic, and gives its id.
+    /// Creates a topic and returns its ID.
     ///
     /// # Errors
-    /// When it is refused.
+    /// If the request is rejected.
     pub fn create_topic(&self, name: &str, partitions: i32) -> Result<Uuid> {
         let topic = CreatableTopic {
             name: Str::from(name),
@@ -99,46 +99,47 @@ impl Broker {
         Ok(created.topic_id)
     }
 
-    /// Whether it is still there.
+    /// Whether the process is still running.
     ///
     /// # Errors
-    /// When the system does not tell.
+    /// If its status cannot be read.
     pub fn is_running(&mut self) -> Result<bool> {
         Ok(self.child.try_wait()?.is_none())
     }
 
-    /// All that it said.
+    /// Returns the broker's complete log.
     ///
     /// # Errors
-    /// When its log cannot be read.
+    /// If the log cannot be read.
     pub fn log(&self) -> Result<String> {
         Ok(fs::read_to_string(self.dir.path().join("broker.log"))?)
     }
 
-    /// A line of `/proc/PID/status` that counts KiB, in bytes: `VmRSS` is now, `VmHWM` was the most.
+    /// Returns a memory field of `/proc/PID/status` in bytes, such as `VmRSS` (current) or `VmHWM`
+    /// (peak).
     ///
     /// # Errors
-    /// When the system does not tell.
+    /// If the field cannot be read.
     pub fn memory_bytes(&self, field: &str) -> Result<u64> {
         memory_bytes(self.child.id(), field)
     }
 
-    /// Files and sockets that it has open.
+    /// Returns the number of open file descriptors.
     ///
     /// # Errors
-    /// When the system does not tell.
+    /// If they cannot be listed.
     pub fn descriptors(&self) -> Result<usize> {
         Ok(fs::read_dir(format!("/proc/{}/fd", self.child.id()))?.count())
     }
 
-    /// What it counted, by API.
+    /// Returns the request counters of each API.
     ///
     /// # Errors
-    /// When `/metrics` is not served, or is not what it was.
+    /// If `/metrics` is unavailable or has an unexpected format.
     pub fn request_counts(&self) -> Result<BTreeMap<ApiKey, RequestCounts>> {
         let text = self.get("/metrics")?;
         let mut counts: BTreeMap<ApiKey, RequestCounts> = BTreeMap::new();
-        // Errors come behind the requests that they are among.
+        // The error counters follow the request counters, which include them.
         for line in text.lines().filter(|line| !line.starts_with('#')) {
             let Some((name, rest)) = line.split_once("{api=\"") else { continue };
             let (api, rest) = rest.split_once('"').with_context(|| line.to_owned())?;
@@ -160,10 +161,10 @@ impl Broker {
         Ok(counts)
     }
 
-    /// Asks it to stop (SIGTERM) and waits until it did.
+    /// Sends SIGTERM and waits for the broker to exit.
     ///
     /// # Errors
-    /// When it does not stop in time, or not cleanly.
+    /// If it does not exit cleanly in time.
     pub fn stop(mut self) -> Result<()> {
         let kill_status = Command::new("sh")
             .args(["-c", r#"kill "$@""#, "sh"])
@@ -175,7 +176,7 @@ impl Broker {
         Ok(())
     }
 
-    /// A page of its HTTP port.
+    /// Fetches a path from the HTTP port.
     fn get(&self, path: &str) -> Result<String> {
         get(([127, 0, 0, 1], self.http).into(), path, TIMEOUT)
     }
@@ -183,7 +184,7 @@ impl Broker {
 
 impl Drop for Broker {
     fn drop(&mut self) {
-        // It may have ended already, which is all that is wanted.
+        // Errors are harmless: the process may already have exited.
         let _ = self.child.kill();
         let _ = self.child.wait();
     }

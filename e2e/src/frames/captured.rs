@@ -1,8 +1,8 @@
-//! Frames that real clients sent, as they lie in the repository.
+//! The fixture of frames captured from real clients.
 //!
 //! ```text
-//! topic-id 6f72646572732d2d2d2d2d2d2d2d2d2d      the id of the topic that they speak of
-//! java Produce 13 000000d2…                      author, API, version, bytes
+//! topic-id 6f72646572732d2d2d2d2d2d2d2d2d2d      the ID of the topic that they refer to
+//! java Produce 13 000000d2…                      source, API, version, bytes
 //! ```
 
 use std::fmt::Write;
@@ -12,19 +12,19 @@ use wire::Uuid;
 
 use super::Frame;
 
-/// What was captured.
+/// A set of captured frames.
 pub struct CapturedFrames {
-    /// The id that the topic had.
+    /// The topic's ID at the time of capture.
     pub topic_id: Uuid,
-    /// The frames.
+    /// The captured requests.
     pub frames: Vec<Frame>,
 }
 
 impl CapturedFrames {
-    /// The fixture.
+    /// Loads the fixture.
     ///
     /// # Errors
-    /// When it is damaged.
+    /// If the fixture is malformed.
     pub fn load() -> Result<Self> {
         Self::parse(include_str!("../../fixtures/frames.txt"))
     }
@@ -43,7 +43,7 @@ impl CapturedFrames {
         Ok(Self { topic_id, frames: frames.collect::<Result<_>>()? })
     }
 
-    /// As [`Captured::load`] reads it.
+    /// Formats the frames as [`CapturedFrames::load`] expects them.
     pub fn to_text(&self) -> String {
         let mut text = format!("topic-id {}\n", hex(&self.topic_id.0));
         for Frame { source, key, version, bytes, .. } in &self.frames {
@@ -52,7 +52,7 @@ impl CapturedFrames {
         text
     }
 
-    /// The frames, speaking of the topic with this id instead.
+    /// Returns the frames with the captured topic ID replaced by `topic_id`.
     pub fn with_topic_id(self, topic_id: Uuid) -> Vec<Frame> {
         let old_id = self.topic_id.0;
         let renamed = self.frames.into_iter().map(|mut frame| {

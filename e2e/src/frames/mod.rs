@@ -1,11 +1,12 @@
-//! Mutated frames: valid requests, changed in ways that no client would, sent to a running broker.
+//! Fuzzes a running broker with mutations of valid request frames.
 //!
 //! ```text
 //! captured.rs  from real clients ─┐
 //! samples.rs   from our encoder ──┴─ bases ─ mutate.rs ─ frames ─ send.rs ─ broker ─ /metrics
 //! ```
 //!
-//! Captured frames lie in `e2e/fixtures/frames.txt`; `cargo xtask frames --record` takes them anew.
+//! Captured frames are stored in `e2e/fixtures/frames.txt`. `cargo xtask frames --record` records
+//! them again.
 
 pub mod broker;
 pub mod captured;
@@ -26,28 +27,28 @@ use wire::{ApiKey, Reader};
 /// Decodes a response frame of a version into its `Debug` form.
 pub type FormatResponse = fn(Bytes, i16) -> Result<String>;
 
-/// A valid request as it goes over a socket, length prefix included.
+/// A valid request as sent on the wire, including its length prefix.
 #[derive(Clone, Debug)]
 pub struct Frame {
-    /// Who wrote it.
+    /// The client or encoder that produced the frame.
     pub source: String,
-    /// What it asks for.
+    /// The request's API.
     pub key: ApiKey,
-    /// The version of its body.
+    /// The request's version.
     pub version: i16,
-    /// All of it.
+    /// The complete frame.
     pub bytes: Vec<u8>,
-    /// Where its body begins.
+    /// The offset of the body in `bytes`.
     pub body_offset: usize,
     /// Decodes its response. Captured frames have none.
     pub format_response: Option<FormatResponse>,
 }
 
 impl Frame {
-    /// Reads the head off `bytes`.
+    /// Parses the request header of `bytes`.
     ///
     /// # Errors
-    /// When they do not begin as a request does.
+    /// If the header is invalid.
     pub fn new(source: &str, bytes: Vec<u8>) -> Result<Self> {
         let content = bytes.get(LENGTH_BYTES..).context("shorter than a length")?;
         let mut reader = Reader::new(Bytes::copy_from_slice(content));

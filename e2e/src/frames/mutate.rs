@@ -1,4 +1,4 @@
-//! Changes valid frames in ways that no client would. The same seed and number give the same frame.
+//! Mutates valid frames. The result depends only on the seed and the frame's number.
 
 use std::ops::Range;
 
@@ -9,7 +9,7 @@ use wire::visit::produce::Produce;
 
 use super::Frame;
 
-/// Splitmix64: small, and the same on every machine.
+/// SplitMix64, which is small and gives the same sequence on every machine.
 #[derive(Clone, Debug)]
 struct Rng(u64);
 
@@ -22,7 +22,7 @@ impl Rng {
         z ^ (z >> 31)
     }
 
-    /// Below `bound`; 0 if that is 0.
+    /// Returns a number below `bound`, or 0 if `bound` is 0.
     fn below(&mut self, bound: usize) -> usize {
         usize::try_from(self.next() % (bound.max(1) as u64)).expect("below a usize")
     }
@@ -36,7 +36,7 @@ impl Rng {
     }
 }
 
-/// Lengths and counts that must not be believed.
+/// Lengths and counts that the broker must not trust.
 const INVALID_COUNTS: [[u8; 4]; 5] = [
     [0x7f, 0xff, 0xff, 0xff],
     [0xff, 0xff, 0xff, 0xff],
@@ -44,8 +44,8 @@ const INVALID_COUNTS: [[u8; 4]; 5] = [
     [0x00, 0xff, 0xff, 0xff],
     [0x00, 0x00, 0xff, 0xff],
 ];
-/// The same as variable-length numbers: 2^31-1 (one less than it says, in compact arrays), 2^32-1, and
-/// two that never end.
+/// Such counts as varints: 2^31 (a compact array of 2^31-1 elements), 2^31-1, 2^32-1, and two
+/// unterminated ones.
 const INVALID_VARINTS: [&[u8]; 5] = [
     &[0x80, 0x80, 0x80, 0x80, 0x08],
     &[0xff, 0xff, 0xff, 0xff, 0x07],
@@ -53,18 +53,18 @@ const INVALID_VARINTS: [&[u8]; 5] = [
     &[0xff, 0xff, 0xff, 0xff, 0xff],
     &[0xff; 10],
 ];
-/// Bytes on the edge of something.
+/// Boundary values of a byte.
 const BOUNDARY_BYTES: [u8; 8] = [0, 1, 2, 0x7f, 0x80, 0x81, 0xfe, 0xff];
-/// Bytes inserted or removed at once, at most.
+/// The most bytes inserted or removed at once.
 const CHUNK_MAX: usize = 8;
 
-/// Of so many frames one goes through the places where a count could be.
+/// One frame in this many belongs to the sweep over all possible positions of a count.
 const SWEEP_EVERY: u64 = 8;
 
-/// What is done to a frame, and how often of a hundred.
+/// A kind of mutation. `MUTATION_WEIGHTS` has the percentage of each.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Mutation {
-    /// As it came: what the broker remembers of clients stays alive.
+    /// No change, which keeps the broker's client state alive.
     Unchanged,
     BitFlip,
     BoundaryByte,
@@ -75,7 +75,7 @@ enum Mutation {
     Repeat,
     Truncate,
     Splice,
-    /// Within a record batch, whose checksum is made right again.
+    /// A change inside a record batch, with a recomputed checksum.
     Batch,
     Header,
     LengthPrefix,
@@ -97,26 +97,26 @@ const MUTATION_WEIGHTS: &[(usize, Mutation)] = &[
     (2, Mutation::LengthPrefix),
 ];
 
-/// Makes frames from valid ones.
+/// Generates mutated frames from valid ones.
 pub struct Mutator {
     seed: u64,
-    /// By API, each with at least one.
+    /// The valid frames, in non-empty groups by API.
     bases: Vec<Vec<Frame>>,
-    /// Every place of every base, where a count could be.
+    /// Every body position of every base frame, as API index, frame index and offset.
     positions: Vec<(usize, usize, usize)>,
 }
 
-/// A frame to send.
+/// A mutated frame, ready to send.
 #[derive(Clone, Debug)]
 pub struct MutatedFrame {
-    /// Length prefix included.
+    /// The frame, including its length prefix.
     pub bytes: Vec<u8>,
-    /// Whether its length prefix is right.
+    /// Whether the length prefix is correct.
     pub has_valid_length: bool,
 }
 
 impl Mutator {
-    /// From these frames; every API gets an equal share.
+    /// Creates a mutator that picks each API of `frames` equally often.
     pub fn new(seed: u64, frames: &[Frame]) -> Self {
         let frames_of =
             |key: &ApiKey| frames.iter().filter(|frame| frame.key == *key).cloned().collect();
@@ -136,19 +136,20 @@ impl Mutator {
         Self { seed, bases, positions }
     }
 
-    /// How many places a count could be at.
+    /// Returns the number of positions at which a count could be.
     pub fn positions(&self) -> usize {
         self.positions.len()
     }
 
-    /// The frame with this number, of `count`. Every eighth sets a count of 2^31-1 at a place of its own,
-    /// so that, if there are enough of them, no place is left out.
+    /// Returns frame `number` of `count`. Every eighth frame puts a count of 2^31-1 at a different
+    /// position, so that a large enough run covers all positions.
     pub fn frame(&self, number: u64, count: u64) -> MutatedFrame {
         let mut rng = Rng(self.seed ^ number.wrapping_mul(0xd134_2543_de82_ef95));
         if number.is_multiple_of(SWEEP_EVERY) {
             let sweeps = u128::from((count / SWEEP_EVERY).max(1));
             let sweep = u128::from(number / SWEEP_EVERY);
-            // Spread over all places when there are fewer turns, else round and round.
+            // With fewer sweep frames than positions, spread them evenly. Otherwise cycle through
+            // the positions.
             let position = (sweep * self.positions.len() as u128
                 / sweeps.min(self.positions.len() as u128))
                 % self.positions.len() as u128;
@@ -202,7 +203,7 @@ impl Mutator {
     }
 }
 
-/// Changes something in `body`, which reaches to the end of `bytes`.
+/// Applies a mutation within `body`, which extends to the end of `bytes`.
 fn mutate_body(bytes: &mut Vec<u8>, body: &Range<usize>, mutation: Mutation, rng: &mut Rng) {
     let offset = random_offset(body, rng);
     let rest = bytes.len() - offset;
@@ -230,7 +231,7 @@ fn mutate_body(bytes: &mut Vec<u8>, body: &Range<usize>, mutation: Mutation, rng
     }
 }
 
-/// Flips a bit.
+/// Flips a random bit in `range`.
 fn flip_bit(bytes: &mut [u8], range: Range<usize>, rng: &mut Rng) {
     if range.is_empty() {
         return;
@@ -258,7 +259,8 @@ fn huge_count(base: &Frame, offset: usize) -> MutatedFrame {
     fix_length(bytes)
 }
 
-/// Disturbs a record batch behind its checksum's back, if the frame has one.
+/// Flips a bit in a record batch and recomputes its checksum. In frames of other APIs, flips a bit
+/// in the body.
 fn mutate_batch(base: &Frame, bytes: &mut [u8], rng: &mut Rng) {
     const CRC: Range<usize> = 17..21;
     if base.key != ApiKey::Produce {
@@ -281,7 +283,7 @@ fn mutate_batch(base: &Frame, bytes: &mut [u8], rng: &mut Rng) {
     }
 }
 
-/// With its length made right.
+/// Corrects the length prefix.
 fn fix_length(mut bytes: Vec<u8>) -> MutatedFrame {
     let length = u32::try_from(bytes.len() - LENGTH_BYTES).expect("frames are small");
     bytes[..LENGTH_BYTES].copy_from_slice(&length.to_be_bytes());

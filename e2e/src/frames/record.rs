@@ -1,4 +1,4 @@
-//! Stands between clients and a broker, and writes down the frames that clients send.
+//! A proxy between clients and a broker that records request frames.
 
 use std::collections::BTreeMap;
 use std::io::{Read, Write};
@@ -12,14 +12,14 @@ use wire::frame::LENGTH_BYTES;
 
 use super::Frame;
 
-/// Frames kept of one author, API and version: the shortest and the longest.
+/// The frames kept per source, API and version: the shortest and the longest.
 const FRAMES_PER_VERSION: usize = 2;
-/// Longer frames are not kept: they would show nothing that shorter ones do not.
+/// The size limit for recorded frames. Longer ones add no coverage.
 const BYTES_MAX: usize = 3000;
 
 type RecordedFrames = BTreeMap<(String, ApiKey, i16), Vec<Frame>>;
 
-/// A port that leads to a broker.
+/// A recording proxy in front of a broker.
 pub struct Recorder {
     port: u16,
     state: Arc<Mutex<State>>,
@@ -27,18 +27,18 @@ pub struct Recorder {
 
 #[derive(Default)]
 struct State {
-    /// Where connections lead to.
+    /// The port that connections are forwarded to.
     broker_port: u16,
-    /// Who is being recorded.
+    /// The name of the client being recorded.
     source: String,
     frames: RecordedFrames,
 }
 
 impl Recorder {
-    /// Listens; connections are accepted until the process ends.
+    /// Starts the proxy, which accepts connections until the process exits.
     ///
     /// # Errors
-    /// When there is no free port.
+    /// If no port is free.
     pub fn listen() -> Result<Self> {
         let listener = TcpListener::bind("127.0.0.1:0")?;
         let port = listener.local_addr()?.port();
@@ -50,29 +50,29 @@ impl Recorder {
                     let state = lock(&shared);
                     (state.broker_port, state.source.clone())
                 };
-                // A client whose connection breaks tries again, and says so if it gives up.
+                // The client retries after a broken connection, and reports it if it gives up.
                 let _ = proxy(client, broker_port, source, &shared);
             }
         });
         Ok(Self { port, state })
     }
 
-    /// Where clients connect.
+    /// Returns the port for clients.
     pub fn port(&self) -> u16 {
         self.port
     }
 
-    /// Connections lead to this port from now on.
+    /// Forwards new connections to this port.
     pub fn set_target(&self, broker_port: u16) {
         lock(&self.state).broker_port = broker_port;
     }
 
-    /// New connections are this client's.
+    /// Attributes new connections to this client.
     pub fn set_source(&self, source: &str) {
         source.clone_into(&mut lock(&self.state).source);
     }
 
-    /// What was heard, by author, API and version.
+    /// Returns the recorded frames, sorted by source, API and version.
     pub fn frames(&self) -> Vec<Frame> {
         lock(&self.state).frames.values().flatten().cloned().collect()
     }
@@ -91,7 +91,7 @@ fn proxy(
     let mut server = TcpStream::connect(("127.0.0.1", broker_port))?;
     let (mut from_server, mut to_client) = (server.try_clone()?, client.try_clone()?);
     thread::spawn(move || {
-        // Either side may end first; the other one is told.
+        // When either side closes, close the other.
         let _ = std::io::copy(&mut from_server, &mut to_client);
         let _ = to_client.shutdown(Shutdown::Both);
     });
@@ -108,7 +108,7 @@ fn proxy(
     Ok(())
 }
 
-/// The next frame, length prefix included; `None` when there is no more.
+/// Reads the next frame, including its length prefix. Returns `None` at the end of the stream.
 fn read_frame(client: &mut TcpStream) -> Option<Vec<u8>> {
     let mut bytes = vec![0; LENGTH_BYTES];
     client.read_exact(&mut bytes).ok()?;

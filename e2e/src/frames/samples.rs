@@ -1,4 +1,4 @@
-//! A valid request for every API that is served, at every version, written by our own encoder.
+//! A valid request for every supported API and version, built with Klamm's encoder.
 
 use anyhow::{Context, Result};
 use bytes::Bytes;
@@ -11,17 +11,17 @@ use wire::*;
 
 use super::Frame;
 
-/// The topic that requests are about, and one that comes and goes.
+/// The topic that most requests use. `SCRATCH` is created and deleted.
 pub(super) const TOPIC: &str = "orders";
 const SCRATCH: &str = "scratch";
 pub(super) const GROUP: &str = "inventory-service";
 const MEMBER: &str = "member-1-2f0c";
 const SOURCE: &str = "wire";
 
-/// Every sample. `id` is the id of the topic `orders`.
+/// Returns all samples. `id` is the ID of the topic `orders`.
 ///
 /// # Errors
-/// When one cannot be encoded, which is a mistake in here.
+/// If a sample cannot be encoded, which is a bug in this module.
 pub fn all(id: Uuid) -> Result<Vec<Frame>> {
     let mut frames = Vec::new();
     cluster(&mut frames, id)?;
@@ -38,7 +38,7 @@ pub fn all(id: Uuid) -> Result<Vec<Frame>> {
     Ok(frames)
 }
 
-/// One frame per version that is served.
+/// Adds one frame per supported version.
 pub(super) fn add<R: Request<Response: std::fmt::Debug>>(
     frames: &mut Vec<Frame>,
     sample: impl Fn(i16) -> R,
@@ -57,7 +57,7 @@ pub(super) fn add<R: Request<Response: std::fmt::Debug>>(
     Ok(())
 }
 
-/// `value` where the version has the field.
+/// Returns `value` if the version has the field, and otherwise the default.
 pub(super) fn when<T: Default>(has_field: bool, value: T) -> T {
     if has_field { value } else { T::default() }
 }
@@ -66,7 +66,7 @@ pub(super) fn text(text: &'static str) -> Str {
     Str::from_static(text)
 }
 
-/// A topic's name until the versions that have its id.
+/// Returns the topic's name, or an empty string for versions that use topic IDs.
 fn topic_name(has_id: bool) -> Str {
     when(!has_id, text(TOPIC))
 }
@@ -92,7 +92,8 @@ fn cluster(frames: &mut Vec<Frame>, id: Uuid) -> Result<()> {
         }],
         ..Default::default()
     })?;
-    // Four bytes away from the broker that is mutated at: without it there would be nobody to serve.
+    // This differs from the real broker's ID in all four bytes, so that mutations do not unregister
+    // the only broker.
     let broker_id = 0x6363_6363;
     let directory = Uuid([5; 16]);
     add(frames, |v| AddRaftVoterRequest {
@@ -115,7 +116,7 @@ fn cluster(frames: &mut Vec<Frame>, id: Uuid) -> Result<()> {
         voter_directory_id: directory,
         ..Default::default()
     })?;
-    // Mutated, it must not lower what the other requests need.
+    // A mutation of this request must not downgrade a feature that the other requests need.
     add(frames, |v| UpdateFeaturesRequest {
         feature_updates: vec![update_features::request::FeatureUpdateKey {
             feature: text("klamm.metadata.version"),
@@ -525,7 +526,7 @@ fn replicas(frames: &mut Vec<Frame>) -> Result<()> {
 fn settings(frames: &mut Vec<Frame>) -> Result<()> {
     use {alter_configs, describe_configs, incremental_alter_configs};
 
-    /// Kafka's codes of what has settings.
+    /// Kafka's resource type codes, each with a resource name, a setting and a value.
     const RESOURCES: [(i8, &str, &str, &str); 3] = [
         (2, TOPIC, "retention.ms", "604800000"),
         (4, "1", "log.retention.ms", "604800000"),

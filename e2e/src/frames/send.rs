@@ -1,5 +1,5 @@
-//! Sends frames over many connections at once, one frame in flight on each: what ends a connection is
-//! the doing of the frame that was sent last, and no frame behind it is lost.
+//! Sends frames over many connections, with one frame in flight on each. A closed connection is
+//! therefore caused by its last frame, and no queued frame is lost.
 
 use std::collections::BTreeMap;
 use std::io::{self, ErrorKind, Read, Write};
@@ -13,24 +13,23 @@ use wire::frame::{LENGTH_BYTES, RequestHead};
 
 use super::mutate::{MutatedFrame, Mutator};
 
-/// Connections at once.
+/// The number of concurrent connections.
 const CONNECTIONS: usize = 48;
-/// How long an answer is waited for. A join or a long poll takes longer; so does a frame of which the
-/// broker waits for more.
+/// How long to wait for a response. Joins, long polls and incomplete frames take longer.
 const RESPONSE_TIMEOUT: Duration = Duration::from_millis(40);
-/// How often the caller looks at the broker meanwhile.
+/// The interval between calls of the progress callback.
 const PROGRESS_INTERVAL: Duration = Duration::from_millis(200);
 
-/// What became of frames.
+/// The outcomes of the sent frames.
 #[derive(Clone, Debug, Default)]
 pub struct SendStats {
-    /// How many frames named this API and version, by their numbers on the wire.
+    /// The number of frames per API key and version in the header.
     pub by_api_version: BTreeMap<(i16, i16), u64>,
-    /// Frames that were answered.
+    /// Frames that got a response.
     pub responded: u64,
-    /// Frames that ended their connection.
+    /// Frames that caused the connection to close.
     pub closed: u64,
-    /// Frames that got no answer for as long as we waited.
+    /// Frames that got no response within the timeout.
     pub timed_out: u64,
 }
 
@@ -40,10 +39,10 @@ enum Outcome {
     TimedOut,
 }
 
-/// Sends `count` frames; `look` is called now and then with how many were begun.
+/// Sends `count` frames, and periodically calls `on_progress` with the number started.
 ///
 /// # Errors
-/// When the broker cannot be reached, answers out of order, or `look` fails.
+/// If the broker is unreachable, a response has the wrong correlation ID, or `on_progress` fails.
 pub fn send_all(
     port: u16,
     mutator: &Mutator,
@@ -93,7 +92,7 @@ impl SendStats {
     }
 }
 
-/// Sends one frame, on a new connection if there is none.
+/// Sends one frame, and connects first if needed.
 fn send_one(
     port: u16,
     connection: &mut Option<TcpStream>,
@@ -110,7 +109,8 @@ fn send_one(
     match exchange(&mut stream, frame)? {
         Outcome::Responded => {
             stats.responded += 1;
-            // After an answer to half a frame, the rest of it is still to be answered.
+            // After a wrong length prefix, the broker may still respond to the remaining bytes, so
+            // do not reuse the connection.
             *connection = frame.has_valid_length.then_some(stream);
         }
         Outcome::Closed => stats.closed += 1,
@@ -150,7 +150,7 @@ fn exchange(stream: &mut TcpStream, frame: &MutatedFrame) -> Result<Outcome> {
     }
 }
 
-/// The next response, without its length.
+/// Reads the next response, without its length prefix.
 fn read_response(stream: &mut TcpStream) -> io::Result<Vec<u8>> {
     let mut length = [0; LENGTH_BYTES];
     stream.read_exact(&mut length)?;

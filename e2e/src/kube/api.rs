@@ -1,4 +1,5 @@
-//! The API server over a socket of this machine: for requests so many that a kubectl for each would be most of the load.
+//! Access to the API server through a local socket, for requests so frequent that a kubectl process
+//! for each would dominate the load.
 
 use std::os::unix::net::UnixStream;
 use std::path::PathBuf;
@@ -12,13 +13,13 @@ use tempfile::TempDir;
 use super::Environment;
 use crate::process::{Process, wait_until};
 
-/// How long `kubectl proxy` may take to listen.
+/// The timeout for `kubectl proxy` to listen.
 const START_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Longer than the API server's own request timeout.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(90);
 
-/// A way to the API server that lasts.
+/// A long-running `kubectl proxy` to the API server.
 pub struct Api {
     socket: PathBuf,
     _proxy: Process,
@@ -26,10 +27,10 @@ pub struct Api {
 }
 
 impl Api {
-    /// Opens it, with kubectl's rights.
+    /// Starts the proxy with kubectl's credentials.
     ///
     /// # Errors
-    /// When `kubectl proxy` does not listen.
+    /// If `kubectl proxy` does not listen in time.
     pub fn open(env: &Environment) -> Result<Self> {
         let dir = tempfile::tempdir()?;
         let socket = dir.path().join("api");
@@ -42,26 +43,26 @@ impl Api {
         Ok(Self { socket, _proxy: proxy, _dir: dir })
     }
 
-    /// What is at `path`.
+    /// Returns the JSON at `path`.
     ///
     /// # Errors
-    /// When it is refused.
+    /// If the request fails.
     pub fn get(&self, path: &str) -> Result<Value> {
         serde_json::from_str(&self.get_text(path)?).with_context(|| format!("GET {path}"))
     }
 
-    /// The same, without parsing it.
+    /// Returns the text at `path`.
     ///
     /// # Errors
-    /// When it is refused.
+    /// If the request fails.
     pub fn get_text(&self, path: &str) -> Result<String> {
         self.send("GET", path, "")
     }
 
-    /// Creates an object, YAML, among those at `path`.
+    /// Creates a YAML object in the collection at `path`.
     ///
     /// # Errors
-    /// When it is refused.
+    /// If the request fails.
     pub fn create(&self, path: &str, object: &str) -> Result<()> {
         self.send("POST", path, object).map(drop)
     }
@@ -69,7 +70,7 @@ impl Api {
     /// Deletes the object at `path`.
     ///
     /// # Errors
-    /// When it is refused.
+    /// If the request fails.
     pub fn delete(&self, path: &str) -> Result<()> {
         self.send("DELETE", path, "").map(drop)
     }

@@ -1,4 +1,4 @@
-//! A scenario's own namespace, and what a person does in it.
+//! A scenario's namespace, with helpers to apply, query and wait for resources.
 
 use std::any::Any;
 use std::collections::BTreeMap;
@@ -15,13 +15,13 @@ use super::environment::OPERATOR_RELEASE;
 use super::{Environment, Scenario};
 use crate::process::{send_signal, wait_until_every};
 
-/// The pause between two looks: each is a process or several.
+/// The interval between polls, each of which may start several processes.
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
-/// Looks until `found` gives something, now and then.
+/// Calls `poll` periodically until it returns a value.
 ///
 /// # Errors
-/// When it has given nothing after `limit`, or failed.
+/// If `poll` fails, or returns no value within `timeout`.
 pub fn wait_until<T>(
     description: &str,
     timeout: Duration,
@@ -30,34 +30,34 @@ pub fn wait_until<T>(
     wait_until_every(POLL_INTERVAL, description, timeout, poll)
 }
 
-/// Selects the operators' pods.
+/// The label selector for the operator's pods.
 pub const OPERATOR_SELECTOR: &str = "app.kubernetes.io/component=operator";
 
-/// A namespace of one scenario.
+/// The namespace and state of one scenario.
 pub struct TestContext<'a> {
     env: &'a Environment,
-    /// For what is looked at some times a second: a kubectl for each look takes more of the machine than all brokers.
+    /// For frequent polls. A kubectl process for each would use more CPU than all brokers together.
     api: Api,
     namespace: String,
     measurements: Vec<(String, f64)>,
-    /// Volumes that the operator may delete: the scenario has it do so.
+    /// The volume claims that the scenario expects the operator to delete.
     pub(super) deletable_claims: Vec<String>,
     keep_alive: Vec<Box<dyn Any + Send + Sync>>,
 }
 
 impl<'a> TestContext<'a> {
-    /// Makes the namespace, with the strictest of the pod security standards.
+    /// Creates the namespace, with the `restricted` Pod Security Standard.
     ///
     /// # Errors
-    /// When the API server refuses.
+    /// If the API server rejects the request.
     pub fn open(env: &'a Environment, scenario: &Scenario) -> Result<Self> {
         Self::with_namespace(env, format!("scenario-{}", scenario.number))
     }
 
-    /// Another namespace of the same scenario.
+    /// Creates another namespace for the same scenario.
     ///
     /// # Errors
-    /// When the API server refuses.
+    /// If the API server rejects the request.
     pub fn sibling(&self, name: &str) -> Result<Self> {
         Self::with_namespace(self.env, format!("{}-{name}", self.namespace))
     }
@@ -78,17 +78,17 @@ impl<'a> TestContext<'a> {
         };
         let get_namespace = ["get", "namespace", &ctx.namespace, "--ignore-not-found"];
         if !env.kubectl(&get_namespace)?.is_empty() {
-            // A run that was interrupted has left it, with all that it had changed.
+            // Remove the leftovers of an interrupted run.
             ctx.delete_namespace()?;
         }
         env.kubectl_with_input(&["apply", "-f", "-"], &yaml)?;
         Ok(ctx)
     }
 
-    /// Deletes the namespace and all that is in it; brokers are not asked to leave in order.
+    /// Deletes the namespace and its contents, without a controlled shutdown of the brokers.
     ///
     /// # Errors
-    /// When it is not gone within a minute: something wedges it.
+    /// If the namespace still exists after a minute.
     pub fn close(self) -> Result<()> {
         self.delete_namespace()
     }
@@ -103,42 +103,42 @@ impl<'a> TestContext<'a> {
         self.env.kubectl(&wait_for_deletion).map(drop)
     }
 
-    /// Brokers are going to leave their volumes for good, and the operator deletes these claims.
+    /// Declares the volume claims that the operator will delete when their brokers are removed.
     pub fn expect_claim_deletions(&mut self, claims: &[&str]) {
         self.deletable_claims = claims.iter().map(|&claim| claim.to_owned()).collect();
     }
 
-    /// Keeps something that pods need until they are gone.
+    /// Keeps a value that pods depend on alive until the namespace is deleted.
     pub fn keep_alive(&mut self, value: impl Any + Send + Sync) {
         self.keep_alive.push(Box::new(value));
     }
 
-    /// Its name.
+    /// Returns the namespace's name.
     pub fn namespace(&self) -> &str {
         &self.namespace
     }
 
-    /// The Kubernetes.
+    /// Returns the Kubernetes environment.
     pub fn env(&self) -> &'a Environment {
         self.env
     }
 
-    /// Its API server, for very many requests.
+    /// Returns the direct connection to the API server, for frequent requests.
     pub fn api(&self) -> &Api {
         &self.api
     }
 
-    /// Keeps a figure, in seconds or bytes as its name says.
+    /// Records a measurement, in the unit that its name states.
     pub fn record(&mut self, name: &str, value: f64) {
         self.measurements.push((name.to_owned(), value));
     }
 
-    /// The figures.
+    /// Returns the recorded measurements.
     pub fn measurements(&self) -> &[(String, f64)] {
         &self.measurements
     }
 
-    /// The figures, for people.
+    /// Formats the measurements for display.
     pub fn format_measurements(&self) -> String {
         self.measurements
             .iter()
@@ -147,26 +147,26 @@ impl<'a> TestContext<'a> {
             .join(", ")
     }
 
-    /// What kubectl says, in this namespace.
+    /// Runs kubectl in this namespace and returns its output.
     ///
     /// # Errors
-    /// When it fails, with its words.
+    /// If the command fails. The error includes its output.
     pub fn kubectl(&self, arguments: &[&str]) -> Result<String> {
         self.env.kubectl(&[&["-n", &self.namespace], arguments].concat())
     }
 
-    /// `kubectl apply` of this YAML.
+    /// Runs `kubectl apply` with this YAML.
     ///
     /// # Errors
-    /// When the API server refuses, with its words.
+    /// If the API server rejects it. The error includes the reason.
     pub fn apply(&self, yaml: &str) -> Result<String> {
         self.env.kubectl_with_input(&["-n", &self.namespace, "apply", "-f", "-"], yaml)
     }
 
-    /// Why the API server refuses this YAML.
+    /// Applies YAML that must be rejected, and returns the error message.
     ///
     /// # Errors
-    /// When it does not.
+    /// If the YAML is accepted.
     pub fn apply_expecting_error(&self, yaml: &str) -> Result<String> {
         match self.apply(yaml) {
             Ok(output) => bail!("it was accepted: {output}"),
@@ -174,10 +174,10 @@ impl<'a> TestContext<'a> {
         }
     }
 
-    /// An object.
+    /// Returns an object.
     ///
     /// # Errors
-    /// When there is none.
+    /// If the object does not exist.
     pub fn get(&self, kind: &str, name: &str) -> Result<Value> {
         let (group, plural) = match kind.strip_suffix(".klamm.io") {
             Some(klamm_kind @ ("cluster" | "topic" | "consumergroup" | "user")) => {
@@ -220,10 +220,10 @@ impl<'a> TestContext<'a> {
         .with_context(|| format!("it is {:?}", current()))
     }
 
-    /// The pods of a Cluster, by name.
+    /// Returns the pods of a Cluster, sorted by name.
     ///
     /// # Errors
-    /// When the API server does not answer.
+    /// If the API server does not respond.
     pub fn pods(&self, cluster: &str) -> Result<Vec<Value>> {
         self.pods_in(&self.namespace, &format!("klamm.io/cluster={cluster}"))
     }
@@ -233,26 +233,28 @@ impl<'a> TestContext<'a> {
         Ok(self.api.get(&path)?["items"].as_array().cloned().unwrap_or_default())
     }
 
-    /// Status and reason of a condition, as `True Available`; nothing if it is not there.
+    /// Returns a condition's status and reason, such as `True Available`, or an empty string if it
+    /// is absent.
     ///
     /// # Errors
-    /// When there is no such object.
+    /// If the object does not exist.
     pub fn condition(&self, kind: &str, name: &str, type_: &str) -> Result<String> {
         Ok(join_fields(condition(&self.get(kind, name)?, type_), &["status", "reason"]))
     }
 
-    /// The same with its message.
+    /// Returns a condition's status, reason and message.
     ///
     /// # Errors
-    /// When there is no such object.
+    /// If the object does not exist.
     pub fn condition_with_message(&self, kind: &str, name: &str, type_: &str) -> Result<String> {
         Ok(join_fields(condition(&self.get(kind, name)?, type_), &["status", "reason", "message"]))
     }
 
-    /// Waits until `Ready` is as wanted, `True` or with a reason; gives how long it took.
+    /// Waits until the status and reason of `Ready` start with `expected`, and returns the elapsed
+    /// time.
     ///
     /// # Errors
-    /// When it is not within `limit`, with what it is.
+    /// On timeout. The error includes the last condition.
     pub fn wait_for_ready(
         &self,
         kind: &str,
@@ -266,7 +268,7 @@ impl<'a> TestContext<'a> {
             let object = self.get(kind, name).unwrap_or_default();
             let ready = condition(&object, "Ready");
             last = join_fields(ready, &["status", "reason"]);
-            // What was said before the last change says nothing of it.
+            // Ignore a condition from an earlier generation.
             let is_current = ready["observedGeneration"] == object["metadata"]["generation"];
             Ok((is_current && last.starts_with(expected)).then_some(()))
         });
@@ -274,28 +276,28 @@ impl<'a> TestContext<'a> {
         Ok(started_at.elapsed())
     }
 
-    /// The uids of the brokers' pods: who was restarted has another.
+    /// Returns the names and UIDs of the broker pods. A recreated pod has a new UID.
     ///
     /// # Errors
-    /// When the API server does not answer.
+    /// If the API server does not respond.
     pub fn pod_uids(&self, cluster: &str) -> Result<Vec<(String, String)>> {
         Ok(uids(&self.pods(cluster)?))
     }
 
-    /// The same of all pods of the namespace, unless one is on its way out.
+    /// Returns the names and UIDs of all pods in the namespace, or `None` while one is terminating.
     ///
     /// # Errors
-    /// When the API server does not answer.
+    /// If the API server does not respond.
     pub fn stable_pod_uids(&self) -> Result<Option<Vec<(String, String)>>> {
         let pods = self.pods_in(&self.namespace, "")?;
         let is_stable = pods.iter().all(|it| it["metadata"]["deletionTimestamp"].is_null());
         Ok(is_stable.then(|| uids(&pods)))
     }
 
-    /// The pod that holds the operators' lease; nothing if nobody does.
+    /// Returns the pod that holds the operator's leader lease, or an empty string.
     ///
     /// # Errors
-    /// When there is no lease.
+    /// If the lease does not exist.
     pub fn lease_holder(&self) -> Result<String> {
         let lease = self.api.get(&format!(
             "/apis/coordination.k8s.io/v1/namespaces/{OPERATOR_NAMESPACE}/leases/klamm-operator"
@@ -304,10 +306,10 @@ impl<'a> TestContext<'a> {
         Ok(holder.to_owned())
     }
 
-    /// Waits until another operator than this [`Self::holder`] has the lease.
+    /// Waits until an operator other than `holder` has the lease.
     ///
     /// # Errors
-    /// When none has within a minute.
+    /// If that takes more than a minute.
     pub fn wait_for_new_leader(&self, holder: &str) -> Result<()> {
         wait_until("another operator holds the lease", Duration::from_secs(60), || {
             let current = self.lease_holder()?;
@@ -315,17 +317,17 @@ impl<'a> TestContext<'a> {
         })
     }
 
-    /// The process of a pod of the testbed, by the id that it has on this machine.
+    /// Returns the host process ID of a pod on the testbed.
     ///
     /// # Errors
-    /// When there is no such pod, or it has none.
+    /// If the pod does not exist or has no process.
     pub fn pid(&self, namespace: &str, pod: &str) -> Result<u32> {
         let object = self.api.get(&format!("/api/v1/namespaces/{namespace}/pods/{pod}"))?;
         let pod_cgroup =
             format!("/pod{}/", object["metadata"]["uid"].as_str().context("a pod has a uid")?);
         let is_klamm_process = |pid: &u32| {
             let read = |file| std::fs::read_to_string(format!("/proc/{pid}/{file}"));
-            // Beside it is the one that holds the pod's network.
+            // Skip the pause container, which holds the pod's network.
             read("cgroup").is_ok_and(|it| it.contains(&pod_cgroup))
                 && read("cmdline").is_ok_and(|it| it.contains("klamm"))
         };
@@ -334,10 +336,10 @@ impl<'a> TestContext<'a> {
         pids.find(is_klamm_process).with_context(|| format!("{pod} has no process here"))
     }
 
-    /// What a pod tells of a series, or of all with this name together.
+    /// Returns a pod's value of a series, or the sum of all series with that name.
     ///
     /// # Errors
-    /// When it does not.
+    /// If the pod does not export it.
     pub fn metric(&self, namespace: &str, pod: &str, series: &str) -> Result<f64> {
         let path = format!("/api/v1/namespaces/{namespace}/pods/{pod}:9644/proxy/metrics");
         let page = self.env.kubectl(&["get", "--raw", &path])?;
@@ -345,19 +347,19 @@ impl<'a> TestContext<'a> {
             .with_context(|| format!("{pod} does not tell {series}"))
     }
 
-    /// Sends a signal to the process of a broker's pod.
+    /// Sends a signal to the process of a broker pod.
     ///
     /// # Errors
-    /// As [`Self::process`].
+    /// As [`Self::pid`].
     pub fn signal(&self, pod: &str, signal: &str) -> Result<()> {
         send_signal(self.pid(&self.namespace, pod)?, signal)
     }
 
-    /// Kills the operators that run, as `kill -9` does; others come in their place. Without the testbed the kubelet asks
-    /// them to end first.
+    /// Kills the running operators with SIGKILL, after which new pods replace them. Outside the
+    /// testbed, the kubelet sends SIGTERM first.
     ///
     /// # Errors
-    /// When kubectl fails, or there is none.
+    /// If kubectl fails, or an operator's process is not found.
     pub fn kill_operator(&self) -> Result<()> {
         if self.env.is_testbed() {
             let pods = self.pods_in(OPERATOR_NAMESPACE, OPERATOR_SELECTOR)?;
@@ -375,10 +377,10 @@ impl<'a> TestContext<'a> {
         self.env.kubectl(&[&delete[..], &["-l", OPERATOR_SELECTOR], &force].concat()).map(drop)
     }
 
-    /// Has so many operators run.
+    /// Scales the operator to `count` replicas.
     ///
     /// # Errors
-    /// When they do not within a minute.
+    /// If they are not running within a minute.
     pub fn scale_operator(&self, count: u8) -> Result<()> {
         let deployment = format!("deployment/{OPERATOR_RELEASE}");
         let replicas = format!("--replicas={count}");
@@ -387,23 +389,23 @@ impl<'a> TestContext<'a> {
         self.env.kubectl(&status).map(drop)
     }
 
-    /// `klamm` as a pod's neighbour would run it: where pods and Services are reached.
+    /// Returns a `klamm` command that can reach pods and Services.
     pub fn klamm(&self) -> Result<Command> {
         Ok(self.env.command(crate::server::klamm_binary()?))
     }
 
-    /// The addresses of a Cluster's brokers, for clients on the testbed.
+    /// Returns the broker addresses of a Cluster, for clients on the testbed.
     ///
     /// # Errors
-    /// When no broker has one.
+    /// If no broker has an address.
     pub fn bootstrap(&self, cluster: &str) -> Result<String> {
         self.addresses(cluster, 9092)
     }
 
-    /// The same, of another of their ports.
+    /// Returns the broker addresses of a Cluster with the given port.
     ///
     /// # Errors
-    /// When no broker has one.
+    /// If no broker has an address.
     pub fn addresses(&self, cluster: &str, port: u16) -> Result<String> {
         let hosts: Vec<String> = self
             .pods(cluster)?
@@ -414,10 +416,10 @@ impl<'a> TestContext<'a> {
         Ok(hosts.join(","))
     }
 
-    /// The Events about an object, as `Reason: message`.
+    /// Returns an object's Events as `Reason: message`.
     ///
     /// # Errors
-    /// When kubectl fails.
+    /// If kubectl fails.
     pub fn events(&self, name: &str) -> Result<Vec<String>> {
         let all = self.env.json(&["-n", &self.namespace, "get", "events.events.k8s.io"])?;
         let items = all["items"].as_array().cloned().unwrap_or_default();
@@ -427,13 +429,13 @@ impl<'a> TestContext<'a> {
     }
 }
 
-/// The name of each pod, with its uid.
+/// Returns the name and UID of each pod.
 pub fn uids(pods: &[Value]) -> Vec<(String, String)> {
     let text = |it: &Value, key: &str| it["metadata"][key].as_str().unwrap_or_default().to_owned();
     pods.iter().map(|it| (text(it, "name"), text(it, "uid"))).collect()
 }
 
-/// One of an object's conditions; null if it is not there.
+/// Returns a condition of an object, or null if it is absent.
 pub fn condition<'a>(object: &'a Value, type_: &str) -> &'a Value {
     let mut conditions = object["status"]["conditions"].as_array().into_iter().flatten();
     conditions.find(|it| it["type"] == type_).unwrap_or(&Value::Null)

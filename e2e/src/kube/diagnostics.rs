@@ -1,4 +1,5 @@
-//! Everything about a failure, in one folder: objects, events, logs, also of what ran before.
+//! Collects the diagnostics of a failed scenario in a directory: objects, events, and the logs of
+//! current and previous containers.
 
 use std::fs;
 use std::path::Path;
@@ -10,10 +11,10 @@ use super::Environment;
 /// The namespace of the operator.
 pub const OPERATOR_NAMESPACE: &str = "klamm-system";
 
-/// Collects what is known; what cannot be had is told in its place.
+/// Writes the diagnostics to `dir`. If a query fails, its file contains the error.
 ///
 /// # Errors
-/// When the folder cannot be written.
+/// If the directory cannot be written.
 pub fn collect(env: &Environment, namespace: &str, dir: &Path) -> Result<()> {
     fs::create_dir_all(dir)?;
     let save = |name: &str, arguments: &[&str]| -> Result<()> {

@@ -1,4 +1,4 @@
-//! The Kubernetes that is used: the testbed of `e2e/kube`, or whatever a kubeconfig names.
+//! The Kubernetes cluster under test: the testbed in `e2e/kube`, or the current kubectl context.
 
 use std::ffi::OsString;
 use std::fs::File;
@@ -15,14 +15,15 @@ use serde_json::Value;
 use super::diagnostics::OPERATOR_NAMESPACE;
 use crate::process::wrap_command;
 
-/// In the order in which they are installed; the releases are called like them.
+/// The charts in installation order. Each release is named after its chart.
 const CHARTS: [&str; 2] = ["klamm-crds", OPERATOR_RELEASE];
-/// The operator's release, and its Deployment.
+/// The name of the operator's Helm release and Deployment.
 pub const OPERATOR_RELEASE: &str = "klamm-operator";
 
-/// A Kubernetes, and the way to it.
+/// A Kubernetes cluster and the means to reach it.
 pub struct Environment {
-    /// Words that run a program where it reaches pods and Services; empty where programs run on the host.
+    /// The wrapper command that lets a program reach pods and Services. Empty if programs run
+    /// directly on the host.
     prefix: Vec<OsString>,
     script: Option<PathBuf>,
     /// The archive of the image under test, if it is not on the nodes already.
@@ -30,37 +31,37 @@ pub struct Environment {
 }
 
 impl Environment {
-    /// The testbed; it is to be [raised](Self::raise).
+    /// Returns the testbed, which must then be [started](Self::start).
     pub fn testbed() -> Self {
         let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("kube/testbed");
         Self { prefix: Vec::new(), script: Some(script), image: None }
     }
 
-    /// What kubectl reaches by itself.
+    /// Returns the cluster of the current kubectl context.
     pub fn from_kubeconfig() -> Self {
         Self { prefix: Vec::new(), script: None, image: None }
     }
 
-    /// Whether nodes may be harmed.
+    /// Whether this is the testbed, whose nodes support fault injection.
     pub fn is_testbed(&self) -> bool {
         self.script.is_some()
     }
 
-    /// A command that reaches the API server, and on the testbed pods and Services too.
+    /// Returns a command that can reach the API server, and on the testbed also pods and Services.
     pub fn command(&self, program: impl Into<OsString>) -> Command {
         let program = Command::new(program.into());
         if self.prefix.is_empty() { program } else { wrap_command(&self.prefix, &program) }
     }
 
-    /// The words before a program that shall run where [`Self::command`] runs it.
+    /// Returns the wrapper command that [`Self::command`] uses.
     pub fn prefix(&self) -> &[OsString] {
         &self.prefix
     }
 
-    /// Where pods reach the first node.
+    /// Returns the address at which pods reach the first node.
     ///
     /// # Errors
-    /// When it has no address.
+    /// If the node has no address.
     pub fn node_address(&self) -> Result<IpAddr> {
         let node = self.json(&["get", "node", "n0"])?;
         let mut addresses = node["status"]["addresses"].as_array().into_iter().flatten();
@@ -70,17 +71,17 @@ impl Environment {
         Ok(internal_ip.parse()?)
     }
 
-    /// Listens on the first node of the testbed, for a program of this machine.
+    /// Binds a listener in the network of the testbed's first node, for use by this process.
     ///
     /// # Errors
-    /// When this is no testbed, or the address is taken.
+    /// If this is not the testbed, or the address is in use.
     pub fn listen(&self, address: SocketAddr) -> Result<TcpListener> {
-        // So programs enter its network (`testbed words`).
+        // Find the network namespace in the wrapper command (`testbed words`).
         let mut prefix_args = self.prefix.iter().filter_map(|arg| arg.to_str());
         let network = prefix_args.find_map(|arg| arg.strip_prefix("--net="));
         let network = File::open(network.context("only the testbed's network is entered")?)?;
         let listener = thread::spawn(move || -> Result<TcpListener> {
-            // This thread enters it and ends, and the socket stays there.
+            // A temporary thread enters the namespace, and the socket stays in it afterwards.
             move_into_link_name_space(network.as_fd(), Some(LinkNameSpaceType::Network))?;
             Ok(TcpListener::bind(address)?)
         });
@@ -88,42 +89,43 @@ impl Environment {
         listener.with_context(|| format!("listening on {address}"))
     }
 
-    /// What kubectl says.
+    /// Runs kubectl and returns its output.
     ///
     /// # Errors
-    /// When it fails, with its words.
+    /// If the command fails. The error includes its output.
     pub fn kubectl(&self, arguments: &[&str]) -> Result<String> {
         run_with_input(&mut self.kubectl_command(arguments), None)
     }
 
-    /// What kubectl says of `input`.
+    /// Runs kubectl with `input` on standard input, and returns its output.
     ///
     /// # Errors
-    /// When it fails, with its words.
+    /// If the command fails. The error includes its output.
     pub fn kubectl_with_input(&self, arguments: &[&str], input: &str) -> Result<String> {
         run_with_input(&mut self.kubectl_command(arguments), Some(input))
     }
 
     fn kubectl_command(&self, arguments: &[&str]) -> Command {
         let mut command = self.command("kubectl");
-        // It is asked some times a second, and gone before it would have to tidy up: a third of its time.
+        // kubectl runs several times per second and exits quickly. Garbage collection would take a
+        // third of its time.
         command.args(arguments).envs([("GOGC", "off"), ("GOMAXPROCS", "1")]);
         command
     }
 
-    /// What kubectl says, as JSON.
+    /// Runs kubectl and parses its JSON output.
     ///
     /// # Errors
-    /// When it fails, or does not answer with JSON.
+    /// If the command fails or its output is not JSON.
     pub fn json(&self, arguments: &[&str]) -> Result<Value> {
         let output = self.kubectl(&[arguments, &["-o", "json"]].concat())?;
         serde_json::from_str(&output).with_context(|| format!("kubectl {arguments:?}"))
     }
 
-    /// What Helm says.
+    /// Runs Helm and returns its output.
     ///
     /// # Errors
-    /// When it fails, with its words.
+    /// If the command fails. The error includes its output.
     pub fn helm(&self, arguments: &[&str]) -> Result<String> {
         match &self.script {
             Some(script) => run_with_input(Command::new(script).arg("helm").args(arguments), None),
@@ -131,20 +133,20 @@ impl Environment {
         }
     }
 
-    /// The minor version of Kubernetes.
+    /// Returns the minor version of Kubernetes.
     ///
     /// # Errors
-    /// When the API server does not answer.
+    /// If the API server does not respond.
     pub fn minor_version(&self) -> Result<u32> {
         let version = self.json(&["version"])?;
         let minor = version["serverVersion"]["minor"].as_str().unwrap_or_default();
         minor.trim_end_matches('+').parse().with_context(|| version.to_string())
     }
 
-    /// Starts the testbed, unless it is up or this is none; says whether it was.
+    /// Starts the testbed if needed. Returns whether the cluster was already running.
     ///
     /// # Errors
-    /// When it does not come up.
+    /// If the testbed does not start.
     pub fn start(&mut self) -> Result<bool> {
         if self.script.is_none() {
             return Ok(true);
@@ -153,31 +155,32 @@ impl Environment {
         if !was_up {
             self.run_testbed(&["up"])?;
         }
-        // `testbed enter` would ask for them each time, and thousands of programs are run.
+        // Cache the wrapper command. `testbed enter` would compute it for each of thousands of
+        // programs.
         let prefix_args = self.run_testbed(&["words"])?;
         self.prefix = prefix_args.split_terminator('\0').map(OsString::from).collect();
         Ok(was_up)
     }
 
-    /// Ends the testbed, and all in it.
+    /// Stops the testbed and everything in it.
     ///
     /// # Errors
-    /// When it does not end.
+    /// If the testbed does not stop.
     pub fn stop(&self) -> Result<()> {
         self.run_testbed(&["down"]).map(drop)
     }
 
-    /// Installs CRDs and operator as people do it: with Helm.
+    /// Installs the CRDs and the operator with Helm.
     ///
     /// # Errors
-    /// When the image cannot be loaded, or the operator is not ready within a minute.
+    /// If the image cannot be loaded, or the operator is not ready within a minute.
     pub fn install(&self, image: Option<&Path>) -> Result<()> {
         if let Some(image) = image.filter(|_| self.is_testbed()) {
             self.run_testbed(&["load", image.to_str().context("the archive's path is not text")?])?;
         }
         self.install_charts(&charts_dir(), &[])?;
         if image.is_some() {
-            // One that ran before runs what the same name stood for then.
+            // An operator that is already running still uses the previous image with the same tag.
             let deployment = format!("deployment/{OPERATOR_RELEASE}");
             self.kubectl(&["-n", OPERATOR_NAMESPACE, "rollout", "restart", &deployment])?;
             self.kubectl(&[
@@ -192,27 +195,27 @@ impl Environment {
         Ok(())
     }
 
-    /// Installs or upgrades both charts of a folder, the operator's with these settings.
+    /// Installs or upgrades both charts in `dir`. `settings` apply to the operator's chart.
     ///
     /// # Errors
-    /// When the operator is not ready within a minute.
+    /// If the operator is not ready within a minute.
     pub fn install_charts(&self, dir: &Path, settings: &[&str]) -> Result<()> {
         let [crds, operator] = CHARTS;
         self.install_chart(dir, crds, &[])?;
         self.install_chart(dir, operator, settings)
     }
 
-    /// Installs or upgrades the chart of the operator alone.
+    /// Installs or upgrades only the operator's chart.
     ///
     /// # Errors
-    /// When the operator is not ready within a minute.
+    /// If the operator is not ready within a minute.
     pub fn install_operator(&self, settings: &[&str]) -> Result<()> {
         self.install_chart(&charts_dir(), OPERATOR_RELEASE, settings)
     }
 
     fn install_chart(&self, dir: &Path, chart: &str, settings: &[&str]) -> Result<()> {
         let dir = dir.join(chart).display().to_string();
-        // What somebody scaled, or applied with kubectl, is the chart's again.
+        // Take back fields that were scaled or applied with kubectl.
         let install = [
             "upgrade",
             "--install",
@@ -226,19 +229,19 @@ impl Environment {
         self.helm(&[&install[..], &wait, settings].concat()).map(drop)
     }
 
-    /// Uninstalls the operator; the CRDs stay.
+    /// Uninstalls the operator and keeps the CRDs.
     ///
     /// # Errors
-    /// When Helm fails.
+    /// If Helm fails.
     pub fn uninstall_operator(&self) -> Result<()> {
         self.helm(&["uninstall", OPERATOR_RELEASE, "--namespace", OPERATOR_NAMESPACE, "--wait"])
             .map(drop)
     }
 
-    /// Removes what [`Self::install`] has installed.
+    /// Removes everything that [`Self::install`] installed.
     ///
     /// # Errors
-    /// When Helm fails.
+    /// If Helm fails.
     pub fn uninstall(&self) -> Result<()> {
         for chart in CHARTS.iter().rev() {
             self.helm(&["uninstall", chart, "--namespace", OPERATOR_NAMESPACE, "--wait"])?;
@@ -246,17 +249,17 @@ impl Environment {
         Ok(())
     }
 
-    /// Has the testbed do something to its nodes.
+    /// Runs the testbed script, for example to inject a node fault.
     ///
     /// # Errors
-    /// When it fails, or this is no testbed.
+    /// If the script fails, or this is not the testbed.
     pub fn run_testbed(&self, arguments: &[&str]) -> Result<String> {
         let script = self.script.as_ref().context("only the testbed's nodes are harmed")?;
         run_with_input(Command::new(script).args(arguments), None)
     }
 }
 
-/// Where this version's are.
+/// Returns the directory of this version's charts.
 fn charts_dir() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("../charts")
 }

@@ -1,5 +1,5 @@
-//! What holds whatever a scenario did: specs are their owner's, volumes stay, and an operator with nothing to do
-//! writes nothing, also one that has just been started.
+//! Invariants that hold after every scenario: the operator owns no spec field, deletes no volume
+//! unexpectedly, and writes nothing while idle, even after a restart.
 
 use std::collections::BTreeSet;
 use std::thread::sleep;
@@ -13,27 +13,28 @@ use super::context::wait_until;
 use super::diagnostics::OPERATOR_NAMESPACE;
 use super::environment::OPERATOR_RELEASE;
 
-/// How long nothing may be written.
+/// How long the operator must not write.
 const IDLE_PERIOD: Duration = Duration::from_secs(60);
-/// How long an operator that takes over may take for its first looks, and what they find.
+/// The time that a new leader gets for its initial reconciles and their effects.
 const INITIAL_RECONCILE_TIME: Duration = Duration::from_secs(12);
-/// How long what the scenario did may take to be carried out.
+/// The timeout for the scenario's changes to be applied.
 const SETTLE_TIMEOUT: Duration = Duration::from_secs(60);
-/// The kinds of ours.
+/// Klamm's resource kinds.
 const KINDS: &str =
     "clusters.klamm.io,topics.klamm.io,consumergroups.klamm.io,users.klamm.io,schemas.klamm.io";
 
-/// Kills the operator and watches what the next one does in a stage that is quiet.
+/// Kills the operator and observes its successor in an idle namespace.
 ///
 /// # Errors
-/// With what does not hold.
+/// Describes the violated invariant.
 pub fn check(ctx: &TestContext<'_>) -> Result<()> {
     check_spec_ownership(ctx)?;
     let before = wait_until("no pod is on its way out", SETTLE_TIMEOUT, || ctx.stable_pod_uids())?;
     let holder = ctx.lease_holder()?;
     ctx.kill_operator()?;
     ctx.wait_for_new_leader(&holder)?;
-    // What was written before it begins is the last one's: it looks at all once more first.
+    // The new leader first reconciles everything once. Writes until then may finish its
+    // predecessor's work.
     sleep(INITIAL_RECONCILE_TIME);
     wait_until("all is observed", SETTLE_TIMEOUT, || {
         Ok(unreconciled(ctx)?.is_empty().then_some(()))
@@ -51,7 +52,7 @@ pub fn check(ctx: &TestContext<'_>) -> Result<()> {
     Ok(())
 }
 
-/// The operator owns no field of a resource's spec.
+/// Checks that the operator owns no field of a resource's spec.
 fn check_spec_ownership(ctx: &TestContext<'_>) -> Result<()> {
     for object in resources(ctx)? {
         let fields = object["metadata"]["managedFields"].as_array().cloned().unwrap_or_default();
@@ -64,7 +65,7 @@ fn check_spec_ownership(ctx: &TestContext<'_>) -> Result<()> {
     Ok(())
 }
 
-/// Resources whose `Ready` is not about what they are now, or that are still worked on.
+/// Returns the resources whose `Ready` condition is outdated, or that are still reconciling.
 fn unreconciled(ctx: &TestContext<'_>) -> Result<BTreeSet<String>> {
     let all = resources(ctx)?;
     let is_stalled = |object: &Value| {
@@ -79,7 +80,7 @@ fn unreconciled(ctx: &TestContext<'_>) -> Result<BTreeSet<String>> {
             it["observedGeneration"] == object["metadata"]["generation"]
                 && it["status"] != "Unknown"
         });
-        // What waits for a Cluster that a person has to mend is not worked on.
+        // A resource that waits for a stalled Cluster does not count as reconciling.
         let waits_for_cluster = is_any_cluster_stalled
             && condition("Ready").is_some_and(|it| it["reason"] == "ClusterNotReady");
         let is_reconciling = condition("Reconciling").is_some_and(|it| it["status"] == "True");
@@ -95,7 +96,8 @@ fn resources(ctx: &TestContext<'_>) -> Result<Vec<Value>> {
     Ok(all["items"].as_array().cloned().unwrap_or_default())
 }
 
-/// The operator's writes in the scenario's namespaces, of all time, as `verb kind/name`. Leases are not among them.
+/// Returns all of the operator's writes in the scenario's namespaces as `verb kind/name`, except to
+/// leases.
 pub fn operator_writes(ctx: &TestContext<'_>) -> Result<Vec<String>> {
     let service_account = format!("system:serviceaccount:{OPERATOR_NAMESPACE}:{OPERATOR_RELEASE}");
     let log = ctx.env().run_testbed(&["logs", "cp.audit"])?;
@@ -106,7 +108,7 @@ pub fn operator_writes(ctx: &TestContext<'_>) -> Result<Vec<String>> {
         let namespace = object["namespace"].as_str().unwrap_or_default();
         let is_operator =
             event["user"]["username"] == *service_account && object["resource"] != "leases";
-        // Also in those that it has beside it, as `scenario-11-running`.
+        // Include sibling namespaces such as `scenario-11-running`.
         let suffix = namespace.strip_prefix(ctx.namespace());
         if is_operator && suffix.is_some_and(|rest| rest.is_empty() || rest.starts_with('-')) {
             let text = |it: &Value| it.as_str().unwrap_or_default().to_owned();
@@ -122,7 +124,7 @@ pub fn operator_writes(ctx: &TestContext<'_>) -> Result<Vec<String>> {
     Ok(writes)
 }
 
-/// The operator has deleted no volume but those that it was asked to.
+/// Checks that the operator deleted only the expected volume claims.
 fn check_volumes_kept(ctx: &TestContext<'_>) -> Result<()> {
     let deleted: Vec<String> = operator_writes(ctx)?
         .into_iter()

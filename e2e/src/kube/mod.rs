@@ -1,17 +1,18 @@
-//! A real Kubernetes, the operator in it, and what people do with kubectl and Helm.
+//! Tests of the operator on a real Kubernetes, driven with kubectl and Helm.
 //!
-//! ```text
-//! site.rs       the cluster: the testbed of e2e/kube, or whatever kubeconfig names (kind, minikube)
-//! api.rs        the API server for very many requests
-//! stage.rs      a namespace of one scenario: applies, waits, asks, with real clients beside it
-//! witness.rs    clients that never pause meanwhile, and who judges them
-//! store.rs      an S3 server for brokers in pods
-//! invariants.rs what holds whatever a scenario did
-//! evidence.rs   everything about a failure, in one folder
-//! scenarios/    what is promised, each with its number, its time limit and its own namespace
-//! ```
+//! | Path | Content |
+//! | --- | --- |
+//! | `environment.rs` | The testbed in `e2e/kube`, or the current context (kind, minikube) |
+//! | `api.rs` | Direct access to the API server, for many requests |
+//! | `context.rs` | A scenario's namespace: applying, waiting, querying and running clients |
+//! | `workload.rs` | Continuous clients whose history is checked |
+//! | `store.rs` | An S3 server for brokers in pods |
+//! | `invariants.rs` | Checks that run after every scenario |
+//! | `diagnostics.rs` | Collects the state of a failed scenario |
+//! | `scenarios/` | The scenarios, each with a number, a time limit and a namespace |
 //!
-//! Runs go on where they stopped: a line of JSON for each scenario that passed, with its commit (`crates/campaign`).
+//! Runs can be resumed: each passed scenario is recorded as a JSON line with its commit
+//! (`crates/sim/src/results.rs`).
 
 use std::path::Path;
 use std::time::{Duration, Instant};
@@ -33,48 +34,48 @@ pub mod workload;
 pub use context::TestContext;
 pub use environment::Environment;
 
-/// What is promised, and how it is tried.
+/// An end-to-end test on Kubernetes.
 pub struct Scenario {
-    /// Its number in the table of scenarios.
+    /// The number that selects the scenario on the command line.
     pub number: u32,
-    /// What is shown, as a sentence.
+    /// A sentence that describes what is tested.
     pub name: &'static str,
-    /// How long it may take.
+    /// The longest time that the scenario may take.
     pub time_limit: Duration,
-    /// Whether every change is tried with it.
+    /// Whether the scenario is a smoke test, which runs for every change.
     pub is_smoke: bool,
-    /// Whether it harms nodes, which only the testbed's bear.
+    /// Whether the scenario needs the testbed, for example to inject node faults.
     pub needs_testbed: bool,
-    /// Tries it.
+    /// The test function.
     pub run: fn(&mut TestContext<'_>) -> Result<()>,
 }
 
-/// What a scenario came to, as a line of the campaign's file.
+/// A passed scenario, as a line of the results file.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct ScenarioResult {
-    /// What was tried.
+    /// The commit under test.
     pub commit: String,
-    /// Which one.
+    /// The scenario's number.
     pub scenario: u32,
-    /// What it shows.
+    /// The scenario's description.
     pub name: String,
-    /// Figures that it measured, in seconds or bytes as their names say.
+    /// The scenario's measurements, in the units that their names state.
     #[serde(rename = "figures")]
     pub measurements: Vec<(String, f64)>,
-    /// Whether what always holds was looked at after it.
+    /// Whether the invariants were checked afterwards.
     #[serde(default)]
     #[serde(rename = "is_thorough")]
     pub checks_invariants: bool,
-    /// How long it took, in seconds.
+    /// The duration in seconds.
     #[serde(rename = "took_s")]
     pub elapsed_s: f64,
 }
 
-/// Runs scenarios one after the other, and goes on after one that failed. After each it is looked that what always
-/// holds does ([`invariants`]), if `is_thorough`.
+/// Runs scenarios in sequence, and continues after a failure. With `checks_invariants`, checks the
+/// [`invariants`] after each.
 ///
 /// # Errors
-/// When one failed, by number.
+/// Lists the numbers of the failed scenarios.
 pub fn run(
     env: &Environment,
     selected: &[&Scenario],
@@ -126,7 +127,7 @@ pub fn run(
             diagnostics::collect(env, ctx.namespace(), &dir)
                 .with_context(|| format!("collecting what is known of {}", scenario.number))?;
         }
-        // What wedges its namespace has not passed, and holds up no other.
+        // A scenario whose namespace cannot be deleted fails, without blocking the others.
         let closed = ctx.close().context("its namespace does not go");
         match result.and(closed) {
             Ok(()) => {

@@ -1,5 +1,5 @@
-//! An S3 server for brokers in pods: a real one on this machine, and the way to it, which begins on the testbed's
-//! first node and on which a scenario can do harm.
+//! A real S3 server on this machine for brokers in pods, behind a fault-injecting proxy on the
+//! testbed's first node.
 
 use std::net::SocketAddr;
 
@@ -9,24 +9,24 @@ use serde_json::json;
 use super::{Environment, TestContext};
 use crate::s3::{Proxy, S3Server};
 
-/// Its bucket.
+/// The bucket's name.
 pub const BUCKET: &str = "tier";
-/// How a Cluster says who its brokers are: by a Secret that [`Store::give_keys`] makes.
+/// The Cluster field that refers to the Secret of [`Store::set_credentials`].
 pub const CREDENTIALS_FIELD: &str = ", credentials: {secretName: store}";
 
-/// The server, and the way to it. Both end when this is dropped.
+/// The S3 server and its proxy. Both stop when this is dropped.
 pub struct Store {
-    /// The server.
+    /// The S3 server.
     pub server: S3Server,
-    /// The way.
+    /// The proxy that brokers connect to.
     pub proxy: Proxy,
 }
 
 impl Store {
-    /// Starts it.
+    /// Starts the server and the proxy.
     ///
     /// # Errors
-    /// When it cannot be built, or this is no testbed.
+    /// If the server cannot be built, or this is not the testbed.
     pub fn open(env: &Environment) -> Result<Self> {
         let server = S3Server::start(&[BUCKET], false)?;
         let listener = env.listen(SocketAddr::new(env.node_address()?, 0))?;
@@ -34,10 +34,10 @@ impl Store {
         Ok(Self { server, proxy })
     }
 
-    /// Gives these keys, an id and its secret, to the brokers of a stage, in the place of others.
+    /// Creates or replaces the Secret with the brokers' access key ID and secret key.
     ///
     /// # Errors
-    /// When the API server refuses.
+    /// If the API server rejects the request.
     pub fn set_credentials(ctx: &TestContext<'_>, (id, secret): (&str, &str)) -> Result<()> {
         let secret = json!({
             "apiVersion": "v1", "kind": "Secret", "metadata": { "name": "store" },
@@ -46,7 +46,7 @@ impl Store {
         ctx.apply(&secret.to_string()).map(drop)
     }
 
-    /// What a Cluster says of it in `tieredStorage`, without the braces.
+    /// Returns the fields of a Cluster's `tieredStorage` for this store, without braces.
     pub fn spec_fields(&self) -> String {
         let endpoint = self.proxy.endpoint();
         format!(

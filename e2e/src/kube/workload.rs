@@ -1,5 +1,5 @@
-//! Clients that never pause while a scenario changes things, and who judges every word of theirs: the nemesis' own
-//! ([`crate::nemesis`]), where pods are reached.
+//! A workload that runs continuously during a scenario. It uses the clients and history checker of
+//! [`crate::nemesis`], in a network that reaches pods.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -15,22 +15,23 @@ use crate::nemesis::checker::CheckReport;
 
 /// The topic that the clients use.
 pub const TOPIC: &str = "journal";
-/// How many partitions it has.
+/// The number of partitions of [`TOPIC`].
 const PARTITIONS: i32 = 12;
-/// Records per second and producer: one for each partition every 20 ms, and most of the machine is left to what is tried.
+/// Records per second and producer. Each partition gets a record every 20 ms, and most of the
+/// machine remains for the scenario.
 const RATE: u32 = 300;
-/// How long it may take until there is something to be a witness of.
+/// The timeout for the Cluster and the topic to become available.
 const READY_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// Makes the Cluster `demo` of so many brokers, and the topic.
+/// Creates the Cluster `demo` with `brokers` brokers, and the topic.
 ///
 /// # Errors
-/// When one of them does not become ready.
+/// If either does not become ready.
 pub fn prepare(ctx: &TestContext<'_>, brokers: u8) -> Result<()> {
     prepare_with(ctx, &scenarios::cluster("demo", brokers))
 }
 
-/// The same with this Cluster `demo`.
+/// Like [`prepare`], with this YAML for the Cluster `demo`.
 ///
 /// # Errors
 /// As [`prepare`].
@@ -43,45 +44,45 @@ pub fn prepare_with(ctx: &TestContext<'_>, cluster: &str) -> Result<()> {
     Ok(())
 }
 
-/// Clients of a topic of the Cluster `demo` that has as many partitions as [`TOPIC`].
+/// Returns a client for a topic of the Cluster `demo` with as many partitions as [`TOPIC`].
 ///
 /// # Errors
-/// When they cannot be built.
+/// If the client cannot be built.
 pub fn history_client(ctx: &TestContext<'_>, topic: &str) -> Result<HistoryClient> {
     let bootstrap = format!("demo-bootstrap.{}.svc:9092", ctx.namespace());
     Ok(HistoryClient::new(bootstrap, topic, PARTITIONS)?.with_prefix(ctx.env().prefix()))
 }
 
-/// Producers with acks=all, a reader and a group, at work.
+/// Running producers with `acks=all`, a reader and a consumer group.
 pub struct Workload {
     stop_flag: Arc<AtomicBool>,
     longest_pause_ms: Arc<AtomicU64>,
     thread: JoinHandle<Clients>,
 }
 
-/// What they saw.
+/// The results of a workload.
 pub struct WorkloadResult {
-    /// What was counted; nothing is wrong.
+    /// The checker's counts. It found no violations.
     pub report: CheckReport,
-    /// The longest time in which a partition acknowledged nothing.
+    /// The longest gap in a partition's acknowledgements.
     pub longest_pause: Duration,
-    /// How long 99 of 100 acknowledged records took at most.
+    /// The 99th percentile of the produce latency.
     pub p99: Duration,
 }
 
 impl Workload {
-    /// Begins with a topic that is there, of the Cluster `demo`.
+    /// Starts the workload on the existing topic of the Cluster `demo`.
     ///
     /// # Errors
-    /// When a client cannot be started.
+    /// If a client cannot be started.
     pub fn start(ctx: &TestContext<'_>) -> Result<Self> {
         Self::start_with(history_client(ctx, TOPIC)?)
     }
 
-    /// Starts these clients.
+    /// Starts the workload with this client.
     ///
     /// # Errors
-    /// A client cannot be started.
+    /// If a client cannot be started.
     pub fn start_with(history_client: HistoryClient) -> Result<Self> {
         let mut clients = Clients::start(history_client, RATE, true)?;
         let stop_flag = Arc::new(AtomicBool::new(false));
@@ -98,15 +99,16 @@ impl Workload {
         Ok(Self { stop_flag, longest_pause_ms, thread })
     }
 
-    /// The longest time so far in which a partition acknowledged nothing, of those that are over.
+    /// Returns the longest completed gap in a partition's acknowledgements so far.
     pub fn longest_pause(&self) -> Duration {
         Duration::from_millis(self.longest_pause_ms.load(Ordering::Relaxed))
     }
 
-    /// As [`Self::end`], keeps the figures, and holds the longest pause to a bound, and p99 to half of it.
+    /// Like [`Self::finish`], but also records the measurements and limits the longest gap to
+    /// `pause_max` and p99 to half of it.
     ///
     /// # Errors
-    /// As [`Self::end`], or when a partition acknowledged nothing for longer, or many records took longer.
+    /// As [`Self::finish`], or if a limit is exceeded.
     pub fn finish_within(self, ctx: &mut TestContext<'_>, pause_max: Duration) -> Result<()> {
         let WorkloadResult { report, longest_pause, p99 } = self.finish()?;
         ctx.record("acked", report.acked as f64);
@@ -120,14 +122,14 @@ impl Workload {
         Ok(())
     }
 
-    /// Lets the clients finish, reads everything and judges.
+    /// Stops the clients, reads everything back and checks the history.
     ///
     /// # Errors
-    /// When something was lost, came twice, out of order, or was given up.
+    /// If a record was lost, duplicated, reordered or not delivered.
     pub fn finish(self) -> Result<WorkloadResult> {
         self.stop_flag.store(true, Ordering::Relaxed);
         let mut clients = self.thread.join().map_err(|_| anyhow!("the witness panicked"))?;
-        // A pause is known once it is over.
+        // A gap is measured only when it ends.
         clients.wait_for_acks(READY_TIMEOUT)?;
         let (longest_pause, p99) = (clients.longest_pause(), clients.p99());
         let report = clients.finish(String::new);

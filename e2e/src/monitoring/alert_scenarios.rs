@@ -1,5 +1,6 @@
-//! Each alert of brokers fires when what it is about happens to real ones, and no other does. The rules are the chart's,
-//! all but one with their own times, so all mishaps happen at once, each to a cluster of its own, for some 40 minutes.
+//! Checks that each broker alert fires when its condition occurs on real brokers, and that no other
+//! fires. All but one of the chart's rules keep their real durations, so the scenarios run
+//! concurrently, each on its own cluster, for about 40 minutes.
 
 use std::any::Any;
 use std::fs::{self, OpenOptions};
@@ -20,11 +21,11 @@ use crate::history::now_ms;
 use crate::process::{Process, wait_until};
 use crate::s3::{Fault, OWNER, Proxy, S3Server};
 
-/// What it needs.
+/// The tools that the scenarios need.
 pub const TOOLS: &[&str] = &["go", "kcat", "prlimit", "strace"];
 
 const TOPIC: &str = "orders";
-/// In this time Prometheus has seen a broker that is new.
+/// The time within which Prometheus scrapes a newly started broker.
 const SCRAPE_WAIT: Duration = Duration::from_secs(10);
 const SHORT_TIMEOUT: Duration = Duration::from_secs(60);
 /// The slowest alert takes 35 minutes.
@@ -32,9 +33,9 @@ const ALERT_TIMEOUT: Duration = Duration::from_secs(45 * 60);
 const STORAGE_BYTES: usize = 20_000_000;
 const FILES_MAX: usize = 400;
 
-/// What goes wrong with a cluster, and who is to be woken for it.
+/// A fault and the alerts that it must raise.
 struct AlertScenario {
-    /// The cluster is called so.
+    /// The name of the scenario and of its cluster.
     name: &'static str,
     brokers: i32,
     inject: fn(&mut Fixture) -> Result<()>,
@@ -155,15 +156,15 @@ const SCENARIOS: &[AlertScenario] = &[
     },
 ];
 
-/// The names of the mishaps.
+/// Returns the names of all scenarios.
 pub fn names() -> Vec<&'static str> {
     SCENARIOS.iter().map(|scenario| scenario.name).collect()
 }
 
-/// Has these mishaps happen, or all if none is named, and waits for their alerts.
+/// Runs the named scenarios, or all if none is named, and waits for their alerts.
 ///
 /// # Errors
-/// With the alerts that did not fire, and those that should not have.
+/// Lists the missing and the unexpected alerts.
 pub fn run(names: &[String]) -> Result<()> {
     Prometheus::build()?;
     let is_selected =
@@ -187,7 +188,7 @@ pub fn run(names: &[String]) -> Result<()> {
     alerts.wait(ALERT_TIMEOUT)
 }
 
-/// A healthy cluster with a bucket and a topic, and what keeps it from being so.
+/// A cluster with a bucket and a topic, and the processes and sockets that sustain its fault.
 struct Fixture {
     keep_alive: Vec<Box<dyn Any>>,
     cluster: Cluster,
@@ -239,7 +240,7 @@ impl Fixture {
         Ok(())
     }
 
-    /// Has a producer try to send a record for as long as all this takes.
+    /// Starts a producer that retries one record for the rest of the run.
     fn start_retrying_producer(&mut self, topic: &str) -> Result<()> {
         let mut kcat = Command::new("kcat");
         kcat.args([
@@ -258,7 +259,7 @@ impl Fixture {
         Ok(())
     }
 
-    /// The files of the topic's segments on the first broker, the oldest first.
+    /// Returns the topic's segment files on the first broker, oldest first.
     fn segments(&self) -> Result<Vec<PathBuf>> {
         let files = fs::read_dir(self.cluster.disk(1).join(format!("{TOPIC}-0")))?;
         let mut files = files.map(|it| Ok(it?.path())).collect::<Result<Vec<_>>>()?;
@@ -268,7 +269,7 @@ impl Fixture {
         Ok(files)
     }
 
-    /// The first broker's process.
+    /// Returns the process ID of the first broker.
     fn first_pid(&self) -> String {
         self.cluster.pids()[0].to_string()
     }
@@ -286,12 +287,13 @@ fn rolling_restart(fixture: &mut Fixture) -> Result<()> {
 fn kill_one_broker(fixture: &mut Fixture) -> Result<()> {
     fixture.create("alone", "-p 3 -r 1")?;
     fixture.create("strict", "-p 1 -r 3 -c min.insync.replicas=3")?;
-    // Next to nothing is decided from then on: as a voter it is missed for its silence.
+    // Almost no metadata is written afterwards, so the voter alert must fire on silence instead of
+    // lag.
     fixture.kill(&[3])?;
     fixture.start_retrying_producer("strict")
 }
 
-/// Somebody takes a broker away in order, and holds the lease for it, as the operator does.
+/// Acquires the lease for a broker and stops it, as the operator does, but never starts it again.
 fn stall_restart(fixture: &mut Fixture) -> Result<()> {
     fixture.cluster.run_klamm("cluster lease acquire 3 --ttl 1h")?;
     fixture.stop(3)
@@ -301,7 +303,7 @@ fn crash_repeatedly(fixture: &mut Fixture) -> Result<()> {
     (0..3).try_for_each(|_| fixture.kill(&[1]).and_then(|()| fixture.start(1)))
 }
 
-/// The only replica that has all records dies, and a person has the other one lead.
+/// Kills the only complete replica, and elects the other one uncleanly.
 fn elect_unclean(fixture: &mut Fixture) -> Result<()> {
     fixture.create("pair", "-p 1 -r 2 -c min.insync.replicas=1")?;
     fixture.cluster.run_klamm("topic reassign pair --to 2,3 --wait")?;
@@ -321,7 +323,8 @@ fn fill_disk(fixture: &mut Fixture) -> Result<()> {
     fixture.fill(STORAGE_BYTES * 95 / 100 - used as usize)
 }
 
-/// From half of what may be stored to 85 %, in twelve minutes that stand for as many hours.
+/// Grows the log from 50% to 85% of the storage limit in twelve minutes, which stand for twelve
+/// hours.
 fn grow_topic(fixture: &mut Fixture) -> Result<()> {
     fixture.fill(STORAGE_BYTES * 35 / 100)?;
     let mut command = fixture.cluster.command(&format!("produce {TOPIC}"))?;
@@ -338,7 +341,7 @@ fn grow_topic(fixture: &mut Fixture) -> Result<()> {
     Ok(())
 }
 
-/// The next flush of a segment takes an hour.
+/// Makes the next flush of a segment take an hour.
 fn hang_disk(fixture: &mut Fixture) -> Result<()> {
     let mut strace = Command::new("strace");
     strace.args([
@@ -359,7 +362,7 @@ fn hang_disk(fixture: &mut Fixture) -> Result<()> {
 }
 
 fn corrupt_segment(fixture: &mut Fixture) -> Result<()> {
-    // Until then it has these records in memory.
+    // Restart the broker, because until then it serves these records from memory.
     fixture.stop(1)?;
     OpenOptions::new().write(true).open(&fixture.segments()?[0])?.write_all_at(b"y", 5000)?;
     fixture.start(1)?;
@@ -373,7 +376,7 @@ fn delete_segment(fixture: &mut Fixture) -> Result<()> {
     fixture.start(1)
 }
 
-/// A client opens connections and closes none.
+/// Opens connections without closing any.
 fn leak_connections(fixture: &mut Fixture) -> Result<()> {
     cache::run(Command::new("prlimit").args([
         "--pid",
@@ -387,7 +390,8 @@ fn leak_connections(fixture: &mut Fixture) -> Result<()> {
     Ok(())
 }
 
-/// Records that are four hours old stand for as long an outage: after a start, a segment is as old as its first one.
+/// Imitates a four-hour outage with four-hour-old records. After a restart, a segment's age is that
+/// of its first record.
 fn fail_bucket(fixture: &mut Fixture) -> Result<()> {
     fixture.bucket_proxy.inject(|_| Some(Fault::Status(503)));
     fixture.create("archive", "-p 1 -c remote.storage.enable=true")?;
@@ -396,7 +400,7 @@ fn fail_bucket(fixture: &mut Fixture) -> Result<()> {
     fixture.start(1)
 }
 
-/// It stays a member and commits nothing more, while its next records are deleted.
+/// Keeps a member that no longer commits, and deletes its next records.
 fn stall_consumer(fixture: &mut Fixture) -> Result<()> {
     fixture.cluster.commit("shop", TOPIC, &[290])?;
     fixture.keep_alive.push(Box::new(fixture.cluster.start_member("shop", TOPIC)?));

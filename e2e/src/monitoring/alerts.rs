@@ -1,4 +1,4 @@
-//! Who is woken, and whether that is who should be.
+//! Compares the alerts that fire with the expected ones.
 
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
@@ -9,10 +9,10 @@ use super::Prometheus;
 use crate::process::wait_until_every;
 
 const POLL_INTERVAL: Duration = Duration::from_secs(10);
-/// What an alert is about is in the first of these labels that it has.
+/// The first of these labels that an alert has identifies its subject.
 const SUBJECT_LABELS: [&str; 3] = ["klamm_io_cluster", "resource", "namespace"];
 
-/// The alerts that a Prometheus is to raise, each as `NAME of SUBJECT`.
+/// The alerts that a Prometheus must or may raise, each as `NAME of SUBJECT`.
 pub struct Alerts<'a> {
     prometheus: &'a Prometheus,
     expected: BTreeSet<String>,
@@ -21,7 +21,7 @@ pub struct Alerts<'a> {
 }
 
 impl<'a> Alerts<'a> {
-    /// None so far.
+    /// Creates a set that expects no alerts.
     pub fn new(prometheus: &'a Prometheus) -> Self {
         Self {
             prometheus,
@@ -31,27 +31,28 @@ impl<'a> Alerts<'a> {
         }
     }
 
-    /// The same where it is no surprise that there is no operator.
+    /// Like [`Self::new`], but allows the alert for a missing operator.
     pub(super) fn without_operator(prometheus: &'a Prometheus) -> Self {
         let mut alerts = Self::new(prometheus);
         alerts.allow("KlammOperatorMissing", "klamm-system");
         alerts
     }
 
-    /// These have to fire, of a Cluster by its name, a resource as `Topic shop/orders`, or a namespace.
+    /// Requires these alerts for a subject: a Cluster's name, a resource such as
+    /// `Topic shop/orders`, or a namespace.
     pub fn expect(&mut self, names: &[&str], subject: &str) {
         self.expected.extend(names.iter().map(|name| format!("{name} of {subject}")));
     }
 
-    /// This one may.
+    /// Allows an alert without requiring it.
     pub fn allow(&mut self, name: &str, subject: &str) {
         self.allowed.insert(format!("{name} of {subject}"));
     }
 
-    /// Waits until all have fired that have to, and says meanwhile how far each is.
+    /// Waits until all expected alerts have fired, and prints their state changes.
     ///
     /// # Errors
-    /// When one has not after `limit`, or another one has ever fired.
+    /// If an expected alert has not fired within `timeout`, or an unexpected one has ever fired.
     pub fn wait(&self, timeout: Duration) -> Result<()> {
         let mut printed = BTreeSet::new();
         let result = wait_until_every(POLL_INTERVAL, "all alerts fire", timeout, || {
@@ -70,7 +71,7 @@ impl<'a> Alerts<'a> {
         Ok(())
     }
 
-    /// Those that have been in this state, if only for a moment.
+    /// Returns the alerts that have been in this state at any time.
     fn ever_in_state(&self, state: &str) -> Result<BTreeSet<String>> {
         let all = self
             .prometheus

@@ -1,12 +1,14 @@
-//! What dashboards and alerts ask, asked of a real Prometheus: whether each panel shows something, each rule can be
-//! carried out, and nobody is woken while all is well. What a person would see is drawn for people to look at.
+//! Runs the queries of the dashboards and alerts on a real Prometheus. Every panel must have data,
+//! every rule must evaluate, and no alert may fire on a healthy cluster. The dashboards are also
+//! rendered for review.
 //!
-//! ```text
-//! brokers under load ─► prometheus.rs reads their metrics, with the chart's rules
-//!                         ▲ panels.rs asks what Grafana would, of the chart's dashboards
-//!                         └ page.rs draws the answers; a browser takes a picture
-//! mishaps.rs harms brokers ─► the same rules ─► alerts.rs: who is woken, and who should be
-//! ```
+//! | Path | Content |
+//! | --- | --- |
+//! | `prometheus.rs` | Scrapes the brokers and evaluates the chart's rules |
+//! | `panels.rs` | Runs the queries of the chart's dashboards, as Grafana would |
+//! | `page.rs` | Renders the results, and takes a screenshot with a browser |
+//! | `alert_scenarios.rs` | Injects the faults that must raise alerts |
+//! | `alerts.rs` | Compares the firing alerts with the expected ones |
 
 use std::net::SocketAddr;
 use std::path::Path;
@@ -28,20 +30,20 @@ mod prometheus;
 pub use alerts::Alerts;
 pub use prometheus::{Prometheus, Rules, TOOLS, Target};
 
-/// Where series say whose they are, as on Kubernetes: namespace and Cluster.
+/// The namespace and Cluster labels of the series, as on Kubernetes.
 const SCOPE: [&str; 2] = ["laptop", "demo"];
 const TOPIC: &str = "order-placed";
 const PARTITIONS: i32 = 12;
 const TIMEOUTS: Timeouts = Timeouts { session_ms: 10_000, heartbeat_ms: 1000 };
-/// Between two bursts of fifty: some hundred records a second are enough to be seen.
+/// The pause between bursts of fifty. A few hundred records per second are enough for the charts.
 const PAUSE: Duration = Duration::from_millis(100);
-/// What brokers write in a minute is to fill some segments.
+/// Small enough that a minute of load fills several segments.
 const SEGMENT: (&str, &str) = ("segment.bytes", "1048576");
 
-/// Starts three brokers and clients, and looks at them for so long; the pages are written into a folder.
+/// Runs three brokers with clients for `duration`, checks the dashboards and writes them to `dir`.
 ///
 /// # Errors
-/// With what is wrong.
+/// Lists the problems found.
 pub fn check_local_cluster(duration: Duration, dir: &Path) -> Result<()> {
     Prometheus::check_rules()?;
     let program = Library::FranzGo.build()?;
@@ -55,7 +57,7 @@ pub fn check_local_cluster(duration: Duration, dir: &Path) -> Result<()> {
     let mut load = Load::start(Library::FranzGo.build()?, &bootstrap, TOPIC, Order::page_view)?;
     load.send_for(Duration::from_secs(1))?;
     let _reader = program.consume(&bootstrap, TOPIC, "inventory-service", TIMEOUTS)?;
-    // One that is behind, and a mistake.
+    // Create a lagging group and a failed request.
     cluster.klamm(&["consume", TOPIC, "--group", "billing-service", "--count", "1000"])?;
     let failed_request = cluster.klamm(&["topic", "describe", "order-plaecd"]);
     ensure!(failed_request.is_err(), "there is no such topic");
@@ -69,7 +71,7 @@ pub fn check_local_cluster(duration: Duration, dir: &Path) -> Result<()> {
     Alerts::without_operator(&prometheus).wait(Duration::ZERO)
 }
 
-/// The brokers of a cluster, called as the pods of a Cluster with this name would be.
+/// Returns the brokers as scrape targets, named like the pods of the Cluster `name`.
 fn targets(cluster: &Cluster, name: &str) -> Vec<Target> {
     let target = |(id, address): (i32, SocketAddr)| {
         let pod = format!("{name}-{}", id - 1);
@@ -78,7 +80,8 @@ fn targets(cluster: &Cluster, name: &str) -> Vec<Target> {
     cluster.http_addresses().into_iter().map(target).collect()
 }
 
-/// What a page of metrics tells of a series, or of all with this name together; `None` if there is none.
+/// Returns the value of a series in a metrics page, or the sum of all series with that name.
+/// Returns `None` if there is none.
 pub fn sum(page: &str, series: &str) -> Option<f64> {
     let lines = page.lines().filter_map(|line| line.strip_prefix(series));
     let values = lines
@@ -87,11 +90,11 @@ pub fn sum(page: &str, series: &str) -> Option<f64> {
     values.reduce(|sum, value| sum + value)
 }
 
-/// Asks all that dashboards ask about the last so long, each of a Cluster in a namespace, and what rules come to;
-/// writes the pages into a folder.
+/// Runs the queries of each dashboard for its namespace and Cluster over the last `duration`, and
+/// checks the rules. Writes the rendered pages to `dir`.
 ///
 /// # Errors
-/// With the panels that show nothing, the rules that come to nothing, and the targets that are down.
+/// Lists the panels without data, the rules without results and the targets that are down.
 pub fn check_dashboards(
     prometheus: &Prometheus,
     dashboards: &[(&str, [&str; 2])],
@@ -130,7 +133,7 @@ pub fn check_dashboards(
     Ok(())
 }
 
-/// What is wrong with rules and targets.
+/// Returns the problems with rules and targets.
 fn check_rules(prometheus: &Prometheus) -> Result<Vec<String>> {
     let mut problems = Vec::new();
     for name in prometheus::rule_names("record")? {

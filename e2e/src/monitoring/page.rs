@@ -1,5 +1,4 @@
-//! Draws what a dashboard shows, on a page of our own: who looks at it sees whether a person would understand it. It is
-//! no Grafana, and needs none.
+//! Renders a dashboard as a plain HTML page, so that it can be reviewed without Grafana.
 
 use std::fs;
 use std::os::unix::fs::MetadataExt as _;
@@ -12,16 +11,16 @@ use super::panels::{Panel, PanelResult, legend_name};
 use super::prometheus::Series;
 use crate::cache;
 
-/// Debian's, and whoever is called like it.
+/// The browser's executable, as named on Debian.
 const BROWSER: &str = "chromium";
-/// Of lines, one after the other.
+/// The colours of successive lines.
 const COLOURS: [&str; 8] =
     ["#3b74c2", "#e0902f", "#3d8b40", "#a352cc", "#d0443e", "#2aa5a0", "#8a6d3b", "#7a8290"];
-/// A unit of Grafana's grid, in pixels.
+/// The height of a unit of Grafana's grid, in pixels.
 const GRID_HEIGHT: u32 = 30;
-/// A column of it, with its gap.
+/// The width of a grid column, including its gap.
 const COLUMN_WIDTH: f64 = 65.0;
-/// How high the inside of a chart is, and how wide its scale.
+/// The height of a chart's plot area and the width of its axis.
 const CHART: (f64, f64) = (170.0, 70.0);
 
 const STYLE: &str = "\
@@ -33,7 +32,7 @@ h2{font-size:13px;margin:0 0 4px}\
 .tile{color:#fff}.tile p{font-size:30px;margin:30px 0;text-align:center}svg{display:block;font-size:11px;fill:#666}\
 small{color:#555}small span{white-space:nowrap;margin-right:8px}td,th{text-align:left;padding:3px 18px 3px 0}";
 
-/// The page of a dashboard, whose charts go from one time to another, in seconds since 1970.
+/// Renders a dashboard. `time_range` is in Unix seconds.
 pub(super) fn html(title: &str, panels: &[(Panel, PanelResult)], time_range: (f64, f64)) -> String {
     let mut body = String::new();
     for (panel, result) in panels {
@@ -65,10 +64,10 @@ pub(super) fn html(title: &str, panels: &[(Panel, PanelResult)], time_range: (f6
     format!("<!doctype html>{head}<h1>{title}</h1><main>\n{body}</main>\n")
 }
 
-/// Has a browser take a picture of a page; `None`, with a message, where there is none.
+/// Takes a screenshot of a page. Prints a message and returns `None` if no browser is installed.
 ///
 /// # Errors
-/// When the browser fails.
+/// If the browser fails.
 pub(super) fn screenshot(page: &Path, height: u32) -> Result<Option<PathBuf>> {
     if cache::is_skipped("the pictures", &[BROWSER])? {
         return Ok(None);
@@ -79,7 +78,7 @@ pub(super) fn screenshot(page: &Path, height: u32) -> Result<Option<PathBuf>> {
     browser.args(["--disable-background-networking", "--disable-component-update"]);
     browser.args(["--disable-sync", "--hide-scrollbars"]);
     if fs::metadata("/proc/self").is_ok_and(|process| process.uid() == 0) {
-        // As root it does not start otherwise.
+        // Chromium refuses to start as root without this flag.
         browser.arg("--no-sandbox");
     }
     browser.arg(format!("--user-data-dir={}", profile.path().display()));
@@ -89,16 +88,16 @@ pub(super) fn screenshot(page: &Path, height: u32) -> Result<Option<PathBuf>> {
     Ok(Some(screenshot))
 }
 
-/// How high a page is, in pixels.
+/// Returns the height of a page in pixels.
 pub(super) fn height(panels: &[(Panel, PanelResult)]) -> u32 {
     let end = |(panel, _): &(Panel, PanelResult)| {
         panel.number("/gridPos/y").unwrap_or(0.0) + panel.number("/gridPos/h").unwrap_or(0.0)
     };
-    // With the gaps, and what is above.
+    // Include the gaps and the heading.
     panels.iter().map(end).fold(0.0, f64::max) as u32 * (GRID_HEIGHT + 6) + 80
 }
 
-/// Colour and text of a single number.
+/// Returns the colour and text of a stat panel.
 fn tile(panel: &Panel, result: &PanelResult) -> (String, String) {
     let mut all = result.iter().flat_map(|(_, series)| series).flat_map(Series::points);
     let Some((_, value)) = all.next_back() else {
@@ -179,7 +178,7 @@ fn chart(panel: &Panel, result: &PanelResult, (start, end): (f64, f64)) -> Strin
     format!("{svg}</svg><small>{}</small>", names.join(" "))
 }
 
-/// Where a scale ends that has room for this value, and a round middle.
+/// Returns an axis maximum above `value` whose midpoint is a round number.
 fn axis_max(value: f64) -> f64 {
     let value = if value > 0.0 { value } else { 1.0 };
     let step = 2.0 * 10_f64.powf(value.log10().floor());
@@ -190,7 +189,7 @@ fn unit(panel: &Panel) -> &str {
     panel.text("/fieldConfig/defaults/unit")
 }
 
-/// A value in Grafana's unit, as a person reads it.
+/// Formats a value in a Grafana unit.
 fn format_value(value: f64, unit: &str) -> String {
     let scaled = |value: f64, step: f64, names: [&str; 5]| {
         let (mut value, mut names) = (value, names.into_iter());
@@ -214,7 +213,7 @@ fn format_value(value: f64, unit: &str) -> String {
     }
 }
 
-/// With three digits that say something.
+/// Formats a number with about three significant digits.
 fn format_number(value: f64) -> String {
     match value.abs() {
         size if size >= 100.0 || value.fract() == 0.0 => format!("{value:.0}"),

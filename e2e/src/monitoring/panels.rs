@@ -1,4 +1,4 @@
-//! The panels of the chart's dashboards, as Grafana reads them, and what Prometheus says to each.
+//! Loads the panels of the chart's dashboards and runs their queries.
 
 use std::path::Path;
 
@@ -10,16 +10,16 @@ use super::prometheus::{Prometheus, Series};
 const DASHBOARDS: &str =
     concat!(env!("CARGO_MANIFEST_DIR"), "/../charts/klamm-operator/dashboards");
 
-/// A figure, a chart, a table or a heading, with all that Grafana is told of it.
+/// The Grafana JSON of a stat, chart, table or row.
 pub(super) struct Panel(Value);
 
-/// What Prometheus says to a panel: to each query, what its series are called, and these.
+/// The legend format and the resulting series of each query of a panel.
 pub(super) type PanelResult = Vec<(String, Vec<Series>)>;
 
-/// What a dashboard shows, from top to bottom.
+/// Returns a dashboard's title and its panels, from top to bottom.
 ///
 /// # Errors
-/// When there is no such dashboard.
+/// If the dashboard does not exist.
 pub(super) fn load(dashboard: &str) -> Result<(String, Vec<Panel>)> {
     let path = Path::new(DASHBOARDS).join(format!("{dashboard}.json"));
     let text = std::fs::read_to_string(&path).with_context(|| path.display().to_string())?;
@@ -30,31 +30,31 @@ pub(super) fn load(dashboard: &str) -> Result<(String, Vec<Panel>)> {
 }
 
 impl Panel {
-    /// What stands above it.
+    /// Returns the panel's title.
     pub(super) fn title(&self) -> &str {
         self.text("/title")
     }
 
-    /// What Grafana is told at this place, if it is a text.
+    /// Returns the string at a JSON pointer, or an empty string.
     pub(super) fn text(&self, pointer: &str) -> &str {
         self.0.pointer(pointer).and_then(Value::as_str).unwrap_or_default()
     }
 
-    /// The same of a number.
+    /// Returns the number at a JSON pointer.
     pub(super) fn number(&self, pointer: &str) -> Option<f64> {
         self.0.pointer(pointer).and_then(Value::as_f64)
     }
 
-    /// The same of a list.
+    /// Returns the array at a JSON pointer, or an empty one.
     pub(super) fn list(&self, pointer: &str) -> &[Value] {
         self.0.pointer(pointer).and_then(Value::as_array).map(Vec::as_slice).unwrap_or_default()
     }
 
-    /// Asks what Grafana would, of a Cluster in a namespace or of the operator there; both ends of the time are in
-    /// seconds since 1970.
+    /// Runs the panel's queries as Grafana would, for a namespace and a Cluster or operator.
+    /// `time_range` is in Unix seconds.
     ///
     /// # Errors
-    /// When a query is wrong.
+    /// If a query is invalid.
     pub(super) fn run_queries(
         &self,
         prometheus: &Prometheus,
@@ -74,11 +74,11 @@ impl Panel {
         self.list("/targets").iter().map(run_query).collect()
     }
 
-    /// Whether it had nothing in all this time but the number that stands where there are no data. The count of alerts is
-    /// left out: none is to fire.
+    /// Whether a query returned only its `or vector(…)` fallback in the whole range. The count of
+    /// alerts is exempt, because none should fire.
     ///
     /// # Errors
-    /// As [`Self::ask`].
+    /// As [`Self::run_queries`].
     pub(super) fn has_only_fallback(
         &self,
         prometheus: &Prometheus,
@@ -97,7 +97,7 @@ impl Panel {
     }
 }
 
-/// A query of a panel, with Grafana's variables filled in.
+/// Returns a panel's query with Grafana's variables filled in.
 fn query(target: &Value, [namespace, cluster]: [&str; 2]) -> String {
     let query = target["expr"].as_str().unwrap_or_default();
     query
@@ -109,7 +109,7 @@ fn query(target: &Value, [namespace, cluster]: [&str; 2]) -> String {
         .replace("$group", ".*")
 }
 
-/// What a series is called where the legend reads `broker {{broker}}`.
+/// Expands a legend format such as `broker {{broker}}` for a series.
 pub(super) fn legend_name(legend: &str, series: &Series) -> String {
     let fill = |name: String, (label, value): (&String, &String)| {
         name.replace(&format!("{{{{{label}}}}}"), value)
@@ -117,7 +117,7 @@ pub(super) fn legend_name(legend: &str, series: &Series) -> String {
     series.metric.iter().fold(legend.to_owned(), fill)
 }
 
-/// Whether somebody looking at the panel would see something.
+/// Whether every query of a panel returned data.
 pub(super) fn has_data(result: &PanelResult) -> bool {
     result.iter().all(|(_, series)| series.iter().any(|series| !series.points().is_empty()))
 }

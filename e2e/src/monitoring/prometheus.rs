@@ -1,4 +1,4 @@
-//! A real Prometheus that reads metrics and knows the chart's rules, and `promtool`, which asks it.
+//! A real Prometheus with the chart's rules, queried through `promtool`.
 
 use std::collections::BTreeMap;
 use std::ffi::OsString;
@@ -16,41 +16,42 @@ use crate::kube::Environment;
 use crate::process::{Process, wait_until, wait_until_every, wrap_command};
 use crate::server::free_port;
 
-/// What it needs to be built.
+/// The tools needed to build Prometheus.
 pub const TOOLS: &[&str] = &["go"];
 
 const PACKAGES: [&str; 2] = [
     "github.com/prometheus/prometheus/cmd/prometheus",
     "github.com/prometheus/prometheus/cmd/promtool",
 ];
-/// Rules and their tests, in the chart.
+/// The chart's directory of rules and rule tests.
 const RULES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../charts/klamm-operator/rules");
 const FILES: [&str; 2] = ["brokers.yaml", "operator.yaml"];
-/// Where people are told how a Prometheus finds pods.
+/// The page that documents the scrape configuration for pods.
 const MONITORING_DOC: &str = include_str!("../../../docs/operations/monitor.md");
 const READY_TIMEOUT: Duration = Duration::from_secs(30);
-/// How often it reads metrics and looks at its rules: a minute is to be enough for all.
+/// The scrape and evaluation interval, short enough that a minute yields data for everything.
 const SCRAPE_INTERVAL: &str = "2s";
 
-/// Alerts that no trial can wait for, and their times with minutes for hours. The last one needs a fault in the operator
-/// to come to its own. What they do with their own times, the rules' tests show.
+/// Alerts that are too slow for a test, with replacements that turn hours into minutes. The last
+/// one reaches its real threshold only through a bug in the operator. The rule tests cover the real
+/// durations.
 const ACCELERATED: [(&str, &[(&str, &str)]); 3] = [
     ("KlammStorageFillsUp", &[("6h", "6m"), ("1h", "1m"), ("24 * 3600", "24 * 60")]),
     ("KlammChangeStuck", &[("6h", "6m")]),
     ("KlammReconcileStuck", &[("900", "15")]),
 ];
 
-/// Which rules a Prometheus knows.
+/// The rule set that Prometheus loads.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Rules {
-    /// The chart's.
+    /// The chart's rules, unchanged.
     AsShipped,
-    /// The same, but that three of them go sixty times as fast.
+    /// The chart's rules, with three of them sixty times as fast.
     Accelerated,
 }
 
 impl Rules {
-    /// What one of the chart's files is then.
+    /// Returns the content of one of the chart's rule files for this rule set.
     fn file(self, name: &str) -> Result<String> {
         let text = std::fs::read_to_string(format!("{RULES}/{name}")).context(RULES)?;
         let rules = text.split_inclusive("- alert: ").map(|rule| {
@@ -65,30 +66,30 @@ impl Rules {
     }
 }
 
-/// Whose metrics are read.
+/// A scrape target.
 pub struct Target {
-    /// `host:port`.
+    /// The target's `host:port`.
     address: String,
-    /// What is known of it.
+    /// The target's labels.
     labels: BTreeMap<String, String>,
 }
 
 impl Target {
-    /// A pod in a namespace.
+    /// Creates a target for a pod in a namespace.
     pub fn new(address: String, namespace: &str, pod: &str) -> Self {
         Self { address, labels: BTreeMap::new() }
             .with_label("namespace", namespace)
             .with_label("pod", pod)
     }
 
-    /// With a label of the pod, called as Prometheus' operator calls it.
+    /// Adds a pod label, sanitized as the Prometheus Operator does.
     pub fn with_label(mut self, label: &str, value: &str) -> Self {
         self.labels.insert(label.replace(['.', '/'], "_"), value.to_owned());
         self
     }
 }
 
-/// The server. It ends when this is dropped.
+/// A Prometheus server, stopped when dropped.
 pub struct Prometheus {
     _dir: TempDir,
     tools: PathBuf,
@@ -97,22 +98,22 @@ pub struct Prometheus {
     process: Process,
 }
 
-/// The names of the brokers' rules of a kind, `record` or `alert`.
+/// Returns the names of the broker rules of a kind, `record` or `alert`.
 ///
 /// # Errors
-/// When there are no rules.
+/// If the rules cannot be read.
 pub(super) fn rule_names(kind: &str) -> Result<Vec<String>> {
     let text = Rules::AsShipped.file("brokers.yaml")?;
     let names = text.lines().filter_map(|line| line.trim().strip_prefix(&format!("- {kind}: ")));
     Ok(names.map(str::to_owned).collect())
 }
 
-/// A series of an answer, with one value or with many.
+/// A series in a query result, with one sample or many.
 #[derive(Clone, Debug, Deserialize)]
 pub(super) struct Series {
-    /// Its labels.
+    /// The series' labels.
     pub(super) metric: BTreeMap<String, String>,
-    /// When, and what.
+    /// The timestamp and value of an instant query.
     #[serde(default)]
     value: Option<(f64, String)>,
     #[serde(default)]
@@ -120,7 +121,7 @@ pub(super) struct Series {
 }
 
 impl Series {
-    /// When in seconds since 1970, and what; without those that are no number.
+    /// Returns the finite samples as Unix seconds and value.
     pub(super) fn points(&self) -> Vec<(f64, f64)> {
         let all = self.value.iter().chain(&self.values);
         let points =
@@ -130,10 +131,10 @@ impl Series {
 }
 
 impl Prometheus {
-    /// Builds it, or finds the one that was built before: a folder with both programs.
+    /// Builds Prometheus and `promtool`, or finds the cached build, and returns their directory.
     ///
     /// # Errors
-    /// When it cannot be fetched or built.
+    /// If the download or the build fails.
     pub fn build() -> Result<PathBuf> {
         let source = Path::new(env!("CARGO_MANIFEST_DIR")).join("prometheus");
         cache::build_cached("prometheus", &source, |dir| {
@@ -144,10 +145,10 @@ impl Prometheus {
         })
     }
 
-    /// Has `promtool` check the chart's rules and carry out their tests.
+    /// Validates the chart's rules and runs their tests with `promtool`.
     ///
     /// # Errors
-    /// With its words, if a rule is wrong or an alert does not do what its test says.
+    /// If a rule is invalid or a test fails. The error includes the output.
     pub fn check_rules() -> Result<()> {
         let promtool = Self::build()?.join("promtool");
         for (subcommand, names) in
@@ -159,19 +160,19 @@ impl Prometheus {
         Ok(())
     }
 
-    /// Starts it where `prefix` runs programs; nothing is here.
+    /// Starts Prometheus through the wrapper command `prefix`, which may be empty.
     ///
     /// # Errors
-    /// When it cannot be built, or does not answer in time.
+    /// If it cannot be built, or does not respond in time.
     pub fn start(prefix: &[OsString], targets: &[Target], rules: Rules) -> Result<Self> {
         let target = |it: &Target| json!({ "targets": [it.address], "labels": it.labels });
         let targets: Vec<_> = targets.iter().map(target).collect();
-        // JSON is YAML as well.
+        // JSON is valid YAML.
         let job = json!({ "job_name": "klamm", "static_configs": targets });
         Self::with_job(prefix, &format!("  - {job}\n"), rules)
     }
 
-    /// Starts it beside a Kubernetes, whose pods it finds by the job of `docs/operations/monitor.md`.
+    /// Starts Prometheus with the pod discovery job from `docs/operations/monitor.md`.
     ///
     /// # Errors
     /// As [`Self::start`].
@@ -186,7 +187,7 @@ impl Prometheus {
         Self::with_job(env.prefix(), &job.replace("role: pod", &with_kubeconfig), rules)
     }
 
-    /// Starts it with this item of `scrape_configs`.
+    /// Starts Prometheus with this item of `scrape_configs`.
     fn with_job(prefix: &[OsString], job: &str, rules: Rules) -> Result<Self> {
         let (dir, tools) =
             (tempfile::Builder::new().prefix("klamm-prometheus-").tempdir()?, Self::build()?);
@@ -218,10 +219,10 @@ impl Prometheus {
         Ok(prometheus)
     }
 
-    /// Waits until so many brokers and operators answer it.
+    /// Waits until `count` brokers and operators are up.
     ///
     /// # Errors
-    /// When they do not in time.
+    /// On timeout.
     pub fn wait_for_targets(&self, count: usize) -> Result<()> {
         wait_until_every(
             Duration::from_secs(1),
@@ -231,10 +232,10 @@ impl Prometheus {
         )
     }
 
-    /// The one number that a query gives now.
+    /// Returns the single current value of a query.
     ///
     /// # Errors
-    /// When it is wrong, or gives none, or several.
+    /// If the query is invalid or does not return exactly one value.
     pub fn value(&self, query: &str) -> Result<f64> {
         match self.query_instant(query)?.iter().flat_map(Series::points).collect::<Vec<_>>()[..] {
             [(_, value)] => Ok(value),
@@ -242,20 +243,20 @@ impl Prometheus {
         }
     }
 
-    /// What a query gives now.
+    /// Runs an instant query.
     ///
     /// # Errors
-    /// When it is wrong.
+    /// If the query is invalid.
     pub(super) fn query_instant(&self, query: &str) -> Result<Vec<Series>> {
         self.run_query("instant", &[], query)
     }
 
-    /// What it gave in this time, both ends in seconds since 1970.
+    /// Runs a range query between two times in Unix seconds.
     ///
     /// # Errors
-    /// When it is wrong.
+    /// If the query is invalid.
     pub(super) fn query_range(&self, (start, end): (f64, f64), query: &str) -> Result<Vec<Series>> {
-        // As Grafana does: no more points than a chart has room for.
+        // Like Grafana, limit the points to what a chart can show.
         let step = format!("--step={:.0}s", ((end - start) / 200.0).max(2.0));
         let range_args = [format!("--start={start}"), format!("--end={end}"), step];
         self.run_query("range", &range_args, query)

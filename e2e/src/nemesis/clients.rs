@@ -1,5 +1,5 @@
-//! The clients of a run, and who listens to them: producers that never pause, one that asks for too much, a
-//! reader of everything, a group that commits.
+//! The clients of a nemesis run, whose events feed the checker: continuous producers, a producer of
+//! oversized records, a reader and a committing group.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -16,31 +16,31 @@ const PRODUCERS: u8 = 2;
 /// The number of the producer whose records are too large.
 const OVERSIZED_PRODUCER: u8 = PRODUCERS + 1;
 const MEMBERS: usize = 2;
-/// How long clients may take to finish once all is healed.
+/// The timeout for clients to finish after all faults are healed.
 const TIMEOUT: Duration = Duration::from_secs(90);
-/// How often lines are looked at.
+/// The interval at which client output is processed.
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
-/// All who speak, and who listens.
+/// The client processes and their checker.
 pub(crate) struct Clients {
     history_client: HistoryClient,
     checker: Checker,
     processes: Vec<(ClientId, Process<HistoryEvent>)>,
-    /// Where each partition ends, once it was asked.
+    /// The end offset of each partition, once the final reader has reported it.
     end_offsets: BTreeMap<i32, i64>,
-    /// When each partition acknowledged last, and the longest pause of any, in microseconds.
+    /// The time of each partition's latest acknowledgement, in microseconds like `longest_pause`.
     acked_at: BTreeMap<i32, i64>,
     longest_pause: i64,
-    /// How long each acknowledged record took, in microseconds.
+    /// The latency of each acknowledged record, in microseconds.
     latencies_us: Vec<u32>,
 }
 
 impl Clients {
-    /// Records per second and producer, where much shall be checked.
+    /// Records per second and producer, for runs that check many records.
     pub(crate) const RATE: u32 = 1500;
 
-    /// Starts the clients. Each producer sends so many records per second, and waits for all in sync if that `is_safe`,
-    /// else for the leader alone.
+    /// Starts the clients. Each producer sends `rate` records per second, with `acks=all` or else
+    /// `acks=1`.
     pub(crate) fn start(history_client: HistoryClient, rate: u32, acks_all: bool) -> Result<Self> {
         let mut processes = Vec::new();
         for producer in 1..=PRODUCERS {
@@ -69,7 +69,7 @@ impl Clients {
         })
     }
 
-    /// Listens for a moment.
+    /// Sleeps briefly, and then passes new client events to the checker.
     pub(crate) fn poll(&mut self) {
         std::thread::sleep(POLL_INTERVAL);
         for (client, process) in &self.processes {
@@ -90,17 +90,17 @@ impl Clients {
         }
     }
 
-    /// How many records were acknowledged so far.
+    /// Returns the number of acknowledged records so far.
     pub(crate) fn acked(&self) -> u64 {
         self.checker.acked()
     }
 
-    /// The longest time in which a partition acknowledged nothing.
+    /// Returns the longest gap in a partition's acknowledgements.
     pub(crate) fn longest_pause(&self) -> Duration {
         Duration::from_micros(self.longest_pause.unsigned_abs())
     }
 
-    /// How long 99 of 100 acknowledged records took at most.
+    /// Returns the 99th percentile of the produce latency.
     pub(crate) fn p99(&mut self) -> Duration {
         self.latencies_us.sort_unstable();
         let index = self.latencies_us.len() * 99 / 100;
@@ -116,17 +116,18 @@ impl Clients {
         })
     }
 
-    /// Whether something is wrong already.
+    /// Whether a violation has been found.
     pub(crate) fn has_violations(&self) -> bool {
         self.checker.has_violations()
     }
 
-    /// Something that only the run itself can see.
+    /// Records a violation that only the harness can observe.
     pub(crate) fn report_violation(&mut self, violation: Violation, detail: impl fmt::Display) {
         self.checker.report_violation(violation, detail);
     }
 
-    /// Lets the clients finish, reads everything, and judges; `notes` is what brokers have said, should it be of use.
+    /// Stops the clients, reads everything back and checks the history. `broker_output` is called
+    /// only to explain a failure.
     pub(crate) fn finish(mut self, broker_output: impl FnOnce() -> String) -> CheckReport {
         if let Err(error) = self.drain() {
             let client_output: String =
@@ -161,7 +162,7 @@ impl Clients {
         self.stop_matching(|client| matches!(client, ClientId::Reader(_)))
     }
 
-    /// Closes the input of those whom this names, and waits until they have ended.
+    /// Closes the input of the matching clients, and waits for them to exit.
     fn stop_matching(&mut self, filter: impl Fn(ClientId) -> bool) -> Result<()> {
         for (client, process) in &mut self.processes {
             if filter(*client) {

@@ -1,4 +1,4 @@
-//! What is done to brokers, drawn from a seed, and undone again.
+//! The faults that the nemesis selects from a seed, injects and heals.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -11,33 +11,34 @@ use crate::cluster::Cluster;
 use crate::network::Isolation;
 use crate::volume::Volume;
 
-/// How long to wait before the next thing is done or undone.
+/// The range of pauses between steps.
 const PAUSE: Range<Duration> = Duration::from_millis(300)..Duration::from_millis(3000);
-/// How late connections are.
+/// The range of injected network delays.
 const DELAY: Range<Duration> = Duration::from_millis(20)..Duration::from_millis(500);
 
-/// What is done to a broker.
+/// A broker fault.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Fault {
-    /// kill -9.
+    /// SIGKILL.
     Kill,
-    /// Asked to stop (SIGTERM).
+    /// A controlled shutdown (SIGTERM).
     Stop,
     /// SIGSTOP, then SIGCONT.
     Pause,
-    /// Cut off.
+    /// A network partition.
     Isolate(Isolation),
-    /// Cut off from the others, not from clients; killed before that ends.
+    /// A partition from the other brokers but not from clients. The broker is killed before it
+    /// heals.
     IsolateThenKill,
-    /// Its connections to the others are late.
+    /// Added latency on connections to other brokers.
     Delay,
-    /// No room on its disk.
+    /// A full disk.
     FullDisk,
-    /// All brokers killed at once.
+    /// SIGKILL for all brokers at once.
     KillAll,
 }
 
-/// All that a run of Klamm goes through.
+/// All faults that a Klamm run uses.
 pub const ALL: [Fault; 11] = [
     Fault::Kill,
     Fault::Stop,
@@ -53,17 +54,17 @@ pub const ALL: [Fault; 11] = [
 ];
 
 impl Fault {
-    /// The fault of this name.
+    /// Returns the fault with this name.
     ///
     /// # Errors
-    /// When there is none.
+    /// If the name is unknown.
     pub fn from_name(name: &str) -> Result<Self> {
         let names = || ALL.map(Self::name).join(", ");
         let matching = ALL.into_iter().find(|fault| fault.name() == name);
         matching.with_context(|| format!("no fault {name}; there are {}", names()))
     }
 
-    /// Its name in reports, and on the command line.
+    /// Returns the name used in reports and on the command line.
     pub fn name(self) -> &'static str {
         match self {
             Self::Kill => "kill",
@@ -81,38 +82,39 @@ impl Fault {
     }
 }
 
-/// Who does it.
+/// The fault injector.
 pub struct Nemesis {
     rng: SeededRng,
     enabled: Vec<Fault>,
     volumes: Vec<Volume>,
-    /// What is being done to whom, in the order in which it began.
+    /// The active faults and their brokers, oldest first.
     active: Vec<(i32, Fault)>,
-    /// How often each was done.
+    /// The number of injections of each fault.
     pub counts: BTreeMap<String, u64>,
-    /// Faults yet to be done before one is done a second time.
+    /// The faults to inject before any is repeated.
     remaining: Vec<Fault>,
 }
 
 impl Nemesis {
-    /// Faults of this kind, from this seed. Broker 1 is on the first of `volumes`, and so on.
+    /// Creates an injector for the `enabled` faults. `volumes` has the disk of each broker, from
+    /// broker 1.
     pub fn new(seed: u64, enabled: &[Fault], volumes: Vec<Volume>) -> Self {
         let rng = SeededRng::new(seed, &["nemesis"]);
         let (enabled, active, remaining) = (enabled.to_vec(), Vec::new(), Vec::new());
         Self { rng, enabled, volumes, active, counts: BTreeMap::new(), remaining }
     }
 
-    /// Does or undoes one thing, if there is any that may be done. Gives how long to wait then.
+    /// Injects or heals one fault, if any is enabled. Returns the pause before the next step.
     ///
     /// # Errors
-    /// When the system refuses.
+    /// If a system command fails.
     pub fn step(&mut self, cluster: &mut Cluster) -> Result<Duration> {
         if self.enabled.is_empty() {
             return Ok(PAUSE.end);
         }
         let healthy: Vec<i32> =
             cluster.ids().into_iter().filter(|id| self.is_healthy(*id)).collect();
-        // One at a time for most of the time: with more, nothing is acknowledged.
+        // Mostly keep one fault active, because with more no record is acknowledged.
         let should_heal = match self.active.len() {
             0 => false,
             1 => !self.rng.chance(1, 5),
@@ -130,10 +132,10 @@ impl Nemesis {
         Ok(self.rng.duration(&PAUSE))
     }
 
-    /// Undoes everything.
+    /// Heals all faults.
     ///
     /// # Errors
-    /// When a broker does not come back.
+    /// If a broker does not recover.
     pub fn heal(&mut self, cluster: &mut Cluster) -> Result<()> {
         while !self.active.is_empty() {
             self.undo_first(cluster)?;
@@ -144,12 +146,12 @@ impl Nemesis {
         Ok(())
     }
 
-    /// Whether nothing is being done to this broker.
+    /// Whether a broker has no active fault.
     pub fn is_healthy(&self, id: i32) -> bool {
         self.active.iter().all(|(victim, _)| *victim != id)
     }
 
-    /// Each fault once, in some order, before one comes again.
+    /// Draws every fault once, in random order, before repeating any.
     fn draw(&mut self) -> Fault {
         if self.remaining.is_empty() {
             self.remaining.clone_from(&self.enabled);
@@ -179,7 +181,7 @@ impl Nemesis {
         while !self.active.is_empty() {
             self.undo_first(cluster)?;
         }
-        // All first, then what follows from it.
+        // Kill all brokers first. Later steps restart them one by one.
         for id in cluster.ids() {
             cluster.kill(id)?;
             self.active.push((id, Fault::Kill));
@@ -211,7 +213,7 @@ impl Nemesis {
             }
             Fault::FullDisk => {
                 self.volume(id)?.free()?;
-                // It may have chosen to end rather than to go on without a disk.
+                // The broker may have exited because of the full disk.
                 if !cluster.is_running(id)? {
                     cluster.start_broker(id)?;
                 }

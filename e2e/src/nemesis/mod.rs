@@ -1,8 +1,9 @@
-//! The nemesis: real brokers under faults, real clients that never pause, and a judge of every word.
+//! The nemesis: fault injection into real brokers, with continuous real clients and a history
+//! checker.
 //!
-//! A run starts three brokers, harms them for a while, heals them, waits until all replicas are in sync
-//! again, and reads everything. What is judged is in `checker/`, what is done in `faults.rs`. In some runs old
-//! segments go to a store that is harmed as well (`store.rs`).
+//! A run starts three brokers, injects faults for a while, heals them, waits until all replicas are
+//! in sync and reads everything back. `faults.rs` has the faults and `checker/` the checks. Some
+//! runs also tier old segments to an object store with faults (`store.rs`).
 
 pub mod checker;
 mod clients;
@@ -29,65 +30,66 @@ pub use store::StoreFault;
 const TOPIC: &str = "journal";
 const OFFSETS: &str = "__consumer_offsets";
 const PARTITIONS: i32 = 12;
-/// How an outage of the store is called among faults.
+/// The name under which a store outage is counted among the faults.
 pub const OUTAGE: &str = "outage";
-/// How long it may take after one until records are taken again.
+/// The timeout for writes to resume after an outage.
 const RECOVERY_TIMEOUT: Duration = Duration::from_secs(180);
-/// A group is there at once: it would wait for more members longer than brokers are left alone.
+/// Broker settings that let a group form immediately. The default initial delay is longer than the
+/// time between faults.
 pub(crate) const SETTINGS: [&str; 2] =
     ["offsets.topic.num.partitions=3", "group.initial.rebalance.delay.ms=0"];
 
-/// What a run is about.
+/// The parameters of a run.
 pub struct Plan {
-    /// Where the faults come from.
+    /// The seed that selects the faults.
     pub seed: u64,
-    /// How long brokers are harmed.
+    /// How long faults are injected.
     pub duration: Duration,
-    /// Whether producers wait for all in sync; else for the leader alone, which loses records.
+    /// Whether producers use `acks=all`, instead of `acks=1`, which can lose records.
     pub acks_all: bool,
-    /// What is done.
+    /// The faults to choose from.
     pub faults: Vec<Fault>,
-    /// What goes wrong with the store where old segments go; none is no store.
+    /// The object store's fault, or `None` for a run without tiered storage.
     pub store: Option<StoreFault>,
 }
 
-/// What a run came to, as a line of a campaign.
+/// The result of a run, as a line of the results file.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Outcome {
-    /// What was tried.
+    /// The commit under test.
     pub commit: String,
-    /// Where the faults came from.
+    /// The seed that selected the faults.
     pub seed: u64,
-    /// How long brokers were harmed, in seconds.
+    /// How long faults were injected, in seconds.
     pub seconds: u64,
-    /// How often each fault was done.
+    /// The number of injections of each fault.
     pub faults: BTreeMap<String, u64>,
-    /// From the end of the faults until all replicas were in sync, in milliseconds.
+    /// Milliseconds from the end of the faults until all replicas were in sync.
     pub converged_ms: Option<u64>,
-    /// The longest time in which a partition acknowledged nothing, in milliseconds.
+    /// The longest gap in a partition's acknowledgements, in milliseconds.
     #[serde(default)]
     pub pause_ms: u64,
-    /// What was counted, and what is wrong.
+    /// The checker's counts and violations.
     #[serde(rename = "verdict")]
     pub report: CheckReport,
 }
 
 impl Outcome {
-    /// How many faults there were.
+    /// Returns the total number of faults.
     pub fn faults(&self) -> u64 {
         self.faults.values().sum()
     }
 
-    /// Whether nothing is wrong.
+    /// Whether the checker found no violations.
     pub fn passed(&self) -> bool {
         self.report.violations.is_empty()
     }
 }
 
-/// One run in `folder`, which holds the brokers' disks.
+/// Executes one run, with the brokers' disks in `dir`.
 ///
 /// # Errors
-/// When the run itself fails; what brokers do wrong is in the outcome.
+/// If the harness fails. Violations by the brokers are reported in the outcome.
 pub fn run(
     plan: &Plan,
     product: Product,
@@ -147,7 +149,7 @@ pub fn run(
         pause_ms: u64::try_from(clients.longest_pause().as_millis())?,
         report: clients.finish(|| cluster.recent_output()),
     };
-    // Brokers before their disks.
+    // Stop the brokers before unmounting their disks.
     let network = cluster.into_network().context("the network was lent")?;
     drop(nemesis);
     if let Some(store) = &store {
@@ -156,7 +158,7 @@ pub fn run(
     Ok((outcome, network))
 }
 
-/// Faults, one after the other.
+/// Injects and heals faults in sequence for `duration`.
 fn inject_faults(
     duration: Duration,
     cluster: &mut Cluster,

@@ -1,4 +1,4 @@
-//! Where old segments go in some runs: a real S3 server, and what happens on the way to it.
+//! The object store of tiered nemesis runs: a real S3 server behind a fault-injecting proxy.
 
 use std::ops::Range;
 use std::time::Duration;
@@ -12,12 +12,13 @@ use crate::s3::{Fault, OWNER, Proxy, S3Server};
 use super::PARTITIONS;
 
 const BUCKET: &str = "tier";
-/// How late an answer is that is late.
+/// The range of injected response delays.
 const DELAY: Range<Duration> = Duration::from_millis(100)..Duration::from_secs(3);
-/// So many bytes of logs have room on a disk per second of an outage: it is full before that ends, but not at once.
+/// The storage limit per second of outage, chosen so that the disks fill during the outage but not
+/// immediately.
 const LIMIT_BYTES_PER_SECOND: u64 = 40_000;
 
-/// Settings of a topic whose segments are soon there alone.
+/// Topic settings that upload segments and delete them locally within seconds.
 pub(super) const TOPIC_SETTINGS: [(&str, &str); 4] = [
     ("remote.storage.enable", "true"),
     ("klamm.remote.copy.max.lag.ms", "2000"),
@@ -25,16 +26,16 @@ pub(super) const TOPIC_SETTINGS: [(&str, &str); 4] = [
     ("file.delete.delay.ms", "0"),
 ];
 
-/// What goes wrong with the store.
+/// A failure mode of the store.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum StoreFault {
-    /// One request in ten fails, is late, or is answered with what was there before.
+    /// One request in ten fails, is delayed or gets a stale response.
     Flaky,
-    /// It answers nobody, and disks are too small to wait until it does.
+    /// Every request fails, for longer than the disks can buffer.
     Outage,
 }
 
-/// A store with an empty bucket, and the way to it.
+/// An S3 server with an empty bucket, and its proxy.
 pub(super) struct Store {
     server: S3Server,
     proxy: Proxy,
@@ -42,14 +43,14 @@ pub(super) struct Store {
 }
 
 impl Store {
-    /// Starts one that all in this network can reach.
+    /// Starts a store that every broker in `network` can reach.
     pub(super) fn start(network: &Network, fault: StoreFault) -> Result<Self> {
         let server = S3Server::start(&[BUCKET], false)?;
         let proxy = Proxy::start(network.host_address(), server.address())?;
         Ok(Self { server, proxy, fault })
     }
 
-    /// What brokers have to know, in a run of this length.
+    /// Returns the broker settings for a run of this duration.
     pub(super) fn settings(&self, duration: Duration) -> Result<Vec<String>> {
         let mut settings = vec![
             format!("klamm.tier.bucket=s3://{BUCKET}"),
@@ -68,7 +69,7 @@ impl Store {
         Ok(settings)
     }
 
-    /// It begins to fail.
+    /// Starts injecting faults.
     pub(super) fn inject(&self, seed: u64) {
         let (fault, mut rng) = (self.fault, SeededRng::new(seed, &["bucket"]));
         self.proxy.inject(move |_| match fault {
@@ -77,12 +78,12 @@ impl Store {
         });
     }
 
-    /// It works again.
+    /// Stops injecting faults.
     pub(super) fn heal(&self) {
         self.proxy.heal();
     }
 
-    /// Makes sure that segments have come here: else the run would prove nothing.
+    /// Checks that segments were uploaded, because otherwise the run proves nothing.
     pub(super) fn check(&self) -> Result<()> {
         let objects = self.server.object_count(BUCKET)?;
         ensure!(objects > usize::try_from(PARTITIONS)?, "the bucket has {objects} objects");

@@ -1,5 +1,5 @@
-//! A disk in memory that knows what was synced. When its power is lost, all else may be gone: contents by
-//! page, names by folder.
+//! An in-memory disk that tracks what was synced. A power loss may discard everything else: file
+//! contents by page, and entries by directory.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ffi::{OsStr, OsString};
@@ -7,29 +7,29 @@ use std::time::SystemTime;
 
 use world::simulated::SeededRng;
 
-/// The root folder.
+/// The inode number of the root directory.
 pub(super) const ROOT: u64 = 1;
 const PAGE: usize = 4096;
 
-/// The disk.
+/// An in-memory file system.
 pub(super) struct Disk {
     nodes: BTreeMap<u64, Inode>,
     next_id: u64,
 }
 
-/// A file or a folder, whatever its names are.
+/// A file or directory, independent of its names.
 pub(super) struct Inode {
-    /// When it was changed.
+    /// The modification time.
     pub(super) modified: SystemTime,
-    /// What it is.
+    /// The file's data or the directory's entries.
     pub(super) content: Content,
 }
 
-/// What is there now, and what is there after a loss of power.
+/// The content of an inode, in its current and its synced version.
 pub(super) enum Content {
-    /// Bytes.
+    /// A regular file.
     File(FileData),
-    /// Names, and the nodes that they name.
+    /// A directory, which maps names to inodes.
     Dir(DirEntries),
 }
 
@@ -37,7 +37,7 @@ pub(super) enum Content {
 pub(super) struct FileData {
     current: Vec<u8>,
     synced: Vec<u8>,
-    /// Pages that differ, or may.
+    /// The pages that may differ from the synced version.
     dirty: BTreeSet<usize>,
 }
 
@@ -58,7 +58,7 @@ impl Disk {
         self.nodes.get(&id)
     }
 
-    /// The bytes of a file, to be changed.
+    /// Returns a file's data for modification, and updates its modification time.
     pub(super) fn file_mut(&mut self, id: u64) -> Option<&mut FileData> {
         let node = self.nodes.get_mut(&id)?;
         match &mut node.content {
@@ -70,7 +70,7 @@ impl Disk {
         }
     }
 
-    /// The names in a folder, to be changed.
+    /// Returns a directory's entries for modification.
     pub(super) fn dir_mut(&mut self, id: u64) -> Option<&mut DirEntries> {
         match &mut self.nodes.get_mut(&id)?.content {
             Content::Dir(entries) => Some(entries),
@@ -78,7 +78,7 @@ impl Disk {
         }
     }
 
-    /// What `name` names in a folder.
+    /// Looks up `name` in a directory.
     pub(super) fn find(&self, dir: u64, name: &OsStr) -> Option<u64> {
         match &self.nodes.get(&dir)?.content {
             Content::Dir(entries) => entries.current.get(name).copied(),
@@ -86,7 +86,7 @@ impl Disk {
         }
     }
 
-    /// Makes a node, and names it.
+    /// Creates an inode and links it into a directory.
     pub(super) fn create(&mut self, dir: u64, name: &OsStr, content: Content) -> Option<u64> {
         self.dir_mut(dir)?;
         let id = self.allocate(content);
@@ -101,7 +101,7 @@ impl Disk {
         id
     }
 
-    /// What is in a file or folder is there from now on, whatever happens.
+    /// Makes the current content of a file or directory durable.
     pub(super) fn sync(&mut self, id: u64) {
         match self.nodes.get_mut(&id).map(|node| &mut node.content) {
             Some(Content::File(data)) => data.sync(),
@@ -110,7 +110,7 @@ impl Disk {
         }
     }
 
-    /// What was not synced goes, or stays, or stays in part.
+    /// Discards all, some or none of the unsynced data.
     pub(super) fn lose_power(&mut self, rng: &mut SeededRng) {
         for node in self.nodes.values_mut() {
             match &mut node.content {
@@ -134,7 +134,7 @@ impl FileData {
         self.current.len()
     }
 
-    /// Up to `len` bytes from `at` on.
+    /// Returns up to `len` bytes at `offset`.
     pub(super) fn read(&self, offset: usize, len: usize) -> &[u8] {
         let end = offset.saturating_add(len).min(self.current.len());
         &self.current[offset.min(end)..end]
@@ -166,7 +166,7 @@ impl FileData {
     }
 
     fn lose_power(&mut self, rng: &mut SeededRng) {
-        // One file keeps all, one nothing, one each second page.
+        // Each file keeps none, about half, or all of its dirty pages.
         let keep_halves = rng.in_range(0..3);
         let dirty = std::mem::take(&mut self.dirty);
         let mut surviving = self.synced.clone();

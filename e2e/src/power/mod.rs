@@ -1,5 +1,5 @@
-//! All brokers killed at once, again and again; their machines lose power as well, or one of them does: what
-//! was not synced may be gone then. Nothing that was acknowledged may be.
+//! Repeatedly kills all brokers at once. One or all of their machines may also lose power, which
+//! can discard unsynced data. No acknowledged record may be lost.
 
 mod disk;
 mod mount;
@@ -21,48 +21,48 @@ use mount::MountedDisk;
 
 const TOPIC: &str = "journal";
 const PARTITIONS: i32 = 12;
-/// How long all is well between two losses.
+/// How long the cluster runs normally between rounds.
 const SETTLE_TIME: Duration = Duration::from_secs(2);
-/// How long it may take until records are acknowledged again.
+/// The timeout for acknowledgements to resume.
 const RECOVERY_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// What happens when all brokers are killed at once.
+/// The failure that accompanies the kill of all brokers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Loss {
     /// The machines stay up.
     Processes,
-    /// All machines lose power; topics are `durability=fsync`.
+    /// All machines lose power. Topics use `durability=fsync`.
     AllPower,
     /// One machine loses power.
     OnePower,
-    /// One machine loses power, and does not know: its boot id is the one of before. A control, which ends
-    /// when something is wrong: that takes until this machine happens to lead.
+    /// One machine loses power but keeps its boot ID, so its broker does not notice. This control
+    /// ends at the first violation, which occurs once that broker becomes a leader.
     Unnoticed,
 }
 
-/// What a run came to.
+/// The result of a run.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Outcome {
-    /// What was tried.
+    /// The commit under test.
     pub commit: String,
-    /// What happened.
+    /// The injected failure.
     pub loss: Loss,
-    /// How often at most.
+    /// The maximum number of rounds.
     pub rounds: u64,
-    /// The longest time from the start of the brokers until a record was acknowledged, in milliseconds.
+    /// The longest time from restarting the brokers to the first acknowledgement, in milliseconds.
     #[serde(rename = "back_ms")]
     pub recovery_ms: u64,
-    /// What was counted, and what is wrong.
+    /// The checker's counts and violations.
     #[serde(rename = "verdict")]
     pub report: CheckReport,
 }
 
 impl Loss {
-    /// All of them.
+    /// All kinds of failure.
     pub const ALL: [Self; 4] = [Self::Processes, Self::AllPower, Self::OnePower, Self::Unnoticed];
 
-    /// Its name on the command line.
+    /// Returns the name used on the command line.
     pub fn name(self) -> &'static str {
         match self {
             Self::Processes => "processes",
@@ -75,7 +75,7 @@ impl Loss {
     fn settings(self) -> Vec<String> {
         let settings: &[&str] = match self {
             Self::Processes | Self::AllPower => &[],
-            // What is not synced on demand is not synced, so that there is something to lose.
+            // Effectively disable background flushes, so that there is unsynced data to lose.
             Self::OnePower | Self::Unnoticed => &["klamm.flush.interval.ms=60000"],
         };
         nemesis::SETTINGS.iter().chain(settings).map(ToString::to_string).collect()
@@ -86,7 +86,7 @@ impl Loss {
     }
 }
 
-/// The machines: a disk that can lose its power, and the file that says since when it is up.
+/// The simulated machines, each with a disk that can lose power and a boot ID file.
 struct Machines {
     disks: Vec<MountedDisk>,
     boot_ids: Vec<PathBuf>,
@@ -113,7 +113,7 @@ impl Machines {
         self.disks[index].lose_power(&mut self.rng);
     }
 
-    /// A new boot has a new id.
+    /// Writes a new boot ID.
     fn boot(&mut self, index: usize) -> Result<()> {
         Ok(fs::write(&self.boot_ids[index], format!("{:032x}\n", self.rng.next_u64()))?)
     }
@@ -138,10 +138,10 @@ impl Machines {
     }
 }
 
-/// Kills all brokers at once, so many times, with disks in `folder`.
+/// Kills all brokers at once, `rounds` times, with their disks in `dir`.
 ///
 /// # Errors
-/// When the run itself fails; what brokers do wrong is in the outcome.
+/// If the harness fails. Violations by the brokers are reported in the outcome.
 pub fn run(loss: Loss, rounds: u64, seed: u64, dir: &Path, commit: &str) -> Result<Outcome> {
     let (mut hosts, machines) = Machines::set_up(dir, seed)?;
     let spec = ClusterSpec {
@@ -183,7 +183,7 @@ pub fn run(loss: Loss, rounds: u64, seed: u64, dir: &Path, commit: &str) -> Resu
         recovery_ms: u64::try_from(longest_recovery.as_millis())?,
         report: clients.finish(|| cluster.recent_output()),
     };
-    // Brokers before their disks.
+    // Stop the brokers before unmounting their disks.
     drop(cluster);
     drop(hosts);
     Ok(outcome)
@@ -196,9 +196,9 @@ fn poll_for(clients: &mut Clients, duration: Duration) {
     }
 }
 
-/// Starts all brokers; gives how long it took until something was acknowledged.
+/// Starts all brokers and returns the time until the first acknowledgement.
 fn restart_all(cluster: &mut Cluster, clients: &mut Clients) -> Result<Duration> {
-    // What was acknowledged before is heard by now.
+    // Drain the acknowledgements from before the kill.
     poll_for(clients, SETTLE_TIME / 4);
     let (before, started_at) = (clients.acked(), Instant::now());
     for id in cluster.ids() {

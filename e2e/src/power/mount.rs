@@ -1,4 +1,4 @@
-//! The disk as a file system that processes use (FUSE).
+//! Mounts the in-memory disk as a FUSE file system.
 
 use std::ffi::OsStr;
 use std::path::Path;
@@ -16,12 +16,12 @@ use world::simulated::SeededRng;
 
 use super::disk::{Content, DirEntries, Disk, FileData, ROOT};
 
-/// The kernel asks again each time: after a loss of power nothing that it remembers is true.
+/// Disables kernel caching, because a power loss invalidates everything cached.
 const TTL: Duration = Duration::ZERO;
 const GENERATION: Generation = Generation(0);
 const HANDLE: FileHandle = FileHandle(0);
 const BLOCK: u32 = 4096;
-/// How many blocks there are, as far as anybody is told.
+/// The number of blocks that `statfs` reports.
 const BLOCKS: u64 = 1 << 20;
 
 /// A mounted disk, unmounted when dropped.
@@ -31,10 +31,10 @@ pub(super) struct MountedDisk {
 }
 
 impl MountedDisk {
-    /// Mounts an empty disk at `folder`.
+    /// Mounts an empty disk at `dir`.
     ///
     /// # Errors
-    /// When the system refuses.
+    /// If mounting fails.
     pub(super) fn mount(dir: &Path) -> Result<Self> {
         let disk = Arc::new(Mutex::new(Disk::new()));
         let filesystem = FuseDisk(Arc::clone(&disk));
@@ -42,7 +42,7 @@ impl MountedDisk {
         Ok(Self { disk, _session: session.context("mounting a disk of ours")? })
     }
 
-    /// Loses what was not synced. Nobody may have a file open.
+    /// Simulates a power loss. No process may have a file open.
     pub(super) fn lose_power(&self, rng: &mut SeededRng) {
         lock(&self.disk).lose_power(rng);
     }
@@ -283,7 +283,7 @@ impl Filesystem for FuseDisk {
         _: i32,
         reply: ReplyEmpty,
     ) {
-        // Memory is not reserved.
+        // Nothing needs to be reserved in memory.
         reply.ok();
     }
 
@@ -314,5 +314,5 @@ impl Filesystem for FuseDisk {
     }
 }
 
-/// The root is what is mounted.
+/// The disk's root must have FUSE's root inode number.
 const _: () = assert!(ROOT == INodeNo::ROOT.0);

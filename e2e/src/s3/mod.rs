@@ -1,5 +1,5 @@
-//! A real S3 server, versitygw, on loopback, with its objects in a folder; and a [`Proxy`] that does harm on the way to
-//! it.
+//! A real S3 server, versitygw, on loopback with its objects in a directory, and a fault-injecting
+//! [`Proxy`].
 
 use std::fs;
 use std::io;
@@ -20,23 +20,23 @@ mod proxy;
 
 pub use proxy::{Fault, Proxy};
 
-/// What it needs to be built.
+/// The tools needed to build the server.
 pub const TOOLS: &[&str] = &["go"];
-/// Who may do everything: access key id and secret.
+/// The access key ID and secret of the account with all permissions.
 pub const OWNER: (&str, &str) = ("owner", "secret-of-the-owner");
-/// Who may do the same, until [`S3Server::lock_guest_out`].
+/// An account with all permissions, until [`S3Server::revoke_guest`].
 pub const GUEST: (&str, &str) = ("guest", "secret-of-the-guest");
-/// Who may do nothing.
+/// An account without permissions.
 pub const UNAUTHORIZED: (&str, &str) = ("stranger", "secret-of-the-stranger");
 
 const PACKAGE: &str = "github.com/versity/versitygw/cmd/versitygw";
 const READY_TIMEOUT: Duration = Duration::from_secs(30);
-/// By what it may be called where its certificate counts.
+/// The host names in the server's certificate.
 const HOSTS: &str = "127.0.0.1,store";
-/// A century: it stays in the cache.
+/// A century, because the certificate is cached.
 const CERTIFICATE_HOURS: &str = "876000h";
 
-/// The server. It ends when this is dropped.
+/// An S3 server, stopped when dropped.
 pub struct S3Server {
     dir: TempDir,
     build_dir: PathBuf,
@@ -46,10 +46,11 @@ pub struct S3Server {
 }
 
 impl S3Server {
-    /// Builds it, or finds the one that was built before: a folder with the program, and two certificates.
+    /// Builds the server and two certificates, or finds the cached build, and returns their
+    /// directory.
     ///
     /// # Errors
-    /// When it cannot be fetched or built.
+    /// If the download or the build fails.
     pub fn build() -> Result<PathBuf> {
         cache::build_cached("s3", &Path::new(env!("CARGO_MANIFEST_DIR")).join("s3"), |dir| {
             let go = |dir: &Path, arguments: &[&str]| {
@@ -70,10 +71,10 @@ impl S3Server {
         })
     }
 
-    /// Starts it with these buckets. It speaks either HTTP or HTTPS.
+    /// Starts the server with these buckets, for either HTTP or HTTPS.
     ///
     /// # Errors
-    /// When it cannot be built, or does not listen in time.
+    /// If it cannot be built, or does not listen in time.
     pub fn start(buckets: &[&str], has_tls: bool) -> Result<Self> {
         let (dir, build_dir) =
             (tempfile::Builder::new().prefix("klamm-s3-").tempdir()?, Self::build()?);
@@ -86,11 +87,11 @@ impl S3Server {
         let port = free_port()?;
         let mut command = Command::new(build_dir.join("versitygw"));
         command.env("ROOT_ACCESS_KEY", OWNER.0).env("ROOT_SECRET_KEY", OWNER.1);
-        // An account that has changed counts at once.
+        // Make account changes take effect immediately.
         command.env("VGW_IAM_CACHE_DISABLE", "true");
-        // As other stores do.
+        // Keep connections alive, as other stores do.
         command.env("VGW_KEEP_ALIVE", "true");
-        // Others are measured on the same machine: it may rather take memory than time.
+        // Trade memory for CPU time, because benchmarks run on the same machine.
         command.env("GOGC", "400");
         command.arg("--port").arg(format!("127.0.0.1:{port}")).arg("--iam-dir").arg(&users);
         if has_tls {
@@ -111,33 +112,33 @@ impl S3Server {
         Ok(Self { dir, build_dir, port, has_tls, _process: process })
     }
 
-    /// Where it listens.
+    /// Returns the listening address.
     pub fn address(&self) -> SocketAddr {
         ([127, 0, 0, 1], self.port).into()
     }
 
-    /// The same for clients.
+    /// Returns the URL for clients.
     pub fn endpoint(&self) -> String {
         format!("{}://{}", if self.has_tls { "https" } else { "http" }, self.address())
     }
 
-    /// The certificate that clients have to trust, and another one.
+    /// Returns the certificate that clients must trust, and an unrelated one.
     pub fn ca_files(&self) -> [PathBuf; 2] {
         ["own", "other"].map(|name| self.build_dir.join(name).join("cert.pem"))
     }
 
-    /// Makes one more bucket.
+    /// Creates another bucket.
     ///
     /// # Errors
-    /// When its folder cannot be made.
+    /// If its directory cannot be created.
     pub fn add_bucket(&self, name: &str) -> Result<()> {
         Ok(fs::create_dir_all(self.dir.path().join("data").join(name))?)
     }
 
-    /// The guest's secret counts no more.
+    /// Invalidates the guest's secret.
     ///
     /// # Errors
-    /// When that cannot be written.
+    /// If the accounts file cannot be written.
     pub fn revoke_guest(&self) -> Result<()> {
         write_accounts(&self.dir.path().join("users"), "another one")
     }
@@ -147,18 +148,18 @@ impl S3Server {
         self.dir.path().join("data").join(bucket)
     }
 
-    /// How many objects a bucket has.
+    /// Returns the number of objects in a bucket.
     ///
     /// # Errors
-    /// When its folder cannot be read.
+    /// If its directory cannot be read.
     pub fn object_count(&self, bucket: &str) -> Result<usize> {
         Ok(count_files(&self.dir.path().join("data").join(bucket))?)
     }
 
-    /// A folder as a mounted Secret is, with these keys.
+    /// Writes credentials to a directory laid out like a mounted Secret, and returns it.
     ///
     /// # Errors
-    /// When it cannot be written.
+    /// If the files cannot be written.
     pub fn write_credentials(&self, name: &str, (id, secret): (&str, &str)) -> Result<PathBuf> {
         let dir = self.dir.path().join(name);
         fs::create_dir_all(&dir)?;
@@ -168,14 +169,14 @@ impl S3Server {
     }
 }
 
-/// Writes who there is besides the owner, with this secret of the guest.
+/// Writes the accounts other than the owner, with this secret for the guest.
 fn write_accounts(users: &Path, guest_secret: &str) -> Result<()> {
     let account = |id: &str, secret: &str, role: &str| json!({ "access": id, "secret": secret, "role": role });
     let accounts = json!({
         GUEST.0: account(GUEST.0, guest_secret, "admin"),
         UNAUTHORIZED.0: account(UNAUTHORIZED.0, UNAUTHORIZED.1, "user"),
     });
-    // Whole at once: it may be read just now.
+    // Replace the file atomically, because the server may be reading it.
     let temporary = users.join("draft");
     fs::write(&temporary, json!({ "accessAccounts": accounts }).to_string())?;
     Ok(fs::rename(temporary, users.join("users.json"))?)

@@ -1,7 +1,7 @@
-//! Stands before an HTTP server and does what networks and overloaded stores do.
+//! An HTTP proxy that injects the faults of networks and overloaded stores.
 //!
-//! Each connection carries one request. That is all the HTTP it knows: where a request ends, and that an answer ends
-//! with its connection.
+//! Each connection carries one request. The proxy parses only enough HTTP to find the end of a
+//! request, and a response ends when its connection closes.
 
 use std::collections::BTreeMap;
 use std::io::{Read, Write};
@@ -14,28 +14,28 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, bail};
 
-/// The longest head of a request, and the longest body.
+/// The size limit for a request's head. `BODY_MAX` limits its body.
 const HEAD_MAX: usize = 64 << 10;
 const BODY_MAX: usize = 64 << 20;
-/// Answers that are remembered, to be given again when they are old.
+/// The number of list responses that are cached for stale replays.
 const LISTS_MAX: usize = 1000;
 /// The continuation token of an empty page.
 const TOKEN: &str = "after-an-empty-page";
 
-/// What goes wrong with a request.
+/// A fault to inject into a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Fault {
-    /// Nobody hears of it; the answer is this status: 500, 501, 503.
+    /// The request is not forwarded, and gets this status: 500, 501 or 503.
     Status(u16),
-    /// Nobody hears of it; the answer is that the clocks are too far apart.
+    /// The request is not forwarded, and gets a `RequestTimeTooSkewed` error.
     ClockSkew,
-    /// It comes later.
+    /// The request is delayed.
     Slow(Duration),
-    /// Half of the answer comes back.
+    /// Only half of the response is returned.
     TruncatedResponse,
-    /// It is done, and no answer comes back.
+    /// The request is executed, but no response is returned.
     LostResponse,
-    /// A list is what the same request gave the last time.
+    /// A list returns the previous response to the same request.
     StaleList,
     /// A list page has no keys, and a continuation token that leads to the real page.
     EmptyPage,
@@ -45,13 +45,13 @@ pub enum Fault {
     RejectsQuotedTag,
 }
 
-/// Says what becomes of a request, by its first line.
+/// Selects the fault for a request from its request line.
 type FaultSelector = dyn FnMut(&str) -> Option<Fault> + Send;
 
-/// The way to a server. It ends when this is dropped; requests that are under way go on.
+/// A proxy in front of a server. It stops when dropped, but requests in flight complete.
 pub struct Proxy {
     address: SocketAddr,
-    /// What it listens by.
+    /// A handle to the listening socket, for shutting it down.
     socket: TcpStream,
     shared: Arc<Shared>,
 }
@@ -59,7 +59,7 @@ pub struct Proxy {
 struct Shared {
     target: SocketAddr,
     select_fault: Mutex<Box<FaultSelector>>,
-    /// What lists were answered, by the first line of the request.
+    /// The latest list responses, by request line.
     lists: Mutex<BTreeMap<String, Vec<u8>>>,
     /// The pages that follow empty ones.
     postponed: Mutex<Vec<Vec<u8>>>,
@@ -71,18 +71,18 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 }
 
 impl Proxy {
-    /// Listens at an address of this machine, and passes everything on to `target`.
+    /// Listens on a local address and forwards all requests to `target`.
     ///
     /// # Errors
-    /// When it cannot listen there.
+    /// If the address cannot be bound.
     pub fn start(ip: IpAddr, target: SocketAddr) -> Result<Self> {
         Self::start_on(TcpListener::bind((ip, 0))?, target)
     }
 
-    /// The same where somebody listens already, be it in another network.
+    /// Like [`Self::start`] with an existing listener, which may be in another network namespace.
     ///
     /// # Errors
-    /// When that cannot be used.
+    /// If the listener cannot be used.
     pub fn start_on(listener: TcpListener, target: SocketAddr) -> Result<Self> {
         let address = listener.local_addr()?;
         let socket = TcpStream::from(OwnedFd::from(listener.try_clone()?));
@@ -103,29 +103,31 @@ impl Proxy {
                 }
                 let Ok(client) = client else { continue };
                 let shared = Arc::clone(&thread_shared);
-                // A client that went away, or a server that is not there: both see a closed connection.
+                // If the client disconnects or the server is down, the other side just sees a
+                // closed connection.
                 thread::spawn(move || shared.handle(client).is_ok());
             }
         });
         Ok(Self { address, socket, shared })
     }
 
-    /// Where it listens.
+    /// Returns the listening address.
     pub fn address(&self) -> SocketAddr {
         self.address
     }
 
-    /// The same for clients.
+    /// Returns the URL for clients.
     pub fn endpoint(&self) -> String {
         format!("http://{}", self.address)
     }
 
-    /// From now on, `choose` says what becomes of each request, by its first line: `PUT /bucket/key HTTP/1.1`.
+    /// Sets the function that selects each request's fault from its request line, such as
+    /// `PUT /bucket/key HTTP/1.1`.
     pub fn inject(&self, select_fault: impl FnMut(&str) -> Option<Fault> + Send + 'static) {
         *lock(&self.shared.select_fault) = Box::new(select_fault);
     }
 
-    /// From now on, all goes through.
+    /// Stops injecting faults.
     pub fn heal(&self) {
         self.inject(|_| None);
     }
@@ -134,7 +136,7 @@ impl Proxy {
 impl Drop for Proxy {
     fn drop(&mut self) {
         self.shared.stop_flag.store(true, Ordering::Relaxed);
-        // Nobody can connect from now on, and it wakes. It may be gone already.
+        // Refuse new connections and wake the accepting thread. The socket may already be closed.
         let _ = self.socket.shutdown(Shutdown::Both);
     }
 }
@@ -212,7 +214,7 @@ impl Shared {
     }
 }
 
-/// The first line of a request, and all of it, which asks for the connection to be closed.
+/// Reads a request. Returns its request line, and all its bytes with `Connection: close` added.
 fn read_request(client: &mut TcpStream) -> Result<(String, Vec<u8>)> {
     let (mut request, mut buffer) = (Vec::new(), vec![0; 64 << 10]);
     let end = loop {

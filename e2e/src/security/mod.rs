@@ -34,7 +34,7 @@ pub struct SecuredBroker {
     pub mtls: SocketAddr,
     /// A `SASL_SSL` listener with all mechanisms.
     pub sasl: SocketAddr,
-    /// The same, with sessions of two seconds.
+    /// Like `sasl`, with sessions of two seconds.
     pub reauth: SocketAddr,
     /// Connections to `reauth`, which a proxy counts.
     reauth_connections: Arc<AtomicU32>,

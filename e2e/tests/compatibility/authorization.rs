@@ -210,7 +210,8 @@ fn every_api_is_authorized_as_in_kafka() -> Result<()> {
                     actual.is_some() == matches!(key, ApiKey::ApiVersions | ApiKey::SaslHandshake)
                 }
                 Some("all") => actual.is_some() && denials(&actual).is_empty(),
-                // Before version 3, a denied DescribeLogDirs is only empty.
+                // Before version 3, a denied DescribeLogDirs returns an empty response without an
+                // error.
                 Some("none")
                     if OPEN.contains(&key)
                         || is_invalid

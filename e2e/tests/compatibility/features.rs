@@ -1,4 +1,4 @@
-//! Users, ACLs, quotas, transactions, all group types and schemas that a release stored open whole.
+//! Users, ACLs, quotas, transactions, all group types and schemas stored by a release load intact.
 
 use std::fs;
 use std::time::Duration;

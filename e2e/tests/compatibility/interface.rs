@@ -1,6 +1,7 @@
-//! The names that programs rely on may only grow.
+//! No released name that programs rely on may be removed.
 //!
-//! Settings, metrics and CRD fields are read from the reference, which other tests keep equal to the code.
+//! Settings, metrics and CRD fields are read from the reference, which other tests keep equal to
+//! the code.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -41,7 +42,7 @@ const JSON_COMMANDS: [&str; 20] = [
     "schema list",
     "schema get t-value",
 ];
-/// In an order in which each succeeds.
+/// Requests to the schema registry, ordered so that each succeeds.
 const REGISTRY_REQUESTS: [&str; 30] = [
     "POST /subjects/s/versions",
     "POST /subjects/s",

@@ -1,4 +1,4 @@
-//! Data directories and a bucket that a release wrote open whole.
+//! Data directories and a bucket written by a release load intact.
 
 use std::fs;
 use std::path::Path;
@@ -57,7 +57,7 @@ fn consume(cluster: &Cluster, arguments: &str) -> Result<String> {
         .collect())
 }
 
-/// One broker stops cleanly; three are killed.
+/// Records a fixture. A single broker stops cleanly; three brokers are killed.
 fn record(name: &str, count: i32) -> Result<()> {
     let dir = tempfile::tempdir()?;
     fs::create_dir(dir.path().join("bucket"))?;

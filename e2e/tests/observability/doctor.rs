@@ -1,4 +1,5 @@
-//! `klamm doctor` finds nothing in a healthy cluster, and then all that is done to it.
+//! Tests that `klamm doctor` reports nothing for a healthy cluster, and reports each injected
+//! problem.
 
 use std::collections::BTreeMap;
 use std::io::Write;
@@ -14,12 +15,12 @@ use serde_json::Value;
 use wire::{FetchRequest, frame};
 
 const TIMEOUT: Duration = Duration::from_secs(60);
-/// Longer than a group has to commit something in.
+/// An observation period that is longer than a group's commit interval.
 const WATCH: &str = "--watch 7s";
-/// Between two records, while it watches.
+/// The pause between records while the doctor is observing.
 const PRODUCE_INTERVAL: Duration = Duration::from_millis(200);
 
-/// What [`make_mistakes`] comes to: findings, and whom each has to name.
+/// The findings that [`inject_problems`] causes, each with text that its description must contain.
 const INJECTED_FINDINGS: &[(&str, &str)] = &[
     ("deleted-unread", "trimmed-0"),
     ("disk-filling", "hours"),
@@ -34,7 +35,7 @@ const INJECTED_FINDINGS: &[(&str, &str)] = &[
     ("replication-factor-one", "alone"),
     ("replication-factor-two", "pair"),
 ];
-/// What the death of the third broker adds.
+/// The additional findings after broker 3 is killed.
 const BROKER_DOWN_FINDINGS: &[(&str, &str)] = &[
     ("partitions-offline", "alone-"),
     ("under-min-isr", "strict-0"),
@@ -91,7 +92,7 @@ fn doctor_reports_exactly_the_injected_problems() -> Result<()> {
     check_reported(&[("leaders-skewed", "broker 3")], &run_doctor(&cluster, "--watch 0s")?)
 }
 
-/// Gives the members of those groups that have one.
+/// Misconfigures topics and groups. Returns the consumer processes, which must keep running.
 fn inject_problems(cluster: &Cluster) -> Result<[Process; 2]> {
     for (topic, options) in [
         ("alone", "-p 3 -r 1"),
@@ -116,7 +117,7 @@ fn inject_problems(cluster: &Cluster) -> Result<[Process; 2]> {
     Ok([cluster.start_member("stuck", "orders")?, cluster.start_member("forgetful", "orders")?])
 }
 
-/// A connection that has asked as consumers of Kafka 0.11 do.
+/// Opens a connection and sends a Fetch v4 request, as a Kafka 0.11 consumer does.
 fn connect_legacy_consumer(cluster: &Cluster) -> Result<TcpStream> {
     let mut connection = TcpStream::connect(cluster.address(1))?;
     let request = frame::request(&FetchRequest::default(), 4, 1, Some(&"legacy".into()))?;
@@ -124,7 +125,7 @@ fn connect_legacy_consumer(cluster: &Cluster) -> Result<TcpStream> {
     Ok(connection)
 }
 
-/// Does something while orders come.
+/// Runs `action` while producing to `orders`.
 fn under_load<T>(cluster: &Cluster, action: impl FnOnce() -> Result<T> + Send) -> Result<T>
 where
     T: Send,
@@ -139,7 +140,8 @@ where
     })
 }
 
-/// The problems that are found, by their names. Each has to have a remedy, and the exit code to say whether there is any.
+/// Runs `klamm doctor` and returns the problems by finding name. Checks that each has a remedy, and
+/// that the exit code is 0 only without findings.
 fn run_doctor(cluster: &Cluster, options: &str) -> Result<BTreeMap<String, String>> {
     let output = cluster.command(&format!("doctor -o json {options}"))?.output()?;
     let report: Value =

@@ -1,4 +1,5 @@
-//! How far groups are behind: `/metrics` and `klamm group describe` must say what `kafka-consumer-groups` does.
+//! Tests that `/metrics` and `klamm group describe` report the same consumer lag as
+//! `kafka-consumer-groups`.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -16,13 +17,13 @@ const GROUP_TOOL: &str = "org.apache.kafka.tools.consumer.group.ConsumerGroupCom
 const SCRAPE_INTERVAL: Duration = Duration::from_secs(6);
 const TIMEOUT: Duration = Duration::from_secs(120);
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
-/// Each partition of a topic that [`fill`] makes has so many records.
+/// Records per partition of a topic created by [`create_filled_topic`].
 const RECORDS: usize = 10;
 
-/// A group, a topic, and the lag in records; `None` where there is no such thing.
+/// A group, a topic and the expected lag in records; `None` if no lag may be reported.
 type Case = (&'static str, &'static str, Option<i64>);
 
-/// What [`plant`] brings about.
+/// The lags that [`set_up_cases`] produces.
 const CASES: &[Case] = &[
     ("empty", "orders", Some(9 + 8 + 7)),
     ("busy", "orders", Some(5 + 5)),
@@ -70,7 +71,8 @@ fn the_lag_in_time_is_accurate_to_a_second_and_ends_when_offsets_expire() -> Res
     let settings = ["offsets.retention.minutes=1", "offsets.retention.check.interval.ms=500"];
     let cluster = Cluster::start(3, &settings)?;
     cluster.create_topic("orders", 2)?;
-    // One batch each. The oldest that is unread stands in the midst of one, between others of other times.
+    // One batch per partition. The oldest unconsumed record is in the middle of a batch, between
+    // records with other timestamps.
     let start_ms = now_ms();
     let record =
         |age_s: i64| format!("{{\"value\":\"x\",\"timestamp\":{}}}\n", start_ms - 1000 * age_s);
@@ -79,7 +81,8 @@ fn the_lag_in_time_is_accurate_to_a_second_and_ends_when_offsets_expire() -> Res
     cluster.commit("shop", "orders", &[1, 1])?;
     let age_s = || 600.0 + (now_ms() - start_ms) as f64 / 1000.0;
 
-    // As Prometheus does. From the first three brokers learn when the next one comes.
+    // Scrape at a fixed interval, like Prometheus. Brokers learn the interval from the first three
+    // scrapes.
     let start = Instant::now();
     for scrape in 0..8 {
         std::thread::sleep((scrape * SCRAPE_INTERVAL).saturating_sub(start.elapsed()));
@@ -95,7 +98,8 @@ fn the_lag_in_time_is_accurate_to_a_second_and_ends_when_offsets_expire() -> Res
     compare(&kafka, &cluster, &[("shop", "orders", None)])
 }
 
-/// Brings [`CASES`] about; gives the members of those groups that have one.
+/// Creates the topics and groups of [`CASES`]. Returns the consumer processes, which must keep
+/// running.
 fn set_up_cases(cluster: &Cluster) -> Result<Vec<Process>> {
     create_filled_topic(cluster, "orders", 3, &[])?;
     for topic in ["trimmed", "grown", "deleted", "again"] {
@@ -134,7 +138,7 @@ fn set_up_cases(cluster: &Cluster) -> Result<Vec<Process>> {
     members.into_iter().collect()
 }
 
-/// Makes a topic with [`RECORDS`] of one key in each partition.
+/// Creates a topic with [`RECORDS`] records in each partition, all with the same key.
 fn create_filled_topic(
     cluster: &Cluster,
     topic: &str,
@@ -148,7 +152,7 @@ fn create_filled_topic(
     })
 }
 
-/// Makes the topic `compacted`, of whose eleven offsets two have a record at most.
+/// Creates the topic `compacted`, and waits until at most two of its eleven records remain.
 fn create_compacted_topic(cluster: &Cluster) -> Result<()> {
     create_filled_topic(
         cluster,
@@ -162,7 +166,7 @@ fn create_compacted_topic(cluster: &Cluster) -> Result<()> {
     })
 }
 
-/// Makes the topic `tiered`, whose records are on no disk.
+/// Creates the topic `tiered`, and waits until its records are only in the bucket.
 fn create_tiered_topic(cluster: &Cluster) -> Result<()> {
     let settings = [
         ("remote.storage.enable", "true"),
@@ -177,7 +181,8 @@ fn create_tiered_topic(cluster: &Cluster) -> Result<()> {
     })
 }
 
-/// Waits until the metrics have come to these lags; then Kafka's tool and ours must say the same at once.
+/// Waits until the metrics report these lags. Kafka's tool and `klamm` must then agree without a
+/// retry.
 fn compare(kafka: &Kafka, cluster: &Cluster, cases: &[Case]) -> Result<()> {
     let mismatches = || {
         let page = cluster.metrics()?;
@@ -200,7 +205,7 @@ fn compare(kafka: &Kafka, cluster: &Cluster, cases: &[Case]) -> Result<()> {
     Ok(())
 }
 
-/// Lags by `group topic`.
+/// Lags, keyed by `"GROUP TOPIC"`.
 type Lags = BTreeMap<String, i64>;
 
 fn sum_lags<'a>(rows: impl Iterator<Item = (&'a str, &'a str, Option<i64>)>) -> Lags {

@@ -1,4 +1,5 @@
-//! What people are told of real brokers is true: how far groups are behind, what is wrong, and where a request went.
+//! Observability tests against real brokers: consumer lag, `klamm doctor` findings and request
+//! traces.
 
 #![allow(
     clippy::disallowed_methods,

@@ -1,4 +1,5 @@
-//! A request has one id on all brokers, in their logs and at a collector.
+//! Tests that a request has the same trace id on all brokers, in their logs and at an OTLP
+//! collector.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -26,7 +27,7 @@ fn inter_broker_requests_join_the_client_request_trace() -> Result<()> {
     let other = controller % 3 + 1;
     let address = cluster.address(other);
     sample_all(address)?;
-    // Nothing that is answered at once was traced before.
+    // Before the change, no fast request was traced.
     wait_until("the setting has arrived there", TIMEOUT, || {
         send_request(address, &DescribeClusterRequest::default(), TIMEOUT)?;
         Ok(collector
@@ -72,7 +73,7 @@ fn slow_request_is_logged_and_exported_with_the_same_trace_id() -> Result<()> {
     let (leader, controller) =
         (cluster.wait_until_in_sync("orders")?[0].leader, cluster.controller()?);
     let follower = (1..=3).find(|id| ![leader, controller].contains(id)).context("one is left")?;
-    // Its next record waits for a follower that says nothing, until that one is in sync no more.
+    // The next record waits for the paused follower until it is removed from the ISR.
     cluster.set_paused(follower, true)?;
     producer.write("an order")?;
     producer.close_input();
@@ -91,7 +92,7 @@ fn slow_request_is_logged_and_exported_with_the_same_trace_id() -> Result<()> {
     Ok(())
 }
 
-/// A collector, and three brokers that sample nothing.
+/// Starts a collector, and three brokers with sampling disabled.
 fn start() -> Result<Option<(Process<Value>, Cluster)>> {
     if cache::is_skipped("traces", &["python3"])? {
         return Ok(None);
@@ -104,7 +105,7 @@ fn start() -> Result<Option<(Process<Value>, Cluster)>> {
     Ok(Some((collector, Cluster::start(3, &settings)?)))
 }
 
-/// Without a restart.
+/// Enables sampling of every request, through a dynamic setting.
 fn sample_all(broker: SocketAddr) -> Result<()> {
     const BROKER_RESOURCE: i8 = 4;
     let (name, value) = ("klamm.trace.sample.every".into(), Some("1".into()));
@@ -123,7 +124,7 @@ fn sample_all(broker: SocketAddr) -> Result<()> {
     Ok(())
 }
 
-/// The first thing that the collector says with all these fields.
+/// Waits for the collector's first event that has all of `fields`.
 fn wait_for_event(collector: &Process<Value>, fields: &Value) -> Result<Value> {
     let has_fields = |it: &&Value| {
         fields.as_object().into_iter().flatten().all(|(key, value)| it[key] == *value)

@@ -1,6 +1,8 @@
-//! Generated patterns get the same verdict and matches from Klamm as from Java, Kafka's mapping rules and RE2/J.
+//! Generated patterns have the same validity and matches in Klamm as in Java, Kafka's mapping rules
+//! and RE2/J.
 //!
-//! `KLAMM_E2E_SEED` selects other ones. The generator avoids the differences that `docs/regular-expressions.md` lists.
+//! `KLAMM_E2E_SEED` selects other patterns. The generator avoids the differences that
+//! `docs/regular-expressions.md` lists.
 
 use anyhow::{Result, ensure};
 use auth::PrincipalMapping;
@@ -138,7 +140,7 @@ impl Generator {
             2 if self.is_java => pattern = format!("(?x) {pattern} # comment"),
             _ => {}
         }
-        // Before Java 19, `\b` took all letters for word characters.
+        // Before Java 19, `\b` treated all letters as word characters.
         let has_boundary = pattern.contains(r"\b") || pattern.contains(r"\B");
         let others = NON_ASCII.chars().filter(|_| !(self.is_java && has_boundary));
         let others = others.chain((!self.is_java).then_some('😀'));
@@ -150,7 +152,8 @@ impl Generator {
     }
 }
 
-/// Compares the results of `klamm` with Java's, which it also gets. `None` stands for an invalid pattern.
+/// Compares the results of `klamm` with Java's, which are also passed to it. `None` means an
+/// invalid pattern.
 #[expect(clippy::print_stdout, reason = "the figures show how much was compared")]
 fn compare(
     dialect: &str,

@@ -1,4 +1,4 @@
-//! Carries out the steps of a Cluster's plan through the platform and the brokers.
+//! Executes the steps of a Cluster's plan against the platform and the brokers.
 
 use crds::cluster::ClusterReason;
 use crds::{Cluster, Key, Kind};
@@ -7,10 +7,11 @@ use super::{Outcome, Plan, Rejection, Step};
 use crate::kafka::{AdminError, ImpactKind, RejectionKind, RestartCheckResult, RestartImpact};
 use crate::platform::{Event, Platform, PlatformError, RunningNode};
 
-/// How many partitions a warning names of each kind; an Event has 1,024 characters.
+/// The maximum number of partitions that a warning lists per kind of impact. An Event's message is
+/// limited to 1,024 characters.
 const MAX_LISTED_PARTITIONS: usize = 8;
 
-/// Carries out `plan`, up to the first step that fails.
+/// Executes `plan`, stopping at the first step that fails.
 pub async fn apply(cluster: &Cluster, plan: &Plan, platform: &dyn Platform) -> Outcome {
     let mut outcome = Outcome::default();
     for step in &plan.steps {
@@ -18,7 +19,8 @@ pub async fn apply(cluster: &Cluster, plan: &Plan, platform: &dyn Platform) -> O
             Ok(()) => outcome.applied.push(step.clone()),
             Err(StepError::Blocked(reason)) => {
                 outcome.blocked = Some(reason);
-                // A restart may be what lets a node vote.
+                // Continue after a blocked `AddVoters`: the node may need a restart before it can
+                // vote.
                 if !matches!(step, Step::AddVoters(_)) {
                     break;
                 }
@@ -36,11 +38,11 @@ pub async fn apply(cluster: &Cluster, plan: &Plan, platform: &dyn Platform) -> O
     outcome
 }
 
-/// Why a step was not done.
+/// The reason why a step did not complete.
 enum StepError {
-    /// No node can be disturbed now, which is no failure of the cluster's.
+    /// No node can be disrupted now. This is not reported as a failure of the cluster.
     Blocked(String),
-    /// Nodes that are to go still hold something.
+    /// The nodes that are being removed are not drained yet.
     Draining(String),
     Rejected(Rejection),
 }
@@ -59,7 +61,8 @@ async fn execute(cluster: &Cluster, step: &Step, platform: &dyn Platform) -> Res
         }
         Step::ValidateConfig(settings) => {
             match admin()?.validate_broker_config(settings.clone()).await {
-                // Who cannot be asked may be in need of what is declared now.
+                // Unreachable brokers do not block the change, because it may be the fix that they
+                // need.
                 Ok(()) | Err(AdminError::Unreachable(_)) => {}
                 Err(error) => return Err(error.into()),
             }
@@ -93,7 +96,7 @@ async fn execute(cluster: &Cluster, step: &Step, platform: &dyn Platform) -> Res
         Step::Balance => admin()?.balance().await?,
         Step::CheckRestart(id) => {
             let check = admin()?.restart_check(*id).await?;
-            // A restart keeps the disk.
+            // A restart keeps the disk, so data loss does not apply.
             let blocks_restart =
                 |it: &RestartImpact| !it.is_accepted && it.kind != ImpactKind::DataLoss;
             if let Some(reason) = describe_impacts(&check, blocks_restart) {
@@ -133,7 +136,8 @@ async fn execute(cluster: &Cluster, step: &Step, platform: &dyn Platform) -> Res
     Ok(())
 }
 
-/// What people are told when a node that serves is restarted. No restart waits for it: whether it may go was decided before.
+/// Returns the warning Event for the restart of a ready node, if it has accepted risks. The result
+/// never blocks the restart, which has already been approved.
 async fn restart_warning(key: &Key, node: &RunningNode, platform: &dyn Platform) -> Option<Event> {
     let admin = platform.admin(key).ok().filter(|_| node.is_ready)?;
     let risk = describe_accepted_risk(&admin.restart_check(node.id).await.ok()?)?;
@@ -148,13 +152,15 @@ async fn restart_warning(key: &Key, node: &RunningNode, platform: &dyn Platform)
     })
 }
 
-/// The partitions that go without a node at each of its restarts, by name; nothing if none does.
+/// Describes the partitions that become unavailable or reject writes whenever the node restarts;
+/// `None` if there are none.
 fn describe_accepted_risk(check: &RestartCheckResult) -> Option<String> {
     let impacts = check.impacts.iter().filter(|impact| impact.is_accepted).filter_map(|impact| {
         let effect = match impact.kind {
             ImpactKind::Unavailable => "there is no leader for",
             ImpactKind::UnderMinIsr => "writes with acks=all are rejected by",
-            // A restart keeps the disk, and a quorum of one or two names no partition.
+            // A restart keeps the disk, and the risk to a quorum of one or two voters has no
+            // partitions to list.
             ImpactKind::DataLoss | ImpactKind::Quorum | ImpactKind::Unknown => return None,
         };
         let listed: Vec<_> =
@@ -168,7 +174,7 @@ fn describe_accepted_risk(check: &RestartCheckResult) -> Option<String> {
     (!impacts.is_empty()).then(|| impacts.join("; "))
 }
 
-/// What would follow, as far as it is asked for; nothing if nothing would.
+/// Describes the impacts that `is_relevant` selects; `None` if there are none.
 fn describe_impacts(
     check: &RestartCheckResult,
     is_relevant: impl Fn(&RestartImpact) -> bool,

@@ -1,7 +1,8 @@
-//! The Cluster: makes brokers run as declared, and says whether they serve.
+//! Reconciliation of the Cluster resource: runs the brokers as declared and reports their
+//! readiness.
 //!
-//! Where the brokers run is the platform's: this room decides how many, with which settings, and which of them is
-//! restarted when (`roll.rs`).
+//! The platform decides where brokers run. This module decides how many run, with which
+//! configuration, and in which order they are restarted (`roll.rs`).
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -25,131 +26,139 @@ pub use observe::{observe, observe_state};
 pub use plan::plan;
 pub use status::status;
 
-/// What was seen.
+/// The observed state of a Cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Observed {
-    /// How far the place can go.
+    /// The platform's limits.
     pub limits: Limits,
-    /// The brokers as they run, if any were ever asked for.
+    /// The brokers on the platform; `None` if none were ever created.
     pub running: Option<RunningBrokers>,
-    /// What the brokers say of themselves, or why they say nothing.
+    /// The cluster ID and live brokers as the brokers report them, or the error from that request.
     pub description: Result<ClusterDescription, AdminError>,
-    /// How each node stands; nothing where nodes are no pods.
+    /// The state reported by the metadata quorum. If nodes are not pods, only the pending feature
+    /// level is set.
     pub kafka: Result<KafkaState, AdminError>,
-    /// Why the bucket does not do what brokers ask of it, or what is to be said although it does, if anything is.
-    /// Nothing while there is none, or they do not say.
+    /// The bucket's health: an error if brokers cannot use it, otherwise a warning, which may be
+    /// empty. `None` if there is no bucket or the brokers did not respond.
     pub bucket: Option<Result<String, String>>,
 }
 
-/// What the quorum knows, most of it of nodes that are pods.
+/// Cluster state reported by the metadata quorum. Most of it is read only if nodes are pods.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct KafkaState {
-    /// How each stands, and who may disturb one.
+    /// The registered nodes, the voters and the disruption lease.
     pub quorum: QuorumStatus,
-    /// The settings that all were given while they run.
+    /// The cluster-wide dynamic configuration.
     pub dynamic_config: BTreeMap<String, String>,
-    /// The topic with the most replicas, if nodes are to go and have not begun to.
+    /// The topic with the highest replication factor, and that factor. Read only while a scale-down
+    /// has not started to drain all its nodes.
     pub most_replicated_topic: Option<(String, i32)>,
-    /// How many moves would give equal shares, if a node holds nothing.
+    /// The number of moves that would balance the cluster. Read only while a broker has no
+    /// replicas.
     pub imbalance: usize,
-    /// The feature level that all brokers have as their newest, if it is not final yet.
+    /// The newest feature level that all brokers support, if it is not finalized yet.
     pub pending_level: Option<i16>,
 }
 
-/// Whether a Cluster can be asked, for the rooms of its Topics and ConsumerGroups.
+/// The availability of a Cluster, as seen by the reconcilers of its Topics and ConsumerGroups.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ClusterState {
-    /// There is no such Cluster, or it is being deleted.
+    /// The Cluster does not exist or is being deleted.
     NotFound,
-    /// The resource may not act on it.
+    /// The dependent resource is not allowed to use the Cluster.
     Denied(crate::tenancy::Denial),
-    /// Its brokers do not answer.
+    /// The brokers are not responding, for the given reason.
     NotReady(String),
-    /// Its brokers answer.
+    /// The brokers are responding.
     Ready {
-        /// The cluster's id.
+        /// The cluster ID.
         id: String,
-        /// The ids of those that serve.
+        /// The IDs of the live brokers.
         brokers: Vec<i32>,
     },
 }
 
-/// What to do, and what not to.
+/// The steps to execute for a Cluster, and the parts of its spec that are rejected.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Plan {
-    /// In this order.
+    /// The steps, in execution order.
     pub steps: Vec<Step>,
-    /// What was declared and is not done.
+    /// The parts of the spec that will not be applied.
     pub rejections: Vec<Rejection>,
-    /// What becomes of nodes that are outdated, too many or new, for people; nothing if none is.
+    /// A status message about the rolling restart or scaling in progress, if any.
     pub progress: Option<String>,
 }
 
-/// One step. Each may be repeated.
+/// One idempotent step.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Step {
-    /// Make so many brokers run, as declared.
+    /// Run this number of brokers with the declared configuration.
     RunBrokers(i32),
-    /// Stop the brokers; what they stored stays, unless the Cluster says otherwise.
+    /// Stop the brokers. Their data is kept unless `storage.onDelete` says otherwise.
     StopBrokers,
-    /// Let the resource go.
+    /// Remove the finalizer, so that the resource can be deleted.
     RemoveFinalizer,
-    /// Refuse settings with which brokers would not start, before anything is made from them.
+    /// Reject a configuration with which brokers would not start, before any object is rendered
+    /// from it.
     ValidateConfig(BTreeMap<String, String>),
-    /// Give settings to brokers that run, or take them away.
+    /// Set or delete cluster-wide dynamic settings.
     AlterDynamicConfig(BTreeMap<String, Option<String>>),
-    /// Let a node, by its id, store so many bytes: its volume has grown.
+    /// Set the storage limit of the node with this ID, in bytes, after its volume was expanded.
     SetStorageLimit(i32, i64),
-    /// Have nodes give away what they hold, and their votes; the second ones are to vote then.
+    /// Drain the first set of nodes and remove them from the quorum. The second set is the voters
+    /// after the scale-down.
     Drain(BTreeSet<i32>, BTreeSet<i32>),
-    /// Give nodes, by their ids, the votes that they are to have and do not ask for. One that gets none holds up nobody.
+    /// Add these nodes as voters, because they will not request it themselves. A failure does not
+    /// block later steps.
     AddVoters(BTreeSet<i32>),
-    /// Stop a node that is empty, for good.
+    /// Permanently remove the pod of a drained node.
     RemoveNode(RunningNode),
-    /// Give a node another volume, if its own is a part of a machine that is lost and others have all that was on it.
+    /// Replace a node's volume if it is local to a lost Kubernetes node and other brokers have all
+    /// of its data.
     ReplaceVolume(RunningNode),
-    /// Remove the volume of a node that was taken away, by its id, if the Cluster says so.
+    /// Delete the volume of the removed node with this ID, if `storage.onScaleDown` is `Delete`.
     RemoveVolume(i32),
-    /// Forget a node that was taken away, by its id and registration.
+    /// Unregister a removed node, given its ID and broker epoch.
     Unregister(i32, i64),
-    /// Have a node that was being emptied go on.
+    /// Cancel the drain of the node with this ID.
     CancelDrain(i32),
-    /// Have nodes get equal shares.
+    /// Balance replicas and leaders across the brokers.
     Balance,
-    /// Find out for people what would follow if a node went now.
+    /// Run the restart check for a node, only to report why it cannot be stopped.
     CheckRestart(i32),
-    /// Go on only if others have all that a node has on its volume: that goes with its pod.
+    /// Continue only if other brokers have all the data on this node's volume, which will be
+    /// deleted with its pod.
     CheckDataLoss(i32),
     /// Continue only if Kubernetes would admit the pod that replaces this node's.
     CheckReplacement(RunningNode),
-    /// Take the disruption lease for a node, or let it run anew.
+    /// Acquire or renew the disruption lease for a node.
     AcquireLease(i32),
-    /// End a node's pod, so that it is made anew.
+    /// Delete a node's pod, so that its StatefulSet recreates it.
     Restart(RunningNode),
-    /// The node is back: somebody else may be disturbed.
+    /// Release the disruption lease for a node, so that another node can be disrupted.
     ReleaseLease(i32),
-    /// Let brokers write what needs this feature level: the end of an upgrade.
+    /// Finalize this feature level, which completes an upgrade.
     Finalize(i16),
 }
 
-/// Something that was declared and is not done.
+/// A part of the spec that cannot be applied.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Rejection {
-    /// In one word.
+    /// The condition reason.
     pub reason: ClusterReason,
-    /// In a sentence, with a hint.
+    /// The condition message, with a hint.
     pub message: String,
 }
 
-/// How far [`apply()`] came.
+/// The result of [`apply()`].
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Outcome {
-    /// The steps that were done.
+    /// The steps that succeeded.
     pub applied: Vec<Step>,
-    /// Why the next one was not.
+    /// The reason why the next step failed.
     pub failure: Option<Rejection>,
-    /// Why no node may be disturbed now. It is asked again.
+    /// The reason why no node can be disrupted now. The next reconcile retries.
     pub blocked: Option<String>,
-    /// What nodes still hold that are to go.
+    /// A message about an unfinished drain, such as the number of replicas that remain.
     pub drain_progress: Option<String>,
 }

@@ -1,9 +1,12 @@
-//! Machines that do not answer any more, and the nodes on them. Pure.
+//! Handles brokers on unreachable Kubernetes nodes. Pure.
 //!
-//! Kubernetes makes a pod anew only once it knows that the old one is over. Of a machine that is silent it does not: it may
-//! be off, or cut off and at work. Where the volume can be attached elsewhere, two brokers would write to one disk, so a
-//! person has to say that the machine is off. Where the volume is a part of the machine, the node gets another one after a
-//! while, if nothing is lost by that: the old broker, should it live, is fenced and has a disk that nobody shares.
+//! Kubernetes recreates a pod only once it knows that the old one has terminated. It cannot know
+//! that for an unreachable node, which may be powered off, or partitioned and still running.
+//!
+//! If the volume can be attached elsewhere, two brokers could write to one disk, so an
+//! administrator must confirm that the node is off. If the volume is local to the node, it is
+//! replaced after a timeout, provided that no data is lost. The old broker, if it still runs, is
+//! then fenced and shares its disk with no other.
 
 use std::time::Duration;
 
@@ -13,24 +16,25 @@ use crds::cluster::ClusterReason;
 use super::{Observed, Rejection, Step};
 use crate::platform::RunningNode;
 
-/// From when on people are told: a pod may take a moment longer than it was given.
+/// How long a pod must be stuck before it is reported. A pod may slightly exceed its grace period.
 const REPORT_AFTER: Duration = Duration::from_secs(20);
 
-/// What is to be done for the first node whose machine is lost, and what people are told; nothing if there is none.
+/// Returns the steps and the condition for the pod that has been stuck longest; `None` if no pod is
+/// stuck.
 pub(super) fn next_steps(cluster: &Cluster, observed: &Observed) -> Option<(Vec<Step>, Rejection)> {
     let nodes = observed.running.iter().flat_map(|running| &running.nodes);
-    // Who is declared no more is not awaited.
+    // Do not wait for nodes that are being removed.
     let nodes = nodes.filter(|node| !node.is_leaving);
-    // One that does not run yet and is outdated is made anew anyway.
+    // An outdated pod that is not running yet is recreated anyway.
     let is_lost = |node: &&RunningNode| {
         node.stuck_for.is_some_and(|stuck_for| stuck_for >= REPORT_AFTER)
             && (node.is_terminating || !node.is_outdated)
     };
     let node = nodes.filter(is_lost).max_by_key(|node| node.stuck_for)?;
-    // One that does not read as a time is refused by the API server.
+    // The API server rejects a value that does not parse as a duration.
     let timeout = cluster.spec.disruption.node_loss_timeout.duration().unwrap_or(Duration::MAX);
     let has_timed_out = node.stuck_for.is_some_and(|stuck_for| stuck_for >= timeout);
-    // Without the quorum nobody knows what else would be lost.
+    // Without the quorum, there is no way to check whether data would be lost.
     let steps = if has_timed_out && observed.kafka.is_ok() {
         vec![Step::ReplaceVolume(node.clone())]
     } else {

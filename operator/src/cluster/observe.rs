@@ -1,4 +1,5 @@
-//! Looks at a Cluster's brokers, for its own room and for those of its Topics and ConsumerGroups.
+//! Observes a Cluster's brokers, for its own reconciler and for those of its Topics and
+//! ConsumerGroups.
 
 use std::rc::Rc;
 
@@ -8,7 +9,7 @@ use super::{ClusterState, KafkaState, Observed, scale};
 use crate::kafka::{Admin, AdminError, ClusterDescription, RejectionKind};
 use crate::platform::{BrokerFailure, Platform, Resources, RunningBrokers};
 
-/// How the brokers of `cluster` run, and what they say.
+/// Reads the state of the brokers of `cluster` from the platform and from the brokers themselves.
 pub async fn observe(cluster: &Cluster, platform: &dyn Platform) -> Observed {
     let key = crds::resource::key(Kind::Cluster, &cluster.metadata);
     let mut running = platform.brokers(cluster);
@@ -26,7 +27,8 @@ pub async fn observe(cluster: &Cluster, platform: &dyn Platform) -> Observed {
                     bucket = admin.bucket_health().await.ok();
                 }
                 match observe_kafka(running.as_ref(), admin.as_ref()).await {
-                    // Who kept its disk still tells who served before.
+                    // After a quorum loss, a broker that kept its disk still reports the stale
+                    // broker list, so discard it.
                     Err(error) if error.is(RejectionKind::QuorumLost) => {
                         (Err(error.clone()), Err(error))
                     }
@@ -40,7 +42,8 @@ pub async fn observe(cluster: &Cluster, platform: &dyn Platform) -> Observed {
     Observed { limits: platform.limits(), running, description, kafka, bucket }
 }
 
-/// What is asked beside who serves. Where nodes are pods they are restarted, added and taken away one by one.
+/// Reads the state in the metadata quorum. Most of it is needed only if nodes are pods, which are
+/// restarted, added and removed one at a time.
 async fn observe_kafka(
     running: Option<&RunningBrokers>,
     admin: &dyn Admin,
@@ -63,8 +66,8 @@ async fn observe_kafka(
     Ok(KafkaState { quorum, dynamic_config, most_replicated_topic, imbalance, pending_level })
 }
 
-/// Whether the Cluster `key` can be asked, and the way to it if so. A Cluster that is being deleted
-/// counts as gone, so that nothing that belongs to it waits for it.
+/// Returns the state of the Cluster `key`, and an admin client if its brokers respond. A Cluster
+/// that is being deleted counts as not found, so that its dependent resources do not wait for it.
 pub async fn observe_state(
     key: &Key,
     resources: &Resources,
@@ -85,7 +88,8 @@ pub async fn observe_state(
     }
 }
 
-/// What the Cluster's own brokers say. An address may be another cluster's by now.
+/// Describes the cluster and verifies its ID, because an address may have been reassigned to
+/// another cluster.
 async fn describe_own_cluster(
     cluster: &Cluster,
     admin: &dyn Admin,

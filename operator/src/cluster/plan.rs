@@ -1,4 +1,4 @@
-//! Decides how the brokers of a Cluster should run. Pure.
+//! Computes the steps that reconcile a Cluster's brokers. Pure.
 
 use std::collections::BTreeMap;
 
@@ -9,7 +9,7 @@ use super::{KafkaState, Observed, Plan, Rejection, Step, node_loss, render, roll
 use crate::now::Now;
 use crate::platform::RunningNode;
 
-/// What to do so that the brokers run as declared.
+/// Returns the steps that bring the brokers in line with the spec.
 pub fn plan(cluster: &Cluster, observed: &Observed, now: Now) -> Plan {
     let mut plan = Plan::default();
     if cluster.metadata.deletion_timestamp.is_some() {
@@ -48,7 +48,7 @@ pub fn plan(cluster: &Cluster, observed: &Observed, now: Now) -> Plan {
             plan.steps.push(Step::ValidateConfig(cluster.spec.config.clone()));
         }
         plan.steps.push(Step::RunBrokers(declared.min(max_brokers)));
-        // Which nodes are outdated shows once what they are made from is there.
+        // Outdated pods can be identified only after the new StatefulSets have been applied.
         return plan;
     }
     if cluster.spec.hibernated {
@@ -59,7 +59,7 @@ pub fn plan(cluster: &Cluster, observed: &Observed, now: Now) -> Plan {
         plan.progress = recreate.progress;
         return plan;
     }
-    // Also while a machine is lost: the disks of the others may be filling.
+    // Apply these even while a Kubernetes node is lost: the other brokers' disks may be filling up.
     let changes = dynamic_config_changes(cluster, observed);
     if !changes.is_empty() {
         plan.steps.push(Step::AlterDynamicConfig(changes));
@@ -70,7 +70,8 @@ pub fn plan(cluster: &Cluster, observed: &Observed, now: Now) -> Plan {
         plan.steps.extend(steps);
         return plan;
     }
-    // One thing at a time: who leaves first, since the others carry what it held.
+    // One operation at a time. Scale-down comes first, because the remaining brokers take over the
+    // replicas.
     let next = match scale::next_steps(cluster, observed) {
         Ok(next) if next.progress.is_some() => next,
         Ok(_) => roll::next_steps(observed),
@@ -80,7 +81,8 @@ pub fn plan(cluster: &Cluster, observed: &Observed, now: Now) -> Plan {
         }
     };
     plan.rejections.extend(scale::undeclared_with_data(observed));
-    // Before anybody else is restarted: as long as votes are missing, the quorum may let nobody go.
+    // Add voters before any restart: while voters are missing, the restart check may reject every
+    // restart.
     plan.steps.extend(scale::missing_voters_step(cluster, observed));
     if let Some(Step::Restart(node)) = next.steps.last() {
         plan.steps.push(Step::CheckReplacement(node.clone()));
@@ -93,8 +95,9 @@ pub fn plan(cluster: &Cluster, observed: &Observed, now: Now) -> Plan {
     plan
 }
 
-/// Which nodes may store something else than they were told: what their files say is read at the start only, and volumes
-/// grow. Those of a version before are told by their next start.
+/// Returns steps for the brokers whose storage limit does not match their volume. Properties files
+/// are read only at startup, but volumes can be expanded. Brokers of an older version get the new
+/// limit at their next start.
 fn storage_limit_steps(observed: &Observed) -> Vec<Step> {
     let (Some(running), Ok(kafka)) = (&observed.running, &observed.kafka) else {
         return Vec::new();
@@ -107,7 +110,8 @@ fn storage_limit_steps(observed: &Observed) -> Vec<Step> {
     running.nodes.iter().filter_map(limit).collect()
 }
 
-/// What brokers that run are to be given, or to give back: what somebody else gave them among it.
+/// Returns the changes that make the dynamic configuration match the spec. Settings that are not in
+/// the spec are deleted, even if another client set them.
 fn dynamic_config_changes(
     cluster: &Cluster,
     observed: &Observed,

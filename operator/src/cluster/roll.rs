@@ -1,30 +1,31 @@
-//! Restarts nodes that run with what was declared before, one at a time. Pure.
+//! Rolling restart of outdated pods, one at a time. Pure.
 //!
-//! Nothing of a roll is remembered. Who is next follows from which pods are outdated and from who has the quorum's
-//! disruption lease, so an operator that dies anywhere in a roll is followed by one that goes on with it:
+//! The operator stores no progress. The next step follows from which pods are outdated and who
+//! holds the quorum's disruption lease, so a new operator can resume the restart from any point:
 //!
 //! ```text
-//! nobody has the lease ─▶ take it for the next node, end its pod ─▶ wait until it is back, in sync everywhere ─▶ give it back
-//!        ▲                        │ refused: nobody is disturbed, the next look asks again                            │
-//!        └────────────────────────┴───────────────────────────────────────────────────────────────────────────────────┘
+//! lease is free ─▶ acquire it, delete the pod ─▶ wait until ready and in sync ─▶ release it
+//!       ▲                   │ rejected: retry in the next reconcile                  │
+//!       └───────────────────┴────────────────────────────────────────────────────────┘
 //! ```
 //!
-//! The quorum gives the lease to one at a time and only for a node that can be missed (`docs/internals/leases.md`), so
-//! that a mistake here takes no two of them away. The pod that ends hands over what it leads by itself.
+//! The quorum grants the lease to one holder at a time, and only for a node that passes the restart
+//! check (`docs/internals/leases.md`), so a bug here cannot take down two nodes. A terminating
+//! broker transfers its leaderships by itself.
 
 use super::{Observed, Step};
 use crate::kafka::QuorumStatus;
 use crate::platform::RunningNode;
 
-/// A lease with less than this left is renewed before anything is done with it.
+/// A lease with less than this time remaining is renewed.
 const RENEW_THRESHOLD: std::time::Duration = std::time::Duration::from_secs(120);
 
-/// What is to be done for nodes that are outdated.
+/// The next steps of a rolling restart or of scaling.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct NextSteps {
-    /// In this order; none after one that fails.
+    /// The steps, in execution order. Execution stops at the first failure.
     pub steps: Vec<Step>,
-    /// What is being waited for, or done, for people; nothing if no node is to be restarted.
+    /// A status message about the current action or wait; `None` if nothing is in progress.
     pub progress: Option<String>,
 }
 
@@ -34,11 +35,13 @@ impl NextSteps {
     }
 }
 
-/// What is done before all else, also while others leave or a machine is lost: where nothing runs nothing is disturbed, and
-/// a person has mended the image, the setting or the memory that kept it from running.
+/// Recreates an outdated pod whose broker is not running. This comes first, even during a
+/// scale-down or node loss: it disrupts nothing, and the new spec may fix the image, setting or
+/// memory limit that kept the broker from running.
 pub(super) fn recreate_stopped(observed: &Observed) -> Option<NextSteps> {
     let nodes = &observed.running.as_ref()?.nodes;
-    // Who does not run may have the only copy of something, on a volume that goes with its pod.
+    // A stopped broker may have the only copy of a partition, on a volume that would be deleted
+    // with its pod.
     let is_stopped = |node: &&RunningNode| {
         is_outdated(node) && !node.is_running && !node.is_terminating && !node.is_losing_volume
     };
@@ -51,7 +54,8 @@ fn is_outdated(node: &RunningNode) -> bool {
     node.is_outdated && node.uid.is_some()
 }
 
-/// Decides the next steps where all that is outdated runs.
+/// Returns the next steps of the rolling restart, for pods that [`recreate_stopped`] does not
+/// handle.
 pub(super) fn next_steps(observed: &Observed) -> NextSteps {
     let Some(running) = &observed.running else { return NextSteps::default() };
     let nodes = running.nodes.as_slice();
@@ -75,7 +79,7 @@ pub(super) fn next_steps(observed: &Observed) -> NextSteps {
     let outdated = nodes.iter().filter(|node| is_outdated(node));
     let next = outdated.min_by_key(|node| restart_order(node, quorum));
     let Some(next) = next else { return NextSteps::default() };
-    // One that was made anew and does not come back would be followed by others that do not either.
+    // If a recreated pod does not come back, the next ones probably would not either.
     let not_rejoined = |node: &&RunningNode| !node.is_outdated && !has_rejoined(node, quorum);
     if let Some(not_rejoined) = nodes.iter().find(not_rejoined).filter(|_| next.is_ready) {
         let steps = vec![Step::CheckRestart(next.id)];
@@ -90,13 +94,15 @@ pub(super) fn next_steps(observed: &Observed) -> NextSteps {
     NextSteps::new(steps, format!("node {} is being restarted", next.id))
 }
 
-/// The lease is ours, for this node: it is about to go, away, or back.
+/// Returns the next steps while the operator holds the lease for node `id`, which is about to stop,
+/// is down, or has rejoined.
 fn next_steps_with_lease(id: i32, nodes: &[RunningNode], quorum: &QuorumStatus) -> NextSteps {
     let release = vec![Step::ReleaseLease(id)];
     let Some(node) = nodes.iter().find(|node| node.id == id) else {
         return NextSteps::new(release, format!("node {id} has been removed"));
     };
-    // It was not ended, or is outdated again. Whether it can be missed was asked a while ago.
+    // The pod was not deleted, or is outdated again. The restart check is stale, so release the
+    // lease and start over.
     let needs_restart = is_outdated(node) && !node.is_terminating;
     if needs_restart || has_rejoined(node, quorum) {
         return NextSteps::new(release, format!("node {id} is running"));
@@ -106,15 +112,16 @@ fn next_steps_with_lease(id: i32, nodes: &[RunningNode], quorum: &QuorumStatus) 
     NextSteps::new(steps, format!("waiting for node {id} to rejoin: {}", wait_reason(node, quorum)))
 }
 
-/// Who does not serve has nothing to lose; then who leads least; the active controller is the last.
+/// Returns the sort key for restarts: unready nodes first, then by ascending leader count, and the
+/// active controller last.
 fn restart_order(node: &RunningNode, quorum: &QuorumStatus) -> (bool, bool, i32, i32) {
     let broker = quorum.broker(node.id);
     let is_controller = broker.is_some_and(|it| it.is_controller);
     (node.is_ready, is_controller, broker.map_or(0, |it| it.leaders), node.id)
 }
 
-/// Whether a node serves, and has all that others could give it: a partition that nobody leads holds up no roll. One
-/// that is kept stopped is where it is to be.
+/// Whether a node is ready and caught up. A partition without a leader does not block the rolling
+/// restart. A node that the user fenced counts once it has stopped.
 fn has_rejoined(node: &RunningNode, quorum: &QuorumStatus) -> bool {
     let broker = quorum.broker(node.id);
     if node.is_fenced {
@@ -127,7 +134,7 @@ fn has_rejoined(node: &RunningNode, quorum: &QuorumStatus) -> bool {
     node.is_ready && !node.is_terminating && broker.is_some_and(is_healthy)
 }
 
-/// What a node still lacks, for people.
+/// Describes why a node has not rejoined yet.
 fn wait_reason(node: &RunningNode, quorum: &QuorumStatus) -> String {
     match quorum.broker(node.id) {
         _ if node.is_terminating => "its pod is stopping".to_owned(),

@@ -1,4 +1,5 @@
-//! A roll against a model of pods and of the quorum's lease: who goes when, whatever happens to the operator meanwhile.
+//! Tests the rolling restart against a model of pods and the disruption lease, including operator
+//! crashes.
 
 use std::time::Duration;
 
@@ -9,10 +10,10 @@ use crate::kafka::{
 };
 use crate::platform::{Limits, RunningBrokers};
 
-/// Looks until a pod that was ended is made anew, and until that one is in sync.
+/// The number of ticks until a deleted pod is recreated, and then until it is in sync.
 const DOWNTIME_TICKS: [u32; 2] = [2, 3];
 
-/// As a plan has it.
+/// Returns the next steps, with the same precedence as `plan`.
 fn next_steps(observed: &Observed) -> NextSteps {
     recreate_stopped(observed).unwrap_or_else(|| super::next_steps(observed))
 }
@@ -21,11 +22,11 @@ fn next_steps(observed: &Observed) -> NextSteps {
 struct Model {
     nodes: Vec<RunningNode>,
     lease: Option<LeaseDescription>,
-    /// Looks since a node was ended.
+    /// Per node, the ticks since its pod was deleted.
     ticks_since_delete: Vec<Option<u32>>,
-    /// What is made anew runs, and becomes ready.
+    /// Whether recreated pods start and become ready.
     new_pods_start: bool,
-    /// Who was ended, in this order.
+    /// The IDs of the nodes whose pods were deleted, in order.
     deleted: Vec<i32>,
 }
 
@@ -100,7 +101,7 @@ impl Model {
         }
     }
 
-    /// What the quorum and Kubernetes make of a step; `false` if it is refused.
+    /// Applies a step as the quorum and Kubernetes would. Returns `false` if it is rejected.
     fn apply(&mut self, step: &Step) -> bool {
         match step {
             Step::AcquireLease(id) => {
@@ -138,7 +139,7 @@ impl Model {
         }
     }
 
-    /// Time goes by.
+    /// Advances time by one reconcile.
     fn tick(&mut self) {
         for (node, ticks_since_delete) in self.nodes.iter_mut().zip(&mut self.ticks_since_delete) {
             let Some(ticks) = ticks_since_delete else { continue };
@@ -167,7 +168,8 @@ impl Model {
         assert!(down <= 1, "{down} are away");
     }
 
-    /// Goes on until nothing is left to do; the operator dies before the steps `dies_at`.
+    /// Runs the rolling restart to completion. The operator crashes before each step whose number
+    /// is in `crash_at`.
     fn roll(&mut self, crash_at: &[usize]) {
         let mut steps = 0;
         for _ in 0..100 {
@@ -218,10 +220,10 @@ fn pod_that_fails_to_start_blocks_the_restart_until_fixed() {
         model.tick();
     }
     assert_eq!(model.deleted, [2]);
-    // Also if nobody renewed the lease.
+    // No other node is restarted even after the lease has expired.
     model.lease = None;
     assert_eq!(next_steps(&model.observe()).steps, [Step::CheckRestart(1)]);
-    // Another spec: the one that does not run is first.
+    // After another spec change, the pod that is not running is recreated first.
     model.new_pods_start = true;
     model.nodes.iter_mut().for_each(|node| node.is_outdated = true);
     model.roll(&[]);
@@ -242,11 +244,11 @@ fn partition_without_a_leader_does_not_block_rejoining() {
     };
     assert_eq!(steps(Some(0)), [Step::ReleaseLease(2)]);
     assert_eq!(steps(Some(1)), []);
-    // An older controller does not tell.
+    // An older controller does not report lagging replicas.
     assert_eq!(steps(None), []);
 }
 
-/// Its process idles, and it is not ready for as long as somebody wants.
+/// A fenced broker's process idles, and its pod stays unready until it is unfenced.
 #[test]
 fn fenced_broker_is_stopped_under_the_lease_and_blocks_no_other() {
     let mut model = Model::outdated();
@@ -259,13 +261,13 @@ fn fenced_broker_is_stopped_under_the_lease_and_blocks_no_other() {
     }
     assert_eq!(model.deleted, [1]);
     assert_eq!(model.lease, None);
-    // The quorum says whether another one can be missed meanwhile.
+    // The quorum decides whether another node can be stopped in the meantime.
     model.nodes[2].is_outdated = true;
     let node = model.nodes[2].clone();
     assert_eq!(next_steps(&model.observe()).steps, [Step::AcquireLease(2), Step::Restart(node)]);
 }
 
-/// As after `kubectl delete pvc --all`: until its pod goes, all is there.
+/// As after `kubectl delete pvc --all`: the data exists until the pod is deleted.
 #[test]
 fn pod_that_will_lose_its_volume_needs_a_data_loss_check() {
     let mut model = Model::outdated();

@@ -1,11 +1,14 @@
-//! More or fewer nodes. Pure.
+//! Scaling a Cluster up and down. Pure.
 //!
-//! Who is too many is emptied, stopped and forgotten, one after the other; what it held is elsewhere before its pod goes.
-//! Those are the last ones, or the first if the ordinals begin later: the pods of a StatefulSet follow each other.
-//! Declared again, it stays and gets its share back. Who is new gets its share, and who lacks its vote that.
+//! Surplus nodes are drained, stopped and unregistered one at a time, so their replicas have moved
+//! before their pods are deleted. A StatefulSet's ordinals are contiguous, so the surplus nodes are
+//! the last ones, or the first ones if `ordinals.start` was raised.
+//!
+//! If the scale-down is cancelled, the node stays and the cluster is rebalanced. New nodes also get
+//! replicas through a rebalance, and missing voters are added.
 //!
 //! ```text
-//! too many ─▶ Empty: others get votes, replicas move, its vote is taken ─▶ TakeAway: its pod stops ─▶ RemoveVolume ─▶ Forget
+//! Drain (add voters, move replicas, remove voter) ─▶ RemoveNode ─▶ RemoveVolume ─▶ Unregister
 //! ```
 
 use std::collections::BTreeSet;
@@ -18,7 +21,7 @@ use super::{KafkaState, Observed, Rejection, Step, render};
 use crate::kafka::{AdminError, BrokerDetails, DrainMode, QuorumStatus};
 use crate::platform::{RunningBrokers, RunningNode};
 
-/// What is to be done next, or why it is not.
+/// Returns the next scaling steps, or the reason why the scale-down is rejected.
 pub(super) fn next_steps(cluster: &Cluster, observed: &Observed) -> Result<NextSteps, Rejection> {
     let (Some(running), Ok(kafka)) = (&observed.running, &observed.kafka) else {
         return Ok(NextSteps::default());
@@ -31,7 +34,8 @@ pub(super) fn next_steps(cluster: &Cluster, observed: &Observed) -> Result<NextS
     let is_cancelled =
         |node: &&RunningNode| !node.is_leaving && is_leaving(cluster, node, &observed.kafka);
     if let Some(RunningNode { id, .. }) = running.nodes.iter().find(is_cancelled) {
-        // Asked for first, and held up by the drain: once that has ended nothing tells the next operator that it is due.
+        // Request the rebalance first; the drain holds it back. Once the drain is cancelled,
+        // nothing would tell a restarted operator that a rebalance is due.
         return Ok(NextSteps::new(
             vec![Step::Balance, Step::CancelDrain(*id)],
             format!("the removal of node {id} was cancelled"),
@@ -39,7 +43,7 @@ pub(super) fn next_steps(cluster: &Cluster, observed: &Observed) -> Result<NextS
     }
     if let Some(removed) = quorum.brokers.iter().find(|it| is_removed(it, running)) {
         let progress = format!("node {} is stopping", removed.id);
-        // As long as it is known, it is known that it holds nothing.
+        // Delete the volume first: only the registration proves that the node has no replicas.
         let steps =
             vec![Step::RemoveVolume(removed.id), Step::Unregister(removed.id, removed.epoch)];
         return Ok(NextSteps::new(if removed.is_fenced { steps } else { Vec::new() }, progress));
@@ -50,7 +54,8 @@ pub(super) fn next_steps(cluster: &Cluster, observed: &Observed) -> Result<NextS
         let is_registered = |id: &i32| quorum.broker(*id).is_some();
         let unregistered = running.node_ids(|node| !node.is_leaving).find(|id| !is_registered(id));
         if let Some(unregistered) = unregistered.filter(|_| leaving.iter().any(is_registered)) {
-            // What leaves goes to those that stay: fewer of them would get fewer replicas.
+            // Replicas move to the remaining brokers, so draining before all have joined could
+            // reduce replica counts.
             return Ok(NextSteps::new(
                 Vec::new(),
                 format!("waiting for node {unregistered} to join"),
@@ -59,7 +64,8 @@ pub(super) fn next_steps(cluster: &Cluster, observed: &Observed) -> Result<NextS
         let progress = format!("nodes {} are being removed", join_ids(&leaving));
         let mut steps = vec![Step::Drain(leaving, new_voters)];
         if quorum.broker(next.id).is_none() {
-            // Once its pod is gone nobody knows of one that never registered.
+            // A node that never registered leaves no trace once its pod is gone, so delete its
+            // volume now.
             steps.push(Step::RemoveVolume(next.id));
         }
         steps.push(Step::RemoveNode(next.clone()));
@@ -73,12 +79,15 @@ pub(super) fn next_steps(cluster: &Cluster, observed: &Observed) -> Result<NextS
     Ok(NextSteps::default())
 }
 
-/// The votes that nodes are to have and do not ask for. One that is new asks as soon as it is there. One whose vote was
-/// taken never does again, as where it left and comes back on its volume; nor does one that was started when fewer were to
-/// vote. Who votes although it need not goes on, since others were told so at their start: with another disk it gets
-/// another vote.
+/// Returns the step that adds designated voters which will not request a vote themselves.
 ///
-/// Not while somebody leaves or is disturbed: then votes change as well, or nobody else may be away.
+/// A new node requests its vote as soon as it starts. A node that was removed as a voter never does
+/// so again, for example when it returns on a retained volume. Neither does a node that was started
+/// when fewer voters were designated. A voter that is no longer designated keeps its vote, because
+/// the other nodes were started with it as a voter; after a disk replacement it is added again.
+///
+/// Returns `None` during a scale-down, which also changes the voters, and while the disruption
+/// lease is held, when no other node may be unavailable.
 pub(super) fn missing_voters_step(cluster: &Cluster, observed: &Observed) -> Option<Step> {
     let (running, kafka) = (observed.running.as_ref()?, observed.kafka.as_ref().ok()?);
     let quorum = &kafka.quorum;
@@ -86,7 +95,8 @@ pub(super) fn missing_voters_step(cluster: &Cluster, observed: &Observed) -> Opt
         && !running.nodes.iter().any(|node| is_leaving(cluster, node, &observed.kafka))
         && !quorum.brokers.iter().any(|it| is_removed(it, running));
     let reported = cluster.status.as_ref().map(|it| it.brokers.as_slice()).unwrap_or_default();
-    // Who was not yet there at the last look may be asking. Of controllers the status never says that they are ready.
+    // A broker that was not ready in the last reconcile may still be requesting its vote. The
+    // status never reports dedicated controllers as ready.
     let was_ready = |node: &RunningNode| {
         let is_same_and_ready =
             |it: &BrokerStatus| it.id == node.id && it.state == BrokerState::Ready;
@@ -104,8 +114,8 @@ pub(super) fn missing_voters_step(cluster: &Cluster, observed: &Observed) -> Opt
     (is_stable && !nodes.is_empty()).then_some(Step::AddVoters(nodes))
 }
 
-/// Nodes that hold something and are not there, since nobody declares them: as where a Cluster is made anew, with fewer
-/// than it has volumes.
+/// Returns a rejection if registered nodes have replicas but are not in the spec, for example after
+/// a Cluster was recreated with fewer brokers than it has volumes.
 pub(super) fn undeclared_with_data(observed: &Observed) -> Option<Rejection> {
     let (running, kafka) = (observed.running.as_ref()?, observed.kafka.as_ref().ok()?);
     let has_pod = |it: &BrokerDetails| running.nodes.iter().any(|node| node.id == it.id);
@@ -121,7 +131,8 @@ pub(super) fn undeclared_with_data(observed: &Observed) -> Option<Rejection> {
     })
 }
 
-/// Of those that are leaving, the one with the highest id that has no neighbour on one side.
+/// Returns the leaving node with the highest ID that is at either end of its StatefulSet's ordinal
+/// range.
 fn next_to_remove(running: &RunningBrokers) -> Option<&RunningNode> {
     let is_at_an_end = |node: &&RunningNode| {
         let ids: Vec<i32> =
@@ -132,14 +143,14 @@ fn next_to_remove(running: &RunningBrokers) -> Option<&RunningNode> {
     leaving.filter(is_at_an_end).max_by_key(|node| node.id)
 }
 
-/// Whether somebody is to leave whose drain has not begun: till then it can be refused with nothing moved. Later the drain
-/// itself says what holds it up.
+/// Whether a leaving node has not started to drain. Until then, the scale-down can be rejected
+/// without moving anything. Afterwards, the drain itself reports what blocks it.
 pub(super) fn has_pending_drain(running: &RunningBrokers, quorum: &QuorumStatus) -> bool {
     let is_draining = |id: i32| quorum.broker(id).is_some_and(|it| it.drain == DrainMode::All);
     !running.node_ids(|node| node.is_leaving).all(is_draining)
 }
 
-/// Whether a new broker waits for its share: it holds nothing while others do.
+/// Whether a new broker is waiting for a rebalance: it has no replicas while others do.
 pub(super) fn has_empty_broker(running: &RunningBrokers, quorum: &QuorumStatus) -> bool {
     let is_empty = |it: &BrokerDetails| {
         it.replicas == 0 && !it.is_fenced && !it.is_cordoned && it.drain == DrainMode::None
@@ -149,8 +160,8 @@ pub(super) fn has_empty_broker(running: &RunningBrokers, quorum: &QuorumStatus) 
         && quorum.brokers.iter().any(|it| it.replicas > 1)
 }
 
-/// Whether a node is leaving. One that is declared again is so until its drain has ended: what the status says of it is all
-/// that tells that drain from a person's.
+/// Whether a node is leaving. After a cancelled scale-down, it counts as leaving until its drain
+/// has ended, because only the status distinguishes that drain from one that a user started.
 pub(super) fn is_leaving(
     cluster: &Cluster,
     node: &RunningNode,
@@ -165,12 +176,14 @@ pub(super) fn is_leaving(
     node.is_leaving || (was_leaving && kafka.as_ref().map_or(true, is_draining))
 }
 
-/// Whether a broker is registered whose pod was taken away. One that still holds something was not.
+/// Whether a broker is still registered although its pod was removed. A broker that still has
+/// replicas was not removed by a scale-down.
 fn is_removed(broker: &BrokerDetails, running: &RunningBrokers) -> bool {
     broker.replicas == 0 && !running.nodes.iter().any(|node| node.id == broker.id)
 }
 
-/// Who is to vote once others have left. Declared nodes that wait for that are not there yet.
+/// Returns the voters after the scale-down. Declared nodes that wait for it to finish do not exist
+/// yet, and are excluded.
 fn remaining_voters(cluster: &Cluster, running: &RunningBrokers) -> BTreeSet<i32> {
     let remaining: BTreeSet<i32> = running.node_ids(|node| !node.is_leaving).collect();
     let mut nodes = render::nodes(&cluster.spec);
@@ -200,10 +213,11 @@ fn check_scale_down(
     }
 }
 
-/// How many voters bear the loss of one.
+/// The number of voters needed to tolerate the loss of one.
 const MIN_VOTERS: usize = 3;
 
-/// Whether a quorum that bears the loss of a node does so without those that are leaving, and with their heirs.
+/// Checks that a quorum which tolerates the loss of one voter still does so without `leaving` and
+/// with `new_voters`.
 fn check_quorum_size(
     leaving: &BTreeSet<i32>,
     new_voters: &BTreeSet<i32>,
@@ -213,7 +227,7 @@ fn check_quorum_size(
     let voters = quorum.brokers.iter().filter(|it| it.is_voter).map(|it| it.id);
     let voters: BTreeSet<i32> = voters.collect();
     let remaining = voters.union(new_voters).filter(|id| !leaving.contains(*id)).count();
-    // A single node never bears it: whoever declares one has said so.
+    // A single node never tolerates a failure, and a user who declares one has accepted that.
     let is_single = running.node_ids(|node| !leaving.contains(&node.id)).count() == 1;
     let needed = if is_single { 1 } else { MIN_VOTERS };
     if remaining >= needed.min(voters.len()) {

@@ -1,4 +1,4 @@
-//! More nodes and fewer, step by step: who leaves, who stays, and who is refused.
+//! Tests of scaling: which nodes are removed, which stay, and when a scale-down is rejected.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -14,12 +14,13 @@ use crate::platform::Limits;
 
 const NOW: Now = Now { wall_ms: 0, tick: Duration::ZERO };
 
-/// Five nodes, of which this many are declared; the last hold so many replicas.
+/// Returns the state of five nodes, of which `declared` are in the spec. The others have `replicas`
+/// replicas each.
 fn five_nodes(declared: i32, replicas: i32) -> Observed {
     with_nodes(5, declared, replicas)
 }
 
-/// The same of so many nodes.
+/// Like [`five_nodes`], with `count` nodes.
 fn with_nodes(count: i32, declared: i32, replicas: i32) -> Observed {
     let node = |id: i32| RunningNode {
         id,
@@ -140,14 +141,14 @@ fn scale_down_keeps_the_quorum_fault_tolerant() {
     );
     let no_voters = scale_down(|id| id < 3).expect_err("nobody else may vote");
     assert!(no_voters.contains("and only 0 would remain"), "{no_voters}");
-    // Whoever declares a single broker knows what that bears.
+    // A user who declares a single broker accepts that it tolerates no failure.
     assert!(scale_down(|id| id >= 1).is_ok());
 }
 
 #[test]
 fn voters_move_to_a_remaining_pool() {
     let (mut cluster, mut observed) = (cluster(&[]), five_nodes(5, 7));
-    // The first has ids of nodes that are leaving, and waits for them.
+    // The first pool reuses the IDs of the leaving nodes, so it waits for them.
     let pools = json!([
         { "name": "new", "replicas": 2, "firstId": 0 },
         { "name": "old", "replicas": 3, "firstId": 2 },
@@ -172,7 +173,7 @@ fn drain_waits_for_the_replacement_node_to_join() {
 #[test]
 fn unregistered_node_is_removed_without_waiting() {
     let mut observed = five_nodes(4, 0);
-    // Neither of the last two has ever come, and one of them is declared no more.
+    // Neither of the last two nodes ever registered, and one of them is no longer in the spec.
     observed.kafka.as_mut().expect("it is known").quorum.brokers.truncate(3);
     let next = next_steps(&cluster(&[]), &observed).expect("nothing is refused");
     let last_step = next.steps.last().expect("there is something to do");
@@ -201,7 +202,7 @@ fn stopped_pod_is_recreated_during_a_scale_down() {
     assert_eq!(plan(&cluster(&[]), &observed, NOW).steps, [Step::Restart(node)]);
 }
 
-/// The disks of the others may be filling meanwhile, and the machine may never come back.
+/// The other brokers' disks may be filling up, and the Kubernetes node may never return.
 #[test]
 fn node_loss_blocks_neither_dynamic_config_nor_removal_of_its_broker() {
     let (mut cluster, mut observed) = (cluster(&[]), five_nodes(4, 7));
@@ -216,7 +217,7 @@ fn node_loss_blocks_neither_dynamic_config_nor_removal_of_its_broker() {
         panic!("{steps:?}");
     };
     assert_eq!(ids, &BTreeSet::from([4]));
-    // One that is to stay is awaited, or gets another volume.
+    // A node that stays in the spec is waited for, or gets a new volume.
     observed.running.as_mut().expect("they run").nodes[4].is_leaving = false;
     let steps = plan(&cluster, &observed, NOW).steps;
     assert!(matches!(*steps, [Step::AlterDynamicConfig(_), Step::ReplaceVolume(_)]), "{steps:?}");
@@ -230,7 +231,7 @@ fn cancelled_scale_down_rebalances_and_cancels_the_drain() {
     }
     let next = next_steps(&cluster(&[4]), &observed).expect("nothing is refused");
     assert_eq!(next.steps, [Step::Balance, Step::CancelDrain(4)]);
-    // One that a person drains is that person's.
+    // A drain that a user started is left alone.
     assert_eq!(next_steps(&cluster(&[]), &observed), Ok(NextSteps::default()));
 }
 
@@ -263,7 +264,8 @@ fn cancelled_scale_down_keeps_every_leaving_node() {
     assert_eq!(next_steps(&cluster, &observed), Ok(NextSteps::default()));
 }
 
-/// So many nodes, which served at the last look as well. Of them `voting` vote with the disks that they use.
+/// Returns `count` nodes that were also ready in the last reconcile. Those in `voters` vote with
+/// their current disks.
 fn stable_cluster(count: i32, voters: &[i32]) -> (Cluster, Observed) {
     let (mut cluster, mut observed) = (cluster(&[]), with_nodes(count, count, 30));
     cluster.spec.set_pods(&(0..count));
@@ -274,7 +276,8 @@ fn stable_cluster(count: i32, voters: &[i32]) -> (Cluster, Observed) {
     (cluster, observed)
 }
 
-/// As from three to one and back, with `onScaleDown: Retain`: one disk would be the quorum, which lets nobody go then.
+/// As after scaling from three to one and back with `onScaleDown: Retain`. With a single voter, the
+/// restart check would reject restarts.
 #[test]
 fn returning_node_is_added_as_a_voter_before_any_restart() {
     let (mut cluster, mut observed) = stable_cluster(3, &[0]);
@@ -291,13 +294,13 @@ fn returning_node_is_added_as_a_voter_before_any_restart() {
         panic!("{steps:?}");
     };
     assert_eq!(nodes, &BTreeSet::from([1, 2]));
-    // One that has just come may be asking for it.
+    // A node that has just started may still be requesting its vote.
     let reported = &mut cluster.status.as_mut().expect("it has one").brokers;
     reported[1].state = BrokerState::Starting;
     assert_eq!(missing_voters_step(&cluster, &observed), Some(Step::AddVoters([2].into())));
 }
 
-/// Those that were there before were told of three voters.
+/// The existing nodes were started with three voters configured.
 #[test]
 fn ninth_broker_adds_two_voters() {
     let (cluster, observed) = stable_cluster(9, &[0, 1, 2]);
@@ -306,7 +309,7 @@ fn ninth_broker_adds_two_voters() {
     assert_eq!(missing_voters_step(&cluster, &observed), None);
 }
 
-/// As where nine had five votes, and six are left.
+/// As after scaling from nine nodes with five voters down to six.
 #[test]
 fn undesignated_voter_is_added_again_after_disk_replacement() {
     let (cluster, mut observed) = stable_cluster(6, &[0, 1, 2, 4]);
@@ -350,7 +353,8 @@ fn removed_node_is_unregistered_once_it_has_stopped() {
     assert_eq!(steps, Ok(vec![Step::RemoveVolume(4), Step::Unregister(4, 104)]));
 }
 
-/// As where a Cluster was deleted, its volumes were not, and it is declared anew with fewer brokers.
+/// As after a Cluster was deleted, its volumes were retained, and it was recreated with fewer
+/// brokers.
 #[test]
 fn undeclared_nodes_with_replicas_are_reported() {
     let mut observed = five_nodes(5, 7);

@@ -1,4 +1,4 @@
-//! Says what a person reads about a Cluster. Pure.
+//! Computes the status of a Cluster. Pure.
 
 use crds::cluster::{
     BrokerState, BrokerStatus, ClusterReason, FINALIZE_PENDING, RACK_UNKNOWN, RESTART_PENDING,
@@ -12,7 +12,7 @@ use crate::kafka::RejectionKind;
 use crate::now::Now;
 use crate::platform::{BrokerFailure, RunningBrokers, RunningNode};
 
-/// The status after a pass. `seen` is what was seen after the steps.
+/// Returns the status after a reconcile. `observed` is the state after the steps were applied.
 pub fn status(
     cluster: &Cluster,
     observed: &Observed,
@@ -31,7 +31,8 @@ pub fn status(
         observed.description.as_ref().map(|it| it.brokers.clone()).unwrap_or_default();
     ready_ids.retain(|id| !unready.contains(id));
     status.ready_replicas = i32::try_from(ready_ids.len()).unwrap_or(i32::MAX);
-    // While volumes of an earlier Cluster are in the way, its brokers may still answer: they are none of this one's.
+    // While volumes of an earlier Cluster block this one, the earlier brokers may still respond. Do
+    // not adopt their cluster ID.
     if let Ok(description) = &observed.description
         && status.replicas > 0
     {
@@ -79,7 +80,8 @@ pub fn status(
     status
 }
 
-/// Whether the bucket works is told as long as there is one; what brokers said last holds while they say nothing.
+/// Sets the `TieredStorageReady` condition if a bucket is configured. The last value is kept while
+/// the brokers do not respond.
 fn set_bucket_condition(
     status: &mut ClusterStatus,
     cluster: &Cluster,
@@ -94,7 +96,8 @@ fn set_bucket_condition(
         Some(Ok(report)) => (true, ClusterReason::BucketAnswers, report),
         Some(Err(error)) => (false, ClusterReason::BucketFails, error),
     };
-    // On a laptop they are told by settings what the Cluster does not say there.
+    // Under `klamm up`, the bucket can be configured by broker settings instead of Cluster fields,
+    // so keep the message as it is.
     let has_pods = observed.running.as_ref().is_some_and(|it| !it.nodes.is_empty());
     let message =
         if has_pods { render::translate_bucket_message(cluster, report) } else { report.clone() };
@@ -102,7 +105,7 @@ fn set_bucket_condition(
     conditions::set(&mut status.conditions, condition);
 }
 
-/// A claim that is there while it holds.
+/// Sets a condition to `True` if `cause` is given, and removes it otherwise.
 fn set_or_clear(
     status: &mut ClusterStatus,
     cluster: &Cluster,
@@ -136,8 +139,8 @@ fn new_condition(
     }
 }
 
-/// Where there are pods, each has its broker's state; else who serves shows its own id, and the others get those
-/// that are free.
+/// Returns the state of each broker. With pods, there is one entry per pod. Otherwise, ready
+/// brokers keep their IDs and the others get unused ones.
 fn broker_states(cluster: &Cluster, observed: &Observed, ready_ids: &[i32]) -> Vec<BrokerStatus> {
     let Some(running) = &observed.running else { return Vec::new() };
     let failed = running.failure.as_ref().is_some_and(BrokerFailure::is_down);
@@ -227,7 +230,7 @@ fn ready_reason(
         observed.running.as_ref().map_or((0, 0), |it| (it.count, it.expected_ready()));
     let expected = usize::try_from(expected).unwrap_or(0);
     let all_ready = ready_count >= expected;
-    // A restart is why one broker is away. It is no reason why two are, or why the quorum does not answer.
+    // A rolling restart explains one missing broker, but not two, and not an unreachable quorum.
     let may_be_rolling = observed.kafka.is_ok() && ready_count + 1 >= expected;
     let mut nodes = observed.running.iter().flat_map(|it| &it.nodes);
     let is_any_fenced = nodes.any(RunningNode::is_fenced_and_stopped);
@@ -291,7 +294,8 @@ fn has_lost_broker(cluster: &Cluster, observed: &Observed) -> bool {
         || (ready.status == crds::ConditionStatus::True && is_lost)
 }
 
-/// Whether what is declared has reached the brokers. Before that nobody may take it for done.
+/// Whether the spec has been rolled out to all brokers. Until then, the conditions must not report
+/// completion.
 fn is_up_to_date(running: &RunningBrokers) -> bool {
     running.is_synced && !running.nodes.iter().any(|node| node.is_outdated)
 }
@@ -323,7 +327,7 @@ fn set_conditions(
         | R::DriftCorrected
         | R::BucketAnswers
         | R::BucketFails => (true, false, false),
-        // All that was there is there meanwhile.
+        // The cluster stays available during these operations.
         R::Rolling | R::Draining | R::AddressPending => (true, true, false),
         R::Creating | R::BrokerDown | R::Deleting => (false, true, false),
         R::ScaleDownRefused => (status.ready_replicas > 0, false, true),

@@ -1,4 +1,4 @@
-//! What people and their tools are told of a Cluster while something is under way, or cannot be.
+//! Tests of a Cluster's conditions while a change is in progress or blocked.
 
 use std::time::Duration;
 
@@ -11,7 +11,7 @@ use crate::platform::Limits;
 
 const NOW: Now = Now { wall_ms: 0, tick: Duration::ZERO };
 
-/// One broker that serves, with what is declared now or with what was before.
+/// Returns the state of one ready broker, which is up to date or outdated.
 fn one_broker(is_outdated: bool) -> Observed {
     let node = RunningNode {
         pod: "demo-0".to_owned(),
@@ -44,7 +44,8 @@ fn one_broker(is_outdated: bool) -> Observed {
     }
 }
 
-/// A condition as `True Available 1 of 1 brokers serve`; nothing if it is not there.
+/// Returns a condition formatted as `True Available 1 of 1 brokers are ready`; empty if it is
+/// absent.
 fn condition(
     observed: &Observed,
     plan: &Plan,
@@ -61,7 +62,7 @@ fn condition(
     matching.map(|it| format!("{:?} {} {}", it.status, it.reason, it.message)).unwrap_or_default()
 }
 
-/// What follows a rollout by its conditions would take it for done.
+/// Otherwise, tools that follow a rollout by its conditions would consider it complete.
 #[test]
 fn unapplied_spec_is_reported_as_rolling() {
     let get_condition = |observed: &Observed, type_: &str| {
@@ -85,7 +86,8 @@ fn ready_message_says_what_the_operator_waits_for() {
     assert_eq!(ready, "True Rolling 1 of 1 brokers are ready; waiting for node 4 to join");
 }
 
-/// As where brokers go down while a setting waits for a restart: clients are refused, and nobody would be woken.
+/// If brokers fail while a restart is pending, clients get errors. Reporting `Ready` would suppress
+/// the alerts.
 #[test]
 fn pending_restart_hides_neither_a_second_failure_nor_a_lost_quorum() {
     let get_condition = |down: i32, is_reachable: bool| {
@@ -93,7 +95,7 @@ fn pending_restart_hides_neither_a_second_failure_nor_a_lost_quorum() {
         let running = observed.running.as_mut().expect("it runs");
         let node = |id: i32| RunningNode { id, is_ready: id >= down, ..running.nodes[0].clone() };
         (running.count, running.nodes) = (3, (0..3).map(node).collect());
-        // As those that are left remember it.
+        // The stale broker list of the remaining brokers.
         observed.description =
             Ok(ClusterDescription { brokers: vec![0, 1, 2], ..ClusterDescription::default() });
         if !is_reachable {
@@ -107,7 +109,8 @@ fn pending_restart_hides_neither_a_second_failure_nor_a_lost_quorum() {
     assert_eq!(get_condition(2, true), "False Creating 1 of 3 brokers are ready; so it is");
 }
 
-/// They are an earlier Cluster's, whose volumes are in the way. If they are deleted, this one has yet to be formed.
+/// The brokers belong to an earlier Cluster whose volumes block this one. If those are deleted,
+/// this cluster still has to be formed.
 #[test]
 fn cluster_id_is_not_taken_from_an_earlier_clusters_brokers() {
     let cluster: Cluster = serde_json::from_value(json!({

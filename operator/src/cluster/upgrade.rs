@@ -1,12 +1,13 @@
-//! The end of an upgrade: a new version shows itself for a while, and is final then. Pure.
+//! Finalizes an upgrade after the new version has run for a soak period. Pure.
 //!
-//! What brokers may write follows from a feature level that is finalized apart from the builds that run
-//! (`docs/internals/features.md`). Until it is, the way back is the image of before.
+//! The finalized feature level, not the running build, determines which formats brokers may write
+//! (`docs/internals/features.md`). Until it is raised, the user can roll back to the previous
+//! image.
 //!
 //! ```text
-//! all brokers have a newer level ─▶ the status notes since when ─▶ finalizeAfter is over, and all are up: Finalize
-//!          ▲                              │
-//!          └──────────────────────────────┘ one goes back, or all go further
+//! all support a newer level ─▶ status records the time ─▶ finalizeAfter elapsed, all up: Finalize
+//!          ▲                             │
+//!          └─────────────────────────────┘ one broker rolls back, or all upgrade again
 //! ```
 
 use crds::Cluster;
@@ -15,10 +16,10 @@ use crds::cluster::UpgradeStatus;
 use super::Observed;
 use crate::now::{Now, parse_rfc3339, rfc3339};
 
-/// The upgrade that is not final yet, as the status is to note it.
+/// Returns the upgrade that is not finalized yet, to be recorded in the status.
 pub(super) fn pending(cluster: &Cluster, observed: &Observed, now: Now) -> Option<UpgradeStatus> {
     if cluster.spec.hibernated {
-        // Who sleeps shows nothing.
+        // Time in hibernation does not count towards the soak period.
         return None;
     }
     let recorded = cluster.status.as_ref().and_then(|status| status.upgrade.clone());
@@ -28,14 +29,14 @@ pub(super) fn pending(cluster: &Cluster, observed: &Observed, now: Now) -> Optio
     Some(recorded.unwrap_or_else(|| UpgradeStatus { level, since: now.rfc3339() }))
 }
 
-/// The level that is to be final now, if one is.
+/// Returns the feature level to finalize now, if any.
 pub(super) fn level_to_finalize(cluster: &Cluster, observed: &Observed, now: Now) -> Option<i16> {
     let level = observed.kafka.as_ref().ok()?.pending_level?;
     let deadline_ms = finalize_at(cluster, &pending(cluster, observed, now)?)?;
     (deadline_ms <= now.wall_ms && is_healthy(observed)).then_some(level)
 }
 
-/// What people read of it.
+/// Returns the message of the `FinalizePending` condition.
 pub(super) fn pending_message(cluster: &Cluster, upgrade: &UpgradeStatus) -> String {
     let UpgradeStatus { level, since } = upgrade;
     let (finalization, hint) = match finalize_at(cluster, upgrade) {
@@ -51,14 +52,15 @@ pub(super) fn pending_message(cluster: &Cluster, upgrade: &UpgradeStatus) -> Str
     )
 }
 
-/// When it may be final, in milliseconds since the Unix epoch; `None` if a person says when.
+/// Returns the earliest time to finalize, in milliseconds since the Unix epoch; `None` if
+/// finalization is manual.
 fn finalize_at(cluster: &Cluster, upgrade: &UpgradeStatus) -> Option<i64> {
     let timeout_ms = cluster.spec.finalize_after()?.as_millis();
     let timeout_ms = i64::try_from(timeout_ms).unwrap_or(i64::MAX);
     Some(parse_rfc3339(&upgrade.since)?.saturating_add(timeout_ms))
 }
 
-/// Whether every broker that was asked for serves, with what is declared.
+/// Whether all desired brokers are ready and up to date.
 fn is_healthy(observed: &Observed) -> bool {
     let (Some(running), Ok(description)) = (&observed.running, &observed.description) else {
         return false;

@@ -1,4 +1,4 @@
-//! When an upgrade is final, and what ends it before.
+//! Tests of when an upgrade is finalized, and what restarts its soak period.
 
 use std::time::Duration;
 
@@ -11,7 +11,8 @@ use crate::platform::{Limits, RunningBrokers, RunningNode};
 
 const HOUR_MS: i64 = 3_600_000;
 
-/// One broker that serves, of a version with this feature level if it is newer than what is final.
+/// Returns the state of one ready broker. `pending_level` is its feature level, if that is newer
+/// than the finalized one.
 fn one_broker(pending_level: Option<i16>) -> Observed {
     let node = RunningNode { is_ready: true, is_running: true, ..RunningNode::default() };
     let limits = Limits {
@@ -37,7 +38,8 @@ fn one_broker(pending_level: Option<i16>) -> Observed {
     }
 }
 
-/// Looks at `looks`, each so many hours after the epoch; gives the steps of the last one.
+/// Reconciles once per entry of `reconciles`, at that many hours after the epoch, and returns the
+/// steps of the last one.
 fn final_steps(finalize_after: Option<&str>, reconciles: &[(i64, Observed)]) -> Vec<Step> {
     let mut cluster: Cluster = serde_json::from_value(json!({
         "apiVersion": crds::API_VERSION, "kind": "Cluster", "metadata": { "name": "demo" },

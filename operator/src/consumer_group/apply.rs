@@ -1,4 +1,4 @@
-//! Carries out the steps of a ConsumerGroup's plan, one by one, up to the first that fails.
+//! Executes the steps of a ConsumerGroup's plan in order, stopping at the first failure.
 
 use crds::consumer_group::GroupReason;
 use crds::resource::cluster_key;
@@ -8,7 +8,7 @@ use super::{Failure, Outcome, Plan, Rejection, Step};
 use crate::kafka::{Admin, AdminError, RejectionKind};
 use crate::platform::Platform;
 
-/// Carries out `plan`. `admin` may be missing where no step needs it.
+/// Executes `plan`. `admin` may be `None` if no step needs it.
 pub async fn apply(
     group: &ConsumerGroup,
     plan: &Plan,
@@ -70,7 +70,7 @@ async fn execute(
         }
         Step::DeleteGroup => {
             let cluster = cluster_key(&group.spec.cluster_ref, &group.metadata);
-            // A group outlives its Cluster, as topics do.
+            // Like a topic, a group is not deleted if its Cluster is being deleted.
             match platform.cluster_exists(&cluster).await.map_err(|e| retry(e.to_string()))? {
                 true => admin.delete_group(group.group_id()).await.map_err(|e| to_failure(&e)),
                 false => Ok(()),

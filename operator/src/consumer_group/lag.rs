@@ -1,4 +1,4 @@
-//! How far a group is behind. Pure.
+//! Computes consumer lag. Pure.
 
 use std::collections::BTreeMap;
 
@@ -7,12 +7,12 @@ use crds::consumer_group::{GroupTopic, Lag, Trend};
 use super::Position;
 use crate::kafka::Partition;
 
-/// Topics in a status, at most.
+/// The maximum number of topics in a status.
 const MAX_TOPICS: usize = 32;
 
 impl Position {
-    /// Records that the group has not read; `None` without a committed offset. What retention dropped
-    /// cannot be read any more, and does not count.
+    /// Returns the number of unread records; `None` without a committed offset. Records deleted by
+    /// retention can no longer be read and do not count.
     pub fn lag(self) -> Option<i64> {
         if self.has_only_markers {
             return Some(0);
@@ -22,7 +22,7 @@ impl Position {
     }
 }
 
-/// Whether and when the group's committed offsets last moved. Kept in memory by the reconciler.
+/// Tracks when a group's committed offsets last changed. The reconciler keeps it in memory.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Progress {
     committed: BTreeMap<Partition, i64>,
@@ -30,17 +30,18 @@ pub struct Progress {
 }
 
 impl Progress {
-    /// Starts from what the last status said, so that a restart of the operator ends no stall.
+    /// Starts from the time in the last status, so that an operator restart does not hide a stall.
     pub fn new(progressed_ms: i64) -> Self {
         Self { committed: BTreeMap::new(), progressed_ms }
     }
 
-    /// When a committed offset last moved, as far as is known; 0 if it is not.
+    /// Returns when a committed offset last changed; 0 if unknown.
     pub fn progressed_ms(&self) -> i64 {
         self.progressed_ms
     }
 
-    /// Looks at the positions; gives when a committed offset last moved, or there was nothing to read.
+    /// Records the current offsets. Returns the last time at which a committed offset changed or
+    /// the group had no lag.
     pub fn update(&mut self, positions: &BTreeMap<Partition, Position>, now_ms: i64) -> i64 {
         let committed: BTreeMap<Partition, i64> = positions
             .iter()
@@ -58,8 +59,8 @@ impl Progress {
     }
 }
 
-/// The sums over all partitions, and the topics with the largest lag. `before` is the total that was
-/// written last.
+/// Returns the lag across all partitions, and the topics with the largest lag. `previous_total` is
+/// the total in the last status.
 pub fn summarize_lag(
     positions: &BTreeMap<Partition, Position>,
     previous_total: Option<i64>,

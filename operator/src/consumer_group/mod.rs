@@ -1,17 +1,17 @@
-//! The ConsumerGroup: shows a group's state, members and lag, and carries out offset resets, each
-//! exactly once.
+//! Reconciliation of the ConsumerGroup resource: reports a group's state, members and lag, and
+//! executes each offset reset exactly once.
 //!
 //! ```text
-//! token is new ─▶ Resolve ──▶ Gate ─empty, or Fence─▶ Apply ─▶ Verify ─▶ Complete
-//!                 │ target    │ has members
-//!                 │ → offsets ├─ Wait ─▶ Pending (until empty, or Rejected at the deadline)
-//!                 │ (clamped) └─ Fail ─▶ Rejected
-//!                 └─ dryRun ─▶ Planned
+//! new token ─▶ Resolve ────▶ Check ─empty, or Fence─▶ Apply ─▶ Verify ─▶ Complete
+//!              │ target to   │ has members
+//!              │ offsets     ├─ Wait ─▶ Pending (until empty, or Rejected at the deadline)
+//!              │ (clamped)   └─ Fail ─▶ Rejected
+//!              └─ dryRun ─▶ Planned
 //! ```
 //!
-//! *Exactly once* is the coordinator's: a reset's offsets and its token are one record batch in
-//! `__consumer_offsets`. This room asks the journal before it resolves anything, and repeats a reset
-//! under its token as often as it must.
+//! The group coordinator provides the exactly-once guarantee: it writes a reset's offsets and token
+//! to `__consumer_offsets` in one record batch. This module checks the group's reset history before
+//! it resolves a target, and retries a reset with the same token as often as needed.
 
 use std::collections::BTreeMap;
 
@@ -37,26 +37,26 @@ pub use resolve::resolve;
 pub(crate) use status::LAG_HEALTHY;
 pub use status::{needs_update, status};
 
-/// What was seen.
+/// The observed state of a group.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Observed {
-    /// Whether the group's Cluster can be asked.
+    /// The availability of the group's Cluster.
     pub cluster: ClusterState,
     /// The group, if it exists.
     pub group: Option<GroupDescription>,
-    /// All partitions of the topics that the group has committed offsets for, and of those that an open
-    /// reset names.
+    /// The offsets of all partitions of the topics that the group has committed offsets for, or
+    /// that an unfinished reset names.
     pub positions: BTreeMap<Partition, Position>,
-    /// What an open reset needs to know; `None` if no reset is open.
+    /// The inputs for planning an unfinished reset; `None` if there is none.
     pub reset: Option<ObservedReset>,
-    /// A member has committed an old position again since the reset was done.
+    /// Whether a member has committed its old offsets again since the reset.
     pub is_overwritten: bool,
     /// Set while the resource declares a queue, or has yet to remove its settings.
     pub queue: Option<ObservedQueue>,
 }
 
 impl Observed {
-    /// The brokers stopped answering half-way: nothing is known.
+    /// Returns the state for brokers that stopped responding during the observation.
     pub(crate) fn unreachable(error: &AdminError) -> Self {
         Self {
             cluster: ClusterState::NotReady(error.to_string()),
@@ -69,14 +69,14 @@ impl Observed {
     }
 }
 
-/// Where a partition's log begins and ends, and where the group stands in it.
+/// A partition's start and end offsets, and the group's committed offset.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Position {
-    /// The first record's offset.
+    /// The log start offset.
     pub start: i64,
-    /// The next record's offset.
+    /// The offset of the next record.
     pub end: i64,
-    /// Where the group goes on; `None` if it never committed.
+    /// The committed offset; `None` if the group never committed one.
     pub committed: Option<i64>,
     /// Whether only transaction markers follow the committed offset.
     pub has_only_markers: bool,
@@ -84,97 +84,98 @@ pub struct Position {
     pub queue_lag: Option<i64>,
 }
 
-/// What an open reset needs to know.
+/// The inputs for planning an unfinished reset.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ObservedReset {
-    /// When this reset was seen first, milliseconds since the Unix epoch.
+    /// When the operator first saw this reset, in milliseconds since the Unix epoch.
     pub started_ms: i64,
-    /// What it did, if the group's journal has its token.
+    /// The result of this reset, if the group's reset history has its token.
     pub result: Option<ResetResult>,
-    /// What the reset to be undone did, if the group's journal has that.
+    /// The result of the reset to undo, if the group's reset history has it.
     pub to_undo: Option<ResetResult>,
-    /// The offsets at the wanted time.
+    /// The offsets at the target time.
     pub offsets_at_time: BTreeMap<Partition, i64>,
 }
 
-/// What to do, and what to say of the reset.
+/// The steps to execute for a group, and the state of its reset.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Plan {
-    /// In this order.
+    /// The steps, in execution order.
     pub steps: Vec<Step>,
-    /// What was declared and is not done.
+    /// The parts of the spec that will not be applied.
     pub rejections: Vec<Rejection>,
-    /// What becomes of the reset; `None` if there is none, or its end was reached before.
+    /// The decision about the reset; `None` if there is none, or it finished earlier.
     pub reset: Option<ResetPlan>,
 }
 
-/// What becomes of the reset.
+/// The decision about a reset.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ResetPlan {
-    /// It waits for the members to leave.
+    /// The reset waits for the members to leave.
     Pending(OffsetChanges),
-    /// It was asked for as a dry run.
+    /// The reset is a dry run.
     Planned(OffsetChanges),
-    /// It is carried out in this pass.
+    /// The reset is executed in this reconcile.
     Apply(OffsetChanges),
-    /// The journal says that it was carried out, and where the group stood before.
+    /// The reset history shows that the reset was executed. Contains the previous committed
+    /// offsets.
     Complete(BTreeMap<Partition, Option<i64>>),
-    /// It was carried out, and a member has committed an old position again.
+    /// The reset was executed, but a member has committed its old offsets again.
     Overwritten,
-    /// It may not be carried out: why.
+    /// The reset is rejected, for the given reason.
     Rejected(String),
 }
 
-/// The committed offset before and after, for each partition.
+/// The committed offset of each partition before and after a reset.
 pub type OffsetChanges = BTreeMap<Partition, (Option<i64>, i64)>;
 
-/// One step. Each may be repeated.
+/// One idempotent step.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Step {
     /// Change the group's settings.
     Configure(BTreeMap<String, Option<String>>),
     /// Create an empty share group.
     CreateQueue,
-    /// Move committed offsets.
+    /// Reset the committed offsets.
     Reset(GroupReset),
     /// Delete the group and its offsets.
     DeleteGroup,
-    /// Let the resource go.
+    /// Remove the finalizer, so that the resource can be deleted.
     RemoveFinalizer,
 }
 
-/// Something that was declared and is not done.
+/// A part of the spec that cannot be applied.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Rejection {
-    /// In one word.
+    /// The condition reason.
     pub reason: GroupReason,
-    /// In a sentence, with a hint.
+    /// The condition message, with a hint.
     pub message: String,
 }
 
-/// How far [`apply()`] came.
+/// The result of [`apply()`].
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Outcome {
-    /// The steps that were done.
+    /// The steps that succeeded.
     pub applied: Vec<Step>,
-    /// What the reset did.
+    /// The result of the reset, if one was executed.
     pub reset: Option<ResetResult>,
-    /// Why the next step was not done.
+    /// The reason why the next step failed.
     pub failure: Option<Failure>,
 }
 
-/// Why a step was not done.
+/// The reason why a step failed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Failure {
-    /// The coordinator found members that were not there when we looked.
+    /// Members joined the group after it was observed.
     GroupNotEmpty,
-    /// The coordinator said no for good: the reset is rejected.
+    /// The coordinator rejected the reset permanently.
     Rejected(String),
-    /// Anything else: it is tried again.
+    /// Any other error. The step is retried.
     Retry(Rejection),
 }
 
-/// The reset that a status remembers, if it is the one with this token.
+/// Returns the last reset in the status if it has this token.
 fn matching_reset<'a>(last: Option<&'a LastReset>, token: &str) -> Option<&'a LastReset> {
     last.filter(|it| it.token == token)
 }

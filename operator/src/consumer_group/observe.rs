@@ -1,4 +1,4 @@
-//! Reads all that the planner of a ConsumerGroup needs to know.
+//! Reads the state that planning a ConsumerGroup needs.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
@@ -12,14 +12,14 @@ use crate::cluster::ClusterState;
 use crate::kafka::{Admin, AdminError, OffsetAt, Partition};
 use crate::now::{Now, parse_rfc3339};
 
-/// How long after a reset it is looked whether a member has overwritten it.
+/// How long after a reset the operator checks whether a member has overwritten it.
 const OVERWRITE_CHECK_MS: i64 = 600_000;
 
-/// Looks at the group, its offsets, and what an open reset needs. `admin` is the way to its Cluster, if
-/// there is one.
+/// Reads the group, its offsets and the inputs for an unfinished reset. `admin` is the client for
+/// its Cluster, if that is reachable.
 ///
 /// # Errors
-/// When the brokers stop answering half-way; what was seen is not enough to plan with.
+/// If a request fails. A partial observation is not enough to plan with.
 pub async fn observe(
     group: &ConsumerGroup,
     cluster: ClusterState,
@@ -64,7 +64,8 @@ pub async fn observe(
     Ok(observed)
 }
 
-/// The reset that was done a short while ago: a client that did not notice may still commit over it.
+/// Returns the token of a recently completed reset, which a client that missed it may still
+/// overwrite.
 fn recent_reset(group: &ConsumerGroup, now: Now) -> Option<&str> {
     let reset = group.spec.reset.as_ref()?;
     let last = group.status.as_ref().and_then(|status| status.last_reset.as_ref());
@@ -106,8 +107,8 @@ async fn positions(
         .collect())
 }
 
-/// When the oldest record that the group has not read was written, milliseconds since the Unix epoch, if that can be
-/// told: brokers of the version before this operator's cannot.
+/// Returns the timestamp of the group's oldest unread record, in milliseconds since the Unix epoch,
+/// if available. Brokers of the previous version do not support the request.
 pub async fn oldest_unread_timestamp(
     positions: &BTreeMap<Partition, Position>,
     admin: &dyn Admin,
@@ -148,7 +149,7 @@ async fn observe_reset(
     if let Some(token) = &reset.to.snapshot {
         state.to_undo = admin.find_group_reset(id, token.clone()).await?;
     }
-    // A target that cannot be read was refused by the schema, or is by `resolve`.
+    // An invalid target has been rejected by the CRD schema, or will be by `resolve`.
     let time = match (&reset.to.timestamp, &reset.to.ago) {
         (Some(timestamp), _) => parse_rfc3339(timestamp),
         (None, Some(ago)) => ago.millis().ok().map(|ms| started_ms.saturating_sub(ms)),

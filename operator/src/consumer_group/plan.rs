@@ -1,4 +1,4 @@
-//! Decides what happens to a group: the gate of a reset, and deletion. Pure.
+//! Decides whether a group's reset may run, and plans its deletion. Pure.
 
 use crds::ConsumerGroup;
 use crds::consumer_group::WhenActive;
@@ -15,10 +15,10 @@ use crate::kafka::GroupReset;
 use crate::now::Now;
 use crate::tenancy::DenialReason;
 
-/// How long `whenActive: Wait` waits if the resource does not say.
+/// The default deadline for `whenActive: Wait`.
 const DEFAULT_DEADLINE_MS: i64 = 3_600_000;
 
-/// Whether the group's reset, if it has one, has not reached its end yet.
+/// Returns the reset in the spec, unless it has reached a final phase.
 pub(super) fn unfinished_reset(group: &ConsumerGroup) -> Option<&Reset> {
     let reset = group.spec.reset.as_ref()?;
     let last = group.status.as_ref().and_then(|status| status.last_reset.as_ref());
@@ -33,11 +33,11 @@ pub(super) fn unfinished_reset(group: &ConsumerGroup) -> Option<&Reset> {
     }
 }
 
-/// What to do so that the group's offsets are as declared.
+/// Returns the steps that bring the group in line with the spec.
 pub fn plan(group: &ConsumerGroup, observed: &Observed, now: Now) -> Plan {
     let is_deleting = group.metadata.deletion_timestamp.is_some();
     if group.spec.paused {
-        // Whoever is paused and goes leaves the group as it is.
+        // Deleting a paused resource leaves the group unchanged.
         let steps = if is_deleting { vec![Step::RemoveFinalizer] } else { Vec::new() };
         return Plan { steps, ..Plan::default() };
     }
@@ -159,7 +159,7 @@ fn plan_deletion(group: &ConsumerGroup, observed: &Observed) -> Plan {
         ClusterState::NotReady(message) => reject(GroupReason::ClusterNotReady, message.clone()),
         ClusterState::Ready { .. } => match &observed.group {
             None => release(None),
-            // It never managed a group of another type.
+            // A resource that declares a queue never managed a group of another type.
             Some(description)
                 if group.spec.queue.is_some() && description.kind != GroupType::Share =>
             {
@@ -174,7 +174,7 @@ fn plan_deletion(group: &ConsumerGroup, observed: &Observed) -> Plan {
     }
 }
 
-/// A group that only stores offsets exists, too.
+/// Whether the group exists. A group that only has committed offsets counts.
 fn exists(observed: &Observed) -> bool {
     let is_live = |state: GroupState| match state {
         GroupState::Dead | GroupState::NotFound => false,

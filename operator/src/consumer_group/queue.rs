@@ -11,7 +11,7 @@ use crate::kafka::{Admin, AdminError, RejectionKind};
 /// The topic setting with which a topic accepts dead letters.
 const OPT_IN: &str = "errors.deadletterqueue.group.enable";
 
-/// What the planner needs to know about a queue.
+/// The observed state of a queue, as input to the planner.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ObservedQueue {
     /// The settings that the group overrides.

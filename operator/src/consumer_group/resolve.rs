@@ -1,4 +1,4 @@
-//! Turns a reset's target into one offset per partition. Pure.
+//! Resolves a reset's target to one offset per partition. Pure.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -8,10 +8,11 @@ use super::{Observed, ObservedReset, OffsetChanges, Position};
 use crate::kafka::Partition;
 use crate::now::parse_rfc3339;
 
-/// The committed offset before and after of each partition that `reset` moves.
+/// Returns the committed offset before and after the reset, for each partition that `reset`
+/// affects.
 ///
 /// # Errors
-/// Why the reset must be rejected, with a hint.
+/// The reason why the reset must be rejected, with a hint.
 pub fn resolve(
     reset: &Reset,
     observed: &Observed,
@@ -45,7 +46,7 @@ pub fn resolve(
     Ok(changes)
 }
 
-/// A time that cannot be read must not count as one without records after it.
+/// Rejects an invalid time, which would otherwise be treated as a time with no later records.
 fn validate_time(reset: &Reset) -> Result<(), String> {
     if let Some(timestamp) = &reset.to.timestamp
         && parse_rfc3339(timestamp).is_none()
@@ -58,7 +59,7 @@ fn validate_time(reset: &Reset) -> Result<(), String> {
     Ok(())
 }
 
-/// The partitions that `reset` names, each with its position.
+/// Returns the partitions that `reset` selects, with their offsets.
 fn partitions(reset: &Reset, observed: &Observed) -> Result<BTreeMap<Partition, Position>, String> {
     if reset.topics.is_empty() {
         return Ok(observed
@@ -97,7 +98,7 @@ fn partitions(reset: &Reset, observed: &Observed) -> Result<BTreeMap<Partition, 
     Ok(selected)
 }
 
-/// Where `partition` goes before clamping; `None` leaves it where it is.
+/// Returns the target offset of `partition` before clamping; `None` leaves it unchanged.
 fn target(
     reset: &Reset,
     partition: &Partition,
@@ -121,7 +122,7 @@ fn target(
         };
     }
     if to.timestamp.is_some() || to.ago.is_some() {
-        // A partition without an answer holds no record that late: its end.
+        // A partition without a result has no record at or after that time, so use its end offset.
         return Ok(Some(state.offsets_at_time.get(partition).copied().unwrap_or(position.end)));
     }
     if let Some(token) = &to.snapshot {
@@ -131,7 +132,8 @@ fn target(
                  are kept"
             ));
         };
-        // A partition that had no committed offset then cannot be given none again.
+        // A partition that had no committed offset before that reset is left unchanged, because a
+        // reset cannot delete an offset.
         return Ok(undo.previous.get(partition).copied().flatten());
     }
     Err("reset.to has no target".to_owned())

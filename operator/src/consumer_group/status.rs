@@ -1,4 +1,4 @@
-//! Says what a person reads about a ConsumerGroup, and whether it is worth writing. Pure.
+//! Computes the status of a ConsumerGroup, and whether it needs to be written. Pure.
 
 use std::time::Duration;
 
@@ -15,19 +15,19 @@ use crate::cluster::ClusterState;
 use crate::kafka::Partition;
 use crate::now::{Now, rfc3339};
 
-/// Moves in a status, at most.
+/// The maximum number of partitions listed in the status of a reset.
 const MAX_PLAN_ENTRIES: usize = 64;
-/// A group with something to read that stands for this long is stalled, if the resource does not say.
+/// The default time without a commit after which a group with lag counts as stalled.
 const DEFAULT_STALL_MS: i64 = 600_000;
 
 const ACTIVE: &str = "Active";
-/// A group is not further behind than its resource allows.
+/// The condition that a group's lag is within the limits in its spec.
 pub(crate) const LAG_HEALTHY: &str = "LagHealthy";
 const RESET_PENDING: &str = "ResetPending";
 const RESET_COMPLETE: &str = "ResetComplete";
 
-/// The status after a pass. `seen` is what was seen after the steps, `moved_ms` when a committed offset
-/// last moved (see [`super::Progress`]).
+/// Returns the status after a reconcile. `observed` is the state after the steps were applied, and
+/// `progressed_ms` is when a committed offset last changed (see [`super::Progress`]).
 pub fn status(
     group: &ConsumerGroup,
     observed: &Observed,
@@ -50,7 +50,7 @@ pub fn status(
         }
     }
     if let ClusterState::Denied(_) = observed.cluster {
-        // Figures from before the denial would look current.
+        // Statistics from before the denial would look current.
         (status.lag, status.topics, status.members) = (None, Vec::new(), 0);
         conditions::clear(&mut status.conditions, ACTIVE);
         conditions::clear(&mut status.conditions, LAG_HEALTHY);
@@ -77,7 +77,7 @@ fn set_stats(
     status.members = description.map_or(0, |it| it.members);
     status.coordinator = description.and_then(|it| it.coordinator);
     let (mut lag, topics) = summarize_lag(&observed.positions, old.lag.as_ref().map(|it| it.total));
-    // It is looked for when the status is written ([`super::behind_since`]).
+    // This is queried only when the status is written ([`super::oldest_unread_timestamp`]).
     let before = old.lag.as_ref().and_then(|it| it.behind_since.clone());
     lag.behind_since = before.filter(|_| lag.total > 0);
     lag.progressed_at = (progressed_ms > 0).then(|| rfc3339(progressed_ms));
@@ -96,7 +96,7 @@ fn last_reset(
     let reset = group.spec.reset.as_ref()?;
     let (phase, message) = phase(reset, observed, plan, outcome);
     if matches!(plan, ResetPlan::Overwritten) {
-        // What it did stays what it did.
+        // Keep the record of the offsets that the reset changed.
         return old.last_reset.clone().map(|last| LastReset { phase, message, ..last });
     }
     let changes: Vec<ResetMove> = match (phase, plan) {
@@ -132,7 +132,7 @@ fn reset_move(partition: &Partition, from: Option<i64>, to: Option<i64>) -> Rese
     ResetMove { topic: partition.topic.clone(), partition: partition.index, from, to }
 }
 
-/// How far the reset came, and what to say of it.
+/// Returns the phase of the reset and its message.
 fn phase(
     reset: &Reset,
     observed: &Observed,
@@ -169,14 +169,14 @@ fn phase(
     }
 }
 
-/// Reads back what a reset of this pass did: a partition that stands where it stood before was committed
-/// again by a member that does not know of the reset.
+/// Verifies a reset executed in this reconcile. A partition that is back at its previous offset was
+/// overwritten by a member that missed the reset.
 fn verify(changes: &OffsetChanges, is_duplicate: bool, observed: &Observed) -> ResetPhase {
     let is_reverted = |(partition, (from, to)): (&_, &(Option<i64>, i64))| {
         let committed = observed.positions.get(partition).and_then(|position| position.committed);
         from.is_some() && *from != Some(*to) && committed == *from
     };
-    // Of a reset of long ago a member may by now have come back to where it stood, by reading.
+    // After an earlier reset, a member may have reached the previous offset again by consuming.
     if !is_duplicate && changes.iter().any(is_reverted) {
         ResetPhase::Overwritten
     } else {
@@ -292,7 +292,8 @@ fn set_conditions(
     }
 }
 
-/// `ResetPending` while a reset is open, `ResetComplete` when it has come to an end, good or bad.
+/// Sets `ResetPending` while a reset is unfinished, and `ResetComplete` once it has succeeded or
+/// failed.
 fn reset_conditions(
     writer: &ConditionWriter,
     list: &mut Vec<Condition>,
@@ -324,7 +325,7 @@ fn reset_conditions(
     }
 }
 
-/// Sets conditions of one pass: all about the same generation, at the same time.
+/// Sets the conditions of one reconcile, all with the same generation and timestamp.
 struct ConditionWriter {
     generation: Option<i64>,
     timestamp: String,
@@ -366,7 +367,8 @@ fn lag_health(
         let message = format!("no offset was committed since {}", rfc3339(progressed_ms));
         return (ConditionStatus::False, GroupReason::NoProgress, message);
     }
-    // The figures stand in status.lag: in a message they would make every pass a write.
+    // The actual lag is in `status.lag`. Putting it in a message would cause a write in every
+    // reconcile.
     match (limits.warn, limits.critical) {
         (_, Some(critical)) if lag.total >= critical => {
             let message = format!("lag is at least {critical} records");
@@ -380,8 +382,8 @@ fn lag_health(
     }
 }
 
-/// Whether `new` should be written over `old`: at once if anything but a figure differs, and the figures
-/// when the last write is `every` ago.
+/// Whether `new` should replace `old`. Changes to the lag statistics are written at most once per
+/// `interval`, and all others immediately.
 pub fn needs_update(
     old: &ConsumerGroupStatus,
     new: &ConsumerGroupStatus,
@@ -393,7 +395,7 @@ pub fn needs_update(
         topics: Vec::new(),
         ..status.clone()
     };
-    // How long nothing moved is the clock's, not the group's: it alone is not worth a write.
+    // The timestamps change with the clock alone, so they do not trigger a write.
     let stats = |status: &ConsumerGroupStatus| {
         let lag =
             status.lag.clone().map(|lag| (lag.total, lag.max, lag.max_partition, lag.uncommitted));

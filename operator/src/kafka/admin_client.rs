@@ -1,6 +1,6 @@
-//! The port to the brokers over Kafka requests: [`Admin`] for [`client::Admin`].
+//! Implements [`Admin`] for [`client::Admin`], with Kafka requests.
 //!
-//! Nothing is decided here; each method translates one request and its refusal.
+//! The methods make no decisions. Each one translates a request and its errors.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -19,10 +19,11 @@ use super::{
     ResetResult, RestartCheckResult, Setting, TopicDescription, TopicSize,
 };
 
-/// How long the operator's disruption lease lasts after it was heard of: another one that takes over goes on with it.
+/// How long the operator's disruption lease lasts after its last renewal. An operator that takes
+/// over continues with the same lease.
 const LEASE_TTL: Duration = Duration::from_secs(180);
 
-/// The feature whose levels say what brokers may write.
+/// The feature whose level determines which metadata formats brokers may write.
 const METADATA_VERSION: &str = "klamm.metadata.version";
 
 impl Admin for client::Admin {
@@ -46,7 +47,8 @@ impl Admin for client::Admin {
             if let Some(error) = quorum_lost_error(self).await {
                 return Err(error);
             }
-            // First: who gets a vote in between is seen to have it.
+            // Read the quorum first, so that a broker that is added between the two requests
+            // appears as a voter.
             let quorum = self.describe_quorum().await.map_err(admin_error)?;
             let brokers = self.describe_brokers().await.map_err(admin_error)?;
             let lease = self.lease().await.map_err(admin_error)?;
@@ -124,7 +126,8 @@ impl Admin for client::Admin {
 
     fn most_replicated_topic(&self) -> AdminFuture<'_, Option<(String, i32)>> {
         Box::pin(async move {
-            // A replica that is being moved is there twice. Moves begin and end meanwhile: they are asked for on both sides.
+            // A replica that is being reassigned appears twice. Reassignments can start and finish
+            // concurrently, so list them both before and after reading the metadata.
             let mut reassignments = self.list_reassignments().await.map_err(admin_error)?;
             let metadata = self.topics(None).await.map_err(admin_error)?;
             reassignments.extend(self.list_reassignments().await.map_err(admin_error)?);
@@ -310,7 +313,8 @@ impl Admin for client::Admin {
             let topic = client::admin::NewTopic {
                 name: topic.name,
                 partitions: topic.partitions,
-                // The schema allows at most 15; what does not fit cannot be had either.
+                // The CRD schema allows at most 15. A value that overflows could not be satisfied
+                // either.
                 replicas: topic.replicas.map(|it| i16::try_from(it).unwrap_or(i16::MAX)),
                 configs: topic.config,
             };
@@ -530,21 +534,23 @@ impl Admin for client::Admin {
     }
 }
 
-/// The newest level of each broker, if it is the same for all and not finalized.
+/// Returns the brokers' newest supported level, if it is the same for all of them and not
+/// finalized.
 fn pending_level(feature: &FeatureDescription) -> Option<i16> {
     let newest = feature.max_common_level()?;
     let is_same = feature.brokers.values().all(|it| it.is_some_and(|(_, max)| max == newest));
     (is_same && newest > feature.finalized).then_some(newest)
 }
 
-/// Why a broker that runs serves nothing, if it says so: only this request is answered then.
+/// Returns a `QuorumLost` error if a running broker reports one. A broker in that state responds
+/// only to this request.
 async fn quorum_lost_error(admin: &client::Admin) -> Option<AdminError> {
     let error = admin.describe_brokers().await.err()?;
     has_error_code(&error, "BROKER_NOT_AVAILABLE")
         .then(|| AdminError::rejected(RejectionKind::QuorumLost, error.to_string()))
 }
 
-/// Whether brokers answered with this code of Kafka's.
+/// Whether the brokers responded with this Kafka error code.
 fn has_error_code(error: &client::Error, code: &str) -> bool {
     error.code().is_some_and(|it| it.name() == code)
 }
@@ -580,7 +586,8 @@ fn ignore_error(result: Result<(), AdminError>, kind: RejectionKind) -> Result<(
     }
 }
 
-/// A state that we do not know is that of a newer protocol, whose groups have members.
+/// Parses a group state. An unknown state comes from a newer protocol, and is treated as one with
+/// members.
 fn group_state(name: &str) -> GroupState {
     match name {
         "Empty" => GroupState::Empty,
@@ -594,7 +601,7 @@ fn group_state(name: &str) -> GroupState {
     }
 }
 
-/// What the operator makes of a client's error.
+/// Converts a client error to an [`AdminError`].
 #[expect(clippy::needless_pass_by_value, reason = "it is what map_err hands over")]
 fn admin_error(error: client::Error) -> AdminError {
     let Some(code) = error.code() else { return AdminError::Unreachable(error.to_string()) };

@@ -1,8 +1,8 @@
-//! The port to the brokers: what the operator asks of them, in plain data.
+//! The operator's interface to the brokers, in plain data types.
 //!
-//! `over_client.rs` implements [`Admin`] with Kafka requests, the tests with a model. Every method that changes
-//! something may be repeated: it names what it expects (a topic's id, a target count, a token), so that
-//! a second try after a lost answer does no harm.
+//! `admin_client.rs` implements [`Admin`] with Kafka requests, and the tests implement it with a
+//! model. Every mutating method is idempotent: it states what it expects (a topic ID, a target
+//! count, a token), so a retry after a lost response is safe.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -19,135 +19,143 @@ mod admin_client;
 pub mod scale_down;
 mod voters;
 
-/// What [`Admin`] gives back. A boxed future per request is fine here: the operator makes a few per
-/// second.
+/// The future that [`Admin`] methods return. Boxing is acceptable, because the operator sends only
+/// a few requests per second.
 pub type AdminFuture<'a, T> = Pin<Box<dyn Future<Output = Result<T, AdminError>> + 'a>>;
 
-/// What the operator asks of the brokers of one cluster.
+/// The administrative requests that the operator sends to one cluster.
 pub trait Admin {
-    /// Who serves. Refused with [`Refusal::QuorumLost`] if nothing is served for want of disks.
+    /// Returns the cluster ID and the live brokers. Fails with [`RejectionKind::QuorumLost`] if a
+    /// majority of the voters have lost their disks.
     fn describe_cluster(&self) -> AdminFuture<'_, ClusterDescription>;
 
-    /// How each registered node stands, and who may disturb one.
+    /// Returns the registered nodes, the voters and the disruption lease.
     fn quorum_status(&self) -> AdminFuture<'_, QuorumStatus>;
 
-    /// Takes the disruption lease for a broker, or lets it run anew. Refused with [`Refusal::NotNow`] while somebody else
-    /// has it, or while the broker cannot be missed.
+    /// Acquires or renews the disruption lease for a broker. Fails with
+    /// [`RejectionKind::DisruptionDenied`] if another holder has the lease or the restart check
+    /// fails.
     fn acquire_lease(&self, broker: i32) -> AdminFuture<'_, ()>;
 
-    /// Gives the lease back. `Ok` if it is not ours any more.
+    /// Releases the disruption lease. Succeeds if the operator no longer holds it.
     fn release_lease(&self, broker: i32) -> AdminFuture<'_, ()>;
 
-    /// What would follow if a broker went now.
+    /// Returns the impact of stopping a broker now.
     fn restart_check(&self, broker: i32) -> AdminFuture<'_, RestartCheckResult>;
 
-    /// Has brokers give away what they hold, and takes their votes once they have and all `heirs` vote. Says what is left
-    /// before they may be stopped.
+    /// Drains the `leaving` brokers, and removes them as voters once they are empty and all
+    /// `new_voters` vote. Returns a progress message until they can be stopped.
     fn drain(
         &self,
         leaving: BTreeSet<i32>,
         new_voters: BTreeSet<i32>,
     ) -> AdminFuture<'_, Option<String>>;
 
-    /// Gives brokers a vote on the metadata, one after the other. Who votes with a disk that it has no more loses that vote
-    /// first. `Ok` if all vote, or are not there.
+    /// Adds brokers as voters, one at a time. A broker that votes with a replaced disk is removed
+    /// as a voter first. Succeeds if each one votes or is unavailable.
     fn add_voters(&self, brokers: BTreeSet<i32>) -> AdminFuture<'_, ()>;
 
-    /// A broker that was being emptied stays after all.
+    /// Cancels a broker's drain.
     fn cancel_drain(&self, broker: i32) -> AdminFuture<'_, ()>;
 
-    /// Forgets a broker that is stopped and empty, by its registration. `Ok` if there is none.
+    /// Unregisters a stopped, empty broker that has this broker epoch. Succeeds if it is not
+    /// registered.
     fn unregister(&self, broker: i32, epoch: i64) -> AdminFuture<'_, ()>;
 
-    /// The topic that people made with the most replicas, and how many those are once they are where they are being
-    /// moved to.
+    /// Returns the non-internal topic with the highest replication factor, and that factor after
+    /// ongoing reassignments.
     fn most_replicated_topic(&self) -> AdminFuture<'_, Option<(String, i32)>>;
 
-    /// Why the bucket does not do what brokers ask of it, or what is to be said although it does, if anything is.
+    /// Returns an error message if brokers cannot use the bucket, and otherwise a warning, which
+    /// may be empty.
     fn bucket_health(&self) -> AdminFuture<'_, Result<String, String>>;
 
-    /// How many replicas and leaders would be moved for equal shares. Nothing while that is being done.
+    /// Returns the number of replica and leader moves that would balance the cluster; 0 while a
+    /// rebalance is running.
     fn imbalance(&self) -> AdminFuture<'_, usize>;
 
-    /// Has brokers get equal shares, by and by.
+    /// Starts a rebalance of replicas and leaders in the background.
     fn balance(&self) -> AdminFuture<'_, ()>;
 
-    /// The feature level that all registered brokers have as their newest, if it is not finalized yet.
+    /// Returns the newest feature level that all registered brokers support, if it is not finalized
+    /// yet.
     fn pending_level(&self) -> AdminFuture<'_, Option<i16>>;
 
-    /// Finalizes a feature level. `Ok` if it is.
+    /// Finalizes a feature level. Succeeds if it is already finalized.
     fn finalize(&self, level: i16) -> AdminFuture<'_, ()>;
 
-    /// The settings that all brokers were given while they run, without defaults.
+    /// Returns the cluster-wide dynamic configuration, without defaults.
     fn dynamic_config(&self) -> AdminFuture<'_, BTreeMap<String, String>>;
 
-    /// Changes them: `Some` sets, `None` takes away. All or none.
+    /// Changes the cluster-wide dynamic configuration atomically: `Some` sets, `None` deletes.
     fn alter_dynamic_config(
         &self,
         changes: BTreeMap<String, Option<String>>,
     ) -> AdminFuture<'_, ()>;
 
-    /// Lets a broker store so many bytes from now on, all logs together.
+    /// Sets a broker's storage limit, in bytes across all its logs.
     fn set_storage_limit(&self, broker: i32, bytes: i64) -> AdminFuture<'_, ()>;
 
-    /// Refused with [`Refusal::InvalidConfig`] if brokers would not start with these settings. Nothing is set.
+    /// Fails with [`RejectionKind::InvalidConfig`] if brokers would not start with these settings.
+    /// Changes nothing.
     fn validate_broker_config(&self, settings: BTreeMap<String, String>) -> AdminFuture<'_, ()>;
 
-    /// Which topics have changed since a version of the metadata; since 0, all have.
+    /// Returns the topics that have changed since a metadata version. Version 0 means all topics.
     fn changed_topics(&self, since: i64) -> AdminFuture<'_, ChangedTopics>;
 
-    /// The topics among `names` that exist.
+    /// Describes the topics in `names` that exist.
     fn describe_topics(
         &self,
         names: BTreeSet<String>,
     ) -> AdminFuture<'_, BTreeMap<String, TopicDescription>>;
 
-    /// The sizes of all topics whose names `is_wanted` accepts.
+    /// Returns the sizes of all topics whose names `filter` accepts.
     fn topic_sizes<'a>(
         &'a self,
         filter: &'a dyn Fn(&str) -> bool,
     ) -> AdminFuture<'a, BTreeMap<String, TopicSize>>;
 
-    /// The settings of `topic`, those of the brokers' defaults included.
+    /// Returns the configuration of `topic`, including broker defaults.
     fn topic_config(&self, topic: String) -> AdminFuture<'_, BTreeMap<String, Setting>>;
 
-    /// Creates a topic. Refused with [`Refusal::TopicExists`] if there is one.
+    /// Creates a topic. Fails with [`RejectionKind::TopicExists`] if it exists.
     fn create_topic(&self, topic: NewTopic) -> AdminFuture<'_, ()>;
 
-    /// Grows `topic` to `to` partitions.
+    /// Increases the partition count of `topic` to `total`.
     fn create_partitions(&self, topic: String, total: i32) -> AdminFuture<'_, ()>;
 
-    /// How many partitions of `topic` are being moved.
+    /// Returns the number of partitions of `topic` that are being reassigned.
     fn reassigning_partitions(&self, topic: String) -> AdminFuture<'_, i32>;
 
-    /// Begins to give each partition of `topic` `to` replicas. Refused with [`Refusal::InvalidReplicas`] if there are
-    /// not enough brokers. `Ok` if it has them already.
+    /// Starts changing the replication factor of `topic`. Fails with
+    /// [`RejectionKind::InvalidReplicas`] if there are too few brokers. Succeeds if the topic
+    /// already has that factor.
     fn set_replicas(&self, topic: String, replicas: i32) -> AdminFuture<'_, ()>;
 
-    /// Changes settings of `topic` (IncrementalAlterConfigs): `Some` sets, `None` goes back to the
-    /// default. All or none.
+    /// Changes the configuration of `topic` atomically (IncrementalAlterConfigs): `Some` sets,
+    /// `None` restores the default.
     fn alter_topic_config(
         &self,
         topic: String,
         changes: BTreeMap<String, Option<String>>,
     ) -> AdminFuture<'_, ()>;
 
-    /// Deletes the topic with this id. `Ok` if there is none.
+    /// Deletes the topic with this ID. Succeeds if it does not exist.
     fn delete_topic(&self, topic_id: String) -> AdminFuture<'_, ()>;
 
-    /// The group, if it exists.
+    /// Describes the group, if it exists.
     fn describe_group(&self, group: String) -> AdminFuture<'_, Option<GroupDescription>>;
 
-    /// The group's committed offsets; empty if the group does not exist.
+    /// Returns the group's committed offsets; empty if the group does not exist.
     fn committed_offsets(&self, group: String) -> AdminFuture<'_, BTreeMap<Partition, i64>>;
 
-    /// The start offsets and lags of a share group.
+    /// Returns the start offsets and lags of a share group.
     fn queue_offsets(&self, group: String) -> AdminFuture<'_, BTreeMap<Partition, ShareOffset>>;
 
-    /// Creates an empty share group. `Ok` if there is one.
+    /// Creates an empty share group. Succeeds if it exists.
     fn create_queue(&self, group: String) -> AdminFuture<'_, ()>;
 
-    /// The settings that a group overrides. It need not exist.
+    /// Returns the settings that a group overrides. The group need not exist.
     fn group_config(&self, group: String) -> AdminFuture<'_, BTreeMap<String, String>>;
 
     /// Changes settings of a group atomically: `Some` sets, `None` restores the default.
@@ -157,54 +165,55 @@ pub trait Admin {
         changes: BTreeMap<String, Option<String>>,
     ) -> AdminFuture<'_, ()>;
 
-    /// The offset of each partition at `at`. A partition that does not exist is left out.
+    /// Returns the offset of each partition at `at`. Partitions that do not exist are omitted.
     fn offsets(
         &self,
         at: OffsetAt,
         partitions: BTreeSet<Partition>,
     ) -> AdminFuture<'_, BTreeMap<Partition, i64>>;
 
-    /// When the first record at each offset or behind it was written, milliseconds since the Unix epoch. A partition
-    /// that has none is left out.
+    /// Returns the timestamp of the first record at or after each offset, in milliseconds since the
+    /// Unix epoch. Partitions without such a record are omitted.
     fn timestamps(
         &self,
         partitions: BTreeMap<Partition, i64>,
     ) -> AdminFuture<'_, BTreeMap<Partition, i64>>;
 
-    /// The partitions whose unread offsets hold only transaction markers.
+    /// Returns the partitions whose unread offsets hold only transaction markers.
     fn marker_only_partitions(
         &self,
         unread: BTreeMap<Partition, Range<i64>>,
     ) -> AdminFuture<'_, BTreeSet<Partition>>;
 
-    /// Moves committed offsets, exactly once per token (private key 10000). A token that was carried
-    /// out before is answered with what it did then. Refused with [`Refusal::GroupNotEmpty`] if the
-    /// group has members and `fence` is false.
+    /// Resets committed offsets, exactly once per token (private API key 10000). A repeated token
+    /// returns the original result. Fails with [`RejectionKind::GroupNotEmpty`] if the group has
+    /// members and `fence` is false.
     fn reset_group_offsets(&self, reset: GroupReset) -> AdminFuture<'_, ResetResult>;
 
-    /// What the reset with this token did, if it was carried out and the group's journal still has it.
+    /// Returns the result of the reset with this token, if it was executed and is still in the
+    /// group's reset history.
     fn find_group_reset(
         &self,
         group: String,
         token: String,
     ) -> AdminFuture<'_, Option<ResetResult>>;
 
-    /// Deletes the group and its offsets. `Ok` if there is none; refused with
-    /// [`Refusal::GroupNotEmpty`] if it has members.
+    /// Deletes the group and its offsets. Succeeds if it does not exist, and fails with
+    /// [`RejectionKind::GroupNotEmpty`] if it has members.
     fn delete_group(&self, group: String) -> AdminFuture<'_, ()>;
 }
 
-/// A partition by its topic's name.
+/// A topic name and partition index.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Partition {
-    /// The topic's name.
+    /// The topic name.
     pub topic: String,
-    /// The partition's index, from 0.
+    /// The partition index, starting at 0.
     pub index: i32,
 }
 
 impl Partition {
-    /// Partition `index` of `topic`.
+    /// Returns partition `index` of `topic`.
     pub fn new(topic: impl Into<String>, index: i32) -> Self {
         Self { topic: topic.into(), index }
     }
@@ -216,42 +225,43 @@ impl fmt::Display for Partition {
     }
 }
 
-/// Who serves.
+/// A cluster's ID and live brokers.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ClusterDescription {
-    /// The id that the brokers gave themselves.
+    /// The cluster ID that the brokers report.
     pub cluster_id: String,
-    /// The node ids of the brokers that are registered and not fenced.
+    /// The node IDs of the registered, unfenced brokers.
     pub brokers: Vec<i32>,
 }
 
-/// How the nodes stand, as the quorum knows it.
+/// The state of the nodes, as recorded by the metadata quorum.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct QuorumStatus {
-    /// Each registered node.
+    /// The registered nodes.
     pub brokers: Vec<BrokerDetails>,
-    /// The ids that have a vote, be it with a disk that was replaced since.
+    /// The IDs of the voters, including those whose disk has since been replaced.
     pub voters: BTreeSet<i32>,
-    /// Who may disturb one, if anybody may.
+    /// The disruption lease, if it is held.
     pub lease: Option<LeaseDescription>,
 }
 
 impl QuorumStatus {
-    /// The node with this id, if it is registered.
+    /// Returns the node with this ID, if it is registered.
     pub fn broker(&self, id: i32) -> Option<&BrokerDetails> {
         self.brokers.iter().find(|broker| broker.id == id)
     }
 
-    /// The node that the operator may disturb, if it has the lease.
+    /// Returns the node for which the operator holds the disruption lease, if any.
     pub fn leased_broker(&self) -> Option<i32> {
         self.lease.as_ref().filter(|lease| lease.holder == LEASE_HOLDER).map(|lease| lease.broker)
     }
 }
 
-/// The name under which the operator holds the disruption lease: any of several, since only one of them acts.
+/// The name under which the operator holds the disruption lease. All replicas share it, because
+/// only the leader acts.
 pub const LEASE_HOLDER: &str = "klamm-operator";
 
-/// What a topic uses of a namespace's limits.
+/// A topic's usage, as counted against its namespace's limits.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct TopicSize {
     /// The number of partitions.
@@ -260,115 +270,117 @@ pub struct TopicSize {
     pub retention_bytes: Option<i64>,
 }
 
-/// One topic.
+/// The ID and size of a topic.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TopicDescription {
-    /// Its id, in Kafka's text form.
+    /// The topic ID, in Kafka's text form.
     pub id: String,
-    /// How many partitions.
+    /// The number of partitions.
     pub partitions: i32,
-    /// The smallest number of replicas of a partition.
+    /// The smallest replica count of any partition.
     pub replicas: i32,
-    /// The largest. While a partition moves, those that come and those that go both count.
+    /// The largest replica count. During a reassignment, both the adding and the removing replicas
+    /// count.
     pub max_replicas: i32,
 }
 
-/// A setting's value.
+/// The value of a topic setting.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Setting {
-    /// What holds now.
+    /// The effective value.
     pub value: String,
-    /// Whether it was set on the topic itself, not by a default.
+    /// Whether the value is set on the topic, and not inherited from a default.
     pub is_override: bool,
 }
 
-/// A topic to be created.
+/// A topic to create.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct NewTopic {
-    /// Its name.
+    /// The topic name.
     pub name: String,
-    /// How many partitions; `None` for the brokers' default.
+    /// The number of partitions; `None` for the brokers' default.
     pub partitions: Option<i32>,
-    /// How many replicas; `None` for the brokers' default.
+    /// The replication factor; `None` for the brokers' default.
     pub replicas: Option<i32>,
-    /// Its settings.
+    /// The topic's configuration.
     pub config: BTreeMap<String, String>,
 }
 
-/// Where in a log.
+/// The offset to look up in a log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum OffsetAt {
-    /// The first record that is still there.
+    /// The log start offset.
     Start,
-    /// Behind the last record (the high watermark).
+    /// The high watermark.
     End,
-    /// The first record at or after this time, milliseconds since the Unix epoch; the end if there is
-    /// none.
+    /// The first record at or after this time, in milliseconds since the Unix epoch; the end offset
+    /// if there is none.
     Time(i64),
 }
 
-/// One group.
+/// The state of a group.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct GroupDescription {
-    /// Its type.
+    /// The group type.
     pub kind: crds::consumer_group::GroupType,
-    /// What it is doing.
+    /// The group state.
     pub state: crds::consumer_group::GroupState,
-    /// The protocol type that the members gave; empty if never set.
+    /// The protocol type that the members use; empty if never set.
     pub protocol_type: String,
-    /// How many members.
+    /// The number of members.
     pub members: i32,
-    /// The broker that coordinates it.
+    /// The ID of the group coordinator.
     pub coordinator: Option<i32>,
 }
 
-/// A reset to be carried out.
+/// An offset reset request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct GroupReset {
-    /// The group's id.
+    /// The group ID.
     pub group: String,
-    /// Names the reset.
+    /// The idempotency token that identifies the reset.
     pub token: String,
-    /// Drop the members first, instead of refusing while there are any.
+    /// Whether to remove the members first, instead of failing while there are any.
     pub fence: bool,
     /// The new committed offsets.
     pub offsets: BTreeMap<Partition, i64>,
 }
 
-/// What a reset did.
+/// The result of an offset reset.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ResetResult {
-    /// The token had been carried out before; nothing was done now.
+    /// Whether the token had already been executed, so that this request changed nothing.
     pub is_duplicate: bool,
-    /// The committed offset of each partition before it; `None` if there was none.
+    /// The committed offset of each partition before the reset; `None` if there was none.
     pub previous: BTreeMap<Partition, Option<i64>>,
-    /// Whether a member has since committed the position of before the reset again, of some partition.
+    /// Whether a member has since committed the previous offset of some partition again.
     pub is_overwritten: bool,
 }
 
-/// Why the brokers did not do what was asked.
+/// The error of an admin request.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum AdminError {
-    /// Nobody answers, or not in time, or a leader or coordinator is being elected: try again.
+    /// The brokers are unreachable or timed out, or a leader or coordinator election is in
+    /// progress. Retriable.
     #[error("the brokers are not responding: {0}")]
     Unreachable(String),
-    /// The brokers said no.
+    /// The brokers rejected the request.
     #[error("{message}")]
     Rejected {
-        /// In one word.
+        /// The kind of error.
         kind: RejectionKind,
-        /// In the brokers' words.
+        /// The brokers' error message.
         message: String,
     },
 }
 
 impl AdminError {
-    /// The brokers said no, with `why` and `message`.
+    /// Returns a [`Self::Rejected`] error.
     pub fn rejected(kind: RejectionKind, message: impl Into<String>) -> Self {
         Self::Rejected { kind, message: message.into() }
     }
 
-    /// Whether the brokers said no for this reason.
+    /// Whether the brokers rejected the request with this kind of error.
     pub fn is(&self, expected: RejectionKind) -> bool {
         match self {
             Self::Rejected { kind, .. } => *kind == expected,
@@ -377,7 +389,7 @@ impl AdminError {
     }
 }
 
-/// Why the brokers said no, as far as the operator acts on it.
+/// The broker errors that the operator distinguishes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum RejectionKind {
     /// `TOPIC_ALREADY_EXISTS`.
@@ -390,18 +402,19 @@ pub enum RejectionKind {
     InvalidPartitions,
     /// `INVALID_REPLICATION_FACTOR`.
     InvalidReplicas,
-    /// `INVALID_CONFIG`, and `INVALID_REQUEST` about a setting.
+    /// `INVALID_CONFIG`, or a configuration that failed validation.
     InvalidConfig,
     /// `NON_EMPTY_GROUP`.
     GroupNotEmpty,
     /// `GROUP_ID_NOT_FOUND`.
     GroupNotFound,
-    /// Somebody else has the disruption lease, or the broker cannot be missed.
+    /// Another holder has the disruption lease, or the restart check failed.
     DisruptionDenied,
     /// `*_AUTHORIZATION_FAILED`.
     Forbidden,
-    /// The disks of a majority of the voters are gone: nothing is served until a person decides.
+    /// A majority of the voters have lost their disks. The cluster is unavailable until an
+    /// administrator recovers it.
     QuorumLost,
-    /// Any other code.
+    /// Any other error code.
     Other(i16),
 }

@@ -1,5 +1,5 @@
-//! Brokers that are too many give away what they hold and lose their votes; only then they are stopped and forgotten. A step
-//! at each look.
+//! Drains surplus brokers and removes them as voters, before they are stopped and unregistered.
+//! Each reconcile advances the process by one step.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -11,10 +11,11 @@ use client::{Admin, Error, TopicPartition};
 const INTERNAL_TOPICS: [&str; 3] =
     ["__consumer_offsets", "__schema_registry", "__transaction_state"];
 
-/// Gives each of `heirs` a vote, if any of `leaving` has one to lose. Says so while one of them is not there, for people.
+/// Adds each of `new_voters` as a voter, if any of `leaving` votes. Returns a progress message
+/// while one of them has not joined.
 ///
 /// # Errors
-/// When nobody answers.
+/// If a request fails.
 pub(super) async fn add_replacement_voters(
     admin: &Admin,
     leaving: &BTreeSet<i32>,
@@ -35,11 +36,11 @@ pub(super) async fn add_replacement_voters(
     Ok(None)
 }
 
-/// Has the brokers `leaving` give away what they hold, and takes their votes once they have. Says what is left before they
-/// may be stopped, for people.
+/// Drains the `leaving` brokers, and removes them as voters once they are empty. Returns a progress
+/// message until they can be stopped.
 ///
 /// # Errors
-/// When nobody answers.
+/// If a request fails.
 pub async fn drain(admin: &Admin, leaving: &BTreeSet<i32>) -> Result<Option<String>, Error> {
     let brokers = admin.describe_brokers().await?;
     let (draining, remaining): (Vec<_>, Vec<_>) =
@@ -75,7 +76,7 @@ fn progress_message(leaving: &BTreeSet<i32>, replicas: i32, draining: &[&BrokerD
     }
 }
 
-/// Has the internal topic no more replicas than brokers will be left.
+/// Reduces an internal topic's replication factor if it exceeds the number of remaining brokers.
 async fn shrink_internal_topic(
     admin: &Admin,
     internal: &str,

@@ -1,16 +1,16 @@
-//! Votes on the metadata for brokers that are to have one and do not ask for it. A broker asks for its first vote itself;
-//! one whose vote was taken never does again (`docs/internals/quorum.md`).
+//! Adds designated voters that will not request a vote themselves. A broker requests its first vote
+//! itself, but never does so again after it was removed as a voter (`docs/internals/quorum.md`).
 
 use std::collections::BTreeSet;
 
 use client::cluster::split_address;
 use client::{Admin, Error};
 
-/// Gives each of these brokers a vote, unless it has one with the disk that it uses. One that is not there is left out: the
-/// next look asks again.
+/// Adds each of these brokers as a voter, unless it already votes with its current disk.
+/// Unavailable brokers are skipped, and the next reconcile retries them.
 ///
 /// # Errors
-/// When one does not catch up, or nobody answers.
+/// If a broker does not catch up, or a request fails.
 pub(super) async fn add_voters(admin: &Admin, ids: &BTreeSet<i32>) -> Result<(), Error> {
     for id in ids {
         let mut quorum = admin.describe_quorum().await?;
@@ -18,7 +18,8 @@ pub(super) async fn add_voters(admin: &Admin, ids: &BTreeSet<i32>) -> Result<(),
         let broker = brokers.iter().find(|it| it.id == *id && !it.is_voter && !it.is_fenced);
         let Some(broker) = broker else { continue };
         if quorum.voters.contains_key(id) {
-            // It votes with a disk that was replaced. As long as it does, nobody tells which one it has now.
+            // The broker votes with a replaced disk. The quorum does not report its new directory
+            // ID until that voter is removed.
             admin.remove_voter(*id).await?;
             quorum = admin.describe_quorum().await?;
         }

@@ -1,7 +1,8 @@
-//! What the watches have shown, so that a look asks the API server nothing.
+//! The cache that the watches fill, so that a reconcile needs no reads from the API server.
 //!
-//! Objects are kept as JSON without what nobody here reads (managed fields), the three kinds as types. One that does
-//! not read as its type is left out and remembered: it must not stop the others.
+//! Kubernetes objects are stored as JSON without their managed fields, and Klamm's resources as
+//! typed values. A resource that fails to deserialize is recorded and skipped, so that it does not
+//! block the others.
 
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
@@ -14,7 +15,7 @@ use serde_json::Value;
 use super::{cluster_from_labels, render, subset};
 use crate::platform::Resources;
 
-/// What is watched.
+/// A kind that the operator watches.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum WatchedKind {
     Resource(Kind),
@@ -30,7 +31,7 @@ pub(super) enum WatchedKind {
 }
 
 impl WatchedKind {
-    /// All of them, in the order in which they are first listed.
+    /// All watched kinds, in the order of their initial list.
     pub(super) fn all() -> impl Iterator<Item = Self> {
         let owned = [
             Self::Ingress,
@@ -46,7 +47,7 @@ impl WatchedKind {
         owned.into_iter().chain(Kind::ALL.map(Self::Resource))
     }
 
-    /// Group, version, kind and plural.
+    /// Returns the API group, version, kind and plural name.
     pub(super) fn api_names(self) -> (&'static str, &'static str, &'static str, &'static str) {
         match self {
             Self::Resource(kind) => (crds::GROUP, crds::VERSION, kind.as_str(), kind.plural()),
@@ -64,7 +65,7 @@ impl WatchedKind {
         }
     }
 
-    /// The kind of ours that it is.
+    /// Returns the Klamm resource kind; `None` for Kubernetes' own kinds.
     pub(super) fn resource_kind(self) -> Option<Kind> {
         if let Self::Resource(kind) = self { Some(kind) } else { None }
     }
@@ -74,31 +75,32 @@ impl WatchedKind {
     }
 }
 
-/// Namespace and name.
+/// An object's namespace and name.
 type NamespacedName = (String, String);
 
-/// What the watches have shown.
+/// The objects that the watches have delivered.
 #[derive(Default)]
 pub(super) struct Cache {
     objects: BTreeMap<WatchedKind, BTreeMap<NamespacedName, Rc<Value>>>,
-    /// The same objects by the Cluster that they belong to: a look at one costs no more where there are hundreds.
+    /// The same objects indexed by Cluster, so that the cost of a reconcile does not grow with the
+    /// number of Clusters.
     by_cluster: BTreeMap<Key, BTreeMap<(WatchedKind, NamespacedName), Rc<Value>>>,
     resources: Rc<Resources>,
-    /// Those that do not read as what they are.
+    /// The resources that failed to deserialize, with the error.
     malformed: BTreeMap<Key, String>,
-    /// The last [`answer`] to each object that we applied.
+    /// The last [`applied_state`] of each object that the operator applied.
     last_applied: BTreeMap<(WatchedKind, NamespacedName), [Value; 2]>,
 }
 
-/// What an object of ours was made from, and which version it has at the API server.
+/// Returns an object's rendered hash, paired with its resource version.
 fn applied_state(object: &Value, version: Value) -> [Value; 2] {
     [object["metadata"]["annotations"][render::RENDERED_ANNOTATION].clone(), version]
 }
 
-/// What a change means for who reconciles.
+/// The reconciles that a watch event triggers.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Trigger {
-    /// Nobody: it is our own status, or news to nobody.
+    /// None: only the status changed, or the change is irrelevant.
     Nothing,
     /// These resources of this Cluster.
     Resources { cluster: Key, keys: Vec<Key> },
@@ -107,12 +109,13 @@ pub(super) enum Trigger {
 }
 
 impl Cache {
-    /// All resources.
+    /// Returns a snapshot of all resources.
     pub(super) fn resources(&self) -> Rc<Resources> {
         Rc::clone(&self.resources)
     }
 
-    /// Takes in what we have written ourselves, unless a watch has shown something newer meanwhile, or that it is gone.
+    /// Stores a resource that the operator has written, unless a watch has since delivered a newer
+    /// version or its deletion.
     pub(super) fn record_write(&mut self, resource: Resource) {
         let cached = self.resources.get(&resource.key());
         if cached.is_some_and(|cached| version(cached) < version(&resource)) {
@@ -120,7 +123,7 @@ impl Cache {
         }
     }
 
-    /// Takes in what a watch showed.
+    /// Stores a new or changed object from a watch.
     pub(super) fn on_applied(&mut self, watched: WatchedKind, object: Value) -> Trigger {
         let Some(name) = namespaced_name(&object) else { return Trigger::Nothing };
         match watched.resource_kind() {
@@ -133,7 +136,7 @@ impl Cache {
                 self.objects.entry(watched).or_default().insert(name, Rc::clone(&object));
                 match old {
                     Some(old) if old == object => Trigger::Nothing,
-                    // Whoever waits for brokers need not wait longer.
+                    // A change in readiness wakes all resources that wait for the brokers.
                     old if watched == WatchedKind::Pod
                         && old.as_deref().map(is_ready) != Some(is_ready(&object)) =>
                     {
@@ -165,11 +168,12 @@ impl Cache {
         let cluster = resource.cluster_key();
         let trigger = match self.resources.get(&key) {
             Some(old) if !needs_reconcile(old, &resource) => Trigger::Nothing,
-            // What names a Cluster looks again when it comes, goes or allows others.
+            // Reconcile a Cluster's dependents when it is created, is deleted or changes its
+            // allowed namespaces.
             _ if kind == Kind::Cluster => Trigger::All { cluster },
             _ => Trigger::Resources { cluster, keys: vec![key.clone()] },
         };
-        // A watch may be older than what we have written ourselves.
+        // A watch event may be older than the operator's own write.
         let is_older = |old: &Rc<Resource>| version(old) > version(&resource);
         if !self.resources.get(&key).is_some_and(is_older) {
             Rc::make_mut(&mut self.resources).insert(resource);
@@ -177,7 +181,7 @@ impl Cache {
         trigger
     }
 
-    /// Takes out what a watch showed to be gone.
+    /// Removes an object that a watch reported as deleted.
     pub(super) fn on_deleted(&mut self, watched: WatchedKind, object: &Value) -> Trigger {
         let Some(name) = namespaced_name(object) else { return Trigger::Nothing };
         self.remove(watched, &name)
@@ -207,7 +211,7 @@ impl Cache {
         }
     }
 
-    /// Takes out an object that is none of our three kinds.
+    /// Removes an object that is not a Klamm resource.
     fn remove_object(&mut self, watched: WatchedKind, name: &NamespacedName) -> Option<Rc<Value>> {
         let old = self.objects.get_mut(&watched)?.remove(name)?;
         if let Entry::Occupied(mut owned) = self.by_cluster.entry(owning_cluster(&old)?) {
@@ -219,7 +223,8 @@ impl Cache {
         Some(old)
     }
 
-    /// A watch began anew: what it looks at (`of`) and did not list is gone.
+    /// Handles a relist: removes the objects in the watch's scope (`in_scope`) that it did not
+    /// list.
     pub(super) fn retain_listed(
         &mut self,
         watched: WatchedKind,
@@ -240,21 +245,21 @@ impl Cache {
         deleted.map(|name| self.remove(watched, &name)).collect()
     }
 
-    /// The object of these names that is there.
+    /// Returns the cached object with the same kind, namespace and name as `desired`.
     pub(super) fn object(&self, desired: &Value) -> Option<Rc<Value>> {
         let (watched, name) = object_key(desired)?;
         self.objects.get(&watched)?.get(&name).cloned()
     }
 
-    /// Notes under which version the API server has an object that we have applied.
+    /// Records the resource version that the API server returned for an applied object.
     pub(super) fn record_apply(&mut self, object: &Value, version: Option<String>) {
         if let Some(key) = object_key(object) {
             self.last_applied.insert(key, applied_state(object, version.into()));
         }
     }
 
-    /// Whether an object is there as wanted, or as the API server wrote it when it was told so: a webhook that has another
-    /// value in its place says the same if it is told again.
+    /// Whether the live object matches `desired`, or is unchanged since `desired` was applied. A
+    /// mutating webhook that replaced a value would do so again on every apply.
     pub(super) fn is_in_sync(&self, desired: &Value) -> bool {
         let (Some(live), Some(key)) = (self.object(desired), object_key(desired)) else {
             return false;
@@ -268,13 +273,13 @@ impl Cache {
         (subset::is_subset(desired, &live) && !is_edited) || is_last_applied()
     }
 
-    /// The objects of this kind that belong to a Cluster, by name.
+    /// Returns a Cluster's objects of this kind, sorted by name.
     pub(super) fn cluster_objects(&self, watched: WatchedKind, cluster: &Key) -> Vec<Rc<Value>> {
         let owned = self.by_cluster.get(cluster).into_iter().flatten();
         owned.filter(|((kind, _), _)| *kind == watched).map(|(_, it)| Rc::clone(it)).collect()
     }
 
-    /// What the Cluster owns and is not rendered any more.
+    /// Returns the objects that the Cluster owns but that are no longer rendered.
     pub(super) fn obsolete_objects(
         &self,
         cluster: &Cluster,
@@ -300,8 +305,9 @@ impl Cache {
             let uid = cluster.metadata.uid.as_deref();
             owners.into_iter().flatten().any(|owner| owner["uid"].as_str() == uid)
         };
-        // Those of pools that are declared no more, once nobody is left in them whose volume is to be removed. One that
-        // does not say what it was made for may have been put to sleep by an operator before.
+        // The StatefulSet of a removed pool is obsolete once it has no pods and no volumes left to
+        // delete. One without the pool annotation may have been hibernated by an older operator, so
+        // it is kept.
         let is_empty = |set: &Rc<Value>| {
             let annotations = &set["metadata"]["annotations"];
             if annotations[render::POOL_ANNOTATION].is_null()
@@ -316,14 +322,14 @@ impl Cache {
                 && (is_retained || !self.claims(cluster).iter().any(is_in_pool))
         };
         let sets = self.stateful_sets(cluster).into_iter().filter(is_empty);
-        // What was left out is not superfluous.
+        // If rendering was incomplete, a missing object is not obsolete.
         objects
             .chain(sets)
             .filter(|live| rendered.is_complete && is_owned(live) && !is_rendered(live))
             .collect()
     }
 
-    /// The Cluster's StatefulSets.
+    /// Returns the Cluster's StatefulSets.
     pub(super) fn stateful_sets(&self, cluster: &Cluster) -> Vec<Rc<Value>> {
         self.cluster_objects(
             WatchedKind::StatefulSet,
@@ -331,7 +337,7 @@ impl Cache {
         )
     }
 
-    /// The Cluster's volume claims.
+    /// Returns the Cluster's PersistentVolumeClaims.
     pub(super) fn claims(&self, cluster: &Cluster) -> Vec<Rc<Value>> {
         self.cluster_objects(
             WatchedKind::Claim,
@@ -347,7 +353,7 @@ pub(super) fn is_ready(pod: &Value) -> bool {
     conditions.any(|it| it["type"] == "Ready" && it["status"] == "True")
 }
 
-/// Whether there is more to a change than our own status.
+/// Whether an update changes more than the status.
 fn needs_reconcile(old: &Resource, new: &Resource) -> bool {
     let (before, after) = (old.meta(), new.meta());
     before.uid != after.uid
@@ -359,7 +365,8 @@ fn needs_reconcile(old: &Resource, new: &Resource) -> bool {
 }
 
 fn version(resource: &Resource) -> u64 {
-    // Versions of one object are comparable since Kubernetes 1.35, and in fact always were.
+    // Resource versions of one object are officially comparable since Kubernetes 1.35, and always
+    // were in practice.
     let version = resource.meta().resource_version.as_deref();
     version.and_then(|it| it.parse().ok()).unwrap_or(0)
 }

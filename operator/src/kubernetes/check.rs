@@ -1,4 +1,4 @@
-//! Whether an operator does its work: what `helm test` asks, with the operator's own rights.
+//! Checks that an operator is working. `helm test` runs this with the operator's own permissions.
 
 use crds::Kind;
 use k8s_openapi::api::coordination::v1::Lease;
@@ -11,10 +11,11 @@ use super::Options;
 use super::lease::{LEASE_DURATION, RETRY_PERIOD};
 use super::write::resource_api;
 
-/// Asks once; says who leads.
+/// Runs the check once, and returns a message that names the leader.
 ///
 /// # Errors
-/// What is missing: the way to the API server, a kind, a right, or somebody who holds the lease and renews it.
+/// If the API server is unreachable, a CRD or permission is missing, or no operator holds and
+/// renews the Lease.
 pub fn check(world: World, options: Options) -> LocalFuture<Result<String, String>> {
     Box::pin(async move { run_check(&world, &options).await })
 }
@@ -36,7 +37,7 @@ async fn run_check(world: &World, options: &Options) -> Result<String, String> {
         let response = response.map_err(|error| format!("lease {}: {error}", options.lease))?;
         response.ok_or_else(|| format!("no operator has acquired the lease {}", options.lease))
     };
-    // Whether it is renewed is seen by its change: clocks of two machines may differ.
+    // Detect a renewal by the resource version, because the clocks of two machines may differ.
     let first = get().await?;
     let mut waited = std::time::Duration::ZERO;
     while waited <= LEASE_DURATION {

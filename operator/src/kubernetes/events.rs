@@ -1,4 +1,4 @@
-//! What happened, for people: Events of the API server, folded by it and by us.
+//! Publishes Kubernetes Events, aggregating repeated ones.
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, VecDeque};
@@ -12,15 +12,16 @@ use world::Clock;
 
 use super::Event;
 
-/// Events that wait to be sent; those that are too many are dropped, the oldest first, and warnings last.
+/// The capacity of the queue. When it is full, the oldest Event is dropped, and warnings are
+/// dropped last.
 const MAX_QUEUED: usize = 32;
-/// How many different texts are remembered for folding.
+/// The number of distinct messages that are remembered for aggregation.
 const MAX_RECORDERS: usize = 256;
-/// How long one waits after the one before: a thousand Topics at once are to be made, not talked about. Each has a status
-/// that says the same.
+/// The pause between Events, so that they do not slow down the creation of a thousand Topics. Each
+/// resource's status has the same information.
 const PUBLISH_INTERVAL: Duration = Duration::from_millis(50);
 
-/// Tells what happened.
+/// A rate-limited queue of Events.
 pub(super) struct Events {
     client: Client,
     reporter: Reporter,
@@ -37,11 +38,11 @@ impl Events {
         Self { client, reporter, queue: RefCell::default(), notify: tokio::sync::Notify::new() }
     }
 
-    /// Tells it, soon.
+    /// Queues an Event for publishing.
     pub(super) fn enqueue(&self, resource: &Rc<Resource>, event: Event) {
         let mut queue = self.queue.borrow_mut();
         if queue.len() == MAX_QUEUED {
-            // A person should look at warnings.
+            // Warnings matter more, so drop a normal Event if there is one.
             let evicted = queue.iter().position(|(_, event)| !event.is_warning).unwrap_or(0);
             queue.remove(evicted);
         }
@@ -50,9 +51,10 @@ impl Events {
         self.notify.notify_one();
     }
 
-    /// Sends what is to be told, for ever. `may_write`: whether we hold the lease.
+    /// Publishes queued Events forever. Events are dropped while `is_leader` returns false.
     pub(super) async fn run(&self, clock: &dyn Clock, is_leader: impl Fn() -> bool) {
-        // A recorder folds Events of one reason into a series that keeps its first text, so each text has its own.
+        // A recorder aggregates Events of one reason into a series that keeps the first message, so
+        // each message gets its own recorder.
         let mut recorders = BTreeMap::new();
         loop {
             let next = self.queue.borrow_mut().pop_front();
@@ -68,7 +70,7 @@ impl Events {
                 type_: if event.is_warning { EventType::Warning } else { EventType::Normal },
                 action: event.reason.clone(),
                 reason: event.reason,
-                // The API server refuses longer ones.
+                // The API server rejects longer notes.
                 note: Some(event.message.chars().take(1024).collect()),
                 secondary: None,
             };

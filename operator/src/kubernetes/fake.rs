@@ -1,5 +1,6 @@
-//! An API server in memory, for tests: objects by path, server-side apply by one manager beside others, versions that grow.
-//! What is the real one's to decide (validation, garbage collection, pods) the tests do by hand.
+//! An in-memory API server for tests. It stores objects by path, increments resource versions, and
+//! implements server-side apply for one field manager alongside others. Tests simulate validation,
+//! garbage collection and pods by hand.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, PoisonError};
@@ -16,88 +17,89 @@ use super::Cache;
 use super::cache::WatchedKind;
 use super::requests::RequestCounts;
 
-/// The server; clones are the same one.
+/// The fake server. Clones share its state.
 #[derive(Clone, Default)]
 pub(super) struct ApiServer(Arc<Mutex<Store>>);
 
 #[derive(Default)]
 struct Store {
-    /// By path, as `/api/v1/namespaces/shop/services/demo`.
+    /// The objects by path, such as `/api/v1/namespaces/shop/services/demo`.
     objects: BTreeMap<String, Value>,
-    /// What was applied last, by path: all else is somebody else's.
+    /// The last applied configuration by path. All other fields belong to other managers.
     applied: BTreeMap<String, Value>,
     version: u64,
-    /// Writes that succeeded, as `PATCH /api/…`.
+    /// The successful writes, formatted as `PATCH /api/…`.
     writes: Vec<String>,
-    /// Plurals of what is not written, and the answer to who tries.
+    /// The status code for rejected writes, and the plural names of the resources that it applies
+    /// to.
     rejected: (StatusCode, BTreeSet<String>),
-    /// A webhook has all images come from a registry of its own.
+    /// Whether a simulated mutating webhook rewrites images to a mirror registry.
     mirrors_images: bool,
-    /// How many of the next merges are refused, as if somebody else had been faster.
+    /// The number of upcoming merge patches to reject with a conflict.
     conflicts: u32,
 }
 
 impl ApiServer {
-    /// The way to it.
+    /// Returns a client for this server.
     pub(super) fn client(&self) -> kube::Client {
         self.counting_client(&RequestCounts::default())
     }
 
-    /// The same, where requests are counted.
+    /// Returns a client whose requests are counted in `requests`.
     pub(super) fn counting_client(&self, requests: &RequestCounts) -> kube::Client {
         let router: Router = Router::new().fallback(handle).with_state(self.clone());
         kube::Client::new(requests.layer(router), "default")
     }
 
-    /// Puts an object in, as somebody else would.
+    /// Stores an object, as another client would.
     pub(super) fn put(&self, watched: WatchedKind, object: Value) {
         let path = path(watched, &object);
         self.lock().store(path, object);
     }
 
-    /// Takes an object out.
+    /// Removes an object from the namespace `shop`.
     pub(super) fn remove(&self, watched: WatchedKind, name: &str) -> Option<Value> {
         let reference = json!({ "metadata": { "namespace": "shop", "name": name } });
         self.lock().objects.remove(&path(watched, &reference))
     }
 
-    /// An object of the namespace `shop`.
+    /// Returns an object from the namespace `shop`.
     pub(super) fn object(&self, watched: WatchedKind, name: &str) -> Option<Value> {
         let reference = json!({ "metadata": { "namespace": "shop", "name": name } });
         self.lock().objects.get(&path(watched, &reference)).cloned()
     }
 
-    /// The writes so far.
+    /// Returns the writes so far.
     pub(super) fn writes(&self) -> Vec<String> {
         self.lock().writes.clone()
     }
 
-    /// Puts something in that nobody watches.
+    /// Stores an object of a kind that is not watched.
     pub(super) fn put_at(&self, path: &str, object: Value) {
         self.lock().store(path.to_owned(), object);
     }
 
-    /// Nobody may write these from now on; all may if there are none.
+    /// Rejects writes to these resources with 403 from now on. An empty list allows all writes.
     pub(super) fn forbid(&self, plurals: &[&str]) {
         self.reject(StatusCode::FORBIDDEN, plurals);
     }
 
-    /// The same with another answer.
+    /// Like [`Self::forbid`], with another status code.
     pub(super) fn reject(&self, code: StatusCode, plurals: &[&str]) {
         self.lock().rejected = (code, plurals.iter().map(|it| (*it).to_owned()).collect());
     }
 
-    /// Has images come from `mirror/` from now on, whatever is applied.
+    /// Prefixes every applied image with `mirror/` from now on.
     pub(super) fn mirror_images(&self) {
         self.lock().mirrors_images = true;
     }
 
-    /// Refuses so many of the next merges, as if somebody else had been faster.
+    /// Rejects the next `times` merge patches with a conflict.
     pub(super) fn inject_conflicts(&self, times: u32) {
         self.lock().conflicts = times;
     }
 
-    /// Has the watches show all that there is.
+    /// Updates `cache` with all objects, as the watches would.
     pub(super) fn sync_cache(&self, cache: &mut Cache) {
         for watched in WatchedKind::all() {
             let plural = format!("/{}/", watched.api_names().3);
@@ -135,7 +137,8 @@ impl Store {
         object
     }
 
-    /// What the manager applies is what there is; the server's own fields stay, and what others have in its lists.
+    /// Replaces the object with the applied configuration, keeping the server's own fields and
+    /// other managers' list items.
     fn apply(&mut self, path: String, mut object: Value) -> Value {
         let last_applied = self.applied.insert(path.clone(), object.clone()).unwrap_or_default();
         if let Some(old) = self.objects.get(&path) {
@@ -240,7 +243,7 @@ fn dispatch(
     Ok(result)
 }
 
-/// Whether a path names all of a kind: it ends in the kind's plural.
+/// Whether a path names a collection, that is, ends in a kind's plural name.
 fn is_list(path: &str) -> bool {
     let last = path.rsplit('/').next();
     last == Some("nodes") || WatchedKind::all().any(|it| last == Some(it.api_names().3))
@@ -276,7 +279,8 @@ fn merge(into: &mut Value, from: Value) {
     }
 }
 
-/// Lists whose items have names belong to several: of `old`, those items stay that were not applied `before`.
+/// Keeps the named list items of `old` that are not in `last_applied`, because they belong to other
+/// managers.
 fn keep_foreign_items(new: &mut Value, old: &Value, last_applied: &Value) {
     match (new, old) {
         (Value::Object(new), Value::Object(old)) => {

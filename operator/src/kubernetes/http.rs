@@ -1,4 +1,4 @@
-//! Port 9644 of the operator: `/livez /readyz /metrics`. Read-only.
+//! The operator's read-only HTTP endpoints on port 9644: `/livez`, `/readyz` and `/metrics`.
 
 use std::io;
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
@@ -16,21 +16,22 @@ use world::Clock;
 
 use super::metrics::MetricSources;
 
-/// How often it is looked whether the operator is ready.
+/// How often the readiness flag is refreshed.
 const READINESS_INTERVAL: Duration = Duration::from_secs(1);
-/// So many may ask for metrics at once; others wait.
+/// The number of scrapes that can be queued. Further ones wait.
 const MAX_QUEUED_SCRAPES: usize = 4;
 
-/// What those who serve see of the thread that knows: axum wants what could be anywhere.
+/// The handlers' link to the operator's single-threaded state. axum requires state that is `Send`.
 pub(super) struct ServerState {
     is_ready: Arc<AtomicBool>,
     scrape_tx: mpsc::Sender<ScrapeRequest>,
 }
 
-/// Where somebody waits for a page of metrics.
+/// The reply channel for one scrape of `/metrics`.
 type ScrapeRequest = oneshot::Sender<String>;
 
-/// A window, and who answers at it, for ever.
+/// Returns the handlers' state, and a future that updates readiness and responds to scrapes
+/// forever.
 pub(super) fn bridge(
     sources: MetricSources,
     clock: Arc<dyn Clock>,
@@ -44,7 +45,7 @@ pub(super) fn bridge(
             tokio::select! {
                 biased;
                 Some(reply_tx) = scrape_rx.recv() => {
-                    // Who asked may have gone.
+                    // The client may have disconnected.
                     let _ = reply_tx.send(sources.render().await);
                 }
                 () = clock.sleep(READINESS_INTERVAL) => {}
@@ -54,7 +55,8 @@ pub(super) fn bridge(
     (state, responder)
 }
 
-/// Listens on `address`. `0.0.0.0` is every address of this machine, those of IPv6 as well if it has any.
+/// Listens on `address`. `0.0.0.0` means all addresses, including IPv6 ones if the host supports
+/// them.
 pub(super) async fn listen(address: SocketAddr) -> io::Result<TcpListener> {
     if address.ip() == Ipv4Addr::UNSPECIFIED
         && let Ok(dual_stack) = TcpListener::bind((Ipv6Addr::UNSPECIFIED, address.port())).await
@@ -64,7 +66,7 @@ pub(super) async fn listen(address: SocketAddr) -> io::Result<TcpListener> {
     TcpListener::bind(address).await
 }
 
-/// Serves what is seen through the window, for ever.
+/// Serves the endpoints forever.
 pub(super) async fn serve(listener: TcpListener, state: ServerState) {
     let ServerState { is_ready, scrape_tx } = state;
     let router = Router::new()
@@ -80,7 +82,7 @@ pub(super) async fn serve(listener: TcpListener, state: ServerState) {
             "/metrics",
             get(async move || {
                 let (reply_tx, reply) = oneshot::channel();
-                // Where nobody answers any more the question is dropped, and the wait is over.
+                // If the responder has stopped, the request is dropped, which ends the wait below.
                 let _ = scrape_tx.send(reply_tx).await;
                 let reply = reply.await.map_err(|_| StatusCode::SERVICE_UNAVAILABLE);
                 reply.map(|page| ([(CONTENT_TYPE, collectors::CONTENT_TYPE)], page))

@@ -1,11 +1,11 @@
-//! Who of several operators writes: a Lease, by the rules of Kubernetes' own controllers.
+//! Leader election among operator replicas with a Lease, as in Kubernetes' own controllers.
 //!
-//! Nobody's clock is trusted but one's own, and only for spans: a lease is over when it was *seen unchanged* for its
-//! duration, whatever times it carries. Its holder stops to write some time before others may take it: it counts from
-//! before the renewal was sent.
+//! Each replica trusts only its own clock, and only for durations. A lease expires once it has been
+//! observed unchanged for its duration, whatever timestamps it contains. The leader stops writing
+//! some time before others may take over, counting from before it sent the renewal.
 //!
 //! ```text
-//! look ─▶ decide(seen, me, now) ─▶ Take | Renew | Wait ─▶ write with the version that was seen ─▶ holds_until
+//! get ─▶ decide ─▶ Acquire | Renew | Wait ─▶ update with the observed version ─▶ valid_until
 //! ```
 
 use std::cell::Cell;
@@ -18,34 +18,35 @@ use kube::api::{ObjectMeta, PostParams};
 use kube::{Api, Client};
 use world::World;
 
-/// How long a lease that nobody renews keeps others away.
+/// How long other replicas wait for a lease that is not renewed.
 pub(super) const LEASE_DURATION: Duration = Duration::from_secs(15);
-/// How long its holder writes without a renewal.
+/// How long the leader keeps writing without a renewal.
 pub(super) const RENEW_DEADLINE: Duration = Duration::from_secs(10);
-/// How often its holder renews it, and others look.
+/// How often the leader renews the lease, and other replicas check it.
 pub(super) const RETRY_PERIOD: Duration = Duration::from_secs(2);
 
-/// How long the API server may take for an answer. One that is gone says nothing: the next look goes another way.
+/// The timeout of one attempt. A dead API server sends no response, so the next attempt uses a new
+/// connection.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(4);
 
-/// What was seen of a lease, and when that was new.
+/// The last observed state of the lease.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct ObservedLease {
     version: Option<String>,
     pub(super) holder: Option<String>,
     duration: Duration,
-    /// By our clock, when this version was first seen.
+    /// When this version was first observed, on the local monotonic clock.
     observed_at: Duration,
 }
 
-/// What to do.
+/// The action to take on the lease.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Step {
-    /// It is nobody's, or its holder is gone.
+    /// The lease has no holder, or has expired.
     Acquire,
-    /// It is ours.
+    /// This replica holds the lease.
     Renew,
-    /// It is another's.
+    /// Another replica holds the lease.
     Wait,
 }
 
@@ -58,7 +59,7 @@ fn decide(observed: &ObservedLease, identity: &str, now: Duration) -> Step {
     }
 }
 
-/// Takes a look into what was seen before.
+/// Updates `observed` if the lease's resource version has changed.
 fn observe(observed: &mut ObservedLease, lease: &Lease, now: Duration) {
     let version = lease.metadata.resource_version.clone();
     if observed.version == version && version.is_some() {
@@ -74,7 +75,7 @@ fn observe(observed: &mut ObservedLease, lease: &Lease, now: Duration) {
     };
 }
 
-/// Whether we may write.
+/// Tracks whether this replica is the leader and may write.
 #[derive(Clone)]
 pub(super) struct Leadership {
     valid_until: Rc<Cell<Duration>>,
@@ -86,18 +87,18 @@ impl Leadership {
         Self { valid_until: Rc::new(Cell::new(Duration::ZERO)), world }
     }
 
-    /// Whose clock counts.
+    /// Returns the `World` whose clock times the lease.
     pub(super) fn world(&self) -> &World {
         &self.world
     }
 
-    /// Whether we hold the lease, for some time still.
+    /// Whether this replica holds the lease and its renew deadline has not passed.
     pub(super) fn is_leader(&self) -> bool {
         self.world.clock.tick() < self.valid_until.get()
     }
 }
 
-/// Holds the lease whenever that is possible, for ever.
+/// Acquires and renews the lease whenever possible, forever.
 pub(super) async fn run_election(
     client: Client,
     namespace: &str,
@@ -109,7 +110,7 @@ pub(super) async fn run_election(
     let mut observed = ObservedLease::default();
     let mut last_error = String::new();
     loop {
-        // What is dropped before it is answered takes its connection with it.
+        // Dropping a request before its response also closes its connection.
         let result = tokio::select! {
             biased;
             result = try_acquire_or_renew(client.clone(), namespace, name, identity, &mut observed, leadership) => {
@@ -129,7 +130,7 @@ pub(super) async fn run_election(
     }
 }
 
-/// Looks once, and takes or renews the lease if it may.
+/// Reads the lease once, and acquires or renews it if allowed.
 pub(super) async fn try_acquire_or_renew(
     client: Client,
     namespace: &str,
@@ -159,7 +160,7 @@ pub(super) async fn try_acquire_or_renew(
         renew_time: Some(now),
         ..spec
     };
-    // With the version that was seen: of two who take it one succeeds.
+    // The observed resource version ensures that only one of two concurrent updates succeeds.
     let metadata = ObjectMeta {
         name: Some(name.to_owned()),
         resource_version: lease.metadata.resource_version,
@@ -182,7 +183,7 @@ fn timestamp(leadership: &Leadership) -> jiff::Timestamp {
     jiff::Timestamp::from_millisecond(leadership.world.clock.wall_ms()).unwrap_or_default()
 }
 
-/// Gives the lease back, so that the next need not wait for its end.
+/// Releases the lease, so that the next leader need not wait for it to expire.
 pub(super) async fn release(
     client: Client,
     namespace: &str,
@@ -263,7 +264,7 @@ mod tests {
         assert_eq!(decide(&observed, "me", secs(0)), Step::Acquire);
     }
 
-    /// Time goes by twenty times as fast.
+    /// A clock that runs twenty times as fast.
     struct FastClock(Arc<dyn Clock>);
 
     impl Clock for FastClock {
@@ -280,7 +281,7 @@ mod tests {
         }
     }
 
-    /// As an API server does whose machine lost its power: it still seems to be there.
+    /// Simulates an API server whose machine lost power: the connection still appears to be open.
     #[test]
     fn timed_out_request_is_retried_on_a_new_connection() {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
@@ -290,7 +291,7 @@ mod tests {
             let address = server.local_addr().expect("an address");
             let uri = format!("http://{address}").parse().expect("it is an address");
             let mut config = kube::Config::new(uri);
-            // Else it looks for those of this machine.
+            // Otherwise, the client loads the host's root certificates.
             config.root_cert = Some(Vec::new());
             let client = Client::try_from(config).expect("a client");
             let real = World::real(RealOptions::default());
@@ -309,7 +310,8 @@ mod tests {
         });
     }
 
-    /// Whoever holds it has stopped to write before another may take it, however long its renewal took.
+    /// The leader must stop writing before another replica can acquire the lease, however long its
+    /// renewal took.
     #[test]
     fn leader_stops_writing_before_the_lease_expires() {
         assert!(RENEW_DEADLINE + RETRY_PERIOD < LEASE_DURATION);

@@ -1,12 +1,13 @@
-//! What the operator tells of itself at `/metrics`.
+//! The operator's metrics at `/metrics`.
 //!
 //! ```text
-//! looks, requests to brokers, forced deletes ─► Counts ────┐
-//! requests to the API server ─► Requests ──────────────────┼─► Seen ─► SECTIONS ─► collectors: the text, the reference
-//! resources with their statuses, as the watches show them ─┘
+//! reconciles, broker requests, forced deletes ─► Stats ─┐
+//! API server requests ─► RequestCounts ─────────────────┼─► Snapshot ─► SECTIONS ─► text, reference
+//! cached resources and their statuses ──────────────────┘
 //! ```
 //!
-//! Labels are bounded: a resource has one only while something about it is not as it should be, and [`NAMED_MAX`] do.
+//! Label cardinality is bounded: a resource gets its own series only while it is unhealthy, up to
+//! [`MAX_CONDITION_SERIES`].
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
@@ -30,28 +31,29 @@ use crate::now::Now;
 use crate::platform::Resources;
 use crate::reconcile::{Pass, Requeue};
 
-/// So many conditions are told by the name of their resource, those of Clusters first.
+/// The maximum number of unhealthy conditions that are reported by resource name, those of Clusters
+/// first.
 const MAX_CONDITION_SERIES: usize = 200;
-/// So many looks that take long are told by the name of their resource.
+/// The maximum number of slow reconciles that are reported by resource name.
 const MAX_SLOW_SERIES: usize = 10;
-/// A look that goes on for longer is told.
+/// The duration after which a running reconcile is reported as slow.
 const SLOW_THRESHOLD: Duration = Duration::from_secs(30);
 
-/// What has happened since the start.
+/// Statistics since the operator started.
 #[derive(Default)]
 pub(super) struct Stats {
-    /// Looks that go on, and since when.
+    /// The running reconciles, with their start times.
     in_progress: RefCell<BTreeMap<Key, Now>>,
-    /// By Cluster, how many resources its last pass has left for the next ones, if any.
+    /// By Cluster, the number of due resources that its last pass deferred, if any.
     backlog: RefCell<BTreeMap<Key, usize>>,
     reconciles: RefCell<BTreeMap<Kind, ReconcileStats>>,
-    /// How long brokers took to answer, by API.
+    /// The latency of requests to brokers, by API.
     broker_latency: Rc<RefCell<BTreeMap<&'static str, Histogram>>>,
-    /// Pods that were deleted while their broker ran.
+    /// The number of pods that were deleted while their broker was running.
     pub(super) forced_deletes: Cell<u64>,
 }
 
-/// Looks at resources of one kind.
+/// Reconcile statistics of one resource kind.
 #[derive(Default)]
 struct ReconcileStats {
     duration: Histogram,
@@ -59,12 +61,12 @@ struct ReconcileStats {
 }
 
 impl Stats {
-    /// A look begins.
+    /// Records the start of a reconcile.
     pub(super) fn reconcile_started(&self, key: &Key, now: Now) {
         self.in_progress.borrow_mut().insert(key.clone(), now);
     }
 
-    /// It is over.
+    /// Records the end of a reconcile.
     pub(super) fn reconcile_finished(&self, key: &Key, requeue: Requeue, now: Now) {
         let started = self.in_progress.borrow_mut().remove(key);
         let mut stats = self.reconciles.borrow_mut();
@@ -75,7 +77,7 @@ impl Stats {
         }
     }
 
-    /// A pass over what belongs to a Cluster is over.
+    /// Records the backlog after a pass over a Cluster's resources.
     pub(super) fn pass_finished(&self, cluster: &Key, pass: &Pass) {
         match pass.left {
             0 => self.backlog.borrow_mut().remove(cluster),
@@ -83,7 +85,7 @@ impl Stats {
         };
     }
 
-    /// Notes how long brokers take to answer.
+    /// Returns an observer that records the latency of requests to brokers.
     pub(super) fn broker_observer(&self) -> Observer {
         let request = Rc::clone(&self.broker_latency);
         Rc::new(move |api: &'static str, duration: Duration| {
@@ -92,29 +94,30 @@ impl Stats {
     }
 }
 
-/// Who knows what is told.
+/// The components that metrics and readiness are read from.
 pub(super) struct MetricSources {
     pub(super) kubernetes: Rc<Kubernetes>,
     pub(super) triggers: Rc<Triggers>,
     pub(super) leadership: Leadership,
     pub(super) requests: RequestCounts,
-    /// How many watches there are.
+    /// The total number of watches.
     pub(super) watches: usize,
 }
 
 impl MetricSources {
-    /// Whether all watches have shown what there is, or that they cannot, and not all that.
+    /// Whether every watch has synced or failed permanently, and at least one namespace has fully
+    /// synced.
     pub(super) fn is_ready(&self) -> bool {
         self.triggers.initialized() >= self.watches && self.triggers.is_any_synced()
     }
 
-    /// What `/metrics` says now.
+    /// Renders the response for `/metrics`.
     pub(super) async fn render(&self) -> String {
         let world = &self.kubernetes.world;
         let tasks = world.tasks.clone();
         let usage = blocking(&*world.tasks, Pool::Read, move || tasks.usage()).await;
         let resources = self.kubernetes.cache.borrow().resources();
-        // A look that was given up has no end.
+        // A cancelled reconcile never records its end, so prune deleted resources.
         let mut in_progress = self.kubernetes.stats.in_progress.borrow_mut();
         in_progress.retain(|key, _| resources.get(key).is_some());
         drop(in_progress);
@@ -126,7 +129,7 @@ impl MetricSources {
         let snapshot = Snapshot {
             now: Now::from_clock(&*world.clock),
             is_leader,
-            // Who waits for the lease notes what has changed, and leaves it to the other one.
+            // A standby replica records triggers but leaves the work to the leader.
             queued: if is_leader { queued } else { 0 },
             unsynced_watches: self.watches.saturating_sub(self.triggers.synced()),
             kubernetes: Rc::clone(&self.kubernetes),
@@ -138,7 +141,7 @@ impl MetricSources {
     }
 }
 
-/// What there is to tell at one moment.
+/// The values for one scrape.
 struct Snapshot {
     kubernetes: Rc<Kubernetes>,
     resources: Rc<Resources>,
@@ -150,7 +153,7 @@ struct Snapshot {
     usage: Option<ResourceUsage>,
 }
 
-/// All that an operator tells, for the reference.
+/// Describes all operator metrics, for the reference page.
 pub fn metrics() -> Program {
     let chapters = SECTIONS.iter().map(Chapter::from).collect();
     Program { name: "Operator", description: ABOUT, chapters }
@@ -293,7 +296,7 @@ fn not_ready(resources: &Resources) -> BTreeMap<(Kind, &str), u64> {
     counts
 }
 
-/// The conditions that are not as they should be.
+/// Returns the unhealthy conditions of all resources.
 fn unhealthy_conditions(resources: &Resources) -> impl Iterator<Item = (&Key, &Condition)> {
     let all = resources.iter().flat_map(|(key, resource)| {
         resource.conditions().iter().map(move |condition| (key, condition))
@@ -312,6 +315,6 @@ fn is_unhealthy(kind: Kind, condition: &Condition) -> bool {
         }
         _ => return false,
     };
-    // Who cannot tell has said nothing.
+    // `Unknown` does not count as unhealthy.
     condition.status != healthy && condition.status != ConditionStatus::Unknown
 }

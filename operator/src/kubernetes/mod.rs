@@ -1,24 +1,23 @@
-//! Kubernetes as a place to run brokers: resources from watches, brokers in StatefulSets, a status as a patch.
+//! The Kubernetes platform: resources come from watches, brokers run in StatefulSets, and a status
+//! is written as a patch.
 //!
 //! ```text
-//! API server ─ watch.rs ─▶ cache.rs ──▶ resources(), brokers()        what is, without asking
-//!                   │         │
-//!                   ▼         └─ pods.rs                              what pods, claims and sets say together
-//!              wake: which Cluster, what of it
-//!                   ▼
-//! run.rs  a task per Cluster ─▶ Reconciler ─▶ write.rs ─▶ API server  server-side apply, by the lease's holder only
-//!                                              │
-//! lease.rs  who of several operators writes ───┘      events.rs  what happened, for people
+//! API server ─ watch.rs ─▶ cache.rs ─▶ resources(), brokers()    reads without API requests
+//!                 │           └─ pods.rs                         state of pods, claims and sets
+//!                 ▼ triggers
+//! run.rs: a task per Cluster ─▶ Reconciler ─▶ write.rs ─▶ API server    server-side apply
+//!                                                │
+//! lease.rs: only the leader writes ──────────────┘        events.rs: Events
 //! ```
 //!
-//! Which volumes grow and which are given up, with their machines, is in volumes.rs and machines.rs. What is told of all
-//! that at `/metrics` is in metrics.rs, requests.rs and http.rs.
+//! `volumes.rs` and `node_loss.rs` expand and replace volumes. `metrics.rs`, `requests.rs` and
+//! `http.rs` serve `/metrics`.
 //!
-//! Beside that, once and by hand or by Helm: check.rs, whether an operator does its work, and release.rs, which lets all
-//! resources go before nobody does it any more.
+//! Two one-shot commands are run by Helm or by hand. `check.rs` tests whether an operator is
+//! working, and `uninstall.rs` removes all finalizers before the operator is uninstalled.
 //!
-//! What is decided is decided in the rooms of the kinds, which pod is restarted when among it; what is rendered is
-//! [`crate::cluster::render`]. A pod that ends is its StatefulSet's to make again.
+//! The module of each resource kind makes the decisions, including which pod to restart when, and
+//! [`crate::cluster::render`] renders the objects. A deleted pod is recreated by its StatefulSet.
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
@@ -74,24 +73,23 @@ use events::Events;
 use metrics::Stats;
 use write::Writer;
 
-/// How long the planners wait for one answer of the brokers.
+/// The timeout of one request to the brokers.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
-/// How long they try again within one pass.
+/// How long a request to the brokers is retried within one reconcile.
 const RETRY_TIMEOUT: Duration = Duration::from_secs(2);
-/// Nobody has tried more brokers than that in one cluster.
+/// The maximum number of brokers per cluster. Larger clusters are untested.
 const MAX_BROKERS: i32 = 256;
-/// How many resources of a Cluster are looked at side by side.
+/// The number of resources of one Cluster that are reconciled concurrently.
 const MAX_CONCURRENT_RECONCILES: usize = 16;
-/// How often a group's figures are written at most, and everything is looked at: also what somebody changed behind our
-/// back in the brokers.
+/// The minimum interval between updates of a group's lag statistics.
 const LAG_UPDATE_INTERVAL: Duration = Duration::from_secs(30);
-/// See [`FIGURES_EVERY`]; a topic that somebody changed with a Kafka client is put right within five seconds, what a look
-/// takes among them.
+/// The interval of periodic reconciles, which also detect drift in the brokers. A topic changed
+/// with a Kafka client is corrected within five seconds, including the reconcile itself.
 const RESYNC_PERIOD: Duration = Duration::from_secs(4);
-/// What holds a resource until its deletion policy was followed.
+/// The finalizer that keeps a resource until its deletion policy has been executed.
 const FINALIZER: &str = "klamm.io/policy";
 
-/// One API server, as the operator sees it.
+/// The operator's state for one API server.
 pub(crate) struct Kubernetes {
     world: World,
     cache: RefCell<Cache>,
@@ -103,28 +101,30 @@ pub(crate) struct Kubernetes {
     rejected: rejected::RejectedObjects,
     /// The image pull Secrets of new Clusters.
     pull_secrets: Vec<String>,
-    /// The volume claims that may not have the size that was asked for last, by uid, and until when they are not asked again.
+    /// Rejected volume expansions by claim UID: the requested size, and the earliest time to retry.
     rejected_expansions: RefCell<BTreeMap<String, (String, Duration)>>,
-    /// What has happened, for the metrics.
+    /// The counters for `/metrics`.
     stats: Stats,
     image: String,
     namespace: String,
     /// The watched namespaces; all if there are none.
     watched_namespaces: Vec<String>,
-    /// Whether the API server is OpenShift's. It is asked before any Cluster is looked at.
+    /// Whether the API server is OpenShift. Detected before the first reconcile.
     is_openshift: Cell<bool>,
 }
 
 impl Kubernetes {
-    /// What rendering needs to know of `cluster`.
+    /// Returns the inputs for rendering `cluster`.
     fn render_inputs(&self, cluster: &Cluster) -> RenderInputs {
         let cache = self.cache.borrow();
         let mut inputs = pods::render_inputs(cluster, &cache);
-        // What runs is upgraded when a person says so, and not because an operator was.
+        // Running brokers are upgraded when the user asks for it, and not because the operator was
+        // upgraded.
         inputs.image = pods::image(cluster, &cache).unwrap_or_else(|| self.image.clone());
         inputs.operator_namespace.clone_from(&self.namespace);
         inputs.is_openshift = self.is_openshift.get();
-        // Like the image, they are fixed at creation, so that changing the operator restarts no broker.
+        // Like the image, the pull Secrets are fixed at creation, so that changing the operator
+        // restarts no broker.
         inputs.pull_secrets = match cache.stateful_sets(cluster).first() {
             Some(set) => {
                 let annotation =
@@ -139,7 +139,7 @@ impl Kubernetes {
         inputs
     }
 
-    /// What the Cluster's objects should be, and those of them that are not.
+    /// Returns the Cluster's rendered objects, and those of them that differ from the live state.
     fn desired_objects(&self, cluster: &Cluster) -> (render::Rendered, Vec<serde_json::Value>) {
         let inputs = self.render_inputs(cluster);
         let cache = self.cache.borrow();
@@ -150,7 +150,8 @@ impl Kubernetes {
         (rendered, out_of_sync)
     }
 
-    /// The Cluster as far as it can be had by now, and why not the rest of it; or why nothing can be made of it.
+    /// Returns the part of the spec that can be applied now, and the reason why the rest cannot.
+    /// Fails if nothing can be applied.
     fn feasible_cluster(
         &self,
         cluster: &Cluster,
@@ -176,7 +177,8 @@ impl Kubernetes {
         let now = self.world.clock.tick();
         for object in out_of_sync.iter().filter(|it| self.rejected.is_due(it, now)) {
             let live = self.cache.borrow().object(object);
-            // First: who dies in between finds them again.
+            // Annotate the pods before applying, so that a restarted operator still finds them
+            // after a crash in between.
             let stale_pods =
                 pods::pods_with_stale_config(object, live.as_deref(), &self.cache.borrow());
             for pod in stale_pods {
@@ -206,7 +208,8 @@ impl Kubernetes {
             let metadata = render::claim_metadata(&cluster.spec);
             self.writer.merge(&claim, serde_json::json!({ "metadata": metadata })).await?;
         }
-        // What is no longer rendered: the Services of a listener that went, the budget of one who wants none.
+        // Delete objects that are no longer rendered, such as a removed listener's Services or a
+        // disabled PodDisruptionBudget.
         let obsolete = self.cache.borrow().obsolete_objects(cluster, &rendered);
         for object in obsolete {
             self.writer.delete(&object).await?;
@@ -224,7 +227,7 @@ impl Kubernetes {
         let sets = self.cache.borrow().stateful_sets(cluster);
         let set = sets.into_iter().find(|it| it["metadata"]["name"] == *set_name);
         let (Some(set), Ok(ordinal)) = (set, ordinal.parse::<i32>()) else { return Ok(()) };
-        // The ordinals of a StatefulSet follow each other: one in the middle cannot go.
+        // A StatefulSet's ordinals are contiguous, so a pod in the middle cannot be removed.
         let ordinals = pods::ordinals(&set);
         let remaining = if ordinals.end == ordinal + 1 {
             ordinals.start..ordinal
@@ -236,8 +239,9 @@ impl Kubernetes {
         self.writer.scale(&set, &remaining).await
     }
 
-    /// Counts a pod that is gone although its broker ran, and tells people: who ends in order is seen to have ended first. With
-    /// its Cluster all may go as it likes.
+    /// Counts and reports a pod that was deleted while its broker was running. After a graceful
+    /// deletion, the watch shows the container as terminated first. Pods of a Cluster that is being
+    /// deleted are ignored.
     fn on_deleted(&self, kind: WatchedKind, object: &serde_json::Value) {
         let is_forced = kind == WatchedKind::Pod && pods::is_running(object);
         let Some(regarding) = cache::owning_cluster(object).filter(|_| is_forced) else { return };
@@ -259,7 +263,8 @@ impl Kubernetes {
         });
     }
 
-    /// A warning if `object` is a pod that shows an out-of-memory kill which its cached version does not.
+    /// Returns a warning if `object` is a pod that shows an out-of-memory kill which its cached
+    /// version does not.
     fn oom_warning(&self, object: &serde_json::Value) -> Option<Event> {
         let killed_at = pods::oom_killed_at(object)?;
         let before = self.cache.borrow().object(object)?;
@@ -272,7 +277,7 @@ impl Kubernetes {
         })
     }
 
-    /// Takes a new or changed object from a watch.
+    /// Handles a new or changed object from a watch.
     fn on_applied(&self, kind: WatchedKind, object: serde_json::Value, triggers: &watch::Triggers) {
         if let Some(warning) = self.oom_warning(&object) {
             self.emit(warning);
@@ -281,7 +286,7 @@ impl Kubernetes {
     }
 
     async fn stop_brokers(&self, cluster: &Cluster) -> Result<(), PlatformError> {
-        // What the Cluster owns goes with it; volumes are owned by nobody.
+        // Objects that the Cluster owns are garbage collected with it. Volumes have no owner.
         let sets = self.cache.borrow().stateful_sets(cluster);
         // Deleting the CRD deletes a protected Cluster without asking the admission policy.
         let is_retained = cluster.spec.storage.on_delete == VolumePolicy::Retain
@@ -301,15 +306,15 @@ impl Kubernetes {
     }
 }
 
-/// Whether a Cluster was deleted without its brokers (`--cascade=orphan`). Kubernetes notes that on it, and takes the
-/// note away once nobody owns them any more.
+/// Whether a Cluster was deleted with `--cascade=orphan`. Kubernetes adds the `orphan` finalizer,
+/// and removes it once the dependents' owner references are gone.
 fn is_orphan_deletion(cluster: &Cluster, sets: &[Rc<serde_json::Value>]) -> bool {
     const ORPHAN_FINALIZER: &str = "orphan";
     cluster.metadata.finalizers.iter().flatten().any(|it| it == ORPHAN_FINALIZER)
         || sets.iter().any(|set| write::controller_uid(set).is_none())
 }
 
-/// The pod of a node, by which it is named to the API server.
+/// Returns a minimal object that identifies a node's pod to the API server.
 fn pod_ref(cluster: &Cluster, node: &RunningNode) -> serde_json::Value {
     serde_json::json!({
         "kind": "Pod",
@@ -317,7 +322,8 @@ fn pod_ref(cluster: &Cluster, node: &RunningNode) -> serde_json::Value {
     })
 }
 
-/// A warning if applying `wanted`, which resulted in `version`, reverted a manual edit of the NetworkPolicy.
+/// Returns a warning if applying `desired`, which resulted in `version`, reverted a manual edit of
+/// the NetworkPolicy.
 fn drift_warning(
     desired: &serde_json::Value,
     live: &serde_json::Value,
@@ -337,14 +343,14 @@ fn drift_warning(
     })
 }
 
-/// Which addresses outside are not known yet.
+/// Returns a message about external addresses that are not assigned yet, if any.
 fn pending_addresses(rendered: &render::Rendered) -> Option<String> {
     let names = rendered.pending_listeners.join(", ");
     (!names.is_empty())
         .then(|| format!("waiting for Kubernetes to assign an address to listener {names}"))
 }
 
-/// Why a Gateway has refused one of the Cluster's TLSRoutes, if one has.
+/// Returns the reason why a Gateway has rejected one of the Cluster's TLSRoutes, if any.
 fn unaccepted_route(cluster: &Cluster, cache: &Cache) -> Option<String> {
     let routes = cache.cluster_objects(
         WatchedKind::TlsRoute,
@@ -363,7 +369,7 @@ fn unaccepted_route(cluster: &Cluster, cache: &Cache) -> Option<String> {
     })
 }
 
-/// Why nothing can be made of this Cluster's name.
+/// Returns an error message if the Cluster's name cannot be used for its objects.
 fn name_error(cluster: &Cluster) -> Option<String> {
     let name = cluster.metadata.name.as_deref().unwrap_or_default();
     let is_label = name.len() <= render::MAX_NAME_LEN && !name.contains('.');
@@ -523,15 +529,17 @@ impl Platform for Kubernetes {
     fn write_status<'a>(&'a self, resource: &'a Resource) -> PlatformFuture<'a, ()> {
         Box::pin(async move {
             let (key, uid) = (resource.key(), resource.meta().uid.as_ref());
-            // A look may take minutes where brokers do not answer. What it found is not said of the next one of this
-            // name: a new Cluster would wait for the disks of the one before.
+            // A reconcile can take minutes if brokers do not respond. Its status must not be
+            // written to a recreated resource of the same name: a new Cluster would wait for the
+            // old one's disks.
             if self.resources().get(&key).is_none_or(|it| it.meta().uid.as_ref() != uid) {
                 return Err(PlatformError::Failed(format!(
                     "{key} was deleted during the reconcile"
                 )));
             }
             let updated = self.writer.update_status(resource).await?;
-            // The watch tells it too, later; until then the next pass would write it again.
+            // Update the cache now. The watch delivers the change later, and until then the next
+            // reconcile would write it again.
             self.cache.borrow_mut().record_write(updated);
             Ok(())
         })
@@ -573,7 +581,7 @@ fn has_finalizer(resource: &Resource) -> bool {
     resource.meta().finalizers.iter().flatten().any(|it| it == FINALIZER)
 }
 
-/// Whether something has to be done before a resource goes. Where nothing has to, nothing can wedge.
+/// Whether deleting a resource requires cleanup. Without a finalizer, its deletion cannot hang.
 fn needs_finalizer(resource: &Resource) -> bool {
     match resource {
         Resource::Cluster(it) => it.spec.storage.on_delete == VolumePolicy::Delete,
@@ -582,7 +590,7 @@ fn needs_finalizer(resource: &Resource) -> bool {
     }
 }
 
-/// The key of the Cluster that an object of ours belongs to, by its labels.
+/// Returns the key of the Cluster that a managed object belongs to, from its labels.
 fn cluster_from_labels(
     labels: Option<&BTreeMap<String, String>>,
     namespace: Option<&String>,

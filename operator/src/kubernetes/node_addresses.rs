@@ -18,7 +18,8 @@ use super::render::{ADDRESS_TYPES_ANNOTATION, address_annotation};
 use super::write::Writer;
 use crate::platform::PlatformError;
 
-/// The address that a pod advertises for a listener: the one that was looked up, or else its node's primary one.
+/// Returns the address that a pod advertises for a listener: the one that was looked up, or else
+/// its node's primary one.
 pub(super) fn advertised_address<'a>(pod: &'a Value, listener: &str) -> Option<&'a str> {
     if requested_types(pod).contains_key(listener) {
         pod["metadata"]["annotations"][address_annotation(listener)].as_str()
@@ -27,13 +28,13 @@ pub(super) fn advertised_address<'a>(pod: &'a Value, listener: &str) -> Option<&
     }
 }
 
-/// The address types that a pod was created with, by listener.
+/// Returns the address types that a pod was created with, by listener.
 fn requested_types(pod: &Value) -> BTreeMap<String, Vec<String>> {
     let types = pod["metadata"]["annotations"][ADDRESS_TYPES_ANNOTATION].as_str();
     types.and_then(|it| serde_json::from_str(it).ok()).unwrap_or_default()
 }
 
-/// The scheduled pods that lack an address.
+/// Returns the scheduled pods that lack an address.
 pub(super) fn unresolved(cluster: &Cluster, cache: &Cache) -> Vec<Rc<Value>> {
     let key = crds::resource::key(Kind::Cluster, &cluster.metadata);
     let mut pods = cache.cluster_objects(WatchedKind::Pod, &key);
@@ -60,7 +61,8 @@ pub(super) async fn resolve(
     result
 }
 
-/// It uses the types of the current spec, not the pod's, so that correcting the spec starts a pod that is waiting.
+/// Annotates one pod. Uses the types of the current spec, not the pod's, so that correcting the
+/// spec starts a pod that is waiting.
 async fn resolve_pod(writer: &Writer, cluster: &Cluster, pod: &Value) -> Result<(), PlatformError> {
     let node = pod["spec"]["nodeName"].as_str().unwrap_or_default();
     let mut annotations = json!({});

@@ -1,4 +1,4 @@
-//! Volumes that are a part of a machine, and machines that are lost.
+//! Detects local volumes whose Kubernetes node is lost.
 
 use k8s_openapi::api::core::v1::{Node, NodeSelectorRequirement, PersistentVolume};
 use kube::api::ListParams;
@@ -7,16 +7,16 @@ use serde_json::Value;
 
 use super::PlatformError;
 
-/// How labels end that one machine has alone, as storage drivers name them in what says where a volume can be used:
-/// `kubernetes.io/hostname`, `topology.topolvm.io/node`, `openebs.io/nodename`. A zone, region or rack has other machines,
-/// also while it has none.
+/// Suffixes of the labels that identify a single node, as storage drivers use them in a volume's
+/// node affinity: `kubernetes.io/hostname`, `topology.topolvm.io/node` and `openebs.io/nodename`. A
+/// zone, region or rack can have other nodes, even while it has none.
 const NODE_LABEL_SUFFIXES: [&str; 4] = ["hostname", "node", "nodename", "nodeid"];
 
-/// Whether a claim's volume can be used on one machine only, and that one is gone, or has not answered since then. One that
-/// was silent for a moment comes back, and the volume with it.
+/// Whether a claim's volume is local to one node, and that node is deleted or has not been ready
+/// since `since_ms`. A node that is down only briefly returns with its volume.
 ///
 /// # Errors
-/// When the API server does not say, for want of a right for one.
+/// If a request to the API server fails, for example because a permission is missing.
 pub(super) async fn is_volume_lost(
     client: &Client,
     claim: &Value,
@@ -35,10 +35,10 @@ pub(super) async fn is_volume_lost(
     Ok(response.items.iter().all(|node| is_not_ready_since(node, since_ms)))
 }
 
-/// The labels of the one machine that has this volume, as a selector.
+/// Returns the label selector of the single node that a volume is bound to.
 fn node_selector(volume: &PersistentVolume) -> Option<String> {
     let required = volume.spec.as_ref()?.node_affinity.as_ref()?.required.as_ref()?;
-    // With another term it could be used elsewhere as well.
+    // Terms are alternatives, so a volume with several could also be used elsewhere.
     let [term] = required.node_selector_terms.as_slice() else { return None };
     let label = |it: &NodeSelectorRequirement| {
         let is_per_node =
@@ -52,7 +52,8 @@ fn node_selector(volume: &PersistentVolume) -> Option<String> {
     (!labels.is_empty()).then(|| labels.join(","))
 }
 
-/// One that says nothing of itself yet is new.
+/// Whether a node has not been ready since `since_ms`. A node without conditions is new, and does
+/// not count.
 fn is_not_ready_since(node: &Node, since_ms: i64) -> bool {
     let mut conditions = node.status.iter().flat_map(|it| it.conditions.iter().flatten());
     let ready = conditions.find(|it| it.type_ == "Ready").filter(|it| it.status != "True");

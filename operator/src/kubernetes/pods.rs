@@ -1,4 +1,4 @@
-//! What pods, volume claims and StatefulSets of a Cluster say together. Pure.
+//! Derives a Cluster's state from its cached pods, PersistentVolumeClaims and StatefulSets. Pure.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -15,7 +15,7 @@ use super::volumes::capacity;
 use crate::now::parse_rfc3339;
 use crate::platform::{BrokerFailure, RunningBrokers, RunningNode};
 
-/// Why a container waits that will not end by itself.
+/// Waiting reasons of a container that do not resolve by themselves.
 const FATAL_WAITING_REASONS: [&str; 6] = [
     "ErrImagePull",
     "ImagePullBackOff",
@@ -24,10 +24,10 @@ const FATAL_WAITING_REASONS: [&str; 6] = [
     "CreateContainerConfigError",
     "CreateContainerError",
 ];
-/// Its process ends again and again.
+/// The waiting reason of a container that keeps crashing.
 const CRASH_LOOP: &str = "CrashLoopBackOff";
 
-/// What rendering needs to know, as far as objects tell.
+/// Returns the rendering inputs that can be derived from cached objects.
 pub(super) fn render_inputs(cluster: &Cluster, cache: &Cache) -> RenderInputs {
     let key = crds::resource::key(Kind::Cluster, &cluster.metadata);
     let (claims, terminating): (Vec<_>, Vec<_>) = cache
@@ -35,7 +35,7 @@ pub(super) fn render_inputs(cluster: &Cluster, cache: &Cache) -> RenderInputs {
         .into_iter()
         .filter(|_| !cluster.spec.storage.ephemeral)
         .partition(|claim| claim["metadata"]["deletionTimestamp"].is_null());
-    // A pod that was made now would take up a volume that vanishes under it, or wait for it.
+    // A pod created now would mount a volume that is about to be deleted, or wait for it.
     let blocked = (!terminating.is_empty() && has_no_workload(&key, cache)).then(|| {
         format!(
             "{} volumes of an earlier Cluster of this name are being removed",
@@ -61,7 +61,7 @@ pub(super) fn render_inputs(cluster: &Cluster, cache: &Cache) -> RenderInputs {
         Some((name, claim_templates(set)))
     });
     RenderInputs {
-        // Volumes know best whose they are: they may be older than this Cluster.
+        // The volumes' label takes precedence, because they may be older than this Cluster.
         cluster_id: claims_id
             .or(status_id)
             .or(restored_id)
@@ -78,7 +78,7 @@ pub(super) fn render_inputs(cluster: &Cluster, cache: &Cache) -> RenderInputs {
     }
 }
 
-/// The names of the client listeners in a StatefulSet's template.
+/// Returns the names of the client listeners in a StatefulSet's template.
 fn client_ports(set: &Value) -> impl Iterator<Item = String> {
     let ports =
         broker_container(&set["spec"]["template"]["spec"]["containers"])["ports"].as_array();
@@ -88,14 +88,15 @@ fn client_ports(set: &Value) -> impl Iterator<Item = String> {
         .map(str::to_owned)
 }
 
-/// Whether there is neither a StatefulSet nor a pod that stays.
+/// Whether the Cluster has no StatefulSet, and no pod that is not terminating.
 pub(super) fn has_no_workload(cluster: &Key, cache: &Cache) -> bool {
     let is_live = |pod: &Rc<Value>| pod["metadata"]["deletionTimestamp"].is_null();
     cache.cluster_objects(WatchedKind::StatefulSet, cluster).is_empty()
         && !cache.cluster_objects(WatchedKind::Pod, cluster).iter().any(is_live)
 }
 
-/// The image that the Cluster's brokers were made with, if there are any; not one that was declared and is no more.
+/// Returns the image of the Cluster's existing brokers, unless it came from a `spec.image` that has
+/// since been removed.
 pub(super) fn image(cluster: &Cluster, cache: &Cache) -> Option<String> {
     let sets = cache.stateful_sets(cluster);
     let image = |set: &Rc<Value>| {
@@ -109,18 +110,19 @@ pub(super) fn image(cluster: &Cluster, cache: &Cache) -> Option<String> {
     sets.iter().find_map(image)
 }
 
-/// The broker's of these containers, or of what is said of them: others may have put theirs beside it.
+/// Returns the broker's entry in a list of containers or container statuses, which may also contain
+/// sidecars.
 pub(super) fn broker_container(containers: &Value) -> &Value {
     let mut all = containers.as_array().into_iter().flatten();
     all.find(|it| it["name"] == "broker").unwrap_or(&Value::Null)
 }
 
-/// Whether a pod's broker was seen to run last.
+/// Whether a pod's status shows its broker container as running.
 pub(super) fn is_running(pod: &Value) -> bool {
     !broker_container(&pod["status"]["containerStatuses"])["state"]["running"].is_null()
 }
 
-/// When the pod's broker was killed for lack of memory, if that is how it last ended.
+/// Returns when the pod's broker was killed for lack of memory, if that is how it last terminated.
 pub(super) fn oom_killed_at(pod: &Value) -> Option<&Value> {
     let container = broker_container(&pod["status"]["containerStatuses"]);
     let terminated =
@@ -137,7 +139,8 @@ pub(super) fn oom_message(pod: &Value) -> String {
     )
 }
 
-/// The templates without what the API server adds, so that they compare as equal.
+/// Returns a StatefulSet's claim templates without the status that the API server adds, so that
+/// they compare as equal.
 fn claim_templates(set: &Value) -> Value {
     let mut templates = set["spec"]["volumeClaimTemplates"].clone();
     for template in templates.as_array_mut().into_iter().flatten() {
@@ -148,7 +151,7 @@ fn claim_templates(set: &Value) -> Value {
     templates
 }
 
-/// The id that a Cluster's resource gives to the cluster that it forms: its uid, in Kafka's letters.
+/// Derives the ID of a new cluster from the resource's UID, in Kafka's base64 form.
 fn cluster_id_from_uid(uid: &str) -> String {
     let digits: Vec<u8> =
         uid.bytes().filter_map(|byte| char::from(byte).to_digit(16)).map(|it| it as u8).collect();
@@ -156,12 +159,12 @@ fn cluster_id_from_uid(uid: &str) -> String {
     for (byte, pair) in bytes.iter_mut().zip(digits.chunks(2)) {
         *byte = pair[0] << 4 | pair.get(1).copied().unwrap_or(0);
     }
-    // In Kafka's letters it begins with none that a label's value may not.
+    // Ensure that the first character is one that a label value may start with.
     bytes[0] &= 0x7f;
     client::Uuid(bytes).to_string()
 }
 
-/// Where each broker is reached through the listeners that lead outside.
+/// Returns the address of each broker on each external listener.
 fn external_addresses(
     cluster: &Cluster,
     key: &Key,
@@ -208,8 +211,8 @@ fn load_balancer_host(service: &Value) -> Option<String> {
     ingress["hostname"].as_str().or(ingress["ip"].as_str()).map(str::to_owned)
 }
 
-/// The Cluster as it may be carried out now: also with the nodes that there are and that are declared no more, be it
-/// with their pool, since what those hold would go with them.
+/// Returns the Cluster extended with existing nodes and pools that are no longer in the spec. They
+/// must keep running until they are drained, or their data would be lost.
 pub(super) fn effective_cluster(cluster: &Cluster, cache: &Cache) -> Cluster {
     let sets = cache.stateful_sets(cluster);
     let mut effective =
@@ -223,8 +226,8 @@ pub(super) fn effective_cluster(cluster: &Cluster, cache: &Cache) -> Cluster {
     effective
 }
 
-/// The Cluster without ordinals that could only be had with others between them and those that there are, and which
-/// these are.
+/// Reverts declared ordinal ranges that would leave a gap to the existing pods. Returns the
+/// resulting Cluster, and a message if there was a gap.
 pub(super) fn without_gaps(cluster: &Cluster, cache: &Cache) -> (Cluster, Option<String>) {
     let sets = cache.stateful_sets(cluster);
     let mut gap = None;
@@ -246,7 +249,8 @@ pub(super) fn without_gaps(cluster: &Cluster, cache: &Cache) -> (Cluster, Option
     (feasible, gap)
 }
 
-/// The Cluster with other ordinals of pods: `of` is told the name of a StatefulSet, and those that are declared.
+/// Returns the Cluster with changed ordinals. `map` receives each StatefulSet's name and its
+/// declared ordinals.
 fn map_ordinals(cluster: &Cluster, mut map: impl FnMut(&str, Range<i32>) -> Range<i32>) -> Cluster {
     let name = cluster.metadata.name.as_deref().unwrap_or_default();
     let mut changed = cluster.clone();
@@ -259,27 +263,27 @@ fn map_ordinals(cluster: &Cluster, mut map: impl FnMut(&str, Range<i32>) -> Rang
     changed
 }
 
-/// The ordinals of the pods that the StatefulSet of this name has, if it has any.
+/// Returns the ordinals of the StatefulSet with this name, if it has any pods.
 fn existing_ordinals(sets: &[Rc<Value>], name: &str) -> Option<Range<i32>> {
     let set = sets.iter().find(|it| it["metadata"]["name"] == *name)?;
     Some(ordinals(set)).filter(|it| !it.is_empty())
 }
 
-/// The ordinals of a StatefulSet's pods, or of those that it had before it was put to sleep.
+/// Returns the ordinals of a StatefulSet's pods, or those from before its hibernation.
 pub(super) fn ordinals(set: &Value) -> Range<i32> {
     let start = set["spec"]["ordinals"]["start"].as_i64().and_then(|it| i32::try_from(it).ok());
     let start = start.unwrap_or(0);
     start..start.saturating_add(replica_count(set))
 }
 
-/// How many nodes a StatefulSet has, or had before it was put to sleep.
+/// Returns the number of replicas of a StatefulSet, or the number from before its hibernation.
 fn replica_count(set: &Value) -> i32 {
     let live = set["spec"]["replicas"].as_i64().and_then(|it| i32::try_from(it).ok()).unwrap_or(0);
     let hibernated = set["metadata"]["annotations"][render::HIBERNATED_ANNOTATION].as_str();
     live.max(hibernated.and_then(|it| it.parse().ok()).unwrap_or(0))
 }
 
-/// The pool that a StatefulSet was made for, with the nodes that it has now.
+/// Returns the pool recorded on a StatefulSet, with its current ordinals.
 fn recorded_pool(set: &Value) -> Option<NodePool> {
     let annotation = set["metadata"]["annotations"][render::POOL_ANNOTATION].as_str()?;
     let mut pool: NodePool = serde_json::from_str(annotation).ok()?;
@@ -287,17 +291,18 @@ fn recorded_pool(set: &Value) -> Option<NodePool> {
     Some(pool)
 }
 
-/// The pools that somebody has taken out of the Cluster's, with the nodes that they still have.
+/// Returns the pools that were removed from the spec, with the nodes that they still have.
 fn undeclared_pools(cluster: &Cluster, sets: &[Rc<Value>]) -> Vec<NodePool> {
     let is_declared =
         |pool: &NodePool| cluster.spec.node_pools.iter().any(|it| it.name == pool.name);
     sets.iter().filter_map(|set| recorded_pool(set)).filter(|pool| !is_declared(pool)).collect()
 }
 
-/// The Cluster without new pools that have name or ids of nodes which are leaving, and what those wait for.
+/// Returns the Cluster without new pools whose name or IDs conflict with leaving nodes, and a
+/// message about what those pools wait for.
 ///
 /// # Errors
-/// When nothing else is declared: then nobody can leave, for nobody could take over what they hold.
+/// If no other pool is declared. The old nodes could then never be drained.
 pub(super) fn without_conflicting_pools(
     cluster: &Cluster,
     cache: &Cache,
@@ -309,7 +314,7 @@ pub(super) fn without_conflicting_pools(
         existing_pools.iter().find(|old| {
             let (has_name, has_id) = (old.name == new.name, old.first_id == new.first_id);
             let ids_overlap = old.first_id.abs_diff(new.first_id) < 100;
-            // What its nodes are never changes, also if it was taken out and comes back.
+            // A pool's roles and IDs are immutable, even if it is removed and added again.
             (has_name || ids_overlap) && !(has_name && has_id && old.roles == new.roles)
         })
     };
@@ -333,15 +338,16 @@ pub(super) fn without_conflicting_pools(
     }
 }
 
-/// Whether Kubernetes has looked at a StatefulSet since it was written last: before that it does not say from which template
-/// pods are to be.
+/// Whether the StatefulSet controller has observed the latest generation. Until then,
+/// `updateRevision` is stale.
 pub(super) fn is_observed(set: &Value) -> bool {
     set["status"]["observedGeneration"] == set["metadata"]["generation"]
 }
 
-/// The pods whose brokers read at their start what `files`, their settings as they are to be, have otherwise than `live`:
-/// the addresses that they tell clients, or that they are to be kept stopped. One that is kept stopped sees by itself when
-/// that is over. Those that are to be restarted anyway are left out.
+/// Returns the pods that need a restart because the desired ConfigMap `files` differs from `live`
+/// in a value that is read only at startup: the advertised listeners, or newly added fencing. A
+/// fenced broker detects unfencing by itself. Pods that already have the restart annotation are
+/// omitted.
 pub(super) fn pods_with_stale_config(
     files: &Value,
     live: Option<&Value>,
@@ -365,8 +371,8 @@ pub(super) fn pods_with_stale_config(
         .collect()
 }
 
-/// How the brokers run of a Cluster [as it may be](as_it_may_be), of which `declared` are to stay; `None` if there is nothing
-/// of them.
+/// Returns the state of the brokers of an [effective Cluster](effective_cluster), of which those in
+/// `declared` are to stay; `None` if it has no StatefulSet.
 pub(super) fn running_brokers(
     cluster: &Cluster,
     declared: &crds::ClusterSpec,
@@ -420,7 +426,8 @@ pub(super) fn running_brokers(
             storage_limit: claim
                 .and_then(|it| capacity(it)?.1.bytes().ok())
                 .map(render::storage_limit),
-            // One that serves although it is fenced has read its file before that was in it: Kubernetes may be late.
+            // A fenced broker that is ready read its file before the change, because the kubelet
+            // may update it late.
             is_outdated: has_old_revision
                 || (is_fenced && is_ready)
                 || !meta["annotations"][render::RESTART_ANNOTATION].is_null()
@@ -449,10 +456,11 @@ pub(super) fn running_brokers(
     })
 }
 
-/// Whether a pod finds no machine since its volume is no more, or is about to go: Kubernetes makes a new one only
-/// together with a new pod. Who has found one has its volume as well, which goes with the pod, with all that is on it.
+/// Whether a pod is unschedulable because its claim is deleted or terminating. Kubernetes creates a
+/// new claim only together with a new pod. A scheduled pod does not count: it still has its volume,
+/// whose data would be deleted with it.
 fn is_pending_without_claim(pod: &Value, claim: Option<&Value>, now_ms: i64) -> bool {
-    /// A claim may be seen after the pod that it was made for.
+    /// A claim may reach the cache later than its pod.
     const CLAIM_GRACE_MS: i64 = 10_000;
     if unscheduled_condition(pod).is_none() {
         return false;
@@ -481,15 +489,16 @@ fn rack_unknown(cluster: &Cluster, pods: &[Rc<Value>]) -> Option<String> {
     ))
 }
 
-/// Whether somebody has deleted an object that is still there.
+/// Whether an object has a deletion timestamp.
 fn is_terminating(object: &Value) -> bool {
     !object["metadata"]["deletionTimestamp"].is_null()
 }
 
-/// For how long a pod should have been gone, or has found no machine that reaches its volume.
+/// Returns how long a pod has been past its deletion deadline, or unschedulable because no node can
+/// access its volume.
 fn stuck_for(pod: &Value, now_ms: i64) -> Option<Duration> {
-    /// What the scheduler says if no machine reaches a volume that is there, in newer versions and in older ones. Whether its
-    /// machine is lost is asked before anything is done.
+    /// The scheduler's messages, in newer and older versions, if no node can access an existing
+    /// volume. The operator checks that the node is lost before it acts.
     const VOLUME_AFFINITY_MESSAGES: [&str; 2] =
         ["PersistentVolume's node affinity", "volume node affinity conflict"];
     let is_about_volume = |it: &&Value| {
@@ -499,20 +508,20 @@ fn stuck_for(pod: &Value, now_ms: i64) -> Option<Duration> {
     };
     let unschedulable_since =
         || unscheduled_condition(pod).filter(is_about_volume)?["lastTransitionTime"].as_str();
-    // With the time that it was given to go.
+    // The deletion timestamp already includes the grace period.
     let since = pod["metadata"]["deletionTimestamp"].as_str().or_else(unschedulable_since)?;
     let elapsed_ms = now_ms.checked_sub(parse_rfc3339(since)?)?;
     u64::try_from(elapsed_ms).ok().map(Duration::from_millis)
 }
 
-/// What is said of a pod that has no machine.
+/// Returns a pod's `PodScheduled` condition if it is `False`.
 fn unscheduled_condition(pod: &Value) -> Option<&Value> {
     let conditions = pod["status"]["conditions"].as_array();
     let mut conditions = conditions.into_iter().flatten();
     conditions.find(|it| it["type"] == "PodScheduled" && it["status"] == "False")
 }
 
-/// Why a pod does not do what it should, and how much that matters.
+/// Returns the reason why a pod is failing, with its severity.
 fn failure(pod: &Value) -> Option<(u8, BrokerFailure)> {
     let name = pod["metadata"]["name"].as_str().unwrap_or_default();
     let status = &pod["status"];
@@ -559,7 +568,7 @@ fn failure(pod: &Value) -> Option<(u8, BrokerFailure)> {
     None
 }
 
-/// Where clients connect.
+/// Returns the bootstrap address of each listener.
 fn listeners(cluster: &Cluster, cache: &Cache) -> Vec<ListenerStatus> {
     let (name, namespace) = (
         cluster.metadata.name.as_deref().unwrap_or_default(),
@@ -603,10 +612,10 @@ fn listeners(cluster: &Cluster, cache: &Cache) -> Vec<ListenerStatus> {
     cluster.spec.listeners.iter().map(listener_status).collect()
 }
 
-/// The addresses of pods at which brokers can be asked: of those that are ready, else of all.
+/// Returns the internal addresses of the ready pods, or of all pods if none is ready.
 pub(super) fn bootstrap_addresses(cluster: &Key, cache: &Cache) -> Vec<String> {
     let mut pods = cache.cluster_objects(WatchedKind::Pod, cluster);
-    // The address of one that is lost may be somebody else's by now.
+    // The IP address of a lost pod may have been reassigned.
     if pods.iter().any(|pod| is_ready(pod)) {
         pods.retain(|pod| is_ready(pod));
     }
@@ -619,7 +628,7 @@ pub(super) fn bootstrap_addresses(cluster: &Key, cache: &Cache) -> Vec<String> {
     addresses
 }
 
-/// An address as it stands before a port.
+/// Puts an IPv6 address in brackets, so that a port can follow it.
 pub(super) fn bracketed(host: &str) -> String {
     if host.contains(':') { format!("[{host}]") } else { host.to_owned() }
 }

@@ -16,7 +16,8 @@ const RETRY_AFTER: Duration = Duration::from_secs(20);
 pub(super) struct RejectedObjects(RefCell<BTreeMap<String, (BrokerFailure, Duration)>>);
 
 impl RejectedObjects {
-    /// Remembers the error if the Cluster can do without the object, and otherwise returns it.
+    /// Records the error if the object belongs to an external listener and is invalid or forbidden.
+    /// Returns any other error.
     pub(super) fn tolerate(
         &self,
         object: &Value,

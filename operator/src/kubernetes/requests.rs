@@ -1,5 +1,6 @@
-//! Counts what the API server is asked, by verb, resource and the code of its answer: where the client hands requests
-//! over, and none gets past. One that is sent again after a 429 or 503 counts once, with the last answer.
+//! Counts requests to the API server by verb, resource and status code. It is a layer of the
+//! client, so every request passes through it. A request that is retried after a 429 or 503 counts
+//! once, with its last status code.
 
 use std::collections::BTreeMap;
 use std::pin::Pin;
@@ -11,31 +12,31 @@ use kube::client::{Body, ClientBuilder};
 use kube::{Client, Config};
 use tower::{Layer, Service};
 
-/// What there was, since the start.
+/// The request counts since the operator started.
 #[derive(Clone, Default)]
 pub(super) struct RequestCounts(Arc<Mutex<BTreeMap<RequestLabels, u64>>>);
 
-/// A kind of request, and what was answered.
+/// The labels by which a request is counted.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct RequestLabels {
-    /// As roles name it: `get`, `list`, `watch`, `patch`.
+    /// The RBAC verb, such as `get`, `list`, `watch` or `patch`.
     pub(super) verb: &'static str,
-    /// The same: `pods`, `topics/status`.
+    /// The RBAC resource, such as `pods` or `topics/status`.
     pub(super) resource: String,
-    /// The answer's; nothing if there was none.
+    /// The HTTP status code; `None` if there was no response.
     pub(super) code: Option<u16>,
 }
 
 impl RequestCounts {
-    /// A client whose requests are counted here.
+    /// Returns a client whose requests are counted here.
     ///
     /// # Errors
-    /// When the configuration names what cannot be used.
+    /// If the configuration is invalid.
     pub(super) fn client(&self, config: Config) -> Result<Client, kube::Error> {
         Ok(ClientBuilder::try_from(config)?.with_layer(self).build())
     }
 
-    /// How many there were of each kind.
+    /// Returns the current counts.
     pub(super) fn snapshot(&self) -> BTreeMap<RequestLabels, u64> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
@@ -53,7 +54,7 @@ impl<S> Layer<S> for RequestCounts {
     }
 }
 
-/// A way to the API server on which requests are counted.
+/// A service that counts the requests that it forwards to the API server.
 pub(super) struct CountingService<S> {
     inner: S,
     requests: RequestCounts,
@@ -85,10 +86,10 @@ where
     }
 }
 
-/// The verb and the resource of a request, as Kubernetes' roles name them.
+/// Returns the RBAC verb and resource of a request.
 fn classify(method: &Method, uri: &Uri) -> (&'static str, String) {
     let mut parts = uri.path().trim_matches('/').split('/');
-    // `api/VERSION`, or `apis/GROUP/VERSION`.
+    // The path starts with `api/VERSION` or `apis/GROUP/VERSION`.
     let version = if parts.next() == Some("api") { 1 } else { 2 };
     let parts: Vec<&str> = parts.skip(version).collect();
     let parts = match parts.as_slice() {

@@ -1,4 +1,5 @@
-//! The operator's loop: a task per Cluster, woken by the watches and by its own clock.
+//! The operator's main loop: one worker task per Cluster, woken by watch events and by requeue
+//! timers.
 
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
@@ -22,37 +23,37 @@ use crate::Reconciler;
 use crate::now::Now;
 use crate::platform::Platform;
 
-/// How the operator runs.
+/// The operator's configuration.
 #[derive(Clone, Debug)]
 pub struct Options {
-    /// The namespaces that it looks at; all if there are none.
+    /// The namespaces to watch; all if empty.
     pub namespaces: Vec<String>,
-    /// Its own namespace: the lease is there.
+    /// The operator's own namespace, which holds the leader lease.
     pub namespace: String,
-    /// The name of the lease.
+    /// The name of the leader lease.
     pub lease: String,
-    /// Which operator of several this is: its pod's name.
+    /// The identity of this replica in leader election: its pod's name.
     pub identity: String,
-    /// The image of brokers whose Cluster names none.
+    /// The broker image for Clusters that do not set one.
     pub image: String,
     /// The image pull Secrets of new Clusters whose template names none.
     pub pull_secrets: Vec<String>,
-    /// Where probes and metrics are served; nowhere if there is none.
+    /// The address for probes and metrics; `None` disables them.
     pub http: Option<std::net::SocketAddr>,
 }
 
-/// Why the operator cannot run.
+/// The reason why the operator cannot start.
 #[derive(Debug, thiserror::Error)]
 pub enum RunError {
-    /// There is no way to an API server.
+    /// No API server is reachable.
     #[error("cannot connect to a Kubernetes API server: {0}")]
     Connect(String),
-    /// The address of probes and metrics cannot be had.
+    /// The address for probes and metrics cannot be bound.
     #[error("cannot listen on {0}: {1}")]
     Listen(std::net::SocketAddr, std::io::Error),
 }
 
-/// Where it looks: at single namespaces, or once at all.
+/// Returns the scope of each watch: single namespaces, or one `None` for all.
 pub(super) fn scopes(options: &Options) -> Vec<Option<String>> {
     match options.namespaces.as_slice() {
         [] => vec![None],
@@ -60,13 +61,13 @@ pub(super) fn scopes(options: &Options) -> Vec<Option<String>> {
     }
 }
 
-/// How often a Cluster's task looks whether it leads again.
+/// How often a Cluster's worker checks whether this replica has become the leader.
 const LEADER_POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Reconciles until `stop` completes.
 ///
 /// # Errors
-/// When there is no way to an API server.
+/// If no API server is reachable, or the HTTP address cannot be bound.
 pub fn run(
     world: World,
     options: Options,
@@ -75,11 +76,12 @@ pub fn run(
     Box::pin(run_until(world, options, stop))
 }
 
-/// How long the API server, and what it asks in its turn, may take for an answer. A connection on which nothing is heard for
-/// longer is given up.
+/// How long the API server, including the webhooks that it calls, may take to respond. A connection
+/// that is silent for longer is closed.
 const READ_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// The way to the API server for questions, and the one for watches, on which nothing may be heard for long.
+/// Returns one client for requests, and one for watches, whose connections may be silent for a long
+/// time.
 async fn connect(requests: &RequestCounts) -> Result<(Client, Client), RunError> {
     let connect_error = |error: &dyn std::fmt::Display| RunError::Connect(error.to_string());
     let watch_config = super::kubeconfig::infer().await.map_err(|error| connect_error(&error))?;
@@ -176,14 +178,14 @@ async fn run_until(world: World, options: Options, stop: LocalFuture<()>) -> Res
     Ok(())
 }
 
-/// Whether the API server is OpenShift's.
+/// Whether the API server is OpenShift.
 async fn is_openshift(client: &Client, clock: &dyn Clock) -> bool {
     const GROUP: &str = "security.openshift.io";
     const RETRY_BACKOFF: Duration = Duration::from_secs(1);
     loop {
         match client.list_api_groups().await {
             Ok(response) => return response.groups.iter().any(|group| group.name == GROUP),
-            // OpenShift lets everybody ask.
+            // OpenShift allows API discovery for everyone.
             Err(kube::Error::Api(status)) if status.code == 403 => return false,
             Err(error) => tracing::debug!(%error, "API discovery failed; retrying"),
         }
@@ -191,7 +193,7 @@ async fn is_openshift(client: &Client, clock: &dyn Clock) -> bool {
     }
 }
 
-/// Gives each Cluster a task, and wakes it.
+/// Keeps one worker task running for each Cluster.
 async fn run_dispatcher(
     world: &World,
     kubernetes: &Rc<Kubernetes>,
@@ -199,7 +201,8 @@ async fn run_dispatcher(
     leadership: &Leadership,
     watches: usize,
 ) {
-    // Who comes first of two that want the same is seen once all are.
+    // Wait for the caches to sync: a conflict between two resources can be resolved only once both
+    // are known.
     while triggers.initialized() < watches {
         triggers.changed().await;
     }
@@ -220,9 +223,9 @@ async fn run_dispatcher(
                 tasks.insert(key.clone(), AbortOnDrop(spawn_local(task)));
             }
         }
-        // Who holds them while they change has all of them copied.
+        // Holding the snapshot while resources change would force a copy.
         drop(resources);
-        // Of Clusters that are gone nothing is to be looked at.
+        // Discard the triggers of Clusters that no longer exist.
         triggers.clusters().iter().filter(|key| !tasks.contains_key(*key)).for_each(|key| {
             triggers.take(key);
         });
@@ -230,7 +233,7 @@ async fn run_dispatcher(
     }
 }
 
-/// Ends with what it is for.
+/// A task that is aborted when its handle is dropped.
 struct AbortOnDrop(JoinHandle<()>);
 
 impl Drop for AbortOnDrop {
@@ -239,7 +242,7 @@ impl Drop for AbortOnDrop {
     }
 }
 
-/// Reconciles what belongs to one Cluster, for ever.
+/// Reconciles the resources of one Cluster forever.
 async fn run_worker(
     world: World,
     kubernetes: Rc<Kubernetes>,
@@ -248,7 +251,8 @@ async fn run_worker(
     cluster: Key,
 ) {
     let platform: Rc<dyn Platform> = kubernetes.clone();
-    // Of a Cluster whose volumes are not known it would look as if it had none. One that is only named has none.
+    // Before the cache has synced, a Cluster would appear to have no volumes. A Cluster that is
+    // only referenced has none anyway.
     let is_synced = || {
         triggers.is_synced(&cluster.namespace) || kubernetes.resources().cluster(&cluster).is_none()
     };
@@ -259,7 +263,7 @@ async fn run_worker(
             kubernetes.security.reset();
         }
         if !leadership.is_leader() || !is_synced() {
-            // Whoever leads next begins with a look at everything.
+            // A new leader starts by reconciling everything.
             needs_full_pass = true;
             world.clock.sleep(LEADER_POLL_INTERVAL).await;
             continue;

@@ -1,12 +1,12 @@
-//! Whether an object that is there holds what was declared. Pure.
+//! Checks whether a live object matches the desired one. Pure.
 //!
-//! The API server adds defaults and writes some values in another way: an object holds what is declared if every
-//! declared field is there with the same meaning. Beside our items of a list that has names, others may have theirs: the API
-//! server keeps them, whatever we apply.
+//! The API server adds defaults and normalizes some values, so an object matches if every desired
+//! field is present with an equivalent value. Lists of named items may also contain items of other
+//! field managers, which the API server keeps on every apply.
 
 use serde_json::Value;
 
-/// Whether `live` has every field of `wanted`.
+/// Whether `live` has every field of `desired`.
 pub(super) fn is_subset(desired: &Value, live: &Value) -> bool {
     matches_field(desired, live, "")
 }
@@ -16,7 +16,7 @@ fn matches_field(desired: &Value, live: &Value, field: &str) -> bool {
         (Value::Object(desired), Value::Object(live)) => desired.iter().all(|(key, value)| {
             match live.get(key) {
                 Some(live) => matches_field(value, live, key),
-                // What is empty is left out.
+                // The API server omits empty values.
                 None => is_empty(value),
             }
         }),
@@ -57,14 +57,15 @@ fn is_empty(value: &Value) -> bool {
     }
 }
 
-/// `1024Mi` is written as `1Gi`, `0.5` of a core as `500m`.
+/// Whether two strings are the same quantity. The API server normalizes `1024Mi` to `1Gi`, and
+/// `0.5` CPUs to `500m`.
 fn same_quantity(left: &str, right: &str, field: &str) -> bool {
     let is_quantity =
         matches!(field, "cpu" | "memory" | "storage" | "ephemeral-storage" | "sizeLimit");
     is_quantity && milli_value(left).is_some_and(|left| milli_value(right) == Some(left))
 }
 
-/// An amount in thousandths of its unit.
+/// Parses a quantity into thousandths of its unit.
 pub(super) fn milli_value(text: &str) -> Option<i128> {
     if let Some(number) = text.strip_suffix('m') {
         return number.parse().ok();

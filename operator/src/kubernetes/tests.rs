@@ -1,4 +1,5 @@
-//! What the operator writes to an API server, and what it does not: passes against one in memory ([`super::fake`]).
+//! Tests of what the operator writes to an API server, by reconciling against an in-memory one
+//! ([`super::fake`]).
 
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;
@@ -25,7 +26,7 @@ mod security;
 mod volumes;
 mod writes;
 
-/// An operator of one Cluster `demo` in the namespace `shop`.
+/// An operator for one Cluster, `demo`, in the namespace `shop`.
 struct Fixture {
     server: ApiServer,
     kubernetes: Rc<Kubernetes>,
@@ -67,12 +68,12 @@ impl Fixture {
         Self { server, kubernetes, reconciler, is_leader, now }
     }
 
-    /// Declares the Cluster.
+    /// Creates or replaces the Cluster with this spec.
     fn declare(&self, spec: &Value) {
         self.server.put(WatchedKind::Resource(Kind::Cluster), resource("Cluster", "demo", spec));
     }
 
-    /// The Cluster as it is declared.
+    /// Returns the Cluster as stored in the API server.
     fn cluster(&self) -> Cluster {
         let cluster = self
             .server
@@ -81,12 +82,12 @@ impl Fixture {
         serde_json::from_value(cluster).expect("it reads")
     }
 
-    /// Has the watches show what there is.
+    /// Updates the cache from the API server, as the watches would.
     fn sync_cache(&self) {
         self.server.sync_cache(&mut self.kubernetes.cache.borrow_mut());
     }
 
-    /// One look at everything, after the watches have shown what there is.
+    /// Syncs the cache and reconciles all resources once.
     async fn reconcile(&mut self) {
         self.sync_cache();
         self.now.tick += std::time::Duration::from_secs(10);
@@ -94,7 +95,7 @@ impl Fixture {
         self.sync_cache();
     }
 
-    /// Looks until nothing is written any more.
+    /// Reconciles until nothing more is written.
     async fn settle(&mut self) {
         for _ in 0..5 {
             let before = self.server.writes().len();
@@ -106,7 +107,7 @@ impl Fixture {
         panic!("it writes on and on: {:#?}", self.server.writes());
     }
 
-    /// Status, reason and message of a condition of the Cluster.
+    /// Returns the status, reason and message of one of the Cluster's conditions.
     fn condition(&self, type_: &str) -> String {
         let cluster = self
             .server
@@ -142,7 +143,7 @@ fn spec_with(overrides: Value) -> Value {
     spec
 }
 
-/// Something that is called as what the operator wants to make is.
+/// Returns a Service, for tests of name collisions with the operator's objects.
 fn service(name: &str, owner: Option<&str>, labels: &Value) -> Value {
     let owners: Vec<Value> = owner
         .map(|uid| json!({ "kind": "Cluster", "name": "demo", "uid": uid, "controller": true }))
@@ -183,7 +184,7 @@ fn each_object_of_a_new_cluster_is_written_once() {
             assert!(fixture.server.object(watched, name).is_some(), "{name}");
         }
         let mut writes = fixture.server.writes();
-        // What is said of it changes as it comes up.
+        // The status changes several times while the cluster starts.
         writes.retain(|it| !it.ends_with("/status"));
         let mut unique = writes.clone();
         unique.sort();
@@ -241,7 +242,7 @@ fn foreign_object_is_not_modified() {
             ready.starts_with("False InvalidSpec Service demo-bootstrap already exists"),
             "{ready}"
         );
-        // Its owner takes it away.
+        // The Service's owner deletes it.
         fixture.server.remove(WatchedKind::Service, "demo-bootstrap");
         fixture.settle().await;
         assert!(fixture.server.object(WatchedKind::StatefulSet, "demo").is_some());
@@ -266,7 +267,7 @@ fn object_of_an_earlier_cluster_blocks_and_an_orphan_is_adopted() {
     });
 }
 
-/// It would begin as if it had been there before, and wait for disks that nobody has.
+/// The new Cluster would consider itself formed, and wait for disks that no longer exist.
 #[test]
 fn status_is_not_written_to_a_recreated_cluster() {
     run(async |mut fixture| {
@@ -332,7 +333,7 @@ fn brokers_keep_their_image_until_the_spec_changes() {
         newer.settle().await;
         assert_eq!(image(&newer), "klamm:2");
         assert_eq!(newer.condition("UpgradeAvailable"), "");
-        // Who has said so once is told of the next as well.
+        // A Cluster with an explicit image also gets the condition for the next upgrade.
         let mut newest = Fixture::new("klamm:3", newer.server.clone());
         newest.settle().await;
         assert_eq!(image(&newest), "klamm:2");
@@ -341,7 +342,7 @@ fn brokers_keep_their_image_until_the_spec_changes() {
     });
 }
 
-/// Pools of two nodes each, of these names and first ids.
+/// Returns a spec with pools of two nodes each, given their names and first IDs.
 fn pools(pools: &[(&str, i32)]) -> Value {
     let pool =
         |(name, first): &(&str, i32)| json!({ "name": name, "replicas": 2, "firstId": first });
@@ -359,7 +360,7 @@ fn removed_pool_keeps_its_nodes_until_they_are_drained() {
         fixture.declare(&pools(&[("new", 200)]));
         fixture.settle().await;
         assert_eq!(replicas(&fixture, "demo-old"), Some(json!(2)));
-        // Their ids are nobody else's meanwhile, nor is their name.
+        // Until then, no other pool can use the old pool's IDs or name.
         fixture.declare(&pools(&[("new", 200), ("third", 50), ("old", 300)]));
         fixture.settle().await;
         assert_eq!(replicas(&fixture, "demo-third"), None);
@@ -373,7 +374,7 @@ fn removed_pool_keeps_its_nodes_until_they_are_drained() {
             (2, 2, 0),
             "{files:?}"
         );
-        // They have left.
+        // The old pool's nodes have been removed.
         let mut set =
             fixture.server.remove(WatchedKind::StatefulSet, "demo-old").expect("it is there");
         set["spec"]["replicas"] = json!(0);
@@ -385,7 +386,8 @@ fn removed_pool_keeps_its_nodes_until_they_are_drained() {
     });
 }
 
-/// The API server lets nobody change them. Who takes the pool out and puts it back is not stopped by that.
+/// The API server rejects a change of roles, but removing the pool and adding it back gets around
+/// that rule.
 #[test]
 fn pool_added_back_with_other_roles_waits_for_its_old_nodes() {
     run(async |mut fixture| {
@@ -417,7 +419,7 @@ fn only_pool_cannot_be_replaced_by_one_with_the_same_ids() {
     });
 }
 
-/// As one that an operator before has put to sleep: its volumes may hold the quorum.
+/// An older operator may have hibernated such a StatefulSet, and its volumes may hold the quorum.
 #[test]
 fn stateful_set_without_a_pool_annotation_is_kept() {
     run(async |mut fixture| {
@@ -446,7 +448,8 @@ fn hibernated_nodes_do_not_count_as_removed() {
         fixture.declare(&spec_with(json!({ "hibernated": true })));
         fixture.settle().await;
         assert_eq!(replicas(&fixture), json!(0));
-        // Who wakes it with fewer gets those that there were: what they hold has to move first.
+        // Resuming with fewer replicas starts all previous nodes, because they must be drained
+        // first.
         fixture.declare(&spec_with(json!({ "replicas": 1 })));
         fixture.settle().await;
         assert_eq!(replicas(&fixture), json!(3));
@@ -472,7 +475,7 @@ fn topic_has_a_finalizer_only_while_its_deletion_needs_cleanup() {
         fixture.settle().await;
         assert_eq!(finalizers(&fixture, "goes"), json!([FINALIZER]));
         assert_eq!(finalizers(&fixture, "stays"), Value::Null);
-        // Its Cluster is not there: nothing is to be deleted, and nothing to be waited for.
+        // The Topic's Cluster does not exist, so there is nothing to delete or wait for.
         let mut deleting =
             fixture.server.remove(WatchedKind::Resource(Kind::Topic), "goes").expect("it is there");
         deleting["metadata"]["deletionTimestamp"] = json!("2026-01-01T00:00:00Z");

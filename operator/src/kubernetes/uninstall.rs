@@ -1,4 +1,5 @@
-//! An uninstall: every resource is let go, so that nothing waits for an operator that is no more.
+//! Removes all finalizers on uninstall, so that no deletion waits for an operator that no longer
+//! exists.
 
 use std::rc::Rc;
 use std::time::Duration;
@@ -14,30 +15,31 @@ use super::lease::{self, LEASE_DURATION, Leadership, ObservedLease, RETRY_PERIOD
 use super::write::{decode_resource, resource_api};
 use super::{Options, Writer, has_finalizer};
 
-/// Resources of one page of a list: that many are held at once.
+/// The page size for lists, which bounds the number of resources in memory.
 const PAGE_SIZE: u32 = 100;
-/// How long the lease is waited for: an operator that was stopped is over by then.
+/// How long to wait for the leader lease. A stopped operator has exited by then.
 const LEASE_TIMEOUT: Duration = Duration::from_secs(30);
-/// How often a resource that others change meanwhile is tried.
+/// The number of attempts to update a resource that is being modified concurrently.
 const MAX_ATTEMPTS: u32 = 10;
-/// The pause between two tries.
+/// The pause between two attempts.
 const RETRY_BACKOFF: Duration = Duration::from_millis(200);
 
-/// Takes the finalizers of all resources off, under the lease: an operator that still runs does not put them back
-/// meanwhile. Clusters run on and keep their data; an operator that is installed later takes everything up again.
-/// Says how many were let go.
+/// Removes the operator's finalizer from all resources, and returns how many had one. It holds the
+/// leader lease meanwhile, so that a running operator does not add them back. Clusters keep running
+/// and keep their data, and an operator that is installed later resumes managing them.
 ///
 /// # Errors
-/// No way to the API server, a right that is missing, or an operator that still runs.
+/// If the API server is unreachable, a permission is missing, or an operator is still running.
 pub fn remove_finalizers(world: World, options: Options) -> LocalFuture<Result<usize, String>> {
     Box::pin(async move { remove_under_lease(&world, &options).await })
 }
 
-/// Scales the operator's Deployment to zero, then does as [`release`]. It runs with the operator's own permissions, so it
-/// skips a watched namespace in which those are gone, as they are once the namespace is deleted.
+/// Scales the operator's Deployment to zero, then runs [`remove_finalizers`]. It uses the
+/// operator's own permissions, so it skips a watched namespace in which those are gone, as they are
+/// once the namespace is deleted.
 ///
 /// # Errors
-/// As [`release`], or the Deployment cannot be scaled.
+/// As for [`remove_finalizers`], or if the Deployment cannot be scaled.
 pub fn stop_and_remove_finalizers(
     world: World,
     mut options: Options,
@@ -98,11 +100,11 @@ async fn remove_under_lease(world: &World, options: &Options) -> Result<usize, S
     removed
 }
 
-/// Whose the lease is.
+/// The result of acquiring the leader lease.
 enum LeaseState {
-    /// Ours, from now on.
+    /// This process holds the lease.
     Acquired,
-    /// Its namespace is gone, or goes: nobody can have it.
+    /// The lease's namespace is deleted or terminating, so no operator can hold it.
     NamespaceGone,
 }
 
@@ -125,7 +127,7 @@ async fn acquire_lease(
         .await
         {
             Ok(()) if leadership.is_leader() => return Ok(LeaseState::Acquired),
-            // Of two who write it at once one is refused.
+            // Retry, also after a conflict with a concurrent update.
             Ok(()) => {}
             Err(kube::Error::Api(status)) if status.code == 409 => {}
             Err(kube::Error::Api(status)) if is_namespace_gone(&status) => {
@@ -146,7 +148,7 @@ async fn acquire_lease(
     }
 }
 
-/// Whether a lease could not be made because there is no place for one.
+/// Whether creating the lease failed because its namespace is deleted or terminating.
 fn is_namespace_gone(status: &kube::core::Status) -> bool {
     let is_terminating = || {
         let causes = status.details.as_ref().map(|it| it.causes.as_slice()).unwrap_or_default();
@@ -174,7 +176,7 @@ pub(super) async fn remove_all_finalizers(
     Ok(removed)
 }
 
-/// Resources of one namespace, or of all.
+/// The resources of one namespace, or of all.
 struct NamespaceScope<'a> {
     client: &'a Client,
     world: &'a World,
@@ -183,19 +185,19 @@ struct NamespaceScope<'a> {
 }
 
 impl NamespaceScope<'_> {
-    /// Lets all of one kind go, page by page.
+    /// Removes the finalizer from all resources of one kind, page by page.
     async fn remove_for_kind(&self, kind: Kind) -> Result<usize, String> {
         let api = resource_api(self.client, self.namespace, kind);
         let list_error = |error| format!("{} cannot be listed: {error}", kind.plural());
         let (mut removed, mut page) = (0, ListParams::default().limit(PAGE_SIZE));
         loop {
             let response = match api.list(&page).await {
-                // The pages took longer than the API server keeps them: those that are left, from the first.
+                // The continue token expired, so restart from the first page.
                 Err(kube::Error::Api(status)) if status.code == 410 => {
                     page = ListParams::default().limit(PAGE_SIZE);
                     continue;
                 }
-                // Without the kind there is nothing of it.
+                // The CRD is not installed, so there are no such resources.
                 Err(kube::Error::Api(status)) if status.code == 404 => return Ok(removed),
                 response => response.map_err(list_error)?,
             };
@@ -213,7 +215,7 @@ impl NamespaceScope<'_> {
         }
     }
 
-    /// Others may change it meanwhile: then it is read again.
+    /// Removes the finalizer from one resource, reading it again after a conflict.
     async fn remove_one(&self, mut current: Resource) -> Result<(), String> {
         let key = current.key();
         let api = resource_api(self.client, Some(&key.namespace), key.kind);

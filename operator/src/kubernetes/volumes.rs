@@ -1,4 +1,4 @@
-//! Volumes: how large they are, and when the operator deletes one.
+//! Expansion, replacement and deletion of the brokers' volumes.
 
 use std::rc::Rc;
 use std::time::Duration;
@@ -11,13 +11,15 @@ use super::cache::Cache;
 use super::write::{controller_uid, log_name};
 use super::{Kubernetes, PlatformError, RunningNode, node_loss, pod_ref, pods, render};
 
-/// How long a claim that may not grow is not asked again: somebody may have allowed it, or made room in a quota.
+/// How long to wait before retrying a rejected expansion. The StorageClass or a quota may have
+/// changed by then.
 const EXPANSION_BACKOFF: Duration = Duration::from_secs(300);
-/// How many claims are told by name: a message is short.
+/// The maximum number of claims that a message lists.
 const MAX_LISTED_CLAIMS: usize = 8;
 
 impl Kubernetes {
-    /// The volume claims that ask for less than is declared, but for those that may not grow.
+    /// Returns the claims that request less than the declared size, except those whose expansion
+    /// was recently rejected.
     pub(super) fn claims_to_expand(&self, cluster: &Cluster) -> Vec<(Rc<Value>, String)> {
         let cache = self.cache.borrow();
 
@@ -34,7 +36,8 @@ impl Kubernetes {
         for (claim, size) in self.claims_to_expand(cluster) {
             match self.writer.expand(&claim, &size).await {
                 Ok(()) => {}
-                // Its StorageClass does not allow it, or a quota, or a webhook. Another size is another question.
+                // The StorageClass, a quota or a webhook rejected the expansion. A different size
+                // is tried without delay.
                 Err(PlatformError::Forbidden(error) | PlatformError::Invalid(error)) => {
                     tracing::warn!(
                         resource = %log_name(&claim),
@@ -51,7 +54,7 @@ impl Kubernetes {
         Ok(())
     }
 
-    /// Removes the volume of a node that was taken away, if the Cluster says so.
+    /// Deletes the volume of a removed node, if `storage.onScaleDown` is `Delete`.
     pub(super) async fn remove_volume(
         &self,
         cluster: &Cluster,
@@ -61,7 +64,7 @@ impl Kubernetes {
             return Ok(());
         }
         let name = cluster.metadata.name.as_deref().unwrap_or_default();
-        // Its pool may be declared no more.
+        // The node's pool may have been removed from the spec.
         let Ok((feasible, _)) = self.feasible_cluster(cluster) else { return Ok(()) };
         let effective = pods::effective_cluster(&feasible, &self.cache.borrow());
         let Some(pod) = render::pod_name(name, &effective.spec, id) else { return Ok(()) };
@@ -72,7 +75,8 @@ impl Kubernetes {
         }
     }
 
-    /// Gives a node another volume if its own is a part of a machine that is gone, or silent for as long as the Cluster bears.
+    /// Replaces a node's volume if it is local to a Kubernetes node that is deleted, or has not
+    /// been ready for `nodeLossTimeout`.
     pub(super) async fn replace_volume(
         &self,
         cluster: &Cluster,
@@ -80,31 +84,31 @@ impl Kubernetes {
     ) -> Result<(), PlatformError> {
         let claim = pod_claim(cluster, &node.pod, &self.cache.borrow());
         let Some(claim) = claim else { return Ok(()) };
-        // One that does not read as a time is refused by the API server.
+        // The API server rejects a value that does not parse as a duration.
         let timeout = cluster.spec.disruption.node_loss_timeout.duration().unwrap_or(Duration::MAX);
         let timeout_ms = i64::try_from(timeout.as_millis()).unwrap_or(i64::MAX);
         let since_ms = self.world.clock.wall_ms().saturating_sub(timeout_ms);
         if !node_loss::is_volume_lost(self.writer.client(), &claim, since_ms).await? {
             return Ok(());
         }
-        // It goes once no pod uses it any more, and the StatefulSet makes another one.
+        // The claim is removed once no pod uses it, and the StatefulSet creates a new one.
         self.writer.delete(&claim).await?;
         self.writer.force_delete(&pod_ref(cluster, node)).await
     }
 }
 
-/// Which pod has a claim, and how large its volume is.
+/// Returns the name of a claim's pod and the capacity of its volume.
 pub(super) fn capacity(claim: &Value) -> Option<(String, Quantity)> {
     let pod = claim["metadata"]["name"].as_str()?.strip_prefix("data-")?;
     let capacity = claim["status"]["capacity"]["storage"].as_str()?;
     Some((pod.to_owned(), Quantity(capacity.to_owned())))
 }
 
-/// The volume claims of the Cluster's nodes.
+/// Returns the claims of the Cluster's nodes.
 fn used_claims(cluster: &Cluster, cache: &Cache) -> Vec<Rc<Value>> {
     let name = cluster.metadata.name.as_deref().unwrap_or_default();
     let nodes = render::nodes(&cluster.spec);
-    // Claims of brokers that are no more, and those that go, are not theirs.
+    // Exclude terminating claims and those of removed brokers.
     let is_used = |claim: &Rc<Value>| {
         let belongs_to =
             |node: &render::Node| claim["metadata"]["name"] == *format!("data-{}", node.pod(name));
@@ -113,7 +117,8 @@ fn used_claims(cluster: &Cluster, cache: &Cache) -> Vec<Rc<Value>> {
     cache.claims(cluster).into_iter().filter(is_used).collect()
 }
 
-/// Those of them that ask for less than is declared, with that size. One without a volume cannot ask for another size.
+/// Returns the used claims that request less than the declared size, with that size. An unbound
+/// claim cannot be expanded.
 fn undersized_claims(cluster: &Cluster, cache: &Cache) -> Vec<(Rc<Value>, String)> {
     let with_size = |claim: Rc<Value>| {
         let (declared, _) =
@@ -125,7 +130,7 @@ fn undersized_claims(cluster: &Cluster, cache: &Cache) -> Vec<(Rc<Value>, String
     used_claims(cluster, cache).into_iter().filter_map(with_size).collect()
 }
 
-/// The claims that lack labels or annotations from `spec.storage`.
+/// Returns the claims that lack labels or annotations from `spec.storage`.
 pub(super) fn unlabeled_claims(cluster: &Cluster, cache: &Cache) -> Vec<Rc<Value>> {
     let desired = render::claim_metadata(&cluster.spec);
     let mut claims = used_claims(cluster, cache);
@@ -137,7 +142,7 @@ fn requested_size(claim: &Value) -> Option<&str> {
     claim["spec"]["resources"]["requests"]["storage"].as_str()
 }
 
-/// In which way volumes are smaller than declared, if so.
+/// Returns a message if a volume is smaller than declared.
 pub(super) fn pending_expansion(cluster: &Cluster, cache: &Cache) -> Option<String> {
     let undersized = undersized_claims(cluster, cache);
     let Some((claim, size)) = undersized.first() else {
@@ -152,7 +157,7 @@ pub(super) fn pending_expansion(cluster: &Cluster, cache: &Cache) -> Option<Stri
     ))
 }
 
-/// Which volume has not got yet what its claim asks for, if one has not.
+/// Returns a message if a volume is still smaller than its claim requests.
 fn expansion_in_progress(cluster: &Cluster, cache: &Cache) -> Option<String> {
     used_claims(cluster, cache).iter().find_map(|claim| {
         let (requested, actual) = (requested_size(claim)?, capacity(claim)?.1);
@@ -168,7 +173,7 @@ fn expansion_in_progress(cluster: &Cluster, cache: &Cache) -> Option<String> {
     })
 }
 
-/// The claims that do not say yet that their cluster was formed.
+/// Returns the claims of a formed cluster that lack the `klamm.io/formed` label.
 pub(super) fn claims_without_formed_label(cluster: &Cluster, cache: &Cache) -> Vec<Rc<Value>> {
     let is_formed = cluster.status.as_ref().is_some_and(|it| it.cluster_id.is_some());
     let lacks_label = |claim: &Rc<Value>| {
@@ -177,11 +182,13 @@ pub(super) fn claims_without_formed_label(cluster: &Cluster, cache: &Cache) -> V
     cache.claims(cluster).into_iter().filter(lacks_label).collect()
 }
 
-/// Why no broker may be made, if the cluster of this name was formed on volumes that none of those declared would have: as
-/// where a Cluster was deleted, and is declared anew with pools. They could not go on from it, and form no second one.
+/// Returns an error message if a cluster of this name was formed on volumes that no declared broker
+/// would mount, for example after the Cluster was deleted and recreated with pools. New brokers
+/// could neither continue that cluster nor form a second one, so none may be created.
 pub(super) fn orphaned_volumes_error(cluster: &Cluster, cache: &Cache) -> Option<String> {
     let uid = cluster.metadata.uid.as_deref();
-    // Where brokers were made, they have taken over from those that left such volumes.
+    // If this Cluster already has brokers, they have taken over from the ones that left such
+    // volumes.
     let is_owned = |set: &Rc<Value>| controller_uid(set).is_none_or(|owner| Some(owner) == uid);
     if cache.stateful_sets(cluster).iter().any(is_owned) {
         return None;
@@ -206,7 +213,7 @@ pub(super) fn orphaned_volumes_error(cluster: &Cluster, cache: &Cache) -> Option
     ))
 }
 
-/// The volume claim of a node.
+/// Returns the claim of a node's pod.
 fn pod_claim(cluster: &Cluster, pod: &str, cache: &Cache) -> Option<Rc<Value>> {
     let name = format!("data-{pod}");
     cache.claims(cluster).into_iter().find(|it| it["metadata"]["name"] == *name)

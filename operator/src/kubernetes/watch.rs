@@ -1,7 +1,7 @@
-//! The watches: what the API server holds, into the cache, and whom that wakes.
+//! The watches, which fill the cache and trigger reconciles.
 //!
-//! One watch per kind and namespace (or one for all namespaces). A watch that breaks begins anew by itself, with pauses
-//! that grow; a missing right is told once and tried again.
+//! There is one watch per kind and namespace, or one per kind for all namespaces. A failed watch
+//! restarts with exponential backoff. A missing permission is logged once and retried.
 
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
@@ -20,28 +20,29 @@ use super::Kubernetes;
 use super::cache::{Trigger, WatchedKind, namespaced_name};
 use crate::platform::Resources;
 
-/// The label of everything that we make.
+/// The label selector for all objects that the operator creates.
 const MANAGED_SELECTOR: &str = "app.kubernetes.io/managed-by=klamm";
-/// Objects of one page of a list: a page is what is held twice.
+/// The page size for lists. Only one page is in memory twice.
 const PAGE_SIZE: u32 = 100;
-/// How long the API server lets a watch last. It begins anew where it ended, without a list: that costs one small request.
-/// Of a server that died without a word nothing else tells, and until then nothing is heard of any change.
+/// The server-side timeout of a watch. The watch then resumes without a relist, which costs one
+/// small request. This is the only way to detect an API server that died silently, and no changes
+/// arrive until then.
 const WATCH_TIMEOUT_S: u32 = 45;
 
-/// Which Clusters are to be looked at, and what of them.
+/// The pending reconcile triggers, and the sync state of the watches.
 #[derive(Default)]
 pub(super) struct Triggers {
-    /// By Cluster; `None` is all of it.
+    /// The triggered resources by Cluster; `None` means all of them.
     pending: RefCell<BTreeMap<Key, Option<BTreeSet<Key>>>>,
     notify: Notify,
-    /// Watches that have shown all that there is, by their namespace.
+    /// The number of synced watches, by namespace.
     synced: RefCell<BTreeMap<Option<String>, usize>>,
-    /// Watches that have shown all that there is, or that they cannot.
+    /// The number of watches that have synced or failed permanently.
     initialized: Cell<usize>,
 }
 
 impl Triggers {
-    /// Notes what a change wakes.
+    /// Records a trigger and wakes the waiting tasks.
     pub(super) fn add(&self, trigger: Trigger) {
         let mut pending = self.pending.borrow_mut();
         match trigger {
@@ -61,17 +62,17 @@ impl Triggers {
         self.notify.notify_waiters();
     }
 
-    /// What is to be looked at of a Cluster, which is then not noted any more; `Some(None)` is all of it.
+    /// Takes a Cluster's triggered resources. `Some(None)` means all of them.
     pub(super) fn take(&self, cluster: &Key) -> Option<Option<BTreeSet<Key>>> {
         self.pending.borrow_mut().remove(cluster)
     }
 
-    /// The Clusters of which something is noted.
+    /// Returns the Clusters that have pending triggers.
     pub(super) fn clusters(&self) -> Vec<Key> {
         self.pending.borrow().keys().cloned().collect()
     }
 
-    /// How many of these resources are noted.
+    /// Returns the number of triggered resources.
     pub(super) fn queue_depth(&self, resources: &Resources) -> usize {
         let pending = self.pending.borrow();
         let count = |(cluster, selected): (&Key, &Option<BTreeSet<Key>>)| match selected {
@@ -81,19 +82,20 @@ impl Triggers {
         pending.iter().map(count).sum()
     }
 
-    /// Waits until something is noted. What was noted since the future was made counts.
+    /// Waits for the next trigger or change in sync state. Those since the future was created
+    /// count.
     pub(super) fn changed(&self) -> tokio::sync::futures::Notified<'_> {
         self.notify.notified()
     }
 
-    /// Waits until something is noted of this Cluster, unless something is.
+    /// Waits until this Cluster has a pending trigger.
     pub(super) async fn wait_for(&self, cluster: &Key) {
         while !self.pending.borrow().contains_key(cluster) {
             self.changed().await;
         }
     }
 
-    /// Whether all that there is in a namespace has been shown.
+    /// Whether all watches for a namespace have synced.
     pub(super) fn is_synced(&self, namespace: &str) -> bool {
         let synced = self.synced.borrow();
         let all_synced =
@@ -101,17 +103,17 @@ impl Triggers {
         all_synced(None) || all_synced(Some(namespace.to_owned()))
     }
 
-    /// Whether there is a namespace that can be worked in.
+    /// Whether all watches of at least one namespace have synced.
     pub(super) fn is_any_synced(&self) -> bool {
         self.synced.borrow().values().any(|count| *count == WatchedKind::all().count())
     }
 
-    /// How many watches have shown all that there is.
+    /// Returns the number of synced watches.
     pub(super) fn synced(&self) -> usize {
         self.synced.borrow().values().sum()
     }
 
-    /// How many watches have been heard of.
+    /// Returns the number of watches that have synced or failed permanently.
     pub(super) fn initialized(&self) -> usize {
         self.initialized.get()
     }
@@ -122,7 +124,7 @@ impl Triggers {
     }
 }
 
-/// Watches one kind, in one namespace or in all, for ever.
+/// Watches one kind, in one namespace or in all, forever.
 pub(super) async fn run_watch(
     client: Client,
     watched: WatchedKind,
@@ -183,11 +185,11 @@ pub(super) async fn run_watch(
                 if is_optional && std::mem::take(&mut is_first) {
                     *triggers.synced.borrow_mut().entry(namespace.clone()).or_default() += 1;
                 }
-                // The others are not held up by what will not come.
+                // A watch that cannot sync must not block the others.
                 if is_permanent(&error) && !std::mem::replace(&mut is_initialized, true) {
                     triggers.mark_initialized();
                 }
-                // The stream waits before it tries again; what it says each time is worth one line.
+                // The stream backs off before it retries. Log each distinct error once.
                 let error = error.to_string();
                 if error != last_error && !is_optional {
                     tracing::warn!(
@@ -203,7 +205,7 @@ pub(super) async fn run_watch(
     }
 }
 
-/// Whether a watch broke off for a reason that a person has to mend: a right, or the kind, is missing.
+/// Whether a watch error needs an administrator, because a permission or the CRD is missing.
 fn is_permanent(error: &watcher::Error) -> bool {
     let source = match error {
         watcher::Error::InitialListFailed(source) | watcher::Error::WatchStartFailed(source) => {
@@ -214,7 +216,7 @@ fn is_permanent(error: &watcher::Error) -> bool {
     matches!(source, kube::Error::Api(status) if status.code == 403 || status.code == 404)
 }
 
-/// What the API server calls a kind.
+/// Returns the API resource of a kind.
 pub(super) fn api_resource(watched: WatchedKind) -> ApiResource {
     let (group, version, kind, plural) = watched.api_names();
     let api_version =
@@ -228,7 +230,8 @@ pub(super) fn api_resource(watched: WatchedKind) -> ApiResource {
     }
 }
 
-/// As JSON, without what nobody reads; a list does not say of its items what they are.
+/// Converts an object to JSON without its managed fields. Adds `kind` and `apiVersion`, which list
+/// items lack.
 fn to_json(watched: WatchedKind, mut object: DynamicObject) -> Value {
     object.metadata.managed_fields = None;
     let (group, version, kind, _) = watched.api_names();
@@ -237,7 +240,8 @@ fn to_json(watched: WatchedKind, mut object: DynamicObject) -> Value {
     value["apiVersion"] =
         if group.is_empty() { version.into() } else { format!("{group}/{version}").into() };
     if watched == WatchedKind::ConfigMap {
-        // Others may write anything into a ConfigMap with our label: what we look at is what we wrote.
+        // Anyone can put large data into a ConfigMap with the operator's label. The operator writes
+        // and reads only `data`.
         if let Some(value) = value.as_object_mut() {
             value.remove("binaryData");
         }

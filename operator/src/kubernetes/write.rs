@@ -1,9 +1,10 @@
-//! Writes to the API server: server-side apply of what is ours, a status, a finalizer.
+//! Writes to the API server: server-side apply of managed objects, status updates and finalizers.
 //!
-//! Only the holder of the lease writes: each write asks whether it holds it still. An object of ours is applied with
-//! force, since nobody else has a say in it; a person's resource gets its status and its finalizer, and nothing else.
+//! Only the leader writes, and every write checks that it still holds the lease. Managed objects
+//! are applied with force, because the operator owns their fields. On user resources, the operator
+//! writes only the status and its finalizer.
 //!
-//! At most [`AT_ONCE`] are under way; others wait, in the order in which they came.
+//! At most [`MAX_IN_FLIGHT`] requests are in flight. Others wait in FIFO order.
 
 use std::ops::Range;
 use std::rc::Rc;
@@ -18,18 +19,19 @@ use super::cache::WatchedKind;
 use super::watch::api_resource;
 use super::{FINALIZER, MAX_CONCURRENT_RECONCILES, PlatformError, render};
 
-/// Who wrote a field, by Kubernetes' books.
+/// The field manager for managed objects.
 pub(super) const FIELD_MANAGER: &str = "klamm";
-/// The same of statuses.
+/// The field manager for statuses.
 const STATUS_FIELD_MANAGER: &str = "klamm-status";
-/// How many requests may be under way, of all Clusters together. The API server puts all of one account in one queue, so the
-/// lease is renewed behind them. More than one Cluster can have: what hangs in one holds up no other.
+/// The maximum number of requests in flight, across all Clusters. The API server queues all
+/// requests of one account together, so lease renewals wait behind them. The limit exceeds the
+/// concurrency of one Cluster, so that one hanging Cluster blocks no other.
 pub(super) const MAX_IN_FLIGHT: usize = MAX_CONCURRENT_RECONCILES + 4;
 
-/// The way to write.
+/// A client for writes, limited in concurrency and guarded by the leader lease.
 pub(super) struct Writer {
     client: Client,
-    /// Whether we hold the lease.
+    /// Whether this replica holds the leader lease.
     is_leader: Rc<dyn Fn() -> bool>,
     permits: Semaphore,
 }
@@ -39,8 +41,9 @@ impl Writer {
         Self { client, is_leader, permits: Semaphore::new(MAX_IN_FLIGHT) }
     }
 
-    /// Makes an object of ours as it should be, and gives the version that it has then; `live` is what is known to be there.
-    /// Watches show only what has our label, so that before anything is made under a name it is asked whose that is.
+    /// Applies a managed object and returns its new resource version. `live` is the cached object,
+    /// if any. Watches see only labeled objects, so before creating one, this checks whether the
+    /// name is taken.
     pub(super) async fn apply(
         &self,
         object: &Value,
@@ -70,7 +73,7 @@ impl Writer {
         Ok(applied.metadata.resource_version)
     }
 
-    /// Has the operator end a broker's pod, once it can be missed.
+    /// Annotates a pod so that the operator restarts it once that is safe.
     pub(super) async fn request_restart(&self, pod: &Value) -> Result<(), PlatformError> {
         self.annotate(pod, render::RESTART_ANNOTATION, "asked").await
     }
@@ -84,25 +87,25 @@ impl Writer {
         self.merge(object, json!({ "metadata": { "annotations": { key: value } } })).await
     }
 
-    /// Says something on a volume claim, by a label.
+    /// Sets a label on a claim to `true`.
     pub(super) async fn set_label(&self, claim: &Value, label: &str) -> Result<(), PlatformError> {
         self.merge(claim, json!({ "metadata": { "labels": { label: "true" } } })).await
     }
 
-    /// Has a volume claim ask for so much.
+    /// Sets the storage request of a claim.
     pub(super) async fn expand(&self, claim: &Value, size: &str) -> Result<(), PlatformError> {
         self.merge(claim, json!({ "spec": { "resources": { "requests": { "storage": size } } } }))
             .await
     }
 
-    /// Has a StatefulSet make the pods of these ordinals.
+    /// Scales a StatefulSet to this range of ordinals.
     pub(super) async fn scale(&self, set: &Value, pods: &Range<i32>) -> Result<(), PlatformError> {
         let (start, replicas) = (pods.start, pods.end - pods.start);
         let spec = json!({ "replicas": replicas, "ordinals": { "start": start } });
         self.merge(set, json!({ "spec": spec })).await
     }
 
-    /// Changes some fields of an object of ours.
+    /// Applies a merge patch to a managed object.
     pub(super) async fn merge(&self, object: &Value, patch: Value) -> Result<(), PlatformError> {
         let kind = object["kind"].as_str().unwrap_or_default();
         let _permit = self.write_permit().await?;
@@ -113,17 +116,17 @@ impl Writer {
         patched.map(drop).map_err(|error| api_error(kind, name, &error))
     }
 
-    /// The way to read what no watch shows.
+    /// Returns the client, for reads that the cache cannot serve.
     pub(super) fn client(&self) -> &Client {
         &self.client
     }
 
-    /// Deletes an object of ours, and no other that came in its place.
+    /// Deletes a managed object, with a UID precondition so that a replacement is not deleted.
     pub(super) async fn delete(&self, object: &Value) -> Result<(), PlatformError> {
         self.delete_with_grace(object, None).await
     }
 
-    /// Deletes a pod whose machine cannot say that it is over.
+    /// Deletes a pod without a grace period, for a node that cannot confirm its termination.
     pub(super) async fn force_delete(&self, pod: &Value) -> Result<(), PlatformError> {
         self.delete_with_grace(pod, Some(0)).await
     }
@@ -152,7 +155,7 @@ impl Writer {
         }
     }
 
-    /// Writes the status that `resource` carries; gives the resource as it is then.
+    /// Writes the status of `resource`, and returns the updated resource.
     pub(super) async fn update_status(
         &self,
         resource: &Resource,
@@ -172,7 +175,7 @@ impl Writer {
         decode_resource(key.kind, &updated).map_err(PlatformError::Failed)
     }
 
-    /// Whether a Cluster is there, and nobody has deleted it.
+    /// Whether a Cluster exists and is not being deleted, by a live read.
     pub(super) async fn cluster_exists(&self, cluster: &Key) -> Result<bool, PlatformError> {
         let api: Api<Cluster> = Api::namespaced(self.client.clone(), &cluster.namespace);
         let _permit = self.permit().await;
@@ -182,7 +185,7 @@ impl Writer {
         Ok(existing.is_some_and(|it| it.metadata.deletion_timestamp.is_none()))
     }
 
-    /// Puts our finalizer on a resource, or takes it off. One that is gone needs none.
+    /// Adds or removes the operator's finalizer. Succeeds if the resource no longer exists.
     pub(super) async fn set_finalizer(
         &self,
         resource: &Resource,
@@ -195,7 +198,7 @@ impl Writer {
         if is_present {
             finalizers.push(FINALIZER.to_owned());
         }
-        // With the version: somebody else may have put one there meanwhile.
+        // The resource version guards against overwriting a finalizer that was added concurrently.
         let patch = json!({ "metadata": {
             "finalizers": finalizers,
             "resourceVersion": resource.meta().resource_version,
@@ -210,12 +213,12 @@ impl Writer {
         }
     }
 
-    /// Waits until one more request may be under way.
+    /// Waits for a permit to send one request.
     pub(super) async fn permit(&self) -> SemaphorePermit<'_> {
         self.permits.acquire().await.expect("nobody closes it")
     }
 
-    /// The same of a write. The lease is looked at afterwards: it may have ended meanwhile.
+    /// Waits for a permit to write, then checks the lease, which may have expired during the wait.
     pub(super) async fn write_permit(&self) -> Result<SemaphorePermit<'_>, PlatformError> {
         let permit = self.permit().await;
         match (self.is_leader)() {
@@ -235,8 +238,8 @@ impl Writer {
     }
 }
 
-/// Whether `found` is controlled by whom `object` is, or by nobody since its Cluster was deleted without it
-/// (`--cascade=orphan`).
+/// Whether `existing` has the same controller as `object`, or was orphaned by a Cluster of the same
+/// name (`--cascade=orphan`).
 fn is_owned(object: &Value, existing: &Value) -> bool {
     match controller_uid(existing) {
         Some(owner) => controller_uid(object) == Some(owner),
@@ -249,13 +252,14 @@ fn cluster_label(object: &Value) -> Option<&str> {
     object["metadata"]["labels"][render::CLUSTER_LABEL].as_str()
 }
 
-/// The uid of who controls an object.
+/// Returns the UID in an object's controller owner reference.
 pub(super) fn controller_uid(object: &Value) -> Option<&str> {
     let owners = object["metadata"]["ownerReferences"].as_array()?;
     owners.iter().find(|owner| owner["controller"] == true)?["uid"].as_str()
 }
 
-/// What was of an earlier Cluster of the same name is on its way out; anything else is somebody's.
+/// Returns the error for a name that is taken. An object of an earlier Cluster of the same name is
+/// about to be garbage collected; any other conflict is permanent.
 fn name_conflict(object: &Value, existing: &Value) -> PlatformError {
     let kind = object["kind"].as_str().unwrap_or_default();
     let name = object["metadata"]["name"].as_str().unwrap_or_default();
@@ -276,14 +280,14 @@ fn name_conflict(object: &Value, existing: &Value) -> PlatformError {
     }
 }
 
-/// What logs call an object, as they call resources: `StatefulSet default/demo`.
+/// Formats an object for logs in the same way as a resource: `StatefulSet default/demo`.
 pub(super) fn log_name(object: &Value) -> String {
     let field = |key: &str| object["metadata"][key].as_str().unwrap_or_default();
     let kind = object["kind"].as_str().unwrap_or_default();
     format!("{kind} {}/{}", field("namespace"), field("name"))
 }
 
-/// What a person reads of an error of the API server's.
+/// Converts an API server error to a [`PlatformError`] with a hint.
 pub(super) fn api_error(kind: &str, name: &str, error: &kube::Error) -> PlatformError {
     match error {
         kube::Error::Api(status) if status.code == 403 => PlatformError::Forbidden(format!(
@@ -310,8 +314,8 @@ pub(super) fn api_error(kind: &str, name: &str, error: &kube::Error) -> Platform
     }
 }
 
-/// Whether the API server does not take what it was told, whenever it is told. A field that it does not know is an error of
-/// its own to it (code 500), so only the words tell.
+/// Whether the API server rejects the object itself, so that a retry cannot succeed. It reports an
+/// unknown field as an internal error (code 500), so only the message identifies that case.
 fn is_malformed(status: &kube::core::Status) -> bool {
     matches!(status.code, 400 | 422)
         || status.message.contains("failed to create typed patch object")

@@ -1,8 +1,9 @@
-//! What differs between Kubernetes and a laptop, and nothing else.
+//! The abstraction over Kubernetes and the local platform of `klamm up`.
 //!
-//! On Kubernetes ([`crate::kubernetes`]) resources come from watches, brokers run in StatefulSets, a status is a patch. On a
-//! laptop (`cli/src/up`) resources come from files, brokers run in this process, a status is a line on
-//! the screen and a file in the data directory. The planners do not know which.
+//! On Kubernetes ([`crate::kubernetes`]), resources come from watches, brokers run in StatefulSets,
+//! and a status is written as a patch. Locally (`cli/src/up`), resources come from files, brokers
+//! run in this process, and a status is shown on the screen and stored in the data directory. The
+//! planners are independent of the platform.
 
 use std::rc::Rc;
 use std::time::Duration;
@@ -20,13 +21,13 @@ pub use resources::Resources;
 
 pub use crate::platform_error::{PlatformError, PlatformFuture};
 
-/// Where resources come from, where brokers run, and where a status goes. What is about single nodes is asked only where
-/// they are pods ([`Running::nodes`]).
+/// Provides resources, runs brokers and stores statuses. The methods for single nodes are called
+/// only if nodes are pods ([`RunningBrokers::nodes`]).
 pub trait Platform {
-    /// How far this place can go.
+    /// Returns the platform's limits.
     fn limits(&self) -> Limits;
 
-    /// Secrets and certificates, if the platform has them.
+    /// Returns the interface to Secrets and certificates, if the platform has them.
     fn security(&self) -> Option<&dyn SecurityPlatform> {
         None
     }
@@ -36,21 +37,24 @@ pub trait Platform {
         true
     }
 
-    /// All resources, as they are declared now, with the status that was written last. Those being
-    /// deleted carry a `deletionTimestamp`. A resource that is not listed is left alone: what vanished
-    /// from a file is not deleted. `metadata.generation` grows with each change of the spec, and the
-    /// status outlives a restart: it holds the id of the topic that is ours, and when a reset was seen.
+    /// Returns all resources, each with its current spec and last written status.
+    ///
+    /// Resources that are being deleted have a `deletionTimestamp`. A resource that is not listed
+    /// is left alone, so removing it from a file deletes nothing. `metadata.generation` must
+    /// increase with each spec change. The status must survive a restart, because it records the ID
+    /// of the managed topic and when a reset was first seen.
     fn resources(&self) -> Rc<Resources>;
 
-    /// The brokers of `cluster` as they run now; `None` if none were ever asked for.
+    /// Returns the current state of the brokers of `cluster`; `None` if none were ever created.
     fn brokers(&self, cluster: &Cluster) -> Option<RunningBrokers>;
 
-    /// Makes so many brokers of `cluster` run as it declares, as far as that can be had without a restart of
-    /// those that run ([`RunningNode::is_outdated`]) or, on a laptop, with one. Settings are checked before anything is
-    /// stopped. May be repeated.
+    /// Runs `count` brokers of `cluster` as declared. On Kubernetes, this does not restart running
+    /// brokers ([`RunningNode::is_outdated`]); locally, it does. The configuration is validated
+    /// before anything is stopped. Idempotent.
     fn run_brokers<'a>(&'a self, cluster: &'a Cluster, count: i32) -> PlatformFuture<'a, ()>;
 
-    /// Stops the brokers of `cluster`. What they stored stays, unless the Cluster says otherwise. May be repeated.
+    /// Stops the brokers of `cluster`. Their data is kept unless `storage.onDelete` says otherwise.
+    /// Idempotent.
     fn stop_brokers<'a>(&'a self, cluster: &'a Cluster) -> PlatformFuture<'a, ()>;
 
     /// Looks up why a node is not running, if [`Self::brokers`] cannot tell.
@@ -62,7 +66,7 @@ pub trait Platform {
         Box::pin(std::future::ready(Ok(None)))
     }
 
-    /// Why the pod that would replace this node's would be rejected, if so.
+    /// Returns the reason why this node's replacement pod would be rejected, if any.
     fn check_replacement<'a>(
         &'a self,
         _: &'a Cluster,
@@ -71,65 +75,69 @@ pub trait Platform {
         Box::pin(std::future::ready(Ok(None)))
     }
 
-    /// Ends one node of `cluster`, so that it comes back as declared. It may only be asked for while nobody is disturbed
-    /// by that, or with the lease for it ([`crate::cluster::roll`]). Another pod of the same name is left alone.
+    /// Deletes a node's pod, so that it is recreated from the current spec. The caller must hold
+    /// the disruption lease for the node, unless the restart disrupts nothing
+    /// ([`crate::cluster::roll`]). A newer pod with the same name is left alone.
     fn restart_node<'a>(&'a self, _: &'a Cluster, _: &'a RunningNode) -> PlatformFuture<'a, ()> {
         no_op()
     }
 
-    /// Gives a node whose machine is lost an empty volume on another one, if its own is a part of that machine; else does
-    /// nothing.
+    /// Gives a node an empty volume on another Kubernetes node, if its volume is local to a lost
+    /// one. Otherwise does nothing.
     fn replace_volume<'a>(&'a self, _: &'a Cluster, _: &'a RunningNode) -> PlatformFuture<'a, ()> {
         no_op()
     }
 
-    /// Removes the volume of a node that was taken away, if the Cluster says so. The quorum has said that nothing is on it.
+    /// Deletes the volume of a removed node, if `storage.onScaleDown` is `Delete`. The caller has
+    /// confirmed with the quorum that it holds no replicas.
     fn remove_volume<'a>(&'a self, _: &'a Cluster, _: i32) -> PlatformFuture<'a, ()> {
         no_op()
     }
 
-    /// Stops a node for good, which holds nothing any more. It is the last of its make, or the first.
+    /// Permanently removes a drained node, which must be the first or last of its StatefulSet.
     fn remove_node<'a>(&'a self, _: &'a Cluster, _: &'a RunningNode) -> PlatformFuture<'a, ()> {
         no_op()
     }
 
-    /// The id that the brokers of `cluster` have, as far as it is known before they are asked: whoever answers with
-    /// another one at one of their addresses is somebody else.
+    /// Returns the expected cluster ID, if it is known without asking the brokers. A broker that
+    /// responds with another ID belongs to another cluster.
     fn cluster_id(&self, cluster: &Cluster) -> Option<String> {
         cluster.status.as_ref().and_then(|status| status.cluster_id.clone())
     }
 
-    /// The way to the brokers of `cluster`.
+    /// Returns an admin client for the brokers of `cluster`.
     ///
     /// # Errors
-    /// [`AdminError::Unreachable`] if no broker can be asked at present.
+    /// [`AdminError::Unreachable`] if no broker can be contacted at present.
     fn admin(&self, cluster: &Key) -> Result<Rc<dyn Admin>, AdminError>;
 
-    /// Makes sure that a resource is not gone before [`Self::release`]: what its deletion asks for is done first. May
-    /// be repeated. There is nothing to do where a resource goes only when it is released.
+    /// Ensures that a resource is not removed before [`Self::remove_finalizer`], so that its
+    /// deletion policy runs first. Idempotent. A platform that removes resources only in that call
+    /// needs no implementation.
     fn ensure_finalizer<'a>(&'a self, _: &'a Resource) -> PlatformFuture<'a, ()> {
         no_op()
     }
 
-    /// Whether a Cluster is there, and nobody has deleted it. It is asked anew, before something is deleted that would
-    /// outlive it: [`Self::resources`] may be a moment old.
+    /// Whether a Cluster exists and is not being deleted. This is a live read, used before deleting
+    /// anything that should outlive the Cluster, because [`Self::resources`] may be stale.
     fn cluster_exists<'a>(&'a self, _: &'a Key) -> PlatformFuture<'a, bool> {
         Box::pin(std::future::ready(Ok(true)))
     }
 
-    /// Writes the status that `resource` carries.
+    /// Writes the status of `resource`.
     fn write_status<'a>(&'a self, resource: &'a Resource) -> PlatformFuture<'a, ()>;
 
-    /// Lets a resource that is being deleted go: everything that its policy asked for is done.
+    /// Lets the deletion of a resource complete, after its deletion policy has been executed.
     fn remove_finalizer<'a>(&'a self, key: &'a Key) -> PlatformFuture<'a, ()>;
 
-    /// Tells a person what happened. Repeats are the platform's to fold.
+    /// Emits an Event. The platform aggregates repeated ones.
     fn emit(&self, event: Event);
 
-    /// Somebody begins to look at a resource; for who counts. It may be given up without an end, with its Cluster.
+    /// Records the start of a reconcile, for metrics. If its Cluster is removed, the reconcile may
+    /// be cancelled and never finish.
     fn reconcile_started(&self, _: &Key) {}
 
-    /// The look is over, and this is how it came out.
+    /// Records the end of a reconcile, and its result.
     fn reconcile_finished(&self, _: &Key, _: Requeue) {}
 }
 
@@ -137,52 +145,53 @@ fn no_op<'a>() -> PlatformFuture<'a, ()> {
     Box::pin(std::future::ready(Ok(())))
 }
 
-/// How far a place can go.
+/// The limits and intervals of a platform.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Limits {
-    /// How many brokers it can run for one cluster.
+    /// The maximum number of brokers per cluster.
     pub max_brokers: i32,
-    /// How many resources of a cluster are looked at side by side.
+    /// The number of resources of one cluster that are reconciled concurrently.
     pub max_concurrent_reconciles: usize,
-    /// How long a ConsumerGroup's figures may be old before they are written again. What is important
-    /// (conditions, state, members) is always written at once.
+    /// The minimum interval between updates of a ConsumerGroup's lag statistics. Conditions, state
+    /// and members are always written immediately.
     pub lag_update_interval: Duration,
-    /// How often everything is looked at although nothing changed.
+    /// The interval at which resources are reconciled even without a change.
     pub resync_period: Duration,
 }
 
-/// The brokers of one cluster, as they run.
+/// The current state of one cluster's brokers on the platform.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct RunningBrokers {
-    /// How many there are, or are about to be.
+    /// The number of brokers that exist or are being created.
     pub count: i32,
-    /// Whether all that can be done without a restart is done.
+    /// Whether all changes that need no restart have been applied.
     pub is_synced: bool,
-    /// Each of them, where they are pods.
+    /// The nodes, if they are pods.
     pub nodes: Vec<RunningNode>,
-    /// The image that the platform comes with, if brokers have another one.
+    /// The platform's default image, if the brokers run a different one.
     pub newer_image: Option<String>,
-    /// In which way their volumes are smaller than declared, if so.
+    /// A message about volumes that are smaller than declared, if any.
     pub pending_expansion: Option<String>,
-    /// Which listener is not reachable yet, while all else proceeds.
+    /// A message about a listener that is not reachable yet. It does not block other changes.
     pub pending_listener: Option<String>,
-    /// Which broker lacks the rack that the spec asks for.
+    /// A message about a broker that lacks the rack that the spec asks for.
     pub rack_unknown: Option<String>,
-    /// Why they do not run as wanted, if so.
+    /// The reason why the brokers do not run as desired, if any.
     pub failure: Option<BrokerFailure>,
-    /// Where clients connect; empty while there is nothing.
+    /// The bootstrap address of each listener; empty until there are any.
     pub listeners: Vec<ListenerStatus>,
-    /// Selects the pods, where there are pods.
+    /// The label selector of the pods, if nodes are pods.
     pub selector: Option<String>,
 }
 
 impl RunningNode {
-    /// The name of its StatefulSet.
+    /// Returns the name of the node's StatefulSet.
     pub(crate) fn stateful_set(&self) -> &str {
         self.pod.rsplit_once('-').map_or("", |(set, _)| set)
     }
 
-    /// Whether it is to be kept stopped, and is: its pod runs, so that one can look at its disk.
+    /// Whether the node is fenced and its broker has stopped. The pod keeps running, so that its
+    /// disk can be inspected.
     pub(crate) fn is_fenced_and_stopped(&self) -> bool {
         let is_current = self.is_running && !self.is_terminating && !self.is_outdated;
         self.is_fenced && is_current && !self.is_ready
@@ -190,7 +199,7 @@ impl RunningNode {
 }
 
 impl RunningBrokers {
-    /// The nodes of which something holds, by id.
+    /// Returns the IDs of the nodes that match `predicate`.
     pub(crate) fn node_ids<'a>(
         &'a self,
         predicate: impl Fn(&RunningNode) -> bool + 'a,
@@ -198,71 +207,73 @@ impl RunningBrokers {
         self.nodes.iter().filter(move |node| predicate(node)).map(|node| node.id)
     }
 
-    /// How many brokers are to serve: not one that is kept stopped.
+    /// Returns the number of brokers that should be ready, which excludes a fenced and stopped one.
     pub(crate) fn expected_ready(&self) -> i32 {
         let stopped = self.node_ids(|node| node.is_broker && node.is_fenced_and_stopped()).count();
         self.count - i32::try_from(stopped).unwrap_or(0)
     }
 }
 
-/// One node that is a pod.
+/// A Kafka node that runs as a pod.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct RunningNode {
-    /// Its id in Kafka's words.
+    /// The Kafka node ID.
     pub id: i32,
-    /// The name of its pod.
+    /// The pod's name.
     pub pod: String,
-    /// Which pod of this name it is; nothing while there is none.
+    /// The pod's UID; `None` while the pod does not exist.
     pub uid: Option<String>,
-    /// Whether it serves: Services lead to it.
+    /// Whether the pod is ready, so that Services route to it.
     pub is_ready: bool,
-    /// Whether its process runs. Who takes away one that does not disturbs nobody.
+    /// Whether the broker's process is running. If it is not, deleting the pod disrupts nothing.
     pub is_running: bool,
-    /// Whether it was told to go.
+    /// Whether the pod is being deleted.
     pub is_terminating: bool,
-    /// Whether it is to be kept stopped, with its pod and its volume there.
+    /// Whether the user asked to keep the broker stopped, while its pod and volume remain.
     pub is_fenced: bool,
-    /// Whether it runs with what was declared before, and only a restart changes that.
+    /// Whether the pod runs an earlier spec and needs a restart.
     pub is_outdated: bool,
-    /// Whether it holds partitions.
+    /// Whether the node has the broker role, and so hosts partitions.
     pub is_broker: bool,
-    /// The machine that its pod is on.
+    /// The Kubernetes node that the pod is scheduled on.
     pub kube_node: Option<String>,
-    /// For how long its pod should have been gone, or has found no machine.
+    /// How long the pod has been past its deletion deadline, or unschedulable because of its
+    /// volume.
     pub stuck_for: Option<Duration>,
-    /// Whether somebody has deleted its volume: it is there as long as the pod is, with all that is on it.
+    /// Whether the volume will be lost when the pod is deleted, because its claim was deleted or it
+    /// is ephemeral.
     pub is_losing_volume: bool,
-    /// Whether fewer are declared, and it is one of those that are too many.
+    /// Whether the node is no longer in the spec, and is to be removed by a scale-down.
     pub is_leaving: bool,
-    /// How many bytes it may store, by the size that its volume has.
+    /// The storage limit in bytes, derived from the volume's capacity.
     pub storage_limit: Option<i64>,
 }
 
-/// Why brokers do not run as wanted.
+/// The reason why brokers do not run as desired.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum BrokerFailure {
-    /// They refused a setting.
+    /// The brokers rejected a setting.
     InvalidConfig(String),
-    /// What is declared cannot be had here.
+    /// This platform cannot satisfy the spec.
     InvalidSpec(String),
-    /// Fewer are wanted, and those that are to go are not empty yet.
+    /// A scale-down is waiting for nodes to be drained.
     Draining(String),
-    /// A right is missing.
+    /// A permission is missing.
     Forbidden(String),
-    /// The disks of a majority of the voters are gone.
+    /// A majority of the voters have lost their disks.
     QuorumLost(String),
-    /// They are on their way, and something is worth telling: an image that is pulled, a volume that is awaited.
+    /// The brokers are starting, and are waiting for something such as an image pull or a volume.
     Starting(String),
     /// Kubernetes refuses to create a pod or its claim.
     PodRejected(String),
     /// A claim cannot be bound.
     VolumeUnavailable(String),
-    /// Anything else: a port in use, a full disk, a locked directory, a crash.
+    /// Any other failure, such as a port in use, a full disk, a locked directory or a crash.
     Down(String),
 }
 
 impl BrokerFailure {
-    /// Whether brokers do not run, or not for long.
+    /// Whether the failure means that brokers are down or keep crashing.
     pub(crate) fn is_down(&self) -> bool {
         match self {
             Self::Draining(_) | Self::Starting(_) | Self::Forbidden(_) | Self::InvalidSpec(_) => {
@@ -277,32 +288,32 @@ impl BrokerFailure {
     }
 }
 
-/// Something that a person may want to know.
+/// An Event about a resource.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Event {
-    /// About which resource.
+    /// The resource that the Event is about.
     pub regarding: Key,
-    /// Whether a person should look.
+    /// Whether the Event's type is `Warning` instead of `Normal`.
     pub is_warning: bool,
-    /// In one word, of the kind's closed set of reasons.
+    /// The reason, from the fixed set of reasons of the resource's kind.
     pub reason: String,
-    /// In a sentence.
+    /// The human-readable message.
     pub message: String,
 }
 
-/// How a resource came out of a look at it.
+/// The result of a reconcile, which determines when the resource is requeued.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Requeue {
-    /// As declared, or refused until something changes.
+    /// The resource matches its spec, or is rejected until something changes.
     Settled,
-    /// On its way.
+    /// A change is in progress.
     Soon,
-    /// A step failed, or the brokers do not answer.
+    /// A step failed, or the brokers are not responding.
     Retry,
 }
 
 impl Requeue {
-    /// How metrics name it.
+    /// Returns the value of the `result` metric label.
     pub fn as_str(self) -> &'static str {
         match self {
             Self::Settled => "settled",

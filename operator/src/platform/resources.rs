@@ -13,14 +13,14 @@ pub(crate) type ResourceMap = OrdMap<Key, Rc<Resource>>;
 #[derive(Clone, Debug, Default)]
 pub struct Resources {
     all: ResourceMap,
-    /// By the Cluster that they name, a Cluster by itself.
+    /// The resources by the Cluster that they reference. A Cluster is indexed under its own key.
     by_cluster: OrdMap<Key, ResourceMap>,
-    /// By Cluster, kind, and the name of the object that they declare.
+    /// The keys by Cluster, kind, and the name of the object that they declare.
     by_claim: OrdMap<(Key, Kind, String), BTreeSet<Key>>,
 }
 
 impl Resources {
-    /// Puts a resource in, in the place of the one with its key.
+    /// Inserts a resource, replacing any with the same key.
     pub fn insert(&mut self, resource: Resource) {
         let (key, resource) = (resource.key(), Rc::new(resource));
         let (cluster, claim) = (resource.cluster_key(), claim_key(&resource));
@@ -35,7 +35,7 @@ impl Resources {
         self.all.insert(key, resource);
     }
 
-    /// Takes the resource with this key out.
+    /// Removes the resource with this key.
     pub fn remove(&mut self, key: &Key) -> Option<Rc<Resource>> {
         let old = self.all.remove(key)?;
         let cluster = old.cluster_key();
@@ -56,7 +56,7 @@ impl Resources {
         Some(old)
     }
 
-    /// The resources of one Cluster, or all of them.
+    /// Returns the resources of one Cluster, or all of them.
     pub(crate) fn snapshot(&self, cluster: Option<&Key>) -> ResourceMap {
         match cluster {
             Some(cluster) => self.by_cluster.get(cluster).cloned().unwrap_or_default(),
@@ -64,12 +64,12 @@ impl Resources {
         }
     }
 
-    /// The resource with this key.
+    /// Returns the resource with this key.
     pub fn get(&self, key: &Key) -> Option<&Rc<Resource>> {
         self.all.get(key)
     }
 
-    /// The Cluster with this key.
+    /// Returns the Cluster with this key.
     pub fn cluster(&self, key: &Key) -> Option<&Cluster> {
         match self.all.get(key).map(Rc::as_ref) {
             Some(Resource::Cluster(cluster)) => Some(cluster),
@@ -77,29 +77,29 @@ impl Resources {
         }
     }
 
-    /// All of them, by key: Clusters first, then Topics, then ConsumerGroups.
+    /// Iterates over all resources in key order: Clusters first, then Topics, then ConsumerGroups.
     pub fn iter(&self) -> impl Iterator<Item = (&Key, &Rc<Resource>)> {
         self.all.iter()
     }
 
-    /// The keys of the Clusters, also of those that are named and do not exist.
+    /// Returns the keys of all Clusters, including those that are referenced but do not exist.
     pub fn clusters(&self) -> impl Iterator<Item = &Key> {
         self.by_cluster.keys()
     }
 
-    /// What belongs to a Cluster, itself first.
+    /// Returns a Cluster's resources, starting with the Cluster itself.
     pub fn in_cluster(&self, cluster: &Key) -> impl Iterator<Item = (&Key, &Rc<Resource>)> {
         self.by_cluster.get(cluster).into_iter().flatten()
     }
 
-    /// The resources of a Cluster, without the kinds that sort before `kind`.
+    /// Returns the resources of a Cluster, without the kinds that sort before `kind`.
     fn starting_at(&self, cluster: &Key, kind: Kind) -> impl Iterator<Item = &Resource> {
         let first = Key { kind, namespace: String::new(), name: String::new() };
         let members = self.by_cluster.get(cluster).map(|members| members.range(first..));
         members.into_iter().flatten().map(|(_, resource)| &**resource)
     }
 
-    /// The Users of a Cluster.
+    /// Returns the Users of a Cluster.
     pub fn users(&self, cluster: &Key) -> impl Iterator<Item = &User> {
         self.starting_at(cluster, Kind::User).filter_map(|resource| match resource {
             Resource::User(user) => Some(user.as_ref()),
@@ -107,7 +107,7 @@ impl Resources {
         })
     }
 
-    /// The Schemas of a Cluster.
+    /// Returns the Schemas of a Cluster.
     pub fn schemas(&self, cluster: &Key) -> impl Iterator<Item = &Schema> {
         self.starting_at(cluster, Kind::Schema).filter_map(|resource| match resource {
             Resource::Schema(schema) => Some(schema.as_ref()),
@@ -115,7 +115,7 @@ impl Resources {
         })
     }
 
-    /// The resources of one kind that declare the object with this name.
+    /// Returns the resources of one kind that declare the object with this name.
     pub(crate) fn declaring<'a>(
         &'a self,
         cluster: &Key,
@@ -126,7 +126,7 @@ impl Resources {
         keys.into_iter().flatten().filter_map(|key| self.all.get(key).map(Rc::as_ref))
     }
 
-    /// The other resources that declare the same object as `resource`.
+    /// Returns the other resources that declare the same object as `resource`.
     pub(crate) fn conflicting<'a>(
         &'a self,
         resource: &Resource,

@@ -54,7 +54,8 @@ pub(super) async fn reconcile(
         |it: &RunningBrokers| status.ready_replicas >= it.expected_ready() && it.count > 0;
     let ready = observed.running.as_ref().is_some_and(is_ready);
     let is_unchanged = cluster.status.as_ref() == Some(&status);
-    // Pods may wait for a machine for days, and the platform tells when they have one.
+    // Back off: pods may be pending for days, and the platform triggers a reconcile once they are
+    // scheduled.
     let is_unreachable =
         is_unchanged && outcome.applied.is_empty() && platform.admin(&key).is_err();
     let requeue = if security_outcome.has_written {

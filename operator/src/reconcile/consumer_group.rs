@@ -31,7 +31,7 @@ pub(super) async fn reconcile(
         };
     }
     if !outcome.applied.is_empty() {
-        // What the steps did is in the journal: the next pass finds it there.
+        // If this fails, the next reconcile finds the result in the group's reset history.
         match consumer_group::observe(group, cluster, admin, now).await {
             Ok(after) => observed = after,
             Err(_) => {

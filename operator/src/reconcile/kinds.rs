@@ -15,10 +15,11 @@ use crate::platform::{Platform, Resources};
 use crate::tenancy::{self, deletion};
 use crate::topic::TopicChanges;
 
-/// A Cluster as its dependent resources see it, with a client if its brokers are reachable.
+/// The observed state of a Cluster for its dependent resources, with a client if its brokers are
+/// reachable.
 pub(super) type ParentState = (ClusterState, Option<Rc<dyn Admin>>);
 
-/// What is remembered about a resource between reconciliations.
+/// The state kept for a resource between reconciliations.
 #[derive(Default)]
 pub(super) struct ResourceState {
     /// When its status was last written.
@@ -41,7 +42,7 @@ impl Changes {
         self.topics.refresh(admin, now).await;
     }
 
-    /// What has changed, or `None` if anything may have.
+    /// Returns the names of the changed objects, or `None` if anything may have changed.
     pub(super) fn subjects(&self) -> Option<impl Iterator<Item = &String>> {
         self.topics.subjects()
     }
@@ -55,7 +56,8 @@ impl Changes {
     }
 }
 
-/// The entries of [`Changes::subjects`] that affect a resource. Only kinds that can be at rest have any.
+/// Returns the entries of [`Changes::subjects`] that affect a resource. Only kinds that can be idle
+/// have any.
 pub(super) fn subjects(resource: &Resource) -> Vec<String> {
     let Resource::Topic(topic) = resource else { return Vec::new() };
     TopicChanges::subjects_of(topic)

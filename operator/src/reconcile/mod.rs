@@ -1,15 +1,16 @@
-//! The scheduler: decides which resources are reconciled, in which order, and when again. Whatever depends on a
-//! resource's kind is in `kinds`.
+//! The scheduler: decides which resources are reconciled, in which order, and when they are
+//! requeued. All logic that depends on a resource's kind is in `kinds`.
 //!
-//! The caller owns the clock and the loop. It calls [`Reconciler::reconcile_all`] or [`Reconciler::reconcile_some`]
-//! when resources change, and [`Reconciler::reconcile_due`] after [`Pass::next`]. On Kubernetes each cluster has its
-//! own reconciler, so an unreachable cluster delays no other.
+//! The caller owns the clock and the loop. It calls [`Reconciler::reconcile_all`] or
+//! [`Reconciler::reconcile_some`] when resources change, and [`Reconciler::reconcile_due`] after
+//! [`Pass::next`]. On Kubernetes each cluster has its own reconciler, so an unreachable cluster
+//! delays no other.
 //!
-//! A resource whose reconciler reports it as idle is *at rest*. It is skipped until it changes, or the brokers report
-//! a change that affects it.
+//! A resource whose reconciler reports it as *idle* is skipped until it changes, or the brokers
+//! report a change that affects it.
 //!
-//! A pass reconciles parents first, and then at most [`LOOKS_MAX`] dependents: new and changed ones, followed by those
-//! that have waited longest.
+//! A pass reconciles parents first, and then at most [`MAX_RECONCILES_PER_PASS`] dependents: new
+//! and changed ones, followed by those that have waited longest.
 
 mod cluster;
 mod consumer_group;
@@ -35,37 +36,38 @@ use crate::now::Now;
 pub use crate::platform::Requeue;
 use crate::platform::{Platform, Resources};
 
-/// The first wait after a step failed; it doubles with each further failure.
+/// The backoff after the first failure. It doubles with each further one.
 const MIN_BACKOFF: Duration = Duration::from_millis(500);
-/// The longest wait after a step failed.
+/// The maximum backoff after a failure.
 const MAX_BACKOFF: Duration = Duration::from_secs(30);
-/// How soon something that is on its way is looked at again.
+/// The requeue delay for a resource with a change in progress.
 const PROGRESS_INTERVAL: Duration = Duration::from_millis(500);
-/// How many dependent resources one pass looks at: what takes some seconds where all are new.
+/// The maximum number of dependent resources in one pass. That many take a few seconds if all are
+/// new.
 pub const MAX_RECONCILES_PER_PASS: usize = 256;
 
-/// What a pass did.
+/// The statistics of one pass.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Pass {
-    /// How many resources were looked at.
+    /// The number of resources that were reconciled.
     pub looked_at: usize,
-    /// How many steps were done.
+    /// The number of steps that were applied.
     pub steps: usize,
-    /// How many statuses were written.
+    /// The number of statuses that were written.
     pub written: usize,
-    /// How many resources are due, and left for the next passes.
+    /// The number of due resources that were deferred to later passes.
     pub left: usize,
-    /// How long until the next resource is due.
+    /// The time until the next resource is due.
     pub next: Duration,
 }
 
-/// Keeps, for each resource, when it is due again.
+/// Reconciles resources and tracks when each is due again.
 pub struct Reconciler {
     platform: Rc<dyn Platform>,
-    /// Whose resources; `None` for everybody's.
+    /// The Cluster whose resources are reconciled; `None` for all Clusters.
     cluster: Option<Key>,
     queue: Queue,
-    /// By Cluster.
+    /// The changes that the brokers last reported, by Cluster.
     changes: BTreeMap<Key, Changes>,
 }
 
@@ -74,34 +76,36 @@ struct ReconcileResult {
     requeue: Requeue,
     steps: usize,
     written: bool,
-    /// It may come to rest: it is as declared, and its status has said so before.
+    /// Whether the resource can be skipped from now on: it matches its spec, and its status already
+    /// said so.
     is_idle: bool,
 }
 
 impl Reconciler {
-    /// Reconciles all that `platform` lists.
+    /// Creates a reconciler for all resources of `platform`.
     pub fn new(platform: Rc<dyn Platform>) -> Self {
         Self { platform, cluster: None, queue: Queue::default(), changes: BTreeMap::new() }
     }
 
-    /// Reconciles what belongs to one Cluster, itself among it.
+    /// Creates a reconciler for one Cluster and its dependent resources.
     pub fn for_cluster(platform: Rc<dyn Platform>, cluster: Key) -> Self {
         Self { platform, cluster: Some(cluster), queue: Queue::default(), changes: BTreeMap::new() }
     }
 
-    /// Has every resource looked at: Clusters first, then dependent resources, several side by side.
+    /// Makes all resources due and runs a pass: Clusters first, then dependent resources
+    /// concurrently.
     pub fn reconcile_all(&mut self, now: Now) -> LocalBoxFuture<'_, Pass> {
         self.changes.clear();
         self.queue.wake_all(now.tick);
         self.reconcile_due(now)
     }
 
-    /// Looks at the resources whose time has come.
+    /// Reconciles the resources that are due.
     pub fn reconcile_due(&mut self, now: Now) -> LocalBoxFuture<'_, Pass> {
         Box::pin(self.pass(now, None))
     }
 
-    /// Has these resources looked at, and those whose time has come.
+    /// Reconciles these resources, and those that are due.
     pub fn reconcile_some<'a>(
         &'a mut self,
         keys: &'a BTreeSet<Key>,
@@ -124,7 +128,7 @@ impl Reconciler {
                 self.reconcile(&snapshot[&key], &resources, None, &mut schedule, now).await;
             self.record(key, schedule, &result, now, &mut pass);
         }
-        // Each Cluster is asked once, after its own look.
+        // Observe each Cluster once for all its dependents, after its own reconcile.
         let parents = self
             .observe_parents(
                 self.queue.clusters_due(now.tick, MAX_RECONCILES_PER_PASS),
@@ -142,7 +146,8 @@ impl Reconciler {
                 let parents = cached.map(|it| it.borrow().clone());
                 let result =
                     this.reconcile(resource, resources, parents.as_ref(), &mut schedule, now).await;
-                // Brokers that have gone meanwhile would have each of thousands wait for an answer.
+                // If the brokers went down meanwhile, each of thousands of resources would wait for
+                // a timeout, so observe the Cluster again.
                 if result.requeue == Requeue::Retry
                     && let Some(cached) = cached.filter(|it| it.borrow().1.is_some())
                 {
@@ -165,7 +170,7 @@ impl Reconciler {
         pass
     }
 
-    /// Asks how these Clusters are, and what has changed there.
+    /// Observes these Clusters and fetches their changes.
     async fn observe_parents(
         &mut self,
         clusters: BTreeSet<Key>,
@@ -184,7 +189,7 @@ impl Reconciler {
         parents
     }
 
-    /// Whether what a resource is about may have changed, by what its brokers have said last.
+    /// Whether the changes that the brokers last reported may affect a resource.
     fn has_changes(&self, resource: &Resource) -> bool {
         self.changes.get(&resource.cluster_key()).is_none_or(|changes| changes.may_affect(resource))
     }

@@ -1,4 +1,5 @@
-//! The scheduler's work queue. It is indexed, so that a pass costs what changed, however many resources there are.
+//! The scheduler's work queue. It is indexed, so that the cost of a pass depends on the number of
+//! changes, not of resources.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
@@ -10,40 +11,40 @@ use imbl::ordmap::DiffItem;
 use super::kinds::{self, Changes, ResourceState};
 use crate::platform::ResourceMap;
 
-/// When a resource is due again, and what is remembered of it between passes.
+/// A resource's next due time, and the state that is kept between its reconciles.
 #[derive(Default)]
 pub(super) struct Schedule {
     pub(super) due: Duration,
     pub(super) failures: u32,
     pub(super) state: ResourceState,
-    /// What the resource was when it came to rest, if it has.
+    /// The version of the resource that became idle, if it is idle.
     pub(super) idle_as: Option<Rc<Resource>>,
 }
 
-/// The resources of one Cluster that are at rest.
+/// The idle resources of one Cluster.
 #[derive(Default)]
 struct IdleResources {
-    /// When to ask the brokers for changes.
+    /// When to next poll the brokers for changes.
     due: Duration,
-    /// By [`kinds::subjects`].
+    /// The keys, indexed by [`kinds::subjects`].
     by_subject: BTreeMap<String, Vec<Key>>,
 }
 
-/// Each key of `schedules` is in exactly one of `parents`, `dependents` and `resting`.
+/// The work queue. Each key of `schedules` is in exactly one of `parents`, `dependents` and `idle`.
 #[derive(Default)]
 pub(super) struct Queue {
     resources: ResourceMap,
     schedules: BTreeMap<Key, Schedule>,
     parents: BTreeSet<(Duration, Key)>,
     dependents: BTreeSet<(Duration, Key)>,
-    /// By Cluster.
+    /// The idle resources, by Cluster.
     idle: BTreeMap<Key, IdleResources>,
     /// Resources that are being reconciled, or were when a pass was cancelled.
     processing: BTreeSet<Key>,
 }
 
 impl Queue {
-    /// Queues new resources and those that changed at rest, and forgets deleted ones.
+    /// Queues new resources and idle ones that changed, and forgets deleted ones.
     pub(super) fn update(&mut self, resources: &ResourceMap) {
         for key in std::mem::take(&mut self.processing) {
             self.insert(key, Schedule::default());
@@ -62,7 +63,7 @@ impl Queue {
         }
     }
 
-    /// Sets the time at which a resource is due, and ends its rest.
+    /// Sets the time at which a resource is due, and marks it as no longer idle.
     pub(super) fn wake(&mut self, key: &Key, due: Duration) {
         if let Some(schedule) = self.remove(key) {
             self.insert(key.clone(), Schedule { due, idle_as: None, ..schedule });
@@ -77,7 +78,8 @@ impl Queue {
         }
     }
 
-    /// Ends the rest of the resources that a Cluster's changes affect. The others rest for another `interval`.
+    /// Wakes the idle resources that a Cluster's changes affect. The others stay idle for another
+    /// `interval`.
     pub(super) fn apply(
         &mut self,
         cluster: &Key,
@@ -98,7 +100,8 @@ impl Queue {
         }
     }
 
-    /// The Clusters of the first `limit` due dependents, and those that are due to be asked for changes.
+    /// Returns the Clusters of the first `limit` due dependents, and those that are due to be
+    /// polled for changes.
     pub(super) fn clusters_due(&self, now: Duration, limit: usize) -> BTreeSet<Key> {
         let referenced =
             due(&self.dependents, now).take(limit).map(|key| self.resources[key].cluster_key());
@@ -106,22 +109,23 @@ impl Queue {
         referenced.chain(idle.map(|(cluster, _)| cluster.clone())).collect()
     }
 
-    /// Takes the due parents. Return each with [`Self::put`].
+    /// Takes the due parents. The caller must return each with [`Self::insert`].
     pub(super) fn take_parents(&mut self, now: Duration) -> Vec<(Key, Schedule)> {
         self.take(due(&self.parents, now).cloned().collect())
     }
 
-    /// Takes up to `limit` due dependents, those that have waited longest first. Return each with [`Self::put`].
+    /// Takes up to `limit` due dependents, those that have waited longest first. The caller must
+    /// return each with [`Self::insert`].
     pub(super) fn take_dependents(&mut self, now: Duration, limit: usize) -> Vec<(Key, Schedule)> {
         self.take(due(&self.dependents, now).take(limit).cloned().collect())
     }
 
-    /// The number of due dependents.
+    /// Returns the number of due dependents.
     pub(super) fn backlog(&self, now: Duration) -> usize {
         due(&self.dependents, now).count()
     }
 
-    /// When the next pass has work.
+    /// Returns the time at which the next pass has work.
     pub(super) fn next_due(&self) -> Option<Duration> {
         let first = self.parents.first().into_iter().chain(self.dependents.first());
         first.map(|(due, _)| *due).chain(self.idle.values().map(|it| it.due)).min()
@@ -195,7 +199,7 @@ mod tests {
         Resource::Topic(Box::new(Topic::new(&format!("t{number}"), spec)))
     }
 
-    /// Puts the due resources to rest, and returns their keys.
+    /// Marks the due resources as idle, and returns their keys.
     fn pass(queue: &mut Queue, resources: &Resources) -> BTreeSet<Key> {
         queue.update(&resources.snapshot(None));
         let mut keys = BTreeSet::new();

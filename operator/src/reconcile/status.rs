@@ -18,7 +18,7 @@ pub(super) async fn write_status(
             true
         }
         Err(error) => {
-            // Nothing is lost: the next pass comes to the same status and writes it.
+            // The next reconcile computes the same status and retries the write.
             tracing::warn!(resource = %resource.key(), %error, "cannot update the status");
             false
         }

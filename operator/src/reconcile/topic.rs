@@ -68,8 +68,8 @@ pub(super) async fn reconcile(
     ReconcileResult { requeue, steps: outcome.applied.len(), written, is_idle }
 }
 
-/// Whether the next pass will do what this one could not: create a topic that was seen to be gone,
-/// record the id of one that the brokers did not show yet, or see that replicas have moved.
+/// Whether the next reconcile has follow-up work: recreating a deleted topic, recording the ID of a
+/// topic that was not in the metadata yet, or checking on a reassignment.
 fn is_in_progress(topic: &Topic, plan: &topic::Plan, status: &crds::TopicStatus) -> bool {
     !topic.spec.paused
         && plan.rejections.is_empty()

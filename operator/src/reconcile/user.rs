@@ -23,7 +23,7 @@ use crate::user::{self, Access, Plan, Problem};
 /// A User that is in sync is checked for external changes once in this many resync periods.
 const RECHECK_PERIODS: u32 = 8;
 
-/// What is remembered about a User between reconciliations.
+/// The state kept for a User between reconciliations.
 #[derive(Default)]
 pub(super) struct UserState {
     /// The inputs with which it was last in sync, and when to check again.

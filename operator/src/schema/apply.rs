@@ -50,7 +50,8 @@ pub(crate) async fn register(
     Ok(())
 }
 
-/// The compatibility level in effect for the subject, and whether it is the subject's own.
+/// Returns the compatibility level in effect for the subject, and whether it overrides the
+/// registry's default.
 pub(crate) async fn compatibility(
     admin: &Admin,
     schema: &Schema,
@@ -65,7 +66,7 @@ pub(crate) async fn compatibility(
     Ok((config["compatibilityLevel"].as_str().unwrap_or_default().to_owned(), is_override))
 }
 
-/// Returns whether the subject is gone. It stays if another schema references it.
+/// Soft-deletes the subject. Returns `false` if it is kept because another schema references it.
 pub(crate) async fn soft_delete(admin: &Admin, schema: &Schema) -> Result<bool, Problem> {
     let target = format!("/subjects/{}", escape(&schema.subject()));
     let Err(error) = admin.registry("DELETE", &target, &Value::Null).await else { return Ok(true) };

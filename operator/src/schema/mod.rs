@@ -1,4 +1,4 @@
-//! The Schema resource: `plan` decides what to do with its subject, and `apply` does it.
+//! The Schema resource: `plan` decides how to change its subject, and `apply` makes the change.
 
 mod apply;
 mod plan;

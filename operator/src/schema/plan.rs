@@ -77,7 +77,8 @@ fn check(
     }
 }
 
-/// Whether the resource was deleted, and asks for the subject that it registered to be deleted too.
+/// Whether the resource is being deleted, has registered its subject, and has the `SoftDelete`
+/// policy.
 fn is_being_deleted(schema: &Schema) -> bool {
     schema.metadata.deletion_timestamp.is_some()
         && schema.spec.deletion_policy == SchemaDeletionPolicy::SoftDelete

@@ -20,7 +20,7 @@ pub(super) const PHASE_MIN_MS: i64 = 3000;
 pub(crate) struct Authority {
     pub(crate) signer: KeyPair,
     replacement: Option<Replacement>,
-    /// Since when all Users' Secrets have been up to date in this phase. The overlap counts from then.
+    /// The time at which all Users' Secrets were up to date in this phase. The overlap starts then.
     pub(super) distributed_ms: Option<i64>,
     /// The last `rotation` value that was acted on.
     rotation: Option<String>,
@@ -34,7 +34,7 @@ enum Replacement {
     Reissuing { previous: KeyPair },
 }
 
-/// Where a CA's certificate comes from.
+/// The source of a CA's certificate.
 pub(super) struct Source<'a> {
     /// `cluster` or `client`.
     pub(super) role: &'static str,
@@ -122,7 +122,8 @@ impl Authority {
                 previous.key.clear();
                 self.replacement = Some(Replacement::Reissuing { previous });
             }
-            // A user's CA can be renewed with the same key, or come back, which keeps its certificates valid.
+            // A user-provided CA can be renewed with the same key or configured again, which keeps
+            // its certificates valid. Only the entries of a generated CA are removed.
             Some(Replacement::Reissuing { previous }) if previous.renew_at_ms.is_some() => {
                 self.ledger.remove_issuer(&previous.sha256);
             }
@@ -146,7 +147,7 @@ impl Authority {
         provided.map(|it| it.sha256.clone()).collect()
     }
 
-    /// What clients should trust. OpenSSL needs the chain up to a root.
+    /// Returns the trust bundle for clients. OpenSSL needs the chain up to a root.
     pub(crate) fn public_bundle(&self) -> String {
         self.trusted().into_iter().map(KeyPair::full_chain).collect()
     }

@@ -36,9 +36,9 @@ pub struct BrokerTls {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) enum Authorizer {
     Disabled,
-    /// It is in the brokers' configuration.
+    /// The authorizer is in the brokers' configuration.
     Configured,
-    /// All brokers have been restarted with it.
+    /// All brokers have been restarted with the authorizer.
     Enforced,
 }
 

@@ -20,14 +20,14 @@ const PEM_END: &str = "-----END CERTIFICATE-----";
 #[serde(rename_all = "camelCase")]
 pub(crate) struct KeyPair {
     pub(crate) certificate: String,
-    /// The certificates above it. Brokers never trust these: they may have signed other CAs.
+    /// The chain of issuer certificates. Brokers never trust these: they may have signed other CAs.
     pub(crate) chain: String,
     pub(crate) key: String,
     pub(crate) sha256: String,
     /// The fingerprint of the CA that the operator signed it with; empty for a CA.
     pub(crate) issuer: String,
     pub(crate) names: BTreeSet<String>,
-    /// `None` if the user provided it.
+    /// The time to renew the certificate; `None` if the user provided it.
     pub(crate) renew_at_ms: Option<i64>,
     pub(crate) not_after_ms: i64,
 }

@@ -72,7 +72,8 @@ impl Ledger {
         self.0.retain(|_, it| it.not_after_ms + super::certificate::DAY_MS > now_ms);
     }
 
-    /// Adds the entries of `other` that are known here or whose issuer `is_wanted` accepts. A revocation in either wins.
+    /// Merges the entries of `other` that already exist here or whose issuer passes
+    /// `accepts_issuer`. A revocation in either ledger wins.
     pub(super) fn merge(&mut self, other: &Self, accepts_issuer: impl Fn(&str) -> bool) {
         for (sha256, entry) in &other.0 {
             match self.0.get_mut(sha256) {

@@ -36,7 +36,7 @@ pub(crate) use status::update_status;
 /// Each broker's name, with its report.
 pub type Reports = Vec<(String, Result<BrokerReport, ReportError>)>;
 
-/// What security needs from the place where brokers run.
+/// The platform operations that security reconciliation needs.
 pub trait SecurityPlatform {
     /// Reads a Secret, possibly from a cache.
     fn read_secret<'a>(
@@ -55,12 +55,12 @@ pub trait SecurityPlatform {
         previous: Option<&'a Secret>,
     ) -> PlatformFuture<'a, ()>;
 
-    /// Where a Secret's files are, if they need no mount.
+    /// Returns the directory with a Secret's files, if they need no mount.
     fn secret_directory(&self, _namespace: &str, _name: &str) -> Option<String> {
         None
     }
 
-    /// The `HOST:PORT` at which applications reach the Cluster's schema registry.
+    /// Returns the `HOST:PORT` at which applications reach the Cluster's schema registry.
     fn registry_address(&self, cluster: &Key) -> String {
         let Key { name, namespace, .. } = cluster;
         format!("{name}-bootstrap.{namespace}.svc:{}", crds::registry::REGISTRY_PORT)
@@ -72,10 +72,11 @@ pub trait SecurityPlatform {
     /// Describes how the brokers are deployed.
     fn deployment(&self, cluster: &Cluster) -> Deployment;
 
-    /// Asks the brokers what they have loaded.
+    /// Fetches each broker's report of the certificates that it has loaded.
     fn reports<'a>(&'a self, cluster: &'a Cluster) -> PlatformFuture<'a, Reports>;
 
-    /// Sets what brokers are configured from, and how the operator connects to them.
+    /// Sets the security configuration that brokers are rendered with, and that the operator
+    /// connects with.
     fn activate(&self, cluster: &Cluster, active: ActiveSecurity);
 
     /// Makes this version of the brokers' Secret visible to running brokers without delay.
@@ -85,10 +86,10 @@ pub trait SecurityPlatform {
         version: &'a str,
     ) -> PlatformFuture<'a, ()>;
 
-    /// A client with super user rights.
+    /// Returns a client with super user permissions.
     ///
     /// # Errors
-    /// No broker has an address.
+    /// If no broker has an address.
     fn admin_client(&self, cluster: &Key) -> Result<client::Admin, AdminError>;
 }
 
@@ -116,11 +117,11 @@ pub struct Deployment {
 pub struct ActiveSecurity {
     /// The content of the brokers' Secret; `None` if the Cluster uses none.
     pub tls: Option<Rc<BrokerTls>>,
-    /// Why brokers must not be created or reconfigured now.
+    /// The reason why brokers must not be created or reconfigured now.
     pub blocked: Option<String>,
 }
 
-/// The name of the Secret that a Cluster's brokers mount.
+/// Returns the name of the Secret that a Cluster's brokers mount.
 pub fn broker_secret_name(cluster: &str) -> String {
     format!("{cluster}-broker-tls")
 }

@@ -19,7 +19,7 @@ pub(crate) const QUOTA_KEYS: [&str; 3] =
 pub(crate) const UPGRADE_REQUIRED: &str = "Users and ACLs need feature level 4; hint: upgrade the \
     brokers, then wait for spec.upgrade.finalizeAfter or run `klamm cluster finalize`";
 
-/// The names under which the brokers know a User.
+/// A User's username and principal on the brokers.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub(crate) struct Identity {

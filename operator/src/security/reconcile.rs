@@ -22,19 +22,19 @@ use crate::now::rfc3339;
 use crate::platform_error::PlatformError;
 
 const OVERLAP_DEFAULT_MS: i64 = 7 * DAY_MS;
-/// How long before its expiry a user's CA is reported.
+/// How long before its expiry a user-provided CA is reported.
 const EXPIRY_NOTICE_MS: i64 = 7 * DAY_MS;
 
 /// The result of a pass.
 #[derive(Debug, Default)]
 pub(crate) struct Outcome {
     pub(crate) status: SecurityStatus,
-    /// What is in progress, and should take seconds or minutes.
+    /// Messages about steps in progress, which should take seconds or minutes.
     pub(crate) progress: Vec<String>,
-    /// What waits for a date or for the user.
+    /// Messages about steps that wait for a date or for the user.
     pub(crate) deferred: Vec<String>,
     pub(crate) error: Option<PlatformError>,
-    /// Whether a Secret was written, which the next pass follows up.
+    /// Whether a Secret was written, in which case another pass is needed.
     pub(crate) has_written: bool,
 }
 
@@ -125,7 +125,7 @@ impl<'a> Pass<'a> {
         let wants_tls = wants_tls.unwrap_or(tls.has_internal_tls());
         self.outcome.status.cluster_ca = Some(cluster_ca.state.status());
         self.outcome.status.client_ca = Some(client_ca.state.status());
-        // Reports say nothing about content that brokers have not been given yet.
+        // Broker reports are only meaningful once the Secret holds the current content.
         if let Some(written) = secret.stored.as_ref().filter(|_| stored.as_ref() == Some(&tls)) {
             self.platform.refresh_mounts(self.cluster, &written.version).await?;
             self.replace_cas(&mut cluster_ca, &mut client_ca, &tls).await?;
@@ -171,7 +171,7 @@ impl<'a> Pass<'a> {
             .activate(self.cluster, ActiveSecurity { tls: tls.cloned().map(Rc::new), blocked });
     }
 
-    /// A pod would not start without the Secrets that its listeners refer to.
+    /// Checks the Secrets that listeners refer to. A pod would not start without them.
     async fn check_referenced_secrets(&self) -> Result<(), PlatformError> {
         for (name, keys) in settings::referenced_secrets(&self.cluster.spec) {
             let secret = secret::read_referenced(self.platform, &self.key.namespace, name).await?;
@@ -187,7 +187,8 @@ impl<'a> Pass<'a> {
         Ok(())
     }
 
-    /// Brokers that predate security would not start with its settings.
+    /// Fails if a broker runs a version without security support, which would not start with these
+    /// settings.
     async fn check_version(
         &mut self,
         has_secret: bool,
@@ -205,7 +206,8 @@ impl<'a> Pass<'a> {
         }
     }
 
-    /// Deleting the brokers' Secret must not reopen a secured cluster.
+    /// Restores the phases if the brokers' Secret is missing, so that deleting it does not disable
+    /// security.
     fn recover_phases(&self, tls: &mut BrokerTls) {
         tls.internal = match self.outcome.status.internal {
             InternalPhase::Plaintext if self.deployment.has_internal_tls => {
@@ -292,7 +294,7 @@ impl<'a> Pass<'a> {
         });
         self.replace_ca(cluster_ca, tls, AuthorityPhase::Trusting, is_used, wait_reason).await?;
 
-        // They must load their new certificates before the old client CA is dropped.
+        // Applications must load their new certificates before the old client CA is dropped.
         let is_used =
             listeners.iter().any(|it| it.authentication_type() == Some(AuthenticationType::Tls));
         let state = &client_ca.state;
@@ -305,7 +307,8 @@ impl<'a> Pass<'a> {
         self.replace_ca(client_ca, tls, AuthorityPhase::Reissuing, is_used, wait_reason).await
     }
 
-    /// A User that has a problem of its own holds up no replacement.
+    /// Returns a progress message for the first User whose Secret is outdated. Users with errors of
+    /// their own are skipped, so that they cannot block a CA replacement.
     fn outdated_user(&self, is_outdated: impl Fn(&User) -> bool) -> Option<String> {
         let healthy = [UserReason::InSync, UserReason::GrantExceeded, UserReason::ClusterNotReady];
         let has_secret = |user: &User| {
@@ -364,7 +367,8 @@ impl<'a> Pass<'a> {
         Ok(())
     }
 
-    /// Brokers in neighboring phases can talk to each other, so a phase changes only when all have reached it.
+    /// Returns the next phase of the internal TLS migration. Brokers in adjacent phases can connect
+    /// to each other, so the phase changes only when all brokers have reached it.
     async fn next_internal_phase(
         &mut self,
         tls: &BrokerTls,

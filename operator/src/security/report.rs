@@ -1,4 +1,4 @@
-//! What a broker reports at `/security`, compared with what it should have loaded.
+//! Compares a broker's report at `/security` with the certificates that it should have loaded.
 
 use std::collections::BTreeMap;
 
@@ -29,13 +29,13 @@ struct LoadedCertificate {
     sha256: String,
 }
 
-/// Why there is no report.
+/// The reason why a broker's report is unavailable.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ReportError {
     /// The broker predates security.
     #[error("its version does not support TLS")]
     Unsupported,
-    /// The broker's process does not run.
+    /// The broker's process is not running.
     #[error("it is not running")]
     NotRunning,
     /// The request failed.
@@ -65,7 +65,7 @@ impl BrokerReport {
         self.tls_listener("INTERNAL").is_none() || self.migration == "accept"
     }
 
-    /// In what way the broker is behind its Secret, if it is.
+    /// Returns the reason why the broker is not up to date with its Secret, if any.
     pub(super) fn stale_reason(&self, tls: &BrokerTls, spec: &ClusterSpec) -> Option<&'static str> {
         let mut is_loaded = true;
         if tls.has_internal_tls() {

@@ -69,8 +69,9 @@ impl<'a> Revocations<'a> {
         self.secret.save(&self.state, Data::new()).await
     }
 
-    /// Removes the passwords, ACLs and quotas of the Users that were deleted while the Cluster was gone. The next
-    /// [`Self::sync`] stores the result. Returns what it is waiting for, if anything.
+    /// Removes the passwords, ACLs and quotas of the Users that were deleted while the Cluster did
+    /// not exist. The next [`Self::sync`] stores the result. Returns a progress message if a
+    /// removal fails.
     pub(super) async fn remove_deleted_users(
         &mut self,
         platform: &dyn SecurityPlatform,

@@ -21,29 +21,30 @@ pub(crate) type Data = BTreeMap<String, String>;
 /// A Kubernetes Secret, or a directory under `klamm up`.
 #[derive(Clone, Default, Serialize, Deserialize)]
 pub struct Secret {
-    /// Its namespace.
+    /// The Secret's namespace.
     pub namespace: String,
-    /// Its name.
+    /// The Secret's name.
     pub name: String,
-    /// Its values, without those that are not text.
+    /// The Secret's values, without those that are not text.
     pub data: BTreeMap<String, String>,
-    /// The resource that the operator created it for.
+    /// The resource that the operator created the Secret for.
     pub owner: Option<Owner>,
     /// The labels and annotations that its owner asks for.
     #[serde(default)]
     pub template: SecretTemplate,
-    /// Changes with every write.
+    /// The resource version, which changes with every write.
     pub version: String,
 }
 
 /// The resource that a Secret belongs to, in the same namespace.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Owner {
-    /// Its kind.
+    /// The owner's kind.
     pub kind: String,
-    /// Its name.
+    /// The owner's name.
     pub name: String,
-    /// Its uid; `None` if the Secret outlives it, or was orphaned or restored from a backup.
+    /// The owner's UID; `None` if the Secret outlives its owner, or was orphaned or restored from a
+    /// backup.
     pub uid: Option<String>,
 }
 

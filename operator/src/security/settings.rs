@@ -17,7 +17,7 @@ pub(super) const REVOKED: &str = "revoked";
 pub(super) const MIGRATION: &str = "migration";
 const AUTHORIZER: &str = "org.apache.kafka.metadata.authorizer.StandardAuthorizer";
 
-/// What differs between platforms.
+/// The paths and listeners that differ between platforms.
 pub struct Layout<'a> {
     /// The directory with the files of the brokers' Secret.
     pub broker_secret: &'a str,
@@ -42,7 +42,7 @@ pub(crate) fn referenced_secrets(spec: &ClusterSpec) -> BTreeMap<&str, BTreeSet<
     secrets
 }
 
-/// The protocol map, and the TLS, SASL and authorizer settings. The inter-broker listener is `INTERNAL`.
+/// The protocol map, and the TLS, SASL and authorizer settings. The inter-broker listener is `INTERNAL_TOPICS`.
 pub fn broker_settings(
     spec: &ClusterSpec,
     tls: Option<&BrokerTls>,

@@ -7,7 +7,7 @@ use crds::security::SecretTemplate;
 
 use crate::platform_error::PlatformError;
 
-/// The entries that are valid and not the operator's own.
+/// Returns the entries that are valid and not reserved for the operator.
 pub(super) fn usable(template: Option<&SecretTemplate>) -> SecretTemplate {
     let mut template = template.cloned().unwrap_or_default();
     template.labels.retain(|key, value| is_label(key, value) && !is_reserved(key));
@@ -15,7 +15,7 @@ pub(super) fn usable(template: Option<&SecretTemplate>) -> SecretTemplate {
     template
 }
 
-/// Names the first invalid entry.
+/// Returns an error for the first invalid entry.
 pub(crate) fn check(template: Option<&SecretTemplate>) -> Result<(), PlatformError> {
     let Some(SecretTemplate { labels, annotations }) = template else { return Ok(()) };
     let label =
@@ -38,7 +38,7 @@ fn is_label(key: &str, value: &str) -> bool {
     is_key(key) && (value.is_empty() || is_name(value))
 }
 
-/// `NAME`, or `DOMAIN/NAME`.
+/// Whether `key` has the form `NAME` or `DOMAIN/NAME`.
 fn is_key(key: &str) -> bool {
     let is_dns_label =
         |it: &str| is_name(it) && !it.contains(|it: char| it == '_' || it.is_uppercase());

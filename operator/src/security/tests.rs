@@ -19,7 +19,7 @@ const START_MS: i64 = 1_800_000_000_000;
 struct Model {
     secrets: RefCell<BTreeMap<String, Rc<Secret>>>,
     active: RefCell<ActiveSecurity>,
-    /// What each broker has loaded; `None` if it was started without TLS.
+    /// The TLS state that each broker has loaded; `None` if it was started without TLS.
     brokers: RefCell<[Option<BrokerTls>; 3]>,
     /// The next write fails, either before (`false`) or after it takes effect.
     crash: Cell<Option<bool>>,
@@ -319,7 +319,7 @@ fn revocations_of_a_user_provided_ca_survive_cluster_deletion() {
     let (rotated, current) = (issue("app", "one").1, issue("app", "two").1);
     let (user, deleted) = issue("temporary", "one");
 
-    // Kubernetes deletes what the Cluster owns, and then a User is deleted.
+    // Kubernetes deletes the Secrets that the Cluster owns, and then a User is deleted.
     let is_owned = |it: &Secret| it.owner.as_ref().is_some_and(|it| it.uid.is_some());
     model.secrets.borrow_mut().retain(|_, secret| !is_owned(secret));
     assert!(!model.secrets.borrow().contains_key("demo-client-ca"));

@@ -1,5 +1,6 @@
-//! The one rule for resources that declare the same topic, group, subject or principal: the one that manages it keeps it,
-//! otherwise the oldest gets it, and among equals the first by namespace and name.
+//! Resolves conflicts between resources that declare the same topic, group, subject or principal.
+//! The resource that already manages the object keeps it. Otherwise the oldest wins, with ties
+//! broken by namespace and name.
 
 use crds::conditions::{self, READY};
 use crds::topic::{ExistingPolicy, TopicReason};
@@ -10,7 +11,7 @@ pub(crate) fn name(resource: &Resource) -> Option<String> {
     resource.policy().managed_name()
 }
 
-/// The object that a resource manages, as messages name it.
+/// Describes the object that a resource manages, for messages.
 pub(super) fn describe(resource: &Resource) -> String {
     let noun = resource.kind().noun();
     format!("{noun} {}", name(resource).unwrap_or_default())
@@ -36,7 +37,7 @@ fn rank(resource: &Resource) -> (bool, Option<i64>, Key) {
     (!is_held(resource), created_ms(resource), resource.key())
 }
 
-/// The rival that has the claim, if `resource` does not.
+/// Returns the conflicting resource that holds the claim, or `None` if `resource` holds it.
 pub(crate) fn holder<'a>(
     resource: &Resource,
     conflicting: impl Iterator<Item = &'a Resource>,

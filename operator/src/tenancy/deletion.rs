@@ -10,18 +10,19 @@ use crate::platform::Resources;
 pub(crate) enum Retention {
     /// The resource has `deletionProtection`, and was deleted with its namespace or CRD.
     Protected,
-    /// The Cluster has `deletionProtection`, and the resource does not lift it.
+    /// The Cluster has `deletionProtection`, and the resource does not override it.
     ClusterProtected,
-    /// This resource declares the same object, and takes over.
+    /// Another resource, with this key, declares the same object and takes it over.
     Transferred(Key),
 }
 
-/// Whether deleting the resource asks for its data to be deleted.
+/// Whether the resource's deletion policy deletes its data.
 pub fn deletes_data(resource: &Resource) -> bool {
     resource.policy().deletes_data()
 }
 
-/// Why the data of a resource that is being deleted is kept although its policy says otherwise.
+/// Returns the reason to keep the data of a resource that is being deleted, despite its deletion
+/// policy.
 pub(crate) fn retention(resource: &Resource, resources: &Resources) -> Option<Retention> {
     let is_deleted = |it: &Resource| it.meta().deletion_timestamp.is_some();
     if !is_deleted(resource) || !deletes_data(resource) || !claim::is_held(resource) {

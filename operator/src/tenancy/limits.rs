@@ -1,7 +1,8 @@
 //! A namespace's budget of topics, partitions and retained bytes.
 //!
-//! What exists on the brokers counts first, so a topic that outlives its resource still uses the budget. Then the
-//! namespace's Topics get their growth, oldest first. Every Topic computes the same result, so they need no lock.
+//! Topics that exist on the brokers count first, so a topic that outlives its resource still uses
+//! the budget. The rest is allocated to the namespace's Topic resources, oldest first. Every
+//! reconciliation computes the same result, so no lock is needed.
 
 use std::collections::BTreeMap;
 
@@ -28,7 +29,7 @@ pub(crate) struct Budget<'a> {
 type Amounts = [i64; 3];
 
 impl<'a> Budget<'a> {
-    /// `None` if the Topic's namespace has no limits.
+    /// Returns the budget of the Topic's namespace, or `None` if it has no limits.
     pub(crate) fn for_topic(topic: &Topic, resources: &'a Resources) -> Option<Self> {
         let cluster = cluster_key(&topic.spec.cluster_ref, &topic.metadata);
         let namespace = crds::resource::key(Kind::Topic, &topic.metadata).namespace;
@@ -50,7 +51,8 @@ impl<'a> Budget<'a> {
             && !self.resources.declaring(&self.cluster, Kind::Topic, topic).any(is_foreign)
     }
 
-    /// Checks that `topic` may become as declared. `existing` has the topics that [count](Self::counts).
+    /// Checks that the spec of `topic` fits in the budget. `existing` has the topics that
+    /// [count](Self::counts).
     pub(crate) fn check(
         &self,
         topic: &Topic,
@@ -82,7 +84,8 @@ impl<'a> Budget<'a> {
         super::admit(resource, self.resources).is_ok()
     }
 
-    /// The usage once `topic` is as declared. Only an amount that grows can exceed its limit.
+    /// Returns the usage after the spec of `topic` is applied. Only an amount that grows can exceed
+    /// its limit.
     fn grow(
         &self,
         used: Amounts,
@@ -90,7 +93,7 @@ impl<'a> Budget<'a> {
         current: Option<&TopicSize>,
     ) -> Result<Amounts, String> {
         let namespace = &self.grant.name;
-        // An amount that is too large to read is no limit.
+        // A limit that is too large to parse counts as unlimited.
         let bytes = self.limits.retained_bytes.as_ref().map(|it| it.bytes().unwrap_or(i64::MAX));
         let limits = [self.limits.topics, self.limits.partitions, bytes];
         let missing = |field: &str| {
@@ -123,7 +126,8 @@ impl<'a> Budget<'a> {
     }
 }
 
-/// The `retention.bytes` that a topic has once it is as declared; `None` if it is unlimited or left to the brokers.
+/// Returns a topic's `retention.bytes` after its spec is applied; `None` if it is unlimited or the
+/// broker default.
 fn retention_bytes(topic: &Topic, current: Option<&TopicSize>) -> Option<i64> {
     let settings = crate::topic_settings::settings(&topic.spec).unwrap_or_default();
     let is_reset = topic.spec.config_policy == ConfigPolicy::Strict

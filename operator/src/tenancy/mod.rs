@@ -1,8 +1,9 @@
-//! Decides what a resource may do in a cluster that others use too (ADR 0025). Pure.
+//! Decides what a resource may do in a cluster shared between namespaces (ADR 0025). Pure.
 //!
-//! The operator is a super user on the brokers. Before it acts for a resource, [`admit`] checks that the Cluster accepts
-//! the resource's namespace, that the namespace's grant covers every name in the spec, and that no other resource has the
-//! claim. `deletion` decides when data outlives its resource, and `limits` budgets a namespace's topics.
+//! The operator is a super user on the brokers. Before it acts for a resource, [`admit`] checks
+//! that the Cluster accepts the resource's namespace, that the namespace's grant covers every name
+//! in the spec, and that no other resource has claimed the same object. `deletion` decides when
+//! data outlives its resource, and `limits` enforces a namespace's topic limits.
 
 use crds::names::{self, NameField};
 use crds::security::NamespaceGrant;
@@ -16,10 +17,10 @@ pub(crate) mod limits;
 
 pub use deletion::deletes_data;
 
-/// Why the operator does nothing for a resource.
+/// The reason why the operator does not act for a resource.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Denial {
-    /// The rule that it fails.
+    /// The rule that the resource violates.
     pub reason: DenialReason,
     /// The cause, with a hint.
     pub message: String,
@@ -32,17 +33,17 @@ pub enum DenialReason {
     NamespaceNotAllowed,
     /// The resource names something outside of its namespace's grant.
     GrantExceeded,
-    /// Another resource has the claim.
+    /// Another resource has claimed the same object.
     Conflict,
 }
 
-/// What the resources of a namespace may name.
+/// The names that the resources of a namespace may use.
 enum Scope<'a> {
-    /// Nothing, because the Cluster does not accept the namespace.
+    /// No names, because the Cluster does not accept the namespace.
     Excluded,
-    /// Anything: it is the Cluster's own namespace, or the Cluster has no grants.
+    /// All names: this is the Cluster's own namespace, or the Cluster has no grants.
     Unrestricted,
-    /// What its grant covers, or nothing if it has none.
+    /// The names that the namespace's grant covers; none if it has no grant.
     Granted(Option<&'a NamespaceGrant>),
 }
 
@@ -68,8 +69,8 @@ impl<'a> Scope<'a> {
     }
 }
 
-/// Checks that the operator may act for a Topic, ConsumerGroup or Schema. A User gets the permitted part of what it asks
-/// for instead, so its planner uses the rules one by one.
+/// Checks that the operator may act for a Topic, ConsumerGroup or Schema. A User instead gets the
+/// permitted part of its requested access, so its planner applies the rules individually.
 pub(crate) fn admit(resource: &Resource, resources: &Resources) -> Result<(), Denial> {
     let (cluster_key, namespace) = (resource.cluster_key(), resource.key().namespace);
     let Some(cluster) = resources.cluster(&cluster_key) else { return Ok(()) };
@@ -113,7 +114,8 @@ fn conflicting<'a>(
         .filter(move |other| cluster.is_none_or(|it| may_claim(other, it)))
 }
 
-/// Whether a resource may name its own object. Its other names do not matter: a mistake in one must not give the object away.
+/// Whether a resource is permitted to name the object that it manages. Other names in its spec are
+/// ignored, so that a mistake in one does not transfer the object to another resource.
 fn may_claim(resource: &Resource, cluster: &Cluster) -> bool {
     let scope = Scope::for_namespace(&resource.key().namespace, cluster);
     let field = names::FIELDS.iter().find(|it| it.kind == resource.kind() && it.is_identity);

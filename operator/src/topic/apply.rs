@@ -1,4 +1,4 @@
-//! Carries out the steps of a Topic's plan, one by one, up to the first that fails.
+//! Executes the steps of a Topic's plan in order, stopping at the first failure.
 
 use crds::resource::cluster_key;
 use crds::topic::TopicReason;
@@ -8,7 +8,7 @@ use super::{Outcome, Plan, Rejection, Step};
 use crate::kafka::{Admin, AdminError, RejectionKind};
 use crate::platform::Platform;
 
-/// Carries out `plan`. `admin` may be missing where no step needs it.
+/// Executes `plan`. `admin` may be `None` if no step needs it.
 pub async fn apply(
     topic: &Topic,
     plan: &Plan,
@@ -29,7 +29,8 @@ pub async fn apply(
     outcome
 }
 
-/// Whether a step may have been done although it failed: its answer was lost, or it was tried again after that.
+/// Whether a failed step may have taken effect: its response was lost, or it was retried after
+/// that.
 fn is_in_doubt(error: &AdminError) -> bool {
     match error {
         AdminError::Unreachable(_) => true,
@@ -37,7 +38,7 @@ fn is_in_doubt(error: &AdminError) -> bool {
     }
 }
 
-/// What went wrong, and whether the step may have been done all the same.
+/// Executes one step. On failure, also returns whether the step may have taken effect.
 async fn execute(
     topic: &Topic,
     step: &Step,
@@ -68,7 +69,7 @@ async fn execute(
             let cluster = cluster_key(&topic.spec.cluster_ref, &topic.metadata);
             match platform.cluster_exists(&cluster).await {
                 Ok(true) => admin.delete_topic(topic_id.clone()).await,
-                // A topic outlives its Cluster.
+                // A topic is not deleted if its Cluster is being deleted.
                 Ok(false) => Ok(()),
                 Err(error) => {
                     return Err(definite_failure(TopicReason::StepFailed, error.to_string()));
@@ -93,7 +94,8 @@ fn to_rejection(error: &AdminError) -> Rejection {
             RejectionKind::InvalidConfig => TopicReason::InvalidConfig,
             RejectionKind::InvalidReplicas => TopicReason::NotEnoughBrokers,
             RejectionKind::InvalidTopic => TopicReason::InvalidSpec,
-            // Somebody else was faster between our look and our step: the next look knows more.
+            // Another client changed the topic since it was observed. The next reconcile sees the
+            // new state.
             RejectionKind::TopicExists
             | RejectionKind::UnknownTopic
             | RejectionKind::InvalidPartitions

@@ -1,5 +1,5 @@
-//! Which topics have changed in the brokers. One request tells that of all, so that thousands of Topics at rest cost no
-//! more than one does.
+//! Tracks which topics have changed on the brokers. One request covers all topics, so thousands of
+//! idle Topics cost no more than one.
 
 use std::time::Duration;
 
@@ -9,10 +9,12 @@ use super::plan::recorded_id;
 use crate::kafka::{Admin, ChangedTopics};
 use crate::now::Now;
 
-/// After so long all topics are looked at whatever brokers say: a history that was begun anew has other versions.
+/// How often all topics are reconciled regardless of the reported changes. Metadata versions are
+/// not comparable across lineages of the quorum log.
 const FULL_RESYNC_PERIOD: Duration = Duration::from_secs(600);
 
-/// What the brokers of one Cluster have said last. Until they have, any topic may have changed.
+/// The changes that one Cluster's brokers last reported. Until the first report, any topic may have
+/// changed.
 #[derive(Default)]
 pub(crate) struct TopicChanges {
     reported: Option<ChangedTopics>,
@@ -20,7 +22,8 @@ pub(crate) struct TopicChanges {
 }
 
 impl TopicChanges {
-    /// Asks what has changed since the last time. `admin` is the way to the brokers, if there is one.
+    /// Fetches the changes since the last call. `admin` is the client for the brokers, if they are
+    /// reachable.
     pub(crate) async fn refresh(&mut self, admin: Option<&dyn Admin>, now: Now) {
         if now.tick >= self.next_full_resync {
             (self.reported, self.next_full_resync) = (None, now.tick + FULL_RESYNC_PERIOD);
@@ -32,18 +35,19 @@ impl TopicChanges {
         };
     }
 
-    /// The names of changed topics and the ids of deleted ones, or `None` if any topic may have changed.
+    /// Returns the names of changed topics and the IDs of deleted ones, or `None` if any topic may
+    /// have changed.
     pub(crate) fn subjects(&self) -> Option<impl Iterator<Item = &String>> {
         let reported = self.reported.as_ref()?;
         Some(reported.names.as_ref()?.iter().chain(&reported.deleted))
     }
 
-    /// The entries of [`Self::subjects`] that would concern this resource.
+    /// Returns the entries of [`Self::subjects`] that would affect this resource.
     pub(crate) fn subjects_of(topic: &Topic) -> Vec<String> {
         [topic.topic_name()].into_iter().chain(recorded_id(topic).map(str::to_owned)).collect()
     }
 
-    /// Whether the topic of this resource may be among what has.
+    /// Whether this resource's topic may have changed.
     pub(crate) fn may_affect(&self, topic: &Topic) -> bool {
         let Some(ChangedTopics { names: Some(names), deleted, .. }) = &self.reported else {
             return true;

@@ -1,12 +1,13 @@
-//! The Topic: creates, grows, corrects, refuses and deletes one Kafka topic.
+//! Reconciliation of the Topic resource: creates, expands, reconfigures and deletes one Kafka
+//! topic.
 //!
-//! ```text
-//! news.rs     whether there is a reason to look at it again
-//! observe.rs  the topic, its settings, its cluster, its limits → Observed
-//! plan.rs     plan(&Topic, &Observed) → Plan { steps, refusals }     pure
-//! apply.rs    steps, one by one, through kafka::Admin → Outcome
-//! status.rs   status(&Topic, &Observed, &Plan, &Outcome) → TopicStatus   pure
-//! ```
+//! | Module | Responsibility |
+//! | --- | --- |
+//! | `changes.rs` | Detects which topics need a reconcile |
+//! | `observe.rs` | Reads the topic, its configuration, its cluster and its limits |
+//! | `plan.rs` | Computes the steps and rejections; pure |
+//! | `apply.rs` | Executes the steps in order, through `kafka::Admin` |
+//! | `status.rs` | Computes the status; pure |
 
 use std::collections::BTreeMap;
 
@@ -26,80 +27,81 @@ pub use observe::observe;
 pub use plan::plan;
 pub use status::status;
 
-/// What was seen.
+/// The observed state of a topic.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Observed {
-    /// Whether the Topic's Cluster can be asked.
+    /// The availability of the Topic's Cluster.
     pub cluster: ClusterState,
     /// The topic, if it exists.
     pub topic: Option<TopicDescription>,
-    /// Its settings; empty if it does not exist.
+    /// The topic's configuration; empty if it does not exist.
     pub config: BTreeMap<String, Setting>,
-    /// How many of its partitions are being moved; asked only if its replicas are not as declared.
+    /// The number of partitions that are being reassigned. Read only if the replication factor
+    /// differs from the spec.
     pub reassigning: i32,
-    /// Which limit of its namespace the declared size would exceed.
+    /// The namespace limit that the declared size would exceed, as a message.
     pub over_limit: Option<String>,
     /// Whether the Cluster declares a schema registry.
     pub has_registry: bool,
 }
 
 impl Observed {
-    /// Nothing is known besides the state of the Cluster.
+    /// Returns a state in which only the Cluster's availability is known.
     fn from_cluster(cluster: ClusterState) -> Self {
         let config = BTreeMap::new();
         Self { cluster, topic: None, config, reassigning: 0, over_limit: None, has_registry: false }
     }
 
-    /// The brokers stopped answering half-way: nothing is known.
+    /// Returns the state for brokers that stopped responding during the observation.
     pub(crate) fn unreachable(error: &AdminError) -> Self {
         Self::from_cluster(ClusterState::NotReady(error.to_string()))
     }
 }
 
-/// What to do, and what not to.
+/// The steps to execute for a Topic, and the parts of its spec that are rejected.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Plan {
-    /// In this order.
+    /// The steps, in execution order.
     pub steps: Vec<Step>,
-    /// What was declared and is not done.
+    /// The parts of the spec that will not be applied.
     pub rejections: Vec<Rejection>,
 }
 
-/// One step. Each may be repeated.
+/// One idempotent step.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Step {
     /// Create the topic.
     Create(NewTopic),
-    /// Grow the topic.
+    /// Add partitions to the topic.
     AddPartitions {
-        /// To this many.
+        /// The new partition count.
         to: i32,
     },
-    /// Begin to give each partition more replicas, or fewer.
+    /// Start changing the replication factor.
     SetReplicas {
-        /// So many.
+        /// The new replication factor.
         to: i32,
     },
-    /// Change settings, all at once: `Some` sets, `None` goes back to the default.
+    /// Change the configuration atomically: `Some` sets, `None` restores the default.
     SetConfig(BTreeMap<String, Option<String>>),
-    /// Delete the topic with this id and no other.
+    /// Delete the topic by ID, so that another topic with the same name is not affected.
     Delete {
-        /// Its id.
+        /// The topic ID.
         topic_id: String,
     },
-    /// Let the resource go.
+    /// Remove the finalizer, so that the resource can be deleted.
     RemoveFinalizer,
 }
 
-/// How far [`apply`] came.
+/// The result of [`apply`].
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Outcome {
-    /// The steps that were done.
+    /// The steps that succeeded.
     pub applied: Vec<Step>,
-    /// Whether the topic may have been created although nobody said so.
+    /// Whether the topic may have been created although the request failed.
     pub may_have_created: bool,
-    /// Whether an earlier pass sent the creation, but could not record the topic.
+    /// Whether an earlier reconcile sent the creation, but could not record the topic.
     pub created_earlier: bool,
-    /// Why the next one was not.
+    /// The reason why the next step failed.
     pub failure: Option<Rejection>,
 }

@@ -1,4 +1,4 @@
-//! Reads all that the planner of a Topic needs to know.
+//! Reads the state that planning a Topic needs.
 
 use std::collections::BTreeSet;
 use std::rc::Rc;
@@ -12,10 +12,11 @@ use crate::kafka::{Admin, AdminError, TopicDescription};
 use crate::platform::Resources;
 use crate::tenancy::limits::Budget;
 
-/// Looks at the topic and its settings. `admin` is the way to its Cluster, if there is one.
+/// Reads the topic and its configuration. `admin` is the client for its Cluster, if that is
+/// reachable.
 ///
 /// # Errors
-/// When the brokers stop answering half-way; what was seen is not enough to plan with.
+/// If a request fails. A partial observation is not enough to plan with.
 pub async fn observe(
     topic: &Topic,
     cluster: ClusterState,
@@ -48,7 +49,7 @@ pub async fn observe(
     Ok(observed)
 }
 
-/// Whether some partition has another number of replicas than is declared.
+/// Whether any partition's replica count differs from the spec.
 pub(super) fn replicas_differ(topic: &Topic, description: &TopicDescription) -> bool {
     let differs = |desired| (description.replicas, description.max_replicas) != (desired, desired);
     topic.spec.replicas.is_some_and(differs)

@@ -1,7 +1,7 @@
-//! Decides what happens to a topic. Pure.
+//! Computes the steps that reconcile a topic. Pure.
 //!
-//! What is declared and may not be done becomes a refusal, and the rest goes on: a topic that may not
-//! shrink still gets its settings.
+//! A part of the spec that cannot be applied becomes a rejection, and the rest proceeds. For
+//! example, a topic whose partition count cannot be lowered still gets its configuration.
 
 use std::collections::BTreeMap;
 
@@ -14,11 +14,11 @@ use crate::cluster::ClusterState;
 use crate::kafka::{NewTopic, TopicDescription};
 use crate::tenancy::DenialReason;
 
-/// What to do so that the topic is as declared.
+/// Returns the steps that bring the topic in line with the spec.
 pub fn plan(topic: &Topic, observed: &Observed) -> Plan {
     let is_deleting = topic.metadata.deletion_timestamp.is_some();
     if topic.spec.paused {
-        // Whoever is paused and goes leaves the topic as it is.
+        // Deleting a paused resource leaves the topic unchanged.
         let steps = if is_deleting { vec![Step::RemoveFinalizer] } else { Vec::new() };
         return Plan { steps, ..Plan::default() };
     }
@@ -49,22 +49,24 @@ pub fn plan(topic: &Topic, observed: &Observed) -> Plan {
         return reject(TopicReason::LimitExceeded, message.clone());
     }
     match &observed.topic {
-        // Gone although it was ours: the status forgets its id first, so that a crash between creating
-        // it again and recording the new id does not look like somebody else's topic.
+        // The managed topic was deleted. Clear its ID from the status first, so that after a crash
+        // between recreating it and recording the new ID, it does not look like a foreign topic.
         None if recorded_id(topic).is_some() => Plan::default(),
         None => {
             let creation = plan_creation(topic, brokers);
             if may_create(topic) || !creation.rejections.is_empty() {
                 return creation;
             }
-            // The status says first that there was none: what is there after a crash is then ours.
+            // Record in the status first that the topic does not exist, so that one found after a
+            // crash is known to be this resource's.
             Plan::default()
         }
         Some(description) => match ownership_conflict(topic, description) {
             Some(rejection) => Plan { steps: Vec::new(), rejections: vec![rejection] },
             None => {
                 let mut plan = plan_update(topic, observed, description, brokers);
-                // A topic is adopted whole or not at all, so that deleting a refused resource undoes everything.
+                // A topic is adopted completely or not at all, so that deleting a rejected resource
+                // undoes everything.
                 if recorded_id(topic).is_none() && !plan.rejections.is_empty() {
                     plan.steps.clear();
                 }
@@ -143,7 +145,8 @@ fn plan_update(
     plan
 }
 
-/// Brokers refuse validation for a new topic without a registry, but stop validating an existing one silently.
+/// Returns a rejection if validation lacks a registry. Brokers reject that for a new topic, but
+/// silently stop validating an existing one.
 fn missing_registry(observed: &Observed, settings: &BTreeMap<String, String>) -> Option<Rejection> {
     let validates = |key: &str| settings.get(key).is_some_and(|level| level != "none");
     let is_needed =
@@ -157,8 +160,8 @@ fn missing_registry(observed: &Observed, settings: &BTreeMap<String, String>) ->
     })
 }
 
-/// A declared setting must be the topic's own, even where the default happens to be the same: defaults
-/// change.
+/// Returns the configuration changes. A declared setting must be an override on the topic even if
+/// it equals the default, because defaults can change.
 fn config_changes(
     topic: &Topic,
     observed: &Observed,
@@ -185,7 +188,7 @@ fn config_changes(
     changes
 }
 
-/// Why the topic that exists may not be touched, if so.
+/// Returns a rejection if this resource must not manage the existing topic.
 fn ownership_conflict(topic: &Topic, description: &TopicDescription) -> Option<Rejection> {
     match recorded_id(topic) {
         Some(recorded) if recorded != description.id => Some(Rejection {
@@ -210,7 +213,7 @@ fn ownership_conflict(topic: &Topic, description: &TopicDescription) -> Option<R
     }
 }
 
-/// A topic is deleted only if this resource has had it, under the id that it had then.
+/// Plans the deletion. The topic is deleted only if its ID is the one that this resource recorded.
 fn plan_deletion(topic: &Topic, observed: &Observed) -> Plan {
     let remove_finalizer = Plan { steps: vec![Step::RemoveFinalizer], rejections: Vec::new() };
     match topic.spec.deletion_policy {
@@ -246,7 +249,8 @@ fn too_many_replicas(topic: &Topic, brokers: i32) -> Option<Rejection> {
     })
 }
 
-/// Whether a topic may be created: where one that exists is not adopted, the status says first that there was none.
+/// Whether the topic may be created. With `existing: Fail`, the status must first record that it
+/// did not exist.
 fn may_create(topic: &Topic) -> bool {
     match topic.spec.existing {
         ExistingPolicy::Adopt => true,
@@ -254,7 +258,7 @@ fn may_create(topic: &Topic) -> bool {
     }
 }
 
-/// The id of the topic that the resource has had last.
+/// Returns the ID of the topic that the resource last managed.
 pub(super) fn recorded_id(topic: &Topic) -> Option<&str> {
     topic.status.as_ref().and_then(|status| status.topic_id.as_deref())
 }

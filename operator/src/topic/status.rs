@@ -1,4 +1,4 @@
-//! Says what a person reads about a Topic. Pure.
+//! Computes the status of a Topic. Pure.
 
 use crds::conditions::{self, Condition, ConditionStatus, READY, RECONCILING, STALLED};
 use crds::topic::{CONFIG_LEFTOVER, Drift, ExistingPolicy, RECORDS_LOST, TopicReason};
@@ -8,13 +8,13 @@ use super::{Observed, Outcome, Plan, Rejection, Step};
 use crate::cluster::ClusterState;
 use crate::now::Now;
 
-/// Keys of `status.drift`, at most.
+/// The maximum number of keys in `status.drift`.
 const MAX_DRIFT_KEYS: usize = 10;
 
 /// The key in `status.drift` that stands for a deleted topic.
 const DELETED: &str = "topic";
 
-/// The status after a pass. `seen` is what was seen after the steps.
+/// Returns the status after a reconcile. `observed` is the state after the steps were applied.
 pub fn status(
     topic: &Topic,
     observed: &Observed,
@@ -55,7 +55,8 @@ pub fn status(
         && topic.metadata.deletion_timestamp.is_none();
     if is_deleted {
         status.topic_id = None;
-        // It is created again. If brokers were only late to show it, it is this resource's own all the same.
+        // The topic will be recreated. If it was only missing from stale metadata, it still belongs
+        // to this resource.
         status.creating = topic.spec.existing == ExistingPolicy::Fail;
         status.partitions = None;
         status.replicas = None;
@@ -66,7 +67,7 @@ pub fn status(
     let is_absent =
         matches!(observed.cluster, ClusterState::Ready { .. }) && observed.topic.is_none();
     if is_absent && old.topic_id.is_none() && !topic.spec.paused {
-        // What was refused was not created: one that appears is somebody else's.
+        // A rejected topic was not created, so one that appears later is foreign.
         let is_creating = rejection.is_none() || outcome.may_have_created;
         status.creating = is_creating && topic.spec.existing == ExistingPolicy::Fail;
     }
@@ -204,7 +205,8 @@ fn ready_reason(
     }
 }
 
-/// Nothing happened: what was said last goes on being true, unless it was a refusal.
+/// Returns the reason and message if nothing changed. The previous ones are kept, unless they
+/// reported a problem.
 fn unchanged_reason(old: &TopicStatus, outcome: &Outcome) -> (TopicReason, String) {
     let last = conditions::get(&old.conditions, READY);
     let sticky_reasons = [TopicReason::Created, TopicReason::Adopted, TopicReason::DriftCorrected];
@@ -218,8 +220,8 @@ fn unchanged_reason(old: &TopicStatus, outcome: &Outcome) -> (TopicReason, Strin
     (TopicReason::InSync, String::new())
 }
 
-/// The settings that somebody else changed: those corrected although the spec is the one that was last
-/// made true.
+/// Returns the settings that were changed externally: those that had to be corrected although the
+/// spec was already in sync.
 fn drifted_keys(topic: &Topic, old: &TopicStatus, outcome: &Outcome) -> Vec<String> {
     let was_in_sync = old.observed_generation == topic.metadata.generation
         && conditions::get(&old.conditions, READY)

@@ -19,13 +19,13 @@ pub(super) struct Acl {
     pub(super) host: String,
 }
 
-/// What a principal may do.
+/// The ACLs and quotas of a principal.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Access {
     pub(super) acls: BTreeSet<Acl>,
     pub(super) quotas: BTreeMap<&'static str, i64>,
-    /// Why this is less than the spec asks for. The rest applies regardless, so that no spec can
-    /// keep rights that the Cluster has withdrawn.
+    /// The reason why this is less than the spec requests. The rest is applied regardless, so that
+    /// no spec can keep permissions that the Cluster has withdrawn.
     pub(crate) problem: Option<Problem>,
 }
 

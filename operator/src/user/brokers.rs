@@ -1,4 +1,4 @@
-//! Stores a User's password, ACLs and quotas in the cluster. Every function can be repeated.
+//! Stores a User's password, ACLs and quotas in the cluster. Every function is idempotent.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -90,7 +90,7 @@ async fn set_acls(admin: &Admin, user: &User, access: &Access) -> Result<(), cli
             created = admin.create_acls(&missing).await;
         }
     }
-    // An ACL that the brokers reject must not preserve withdrawn rights.
+    // An ACL that the brokers reject must not preserve withdrawn permissions.
     let may_remove = |it: &&Acl| created.is_ok() || it.permission == Permission::Allow;
     let is_transient = created.as_ref().is_err_and(client::Error::is_retriable);
     let obsolete: Vec<AclFilter> =

@@ -10,7 +10,7 @@ const MECHANISM: &str = "SCRAM-SHA-512";
 pub(super) struct Endpoint {
     pub(super) bootstrap: String,
     pub(super) protocol: &'static str,
-    /// `None` without TLS, or if the system's trust store applies.
+    /// The CA bundle to trust; `None` without TLS, or if the system's trust store applies.
     pub(super) ca: Option<String>,
     /// The fingerprint of the newest cluster CA in `ca`.
     pub(super) newest_ca: Option<String>,
@@ -18,7 +18,7 @@ pub(super) struct Endpoint {
     pub(super) registry_url: Option<String>,
 }
 
-/// `directory` is where the application finds these files.
+/// Returns the files of the Secret. `directory` is the path at which the application finds them.
 pub(super) fn files(
     username: &str,
     credential: &Credential,

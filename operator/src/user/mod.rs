@@ -1,7 +1,8 @@
-//! The User: one principal's credential, ACLs and quotas.
+//! Reconciliation of the User resource: one principal's credential, ACLs and quotas.
 //!
-//! `plan` decides, within the limits that `access` applies to other namespaces. `credential` keeps the Secret, whose
-//! client settings come from `client_files`, and `brokers` updates the cluster.
+//! `plan` decides, within the limits that `access` applies to other namespaces. `credential`
+//! maintains the Secret, whose client settings come from `client_files`, and `brokers` updates the
+//! cluster.
 
 use crds::user::UserReason;
 
@@ -20,7 +21,7 @@ pub(crate) use access::Access;
 pub(crate) use plan::{Plan, plan};
 pub(crate) use status::set_conditions;
 
-/// Why a User is not as declared.
+/// The reason why a User does not match its spec.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Problem {
     pub(crate) reason: UserReason,

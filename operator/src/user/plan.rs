@@ -1,4 +1,4 @@
-//! Decides what happens to a User. Pure.
+//! Decides how to reconcile a User. Pure.
 
 use crds::security::NamespaceGrant;
 use crds::user::{CredentialType, UserReason};
@@ -7,25 +7,25 @@ use crds::{Cluster, Kind, Resource, User};
 use super::{Access, Problem};
 use crate::tenancy::claim;
 
-/// The longest common name of a certificate.
+/// The maximum length of a certificate's common name.
 const MAX_COMMON_NAME_LEN: usize = 64;
 
-/// What to do.
+/// The action to take for a User.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Plan {
     /// Record the principal in the status first, so that a deletion knows to revoke it.
     Claim,
     /// Make the credential, ACLs and quotas match.
     Sync(Access),
-    /// Remove whatever the User was given, and report why.
+    /// Remove the User's credential, ACLs and quotas, and report the reason.
     Revoke(Problem),
     /// Change nothing, and give up any claim.
     Reject(Problem),
-    /// Let the resource go.
+    /// Remove the finalizer, after revoking the User if `must_revoke` is set.
     Delete { must_revoke: bool },
 }
 
-/// `rivals` are the other Users with the same principal.
+/// Returns the action for `user`. `conflicting` are the other Users with the same principal.
 pub(crate) fn plan<'a>(
     user: &User,
     cluster: &Cluster,

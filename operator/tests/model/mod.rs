@@ -1,7 +1,7 @@
-//! A model of the brokers and of a platform, in memory: small enough to be obviously right, and able to
-//! lose an answer, refuse a call or forget a status at any chosen call.
+//! An in-memory model of the brokers and of a platform. It is small enough to be obviously correct,
+//! and can lose a request, a response or a status update at any chosen call.
 
-// Each test binary uses its own part of the model.
+// Each test binary uses only part of the model.
 #![allow(dead_code, reason = "shared by several test binaries")]
 
 use std::cell::{Cell, RefCell};
@@ -26,31 +26,31 @@ use operator::platform::{
 };
 use operator::{Now, Reconciler};
 
-/// One topic of the model.
+/// A topic in the model.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct ModelTopic {
     pub(crate) id: String,
     pub(crate) partitions: i32,
     pub(crate) replicas: i32,
-    /// Looks until its replicas have moved.
+    /// The number of polls until its reassignment finishes.
     pub(crate) reassignment_polls: i32,
     pub(crate) config: BTreeMap<String, String>,
-    /// Start and end of every partition's log.
+    /// The start and end offsets of every partition.
     pub(crate) log: (i64, i64),
 }
 
-/// One group of the model.
+/// A group in the model.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct ModelGroup {
     pub(crate) kind: GroupType,
     pub(crate) members: i32,
     pub(crate) committed: BTreeMap<Partition, i64>,
     pub(crate) reset_history: BTreeMap<String, ResetResult>,
-    /// How many resets were carried out, whatever their token.
+    /// The number of resets that were executed, across all tokens.
     pub(crate) resets: usize,
 }
 
-/// The brokers.
+/// The state of the brokers.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct State {
     pub(crate) topics: BTreeMap<String, ModelTopic>,
@@ -59,26 +59,26 @@ pub(crate) struct State {
     pub(crate) cluster_id: Option<String>,
     pub(crate) created: usize,
     pub(crate) deleted: Vec<String>,
-    /// The topics as they were whenever somebody asked what had changed: version 1, 2, …
+    /// A snapshot of the topics at each call of `changed_topics`, for versions 1, 2 and so on.
     versions: Vec<BTreeMap<String, ModelTopic>>,
 }
 
-/// What goes wrong at one call.
+/// A fault injected into one call.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Fault {
     /// The request is lost.
     Request,
-    /// It is carried out, and the answer is lost.
+    /// The request is executed, but the response is lost.
     Response,
 }
 
-/// The port to the model.
+/// An [`Admin`] implementation backed by the model.
 #[derive(Default)]
 pub(crate) struct Model {
     pub(crate) state: RefCell<State>,
     pub(crate) calls: Cell<usize>,
     pub(crate) fault: Cell<Option<(usize, Fault)>>,
-    /// From this call on nobody answers.
+    /// The index of the call from which on the brokers are unreachable.
     pub(crate) unreachable_from: Cell<Option<usize>>,
 }
 
@@ -407,7 +407,7 @@ impl Admin for Model {
                 Some(match at {
                     OffsetAt::Start => topic.log.0,
                     OffsetAt::End => topic.log.1,
-                    // In the model a record is written each second.
+                    // In the model, one record is written per second.
                     OffsetAt::Time(ms) => (ms / 1000).clamp(topic.log.0, topic.log.1),
                 })
             };
@@ -483,7 +483,7 @@ impl Admin for Model {
     }
 }
 
-/// A laptop without files: resources, statuses and brokers in memory.
+/// An in-memory platform for resources, statuses and brokers.
 #[derive(Default)]
 pub(crate) struct FakePlatform {
     pub(crate) model: Rc<Model>,
@@ -491,9 +491,9 @@ pub(crate) struct FakePlatform {
     pub(crate) running: RefCell<BTreeMap<Key, RunningBrokers>>,
     pub(crate) events: RefCell<Vec<Event>>,
     pub(crate) writes: Cell<usize>,
-    /// The next status is lost, as if the operator died before it wrote it.
+    /// Whether status updates are lost, as if the operator crashed before writing them.
     pub(crate) lose_statuses: Cell<bool>,
-    /// Clusters were deleted, and no look has shown that yet.
+    /// Whether the Clusters have been deleted, although the cached resources do not show it yet.
     pub(crate) are_clusters_deleted: Cell<bool>,
 }
 
@@ -569,7 +569,7 @@ fn cluster_key(cluster: &Cluster) -> Key {
 }
 
 impl FakePlatform {
-    /// A place with a Cluster `demo` and whatever else `yaml` declares.
+    /// Returns a platform with a Cluster `demo` and the resources in `yaml`.
     pub(crate) fn from_yaml(yaml: &str) -> Rc<Self> {
         let platform = Rc::new(Self::default());
         platform.apply(
@@ -580,7 +580,8 @@ impl FakePlatform {
         platform
     }
 
-    /// What saving a file does: specs are taken over, statuses stay, a changed spec is a new generation.
+    /// Applies manifests as saving a file would: specs are replaced, statuses are kept, and a
+    /// changed spec increments the generation.
     pub(crate) fn apply(&self, yaml: &str) {
         for parsed in crds::parse(yaml, "test.yaml") {
             let mut new = parsed.expect("the test's YAML is valid");
@@ -601,7 +602,7 @@ impl FakePlatform {
         }
     }
 
-    /// What `klamm delete` does.
+    /// Marks a resource for deletion, as `klamm delete` does.
     pub(crate) fn delete(&self, name: &str) {
         let timestamp = serde_json::from_value(serde_json::json!("2026-11-21T09:00:00Z"));
         for resource in self.resources.borrow_mut().values_mut() {
@@ -611,7 +612,7 @@ impl FakePlatform {
         }
     }
 
-    /// The Topic of this name.
+    /// Returns the Topic with this name.
     pub(crate) fn topic(&self, name: &str) -> Option<crds::Topic> {
         self.resources.borrow().values().find_map(|it| match it {
             Resource::Topic(topic) if it.key().name == name => Some(topic.as_ref().clone()),
@@ -619,7 +620,7 @@ impl FakePlatform {
         })
     }
 
-    /// The ConsumerGroup of this name.
+    /// Returns the ConsumerGroup with this name.
     pub(crate) fn group(&self, name: &str) -> Option<crds::ConsumerGroup> {
         self.resources.borrow().values().find_map(|it| match it {
             Resource::ConsumerGroup(group) if it.key().name == name => Some(group.as_ref().clone()),
@@ -627,14 +628,14 @@ impl FakePlatform {
         })
     }
 
-    /// `Ready` and its reason, of the Topic of this name.
+    /// Returns the status and reason of the `Ready` condition of the Topic with this name.
     pub(crate) fn topic_ready(&self, name: &str) -> String {
         let status = self.topic(name).and_then(|it| it.status).unwrap_or_default();
         ready(&status.conditions)
     }
 }
 
-/// `Ready` and its reason: `True InSync`.
+/// Returns the status and reason of the `Ready` condition, such as `True InSync`.
 pub(crate) fn ready(conditions: &[crds::Condition]) -> String {
     match crds::conditions::get(conditions, crds::conditions::READY) {
         Some(it) => format!("{:?} {}", it.status, it.reason),
@@ -642,13 +643,13 @@ pub(crate) fn ready(conditions: &[crds::Condition]) -> String {
     }
 }
 
-/// Seconds after the epoch of the model.
+/// Returns the time `seconds` after the model's start.
 pub(crate) fn at(seconds: u64) -> Now {
     let tick = Duration::from_secs(seconds);
     Now { wall_ms: 1_000_000_000 + i64::try_from(tick.as_millis()).unwrap_or(0), tick }
 }
 
-/// Runs a future that never waits.
+/// Runs a future that completes without waiting.
 pub(crate) fn run<T>(future: impl Future<Output = T>) -> T {
     let mut future = pin!(future);
     match future.as_mut().poll(&mut Context::from_waker(Waker::noop())) {
@@ -657,7 +658,8 @@ pub(crate) fn run<T>(future: impl Future<Output = T>) -> T {
     }
 }
 
-/// Passes over everything, one per second from `from` on, until two in a row do nothing; at most 20.
+/// Reconciles everything once per second, starting at `from`, until two consecutive passes do
+/// nothing. Panics after 20 passes.
 pub(crate) fn settle(platform: &Rc<FakePlatform>, from: u64) -> u64 {
     let mut reconciler = Reconciler::new(platform.clone());
     let mut idle_passes = 0;

@@ -1,14 +1,15 @@
-//! What openraft needs to compile of the crate of this name, and nothing behind it (ADR 0008).
+//! A no-op stub of the `base2histogram` crate, with only the API that openraft needs to compile
+//! (ADR 0008).
 //!
-//! openraft counts how many entries each of its replication batches has, in a histogram that nobody reads
-//! unless its feature `runtime-stats` is on. The published crate fills 30 MiB of tables for the first one.
+//! openraft records the size of each replication batch in a histogram that is only read with its
+//! `runtime-stats` feature. The published crate allocates 30 MiB of tables for the first histogram.
 
 #![expect(missing_docs, reason = "the names are openraft's to explain")]
 
 use std::fmt;
 use std::marker::PhantomData;
 
-/// Takes values and forgets them.
+/// A histogram that discards all values.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Histogram<T = ()>(PhantomData<T>);
 
@@ -21,13 +22,13 @@ impl<T> Histogram<T> {
 
     pub fn record_n(&mut self, _value: u64, _count: u64) {}
 
-    /// Of no samples, whatever was recorded.
+    /// Returns empty statistics, regardless of what was recorded.
     pub fn percentile_stats(&self) -> PercentileStats {
         PercentileStats::default()
     }
 }
 
-/// All zero.
+/// Percentile statistics, which are always zero.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct PercentileStats {
     pub samples: u64,
@@ -47,7 +48,7 @@ impl fmt::Display for PercentileStats {
     }
 }
 
-/// Draws nothing.
+/// A chart that renders nothing.
 #[derive(Debug, Clone, Default)]
 pub struct AsciiChart;
 

@@ -6,11 +6,11 @@ use std::process::Command;
 
 use anyhow::{Context, bail, ensure};
 
-/// The release whose messages we speak.
+/// The Kafka release that the messages are generated from.
 const KAFKA_VERSION: &str = "4.4.0";
 
-/// What is fetched: the jars that hold specifications, and what their classes need to run, because the
-/// wire oracle uses the same folder as its class path.
+/// The jars that contain specifications, and their runtime dependencies, because the wire oracle
+/// uses the same directory as its class path.
 const ARTIFACTS: [&str; 7] = [
     "org.apache.kafka:kafka-clients:4.4.0",
     "org.apache.kafka:kafka-group-coordinator:4.4.0",
@@ -21,7 +21,7 @@ const ARTIFACTS: [&str; 7] = [
     "com.fasterxml.jackson.core:jackson-annotations:2.20",
 ];
 
-/// The folders with the unpacked `common/message/*.json`, one per jar. Fetches what is missing.
+/// Returns the unpacked `common/message` directory of each Kafka jar, downloading missing jars.
 pub(super) fn fetch() -> anyhow::Result<Vec<PathBuf>> {
     let dir = crate::programs::cache_dir()?.join(format!("kafka-{KAFKA_VERSION}"));
     fs::create_dir_all(&dir)?;
@@ -53,7 +53,7 @@ fn fetch_one(artifact: &str, dir: &Path) -> anyhow::Result<PathBuf> {
     Ok(jar)
 }
 
-/// Unpacks a jar's specifications beside it.
+/// Unpacks a jar's specifications next to it.
 fn unpack(jar: &Path) -> anyhow::Result<PathBuf> {
     let dir = jar.with_extension("specs");
     let messages = dir.join("common/message");

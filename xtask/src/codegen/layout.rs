@@ -1,13 +1,14 @@
-//! Which generated file holds which message.
+//! Assigns each message to a generated file.
 //!
-//! Folders are the ones of the broker's handlers, so that a message is found where its handler is.
+//! The directories mirror those of the broker's handlers, so that a message is easy to find from
+//! its handler.
 
 use anyhow::{Context, bail};
 
 use super::names::snake;
 use super::spec::{Kind, Spec};
 
-/// The folder of each API, by key. A key that is missing here stops the generator: choose a folder.
+/// The directory of each API, by key. The generator fails for a key that is not listed.
 const DIRS: [(&str, &[i16]); 14] = [
     ("data", &[0, 1, 2, 21, 23, 10_012, 10_014]),
     ("group", &[10, 11, 12, 13, 14, 15, 16, 42, 68, 69]),
@@ -32,9 +33,10 @@ const UNUSED_APIS: [i16; 16] = [38, 39, 40, 41, 52, 53, 54, 59, 70, 73, 82, 83, 
 /// The messages that share one file.
 pub(super) struct Module<'a> {
     pub(super) dir: &'static str,
-    /// The file's name without its ending.
+    /// The file name without its extension.
     pub(super) stem: String,
-    /// A module inside the file, and its message. A message alone in its file has no inner module.
+    /// Each message with the name of its inner module, which is empty if the message has the file
+    /// to itself.
     pub(super) messages: Vec<(&'static str, &'a Spec)>,
 }
 
@@ -81,7 +83,7 @@ fn api_dir(spec: &Spec) -> anyhow::Result<&'static str> {
     }
 }
 
-/// Whether a folder holds requests and responses.
+/// Whether a directory holds requests and responses.
 pub(super) fn is_api(dir: &str) -> bool {
     DIRS.iter().any(|(name, _)| *name == dir)
 }

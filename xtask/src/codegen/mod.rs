@@ -1,10 +1,10 @@
-//! `cargo xtask codegen`: Kafka's message specifications in, Rust out.
+//! `cargo xtask codegen`: generates Rust code from Kafka's message specifications.
 //!
-//! The specifications are the JSON files inside Kafka's jars, and our own under `crates/wire/specs`.
-//! Kafka's are fetched, never checked in; what is written from them is.
+//! The specifications are the JSON files in Kafka's jars, and Klamm's own in `crates/wire/specs`.
+//! Kafka's are downloaded and never checked in; the generated code is checked in.
 //!
 //! ```text
-//! jars.rs (fetch) → spec.rs (read) → layout.rs (which file) → emit/ (Rust) → rustfmt → generated/
+//! jars.rs (fetch) → spec.rs (parse) → layout.rs (assign files) → emit/ (Rust) → rustfmt → generated/
 //! ```
 
 mod emit;
@@ -30,7 +30,7 @@ pub(crate) struct Args {
     pub(crate) check: bool,
 }
 
-/// The files of one generated folder, by their path below it.
+/// The contents of the files in one generated directory, by relative path.
 pub(crate) type Files = BTreeMap<PathBuf, String>;
 
 /// Runs `cargo xtask codegen`.
@@ -63,7 +63,7 @@ pub(crate) fn run(args: &Args) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Runs rustfmt over all files at once, in a scratch folder.
+/// Runs rustfmt on all files at once, in a temporary directory.
 fn format(files: &Files) -> anyhow::Result<Files> {
     let temp = tempfile::tempdir()?;
     let mut rust_files = Vec::new();
@@ -87,7 +87,7 @@ fn format(files: &Files) -> anyhow::Result<Files> {
         .collect()
 }
 
-/// The files below `folder`, relative to it.
+/// Lists the files under `dir` recursively, as relative paths.
 fn list_files(dir: &Path) -> anyhow::Result<Vec<PathBuf>> {
     let mut files = Vec::new();
     let mut pending = vec![dir.to_path_buf()];
@@ -106,7 +106,7 @@ fn list_files(dir: &Path) -> anyhow::Result<Vec<PathBuf>> {
     Ok(files)
 }
 
-/// Which files below `folder` are not what they should be.
+/// Returns the paths under `dir` that are outdated, missing or obsolete.
 fn stale_files(dir: &Path, files: &Files) -> anyhow::Result<Vec<PathBuf>> {
     let obsolete = list_files(dir)?.into_iter().filter(|path| !files.contains_key(path));
     let mut stale: Vec<PathBuf> = obsolete.map(|path| dir.join(path)).collect();
@@ -119,7 +119,7 @@ fn stale_files(dir: &Path, files: &Files) -> anyhow::Result<Vec<PathBuf>> {
     Ok(stale)
 }
 
-/// Makes `folder` hold exactly `files`; a file that is right already keeps its time stamp.
+/// Makes `dir` contain exactly `files`. Unchanged files keep their modification time.
 fn replace(dir: &Path, files: &Files) -> anyhow::Result<()> {
     for path in stale_files(dir, files)? {
         match files.get(path.strip_prefix(dir)?) {

@@ -1,6 +1,7 @@
-//! Kafka's names in Rust's spelling.
+//! Converts Kafka's names to Rust's naming conventions.
 
-/// `LogStartOffset` becomes `log_start_offset`; `SessionID` becomes `session_id`.
+/// Converts to snake case: `LogStartOffset` becomes `log_start_offset`, and `SessionID` becomes
+/// `session_id`.
 pub(super) fn snake(name: &str) -> String {
     let chars: Vec<char> = name.chars().collect();
     let mut out = String::new();
@@ -17,7 +18,7 @@ pub(super) fn snake(name: &str) -> String {
     out
 }
 
-/// A field's name as a Rust identifier.
+/// Converts a field name to a Rust identifier.
 pub(super) fn field(name: &str) -> String {
     match snake(name).as_str() {
         "type" => "r#type".to_owned(),
@@ -26,7 +27,7 @@ pub(super) fn field(name: &str) -> String {
     }
 }
 
-/// The first letter upper case: `group` becomes `Group`.
+/// Capitalizes the first letter: `group` becomes `Group`.
 pub(super) fn pascal(name: &str) -> String {
     let mut chars = name.chars();
     chars.next().map_or_else(String::new, |first| first.to_uppercase().chain(chars).collect())

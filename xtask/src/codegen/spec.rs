@@ -1,4 +1,4 @@
-//! Reads message specifications into structs whose versions and types are resolved.
+//! Parses message specifications, and resolves their versions and types.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -9,7 +9,7 @@ use serde::Deserialize;
 use super::names::pascal;
 use super::versions::Versions;
 
-/// What a specification describes.
+/// The kind of message that a specification describes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub(super) enum Kind {
@@ -39,7 +39,7 @@ pub(super) enum Type {
     Array(Box<Type>),
 }
 
-/// A field, with all that a specification leaves to defaults filled in.
+/// A field, with the specification's defaults applied.
 #[derive(Clone, Debug)]
 pub(super) struct Field {
     pub(super) name: String,
@@ -48,14 +48,14 @@ pub(super) struct Field {
     pub(super) nullable: Versions,
     pub(super) tagged: Versions,
     pub(super) tag: u32,
-    /// `None`: the type's own (zero, empty).
+    /// `None` means the type's default, such as zero or empty.
     pub(super) default: Option<String>,
     pub(super) ignorable: bool,
     /// Whether the field keeps the fixed encoding in flexible versions.
     pub(super) never_flexible: bool,
 }
 
-/// A struct; `versions` are those of the message in which it can occur.
+/// A struct. `versions` are the message versions in which it can occur.
 #[derive(Clone, Debug)]
 pub(super) struct Struct {
     pub(super) name: String,
@@ -144,8 +144,8 @@ struct RawField {
     _zero_copy: bool,
 }
 
-/// Reads every specification below `folders` and `ours`, sorted by name. Retired APIs, which have no
-/// version left, are left out.
+/// Loads the specifications in `dirs` and `own_specs`, sorted by name. Skips removed APIs, which
+/// have no valid versions.
 pub(super) fn load(dirs: &[PathBuf], own_specs: &Path) -> anyhow::Result<Vec<Spec>> {
     let mut specs = Vec::new();
     for dir in dirs.iter().map(PathBuf::as_path).chain([own_specs]) {
@@ -170,7 +170,7 @@ pub(super) fn load(dirs: &[PathBuf], own_specs: &Path) -> anyhow::Result<Vec<Spe
     Ok(specs)
 }
 
-/// Specifications hold comments of whole lines, which JSON does not know.
+/// Strips the full-line comments of a specification, which are not valid JSON.
 fn without_comments(text: &str) -> String {
     let lines = text.lines().filter(|line| !line.trim_start().starts_with("//"));
     lines.collect::<Vec<_>>().join("\n")
@@ -204,7 +204,7 @@ fn resolve(raw: RawSpec) -> anyhow::Result<Spec> {
     Ok(spec)
 }
 
-/// The struct that a type is made of.
+/// Returns the name of the struct that a type is, or is an array of.
 pub(super) fn struct_name(ty: &Type) -> Option<&str> {
     match ty {
         Type::Struct(name) => Some(name),

@@ -1,8 +1,8 @@
-//! Ranges of versions, as specifications write them: `none`, `3`, `0-4`, `7+`.
+//! Version ranges in the syntax of the specifications: `none`, `3`, `0-4`, `7+`.
 
 use anyhow::Context;
 
-/// A range of versions, both ends included.
+/// An inclusive range of versions.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Versions {
     pub(super) first: i16,
@@ -10,10 +10,10 @@ pub(super) struct Versions {
 }
 
 impl Versions {
-    /// No version.
+    /// The empty range.
     pub(super) const NONE: Self = Self { first: 0, last: -1 };
 
-    /// Parses a specification's text.
+    /// Parses a range in the syntax of the specifications.
     pub(super) fn parse(text: &str) -> anyhow::Result<Self> {
         let number = |digits: &str| {
             digits.parse::<i16>().with_context(|| format!("not a range of versions: {text}"))
@@ -38,13 +38,13 @@ impl Versions {
         (self.first..=self.last).contains(&version)
     }
 
-    /// Versions in both.
+    /// Returns the versions that are in both ranges.
     pub(super) fn intersect(self, other: Self) -> Self {
         let both = Self { first: self.first.max(other.first), last: self.last.min(other.last) };
         if both.is_empty() { Self::NONE } else { both }
     }
 
-    /// Versions that are not in `other`, which must cover one end.
+    /// Returns the versions that are not in `other`. An overlap must include one end of this range.
     pub(super) fn minus(self, other: Self) -> Self {
         let overlap = self.intersect(other);
         if overlap.is_empty() {
@@ -62,7 +62,7 @@ impl Versions {
         if remainder.is_empty() { Self::NONE } else { remainder }
     }
 
-    /// How often the condition `v in self` holds when `v` is known to be in `known`.
+    /// Returns the simplest condition for `v` being in this range, given that it is in `known`.
     pub(super) fn condition(self, known: Self) -> Condition {
         let overlap = self.intersect(known);
         if overlap.is_empty() {
@@ -82,7 +82,7 @@ impl Versions {
     }
 }
 
-/// A condition on the version, as far as it is known when code is generated.
+/// A condition on the version, simplified at generation time.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Condition {
     Always,

@@ -1,11 +1,12 @@
-//! Is a Cluster safe? Its first row says so in one look, the others say why.
+//! The Cluster dashboard. The first row summarizes health, and the others give the details.
 
 use super::panel::{
     Dashboard, ORANGE_IF_ANY, Panel, RED_IF_ANY, Row, Threshold, USAGE_THRESHOLDS, by_broker, rate,
     rate_by_broker,
 };
 
-/// Clients are refused, or nobody takes over: 2. One more loss would come to that: 1. No broker says: 4.
+/// 0 if healthy, 1 if degraded (a broker, voter or replica is down), 2 or 3 if partitions are
+/// unavailable or there is no active controller, and 4 if no broker reports metrics.
 const HEALTH_QUERY: &str = "
     2 * clamp_max(
       (sum(klamm_under_min_isr_partitions{of}) > bool 0)
@@ -23,7 +24,7 @@ const HEALTH_THRESHOLDS: &[Threshold] = &[
     (4.0, "red", "no data"),
 ];
 
-/// Of what brokers may store, how much they do.
+/// The fraction of each broker's storage limit or disk space that is used, whichever is higher.
 const STORAGE_USAGE: &str = "max without (by) (
       label_replace(klamm_log_bytes{of} / klamm_log_limit_bytes{of}, \"by\", \"limit\", \"\", \"\")
       or klamm_log_bytes{of} / (klamm_log_bytes{of} + klamm_disk_available_bytes{of})

@@ -7,7 +7,7 @@ mod panel;
 mod tests;
 mod topics;
 
-/// Which Cluster a dashboard is about, and how that is chosen.
+/// The label matchers for the Cluster that the dashboard variables below select.
 const CLUSTER_SELECTOR: &str = r#"namespace="$namespace",klamm_io_cluster="$cluster""#;
 const CLUSTER_VARIABLES: &[(&str, &str)] = &[
     ("namespace", "label_values(klamm_broker_info, namespace)"),

@@ -1,4 +1,4 @@
-//! Does the operator do its work, and what keeps it from being done?
+//! The Operator dashboard: leader election, reconciliation, and resources that are not ready.
 
 use super::panel::{Dashboard, ORANGE_IF_ANY, Panel, RED_IF_ANY, Row, Threshold, rate};
 
@@ -9,7 +9,7 @@ pub(super) fn dashboard() -> Dashboard {
         name: "operator",
         title: "Klamm / Operator",
         description: "Operator health, and resources that need attention.",
-        // Not `$namespace`: that is where a Cluster is, and links hand it on.
+        // Not `$namespace`, which is a Cluster's namespace and is passed on by dashboard links.
         selector: r#"namespace="$operator""#,
         variables: &[("operator", "label_values(klamm_operator_leader, namespace)")],
         rows: vec![overview(), reconciles(), requests(), process()],
@@ -17,7 +17,8 @@ pub(super) fn dashboard() -> Dashboard {
 }
 
 fn overview() -> Row {
-    // Several operators tell the same. What is as its owner wants it is left out, as by the alert.
+    // Several operator replicas report the same series. Like the alert, exclude states that the
+    // user requested.
     let not_ready = |kinds: &str| {
         let exclusions = r#"",reason!~"Hibernated|Paused|Fenced|Deleting"}"#;
         let series = ["klamm_operator_resources_not_ready{of,kind=~\"", kinds, exclusions].concat();

@@ -1,37 +1,38 @@
-//! What a dashboard is made of, and how Grafana (11 and later) wants to be told.
+//! Dashboard building blocks, and their JSON encoding for Grafana 11 and later.
 //!
-//! A query is about the chosen Cluster where it says `{of}`, or `{of,state="live"}`.
+//! In a query, `{of}` or `{of,state="live"}` is expanded with the dashboard's label selector.
 
 use serde_json::{Value, json};
 
-/// A page of Grafana.
+/// A Grafana dashboard.
 pub(super) struct Dashboard {
-    /// Its file, and the end of its address.
+    /// The file name, and the suffix of the dashboard's uid.
     pub(super) name: &'static str,
     pub(super) title: &'static str,
     pub(super) description: &'static str,
-    /// What `{of}` stands for.
+    /// The label matchers that replace `selector` in queries.
     pub(super) selector: &'static str,
-    /// What a person chooses: a name, and the query that lists what there is. One that ends with `*` may be several.
+    /// Template variables, each with the query that lists its values. A name that ends with `*`
+    /// allows multiple values.
     pub(super) variables: &'static [(&'static str, &'static str)],
     pub(super) rows: Vec<Row>,
 }
 
-/// Panels under a heading.
+/// A titled row of panels.
 pub(super) struct Row {
     pub(super) title: &'static str,
     pub(super) panels: Vec<Panel>,
 }
 
-/// One figure, chart or table.
+/// A stat, time series or table panel.
 pub(super) struct Panel {
     title: &'static str,
-    /// As Grafana calls it.
+    /// A Grafana unit id.
     unit: &'static str,
     description: &'static str,
     panel_type: PanelType,
     width: u32,
-    /// What each line is called, and what it asks.
+    /// The legend and the query of each series.
     queries: Vec<(&'static str, String)>,
     thresholds: &'static [Threshold],
 }
@@ -43,24 +44,24 @@ enum PanelType {
     Table,
 }
 
-/// From which value on a colour holds, and the words that stand there for the number, if any do.
+/// A threshold's lower bound, its colour, and the text shown instead of the number, if not empty.
 pub(super) type Threshold = (f64, &'static str, &'static str);
 
-/// One is too many.
+/// For counts that must be zero.
 pub(super) const RED_IF_ANY: &[Threshold] = &[(0.0, "green", ""), (1.0, "red", "")];
-/// One is worth a look.
+/// For counts that need attention if they are not zero.
 pub(super) const ORANGE_IF_ANY: &[Threshold] = &[(0.0, "green", ""), (1.0, "orange", "")];
-/// A share of something that must not run out.
+/// For the used fraction of a limited resource.
 pub(super) const USAGE_THRESHOLDS: &[Threshold] =
     &[(0.0, "green", ""), (0.8, "orange", ""), (0.9, "red", "")];
-/// A number that is neither good nor bad.
+/// For values that are neither good nor bad.
 const NEUTRAL: &[Threshold] = &[(0.0, "blue", "")];
 
-/// Grafana divides a page into so many columns.
+/// The width of Grafana's grid.
 const COLUMNS: u32 = 24;
 
 impl Panel {
-    /// One number, now.
+    /// Creates a panel that shows the current value.
     pub(super) fn stat(
         title: &'static str,
         unit: &'static str,
@@ -70,7 +71,7 @@ impl Panel {
         Self::new((title, unit, description), PanelType::Stat, 3, ("", query.to_owned()))
     }
 
-    /// How it went.
+    /// Creates a panel that plots values over time.
     pub(super) fn time_series(
         title: &'static str,
         unit: &'static str,
@@ -81,7 +82,8 @@ impl Panel {
         Self::new((title, unit, description), PanelType::TimeSeries, 8, (legend, query.into()))
     }
 
-    /// What there is now, a line for each, the largest value first. Values without a heading are not shown.
+    /// Creates a table with a row for each current series, largest value first. The value column is
+    /// hidden if `heading` is empty.
     pub(super) fn table(
         title: &'static str,
         unit: &'static str,
@@ -109,19 +111,19 @@ impl Panel {
         }
     }
 
-    /// Another line in the same chart.
+    /// Adds a query to the panel.
     pub(super) fn with_query(mut self, legend: &'static str, query: impl Into<String>) -> Self {
         self.queries.push((legend, query.into()));
         self
     }
 
-    /// So many columns wide.
+    /// Sets the width, in grid columns.
     pub(super) fn with_width(mut self, width: u32) -> Self {
         self.width = width;
         self
     }
 
-    /// Coloured by how good it is.
+    /// Sets the thresholds that colour the values.
     pub(super) fn with_thresholds(mut self, thresholds: &'static [Threshold]) -> Self {
         self.thresholds = thresholds;
         self
@@ -170,7 +172,7 @@ impl Panel {
         panel
     }
 
-    /// How values are written and coloured.
+    /// Returns the field defaults: unit, thresholds and value mappings.
     fn field_config(&self) -> Value {
         let threshold = |(index, (from, colour, _)): (usize, &Threshold)| json!({ "color": colour, "value": (index > 0).then_some(from) });
         let thresholds: Vec<Value> = self.thresholds.iter().enumerate().map(threshold).collect();
@@ -182,7 +184,7 @@ impl Panel {
             let result = json!({ "text": text, "color": colour });
             json!({ "type": "range", "options": { "from": from, "to": to, "result": result } })
         };
-        // Else what nobody tells has the colour of the first step, and looks well.
+        // Otherwise a missing value gets the first threshold's colour and looks healthy.
         let grey =
             json!({ "match": "null+nan", "result": { "text": "not known", "color": "gray" } });
         let unknown = (self.panel_type == PanelType::Stat)
@@ -234,7 +236,7 @@ impl Panel {
 }
 
 impl Dashboard {
-    /// Its file: a line for each panel, so that a change of one is a change of one.
+    /// Renders the JSON file with one line per panel, which keeps diffs small.
     pub(super) fn render(&self) -> String {
         let head = json!({
             "uid": format!("klamm-{}", self.name),
@@ -268,7 +270,7 @@ impl Dashboard {
         text + "  \"panels\": [\n    " + &panels.join(",\n    ") + "\n  ]\n}\n"
     }
 
-    /// Row after row, each from left to right.
+    /// Lays out the panels row by row, from left to right.
     fn panels(&self) -> Vec<Value> {
         let (mut panels, mut y) = (Vec::new(), 0);
         for row in &self.rows {
@@ -326,7 +328,7 @@ impl Dashboard {
     }
 }
 
-/// The query with what `{of` stands for.
+/// Replaces the `{of` placeholder in a query with the selector.
 fn expand_selector(query: &str, selector: &str) -> String {
     query.replace("{of", &format!("{{{selector}"))
 }
@@ -335,18 +337,19 @@ fn datasource() -> Value {
     json!({ "type": "prometheus", "uid": "${datasource}" })
 }
 
-/// How fast a counter grows, each of its series by itself.
+/// Returns a query for the rate of each series of a counter.
 pub(super) fn rate(counter: &str) -> String {
     ["rate(", counter, "{of}[$__rate_interval])"].concat()
 }
 
-/// A value of each broker, by the broker's id: its address is another one after a restart, and may be another broker's.
+/// Relabels a query's series by broker id. A broker's address changes on restart, and may be reused
+/// by another broker.
 pub(super) fn by_broker(value: &str) -> String {
     let ids = "max by (namespace, pod, instance, broker) (klamm_broker_info{of})";
     format!("max by (broker) ({value} * on (namespace, pod, instance) group_left (broker) {ids})")
 }
 
-/// The sum of a counter's rates of each broker.
+/// Returns a query for the total rate of a counter on each broker.
 pub(super) fn rate_by_broker(counter: &str) -> String {
     by_broker(&format!("sum by (namespace, pod, instance) ({})", rate(counter)))
 }

@@ -1,4 +1,5 @@
-//! What is made from the tables is fresh, and all that names a metric or an alert names one that there is.
+//! Checks that the generated dashboards are up to date, and that all referenced metrics and alerts
+//! exist.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
@@ -19,7 +20,7 @@ fn read(path: &str) -> String {
     std::fs::read_to_string(&path).unwrap_or_else(|error| panic!("{}: {error}", path.display()))
 }
 
-/// The files of a folder.
+/// Lists the files in a directory.
 fn files(dir: &str) -> Vec<PathBuf> {
     let entries = std::fs::read_dir(root().join(dir)).expect("the folder is there");
     entries.map(|entry| entry.expect("it can be read").path()).collect()
@@ -41,7 +42,7 @@ fn dashboards_are_up_to_date() {
     }
 }
 
-/// Their links to each other hand on what was chosen, by its name.
+/// Links between dashboards pass variables on by name.
 #[test]
 fn variables_with_the_same_name_have_the_same_query() {
     let mut known = BTreeMap::new();
@@ -51,7 +52,7 @@ fn variables_with_the_same_name_have_the_same_query() {
     }
 }
 
-/// The words that begin like this, up to what cannot be a part of them.
+/// Returns the identifiers in `text` that start with `prefix`.
 fn identifiers<'a>(text: &'a str, prefix: &'a str) -> impl Iterator<Item = &'a str> {
     text.match_indices(prefix).filter_map(move |(start, _)| {
         let is_identifier_char = |it: char| it.is_ascii_alphanumeric() || it == '_';
@@ -63,7 +64,7 @@ fn identifiers<'a>(text: &'a str, prefix: &'a str) -> impl Iterator<Item = &'a s
     })
 }
 
-/// The name that the reference has for a series.
+/// Strips a histogram suffix from a series name, giving the name in the metrics reference.
 fn metric_name(series: &str) -> &str {
     let suffixes = ["_bucket", "_sum", "_count"];
     suffixes.into_iter().find_map(|suffix| series.strip_suffix(suffix)).unwrap_or(series)

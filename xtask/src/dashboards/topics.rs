@@ -1,4 +1,4 @@
-//! Who is behind, and what goes through which topic.
+//! The Topics and groups dashboard: consumer lag, and throughput and size by topic.
 
 use super::panel::{Dashboard, ORANGE_IF_ANY, Panel, Row, rate};
 
@@ -9,7 +9,7 @@ const VARIABLES: &[(&str, &str)] = &[
     ("group*", "label_values(klamm_group_members{of}, group)"),
 ];
 
-/// Of what a person has chosen.
+/// Matches the topics selected in the `topic` variable.
 const TOPIC_SELECTOR: &str = "{of,topic=~\"$topic\"}";
 
 pub(super) fn dashboard() -> Dashboard {

@@ -10,7 +10,7 @@ use serde_json::Value;
 use super::ROOT;
 use super::queue::{Job, Load};
 
-/// Prefixes of the `folder/target` names of test executables that never wait in real time.
+/// Prefixes of the `directory/target` names of test executables that never wait in real time.
 const BACKGROUND: &[&str] = &["broker/quorum", "engine/", "model/", "sim/", "wire/"];
 
 /// The executable whose tests are queued one by one, as the `clients` stage.

@@ -124,7 +124,7 @@ pub(crate) fn is_installed(tool: &str) -> bool {
     dirs.any(|dir| dir.join(tool).is_file())
 }
 
-/// Runs a command of the project in `root`, its output shown.
+/// Runs a command in `root` with inherited output, and fails if the command does.
 pub(crate) fn command(root: &Path, program: &str, arguments: &[&str]) -> Result<()> {
     let status = Command::new(program)
         .args(arguments)
@@ -139,14 +139,15 @@ pub(crate) fn command(root: &Path, program: &str, arguments: &[&str]) -> Result<
 
 /// Builds the binaries that tests use.
 ///
-/// Cargo gives a package the features that all *chosen* packages ask for, so each other choice compiles the
-/// dependencies again. Every build for tests therefore selects the whole workspace, and the examples, because
-/// with them the dependencies of tests count.
+/// Cargo unifies features across the selected packages, so each different selection recompiles the
+/// dependencies. Every build for tests therefore selects the whole workspace, and the examples,
+/// which bring in the dev-dependencies.
 pub(crate) fn build_binaries(root: &Path) -> Result<()> {
     command(root, "cargo", &["build", "--workspace", "--bins", "--examples"])
 }
 
-/// The folder of the workspace from which cargo runs this, which need not be the clone where it was built.
+/// Returns the root of the workspace that Cargo runs this from, which may differ from the clone
+/// where it was built.
 pub(crate) fn root() -> &'static Path {
     static ROOT: LazyLock<PathBuf> = LazyLock::new(|| {
         let build_time_dir = || env!("CARGO_MANIFEST_DIR").into();

@@ -23,7 +23,7 @@ pub(super) struct Job {
     pub(super) stage: &'static str,
     pub(super) name: String,
     pub(super) load: Load,
-    /// The tools without which it is skipped.
+    /// The tools that the job needs. It is skipped if one is missing.
     pub(super) needs: &'static [&'static str],
     pub(super) command: Command,
 }

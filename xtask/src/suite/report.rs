@@ -6,7 +6,7 @@ use std::time::Instant;
 use super::STAGES;
 use super::queue::Outcome;
 
-/// Words in the reason for a skip, and how to get what they name.
+/// Keywords in the reason for a skip, and how to install the missing tool.
 const HINTS: &[(&[&str], &str)] = &[
     (&["git"], "git: apt install git"),
     (&["java", "javac", "jar", "mvn"], "Java 17 and Maven: apt install default-jdk-headless maven"),

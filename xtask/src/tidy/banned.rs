@@ -1,10 +1,11 @@
-//! Words that do not belong into the repository.
+//! Checks for banned source patterns: markers of unfinished work without an issue, ignored tests,
+//! and unbiased `select` macros.
 
 use super::{Source, Violation};
 
 pub(super) fn check(sources: &[Source]) -> Vec<Violation> {
     let mut violations = Vec::new();
-    // Spelled apart, so that this file does not find itself.
+    // Split up, so that this file does not match itself.
     let unfinished = ["TO", "DO"].concat();
     let markers = [["FIX", "ME"].concat(), ["XX", "X:"].concat(), ["#[ign", "ore"].concat()];
     for source in sources.iter().filter(|source| source.path.ends_with(".rs")) {

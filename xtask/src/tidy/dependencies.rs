@@ -1,4 +1,4 @@
-//! Every direct dependency has a line in `docs/dependencies.md` that says why it is there.
+//! Checks that `docs/dependencies.md` justifies every direct dependency, and lists no others.
 
 use anyhow::{Context, Result};
 

@@ -1,14 +1,14 @@
-//! How large a room may grow, and what it may be called.
+//! Checks the size, header comment and name of source files, and the size of directories.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::{Source, Violation};
 
-/// Lines of a file; a file beyond it has swallowed a neighbour. Aim at 600.
+/// The line limit of a file. A longer one probably covers several topics; aim for 600.
 const LINES_MAX: usize = 1_000;
-/// Entries of a folder, door plates (`mod.rs`, `lib.rs`, `main.rs`) not counted.
+/// The limit for source files in a directory, excluding `mod.rs`, `lib.rs` and `main.rs`.
 const ENTRIES_MAX: usize = 20;
-/// Names that say nothing about what is inside.
+/// File names that do not describe their contents.
 const VAGUE_NAMES: &[&str] =
     &["utils", "util", "helpers", "helper", "common", "misc", "impls", "types", "manager"];
 

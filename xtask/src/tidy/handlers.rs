@@ -1,18 +1,19 @@
-//! One handler file per API key that the broker serves: the switchboard's list and the folders agree.
+//! Checks that the broker's API dispatch table and its handler files match, with one file per API
+//! key.
 
 use std::collections::BTreeSet;
 
 use super::{Source, Violation};
 
 const DISPATCH_FILE: &str = "broker/src/api/mod.rs";
-/// How a handler begins; one that hands work over before it waits is no `async fn`.
+/// The ways a handler is declared. One that submits its work before it awaits is not an `async fn`.
 const HANDLER_SIGNATURES: [&str; 2] = ["pub(crate) async fn handle(", "pub(crate) fn handle("];
 
 pub(super) fn check(sources: &[Source]) -> Vec<Violation> {
     let Some(dispatch) = sources.iter().find(|source| source.path == DISPATCH_FILE) else {
         return vec![Violation::new(DISPATCH_FILE, "the switchboard is missing")];
     };
-    // Rows read `ApiName => room::file,`.
+    // Rows have the form `ApiName => module::file,`.
     let listed: BTreeSet<String> = dispatch
         .text
         .lines()

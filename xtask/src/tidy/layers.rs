@@ -1,10 +1,10 @@
-//! The corridors: which crate may use which (ARCHITECTURE.md).
+//! Checks the dependencies between workspace crates against the layers in ARCHITECTURE.md.
 
 use anyhow::{Result, bail};
 
 use super::{Source, Violation};
 
-/// Crate, and the crates of ours that it may use. An edge that is not here needs an ADR.
+/// Each crate, with the workspace crates that it may depend on. A new edge needs an ADR.
 const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
     ("wire", &[]),
     ("config", &[]),
@@ -92,7 +92,7 @@ fn value_of(manifest: &str, key: &str) -> Option<String> {
     Some(line.split('"').nth(1)?.to_owned())
 }
 
-/// The names below `[dependencies]`; tests may use whatever they need.
+/// Returns the names under `[dependencies]`. Dev-dependencies are not restricted.
 fn dependencies(manifest: &str) -> Vec<String> {
     let mut in_section = false;
     let mut names = Vec::new();

@@ -1,7 +1,8 @@
-//! The house rules that a machine can check: who may use whom, how large a room may grow, one handler
-//! per API key, no unfinished work without an issue number, no name that says nothing.
+//! Checks the repository conventions: dependencies between crates and modules, file and directory
+//! sizes, one handler per API key, an issue number for unfinished work, and descriptive file names.
 //!
-//! `cargo xtask tidy` prints every breach; `cargo xtask test` runs it. It reads, it never writes.
+//! `cargo xtask tidy` prints every violation, and is part of `cargo xtask test`. It never modifies
+//! files.
 
 mod banned;
 mod dependencies;
@@ -16,7 +17,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, bail};
 
-/// A rule that was broken: where, and what to do.
+/// A violated rule: its location and how to fix it.
 pub(crate) struct Violation {
     location: String,
     advice: String,
@@ -28,9 +29,9 @@ impl Violation {
     }
 }
 
-/// One file of the repository that git tracks or would track.
+/// A file that git tracks, or that is untracked and not ignored.
 struct Source {
-    /// Relative to the root, with `/`.
+    /// The path relative to the repository root, with `/` separators.
     path: String,
     text: String,
 }
@@ -71,7 +72,7 @@ fn sources(root: &Path) -> Result<Vec<Source>> {
     let mut sources = Vec::new();
     for path in String::from_utf8(output.stdout)?.lines() {
         let full_path: PathBuf = root.join(path);
-        // A tracked file may have been deleted in the working tree; a binary one has no words.
+        // Skip binary files, and tracked files that were deleted from the working tree.
         if let Ok(text) = std::fs::read_to_string(&full_path) {
             sources.push(Source { path: path.to_owned(), text });
         }

@@ -1,5 +1,6 @@
-//! Answers ApiKey 80, AddRaftVoter: gives a node a vote about the metadata, once it has caught up (KIP-853).
-//! A node that is known with another disk loses that vote first, if its broker is registered with this one.
+//! Handles AddRaftVoter (API key 80): makes a node a voter of the metadata quorum once it has
+//! caught up (KIP-853). If the node is already a voter with another directory ID, that voter is
+//! removed first, provided that its broker has registered with the new directory.
 
 use engine::BrokerId;
 use wire::{AddRaftVoterRequest, AddRaftVoterResponse, ErrorCode};

@@ -1,5 +1,5 @@
-//! Answers ApiKey 67, AllocateProducerIds: a broker fetches producer ids to give away.
-//! What it means is in `controller/requests.rs`.
+//! Handles AllocateProducerIds (API key 67): gives a broker a block of producer IDs. The logic is
+//! in `controller/requests.rs`.
 
 use wire::{AllocateProducerIdsRequest, AllocateProducerIdsResponse};
 

@@ -1,5 +1,5 @@
-//! Answers ApiKey 56, AlterPartition: a leader says who is in sync.
-//! What it means is in `controller/requests.rs`.
+//! Handles AlterPartition (API key 56): a partition leader changes its ISR. The logic is in
+//! `controller/requests.rs`.
 
 use wire::{AlterPartitionRequest, AlterPartitionResponse};
 

@@ -1,5 +1,5 @@
-//! Answers ApiKey 18, ApiVersions: what this broker speaks. It is the one request that must be answered
-//! even at a version that nobody knows ([`unsupported`], KIP-511).
+//! Handles ApiVersions (API key 18): lists the supported APIs and features. It is the only request
+//! that gets a response even at an unknown version ([`unsupported`], KIP-511).
 
 use engine::metadata::{FEATURES, Feature};
 use wire::api_versions::response::{ApiVersion, FinalizedFeatureKey, SupportedFeatureKey};
@@ -9,7 +9,7 @@ use super::super::context::RequestContext;
 use super::super::{SERVED, advertised, encode, error_number};
 use crate::net::Reply;
 
-/// From here on, clients read a feature whose least level is 0 (KAFKA-17011).
+/// The first version whose clients can parse a feature with minimum level 0 (KAFKA-17011).
 const LEVEL_ZERO_SINCE: i16 = 4;
 /// A connection does not remember a longer software name or version.
 const SOFTWARE_BYTES_MAX: usize = 255;
@@ -32,7 +32,7 @@ pub(crate) async fn handle(
             ctx.context.software.get_or_init(|| (name.into(), version.into()));
         }
     }
-    // An address may have passed on to another cluster or broker (KIP-1242).
+    // The address may have been reassigned to another cluster or broker (KIP-1242).
     let is_other_cluster = request.cluster_id.is_some_and(|id| *id != *ctx.node().cluster_id);
     let is_other_node = request.node_id != -1 && request.node_id != ctx.node().id.0;
     if is_other_cluster || is_other_node {
@@ -45,14 +45,13 @@ pub(crate) async fn handle(
         api_keys: public_keys(state.image.subscriptions().next().is_some()),
         supported_features,
         finalized_features,
-        // Which state of the cluster they are read from: a client keeps the newest that it was told.
+        // The state version of the finalized features. Clients keep those with the highest epoch.
         finalized_features_epoch: i64::try_from(state.version).unwrap_or(i64::MAX),
         ..Default::default()
     }
 }
 
-/// What a client is told that asks at a version from the future: which versions it may ask at, in the
-/// encoding of version 0.
+/// Returns the response to an unsupported version: the supported range, encoded as version 0.
 pub(crate) fn unsupported(ctx: &RequestContext) -> Reply {
     let response = ApiVersionsResponse {
         error_code: error_number(ErrorCode::UnsupportedVersion),
@@ -62,8 +61,8 @@ pub(crate) fn unsupported(ctx: &RequestContext) -> Reply {
     encode(&response, 0, ctx.correlation_id)
 }
 
-/// Everything that is served, but for what is Klamm's own. Client metrics are offered only if there is a subscription:
-/// otherwise every client would poll for one, and librdkafka would log about it.
+/// Returns the served APIs, except Klamm's private ones. Client metrics are offered only if there
+/// is a subscription: otherwise every client would poll for one, and librdkafka would log about it.
 fn public_keys(has_subscriptions: bool) -> Vec<ApiVersion> {
     let mut keys: Vec<ApiKey> = SERVED.iter().copied().filter(|key| !key.is_private()).collect();
     if !has_subscriptions {
@@ -80,7 +79,8 @@ fn api_version(key: ApiKey) -> ApiVersion {
     ApiVersion { api_key: key.number(), min_version, max_version, ..Default::default() }
 }
 
-/// Letters and digits, and between them also dots and dashes.
+/// Whether `name` consists of letters, digits, dots and dashes, and starts and ends with a letter
+/// or digit.
 fn is_software_name(name: &str) -> bool {
     let is_alphanumeric = |byte: Option<&u8>| byte.is_some_and(u8::is_ascii_alphanumeric);
     let bytes = name.as_bytes();

@@ -1,5 +1,6 @@
-//! Answers ApiKey 63, BrokerHeartbeat: a broker is there. When the connection that it comes by ends, the
-//! process may have ended. What it means is in `controller/requests.rs`.
+//! Handles BrokerHeartbeat (API key 63): renews a broker's session. The connection remembers the
+//! broker, because its closing may mean that the process has exited. The logic is in
+//! `controller/requests.rs`.
 
 use engine::BrokerId;
 use wire::{BrokerHeartbeatRequest, BrokerHeartbeatResponse};

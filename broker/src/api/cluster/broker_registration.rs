@@ -1,5 +1,5 @@
-//! Answers ApiKey 62, BrokerRegistration: a broker becomes part of the cluster.
-//! What it means is in `controller/requests.rs`.
+//! Handles BrokerRegistration (API key 62): registers a broker with the cluster. The logic is in
+//! `controller/requests.rs`.
 
 use wire::{BrokerRegistrationRequest, BrokerRegistrationResponse};
 

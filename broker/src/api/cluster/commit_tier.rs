@@ -1,5 +1,5 @@
-//! Answers ApiKey 10013, CommitTier: a leader says what of its partition is in the bucket.
-//! What it means is in `controller/tiers.rs`.
+//! Handles CommitTier (API key 10013): a partition leader commits a new manifest pointer. The logic
+//! is in `controller/tiers.rs`.
 
 use wire::{CommitTierRequest, CommitTierResponse};
 

@@ -1,4 +1,5 @@
-//! Answers ApiKey 60, DescribeCluster: lists the brokers or, on a controller listener, the controllers (KIP-919).
+//! Handles DescribeCluster (API key 60): lists the brokers or, on a controller listener, the
+//! controllers (KIP-919).
 
 use engine::BrokerId;
 use wire::acl::{CLUSTER_NAME, Operation, ResourceType};

@@ -1,7 +1,9 @@
-//! Answers ApiKey 55, DescribeQuorum: who votes about the metadata, and how far each of them is.
+//! Handles DescribeQuorum (API key 55): lists the voters and observers of the metadata quorum, with
+//! their progress.
 //!
-//! Offsets are positions in the quorum's log, as Kafka tells them. When a voter had all is told only while it
-//! has: then it is when it was last heard of. Observers are the other brokers: how many decisions they lack, the leader knows from their heartbeats.
+//! As in Kafka, offsets are positions in the quorum's log. A voter's last caught-up time is
+//! reported only while it is caught up, and is then the time of its last acknowledgement. The other
+//! brokers are observers, and the leader derives their lag from their heartbeats.
 
 use std::sync::Arc;
 
@@ -15,10 +17,10 @@ use super::super::{error_message, error_number};
 use crate::metadata::State;
 use crate::quorum::{Progress, VoterProgress};
 
-/// The name of the quorum's log.
+/// The topic name of the quorum's log.
 const METADATA_TOPIC: &str = "__cluster_metadata";
 const METADATA_PARTITION: i32 = 0;
-/// From here on disks and addresses of voters are told (KIP-853).
+/// The first version with the directory IDs and addresses of voters (KIP-853).
 const NODES_SINCE: i16 = 2;
 
 pub(crate) async fn handle(
@@ -30,7 +32,8 @@ pub(crate) async fn handle(
         error_message: error_message(&reason),
         ..Default::default()
     };
-    // One that is cut off may be told of itself only that it leads.
+    // Confirm leadership with a no-op decision, because an isolated node may still believe that it
+    // leads.
     let no_op = |_: &Controller<'_>| Decision { records: Vec::new(), reply: () };
     if let Err(error) = ctx.controller().control.decide(no_op).await {
         return error_response(&error);
@@ -91,7 +94,7 @@ fn describe(progress: &Progress, now_ms: i64, include_directories: bool) -> Part
     }
 }
 
-/// The nodes without a vote; only the leader knows them.
+/// Returns the unfenced non-voters. Only the leader knows their progress.
 fn observers(
     ctx: &RequestContext,
     progress: &Progress,
@@ -126,7 +129,7 @@ fn unknown_partition(partition_index: i32) -> PartitionData {
     }
 }
 
-/// Where a voter is reached, once it has registered.
+/// Returns a voter's listeners, which are known once it has registered.
 fn node(state: &State, id: BrokerId) -> Node {
     let broker = state.image.broker(id);
     let listeners = broker.iter().flat_map(|broker| &broker.listeners).map(|it| Listener {
@@ -138,8 +141,9 @@ fn node(state: &State, id: BrokerId) -> Node {
     Node { node_id: id.0, listeners: listeners.collect(), ..Default::default() }
 }
 
-/// Where the log of a node ends that lacks so many decisions. When a lost quorum goes on from one disk, versions leap:
-/// who has yet to hear of that lacks more than there are positions.
+/// Returns the log end offset of a node that is `lag` decisions behind. Quorum recovery makes the
+/// state version jump, so the lag of a node that has not seen the recovery can exceed the log's
+/// length.
 fn log_end(high_watermark: u64, lag: u64) -> i64 {
     offset(high_watermark.saturating_sub(lag))
 }

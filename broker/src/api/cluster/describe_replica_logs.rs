@@ -1,5 +1,5 @@
-//! Answers ApiKey 10017, DescribeReplicaLogs: the offsets and epochs of local logs, which the controller compares in an
-//! unclean recovery.
+//! Handles DescribeReplicaLogs (API key 10017): the offsets and epochs of local logs, which the
+//! controller compares in an unclean recovery.
 
 use wire::{DescribeReplicaLogsRequest, DescribeReplicaLogsResponse};
 

@@ -1,4 +1,5 @@
-//! Answers ApiKey 75, DescribeTopicPartitions: partitions with their eligible leader replicas, in pages (KIP-966).
+//! Handles DescribeTopicPartitions (API key 75): partitions with their eligible leader replicas, in
+//! pages (KIP-966).
 
 use std::collections::BTreeSet;
 

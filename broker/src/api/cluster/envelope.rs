@@ -1,4 +1,4 @@
-//! Answers ApiKey 58, Envelope: a client's request that another broker passes on to the controller
+//! Handles Envelope (API key 58): a client request that another broker forwards to the controller
 //! (KIP-590).
 
 use bytes::BytesMut;
@@ -25,7 +25,7 @@ pub(crate) async fn handle(ctx: RequestContext, request: EnvelopeRequest) -> Env
             response_data: Some(forward::unframed(chunks)),
             ..Default::default()
         },
-        // As in Kafka: whoever has passed it on looks for the next controller.
+        // As in Kafka, the forwarding broker retries with the next controller.
         Reply::NotController => forward::error_response(ErrorCode::NotController),
         Reply::SendFiles(..) | Reply::NoResponse | Reply::Close(_) | Reply::Reset(_) => {
             forward::error_response(ErrorCode::InvalidRequest)

@@ -1,6 +1,8 @@
-//! Answers ApiKey 10002, FetchMetadata: what was decided since a version, for brokers without a vote.
+//! Handles FetchMetadata (API key 10002): returns the decisions after a given version to an
+//! observer.
 //!
-//! Any broker may answer: all that it has was decided for good. One that is behind just waits.
+//! Any node may respond, because its state contains only committed decisions. A node that is behind
+//! the requester waits.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,7 +15,7 @@ use super::super::error_number;
 use crate::net::until_true;
 use crate::node::Node;
 
-/// How long an answer may wait for a decision, whatever is asked.
+/// The upper limit on the requested wait time.
 const WAIT_MS_MAX: i32 = 5_000;
 
 pub(crate) async fn handle(
@@ -45,7 +47,7 @@ pub(crate) async fn handle(
         records,
         ..Default::default()
     };
-    // Version 0 is nobody's: whoever begins takes the whole.
+    // Version 0 means that the observer has no state yet, so it gets a snapshot.
     match node.recent.entries_after(known_version, bytes_max).filter(|_| known_version > 0) {
         Some(entries) => {
             FetchMetadataResponse { entries: entries.into_iter().map(entry).collect(), ..response }
@@ -58,7 +60,7 @@ pub(crate) async fn handle(
     }
 }
 
-/// Waits until the state is newer than the version `known`, for `max_wait_ms` at most.
+/// Waits up to `max_wait_ms` for the state to become newer than `known_version`.
 pub(in crate::api) async fn wait_for_newer_version(
     node: &Node,
     known_version: u64,

@@ -1,4 +1,5 @@
-//! Answers ApiKey 74, ListConfigResources (KIP-1142). Version 0 lists only client metrics subscriptions.
+//! Handles ListConfigResources (API key 74, KIP-1142). Version 0 lists only client metrics
+//! subscriptions.
 
 use engine::metadata::Resource;
 use wire::list_config_resources::response::ConfigResource;

@@ -1,5 +1,5 @@
-//! Answers ApiKey 3, Metadata: which brokers there are, and who leads which partition. Creates topics
-//! that a client asks for, where client and broker both allow it.
+//! Handles Metadata (API key 3): lists the brokers and the partition leaders. Creates missing
+//! topics if both the request and the broker allow it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -18,18 +18,19 @@ use super::super::error_number;
 use super::super::topics::auto_create;
 use crate::metadata::State;
 
-/// Topics may be asked for by id from here on; the two versions before have the field and refuse it.
+/// The first version that accepts topic IDs. The two previous versions have the field but reject
+/// it.
 const IDS_SINCE: i16 = 12;
-/// That a leader lacks the client's listener has a code of its own, from here on.
+/// The first version with an error code for a leader that lacks the client's listener.
 const LISTENER_NOT_FOUND_SINCE: i16 = 6;
 
-/// Which topics a request is about.
+/// The topics that a request selects.
 #[derive(Debug, PartialEq)]
 enum RequestedTopics {
     All,
     Names(BTreeSet<Str>),
     Ids(BTreeSet<Uuid>),
-    /// Nothing that this version can say.
+    /// The request uses a topic ID or a null name, which its version does not allow.
     Invalid(Vec<MetadataRequestTopic>),
 }
 
@@ -53,11 +54,11 @@ impl RequestedTopics {
     }
 }
 
-/// What a client is told of partitions.
+/// The cluster as one client sees it.
 struct ClientView<'s> {
     call: &'s RequestContext,
     state: &'s State,
-    /// The brokers that it can reach.
+    /// The brokers that the client can reach.
     brokers: BTreeSet<BrokerId>,
     version: i16,
 }
@@ -90,7 +91,7 @@ pub(crate) async fn handle(ctx: RequestContext, request: MetadataRequest) -> Met
         RequestedTopics::Invalid(_) => Vec::new(),
     };
     let authorized = |mut topic: MetadataResponseTopic| {
-        // Only of what exists.
+        // Only topics that exist have authorized operations.
         if topic.error_code == 0 {
             let name = topic.name.as_deref().unwrap_or_default();
             topic.topic_authorized_operations = ctx.authorized_operations(
@@ -129,7 +130,8 @@ fn live_brokers(ctx: &RequestContext, state: &State) -> Vec<MetadataResponseBrok
     brokers.collect()
 }
 
-/// Creates the topics that are not there, if the broker allows it. Returns what to say of those that could not be.
+/// Creates the missing topics, if auto-creation is enabled. Returns an error code for each topic
+/// that could not be created.
 async fn create_missing(
     ctx: &RequestContext,
     names: &BTreeSet<Str>,
@@ -159,8 +161,8 @@ async fn create_missing(
     errors.chain(denied).collect()
 }
 
-/// What a client hears of a topic that could not be created. At any other code librdkafka refuses all records for it,
-/// though an election may be all that they have to wait for.
+/// Returns the code to report for a failed auto-creation. With any other code, librdkafka fails all
+/// records for the topic, even if they only need to wait for an election.
 fn creation_error_code(code: ErrorCode) -> ErrorCode {
     if code.is_retriable() {
         ErrorCode::LeaderNotAvailable

@@ -1,4 +1,4 @@
-//! What the broker speaks, and what the cluster looks like.
+//! Handlers for API discovery, cluster metadata, the quorum and broker-to-controller requests.
 
 pub(super) mod add_raft_voter;
 pub(super) mod allocate_producer_ids;

@@ -1,4 +1,4 @@
-//! Answers ApiKey 10001, QuorumMessage: what another voter says to the one on this node.
+//! Handles QuorumMessage (API key 10001): delivers a Raft message from another voter.
 
 use wire::{QuorumMessageRequest, QuorumMessageResponse};
 

@@ -1,5 +1,5 @@
-//! Answers ApiKey 81, RemoveRaftVoter: takes a node's vote about the metadata away (KIP-853). It follows
-//! from then on like any broker without a vote.
+//! Handles RemoveRaftVoter (API key 81): removes a voter from the metadata quorum (KIP-853). The
+//! node continues as an observer.
 
 use engine::BrokerId;
 use wire::{ErrorCode, RemoveRaftVoterRequest, RemoveRaftVoterResponse};

@@ -1,4 +1,4 @@
-//! Answers ApiKey 64, UnregisterBroker: forgets a broker that is gone for good.
+//! Handles UnregisterBroker (API key 64): removes the registration of a decommissioned broker.
 
 use engine::BrokerId;
 use engine::metadata::UnregisterBrokerError;
@@ -14,7 +14,7 @@ pub(crate) async fn handle(
 ) -> UnregisterBrokerResponse {
     let id = BrokerId(request.broker_id);
     let decision = ctx.controller().control.decide(move |controller| {
-        // The request names no epoch: whichever process has registered last is meant.
+        // The request has no broker epoch, so it applies to the latest registration.
         let epoch = controller.image.broker(id).map_or(-1, |broker| broker.epoch);
         controller.unregister_broker(id, epoch)
     });

@@ -1,5 +1,5 @@
-//! Answers ApiKey 57, UpdateFeatures: finalizes other levels of features (KIP-584), all that are asked for or
-//! none.
+//! Handles UpdateFeatures (API key 57): changes finalized feature levels (KIP-584). Either all
+//! updates are applied or none.
 
 use engine::metadata::{FeatureUpdate, UpdateType};
 use wire::update_features::request::FeatureUpdateKey;
@@ -10,9 +10,10 @@ use super::super::context::RequestContext;
 use super::super::{error_message, error_number};
 use crate::errors::KafkaCode;
 
-/// From here on it is said how a level may change; before, only whether it may go down.
+/// The first version with an upgrade type. Earlier versions have only a flag that allows
+/// downgrades.
 const TYPES_SINCE: i16 = 1;
-/// From here on there are no results per feature.
+/// The first version without per-feature results.
 const NO_RESULTS_SINCE: i16 = 2;
 
 pub(crate) async fn handle(

@@ -1,7 +1,7 @@
-//! Answers ApiKey 21, DeleteRecords: moves a partition's start forward.
+//! Handles DeleteRecords (API key 21): advances a partition's log start offset.
 //!
-//! The new start is in the checkpoint file before it is told, and all replicas in sync have taken it over: neither a crash
-//! nor another leader brings records back.
+//! Before the response is sent, the new start is checkpointed and all in-sync replicas have adopted
+//! it, so neither a crash nor a leader change restores deleted records.
 
 use std::iter::zip;
 use std::rc::Rc;
@@ -19,7 +19,7 @@ use crate::ids::PartitionId;
 use crate::metadata::State;
 use crate::replica_manager::ReplicaManager;
 
-/// Between two looks at whether the followers have moved their start.
+/// How often to check whether the followers have advanced their log start.
 const FOLLOWER_POLL_INTERVAL: Duration = Duration::from_millis(5);
 
 pub(crate) async fn handle(
@@ -78,7 +78,7 @@ pub(crate) async fn handle(
     DeleteRecordsResponse { topics: topics.collect(), ..Default::default() }
 }
 
-/// Why records of this topic may not be deleted, if they may not.
+/// Returns an error code if the records of this topic must not be deleted.
 fn check_deletable(state: &State, topic: &Topic) -> Option<ErrorCode> {
     if is_internal(&topic.name) {
         return Some(ErrorCode::InvalidTopic);
@@ -88,7 +88,8 @@ fn check_deletable(state: &State, topic: &Topic) -> Option<ErrorCode> {
     (policy.compact && !policy.delete).then_some(ErrorCode::PolicyViolation)
 }
 
-/// Waits until all replicas in sync begin where the leaders do; those that do not in time are refused.
+/// Waits until all in-sync replicas have the leader's log start offset. Partitions that miss the
+/// timeout get `REQUEST_TIMED_OUT`.
 async fn wait_for_isr(
     ctx: &RequestContext,
     ids: &[PartitionId],
@@ -137,7 +138,8 @@ fn is_start_replicated(
     }
 }
 
-/// Runs on the owner; gives the start. An offset at or below it is fine already.
+/// Advances the log start on the owning shard, and returns it. An offset at or below the current
+/// start succeeds without effect.
 fn advance_start(
     replicas: &Rc<ReplicaManager>,
     id: PartitionId,
@@ -161,7 +163,7 @@ fn advance_start(
         (partition.offsets().start, removal)
     };
     if let Some(job) = removal {
-        // In the background, and not before the new start is on disk.
+        // The files are removed in the background, after the new start is checkpointed.
         replicas.remove_files(&partition, job);
     }
     Ok(start)

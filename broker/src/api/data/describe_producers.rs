@@ -1,4 +1,4 @@
-//! Answers ApiKey 61, DescribeProducers: the idempotent producers that a replica knows (KIP-664).
+//! Handles DescribeProducers (API key 61): the idempotent producers that a replica knows (KIP-664).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;

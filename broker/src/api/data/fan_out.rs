@@ -1,4 +1,4 @@
-//! Asks the owners of many partitions, one message per shard, and puts the answers in order.
+//! Runs work for many partitions on their owning shards, with one message per shard.
 
 use std::rc::Rc;
 
@@ -6,8 +6,8 @@ use super::super::context::RequestContext;
 use crate::ids::PartitionId;
 use crate::replica_manager::ReplicaManager;
 
-/// Runs `work` for each partition on the shard that owns it. The answers come in the order of `asks`;
-/// `None` where the shard has ended.
+/// Runs `work` for each partition on the shard that owns it. Returns the results in the order of
+/// `items`, with `None` where the shard has stopped.
 pub(super) async fn run_on_owners<T, R>(
     ctx: &RequestContext,
     items: Vec<(PartitionId, T)>,

@@ -1,18 +1,16 @@
-//! Answers ApiKey 1, Fetch: reads what a session names, waits for more if there is too little, reads
-//! again. What may be read is decided by the partition; which partitions an answer names, by
-//! [`engine::session`].
+//! Handles Fetch (API key 1): reads the partitions of a session, and waits and reads again if there
+//! is too little data. The partition decides what is readable, and [`engine::session`] decides
+//! which partitions the response includes.
 //!
-//! ```text
-//! session.begin ─► read round ─► enough, an error, or out of time? ─► session.finish ─► answer
-//!                      ▲                     │ no
-//!                      └── woken by ◄── watch every partition named
-//! ```
+//! The handler begins the session and then reads in rounds. A round ends the request if it yields
+//! enough bytes or an error, or if the wait time has elapsed. Otherwise the handler watches all
+//! requested partitions, and reads again when one wakes it.
 //!
-//! Old records are in the bucket alone. A Fetch does not wait for those: where they are not in memory they are on their
-//! way from then on, and wake it as others' news do; or the next one finds them.
+//! A Fetch does not block on records that exist only in the bucket. A cache miss starts a
+//! background load, which wakes the Fetch as an append would, or serves the next one.
 //!
-//! The session of a follower may name thousands of partitions, asked for again and again. Those that had
-//! nothing to tell are quiet from then on, until they themselves have news ([`DirtyPartitions`]).
+//! A follower's session may hold thousands of partitions and is polled continuously. Partitions
+//! without changes are marked quiet, and are skipped until they become dirty ([`DirtyPartitions`]).
 
 use std::borrow::Cow;
 use std::sync::Arc;
@@ -40,7 +38,7 @@ use crate::net::Reply;
 use crate::partition::{DirtyPartitions, FetchIsolation, FetchWait};
 use crate::shard::Shard;
 
-/// Answers name leaders, with their addresses, from here on (KIP-951).
+/// The first version whose responses include the current leader and its address (KIP-951).
 const HINTS_SINCE: i16 = 16;
 
 pub(crate) async fn handle(ctx: RequestContext, body: Body) -> Reply {
@@ -48,7 +46,7 @@ pub(crate) async fn handle(ctx: RequestContext, body: Body) -> Reply {
         Ok(parsed) => parsed,
         Err(reason) => return reject(&ctx, reason).await,
     };
-    // Only a request of epoch 0 opens a session.
+    // Only a request with epoch 0 creates a session.
     let new_session_id = if session.epoch == 0 { new_random_session_id(&ctx) } else { 0 };
     let plan_result = {
         let mut sessions = ctx.shard().sessions.borrow_mut();
@@ -78,7 +76,7 @@ pub(crate) async fn handle(ctx: RequestContext, body: Body) -> Reply {
     }
 }
 
-/// The last piece of an answer: with it goes what the answer had of the memory.
+/// The last chunk of a response. It holds the response's memory reservation until it has been sent.
 struct LastChunk {
     bytes: Bytes,
     _reservation: Reservation,
@@ -95,14 +93,14 @@ fn new_random_session_id(ctx: &RequestContext) -> i32 {
     i32::try_from(random >> 33).expect("31 bits")
 }
 
-/// The partitions that have news are read.
+/// Marks the dirty partitions in the session, so that they are read again.
 fn mark_dirty_partitions(sessions: &mut FetchSessions, session_id: i32, dirty: &DirtyPartitions) {
     for PartitionId { topic, index } in dirty.take() {
         sessions.mark_dirty(session_id, &(TopicKey::Id(topic), index));
     }
 }
 
-/// Adds to `waited` the time in which there was nothing to do.
+/// Reads until the request is satisfied or times out. Adds the time spent waiting to `waited`.
 async fn fetch(
     ctx: &RequestContext,
     mut plan: FetchPlan,
@@ -133,10 +131,11 @@ async fn fetch(
         let bytes: usize = results.iter().map(|it| it.bytes).sum();
         let is_final = results.iter().any(LogReadResult::is_final)
             || has_watermark_update(ctx, &plan, &results, params);
-        // Where there is more and no room for it, nobody gets more by waiting.
+        // If a size limit truncated the result, waiting would not return more.
         let is_enough =
             bytes >= params.min_bytes || (bytes > 0 && results.iter().any(LogReadResult::has_more));
-        // So sessions are ended, and Java's consumers wait for the answer before they close.
+        // Such a request closes a session, and the Java consumer waits for the response before it
+        // closes.
         let is_empty_request = plan.partitions.is_empty() && !plan.is_incremental();
         if is_enough || is_final || is_empty_request || clock.tick() >= deadline {
             if let Some(reservation) = &mut reservation {
@@ -148,7 +147,7 @@ async fn fetch(
             let reservation = reservation.filter(|reservation| reservation.bytes() > 0);
             return (finish(ctx, plan, new_session_id, results, params, ranges).await, reservation);
         }
-        // What was read is read again then.
+        // Release the memory while waiting. The records are read again afterwards.
         drop(reservation);
         let wait = FetchWait::new(params.min_bytes - bytes);
         results.iter().filter_map(|it| it.load.as_ref()).for_each(|load| load.watch(&wait));
@@ -184,7 +183,7 @@ async fn fetch(
     }
 }
 
-/// Adds the results of the previous round that still hold to `found`, and returns the partitions that are left to read.
+/// Adds the results of the previous round that still hold to `results`, and returns the partitions that are left to read.
 /// A woken consumer thus visits only the shards that have records for it.
 fn reuse_results<'a>(
     reads: &'a [PartitionRead],
@@ -195,7 +194,7 @@ fn reuse_results<'a>(
     if unchanged.is_empty() || !results.is_empty() {
         return Cow::Borrowed(reads);
     }
-    // Without errors, every slot of the plan is in `asks`.
+    // Without errors, every slot of the plan is in `reads`.
     let mut is_reused = vec![false; reads.len()];
     for it in &unchanged {
         is_reused[it.slot] = true;
@@ -204,7 +203,8 @@ fn reuse_results<'a>(
     reads.iter().filter(|read| !is_reused[read.slot]).cloned().collect()
 }
 
-/// Whether a follower does not know yet what consumers wait for that read from it.
+/// Whether a follower has yet to learn offsets, such as the high watermark, that consumers fetching
+/// from it are waiting for.
 fn has_watermark_update(
     ctx: &RequestContext,
     plan: &FetchPlan,
@@ -222,8 +222,9 @@ fn has_watermark_update(
     results.iter().any(|it| it.error == 0 && has_changed(it))
 }
 
-/// Names to ids. What does not exist is answered without asking anybody.
-/// Runs before every read, so ACL changes apply to partitions that a session has cached.
+/// Resolves topics to partition IDs. Unknown and unauthorized partitions get an error without
+/// involving a shard. Runs before every read, so ACL changes apply to partitions that a session has
+/// cached.
 fn resolve(
     ctx: &RequestContext,
     params: &FetchParams,
@@ -329,7 +330,8 @@ async fn finish(
     }
 }
 
-/// Those of a follower's partitions that have nothing more to tell are not looked at until they have.
+/// Marks a follower's caught-up partitions as quiet, so that they are skipped until they become
+/// dirty.
 fn mark_quiet<'a>(
     shard: &Shard,
     session_id: i32,
@@ -342,7 +344,7 @@ fn mark_quiet<'a>(
     let mut sessions = shard.sessions.borrow_mut();
     let mut dirty_by_session = shard.dirty_partitions.borrow_mut();
     if !dirty_by_session.contains_key(&session_id) {
-        // A new one is when those that have ended are dropped.
+        // Adding a session is the occasion to drop the entries of closed ones.
         dirty_by_session.retain(|id, _| sessions.contains(*id));
         dirty_by_session.insert(session_id, Arc::clone(dirty));
     }

@@ -1,4 +1,4 @@
-//! A Fetch as its client has sent it: the terms of the answer, and what is news to its session.
+//! Parses a Fetch request into its parameters and its fetch session update.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,10 +13,11 @@ use super::super::Body;
 use super::super::context::RequestContext;
 use crate::log_reader::{DEBUGGING_REPLICA_ID, Reader};
 
-/// From here on consumers say where they are, and may be sent to followers (KIP-392).
+/// The first version in which consumers send their rack and can be redirected to followers
+/// (KIP-392).
 const RACKS_SINCE: i16 = 11;
 
-/// The request without its partitions.
+/// The parameters of a Fetch request, without its partitions.
 pub(super) struct FetchParams {
     pub(super) max_wait: Duration,
     pub(super) min_bytes: usize,
@@ -26,7 +27,7 @@ pub(super) struct FetchParams {
     pub(super) is_denied: bool,
 }
 
-/// Reads a request. What is wrong with it ends its connection.
+/// Parses a request. An error closes the connection.
 pub(super) fn read_request(
     ctx: &RequestContext,
     body: &Body,
@@ -92,7 +93,7 @@ pub(super) fn read_request(
     Ok((params, session))
 }
 
-/// Shares one allocation among the partitions of a topic, which follow each other in a request.
+/// Shares one name allocation among the partitions of a topic, which are consecutive in a request.
 #[derive(Default)]
 struct TopicNameCache {
     last: Option<Arc<str>>,

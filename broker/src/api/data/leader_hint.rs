@@ -1,5 +1,5 @@
-//! Tells a client that asked the wrong broker who leads instead (KIP-951), so that it need not ask for the
-//! metadata first.
+//! Leader hints (KIP-951): redirect a client that sent a request to the wrong broker, saving it a
+//! Metadata request.
 
 use std::collections::BTreeMap;
 
@@ -9,18 +9,18 @@ use wire::{ErrorCode, Str, Uuid};
 use super::super::context::{RequestContext, topic_by_name_or_id};
 use super::super::error_number;
 
-/// Who leads, and under which epoch.
+/// The current leader of a partition, and its leader epoch.
 pub(in crate::api) struct LeaderHint {
     pub(in crate::api) leader: i32,
     pub(in crate::api) epoch: i32,
 }
 
-/// The leaders that one answer names, each with its address.
+/// The leaders that one response refers to, with their addresses.
 #[derive(Default)]
 pub(in crate::api) struct LeaderHints(BTreeMap<i32, (Str, i32)>);
 
 impl LeaderHints {
-    /// Who leads a partition that was refused with `error_code`, if it was for that and somebody else is
+    /// Returns the partition's leader, if `error_code` is a leadership error and another broker is
     /// known to lead.
     pub(in crate::api) fn hint(
         &mut self,
@@ -42,7 +42,7 @@ impl LeaderHints {
         Some(LeaderHint { leader, epoch: partition.leader_epoch.0 })
     }
 
-    /// Their addresses: id, host, port.
+    /// Returns the ID, host and port of each hinted leader.
     pub(in crate::api) fn endpoints(self) -> impl Iterator<Item = (i32, Str, i32)> {
         self.0.into_iter().map(|(id, (host, port))| (id, host, port))
     }

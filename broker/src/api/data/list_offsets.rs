@@ -1,7 +1,8 @@
-//! Answers ApiKey 2, ListOffsets: where a partition begins, ends, and was at a given time.
+//! Handles ListOffsets (API key 2): returns a partition's earliest or latest offset, or the offset
+//! for a timestamp.
 //!
-//! Negative timestamps are questions of their own, each known from some version on. What is in the bucket alone is
-//! searched there, before what is on disk.
+//! Negative timestamps select special offsets, each supported from a certain version. Records that
+//! exist only in remote storage are searched before the local log.
 
 use std::collections::BTreeMap;
 use std::rc::Rc;
@@ -27,25 +28,26 @@ use crate::partition::Partition;
 use crate::replica_manager::ReplicaManager;
 use crate::tier;
 
-/// So many partitions of one request are searched at the same time: the bucket may take a while for each.
+/// How many partitions of one request are searched concurrently. A search in remote storage can be
+/// slow.
 const MAX_CONCURRENT_SEARCHES: usize = 16;
 
-/// What a timestamp asks for.
+/// The offset that a request's timestamp selects.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum OffsetSpec {
     Latest,
     Earliest,
-    /// The first one on local disk (-4, KIP-405).
+    /// The first offset on local disk (-4, KIP-405).
     EarliestLocal,
-    /// The last one in the bucket (-5, KIP-1005).
+    /// The last offset in remote storage (-5, KIP-1005).
     LatestTiered,
-    /// The first one that is yet to be copied there (-6, KIP-1023).
+    /// The first offset that has not been uploaded yet (-6, KIP-1023).
     EarliestPending,
     Time(TimestampQuery),
 }
 
 impl OffsetSpec {
-    /// `None` if this version does not know the question.
+    /// Returns `None` if this version does not support the timestamp.
     fn from_timestamp(timestamp: i64, version: i16) -> Option<Self> {
         let (spec, since) = match timestamp {
             -1 => (Self::Latest, 1),
@@ -61,7 +63,7 @@ impl OffsetSpec {
     }
 }
 
-/// What one partition is asked.
+/// The offset lookup for one partition.
 #[derive(Clone, Copy)]
 pub(super) struct OffsetQuery {
     pub(super) spec: OffsetSpec,
@@ -69,7 +71,7 @@ pub(super) struct OffsetQuery {
     pub(super) limit: VisibleEnd,
 }
 
-/// How far the asker may see.
+/// The offset up to which the requester may see the log.
 #[derive(Clone, Copy)]
 pub(super) enum VisibleEnd {
     HighWatermark,
@@ -90,23 +92,24 @@ impl VisibleEnd {
     }
 }
 
-/// What the partition's owner knows, or what has to be looked up on disk.
+/// The result of a lookup on the owning shard: an offset, or a search that still has to run.
 enum OffsetLookup {
     Resolved(ListedOffset),
     Search {
         id: PartitionId,
         search: Box<TimestampSearch>,
-        /// What is to be asked of the bucket, if some of the log is there alone.
+        /// The search in remote storage, if part of the log exists only there.
         remote_query: Option<tier::RemoteOffsetQuery>,
         visible_end: i64,
-        /// Whether there is nothing beyond that which the asker might have been told of (KIP-207).
+        /// Whether `visible_end` is at least as high as any end that an earlier leader may have
+        /// reported (KIP-207).
         is_end_current: bool,
         /// The timestamp to report if there is no such record.
         absent_timestamp: i64,
     },
 }
 
-/// An answer; -1 is "none" in all three.
+/// The result for one partition. In each field, -1 means none.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct ListedOffset {
     pub(super) timestamp: i64,
@@ -172,7 +175,7 @@ pub(crate) async fn handle(
     ListOffsetsResponse { topics, ..Default::default() }
 }
 
-/// The answers, in the order of `asks`. What has to be searched for is, some at a time.
+/// Returns the results in the order of `queries`. Timestamp searches run with bounded concurrency.
 pub(super) async fn fetch_offsets(
     ctx: &RequestContext,
     queries: Vec<(PartitionId, OffsetQuery)>,
@@ -188,7 +191,7 @@ pub(super) async fn fetch_offsets(
     stream::iter(lookups).buffered(MAX_CONCURRENT_SEARCHES).collect().await
 }
 
-/// Runs on the owner.
+/// Looks up an offset on the shard that owns the partition.
 fn lookup_on_shard(
     replicas: &Rc<ReplicaManager>,
     id: PartitionId,
@@ -202,7 +205,7 @@ fn lookup_on_shard(
     if let Some(code) = check_readable(replicas, &partition, offset_query.current_leader_epoch) {
         return Err(code);
     }
-    // The watermark of an earlier leader may be ahead of what is known here (KIP-207).
+    // An earlier leader's high watermark may be ahead of this one's (KIP-207).
     let is_end_current = matches!(offset_query.limit, VisibleEnd::LogEnd | VisibleEnd::ReplicaEnd)
         || partition.is_watermark_current();
     let epoch = partition.leader_epoch();
@@ -221,7 +224,7 @@ fn lookup_on_shard(
         }),
         OffsetSpec::Earliest => resolved_at(&partition, offsets.start),
         OffsetSpec::EarliestLocal => resolved_at(&partition, offsets.local_start),
-        // As Kafka tells it where nothing is there, or is to be.
+        // As in Kafka, there is no such offset if tiering is disabled.
         OffsetSpec::LatestTiered | OffsetSpec::EarliestPending
             if partition.log_config().tiering.is_none() =>
         {
@@ -257,7 +260,7 @@ fn lookup_on_shard(
     })
 }
 
-/// An offset, and whose epoch it is of.
+/// Returns `offset` with the leader epoch that it belongs to.
 fn resolved_at(partition: &Partition, offset: i64) -> OffsetLookup {
     let epoch = partition.epochs().epoch_of(offset);
     let LeaderEpoch(leader_epoch) = epoch.unwrap_or(partition.leader_epoch());
@@ -294,7 +297,7 @@ async fn complete_lookup(
             TimestampAndOffset::latest_of(remote_match, search_local(ctx, id, *search).await?)
         }
     };
-    // What the asker may not see yet is not there.
+    // A record beyond the visible end counts as not found.
     match found.filter(|found| found.offset < visible_end) {
         Some(TimestampAndOffset { timestamp, offset, leader_epoch }) => {
             Ok(ListedOffset { timestamp, offset, leader_epoch })
@@ -326,7 +329,7 @@ fn describe(
     version: i16,
 ) -> ListOffsetsPartitionResponse {
     let error_code = error_number(match result.err() {
-        // Clients of these versions do not know it (KIP-207).
+        // Clients before version 5 do not know this error code (KIP-207).
         Some(ErrorCode::OffsetNotAvailable) if version < 5 => ErrorCode::LeaderNotAvailable,
         code => code.unwrap_or(ErrorCode::None),
     });

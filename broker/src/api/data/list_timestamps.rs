@@ -1,5 +1,5 @@
-//! Answers ApiKey 10012, ListTimestamps: when the record at an offset was written. How far a group is behind in time is
-//! the age of the first record that it has not read.
+//! Handles ListTimestamps (API key 10012): returns the timestamp of the record at an offset. A
+//! group's time lag is the age of the first record that it has not read.
 
 use storage::TimestampQuery;
 use wire::list_timestamps::response::{
@@ -19,7 +19,7 @@ pub(crate) async fn handle(
     let state = ctx.state();
     let mut queries = Vec::new();
     for topic in &request.topics {
-        // Nobody leads a partition of no topic: it is refused there.
+        // An unknown topic gets the zero ID, which the shard then rejects.
         let id = state.image.topic(&topic.name).map_or(wire::Uuid::ZERO, |topic| topic.id);
         for partition in &topic.partitions {
             let query = OffsetQuery {

@@ -1,4 +1,4 @@
-//! Records in, records out, and where they are.
+//! Handlers that write, read and delete records, and look up offsets.
 
 pub(super) mod delete_records;
 pub(super) mod describe_producers;

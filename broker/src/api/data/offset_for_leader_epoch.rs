@@ -1,5 +1,5 @@
-//! Answers ApiKey 23, OffsetForLeaderEpoch: where a leader's records end, so that a client or a
-//! follower notices that its own log has gone another way (KIP-101, KIP-320).
+//! Handles OffsetForLeaderEpoch (API key 23): returns the end offset of a leader epoch, so that a
+//! client or follower can detect log divergence (KIP-101, KIP-320).
 
 use std::rc::Rc;
 
@@ -62,7 +62,7 @@ pub(crate) async fn handle(
     OffsetForLeaderEpochResponse { topics: topics.collect(), ..Default::default() }
 }
 
-/// Runs on the owner.
+/// Looks up the epoch on the shard that owns the partition.
 fn lookup_on_shard(
     replicas: &Rc<ReplicaManager>,
     id: PartitionId,
@@ -77,7 +77,7 @@ fn lookup_on_shard(
 }
 
 fn describe(partition: i32, result: EpochEndResult) -> EpochEndOffset {
-    // Undefined is -1 in both, never a default that could be taken for an epoch.
+    // An undefined result is -1 in both fields. The default of 0 would look like a real epoch.
     let (epoch, end_offset) = result.unwrap_or(None).unwrap_or((LeaderEpoch(-1), -1));
     EpochEndOffset {
         error_code: error_number(result.err().unwrap_or(ErrorCode::None)),

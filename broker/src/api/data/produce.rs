@@ -1,7 +1,9 @@
-//! Answers ApiKey 0, Produce. Whether a batch may enter is decided by [`storage::PartitionLog::admit`].
+//! Handles Produce (API key 0). [`storage::PartitionLog::admit`] decides whether a batch is
+//! accepted.
 //!
-//! The frame's buffer is split per batch, without a copy: the slice that the socket filled is the one
-//! that the log writes and that consumers are sent, unless it would keep much else in memory.
+//! The frame's buffer is split into batches without copying: the bytes read from the socket are
+//! written to the log and sent to consumers. A batch is copied only if it would keep a much larger
+//! frame in memory.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -32,7 +34,7 @@ use crate::net::Reply;
 use crate::partition::{Acks, AppendOutcome, AppendRejection, PartitionUnavailable};
 use crate::transactions::Writer;
 
-/// Answers name leaders from here on (KIP-951).
+/// The first version whose responses include the current leader (KIP-951).
 const HINTS_SINCE: i16 = 10;
 
 /// From this version on, a transactional producer sends no AddPartitionsToTxn (KIP-890).
@@ -41,15 +43,17 @@ const IMPLICIT_ADD_SINCE: i16 = 12;
 const ZSTD_SINCE: i16 = 7;
 /// A request's timeout is for replication. A leader that is the only in-sync replica gets at least this long for its own disk.
 const LOCAL_WRITE_TIMEOUT: Duration = Duration::from_secs(30);
-/// So many producers are awaited on one connection.
+/// The maximum number of early rejections that one connection tracks.
 const EARLY_REJECTIONS_MAX: usize = 1000;
 
-/// Producers of whom a batch was refused because its topic is not known here yet: id, epoch, where they write, and the
-/// sequence of that batch.
+/// Batches that were rejected because this broker did not know their topic yet. Maps the producer
+/// ID, epoch and partition to the batch's sequence.
 ///
-/// It will come again. What the client has sent behind it must not enter before, though a log takes any batch of a
-/// producer that it does not know: clients take such a success for one of the first as well (KAFKA-14359). So the log
-/// hears of it before the next one gets there, and decides: whoever led meanwhile may have taken it.
+/// The client will retry such a batch, and its later batches must not be appended first. A log
+/// accepts any sequence from an unknown producer, and clients treat the later success as
+/// acknowledging the earlier batch too (KAFKA-14359). The rejection is therefore reported to the
+/// log before the next batch arrives. The log decides, because another leader may have appended the
+/// batch in the meantime.
 #[derive(Default)]
 pub(crate) struct EarlyRejections(BTreeMap<(i64, i16, Str, Uuid, i32), i32>);
 
@@ -75,7 +79,8 @@ impl EarlyRejections {
                 None
             }
             Ok(_) => {
-                // If this is one from before, its client counts anew.
+                // A sequence at or below the rejected one means that the client has restarted from
+                // there.
                 let rejected_sequence = self
                     .0
                     .remove(&producer)
@@ -87,9 +92,9 @@ impl EarlyRejections {
     }
 }
 
-/// One batch on its way: who asked, and who will tell.
+/// A submitted batch whose result is pending.
 struct PendingPartition {
-    /// As the client named it, for the answer.
+    /// The topic name as in the request, for the response.
     name: Str,
     id: Uuid,
     index: i32,
@@ -98,8 +103,8 @@ struct PendingPartition {
     submitted: Result<oneshot::Receiver<AppendOutcome>, (ErrorCode, Option<Str>)>,
 }
 
-/// Hands the batches over before it returns: those of a later request come behind them. What is left to
-/// do later is to wait and to answer.
+/// Submits the batches before it returns, so that those of a later request are appended after them.
+/// The returned future only waits and responds.
 pub(crate) fn handle(ctx: RequestContext, body: Body) -> impl Future<Output = Reply> {
     let started = submit(&ctx, body);
     async move {
@@ -147,7 +152,7 @@ fn submit(ctx: &RequestContext, body: Body) -> Result<PendingProduce, String> {
     Ok(PendingProduce { acks, timeout_ms, pending })
 }
 
-/// A batch as the request names it.
+/// One partition's batch in a request.
 struct PartitionBatch {
     name: Str,
     id: Uuid,
@@ -294,7 +299,8 @@ async fn respond(
     }
     if acks == 0 {
         ctx.record_completion(failure.map(error_number), Duration::ZERO);
-        // Nobody reads an answer; a failure can only be told by ending the connection.
+        // With acks=0 there is no response, so closing the connection is the only way to report a
+        // failure.
         return match failure {
             None => Reply::NoResponse,
             Some(code) => Reply::Close(format!("a Produce with acks=0 failed: {}", code.name())),
@@ -311,7 +317,8 @@ async fn respond(
     ctx.respond(response)
 }
 
-/// How an append ended; `None` when the client's patience did first. The append itself goes on.
+/// Waits for the outcome of an append. Returns `None` if the request times out first, which does
+/// not cancel the append.
 async fn wait_for_append(
     ctx: &RequestContext,
     reply_rx: oneshot::Receiver<AppendOutcome>,
@@ -340,7 +347,7 @@ fn fill(partition: &mut PartitionProduceResponse, outcome: Option<AppendOutcome>
                 partition.record_errors = record_errors(error);
             }
         }
-        // Not a refusal: the batch may still be committed (KAFKA-13574 is the class of this mistake).
+        // A timeout is not a rejection: the batch may still be committed (see KAFKA-13574).
         None => partition.error_code = error_number(ErrorCode::RequestTimedOut),
     }
 }

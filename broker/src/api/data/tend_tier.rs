@@ -1,5 +1,6 @@
-//! Answers ApiKey 10014, TendTier: what brokers do now and then by themselves with the objects of a partition, done
-//! at once for a person who asks; and whether the bucket does what this broker asks of it, and its cache on disk.
+//! Handles TendTier (API key 10014): runs remote storage maintenance on demand, namely verification
+//! and the cleanup of orphans and deleted topics. Also reports this broker's latest bucket and disk
+//! cache errors.
 
 use std::rc::Rc;
 
@@ -20,7 +21,7 @@ const CLEAN_DELETED_TOPICS: i8 = 2;
 const LAST_ERROR: i8 = 3;
 const CACHE_ERROR: i8 = 4;
 
-/// Why it was not done.
+/// The reason why an operation failed.
 struct OperationError {
     code: ErrorCode,
     message: String,
@@ -74,7 +75,8 @@ async fn verify(
         return Ok(TendTierResponse::default());
     };
     let VerifyResult { end, bytes, damage } = verified;
-    // What is wrong may be that it was replaced or let go of meanwhile: then it is to be asked for again.
+    // The segment may only look damaged because it was replaced or deleted meanwhile. In that case
+    // the client repeats the request from the same offset.
     let is_stale = damage.is_some() && manifest_pointer(ctx, id).await? != Some(pointer);
     Ok(TendTierResponse {
         next_offset: if is_stale { from } else { end },
@@ -98,7 +100,7 @@ async fn clean_orphans(
     match reply_rx.await {
         Ok(Ok(count)) => Ok(cleanup_response(count)),
         Ok(Err(message)) => Err(OperationError { code: ErrorCode::KafkaStorageError, message }),
-        // Somebody else leads by now.
+        // Leadership has moved to another broker.
         Err(_) => Err(ErrorCode::NotLeaderOrFollower.into()),
     }
 }
@@ -116,7 +118,7 @@ fn cleanup_response(count: usize) -> TendTierResponse {
     TendTierResponse { removed, ..Default::default() }
 }
 
-/// What is in the bucket of a partition that this broker leads.
+/// Returns the manifest pointer of a partition that this broker leads.
 async fn manifest_pointer(
     ctx: &RequestContext,
     id: PartitionId,
@@ -124,7 +126,7 @@ async fn manifest_pointer(
     on_leader(ctx, id, |_, partition| partition.borrow().tier()).await
 }
 
-/// Runs `work` where the partition is, if this broker leads it.
+/// Runs `work` on the partition's shard, if this broker is its leader.
 async fn on_leader<T: Send + 'static>(
     ctx: &RequestContext,
     id: PartitionId,

@@ -1,4 +1,4 @@
-//! Answers ApiKey 69, ConsumerGroupDescribe (KIP-848).
+//! Handles ConsumerGroupDescribe (API key 69, KIP-848).
 
 use engine::group::Groups;
 use wire::consumer_group_describe::response::DescribedGroup;

@@ -1,4 +1,4 @@
-//! Answers ApiKey 68, ConsumerGroupHeartbeat (KIP-848).
+//! Handles ConsumerGroupHeartbeat (API key 68, KIP-848).
 
 use engine::group::ConsumerHeartbeat;
 use wire::{ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse};

@@ -1,4 +1,4 @@
-//! Answers ApiKey 42, DeleteGroups: groups without members go, with their offsets.
+//! Handles DeleteGroups (API key 42): deletes empty groups and their offsets.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -16,7 +16,7 @@ pub(crate) async fn handle(
     request: DeleteGroupsRequest,
 ) -> DeleteGroupsResponse {
     let mut results = Vec::with_capacity(request.groups_names.len());
-    // A group that is named twice is deleted and answered once.
+    // A group that is listed twice is deleted once and gets one result.
     let mut seen = BTreeSet::new();
     for group_id in request.groups_names {
         if !seen.insert(group_id.clone()) {

@@ -1,4 +1,4 @@
-//! Answers ApiKey 15, DescribeGroups: what groups are doing, and who is in them.
+//! Handles DescribeGroups (API key 15): returns the state and members of groups.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -12,7 +12,8 @@ use super::super::context::RequestContext;
 use super::super::error_number;
 use crate::errors::KafkaCode;
 
-/// A group that does not exist is an error, from here on (KIP-1043); before, it is `Dead`.
+/// The first version in which an unknown group is an error (KIP-1043). Earlier versions report it
+/// as `Dead`.
 const NOT_FOUND_SINCE: i16 = 6;
 
 pub(crate) async fn handle(
@@ -20,7 +21,8 @@ pub(crate) async fn handle(
     request: DescribeGroupsRequest,
 ) -> DescribeGroupsResponse {
     let mut groups = Vec::new();
-    // A group that is named twice is described once: its members may take many times as much as its name.
+    // A group that is listed twice is described once, because its description can be far larger
+    // than its name.
     let mut seen = BTreeSet::new();
     for group_id in request.groups {
         if !seen.insert(group_id.clone()) {

@@ -1,5 +1,5 @@
-//! Answers ApiKey 10, FindCoordinator: which broker coordinates a group or a transactional id. The first request
-//! of each kind creates its internal topic.
+//! Handles FindCoordinator (API key 10): returns the broker that coordinates a group or a
+//! transactional ID. The first request of each kind creates its internal topic.
 
 use engine::metadata::{CONSUMER_OFFSETS, TRANSACTION_STATE};
 use wire::find_coordinator::response::Coordinator;
@@ -11,14 +11,14 @@ use super::super::topics::auto_create;
 use crate::coordinator::partition_for;
 use crate::ids::PartitionId;
 
-/// Many keys in one request, from here on (KIP-699).
+/// The first version with several keys in one request (KIP-699).
 const BATCHED_SINCE: i16 = 4;
 
-/// Kafka's codes of what is coordinated.
+/// Kafka's codes of coordinator key types.
 const GROUP: i8 = 0;
 const TRANSACTION: i8 = 1;
 
-/// Where a coordinator is.
+/// The node ID and address of a coordinator.
 struct CoordinatorAddress {
     node_id: i32,
     host: Str,
@@ -109,7 +109,7 @@ async fn find_leader(ctx: &RequestContext, topic: &str, key: &str) -> FindResult
     Ok(CoordinatorAddress { node_id: leader.0, host, port })
 }
 
-/// Creates the topic; somebody else may have done so meanwhile.
+/// Creates the topic. Succeeds if it was created concurrently.
 async fn create_topic(ctx: &RequestContext, topic: &str) -> Result<(), (ErrorCode, String)> {
     let created = auto_create::create(ctx, [topic.to_owned()]).await;
     match created.into_iter().next() {

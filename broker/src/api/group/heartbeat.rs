@@ -1,4 +1,5 @@
-//! Answers ApiKey 12, Heartbeat: a member is alive, and hears whether it has to join again.
+//! Handles Heartbeat (API key 12): renews a member's session and reports whether the member must
+//! rejoin.
 
 use std::sync::Arc;
 
@@ -25,7 +26,8 @@ pub(crate) async fn handle(ctx: RequestContext, request: HeartbeatRequest) -> He
     let code = match result.await {
         Ok(Ok(())) => ErrorCode::None,
         Ok(Err(error)) => KafkaCode::code(&error),
-        // As in Kafka: it cannot know better yet, and members that were told so would join again.
+        // As in Kafka, heartbeats succeed while the coordinator is loading. An error would make
+        // members rejoin needlessly.
         Err(Unavailable::Loading) if !request.group_id.is_empty() => ErrorCode::None,
         Err(unavailable) => unavailable.code(),
     };

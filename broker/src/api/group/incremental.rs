@@ -1,4 +1,4 @@
-//! What the handlers of consumer and streams groups share.
+//! Helpers shared by the handlers of consumer and streams groups.
 
 use std::collections::BTreeSet;
 

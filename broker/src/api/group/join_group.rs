@@ -1,5 +1,5 @@
-//! Answers ApiKey 11, JoinGroup. The answer may be long in coming: it is given when the group has
-//! gathered. Who may join, and what becomes of it, is decided in [`engine::group`].
+//! Handles JoinGroup (API key 11). The response is delayed until the members have joined.
+//! [`engine::group`] implements the protocol.
 
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -15,7 +15,7 @@ use crate::errors::KafkaCode;
 
 pub(crate) async fn handle(ctx: RequestContext, request: JoinGroupRequest) -> JoinGroupResponse {
     let join = to_join_request(&ctx, &request);
-    // The answer may be long in coming, and nobody counts the frame any more.
+    // Free the frame before the long wait, because it no longer counts against the memory budget.
     drop(request);
     let (group, member_id) = (Arc::clone(&join.group), Arc::clone(&join.member_id));
     match ctx.groups().request(&group, join).await {
@@ -28,11 +28,11 @@ fn to_join_request(ctx: &RequestContext, request: &JoinGroupRequest) -> JoinRequ
     let rng = &ctx.node().world.rng;
     let new_member_id =
         u128::from(rng.next_u64("member-id")) << 64 | u128::from(rng.next_u64("member-id"));
-    // Version 0 has one timeout for both.
+    // Version 0 has no rebalance timeout, and uses the session timeout instead.
     let rebalance_timeout_ms =
         if ctx.version == 0 { request.session_timeout_ms } else { request.rebalance_timeout_ms };
     let protocols = request.protocols.iter().map(|protocol| {
-        // A copy: what a group keeps must not keep the request's frame.
+        // Copy the metadata, so that the group does not keep the request's frame in memory.
         (Arc::from(&*protocol.name), Bytes::copy_from_slice(&protocol.metadata))
     });
     JoinRequest {
@@ -86,12 +86,12 @@ fn error_response(code: ErrorCode, member_id: Str, version: i16) -> JoinGroupRes
     }
 }
 
-/// Null only where the version has it.
+/// Replaces a null name with an empty one before version 7, where the field is not nullable.
 fn protocol_name(name: Option<Str>, version: i16) -> Option<Str> {
     if version >= 7 { name } else { Some(name.unwrap_or_default()) }
 }
 
-/// As Java prints an address, which is what tools show and parse.
+/// Formats an address as Java does, because Kafka's tools display and parse that format.
 pub(in crate::api) fn java_address(address: IpAddr) -> String {
     match address.to_canonical() {
         IpAddr::V4(address) => format!("/{address}"),

@@ -1,4 +1,4 @@
-//! Answers ApiKey 13, LeaveGroup: one member before version 3, many from there on (KIP-345).
+//! Handles LeaveGroup (API key 13): removes one member or, from version 3, several (KIP-345).
 
 use std::sync::Arc;
 
@@ -10,7 +10,7 @@ use super::super::context::RequestContext;
 use super::super::error_number;
 use crate::errors::KafkaCode;
 
-/// Many members in one request, from here on.
+/// The first version with several members in one request.
 const BATCHED_SINCE: i16 = 3;
 
 pub(crate) async fn handle(ctx: RequestContext, request: LeaveGroupRequest) -> LeaveGroupResponse {

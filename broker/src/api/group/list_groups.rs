@@ -1,5 +1,6 @@
-//! Answers ApiKey 16, ListGroups: every group that this broker coordinates, on all of its shards. If a log
-//! cannot be read, the other groups are listed with `KAFKA_STORAGE_ERROR`, so that the list is not taken as complete.
+//! Handles ListGroups (API key 16): lists the groups that this broker coordinates, across all
+//! shards. If a log cannot be read, the other groups are listed with `KAFKA_STORAGE_ERROR`, so that
+//! the list is not taken as complete.
 
 use std::rc::Rc;
 
@@ -35,7 +36,7 @@ pub(crate) async fn handle(ctx: RequestContext, request: ListGroupsRequest) -> L
                 let error_code = error_number(unavailable.code());
                 return ListGroupsResponse { error_code, ..Default::default() };
             }
-            // A shard that has ended coordinates nothing.
+            // A stopped shard has no groups.
             None => {}
         }
     }
@@ -51,7 +52,8 @@ pub(crate) async fn handle(ctx: RequestContext, request: ListGroupsRequest) -> L
     ListGroupsResponse { error_code, groups: groups.collect(), ..Default::default() }
 }
 
-/// Names are compared without regard to case; no names let everything through.
+/// Whether a group matches the state and type filters, ignoring case. An empty filter matches every
+/// group.
 fn matches_filters(group: &GroupListing, request: &ListGroupsRequest) -> bool {
     let matches = |names: &[Str], name: &str| {
         names.is_empty() || names.iter().any(|it| it.eq_ignore_ascii_case(name))

@@ -1,4 +1,4 @@
-//! Groups: finding their coordinator, joining, syncing, leaving, describing.
+//! Handlers for coordinator lookup, group membership and group administration.
 
 pub(super) mod consumer_group_describe;
 pub(super) mod consumer_group_heartbeat;

@@ -1,4 +1,4 @@
-//! Answers ApiKey 89, StreamsGroupDescribe (KIP-1071).
+//! Handles StreamsGroupDescribe (API key 89, KIP-1071).
 
 use engine::group::Groups;
 use wire::streams_group_describe::response::DescribedGroup;

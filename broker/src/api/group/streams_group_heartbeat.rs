@@ -1,4 +1,5 @@
-//! Answers ApiKey 88, StreamsGroupHeartbeat (KIP-1071), and creates missing internal topics with the caller's rights.
+//! Handles StreamsGroupHeartbeat (API key 88, KIP-1071), and creates missing internal topics with
+//! the caller's rights.
 
 use engine::group::StreamsHeartbeat;
 use engine::group::StreamsReply;

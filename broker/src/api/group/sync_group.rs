@@ -1,4 +1,5 @@
-//! Answers ApiKey 14, SyncGroup: the leader hands in the assignment, everybody gets their part of it.
+//! Handles SyncGroup (API key 14): the group leader submits the assignments, and each member
+//! receives its own.
 
 use std::sync::Arc;
 
@@ -18,7 +19,7 @@ pub(crate) async fn handle(ctx: RequestContext, request: SyncGroupRequest) -> Sy
         return error_response(ErrorCode::InconsistentGroupProtocol);
     }
     let sync = to_sync_request(&request);
-    // The answer may be long in coming, and nobody counts the frame any more.
+    // Free the frame before the long wait, because it no longer counts against the memory budget.
     drop(request);
     let group = Arc::clone(&sync.group);
     match ctx.groups().request(&group, sync).await {
@@ -33,8 +34,9 @@ pub(crate) async fn handle(ctx: RequestContext, request: SyncGroupRequest) -> Sy
     }
 }
 
-/// A coordinator that reads its log knows nothing of a rebalance that was under way: its members are to join again. At
-/// `COORDINATOR_LOAD_IN_PROGRESS` Java's consumer would not: here it takes that for fatal.
+/// Maps an unavailable coordinator to an error code. A loading coordinator has lost any rebalance
+/// in progress, so members must rejoin. `COORDINATOR_LOAD_IN_PROGRESS` would not achieve that,
+/// because the Java consumer treats it as fatal here.
 fn unavailable_code(unavailable: Unavailable) -> ErrorCode {
     match unavailable {
         Unavailable::Loading => ErrorCode::RebalanceInProgress,
@@ -48,7 +50,7 @@ fn empty() -> SyncGroupResponse {
 
 fn to_sync_request(request: &SyncGroupRequest) -> SyncRequest {
     let assignments = request.assignments.iter().map(|it| {
-        // A copy: what a group keeps must not keep the request's frame.
+        // Copy the assignment, so that the group does not keep the request's frame in memory.
         (Arc::from(&*it.member_id), Bytes::copy_from_slice(&it.assignment))
     });
     SyncRequest {

@@ -1,5 +1,5 @@
-//! Answers ApiKey 10011, BalanceCluster: what the balancer would do, and that it is to do so. The steps are
-//! taken in `controller/balance.rs`.
+//! Handles BalanceCluster (API key 10011): returns the balancer's plan, and starts or stops
+//! balancing. `controller/balance.rs` executes the plan.
 
 use std::sync::Arc;
 
@@ -16,12 +16,12 @@ use crate::controller::partition_sizes;
 use crate::errors::KafkaCode;
 use crate::metadata::State;
 
-/// What a request is for, as its number says.
+/// The operation codes of the request.
 const DESCRIBE: i8 = 0;
 const START: i8 = 1;
 const STOP: i8 = 2;
 
-/// Moves that one answer tells; the rest is planned when these are done.
+/// The maximum number of moves in a response. The rest are planned once these are done.
 const MOVES_MAX: usize = 10_000;
 
 pub(crate) async fn handle(
@@ -52,7 +52,7 @@ pub(crate) async fn handle(
     let sizes = partition_sizes(ctx.controller(), &ctx.replicas().router).await;
     let state = ctx.node().state();
     let snapshot = Arc::clone(&state);
-    // A plan for thousands of partitions takes longer than others should wait.
+    // Planning for thousands of partitions would block the shard for too long.
     let plan = move || {
         let State { image, settings, .. } = &*snapshot;
         let controller = Controller { image, settings };

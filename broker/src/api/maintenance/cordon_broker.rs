@@ -1,4 +1,5 @@
-//! Answers ApiKey 10006, CordonBroker: new replicas are placed elsewhere, or here again.
+//! Handles CordonBroker (API key 10006): excludes a broker from new replica assignments, or
+//! includes it again.
 
 use engine::BrokerId;
 use wire::{CordonBrokerRequest, CordonBrokerResponse, ErrorCode, Str};
@@ -13,7 +14,7 @@ pub(crate) async fn handle(
 ) -> CordonBrokerResponse {
     let (id, is_cordoned) = (BrokerId(request.broker_id), request.is_cordoned);
     let decision = ctx.controller().control.decide(move |controller| {
-        // It holds for whichever process of the broker there is.
+        // The request has no broker epoch, so it applies to the latest registration.
         let epoch = controller.image.broker(id).map_or(-1, |broker| broker.epoch);
         controller.cordon_broker(id, epoch, is_cordoned)
     });

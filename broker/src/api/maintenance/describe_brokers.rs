@@ -1,5 +1,5 @@
-//! Answers ApiKey 10007, DescribeBrokers: what brokers carry, how far they have recovered, and how far
-//! their drains are.
+//! Handles DescribeBrokers (API key 10007): returns each broker's load, replication status and
+//! drain progress.
 
 use std::sync::Arc;
 
@@ -17,7 +17,7 @@ use crate::errors::KafkaCode;
 
 const STORAGE_LIMIT: &str = "klamm.storage.limit.bytes";
 
-/// What the controller knows of one broker.
+/// The controller's view of one broker.
 struct BrokerStatus {
     id: BrokerId,
     broker: Arc<Broker>,
@@ -63,7 +63,7 @@ pub(crate) async fn handle(
     DescribeBrokersResponse { error_message: None, brokers, ..Default::default() }
 }
 
-/// The answer of a broker that cannot serve.
+/// Returns the response of a broker that is not ready.
 pub(in crate::api) fn not_ready_response(reason: &str) -> DescribeBrokersResponse {
     DescribeBrokersResponse {
         error_code: error_number(ErrorCode::BrokerNotAvailable),
@@ -74,7 +74,7 @@ pub(in crate::api) fn not_ready_response(reason: &str) -> DescribeBrokersRespons
 
 fn describe(ctx: &RequestContext, status: BrokerStatus) -> DescribedBroker {
     let BrokerStatus { id, broker, load, drain } = status;
-    // Who operates brokers hears of all.
+    // Administrators see every broker, even one without the client's listener.
     let address = ctx.address_of(&broker).or_else(|| first_address(&broker));
     let (host, port) = address.unwrap_or((Str::EMPTY, -1));
     let mode = match drain.as_ref().map(|progress| progress.drain) {
@@ -116,7 +116,7 @@ fn describe(ctx: &RequestContext, status: BrokerStatus) -> DescribedBroker {
     }
 }
 
-/// As it was set for this broker alone; its own file may say something else.
+/// Returns the broker's dynamic storage limit. Its static configuration may have a different one.
 fn storage_limit(ctx: &RequestContext, id: BrokerId) -> Option<i64> {
     ctx.state().image.config(&Resource::Broker(id)).get(STORAGE_LIMIT)?.parse().ok()
 }

@@ -1,5 +1,5 @@
-//! Answers ApiKey 10004, DisruptionLease: who may take a broker out of service. What it means is in
-//! `controller/leases.rs`; brokers ask for it as well, when they are told to stop.
+//! Handles DisruptionLease (API key 10004): manages the permission to stop one broker. Brokers also
+//! request it during controlled shutdown. The logic is in `controller/leases.rs`.
 
 use wire::{DisruptionLeaseRequest, DisruptionLeaseResponse};
 

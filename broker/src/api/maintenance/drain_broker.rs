@@ -1,5 +1,5 @@
-//! Answers ApiKey 10005, DrainBroker: a broker gives away what it leads, or all that it holds. The steps
-//! that follow are taken in `controller/reassignments.rs`.
+//! Handles DrainBroker (API key 10005): moves the leaderships, or all replicas, off a broker.
+//! `controller/reassignments.rs` advances the drain.
 
 use engine::BrokerId;
 use engine::metadata::{Drain, DrainBrokerError};

@@ -1,5 +1,6 @@
-//! Answers ApiKey 10008, ForgetBroker: a broker is gone for good. Unlike Kafka's UnregisterBroker it names
-//! the registration that is meant, takes no replica from a partition, and takes the vote away first.
+//! Handles ForgetBroker (API key 10008): unregisters a decommissioned broker. Unlike Kafka's
+//! UnregisterBroker, it can check the broker epoch, never removes a replica from a partition, and
+//! first removes the broker from the voters.
 
 use std::sync::Arc;
 
@@ -44,7 +45,8 @@ pub(crate) async fn handle(
     }
 }
 
-/// A broker that never comes back would count among those of whom there must be a majority.
+/// Removes the node from the voters, where it would otherwise keep counting toward the size of a
+/// majority.
 async fn remove_voter(
     controller: &Arc<ActiveController>,
     node: BrokerId,

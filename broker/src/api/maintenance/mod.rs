@@ -1,4 +1,4 @@
-//! What operators of a cluster ask of it. All of it is Klamm's own.
+//! Handlers for Klamm's private cluster maintenance APIs.
 
 pub(super) mod balance_cluster;
 pub(super) mod cordon_broker;

@@ -1,4 +1,4 @@
-//! Answers ApiKey 10003, RestartCheck: what would follow if brokers were restarted now.
+//! Handles RestartCheck (API key 10003): predicts the impact of restarting the given brokers.
 
 use engine::metadata::{Decision, RestartCheck, RestartImpact};
 use engine::{BrokerId, TopicPartition};

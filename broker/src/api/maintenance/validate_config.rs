@@ -1,4 +1,4 @@
-//! Answers ApiKey 10009, ValidateConfig: whether settings could be set, without setting them.
+//! Handles ValidateConfig (API key 10009): validates settings without applying them.
 
 use std::collections::BTreeMap;
 

@@ -1,7 +1,8 @@
-//! Answers ApiKey 10010, WatchMetadata: what has changed since a version, by name, for whoever wants to
-//! look again only at that. It waits until something has.
+//! Handles WatchMetadata (API key 10010): waits for metadata changes after a given version, and
+//! lists the changed resources so that the client can refresh only those.
 //!
-//! Any broker may answer: all that it has was decided for good. Versions are the same on all of them.
+//! Any broker may respond, because its state contains only committed decisions and versions are the
+//! same on all brokers.
 
 use std::collections::BTreeSet;
 
@@ -13,10 +14,10 @@ use super::super::cluster::fetch_metadata::wait_for_newer_version;
 use super::super::context::RequestContext;
 use crate::metadata::decode_records;
 
-/// Bytes of records that one answer looks through; the next one goes on behind them.
+/// The maximum size of the records that one response covers. The next request continues after them.
 const BYTES_MAX: usize = 1 << 20;
 
-/// The type of the cluster itself, which has no settings of its own.
+/// The resource type of the cluster itself, which is not a config resource.
 const CLUSTER: i8 = 0;
 
 pub(crate) async fn handle(

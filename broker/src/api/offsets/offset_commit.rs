@@ -1,5 +1,5 @@
-//! Answers ApiKey 8, OffsetCommit. Who may commit is decided in [`engine::group`]; here is only told
-//! which of the partitions exist.
+//! Handles OffsetCommit (API key 8). It checks only that the partitions exist; [`engine::group`]
+//! decides whether the member may commit.
 
 use std::sync::Arc;
 
@@ -17,9 +17,9 @@ use crate::coordinator::with_timeout;
 use crate::errors::KafkaCode;
 use crate::metadata::State;
 
-/// Topics are named by their ids, from here on.
+/// The first version that identifies topics by ID.
 const IDS_SINCE: i16 = 10;
-/// A group that does not exist is called so, from here on; before, the generation was wrong.
+/// The first version with `GROUP_ID_NOT_FOUND`. Earlier versions get `ILLEGAL_GENERATION`.
 const GROUP_NOT_FOUND_SINCE: i16 = 9;
 
 pub(crate) async fn handle(
@@ -93,7 +93,7 @@ fn to_offset_commit(topic: &Topic, requested: &OffsetCommitRequestPartition) -> 
     }
 }
 
-/// A code for each offset, in their order; or one for all.
+/// Commits the offsets. Returns a code for each, in order, or one error for all.
 async fn commit(
     ctx: &RequestContext,
     request: &OffsetCommitRequest,

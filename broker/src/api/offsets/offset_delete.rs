@@ -1,4 +1,5 @@
-//! Answers ApiKey 47, OffsetDelete: offsets of topics that the group does not read any more.
+//! Handles OffsetDelete (API key 47): deletes the committed offsets of topics that the group no
+//! longer subscribes to.
 
 use std::sync::Arc;
 
@@ -53,8 +54,8 @@ pub(crate) async fn handle(
     OffsetDeleteResponse { topics: topics.collect(), ..Default::default() }
 }
 
-/// A code for each partition, in their order; or what is wrong with the group. It is asked even if no
-/// partition is left, as it may not exist.
+/// Deletes the offsets. Returns a code for each partition, in order, or a group-level error. The
+/// coordinator is called even without partitions, because the group may not exist.
 async fn delete(
     ctx: &RequestContext,
     request: &OffsetDeleteRequest,

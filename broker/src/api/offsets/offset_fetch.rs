@@ -1,9 +1,9 @@
-//! Answers ApiKey 9, OffsetFetch: where groups go on.
+//! Handles OffsetFetch (API key 9): returns the committed offsets of groups.
 //!
-//! One group before version 8, many from there on (KIP-709); topics by name, and by id from version 10
-//! on. All versions are answered by [`fetch`], group by group, and differ in how it is written down.
-//! An offset is stable once its replicas have it: `require_stable` waits for that (KIP-447). With an offset
-//! pending in a transaction, it gets `UNSTABLE_OFFSET_COMMIT`.
+//! A request has one group before version 8, and several from then on (KIP-709). Topics are
+//! identified by ID from version 10. [`fetch`] serves all versions, which differ only in encoding.
+//! An offset is stable once it is replicated, and `require_stable` waits for that (KIP-447). Such a
+//! request gets `UNSTABLE_OFFSET_COMMIT` for an offset that is pending in a transaction.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -25,11 +25,11 @@ use crate::coordinator::{Unavailable, with_timeout};
 use crate::errors::KafkaCode;
 use crate::metadata::State;
 
-/// An error of the whole group has a place of its own, from here on.
+/// The first version with a group-level error code.
 const GROUP_ERROR_SINCE: i16 = 2;
-/// Many groups in one request, from here on.
+/// The first version with several groups in one request.
 const BATCHED_SINCE: i16 = 8;
-/// Topics are named by their ids, from here on.
+/// The first version that identifies topics by ID.
 const IDS_SINCE: i16 = 10;
 
 type Topics = Vec<OffsetFetchResponseTopics>;
@@ -42,7 +42,8 @@ pub(crate) async fn handle(
         return fetch_single_group(&ctx, request).await;
     }
     let mut groups = Vec::new();
-    // A group that is named twice is answered once: its offsets may be many times as long as its name.
+    // A group that is listed twice gets one result, because its offsets can be far larger than its
+    // name.
     let mut seen = BTreeSet::new();
     for group in request.groups {
         if !seen.insert(group.group_id.clone()) {
@@ -91,7 +92,7 @@ async fn fetch_single_group(
     }
 }
 
-/// The topics of the answer, or what is wrong with the group.
+/// Returns one group's offsets by topic, or a group-level error.
 async fn fetch(
     ctx: &RequestContext,
     group: &str,
@@ -139,7 +140,8 @@ async fn fetch(
     Ok(topics)
 }
 
-/// As in Kafka: its consumers before 3.9 take `COORDINATOR_NOT_AVAILABLE` for fatal here.
+/// Maps an unavailable coordinator to an error code. As in Kafka, `COORDINATOR_NOT_AVAILABLE` is
+/// avoided, because consumers before 3.9 treat it as fatal here.
 fn unavailable_code(unavailable: Unavailable) -> ErrorCode {
     match unavailable.code() {
         ErrorCode::CoordinatorNotAvailable => ErrorCode::NotCoordinator,
@@ -147,8 +149,8 @@ fn unavailable_code(unavailable: Unavailable) -> ErrorCode {
     }
 }
 
-/// Partitions with their topics' ids, so that nobody gets an offset of a topic that was deleted and
-/// created again; and the topics whose ids nobody knows.
+/// Returns the requested partitions with their topic IDs, so that a recreated topic does not
+/// inherit offsets. Also returns the topics whose IDs are unknown.
 fn resolve_topics(
     state: &State,
     topics: Vec<OffsetFetchRequestTopics>,
@@ -175,7 +177,7 @@ fn resolve_topics(
     (known, unknown)
 }
 
-/// Gathers what was found by topic, which follow each other.
+/// Groups the fetched offsets by topic. The offsets of one topic are consecutive.
 fn describe(
     state: &State,
     fetched: Vec<FetchedOffset>,
@@ -187,11 +189,11 @@ fn describe(
         let name = &*offset.partition.topic;
         let topic_id = state.image.topic(name).map_or(Uuid::ZERO, |topic| topic.id);
         if version >= IDS_SINCE && topic_id.is_zero() {
-            // It was deleted meanwhile: there is no way to name it.
+            // The topic has been deleted, so there is no ID to report it under.
             continue;
         }
         if !topic_id.is_zero() && !offset.topic_id.is_zero() && topic_id != offset.topic_id {
-            // Of a topic that was deleted and created again.
+            // The offset belongs to a deleted topic with the same name.
             continue;
         }
         let partition = if unstable.contains(&offset.partition) {
@@ -240,7 +242,7 @@ fn error_topics(topics: Vec<OffsetFetchRequestTopics>, code: ErrorCode) -> Topic
     topics.collect()
 }
 
-/// The same topic as versions before [`BATCHED_SINCE`] have it.
+/// Converts a topic to the response format of versions before [`BATCHED_SINCE`].
 fn to_single_group_topic(topic: OffsetFetchResponseTopics) -> OffsetFetchResponseTopic {
     let partitions = topic.partitions.into_iter().map(|partition| OffsetFetchResponsePartition {
         partition_index: partition.partition_index,

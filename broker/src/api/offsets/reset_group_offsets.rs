@@ -1,5 +1,5 @@
-//! Answers ApiKey 10000, ResetGroupOffsets: Klamm's own. Moves committed offsets in one step, once per
-//! token, also while members run; [`engine::group`] says how.
+//! Handles ResetGroupOffsets (private API key 10000): resets committed offsets atomically and once
+//! per token, even while the group has members. [`engine::group`] implements it.
 
 use std::sync::Arc;
 
@@ -13,11 +13,11 @@ use super::super::error_number;
 use crate::errors::KafkaCode;
 use crate::metadata::State;
 
-/// What a request asks for, or which partitions do not exist.
+/// The result of validating a request.
 enum ParsedRequest {
     Reset(ResetRequest),
-    /// Some are unknown. A reset that was carried out before they went is still answered: `probe` asks
-    /// for it, and cannot do anything.
+    /// Some partitions do not exist. A reset that completed before their deletion must still be
+    /// reported: `probe` looks it up in the journal, and cannot change anything.
     Unknown {
         topics: Vec<ResetTopicResult>,
         probe: ResetRequest,
@@ -42,7 +42,7 @@ pub(crate) async fn handle(
         ParsedRequest::Unknown { topics, probe } => {
             match ctx.groups().request(&request.group_id, probe).await {
                 Ok(Ok(reply)) => return to_response(&reply),
-                // The journal has no such reset.
+                // The journal has no reset with this token.
                 Ok(Err(_)) => {}
                 Err(unavailable) => {
                     return error_response(unavailable.code(), &unavailable.to_string());
@@ -110,7 +110,8 @@ fn parse(state: &State, request: &ResetGroupOffsetsRequest) -> ParsedRequest {
     if all_exist {
         return ParsedRequest::Reset(reset);
     }
-    // No group reaches this generation, so only the journal can answer; a request needs some target.
+    // No group reaches this generation, so the probe can only succeed from the journal. A request
+    // needs at least one target.
     let placeholder = ResetTarget {
         partition: TopicPartition::new("", 0),
         topic_id: wire::Uuid::ZERO,

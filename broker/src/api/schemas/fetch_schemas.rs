@@ -1,4 +1,4 @@
-//! Answers ApiKey 10016, FetchSchemas: another broker follows the registry's log.
+//! Handles FetchSchemas (API key 10016): another broker follows the registry's log.
 
 use wire::{ErrorCode, FetchSchemasRequest, FetchSchemasResponse};
 

@@ -1,5 +1,5 @@
-//! Answers ApiKey 10015, SchemaRegistry: a REST request over a Kafka connection, from the CLI, the operator or
-//! another broker.
+//! Handles SchemaRegistry (API key 10015): a REST request over a Kafka connection, from the CLI,
+//! the operator or another broker.
 
 use schemas::registry::{ApiError, Request, Response};
 use wire::{ErrorCode, SchemaRegistryRequest, SchemaRegistryResponse};

@@ -1,4 +1,4 @@
-//! Answers ApiKey 49, AlterClientQuotas.
+//! Handles AlterClientQuotas (API key 49).
 
 use engine::metadata::QuotaChange;
 use engine::security::Entity;

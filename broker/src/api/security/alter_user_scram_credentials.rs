@@ -1,4 +1,4 @@
-//! Answers ApiKey 51, AlterUserScramCredentials.
+//! Handles AlterUserScramCredentials (API key 51).
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,4 @@
-//! Answers ApiKey 30, CreateAcls.
+//! Handles CreateAcls (API key 30).
 
 use wire::acl::Acl;
 use wire::create_acls::response::AclCreationResult;

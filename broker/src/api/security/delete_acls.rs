@@ -1,4 +1,4 @@
-//! Answers ApiKey 31, DeleteAcls.
+//! Handles DeleteAcls (API key 31).
 
 use std::sync::Arc;
 

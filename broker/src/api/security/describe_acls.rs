@@ -1,4 +1,4 @@
-//! Answers ApiKey 29, DescribeAcls.
+//! Handles DescribeAcls (API key 29).
 
 use wire::acl::AclFilter;
 use wire::describe_acls::response::{AclDescription, DescribeAclsResource};

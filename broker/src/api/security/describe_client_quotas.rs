@@ -1,4 +1,4 @@
-//! Answers ApiKey 48, DescribeClientQuotas.
+//! Handles DescribeClientQuotas (API key 48).
 
 use engine::security::{Entity, EntityName};
 use wire::describe_client_quotas::response::{EntityData, EntryData, ValueData};

@@ -1,4 +1,4 @@
-//! Answers ApiKey 50, DescribeUserScramCredentials.
+//! Handles DescribeUserScramCredentials (API key 50).
 
 use std::collections::BTreeMap;
 

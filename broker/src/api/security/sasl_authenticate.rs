@@ -1,4 +1,4 @@
-//! Answers ApiKey 36, SaslAuthenticate.
+//! Handles SaslAuthenticate (API key 36).
 
 use wire::{SaslAuthenticateRequest, SaslAuthenticateResponse};
 

@@ -1,4 +1,4 @@
-//! Answers ApiKey 17, SaslHandshake.
+//! Handles SaslHandshake (API key 17).
 
 use wire::{ErrorCode, SaslHandshakeRequest, SaslHandshakeResponse, Str};
 

@@ -1,4 +1,4 @@
-//! Answers ApiKey 33, AlterConfigs: replaces all settings of a resource.
+//! Handles AlterConfigs (API key 33): replaces all dynamic settings of a resource.
 
 use engine::metadata::{AlterConfigs, Resource};
 use wire::alter_configs::request::AlterConfigsResource;
@@ -37,7 +37,8 @@ pub(crate) async fn handle(
     match decision.await {
         Ok(results) => {
             if !validate_only {
-                // What is not named goes back to its default, so any request may change the setting.
+                // Omitted settings revert to their defaults, so any request may change
+                // `min.insync.replicas`.
                 apply_min_isr(ctx.controller()).await;
             }
             responses.extend(results.iter().map(|(resource, result)| {

@@ -1,4 +1,4 @@
-//! Answers ApiKey 32, DescribeConfigs: every known setting with its value, and where that comes from.
+//! Handles DescribeConfigs (API key 32): returns each known setting with its value and source.
 
 use std::collections::BTreeSet;
 
@@ -16,7 +16,7 @@ use super::loggers;
 use super::resource::{self, Rejection};
 use crate::metadata::State;
 
-/// What a client wants to see of each setting.
+/// The optional details to include for each setting.
 #[derive(Clone, Copy)]
 struct DescribeOptions {
     synonyms: bool,
@@ -32,8 +32,8 @@ pub(crate) async fn handle(
         synonyms: request.include_synonyms,
         documentation: request.include_documentation,
     };
-    // A resource that is named twice, be it as broker 1 and 01, is described once: its settings may take a thousand times as
-    // much as its name.
+    // A resource that is listed twice, even as broker `1` and `01`, is described once, because its
+    // settings can be a thousand times larger than its name.
     let mut seen = BTreeSet::new();
     let is_new = |requested: &DescribeConfigsResource| {
         let resource = Resource::parse(requested.resource_type, &requested.resource_name);
@@ -86,7 +86,7 @@ fn resource_result(
         Ok(settings) => (ErrorCode::None, None, settings),
         Err((code, message)) => (code, Some(Str::from(message)), Vec::new()),
     };
-    // An empty list of keys asks for all, as no list does.
+    // An empty list of keys selects all settings, as a null list does.
     let keys = requested.configuration_keys.filter(|keys| !keys.is_empty());
     let is_requested = |setting: &DescribeConfigsResourceResult| {
         keys.as_ref().is_none_or(|keys| keys.contains(&setting.name))

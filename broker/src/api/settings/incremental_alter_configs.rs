@@ -1,4 +1,5 @@
-//! Answers ApiKey 44, IncrementalAlterConfigs: changes single settings of a resource (KIP-339).
+//! Handles IncrementalAlterConfigs (API key 44): changes individual settings of a resource
+//! (KIP-339).
 
 use engine::metadata::{ConfigChange, ConfigOperation, IncrementalAlterConfigs, Resource};
 use wire::incremental_alter_configs::request::AlterConfigsResource;

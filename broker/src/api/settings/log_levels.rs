@@ -34,7 +34,7 @@ const MODULES: [&str; 23] = [
     "tier",
     "trace",
 ];
-/// Kafka's levels. Nothing is logged as `FATAL`, so it equals `OFF`.
+/// Kafka's levels. Nothing is logged as `FATAL`, so it equals `TIERING_OFF`.
 const LEVELS: [&str; 7] = ["OFF", "FATAL", "ERROR", "WARN", "INFO", "DEBUG", "TRACE"];
 
 type Levels = BTreeMap<String, &'static str>;

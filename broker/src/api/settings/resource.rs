@@ -1,4 +1,4 @@
-//! Whose settings a request means, and whether this broker is the one to ask.
+//! Parsing of config resources, and the errors that the config handlers share.
 
 use engine::BrokerId;
 use engine::metadata::{AlterConfigsError, Resource};
@@ -7,10 +7,11 @@ use wire::ErrorCode;
 use crate::errors::KafkaCode;
 use crate::metadata::CommitError;
 
-/// A code and what to say with it.
+/// An error code and its message.
 pub(super) type Rejection = (ErrorCode, String);
 
-/// Reads type and name of what is to be changed: the controller answers for all brokers.
+/// Parses a resource to alter. Any broker ID is accepted, because the controller handles the
+/// request.
 pub(super) fn parse(code: i8, name: &str) -> Result<Resource, Rejection> {
     if code == Resource::BROKER_LOGGER {
         let reason = "loggers need an IncrementalAlterConfigs request without other resources";
@@ -19,7 +20,8 @@ pub(super) fn parse(code: i8, name: &str) -> Result<Resource, Rejection> {
     Resource::parse(code, name).map_err(|error| (ErrorCode::InvalidRequest, error.to_string()))
 }
 
-/// Reads type and name of what is asked about; a broker knows its own settings, and those of all.
+/// Parses a resource to describe. A broker knows only its own settings and the cluster-wide
+/// defaults, so other broker IDs are rejected.
 pub(super) fn parse_describable(
     code: i8,
     name: &str,
@@ -34,17 +36,17 @@ pub(super) fn parse_describable(
     }
 }
 
-/// What became of a resource in AlterConfigs.
+/// Converts the error of one resource.
 pub(super) fn rejection(error: &AlterConfigsError) -> Rejection {
     (error.code(), error.to_string())
 }
 
-/// What became of all resources.
+/// Converts a commit error, which applies to all resources of the request.
 pub(super) fn commit_rejection(error: &CommitError) -> Rejection {
     (error.code(), error.to_string())
 }
 
-/// The setting on which it depends how many replicas partitions wait for.
+/// The setting for the minimum ISR size.
 pub(super) const MIN_ISR: &str = "min.insync.replicas";
 
 #[cfg(test)]

@@ -1,4 +1,5 @@
-//! Answers ApiKey 91, AlterShareGroupOffsets: sets start offsets of an empty group, and discards its in-flight state.
+//! Handles AlterShareGroupOffsets (API key 91): sets start offsets of an empty group, and discards
+//! its in-flight state.
 
 use std::collections::BTreeMap;
 

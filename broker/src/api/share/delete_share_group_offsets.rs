@@ -1,4 +1,4 @@
-//! Answers ApiKey 92, DeleteShareGroupOffsets: removes an empty group's state for some topics.
+//! Handles DeleteShareGroupOffsets (API key 92): removes an empty group's state for some topics.
 
 use engine::share::ShareError;
 use wire::acl::{Operation, ResourceType};

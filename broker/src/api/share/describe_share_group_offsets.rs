@@ -1,4 +1,5 @@
-//! Answers ApiKey 90, DescribeShareGroupOffsets: start offsets, and the lag (KIP-1226) if the leader can be reached.
+//! Handles DescribeShareGroupOffsets (API key 90): returns start offsets, and the lag (KIP-1226) if
+//! the leader can be reached.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,4 +1,5 @@
-//! Answers ApiKey 84, ReadShareGroupState: a partition leader claims a snapshot. The state epoch is its version.
+//! Handles ReadShareGroupState (API key 84): a partition leader claims a snapshot. The state epoch
+//! is its version.
 
 use engine::LeaderEpoch;
 use wire::read_share_group_state::response::{PartitionResult, ReadStateResult, StateBatch};

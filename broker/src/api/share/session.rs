@@ -1,4 +1,5 @@
-//! What ShareFetch and ShareAcknowledge have in common: sessions, access to partitions, and acknowledgements.
+//! Logic shared by ShareFetch and ShareAcknowledge: sessions, access to partitions, and
+//! acknowledgements.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! Answers ApiKey 79, ShareAcknowledge: accepts, releases, rejects or renews acquired records.
+//! Handles ShareAcknowledge (API key 79): accepts, releases, rejects or renews acquired records.
 
 use engine::share::{Acknowledgements, CLOSE_EPOCH, ShareError};
 use wire::share_acknowledge::response::{

@@ -1,5 +1,6 @@
-//! Answers ApiKey 78, ShareFetch: applies acknowledgements, acquires records, and responds once the acknowledgements
-//! are stored. Like Fetch, it authorizes each partition itself and charges its response to the fetch budget.
+//! Handles ShareFetch (API key 78): applies acknowledgements, acquires records, and responds once
+//! the acknowledgements are stored. Like Fetch, it authorizes each partition itself and charges its
+//! response to the fetch budget.
 
 use std::collections::BTreeSet;
 use std::rc::Rc;

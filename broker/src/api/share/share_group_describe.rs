@@ -1,4 +1,4 @@
-//! Answers ApiKey 77, ShareGroupDescribe: members and their assignments.
+//! Handles ShareGroupDescribe (API key 77): members and their assignments.
 
 use std::collections::BTreeSet;
 

@@ -1,4 +1,4 @@
-//! Answers ApiKey 76, ShareGroupHeartbeat: joins, stays in or leaves a share group.
+//! Handles ShareGroupHeartbeat (API key 76): joins, stays in or leaves a share group.
 
 use wire::{ShareGroupHeartbeatRequest, ShareGroupHeartbeatResponse};
 

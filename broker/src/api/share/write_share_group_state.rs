@@ -1,4 +1,5 @@
-//! Answers ApiKey 85, WriteShareGroupState: a partition leader stores a snapshot. The state epoch is its version.
+//! Handles WriteShareGroupState (API key 85): a partition leader stores a snapshot. The state epoch
+//! is its version.
 
 use engine::share::{ShareError, Snapshot};
 use wire::write_share_group_state::response::{PartitionResult, WriteStateResult};

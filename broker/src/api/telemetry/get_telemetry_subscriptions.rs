@@ -1,4 +1,5 @@
-//! Answers ApiKey 71, GetTelemetrySubscriptions: gives a client its instance id and the metrics to push.
+//! Handles GetTelemetrySubscriptions (API key 71): gives a client its instance id and the metrics
+//! to push.
 
 use wire::record::Codec;
 use wire::{GetTelemetrySubscriptionsRequest, GetTelemetrySubscriptionsResponse, Str, Uuid};

@@ -30,7 +30,8 @@ impl Telemetry {
     }
 }
 
-/// What the client of a request must push. It is computed each time, so a client that does not push costs no memory.
+/// Returns the metrics that a request's client must push. This is computed each time, so a client
+/// that does not push costs no memory.
 fn assignment(ctx: &RequestContext, instance: Uuid) -> Assignment {
     let subscriptions = {
         let mut cached = lock(&ctx.context.apis.telemetry.subscriptions);

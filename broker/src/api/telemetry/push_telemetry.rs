@@ -1,4 +1,4 @@
-//! Answers ApiKey 72, PushTelemetry: keeps a client's metrics for `/metrics`.
+//! Handles PushTelemetry (API key 72): keeps a client's metrics for `/metrics`.
 
 use engine::telemetry::{InvalidMetrics, Push, PushError, read_metrics};
 use wire::record::compress::decompress;

@@ -1,4 +1,5 @@
-//! Answers ApiKey 45, AlterPartitionReassignments: begins to move replicas, or cancels that (KIP-455).
+//! Handles AlterPartitionReassignments (API key 45): starts or cancels replica reassignments
+//! (KIP-455).
 
 use engine::metadata::{ReassignError, Reassignment};
 use wire::alter_partition_reassignments::response::{

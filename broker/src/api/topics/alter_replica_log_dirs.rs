@@ -1,4 +1,5 @@
-//! Answers ApiKey 34, AlterReplicaLogDirs. A broker has one log directory, so the only valid move changes nothing.
+//! Handles AlterReplicaLogDirs (API key 34). A broker has one log directory, so the only valid move
+//! changes nothing.
 
 use std::path::Path;
 

@@ -1,5 +1,5 @@
-//! Topics that nobody created and somebody needs: those that a client names (`auto.create.topics.enable`),
-//! and those in which brokers keep their own state.
+//! Automatic creation of internal topics, and of topics that clients request
+//! (`auto.create.topics.enable`).
 
 use std::collections::BTreeMap;
 
@@ -7,7 +7,8 @@ use wire::ErrorCode;
 
 use super::super::context::RequestContext;
 
-/// Has the controller create topics. Gives those that are still not there, and why.
+/// Requests the topics from the controller. Returns the error for each topic that could not be
+/// created.
 pub(in crate::api) async fn create(
     ctx: &RequestContext,
     names: impl IntoIterator<Item = String>,

@@ -1,8 +1,8 @@
-//! Partitions as answers name them: below their topics.
+//! Groups per-partition results by topic, as responses require.
 
 use wire::Str;
 
-/// Puts what belongs to neighbours of one topic together.
+/// Groups consecutive partitions of the same topic.
 pub(in crate::api) fn by_topic<T>(
     partitions: impl IntoIterator<Item = ((String, i32), T)>,
 ) -> Vec<(Str, Vec<(i32, T)>)> {

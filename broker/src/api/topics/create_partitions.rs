@@ -1,4 +1,4 @@
-//! Answers ApiKey 37, CreatePartitions: an entry for each topic asked for.
+//! Handles CreatePartitions (API key 37): adds partitions to existing topics.
 
 use engine::metadata::NewPartitions;
 use wire::create_partitions::request::CreatePartitionsTopic;

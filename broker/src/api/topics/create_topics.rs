@@ -1,5 +1,5 @@
-//! Answers ApiKey 19, CreateTopics. What may be created is decided in [`engine::metadata`]; when the
-//! answer is sent, the topics have leaders.
+//! Handles CreateTopics (API key 19). [`engine::metadata`] validates the request. The topics have
+//! leaders by the time the response is sent.
 
 use wire::{CreateTopicsRequest, CreateTopicsResponse};
 

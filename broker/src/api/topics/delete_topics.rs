@@ -1,4 +1,4 @@
-//! Answers ApiKey 20, DeleteTopics: by name, and from version 6 on also by id (KIP-516).
+//! Handles DeleteTopics (API key 20): deletes topics by name or, from version 6, by ID (KIP-516).
 
 use std::time::Duration;
 
@@ -12,10 +12,10 @@ use super::super::context::RequestContext;
 use super::super::{error_message, error_number};
 use crate::errors::KafkaCode;
 
-/// Topics are named by name or id, from here on.
+/// The first version that accepts topic IDs.
 const IDS_SINCE: i16 = 6;
-/// So long an answer waits for the folders of what is deleted. Large ones take minutes, and a client that hears nothing asks
-/// again, and is told that there is no such topic.
+/// How long the response waits for the deleted topics' directories to be released. Large ones take
+/// minutes, and a client that times out would retry and get an unknown topic error.
 const RELEASE_TIME_MAX: Duration = Duration::from_secs(1);
 
 pub(crate) async fn handle(
@@ -45,7 +45,7 @@ pub(crate) async fn handle(
             }
             let ids: Vec<TopicId> = succeeded.iter().map(|topic| topic.id).collect();
             let requested = Duration::from_millis(u64::try_from(request.timeout_ms).unwrap_or(0));
-            // A client that creates the topic again at once finds its folders free.
+            // Wait, so that a client can recreate the topic immediately.
             ctx.logs().wait_for_dirs_released(&ids, requested.min(RELEASE_TIME_MAX)).await;
             responses.extend(deleted.into_iter().map(describe));
         }

@@ -1,5 +1,5 @@
-//! Answers ApiKey 35, DescribeLogDirs: how many bytes partitions take, and how many are left. There is
-//! one log dir.
+//! Handles DescribeLogDirs (API key 35): returns partition sizes and disk space. A broker has one
+//! log directory.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -29,7 +29,7 @@ pub(crate) async fn handle(
         topics: describe(&ctx, &state, &sizes, filter.as_ref()),
         total_bytes,
         usable_bytes,
-        // Cordoning (KIP-1066) arrives later.
+        // Cordoning of log directories (KIP-1066) is not supported.
         is_cordoned: false,
         ..Default::default()
     };
@@ -39,7 +39,7 @@ pub(crate) async fn handle(
 type Sizes = BTreeMap<PartitionId, u64>;
 type PartitionFilter<'r> = BTreeSet<(&'r str, i32)>;
 
-/// The partitions that are asked for.
+/// Returns the set of requested partitions.
 fn partition_filter(topics: &[DescribableLogDirTopic]) -> PartitionFilter<'_> {
     topics
         .iter()
@@ -47,7 +47,7 @@ fn partition_filter(topics: &[DescribableLogDirTopic]) -> PartitionFilter<'_> {
         .collect()
 }
 
-/// Size of the volume and what is left of it; -1 if the system does not tell.
+/// Returns the total and usable bytes of the volume, or -1 if they are unavailable.
 async fn disk_space(ctx: &RequestContext) -> (i64, i64) {
     let (disk, path) = (Arc::clone(&ctx.node().world.disk), ctx.logs().log_dir.path().to_owned());
     let tasks = Arc::clone(&ctx.node().world.tasks);
@@ -61,7 +61,7 @@ async fn disk_space(ctx: &RequestContext) -> (i64, i64) {
     }
 }
 
-/// Every partition that this broker holds; one that was never used takes no bytes.
+/// Describes the requested partitions that this broker hosts. A partition without a log has size 0.
 fn describe(
     ctx: &RequestContext,
     state: &State,

@@ -1,6 +1,8 @@
-//! Answers ApiKey 43, ElectLeaders: of partitions that are named, or of all that need it.
+//! Handles ElectLeaders (API key 43): elects leaders for the given partitions, or for all that need
+//! it.
 //!
-//! A successful unclean election describes its outcome in the error message, which Kafka's clients ignore.
+//! A successful unclean election describes its outcome in the error message, which Kafka's clients
+//! ignore.
 
 use client::admin::PREVIEW_UNCLEAN_ELECTION;
 use engine::metadata::{ElectionType, UncleanElectionReply};
@@ -13,10 +15,10 @@ use super::by_topic::by_topic;
 use crate::controller::elect_unclean;
 use crate::errors::KafkaCode;
 
-/// Before, only the partitions tell what failed.
+/// The first version with a top-level error code.
 const ERROR_SINCE: i16 = 1;
 
-/// A code and what to say with it.
+/// An error code and its message.
 type Outcome = (ErrorCode, String);
 
 pub(crate) async fn handle(

@@ -1,4 +1,4 @@
-//! Answers ApiKey 46, ListPartitionReassignments: the partitions whose replicas are being moved.
+//! Handles ListPartitionReassignments (API key 46): lists the reassignments in progress.
 
 use engine::BrokerId;
 use engine::metadata::{Decision, Image, Partition};
@@ -18,7 +18,7 @@ pub(crate) async fn handle(
     request: ListPartitionReassignmentsRequest,
 ) -> ListPartitionReassignmentsResponse {
     let empty = ListPartitionReassignmentsResponse { error_message: None, ..Default::default() };
-    // Asked of the controller, so that what was begun before is among it.
+    // Use the event queue, so that reassignments that were requested earlier are included.
     let decision = ctx.controller().control.decide(move |controller| {
         let reply = list(controller.image, request.topics.as_deref());
         Decision { records: Vec::new(), reply }
@@ -33,7 +33,7 @@ pub(crate) async fn handle(
     }
 }
 
-/// Those of them that were `asked` for, or all.
+/// Returns the reassignments of the `requested` partitions, or of all partitions.
 fn list(
     image: &Image,
     requested: Option<&[ListPartitionReassignmentsTopics]>,

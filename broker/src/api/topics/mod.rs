@@ -1,4 +1,5 @@
-//! Topics and partitions: create, delete, grow, move, measure.
+//! Handlers that create, delete and expand topics, reassign partitions, elect leaders and describe
+//! log directories.
 
 mod by_topic;
 

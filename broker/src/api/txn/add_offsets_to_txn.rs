@@ -1,4 +1,5 @@
-//! Answers ApiKey 25, AddOffsetsToTxn: adds a group's partition of `__consumer_offsets` to a transaction.
+//! Handles AddOffsetsToTxn (API key 25): adds a group's partition of `__consumer_offsets` to a
+//! transaction.
 
 use engine::ProducerEpoch;
 use engine::TopicPartition;

@@ -1,4 +1,5 @@
-//! Answers ApiKey 24, AddPartitionsToTxn. Clients use versions 0 to 3, and partition leaders the later ones.
+//! Handles AddPartitionsToTxn (API key 24). Clients use versions 0 to 3, and partition leaders the
+//! later ones.
 
 use futures_util::{StreamExt, stream};
 use wire::add_partitions_to_txn::request::AddPartitionsToTxnTransaction;

@@ -1,4 +1,4 @@
-//! Answers ApiKey 65, DescribeTransactions (KIP-664).
+//! Handles DescribeTransactions (API key 65, KIP-664).
 
 use std::collections::BTreeSet;
 

@@ -1,4 +1,4 @@
-//! Answers ApiKey 26, EndTxn, once the decision is replicated. The markers follow asynchronously.
+//! Handles EndTxn (API key 26), once the decision is replicated. The markers follow asynchronously.
 
 use engine::ProducerEpoch;
 use engine::txn::Operation;

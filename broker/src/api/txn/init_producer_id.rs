@@ -1,7 +1,8 @@
-//! Answers ApiKey 22, InitProducerId: an identity for an idempotent or transactional producer (KIP-98).
+//! Handles InitProducerId (API key 22): assigns a producer ID and epoch to an idempotent or
+//! transactional producer (KIP-98).
 //!
-//! A producer without a transactional id that comes back with an old id (KIP-360) gets a new one, as
-//! in Kafka: nothing ties it to the old.
+//! As in Kafka, a producer without a transactional ID always gets a new producer ID, even if it
+//! sends its previous one (KIP-360).
 
 use engine::ProducerEpoch;
 use engine::txn::Operation;

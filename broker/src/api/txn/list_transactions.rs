@@ -1,4 +1,5 @@
-//! Answers ApiKey 66, ListTransactions: the ids that this broker coordinates (KIP-664, KIP-994, KIP-1152).
+//! Handles ListTransactions (API key 66): the ids that this broker coordinates (KIP-664, KIP-994,
+//! KIP-1152).
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

@@ -1,4 +1,5 @@
-//! Answers ApiKey 28, TxnOffsetCommit: offsets that take effect when their transaction commits.
+//! Handles TxnOffsetCommit (API key 28): stores offsets that take effect when their transaction
+//! commits.
 
 use std::sync::Arc;
 

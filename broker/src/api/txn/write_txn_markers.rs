@@ -1,5 +1,5 @@
-//! Answers ApiKey 27, WriteTxnMarkers. Coordinators send it, and so do administrators who abort a hanging
-//! transaction (KIP-664). Only brokers may commit.
+//! Handles WriteTxnMarkers (API key 27). Coordinators send it, and so do administrators who abort a
+//! hanging transaction (KIP-664). Only brokers may commit.
 
 use engine::ProducerEpoch;
 use engine::log::verification::Marker;

@@ -1,4 +1,4 @@
-//! Old segments in the bucket, if there is one.
+//! Metrics of tiered storage. They are reported only if a bucket is configured.
 
 use super::seconds;
 

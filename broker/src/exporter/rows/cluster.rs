@@ -1,10 +1,12 @@
-//! What this broker is to the cluster; and of the cluster as a whole, what the active controller alone tells.
+//! Metrics of this node's role in the cluster, and cluster-wide metrics that only the active
+//! controller reports.
 
 use std::time::Duration;
 
 use engine::metadata::Drain;
 
-/// One that is well answers several times in a second.
+/// How recently a voter must have responded to count as up. A healthy one responds several times
+/// per second.
 const VOTER_UP_TIMEOUT: Duration = Duration::from_secs(5);
 
 metrics! {

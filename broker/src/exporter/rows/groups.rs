@@ -1,4 +1,5 @@
-//! Groups that this broker coordinates: each group has one coordinator.
+//! Metrics of the groups that this broker coordinates. Each group is reported by exactly one
+//! broker.
 
 use engine::group::GroupState;
 
@@ -72,7 +73,7 @@ metrics! {
         }
     };
 
-    /// Consumer lag of a group, summed over a topic's partitions: the `LAG` of
+    /// Consumer lag of a group, summed over a topic's partitions: the `COPY_LAG` of
     /// `kafka-consumer-groups`. Excludes partitions without a committed offset, and those in which
     /// only transaction markers remain.
     Gauge group_lag_records(group, topic) = |scrape, out| {

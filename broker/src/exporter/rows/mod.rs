@@ -1,4 +1,4 @@
-//! The table of metrics, by subject.
+//! The definitions of the broker's metrics, by subject.
 
 /// Declares the rows of a subject (`collectors::rows`), which are read from a [`Scrape`].
 macro_rules! metrics {
@@ -26,7 +26,7 @@ use collectors::Section;
 
 use super::scrape::Scrape;
 
-/// What the reference says of all of them.
+/// The introduction to the broker's metrics in the generated reference.
 pub(super) const ABOUT: &str = "\
 Every broker and controller serves its own metrics on `klamm.http.listener`. Metrics reported only
 by the active controller describe the whole cluster; aggregate all others across nodes. Counters
@@ -36,7 +36,7 @@ Label cardinality is bounded: up to `klamm.metrics.topics.max` topics and `klamm
 groups get their own series, and the rest are combined as `(others)`. Only metrics that report a
 problem have a partition label.";
 
-/// All that a broker tells.
+/// All broker metrics, in the sections of the reference.
 pub(super) const SECTIONS: &[Section<Scrape>] = &[
     Section { title: "Requests and connections", rows: requests::ROWS },
     Section { title: "Security", rows: security::ROWS },
@@ -53,7 +53,7 @@ pub(super) const SECTIONS: &[Section<Scrape>] = &[
     Section { title: "Process", rows: process::ROWS },
 ];
 
-/// Milliseconds, as Prometheus wants times.
+/// Converts milliseconds to seconds, the unit that Prometheus uses.
 fn seconds(ms: i64) -> f64 {
     ms as f64 / 1000.0
 }

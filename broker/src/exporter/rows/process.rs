@@ -1,4 +1,4 @@
-//! The process itself.
+//! Metrics of the process: version, identity and resource usage.
 
 use super::seconds;
 

@@ -1,4 +1,4 @@
-//! Copies of partitions, here and from here.
+//! Metrics of replica counts, replication health and replication traffic.
 
 metrics! {
     /// Partitions that this broker leads.

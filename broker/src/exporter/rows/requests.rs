@@ -1,4 +1,4 @@
-//! What clients ask, and what it takes.
+//! Metrics of requests, their memory use, and connections.
 
 use collectors::HistogramSnapshot;
 use wire::ApiKey;
@@ -19,7 +19,7 @@ metrics! {
     };
 
     /// Failed requests, by API and class. `retriable`: the client retries, which is normal during a
-    /// reassignment or restart. `refused`: the request was invalid. `failed`: a broker error or
+    /// reassignment or restart. `rejections`: the request was invalid. `failed`: a broker error or
     /// timeout. `unreadable`: the request could not be parsed and the connection was closed.
     Counter request_errors_total(api, class) = |scrape, out| {
         for key in apis() {
@@ -99,7 +99,7 @@ metrics! {
     };
 }
 
-/// All that is answered.
+/// Returns all served APIs, including the inter-broker ones.
 fn apis() -> impl Iterator<Item = ApiKey> {
     SERVED.iter().chain(BETWEEN_BROKERS).copied()
 }

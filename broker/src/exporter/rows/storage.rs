@@ -1,4 +1,4 @@
-//! Logs on this broker's disk.
+//! Metrics of the local logs and their disk.
 
 use crate::metrics::ReadOrigin;
 

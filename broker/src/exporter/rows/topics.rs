@@ -1,4 +1,4 @@
-//! What goes through topics, and what is in them.
+//! Metrics of topic throughput and size.
 
 metrics! {
     /// Bytes produced to a topic, as stored.

@@ -1,8 +1,9 @@
-//! How the bucket is asked. Requests run on the control thread: no shard encrypts for them, copies, or waits.
+//! Executes object store requests. They run on the control thread, so that shards do no TLS,
+//! copying or waiting for them.
 //!
-//! Each has a deadline. After one that failed the bucket is left alone for a while ([`Health`]); who asks meanwhile is
-//! told why at once, and tries again when it suits. A store may grant one [`Right`] and deny another: what is denied
-//! keeps nobody from the rest.
+//! Each request has a timeout. A failure starts a backoff ([`BucketHealth`]), during which callers
+//! immediately get the last error and retry on their own schedule. Each [`BucketOperation`] backs
+//! off separately, because a store may permit one and deny another.
 
 pub(super) mod pacing;
 pub(super) mod rates;
@@ -23,29 +24,30 @@ use world::{Bucket, Rng, World};
 
 use crate::metrics::Counter;
 
-/// How long one request may take, besides what it carries.
+/// The timeout of a request, excluding the transfer time.
 const BASE_TIMEOUT: Duration = Duration::from_secs(30);
-/// Bytes per second that it carries at least: 1 Mbit/s.
+/// The slowest transfer rate that timeouts allow for: 1 Mbit/s.
 const MIN_BYTES_PER_SECOND: u64 = 128 << 10;
-/// Keys that are listed at once: as many as S3 gives.
+/// The number of keys per listing page, which is S3's maximum.
 const PAGE_SIZE: usize = 1000;
-/// Objects that are removed at the same time.
+/// The maximum number of concurrent deletions in one call.
 const MAX_CONCURRENT_DELETES: usize = 16;
 
 type Work = Box<dyn FnOnce(&Arc<dyn Bucket>) -> LocalFuture<()> + Send>;
-/// Becomes a task of the control thread.
+/// Work that runs as a task on the control thread.
 pub(super) type LocalWork = Box<dyn FnOnce() -> LocalFuture<()> + Send>;
 
-/// What a store grants one by one.
+/// A kind of request that a store may permit or deny separately.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum BucketOperation {
     Get,
     Put,
-    /// To write what may be large. A store without room for that may still take small objects, which say what may go.
+    /// A segment upload. A full store may reject these and still accept the small manifests that
+    /// free space.
     Upload,
     List,
     Delete,
-    /// To end uploads.
+    /// Aborting multipart uploads.
     Abort,
 }
 
@@ -54,7 +56,7 @@ impl BucketOperation {
     const ALL: [Self; Self::COUNT] =
         [Self::Get, Self::Put, Self::Upload, Self::List, Self::Delete, Self::Abort];
 
-    /// How a label names what it is needed for.
+    /// Returns the metric label.
     fn name(self) -> &'static str {
         match self {
             Self::Get => "get",
@@ -66,7 +68,7 @@ impl BucketOperation {
         }
     }
 
-    /// US dollars for a thousand requests, by the list price of S3 Standard.
+    /// Returns the price of 1,000 requests in US dollars, at the S3 Standard list price.
     fn price(self) -> f64 {
         match self {
             Self::Get => 0.0004,
@@ -75,7 +77,7 @@ impl BucketOperation {
         }
     }
 
-    /// What it means to be without it.
+    /// Describes the consequence of this operation failing.
     fn impact(self) -> &'static str {
         match self {
             Self::Get => "remote records cannot be read, and uploads are blocked",
@@ -85,39 +87,39 @@ impl BucketOperation {
     }
 }
 
-/// The way to the bucket.
+/// The client through which all threads send requests to the bucket.
 pub(super) struct BucketClient {
-    /// `None` without a bucket.
+    /// `None` if no bucket is configured.
     work: Option<mpsc::UnboundedSender<Work>>,
     clock: Arc<dyn Clock>,
     rng: Arc<dyn Rng>,
-    /// By right.
+    /// The backoff state per operation.
     health: Mutex<[BucketHealth; BucketOperation::COUNT]>,
-    /// Of what readers wait for.
+    /// Latency statistics for hedging the reads that consumers wait for.
     hedge: Mutex<Hedge>,
-    /// Requests, by right.
+    /// The number of requests per operation.
     sent: [Counter; BucketOperation::COUNT],
-    /// Those that failed.
+    /// The number of failures per operation.
     failed: [Counter; BucketOperation::COUNT],
 }
 
-/// What was asked of the bucket, of one kind.
+/// The request counts for one operation.
 pub(crate) struct RequestStats {
     pub(crate) kind: &'static str,
     pub(crate) count: u64,
     pub(crate) failed: u64,
-    /// What it costs at S3, without what is carried and kept.
+    /// The cost of the requests on S3, excluding transfer and storage.
     pub(crate) dollars: f64,
 }
 
-/// Who asks the bucket what others want to know.
+/// Runs the queued requests on the control thread.
 pub(crate) struct RequestExecutor {
     bucket: Arc<dyn Bucket>,
     work: mpsc::UnboundedReceiver<Work>,
 }
 
 impl RequestExecutor {
-    /// Carries on until nobody can ask any more.
+    /// Runs until the client is dropped.
     pub(crate) async fn run(mut self) {
         while let Some(work) = self.work.recv().await {
             spawn_local(work(&self.bucket));
@@ -153,7 +155,7 @@ impl BucketClient {
         self.work.is_some()
     }
 
-    /// Why something is not done for which one of these is needed.
+    /// Returns the current error of the first of these operations that is failing.
     pub(super) fn last_error(&self, operations: &[BucketOperation]) -> Option<String> {
         let health = self.health();
         operations
@@ -161,13 +163,13 @@ impl BucketClient {
             .find_map(|operation| health[*operation as usize].trouble().map(str::to_owned))
     }
 
-    /// Whether the bucket is not asked now for something for which one of these is needed.
+    /// Whether any of these operations is backing off.
     pub(super) fn is_backing_off(&self, operations: &[BucketOperation]) -> bool {
         let now = self.clock.tick();
         operations.iter().any(|operation| self.backoff_reason(*operation, now).is_some())
     }
 
-    /// What was asked, by kind.
+    /// Returns the request counts for each operation.
     pub(super) fn stats(&self) -> impl Iterator<Item = RequestStats> {
         BucketOperation::ALL.into_iter().map(|operation| {
             let count = self.sent[operation as usize].get();
@@ -176,17 +178,17 @@ impl BucketClient {
         })
     }
 
-    /// An object takes so many requests more.
+    /// Counts additional requests, such as the parts of an upload.
     pub(super) fn count_requests(&self, operation: BucketOperation, requests: u64) {
         self.sent[operation as usize].add(requests);
     }
 
-    /// Reads an object whole.
+    /// Reads a whole object.
     pub(super) async fn get(&self, key: String) -> Result<Object, BucketError> {
         self.call(BucketOperation::Get, 0, move |bucket| bucket.get(&key)).await
     }
 
-    /// Reads bytes of an object; fewer than asked for if it ends before.
+    /// Reads a byte range. Returns fewer bytes if the object ends earlier.
     pub(super) async fn get_range(
         &self,
         key: String,
@@ -196,8 +198,8 @@ impl BucketClient {
         self.call(BucketOperation::Get, bytes, move |bucket| bucket.get_range(&key, range)).await
     }
 
-    /// As [`Self::get_range`], for somebody who waits: if the answer takes much longer than usual, it is asked for a
-    /// second time, and the first one counts. Not while the bucket fails.
+    /// Like [`Self::get_range`], but hedged: if the response takes much longer than usual, a second
+    /// request is sent and the first response wins. There is no hedging while reads are failing.
     pub(super) async fn get_range_hedged(
         &self,
         key: String,
@@ -220,7 +222,7 @@ impl BucketClient {
         Ok(part)
     }
 
-    /// Writes an object whole.
+    /// Writes a whole object.
     pub(super) async fn put(
         &self,
         key: String,
@@ -232,7 +234,7 @@ impl BucketClient {
         self.call(BucketOperation::Put, bytes, put).await.map(|_| ())
     }
 
-    /// The first key that comes after `after`.
+    /// Returns the first key after `after`.
     pub(super) async fn first_key(
         &self,
         after: Option<String>,
@@ -241,12 +243,12 @@ impl BucketClient {
         Ok(self.call(BucketOperation::List, 0, list).await?.pop())
     }
 
-    /// All keys that begin with `prefix`, in order.
+    /// Lists all keys with `prefix`, in order.
     pub(super) fn list(&self, prefix: String) -> Pages<'_> {
         Pages { requests: self, prefix, after: None, is_done: false }
     }
 
-    /// Removes objects. It is no matter whether they are there.
+    /// Deletes objects. Missing objects are not an error.
     pub(super) async fn delete(&self, keys: Vec<String>) -> Result<(), BucketError> {
         if keys.is_empty() {
             return Ok(());
@@ -263,7 +265,7 @@ impl BucketClient {
         self.execute(BucketOperation::Delete, count, work).await
     }
 
-    /// Ends uploads below `prefix` that were begun before `before_ms` since the Unix epoch.
+    /// Aborts the multipart uploads under `prefix` that started before `before_ms` (Unix time).
     pub(super) async fn abort_uploads(
         &self,
         prefix: String,
@@ -273,13 +275,13 @@ impl BucketClient {
         self.call(BucketOperation::Abort, 0, abort).await.map(|_| ())
     }
 
-    /// Begins something that nobody waits for here.
+    /// Spawns work on the control thread without waiting for it.
     pub(super) fn spawn(&self, work: LocalWork) -> Result<(), BucketError> {
         let sender = self.work.as_ref().ok_or_else(no_bucket_error)?;
         sender.send(Box::new(move |_| work())).map_err(|_| stopping_error())
     }
 
-    /// Makes one request, which carries so many bytes.
+    /// Sends one request that transfers `bytes`.
     async fn call<T: Send + 'static>(
         &self,
         operation: BucketOperation,
@@ -294,7 +296,7 @@ impl BucketClient {
         self.execute(operation, 1, work).await
     }
 
-    /// Has something done that takes `count` requests, each with a deadline of its own.
+    /// Runs work that consists of `count` requests. The work must apply a timeout to each of them.
     pub(super) async fn execute<T: Send + 'static>(
         &self,
         operation: BucketOperation,
@@ -311,7 +313,7 @@ impl BucketClient {
         let work: Work = Box::new(move |bucket| {
             let result = work(bucket);
             Box::pin(async move {
-                // Who asked may have left.
+                // The caller may have dropped the receiver.
                 let _ = reply_tx.send(result.await);
             })
         });
@@ -329,7 +331,7 @@ impl BucketClient {
         health.rests_until(now).and(health.trouble()).map(str::to_owned)
     }
 
-    /// Takes note of how the bucket has answered.
+    /// Updates the operation's backoff state and failure count.
     fn record_outcome(
         &self,
         operation: BucketOperation,
@@ -358,7 +360,7 @@ impl BucketClient {
     }
 
     fn health(&self) -> MutexGuard<'_, [BucketHealth; BucketOperation::COUNT]> {
-        // Whoever panicked in between left times that are whole.
+        // Poisoning is harmless: a panic leaves the timestamps valid.
         self.health.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -367,7 +369,7 @@ impl BucketClient {
     }
 }
 
-/// Keys, as many at a time as the store gives.
+/// A paginated listing of keys.
 pub(super) struct Pages<'a> {
     requests: &'a BucketClient,
     prefix: String,
@@ -376,7 +378,7 @@ pub(super) struct Pages<'a> {
 }
 
 impl Pages<'_> {
-    /// The next ones; nothing behind the last.
+    /// Returns the next page, or `None` after the last.
     pub(super) async fn next(&mut self) -> Result<Option<Vec<String>>, BucketError> {
         if self.is_done {
             return Ok(None);
@@ -390,7 +392,7 @@ impl Pages<'_> {
     }
 }
 
-/// The answer to a request that carries so many bytes, if it comes in time.
+/// Awaits a response, with a timeout that allows for transferring `bytes`.
 pub(super) async fn with_timeout<T>(
     clock: &dyn Clock,
     bytes: u64,
@@ -406,7 +408,8 @@ pub(super) async fn with_timeout<T>(
     }
 }
 
-/// What `ask` gives. After `patience` it is asked a second time, and the first answer counts; says whether that was so.
+/// Calls `send`, calls it again after `hedge_delay`, and returns the first successful response. The
+/// flag is whether a second request was sent.
 async fn hedged<T, F>(
     clock: &dyn Clock,
     hedge_delay: Option<Duration>,
@@ -443,8 +446,8 @@ mod tests {
 
     use super::*;
 
-    /// How long two tries take, and whether they succeed; gives which one counted, whether there were two, and when
-    /// that was.
+    /// Runs a hedged request whose attempts have the given durations and outcomes. Returns the
+    /// winning attempt, whether it was hedged, and the elapsed seconds.
     fn try_hedged(
         attempts: [(u64, bool); 2],
         hedge_delay: Option<u64>,

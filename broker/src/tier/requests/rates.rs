@@ -1,5 +1,5 @@
-//! How fast a broker may copy to the bucket, and read from there for its consumers (KIP-956): each piece is paid for by
-//! waiting before the next one.
+//! Rate limits for a broker's uploads and remote reads (KIP-956). Each transfer is paid for by
+//! delaying the next one.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Mutex, PoisonError};
@@ -12,12 +12,12 @@ use world::clock::Clock;
 
 use super::pacing::Pacing;
 
-/// What the settings say if there is no limit.
+/// The configured value that means no limit.
 const UNLIMITED: u64 = i64::MAX.unsigned_abs();
-/// How often one who waits looks whether the rate is another.
+/// How often a waiting transfer checks whether the rate has changed.
 const RECHECK_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Both directions.
+/// The upload and fetch limits.
 #[derive(Default)]
 pub(in crate::tier) struct Rates {
     pub(in crate::tier) upload: Rate,
@@ -25,7 +25,7 @@ pub(in crate::tier) struct Rates {
 }
 
 impl Rates {
-    /// Takes over what the settings say now.
+    /// Applies the rates in the current settings.
     pub(in crate::tier) fn configure(&self, settings: &BrokerConfig) {
         self.upload
             .bytes_per_second
@@ -36,17 +36,17 @@ impl Rates {
     }
 }
 
-/// One direction.
+/// The limit for one direction.
 #[derive(Default)]
 pub(in crate::tier) struct Rate {
-    /// Per second.
+    /// The configured rate.
     bytes_per_second: AtomicU64,
     throttle: Mutex<Throttle>,
     pub(super) pacing: Pacing,
 }
 
 impl Rate {
-    /// Completes when so many bytes may be moved, and counts them.
+    /// Waits until `bytes` may be transferred, and charges them.
     pub(in crate::tier) async fn acquire(&self, clock: &dyn Clock, bytes: u64) {
         self.pacing.note_transfer(bytes);
         while let Err(retry_at) = self.try_acquire(clock, bytes) {
@@ -63,7 +63,7 @@ impl Rate {
             return Ok(());
         }
         let now = Now { wall_ms: clock.wall_ms(), tick: clock.tick() };
-        // Whoever panicked in between left a count that is as good as before.
+        // Poisoning is harmless: a panic leaves the counter valid.
         let mut throttle = self.throttle.lock().unwrap_or_else(PoisonError::into_inner);
         throttle.available(rate, now)?;
         throttle.record(bytes, rate, now);

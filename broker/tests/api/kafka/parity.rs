@@ -1,4 +1,4 @@
-//! Responses that clients and tools expect because Kafka gives them.
+//! Responses that must match Kafka's, because clients and tools depend on them.
 
 use bytes::{Bytes, BytesMut};
 use tokio::io::AsyncWriteExt;

@@ -1,4 +1,4 @@
-//! A topic that is compacted while it is used.
+//! Tests of log compaction on a topic that is in use.
 
 use std::time::Duration;
 
@@ -6,19 +6,19 @@ use wire::record::{BatchBuilder, Batches, Codec, NewRecord};
 
 use crate::harness::with_settings;
 
-/// Offsets of the batches with records that can be read.
+/// Returns the base offsets of the non-empty batches below `end`.
 async fn batches(peer: &mut crate::harness::TestClient, end: i64) -> Vec<i64> {
     let (mut offsets, mut from) = (Vec::new(), 0);
     while from < end {
         let (error, bytes) = peer.fetch("prices", from).await;
         if error != 0 {
-            // A segment was replaced while it was read.
+            // A segment was replaced during the read.
             assert_eq!(error, wire::ErrorCode::NotLeaderOrFollower.number());
             continue;
         }
         for batch in Batches::new(&bytes) {
             let header = *batch.expect("it is whole").header();
-            // Of some that went the header stays.
+            // Some removed batches leave an empty header behind.
             offsets.extend((header.record_count > 0).then_some(header.base_offset));
             from = header.next_offset();
         }
@@ -26,7 +26,7 @@ async fn batches(peer: &mut crate::harness::TestClient, end: i64) -> Vec<i64> {
     offsets
 }
 
-/// Reads until fewer than `most` batches are left of those up to `end`: their offsets.
+/// Waits until fewer than `limit` batches remain below `end`, and returns their offsets.
 async fn wait_until_compacted(
     peer: &mut crate::harness::TestClient,
     end: i64,

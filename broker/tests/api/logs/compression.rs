@@ -1,4 +1,4 @@
-//! `compression.type` and `max.decompressed.message.bytes`: what becomes of packed batches.
+//! Tests of `compression.type` and `max.decompressed.message.bytes`.
 
 use wire::record::{Batch, BatchBuilder, Codec, Limits, NewRecord};
 
@@ -10,7 +10,7 @@ fn batch(codec: Codec, value: &str) -> BatchBuilder {
     batch
 }
 
-/// Appends a batch and reads it back: its codec, its size, and its value.
+/// Appends a batch and reads it back. Returns its stored codec, size and value.
 async fn round_trip(peer: &mut TestClient, sent: &BatchBuilder) -> (Codec, usize, String) {
     let appended = peer.append("orders", 0, sent).await;
     assert_eq!(appended.error_code, 0, "{:?}", appended.error_message);
@@ -79,7 +79,7 @@ fn record_above_the_decompressed_limit_is_invalid() {
     });
 }
 
-/// A client splits such a batch; one that it took for damaged it would send again and again.
+/// A client splits a batch that is too large, but would retry a corrupt one indefinitely.
 #[test]
 fn batch_that_decompresses_beyond_the_size_limit_is_too_large() {
     with_broker(async |peer| {

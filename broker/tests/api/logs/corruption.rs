@@ -1,4 +1,4 @@
-//! A log whose bytes have rotted while the broker runs.
+//! Tests of a broker whose logs are corrupt.
 
 use std::fs::OpenOptions;
 use std::io::{Seek, SeekFrom, Write};
@@ -11,7 +11,7 @@ use crate::harness::{TestClient, with_settings};
 use crate::metrics::{free_port, scrape};
 use crate::offsets::commit;
 
-/// Error and offsets of the batches that a Fetch gives.
+/// Returns the error code of a Fetch, and the base offsets of its batches.
 async fn fetch(peer: &mut TestClient, from: i64) -> (i16, Vec<i64>) {
     let (error, bytes) = peer.fetch("orders", from).await;
     let offsets =
@@ -38,7 +38,7 @@ fn corrupt_batch_is_never_served_and_is_counted() {
         let path = data.join("orders-0/00000000000000000000.log");
         let mut log = OpenOptions::new().read(true).write(true).open(&path).expect("it is there");
         let size = log.metadata().expect("it is there").len() / 3;
-        // Within the second one's record.
+        // Corrupt the record of the second batch.
         log.seek(SeekFrom::Start(size + 65)).expect("it is that long");
         log.write_all(b"rotten").expect("it can be written");
         for _ in 0..5 {
@@ -57,7 +57,7 @@ fn corrupt_batch_is_never_served_and_is_counted() {
     });
 }
 
-/// Spoils the first record of a log.
+/// Corrupts the first record of a segment.
 fn corrupt_first_record(path: &Path) {
     let mut log = OpenOptions::new().write(true).open(path).expect("it is there");
     log.seek(SeekFrom::Start(65)).expect("it is that long");
@@ -94,7 +94,7 @@ fn list_groups_returns_readable_groups_with_a_storage_error() {
             commit(peer, group, "orders", 0).await;
         }
     });
-    // Of three partitions "a" lies in the second, and "b" in the third.
+    // Group "a" is in the second of three partitions, and "b" in the third.
     corrupt_first_record(&data.join("__consumer_offsets-1/00000000000000000000.log"));
     with_settings(&settings, async |peer| {
         peer.wait_for_coordinator("b").await;
@@ -107,7 +107,7 @@ fn list_groups_returns_readable_groups_with_a_storage_error() {
 #[test]
 fn names_that_differ_in_case_collide_on_a_case_insensitive_disk() {
     let dir = tempfile::tempdir().unwrap();
-    // This is what the broker sees of such a disk.
+    // The symlink makes the file system look case-insensitive to the broker.
     std::os::unix::fs::symlink(".lock", dir.path().join(".LOCK")).unwrap();
     with_settings(&[("log.dirs", dir.path().to_str().unwrap())], async |peer| {
         peer.create("orders", 1).await;

@@ -1,4 +1,4 @@
-//! `flush.messages` and `flush.ms`: when records are on disk for which no producer waits.
+//! Tests of `flush.messages` and `flush.ms`, which flush records that no producer waits for.
 
 use std::path::Path;
 use std::time::Duration;
@@ -10,7 +10,7 @@ use crate::harness::{TestClient, text, with_settings};
 
 const ATTEMPTS: u32 = 500;
 
-/// Runs `test` against a broker that flushes nothing of itself before the test is over.
+/// Runs `test` against a broker whose periodic flush does not run during the test.
 fn with_rarely_flushing_broker(test: impl AsyncFnOnce(&mut TestClient, &Path)) {
     let dir = tempfile::tempdir().expect("there is room for a folder");
     let data = dir.path().join("data");
@@ -22,9 +22,9 @@ fn with_rarely_flushing_broker(test: impl AsyncFnOnce(&mut TestClient, &Path)) {
     with_settings(&settings, async |peer| test(peer, &data).await);
 }
 
-/// How many records are known to be on disk.
+/// Returns the offset up to which records are known to be on disk.
 async fn recovery_point(peer: &mut TestClient, data: &Path) -> i64 {
-    // It deletes nothing, and writes the checkpoints.
+    // This request deletes nothing, but writes the checkpoints.
     let partition = DeleteRecordsPartition { offset: 0, ..Default::default() };
     let topic = DeleteRecordsTopic {
         name: text("orders"),
@@ -60,7 +60,7 @@ fn flush_messages_triggers_a_flush() {
         for n in [0, 2, 4] {
             peer.produce("orders", 0, &[1, 2]).await;
             match n {
-                // Less than three wait.
+                // Fewer than three records are unflushed.
                 0 | 4 => assert_eq!(recovery_point(peer, data).await, n),
                 _ => wait_until_flushed(peer, data, n + 2).await,
             }

@@ -1,4 +1,4 @@
-//! What lies on the disk after requests, and what is answered when that is damaged.
+//! Tests of what requests leave on disk, and of the responses when that data is corrupt.
 
 mod compaction;
 mod compression;

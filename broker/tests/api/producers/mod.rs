@@ -1,4 +1,4 @@
-//! InitProducerId, and how many producers are remembered.
+//! Tests of InitProducerId, and of the memory limit on producer state.
 
 mod transactions;
 
@@ -60,7 +60,7 @@ fn an_empty_transactional_id_is_an_invalid_request() {
 
 const PARTITIONS: i32 = 8;
 
-/// How many producers the partitions of a stopped broker remember, all together.
+/// Returns the total number of producers in the latest snapshots of a stopped broker's partitions.
 fn producer_count(data: &Path) -> u64 {
     let snapshot_bytes = |index: i32| {
         let files = std::fs::read_dir(data.join(format!("orders-{index}"))).expect("it is there");
@@ -70,11 +70,12 @@ fn producer_count(data: &Path) -> u64 {
         let latest = snapshots.max_by_key(std::fs::DirEntry::file_name).expect("it has one");
         latest.metadata().expect("it is there").len()
     };
-    // Behind its head a snapshot has as many bytes for each.
+    // A snapshot has a 10-byte header and 46 bytes per producer.
     (0..PARTITIONS).map(|index| (snapshot_bytes(index) - 10) / 46).sum()
 }
 
-/// Whoever writes under ever new ids would else fill the memory of a broker, and again with each start.
+/// Otherwise a client that keeps using new producer IDs would exhaust the broker's memory, and
+/// again after each restart.
 #[test]
 fn producer_state_is_bounded_by_memory() {
     let dir = tempfile::tempdir().expect("there is room for a folder");
@@ -101,7 +102,7 @@ fn producer_state_is_bounded_by_memory() {
         producer_count(&data)
     };
     assert_eq!(run("100000000", 0..400), 3200);
-    // A few hundred stay in each partition.
+    // Each partition keeps a few hundred producers.
     for ids in [400..401, 401..800] {
         let producer_count = run("1000000", ids);
         assert!((1000..2500).contains(&producer_count), "{producer_count}");

@@ -34,7 +34,7 @@ fn init_request((producer_id, producer_epoch): Producer) -> InitProducerIdReques
     }
 }
 
-/// Starts a new instance. The previous transaction is complete afterwards.
+/// Initializes a new producer instance, retrying until the previous transaction is complete.
 async fn init(peer: &mut TestClient) -> Producer {
     assert_eq!(peer.coordinator(ID, 1, 4).await.error_code, 0);
     for _ in 0..100 {

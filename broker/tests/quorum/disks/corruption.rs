@@ -59,7 +59,7 @@ async fn prepare(cluster: &Cluster, nodes: &[i32]) -> Vec<(PathBuf, u64)> {
     files
 }
 
-/// Runs `check` after each kind of harm to each file.
+/// Runs `check` after each kind of fault in each file.
 #[expect(clippy::print_stdout, reason = "names the case that fails")]
 fn for_each_file(nodes: &[i32], check: &impl AsyncFn(&Cluster, &Path)) {
     let mut kinds = BTreeSet::new();

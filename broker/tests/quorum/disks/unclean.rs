@@ -1,4 +1,5 @@
-//! Elections when no live replica is known to be complete, and what follows from the records that they lose.
+//! Tests of elections when no live replica is known to be complete, and of the effects of the lost
+//! records.
 
 use std::time::Duration;
 
@@ -11,7 +12,7 @@ use crate::tiers::bucket::{
 };
 use crate::topics::{create_on, wait_for_isr};
 
-/// Brokers without a vote, so that the quorum outlasts them.
+/// Brokers that are not voters, so that killing them does not affect the quorum.
 const FIRST: i32 = 4;
 const SECOND: i32 = 5;
 
@@ -145,7 +146,7 @@ fn returning_leader_moves_truncated_committed_records_aside() {
     let settings = [("min.insync.replicas", "1"), ("klamm.http.listener", "{address}:9644")];
     run_with(6305, &settings, async |cluster| {
         let admin = make_second_lag(cluster).await;
-        // Until the high watermark is in the checkpoint.
+        // Wait until the high watermark is checkpointed.
         sleep_secs(cluster, 70).await;
         elect_second(cluster, &admin).await;
         cluster.start(FIRST);

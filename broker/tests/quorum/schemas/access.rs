@@ -1,4 +1,4 @@
-//! The REST API has a listener's users, and the ACLs of topics.
+//! The REST API authenticates the users of a listener, and authorizes them with topic ACLs.
 
 use auth::sasl::scram::Hash;
 use base64::prelude::{BASE64_STANDARD, Engine};

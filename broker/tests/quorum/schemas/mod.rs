@@ -46,7 +46,7 @@ async fn get(cluster: &Cluster, broker: i32, target: &str) -> Value {
     rest(cluster, broker, &format!("GET {target}"), &Value::Null).await
 }
 
-/// A record with one boolean field.
+/// Returns an Avro record schema with one boolean field.
 fn schema(name: &str) -> Value {
     json!({"schema": format!(r#"{{"type":"record","name":"{name}","fields":[{{"name":"paid","type":"boolean"}}]}}"#)})
 }

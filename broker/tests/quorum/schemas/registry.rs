@@ -1,4 +1,4 @@
-//! Ids survive failures and restores.
+//! Schema ids survive failures and restores.
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;

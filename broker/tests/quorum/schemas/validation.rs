@@ -1,4 +1,4 @@
-//! What a producer gets from a topic with validation.
+//! Produce responses for a topic with schema validation.
 
 use std::time::Duration;
 
@@ -159,7 +159,7 @@ fn waiting_batches_keep_their_order_and_retries_are_deduplicated() {
             send(connection, BatchBuilder::new(Codec::None).producer(7, 0, sequence), &[value])
                 .await
         };
-        // Only the first needs a schema, which is not compiled yet.
+        // Only the first batch needs a schema, which is not compiled yet.
         let responses = join_all([(0, GOOD), (1, None), (2, None)].map(&send_sequence)).await;
         assert_eq!(responses.iter().map(|it| it.base_offset).collect::<Vec<_>>(), [0, 1, 2]);
         rest(cluster, leader % 3 + 1, "DELETE /subjects/orders-value", &Value::Null).await;

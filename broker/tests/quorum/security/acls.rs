@@ -1,4 +1,4 @@
-//! ACLs where a single request to a single broker does not show the result. `e2e` has the matrix of all APIs.
+//! ACL tests that need more than one request or broker. `e2e` has the matrix of all APIs.
 
 use client::admin::UpgradeType;
 use wire::create_topics::request::CreatableTopic;

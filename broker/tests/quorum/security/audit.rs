@@ -1,4 +1,4 @@
-//! What the audit log says about changes.
+//! Audit log entries for changes.
 
 use std::sync::{Arc, Mutex};
 

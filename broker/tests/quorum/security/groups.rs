@@ -1,4 +1,4 @@
-//! What a coordinator does on behalf of a member is limited by that member's ACLs.
+//! A coordinator acts on behalf of a member only within that member's ACLs.
 
 use wire::streams_group_heartbeat::request::{Subtopology, TopicInfo, Topology};
 use wire::{ConsumerGroupHeartbeatRequest, StreamsGroupHeartbeatRequest};

@@ -57,7 +57,7 @@ fn full_metadata_refuses_growth_until_something_is_deleted() {
     });
 }
 
-/// Sends batches of so many MiB of zeros in one request, and returns their offsets.
+/// Sends one request with a batch of zeros for each size in MiB, and returns their offsets.
 async fn write(cluster: &Cluster, mebibytes: &[usize]) -> Vec<i64> {
     let data = |mebibytes: &usize| {
         let mut batch = BatchBuilder::new(Codec::Zstd);

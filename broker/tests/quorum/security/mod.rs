@@ -89,7 +89,7 @@ async fn connect(
     .await
 }
 
-/// Why a connection was rejected.
+/// Returns the reason why a connection is rejected.
 async fn rejection(cluster: &Cluster, security: &ClientSecurity) -> String {
     connect(cluster, 1, security).await.err().expect("it is rejected").to_string()
 }
@@ -155,7 +155,7 @@ async fn visible_topics(connection: &Connection) -> Option<Vec<String>> {
     Some(response.topics.iter().flat_map(|it| &it.name).map(ToString::to_string).collect())
 }
 
-/// Returns the error code.
+/// Creates a topic, and returns the error code.
 async fn create_topic(connection: &Connection, name: &str, settings: &[(&str, &str)]) -> i16 {
     use wire::create_topics::request::{CreatableTopic, CreatableTopicConfig};
     let configs = settings.iter().map(|&(key, value)| CreatableTopicConfig {

@@ -145,7 +145,8 @@ fn keys_are_fetched_on_demand_and_survive_an_outage() {
         document.replace("<html>".into());
         assert!(attempt(&old).await.is_err());
         assert_eq!(attempt(&new).await, Ok(()));
-        // An empty set is no outage. The token of the old key causes the fetch.
+        // An empty key set does not count as an outage. The token signed with the old key triggers
+        // the fetch.
         document.replace(r#"{"keys": []}"#.into());
         for signer in [&old, &new] {
             assert!(attempt(signer).await.unwrap_err().contains("not signed by a trusted key"));

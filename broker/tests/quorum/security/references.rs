@@ -1,4 +1,4 @@
-//! A setting that names a second resource needs rights on that resource.
+//! A setting that names a second resource needs permissions on that resource.
 
 use wire::incremental_alter_configs::request::{AlterConfigsResource, AlterableConfig};
 
@@ -11,7 +11,7 @@ const SUBJECT: &str = "klamm.schema.value.subject";
 const GROUP: i8 = 32;
 const TOPIC: i8 = 2;
 
-/// Returns the error code.
+/// Alters one setting of a resource, and returns the error code.
 pub(crate) async fn alter(
     connection: &Connection,
     (resource_type, name): (i8, &str),

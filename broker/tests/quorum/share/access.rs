@@ -9,7 +9,8 @@ use super::dead_letters::{COPY, DLQ, dead_letters};
 use super::*;
 use crate::security::{SASL, allow, app, references};
 
-/// Creates the dead-letter topic, and connects as a user who may work in the group and write to that topic.
+/// Creates the dead-letter topic, and connects as a user who may join the group and write to that
+/// topic.
 async fn tenant(cluster: &Cluster, admin: &Admin) -> Connection {
     create(admin, DLQ).await;
     let opt_in = [("errors.deadletterqueue.group.enable", "true")];

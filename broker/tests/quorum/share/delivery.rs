@@ -1,4 +1,4 @@
-//! Locks, sessions, resets and limits.
+//! Share group delivery: record locks, sessions, offset resets and limits.
 
 use client::admin::{GroupReset, UpgradeType};
 use wire::ShareFetchRequest;

@@ -1,5 +1,4 @@
-//! A topic whose old segments go to the simulated bucket, and what is to be found there; and a bucket whose owner does not grant
-//! everything.
+//! Helpers for tests of tiered topics, and a bucket wrapper that injects object store faults.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -24,19 +23,19 @@ use crate::topics::create_on;
 
 pub(crate) const TOPIC: &str = "orders";
 pub(crate) const BUCKET: (&str, &str) = ("klamm.tier.bucket", "s3://tier");
-/// Retention is looked at often, and what nobody needs is removed soon.
+/// Settings that check retention often and delete unreferenced objects soon.
 pub(crate) const SETTINGS: [(&str, &str); 3] =
     [BUCKET, ("log.retention.check.interval.ms", "5000"), ("klamm.tier.grace.ms", "60000")];
-/// As much stays on disk as has to.
+/// Topic settings that keep as little as possible on local disk.
 pub(crate) const MINIMAL_LOCAL_RETENTION: [(&str, &str); 4] = [
     ("remote.storage.enable", "true"),
     ("segment.bytes", "1048576"),
     ("local.retention.bytes", "1"),
     ("file.delete.delay.ms", "0"),
 ];
-/// Bytes of a record's value: a segment has a few dozens.
+/// The size of a record's value. A segment holds a few dozen records.
 pub(crate) const VALUE_BYTES: usize = 16 << 10;
-/// An object that nothing names is gone after this time.
+/// The time within which an orphaned object is deleted.
 pub(crate) const CLEANUP_TIME: Duration = Duration::from_secs(180);
 
 pub(crate) fn partition() -> TopicPartition {
@@ -63,7 +62,7 @@ pub(crate) async fn create(
     admin
 }
 
-/// The same with its one replica on this broker.
+/// Like [`create`], with a single replica on `broker`.
 pub(crate) async fn create_at(cluster: &Cluster, via: i32, broker: i32) -> Admin {
     create_on(cluster, via, TOPIC, &[broker]).await;
     let admin = Admin::new(cluster.clients());
@@ -78,7 +77,8 @@ pub(crate) async fn alter(admin: &Admin, settings: &[(&str, &str)]) {
     admin.alter_configs(&topic, &changes.collect(), false).await.expect("they are changed");
 }
 
-/// What the record with this number holds: another one has something else everywhere.
+/// Returns the value of the record with this number. The number is repeated throughout, so that no
+/// part matches another record.
 pub(crate) fn value(number: usize) -> Bytes {
     let pattern = u32::try_from(number).expect("there are few").to_be_bytes();
     pattern.repeat(VALUE_BYTES / pattern.len()).into()
@@ -111,7 +111,7 @@ pub(crate) async fn list_offset(admin: &Admin, spec: OffsetSpec) -> i64 {
     offsets.get(&partition()).expect("there is one").offset
 }
 
-/// All records from `from` on.
+/// Reads all records from offset `from`.
 pub(crate) async fn read(cluster: &Cluster, from: i64) -> Vec<ConsumedRecord> {
     let admin = Admin::new(cluster.clients());
     let end = list_offset(&admin, OffsetSpec::Latest).await;
@@ -127,7 +127,8 @@ pub(crate) async fn read(cluster: &Cluster, from: i64) -> Vec<ConsumedRecord> {
     records
 }
 
-/// The log has the records with these numbers, byte for byte, each at the offset of its number.
+/// Asserts that the log has exactly the records `from..to`, each intact and at the offset of its
+/// number.
 pub(crate) async fn assert_records(cluster: &Cluster, from: usize, to: usize) {
     let records = read(cluster, i64::try_from(from).expect("there are few")).await;
     assert_eq!(records.len(), to - from, "from {from}");
@@ -137,7 +138,7 @@ pub(crate) async fn assert_records(cluster: &Cluster, from: usize, to: usize) {
     }
 }
 
-/// Where the segments on a broker's disk begin.
+/// Returns the base offsets of the segments on a broker's disk.
 pub(crate) fn local_segments(cluster: &Cluster, id: i32) -> Vec<i64> {
     let dir = Path::new("/data").join(format!("{TOPIC}-0"));
     let files = cluster.simulation.disk(cluster.host(id)).files();
@@ -148,7 +149,7 @@ pub(crate) fn local_segments(cluster: &Cluster, id: i32) -> Vec<i64> {
     bases.collect()
 }
 
-/// Waits until all but the active segment have left the disks of these brokers.
+/// Waits until only the active segment is left on the disks of these brokers.
 pub(crate) async fn wait_for_local_deletion(cluster: &Cluster, brokers: &[i32]) {
     let is_done = |it: &Cluster| {
         brokers.iter().all(|id| matches!(local_segments(it, *id)[..], [base] if base > 0))
@@ -156,14 +157,14 @@ pub(crate) async fn wait_for_local_deletion(cluster: &Cluster, brokers: &[i32]) 
     cluster.wait_until(Duration::from_secs(300), "old segments are let go of", is_done).await;
 }
 
-/// The bucket, as a client has it.
+/// Returns the client host's handle to the bucket.
 pub(crate) fn bucket(cluster: &Cluster) -> Arc<dyn Bucket> {
     let simulation = &cluster.simulation;
     let client = simulation.hosts().into_iter().find(|host| &*simulation.name(*host) == "client");
     simulation.bucket(client.expect("there is one"))
 }
 
-/// All keys of the bucket.
+/// Returns all keys in the bucket.
 pub(crate) async fn keys(cluster: &Cluster) -> Vec<String> {
     bucket(cluster).list("", None, 100_000).await.expect("it answers by now")
 }
@@ -174,7 +175,8 @@ pub(crate) async fn objects(cluster: &Cluster, kind: ObjectKind) -> Vec<ObjectNa
     names.filter(|name: &ObjectName| name.kind == kind).collect()
 }
 
-/// Leaves a segment beside the others that nothing names, as a broker does that dies before its manifest is there.
+/// Writes a segment that no manifest references, like a broker that crashes before it commits its
+/// manifest.
 pub(crate) async fn put_orphan(cluster: &Cluster, created_ms: i64) -> String {
     let segment = keys(cluster).await.into_iter().find(|key| key.ends_with(".segment"));
     let segment = segment.expect("there is one");
@@ -184,12 +186,12 @@ pub(crate) async fn put_orphan(cluster: &Cluster, created_ms: i64) -> String {
     orphan
 }
 
-/// Nothing is in the bucket twice, or for nobody.
+/// Asserts that the bucket has no duplicate segments and no leftover manifests.
 pub(crate) async fn assert_no_orphans(cluster: &Cluster) {
     let segments = objects(cluster, ObjectKind::Segment).await;
     let bases: BTreeSet<i64> = segments.iter().map(|name| name.base).collect();
     assert_eq!(bases.len(), segments.len(), "{segments:?}");
-    // The present one, and that which it has replaced.
+    // The current manifest and its predecessor.
     assert!(objects(cluster, ObjectKind::Manifest).await.len() <= 2);
 }
 
@@ -198,7 +200,7 @@ pub(crate) async fn leader(admin: &Admin) -> Option<i32> {
     topics.topics[TOPIC].partitions[&0].leader
 }
 
-/// Has a broker lead though it may lack records.
+/// Elects broker `id`, even if it lacks records.
 pub(crate) async fn elect_unclean(cluster: &Cluster, admin: &Admin, id: i32) {
     for _ in 0..200 {
         let elected = admin.elect_leaders(true, Some(&[partition()])).await;
@@ -210,16 +212,16 @@ pub(crate) async fn elect_unclean(cluster: &Cluster, admin: &Admin, id: i32) {
     panic!("seed {}: broker {id} is not elected", cluster.simulation.seed());
 }
 
-/// What a store does not do as others do, as long as it is set.
+/// Switches for the ways in which an object store can misbehave.
 #[derive(Default)]
 pub(crate) struct StoreFaults {
-    /// It lets go of nothing: its owner does not grant that.
+    /// Deletes are denied, as with missing permissions.
     pub(crate) rejects_deletes: AtomicBool,
-    /// It passes over the conditions of writes.
+    /// The conditions of conditional writes are ignored.
     pub(crate) ignores_conditions: AtomicBool,
-    /// It takes no manifests.
+    /// Writes of manifests fail.
     pub(crate) rejects_manifests: AtomicBool,
-    /// It has room for small objects alone.
+    /// Only small objects fit, so segment uploads fail.
     pub(crate) is_full: AtomicBool,
     /// Listings of a partition are empty, as on SeaweedFS behind many delete markers.
     pub(crate) hides_partitions: AtomicBool,
@@ -229,7 +231,7 @@ pub(crate) struct StoreFaults {
     pub(crate) loses_uploads: AtomicBool,
 }
 
-/// A bucket in a store with these flaws.
+/// A bucket that injects [`StoreFaults`].
 pub(crate) struct FaultyBucket {
     pub(crate) inner: Arc<dyn Bucket>,
     pub(crate) faults: Arc<StoreFaults>,
@@ -300,7 +302,7 @@ impl Bucket for FaultyBucket {
     }
 }
 
-/// An object that has no room: the store finds out at its end.
+/// An upload that does not fit, which the store reports only on completion.
 struct FailingUpload {
     inner: Box<dyn Upload>,
 }

@@ -1,4 +1,5 @@
-//! What nothing names leaves the bucket, whatever else happens; so does what was overwritten in a compacted topic.
+//! Tests that unreferenced objects and compacted records are removed from the bucket, despite
+//! faults.
 
 use std::path::Path;
 use std::time::Duration;
@@ -32,7 +33,8 @@ fn orphans_are_deleted_on_request() {
     });
 }
 
-/// Seed 2557 of the storm, where a sync failed. Else the segment takes room until the next start.
+/// From simulator seed 2557, where a sync failed. Without a retry, the segment would use space
+/// until the next restart.
 #[test]
 fn failed_deletion_of_a_local_segment_is_retried() {
     run_with(377, &SETTINGS, async |cluster| {
@@ -40,7 +42,7 @@ fn failed_deletion_of_a_local_segment_is_retried() {
         create(cluster, 3, &[]).await;
         produce(cluster, 0..1).await;
         let disk = cluster.simulation.world(cluster.host(1)).disk;
-        // A segment takes this name before it goes.
+        // A segment is renamed to this before it is deleted.
         let obstacle = Path::new("/data").join(format!("{TOPIC}-0/{:020}.log.deleted", 0));
         disk.create_dir_all(&obstacle).expect("it is made");
         produce(cluster, 1..200).await;
@@ -52,7 +54,7 @@ fn failed_deletion_of_a_local_segment_is_retried() {
     });
 }
 
-/// Seed 13685 of the storm, where the cleaner was faster than one copy after another.
+/// From simulator seed 13685, where the cleaner kept invalidating one upload after another.
 #[test]
 fn repeatedly_failing_uploads_do_not_block_orphan_cleanup() {
     run_with(365, &SETTINGS, async |cluster| {
@@ -71,7 +73,7 @@ fn repeatedly_failing_uploads_do_not_block_orphan_cleanup() {
     });
 }
 
-/// Seed 18833, where a clock had been twenty minutes ahead.
+/// From simulator seed 18833, where a clock had been twenty minutes ahead.
 #[test]
 fn orphan_with_a_future_timestamp_does_not_block_cleanup() {
     run_with(366, &SETTINGS, async |cluster| {
@@ -88,12 +90,13 @@ fn orphan_with_a_future_timestamp_does_not_block_cleanup() {
     });
 }
 
-/// A pass that began anew each time would never end, and no tombstone would ever go.
+/// A pass that restarted after each outage would never finish, and tombstones would never be
+/// removed.
 #[test]
 fn slow_remote_compaction_completes_despite_bucket_outages() {
     const KEYS: u8 = 40;
     const ROUNDS: usize = 16;
-    // Ten megabytes, each read twice: more than three minutes.
+    // At this rate, reading ten megabytes twice takes more than three minutes.
     let slow = ("log.cleaner.io.max.bytes.per.second", "100000");
     run_with(367, &[&SETTINGS[..], &[slow]].concat(), async |cluster| {
         cluster.wait_until_ready().await;

@@ -1,4 +1,4 @@
-//! What is damaged, in the bucket or on its way there, harms nothing else.
+//! Tests that corrupt or lost data, in the bucket or before its upload, affects nothing else.
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -18,9 +18,9 @@ use super::bucket::{
 };
 use crate::cluster::{Cluster, NODES, TIMEOUT, run_with};
 
-/// What broker 1 says when it is asked once for the first record.
+/// Fetches the first record from broker 1 once, and returns the error code.
 async fn fetch_first(cluster: &Cluster) -> i16 {
-    /// Names topics.
+    /// A version that identifies topics by name.
     const VERSION: i16 = 12;
     let topic = FetchTopic {
         topic: Str::from_static(TOPIC),
@@ -40,7 +40,7 @@ async fn fetch_first(cluster: &Cluster) -> i16 {
     response.responses[0].partitions[0].error_code
 }
 
-/// Java's consumers end when they are told of damage.
+/// The Java consumer treats a corruption error as fatal.
 #[test]
 fn corrupt_remote_segment_gives_a_retriable_error() {
     run_with(356, &SETTINGS, async |cluster| {
@@ -67,7 +67,7 @@ fn corrupt_remote_segment_gives_a_retriable_error() {
     });
 }
 
-/// Else nothing would ever leave the bucket, nor this disk, until that is full.
+/// Otherwise nothing would expire from the bucket or the disk, and the disk would fill up.
 #[test]
 fn segment_that_cannot_be_uploaded_does_not_block_retention() {
     run_with(357, &SETTINGS, async |cluster| {
@@ -90,7 +90,8 @@ fn segment_that_cannot_be_uploaded_does_not_block_retention() {
     });
 }
 
-/// They alone have named the newest segments. Only what is lost as well is missing.
+/// Only the lost manifests referenced the newest segments. Records are missing only if their
+/// segment is lost too.
 #[test]
 fn partition_continues_after_its_newest_manifests_are_lost() {
     for loses_segment in [false, true] {
@@ -112,7 +113,7 @@ fn partition_continues_after_its_newest_manifests_are_lost() {
                     bucket(cluster).delete(&key).await.expect("it is removed");
                 }
             }
-            // Nobody remembers what they said.
+            // Restart the brokers, so that none has the manifests cached.
             NODES.into_iter().for_each(|id| cluster.kill(id));
             NODES.into_iter().for_each(|id| cluster.start(id));
             cluster.wait_until_ready().await;

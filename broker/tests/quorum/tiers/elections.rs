@@ -1,4 +1,5 @@
-//! Who may lead while the bucket is away: whoever is known to have what is there.
+//! Tests of leadership during a bucket outage: a replica may lead only if it is known to match the
+//! remote log.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -15,7 +16,7 @@ use super::bucket::{
 use crate::cluster::{Cluster, NODES, run_with};
 use crate::topics::{reassign, wait_for_isr};
 
-/// The bucket is asked again after this time, if it was away.
+/// The time within which brokers retry the bucket after an outage.
 const RETRY_TIME: Duration = Duration::from_secs(60);
 
 fn start_bucket_outage(cluster: &Cluster) {
@@ -27,10 +28,10 @@ async fn end_bucket_outage(cluster: &Cluster) {
     cluster.simulation.sleep(RETRY_TIME).await;
 }
 
-/// Else other records would take the place of acknowledged ones, for good.
+/// Otherwise different records would permanently replace acknowledged ones.
 #[test]
 fn uncleanly_elected_leader_waits_for_the_bucket_even_after_a_restart() {
-    /// They have no votes.
+    /// Two brokers that are not voters.
     const FIRST: i32 = 4;
     const SECOND: i32 = 5;
     run_with(363, &SETTINGS, async |cluster| {
@@ -44,7 +45,8 @@ fn uncleanly_elected_leader_waits_for_the_bucket_even_after_a_restart() {
         wait_for_isr(cluster, via, TOPIC, 2).await;
         produce(cluster, 0..100).await;
 
-        // The first one writes what the second does not get, and dies before that leaves those in sync.
+        // The first broker appends records that the second never gets, and is killed before the ISR
+        // shrinks.
         for (from, to) in [(FIRST, SECOND), (SECOND, FIRST)] {
             cluster.simulation.block_link(cluster.host(from), cluster.host(to));
         }
@@ -75,7 +77,7 @@ fn uncleanly_elected_leader_waits_for_the_bucket_even_after_a_restart() {
     });
 }
 
-/// The last leader has written no record, and has said what is in the bucket.
+/// The last leader committed a manifest without writing any record.
 #[test]
 fn brokers_lead_after_a_full_restart_during_a_bucket_outage() {
     run_with(364, &SETTINGS, async |cluster| {

@@ -1,4 +1,4 @@
-//! A bucket that has room for small objects alone.
+//! Tests of a full bucket, which accepts only small objects.
 
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -11,7 +11,8 @@ use super::bucket::{
 };
 use crate::cluster::{NODES, run_with};
 
-/// Else disks would fill up as well: what is on them stays until nothing older is left there.
+/// Otherwise the disks would fill up too, because local segments expire only after all older remote
+/// ones.
 #[test]
 fn retention_still_deletes_from_a_full_bucket() {
     run_with(361, &SETTINGS, async |cluster| {
@@ -21,7 +22,7 @@ fn retention_still_deletes_from_a_full_bucket() {
         wait_for_local_deletion(cluster, &NODES).await;
         let old = objects(cluster, ObjectKind::Segment).await;
         cluster.bucket_faults.is_full.store(true, Ordering::Relaxed);
-        // From now on there is always a segment that is to be copied.
+        // From here on, some segment is always waiting for its upload.
         produce(cluster, 200..300).await;
         cluster.simulation.sleep(Duration::from_secs(10)).await;
         let short_retention = ("retention.ms".to_owned(), Some("1000".to_owned()));
@@ -38,19 +39,19 @@ fn retention_still_deletes_from_a_full_bucket() {
     });
 }
 
-/// They would take room, and cost something, for a day.
+/// Abandoned parts would use billable storage for a day.
 #[test]
 fn rejected_upload_leaves_no_parts_behind() {
     run_with(362, &SETTINGS, async |cluster| {
         cluster.wait_until_ready().await;
         cluster.bucket_faults.is_full.store(true, Ordering::Relaxed);
-        // More than a part.
+        // The segment is larger than one upload part.
         let admin = create(cluster, 3, &[("segment.bytes", "10485760")]).await;
         produce(cluster, 0..700).await;
         cluster.simulation.sleep(Duration::from_secs(60)).await;
         let error = admin.bucket_error().await.expect("they answer").expect("somebody has to know");
         assert!(error.ends_with("there is no room"), "{error}");
-        // The next try may be under way.
+        // Exclude recent uploads, because a retry may be in progress.
         let before_ms = cluster.client.clock.wall_ms() - 5000;
         assert_eq!(bucket(cluster).abort_uploads("", before_ms).await, Ok(0));
     });

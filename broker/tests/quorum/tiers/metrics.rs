@@ -1,4 +1,4 @@
-//! What brokers tell at `/metrics` of a bucket, and of each other.
+//! Tests of the bucket and replication metrics of a cluster.
 
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -9,7 +9,7 @@ use crate::topics::create_on;
 
 pub(super) const HTTP: (&str, &str) = ("klamm.http.listener", "{address}:9644");
 
-/// What these brokers say of one thing, added up.
+/// Returns the sum of one series over these brokers.
 pub(super) async fn sum_metric(cluster: &Cluster, brokers: &[i32], series: &str) -> f64 {
     let mut sum = 0.0;
     for id in brokers {
@@ -64,7 +64,7 @@ fn brokers_report_bucket_and_replication_metrics() {
     });
 }
 
-/// An alert would end with each restart, though nothing was copied for days.
+/// Otherwise each restart would clear the alert, even if nothing had been uploaded for days.
 #[test]
 fn upload_lag_is_not_reset_by_a_restart() {
     const DAY_MS: i64 = 24 * 60 * 60 * 1000;
@@ -85,7 +85,7 @@ fn upload_lag_is_not_reset_by_a_restart() {
     });
 }
 
-/// None of them can say that it has what the others have acknowledged within the last second.
+/// No replica can prove that it has the records that were acknowledged in the last second.
 #[test]
 fn power_loss_of_all_brokers_counts_as_an_unclean_election() {
     run_with(364, &[HTTP], async |cluster| {

@@ -1,4 +1,4 @@
-//! Clusters whose old segments are in a bucket.
+//! Tests of clusters with tiered storage.
 
 pub(crate) mod bucket;
 mod collection;

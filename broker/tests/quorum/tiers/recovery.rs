@@ -1,5 +1,5 @@
-//! A quorum that was recovered from a minority knows less of the bucket than there is. Nothing that is there is lost by
-//! that, and none of its offsets is given away again.
+//! Tests of a quorum that was recovered from a minority, and so has outdated manifest pointers. No
+//! remote record may be lost, and no remote offset reused.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -17,17 +17,17 @@ use super::bucket::{
 use crate::cluster::{Cluster, NODES, run_with};
 use crate::recovery::recover;
 
-/// Has no vote, and all records.
+/// A broker that is not a voter, and hosts the only replica.
 const DATA_BROKER: i32 = 4;
 
-/// What is copied from here on node 1 does not hear of.
+/// Kills node 1, so that it misses all later uploads.
 async fn kill_node_1(cluster: &Cluster) {
     cluster.simulation.sleep(Duration::from_secs(2)).await;
     cluster.kill(1);
     cluster.wait_until(Duration::from_secs(10), "others decide", |it| it.leader().is_some()).await;
 }
 
-/// Node 1 is all that is left of the quorum.
+/// Destroys nodes 2 and 3, and recovers the quorum from node 1.
 async fn recover_from_node_1(cluster: &Cluster) {
     [2, 3].into_iter().for_each(|id| cluster.kill(id));
     recover(cluster, 1);
@@ -57,8 +57,8 @@ fn uploads_unknown_to_a_recovered_quorum_are_found_in_the_bucket() {
     }
 }
 
-/// The manifest that the quorum knows is still there, or was removed long ago, or it knows none; and the log may start
-/// behind all of it.
+/// The manifest that the quorum knows may still exist, may be long deleted, or there may be none.
+/// The log start may be beyond everything that it lists.
 #[test]
 fn stale_replica_continues_after_the_end_of_the_remote_log() {
     let short_outage = (200, Duration::from_secs(20), 0);
@@ -91,7 +91,8 @@ fn stale_replica_continues_after_the_end_of_the_remote_log() {
             let (admin, from) = (Admin::new(cluster.clients()), start.try_into().expect("few"));
             ensure_node_1_leads(cluster, &admin).await;
             produce(cluster, 400..700).await;
-            // Each manifest that lets go of others becomes one itself, to be let go of with the next ones.
+            // Wait for two rounds, because a manifest that drops obsolete ones makes its own
+            // predecessor obsolete.
             cluster.simulation.sleep(2 * CLEANUP_TIME).await;
             assert!(local_segments(cluster, 1)[0] > 400, "copies go on");
             assert_eq!(list_offset(&admin, OffsetSpec::Earliest).await, start);
@@ -101,7 +102,8 @@ fn stale_replica_continues_after_the_end_of_the_remote_log() {
     }
 }
 
-/// Whether it has a standing depends on whether it had heard of its own absence.
+/// Runs an unclean election unless node 1 already leads. That depends on whether its metadata
+/// records its own removal from the ISR.
 async fn ensure_node_1_leads(cluster: &Cluster, admin: &Admin) {
     if leader(admin).await != Some(1) {
         elect_unclean(cluster, admin, 1).await;
@@ -137,7 +139,7 @@ fn records_written_without_the_bucket_survive_its_return() {
         produce(cluster, 0..200).await;
         cluster.simulation.sleep(Duration::from_secs(15)).await;
         kill_node_1(cluster).await;
-        // Those who are lost have other records at the offsets that follow.
+        // The brokers that will be lost get different records at the following offsets.
         produce(cluster, 1000..1200).await;
         cluster.simulation.sleep(Duration::from_secs(15)).await;
         let admin = Admin::new(cluster.clients());
@@ -159,7 +161,8 @@ fn records_written_without_the_bucket_survive_its_return() {
     });
 }
 
-/// So it is with one that never came to count, for a while: its segment is older, and is collected first.
+/// An uncommitted manifest is temporarily in this state, because its segment is older and is
+/// cleaned up first.
 #[test]
 fn manifest_whose_rewritten_segment_is_missing_is_skipped() {
     run_with(376, &SETTINGS, async |cluster| {
@@ -183,7 +186,7 @@ fn manifest_whose_rewritten_segment_is_missing_is_skipped() {
     });
 }
 
-/// As [`produce`], each record with a key of its own.
+/// Like [`produce`], with a distinct key for each record.
 async fn produce_keys(cluster: &Cluster, numbers: Range<usize>) {
     let producer = Producer::new(cluster.clients(), ProducerOptions::default());
     for number in numbers {
@@ -193,7 +196,8 @@ async fn produce_keys(cluster: &Cluster, numbers: Range<usize>) {
     }
 }
 
-/// Else nothing would name those that are left, and they would be removed.
+/// Otherwise no manifest would reference the remaining segments, and they would be deleted as
+/// orphans.
 #[test]
 fn compacted_log_does_not_skip_segments_without_a_manifest() {
     run_with(369, &SETTINGS, async |cluster| {

@@ -1,4 +1,5 @@
-//! What is in the bucket outlives all disks: a new cluster goes on with it, if a person wants that, and leaves it alone otherwise.
+//! Tests of restoring a cluster from its bucket after all disks are lost. A new cluster uses the
+//! bucket only if a restore is configured, and otherwise leaves it untouched.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
@@ -16,9 +17,9 @@ use super::bucket::{
 use crate::cluster::{Cluster, NODES, run_with};
 use crate::topics::wait_for_isr;
 
-/// All is copied after this time, and noted.
+/// The time within which all records and a metadata snapshot are uploaded.
 const SNAPSHOT_TIME: Duration = Duration::from_secs(240);
-/// A cluster that can go on with what is there has done so.
+/// The time within which a possible restore completes.
 const RESTORE_TIME: Duration = Duration::from_secs(30);
 const SHORT_COPY_LAG: (&str, &str) = ("klamm.remote.copy.max.lag.ms", "5000");
 
@@ -29,7 +30,7 @@ fn lose_all_disks(cluster: &Cluster) {
     });
 }
 
-/// Takes the cluster's states out of the bucket.
+/// Removes the metadata snapshots from the bucket, and returns them.
 async fn take_snapshots(cluster: &Cluster) -> Vec<(String, Bytes)> {
     let (bucket, mut snapshots) = (bucket(cluster), Vec::new());
     for key in keys(cluster).await.into_iter().filter(|key| key.starts_with("state/")) {
@@ -47,8 +48,8 @@ async fn put(cluster: &Cluster, objects: &[(String, Bytes)]) {
     }
 }
 
-/// The cluster is older than its bucket. What groups have read comes back all the same, and partitions have as many replicas as
-/// before though the brokers do not come together.
+/// The bucket is added to an existing cluster. Committed offsets are restored regardless, and
+/// partitions keep their replication factor even if the brokers start at different times.
 #[test]
 fn new_cluster_restores_from_the_bucket() {
     run_with(323, &[], async |cluster| {
@@ -75,7 +76,7 @@ fn new_cluster_restores_from_the_bucket() {
         cluster.simulation.sleep(SNAPSHOT_TIME).await;
         lose_all_disks(cluster);
         cluster.set("klamm.tier.restore", "true");
-        // They form a quorum together, and then one is missed.
+        // All nodes form the quorum, and then one goes down.
         NODES.into_iter().for_each(|id| cluster.start(id));
         cluster.wait_until_ready().await;
         cluster.kill(3);
@@ -94,7 +95,7 @@ fn new_cluster_restores_from_the_bucket() {
     });
 }
 
-/// The state that is left is so old that its manifests are gone.
+/// The remaining metadata snapshot is so old that its manifests have been deleted.
 #[test]
 fn records_uploaded_after_the_last_snapshot_are_restored() {
     run_with(324, &SETTINGS, async |cluster| {
@@ -108,7 +109,7 @@ fn records_uploaded_after_the_last_snapshot_are_restored() {
         lose_all_disks(cluster);
         take_snapshots(cluster).await;
         put(cluster, &old).await;
-        // One that cannot be read is no reason to give up.
+        // An unreadable snapshot must not prevent the restore.
         put(cluster, &[("state/9".to_owned(), Bytes::from_static(b"klamm-state 1"))]).await;
         cluster.set("klamm.tier.restore", "true");
         NODES.into_iter().for_each(|id| cluster.start(id));
@@ -144,7 +145,7 @@ fn cluster_waiting_for_its_restore_deletes_nothing() {
     });
 }
 
-/// It has the id of the earlier one, and knows nothing of it.
+/// The new cluster has the same ID as the old one, but none of its metadata.
 #[test]
 fn recreated_cluster_leaves_the_bucket_untouched() {
     run_with(326, &SETTINGS, async |cluster| {
@@ -169,7 +170,7 @@ fn recreated_cluster_leaves_the_bucket_untouched() {
     });
 }
 
-/// What it shows at first is old, and its manifests may be gone.
+/// The copy starts from an old snapshot, whose manifests may have been deleted.
 #[test]
 fn read_only_copy_follows_the_bucket_without_changing_it() {
     run_with(327, &SETTINGS, async |cluster| {
@@ -240,7 +241,7 @@ async fn upload_and_lose_disks(cluster: &Cluster) {
     cluster.set("klamm.tier.restore", "true");
 }
 
-/// Starts the brokers; returns why they restore nothing.
+/// Starts the brokers, and returns the reason why they do not restore.
 async fn restore_error(cluster: &Cluster) -> String {
     NODES.into_iter().for_each(|id| cluster.start(id));
     cluster.simulation.sleep(RESTORE_TIME).await;

@@ -1,4 +1,4 @@
-//! What people set about tiers, before the start or at any time after it, is obeyed.
+//! Tests that tiered storage settings take effect, both at startup and at runtime.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -72,14 +72,14 @@ fn local_retention_changes_take_effect() {
     });
 }
 
-/// Lets all brokers move so many bytes per second to the bucket (`copy`), or from there (`fetch`).
+/// Limits all brokers' uploads (`copy`) or downloads (`fetch`) to `rate` bytes per second.
 async fn set_rate(admin: &Admin, direction: &str, rate: Option<u64>) {
     let key = format!("remote.log.manager.{direction}.max.bytes.per.second");
     let changes = BTreeMap::from([(key, rate.map(|rate| rate.to_string()))]);
     admin.alter_configs(&ConfigResource::Broker(None), &changes, false).await.expect("it is set");
 }
 
-/// Six segments of a megabyte, of which the first need not wait.
+/// There are six segments of a megabyte each, and the first is not delayed.
 #[test]
 fn uploads_and_downloads_respect_their_rate_limits() {
     const RATE: u64 = 100_000;
@@ -102,7 +102,7 @@ fn uploads_and_downloads_respect_their_rate_limits() {
         ] {
             assert!(expected.contains(&elapsed), "{elapsed:?}");
         }
-        // Who has set too little need not wait for that to pass.
+        // Raising a rate that was set too low takes effect without waiting out the old delay.
         set_rate(&admin, "copy", Some(1)).await;
         simulation.sleep(Duration::from_secs(2)).await;
         produce(cluster, 400..800).await;

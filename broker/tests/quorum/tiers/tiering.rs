@@ -1,5 +1,5 @@
-//! Old segments in a bucket: copied while brokers die and the bucket misbehaves, read as if they were on disk, and gone when
-//! nobody needs them.
+//! Tests of tiered storage: segments are uploaded despite broker and bucket faults, read
+//! transparently, and deleted when they are no longer needed.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
@@ -25,7 +25,7 @@ use crate::cluster::{Cluster, NODES, TIMEOUT, run_with};
 use crate::maintenance::send_to;
 use crate::topics::{self, create_on, reassign, wait_for_isr};
 
-/// What ListOffsets answers to a timestamp with a meaning of its own.
+/// Returns the ListOffsets result for a special negative timestamp.
 async fn special_offset(cluster: &Cluster, via: i32, timestamp: i64) -> i64 {
     let partition = ListOffsetsPartition { timestamp, ..Default::default() };
     let topic = ListOffsetsTopic {
@@ -55,7 +55,7 @@ fn remote_records_are_read_and_looked_up_like_local_ones() {
             [special_offset(cluster, via, -4).await, special_offset(cluster, via, -5).await];
         assert_eq!(actual, [local_start, local_start - 1]);
         assert_eq!(special_offset(cluster, via, -6).await, local_start);
-        // By time, wherever the record is.
+        // Timestamp lookups work for both remote and local records.
         let records = read(cluster, 0).await;
         for target in [0, 57, 200, 399].map(|index| &records[index]) {
             let first = records.iter().find(|record| record.timestamp >= target.timestamp);
@@ -65,7 +65,7 @@ fn remote_records_are_read_and_looked_up_like_local_ones() {
         let newest = records.iter().map(|record| record.timestamp).max();
         let actual = list_offset(&admin, OffsetSpec::MaxTimestamp).await;
         assert_eq!(usize::try_from(actual).map(|index| Some(records[index].timestamp)), Ok(newest));
-        // Which leader wrote the first records is known as well.
+        // The leader epoch of the remote records is known too.
         let partition = OffsetForLeaderPartition { current_leader_epoch: -1, ..Default::default() };
         let topic = OffsetForLeaderTopic {
             topic: Str::from_static(TOPIC),
@@ -121,7 +121,8 @@ fn small_segments_of_a_quiet_topic_are_merged() {
             produce(cluster, number..number + 1).await;
             cluster.simulation.sleep(Duration::from_secs(4)).await;
         }
-        // Each manifest that lets go of others becomes one itself, to be let go of with the next ones.
+        // Wait for several rounds, because a manifest that drops obsolete ones makes its own
+        // predecessor obsolete.
         cluster.simulation.sleep(3 * CLEANUP_TIME).await;
         let segments = objects(cluster, ObjectKind::Segment).await;
         assert!(segments.len() < 20, "{segments:?}");
@@ -138,7 +139,7 @@ fn records_uploaded_early_are_deleted_from_followers_too() {
         create(cluster, 3, &large).await;
         produce(cluster, 0..200).await;
         cluster.simulation.sleep(Duration::from_secs(5)).await;
-        // The newest byte stays here, with all of its segment.
+        // Local retention keeps the last byte, and therefore its whole segment.
         produce(cluster, 200..201).await;
         let is_deleted = |it: &Cluster| NODES.iter().all(|id| local_segments(it, *id)[0] == 200);
         cluster.wait_until(Duration::from_secs(60), "it is let go of", is_deleted).await;
@@ -146,7 +147,7 @@ fn records_uploaded_early_are_deleted_from_followers_too() {
     });
 }
 
-/// Nobody writes any more, so no later flush would take note of it.
+/// There are no more writes, so no later flush would cover the segment.
 #[test]
 fn segment_closed_during_a_flush_is_uploaded() {
     for seed in 360..364 {
@@ -177,10 +178,11 @@ fn small_segments_are_kept_until_their_merge_is_committed() {
             produce(cluster, number..number + 1).await;
             cluster.simulation.sleep(Duration::from_millis(2100)).await;
         }
-        // All are copied, and not looked at yet.
+        // All segments are uploaded, and the retention check that merges them has not run yet.
         cluster.simulation.sleep(Duration::from_secs(5)).await;
         cluster.bucket_faults.rejects_manifests.store(true, Ordering::Relaxed);
-        // They become one again and again, and clocks say that nobody can be reading them any more.
+        // The merge is retried repeatedly, while clock jumps make the grace period for readers
+        // expire.
         for _ in 0..2000 {
             NODES.iter().for_each(|id| cluster.simulation.jump_clock(cluster.host(*id), 61_000));
             cluster.simulation.sleep(Duration::from_millis(20)).await;
@@ -263,7 +265,7 @@ fn broker_with_a_new_disk_starts_at_the_remote_end() {
         cluster.wait_until_ready().await;
         wait_for_isr(cluster, via, TOPIC, 3).await;
         assert_eq!(local_segments(cluster, wiped), local_segments(cluster, via));
-        // It can do all that the others can.
+        // The refilled replica also works as the only replica.
         reassign(cluster, via, TOPIC, &[wiped]).await;
         wait_for_isr(cluster, via, TOPIC, 1).await;
         produce(cluster, 400..500).await;
@@ -278,7 +280,7 @@ fn remote_records_survive_the_loss_of_the_only_disk() {
         let via = cluster.wait_until_ready().await;
         let admin = create(cluster, 1, &[("klamm.remote.copy.max.lag.ms", "5000")]).await;
         produce(cluster, 0..200).await;
-        // The active segment is copied as well, as it is old by then.
+        // The active segment is uploaded too, once it exceeds the maximum copy lag.
         let broker = leader(&admin).await.expect("it has one");
         cluster.simulation.sleep(Duration::from_secs(30)).await;
         cluster.kill(broker);
@@ -286,7 +288,7 @@ fn remote_records_survive_the_loss_of_the_only_disk() {
         cluster.start(broker);
         cluster.wait_until_ready().await;
         let via = if via == broker { cluster.wait_until_ready().await } else { via };
-        // It has lost its standing with its disk.
+        // With an empty disk, the replica is no longer eligible for a clean election.
         elect_unclean(cluster, &admin, broker).await;
         wait_for_isr(cluster, via, TOPIC, 1).await;
         assert_records(cluster, 0, 200).await;
@@ -386,9 +388,9 @@ fn bucket_that_rejects_deletes_still_serves_uploads_and_reads() {
     });
 }
 
-/// The first offset that one Fetch gives of each topic, in this order, when all are read from their starts.
+/// Fetches both topics from offset 0 in one request, and returns the first offset that each yields.
 async fn fetch(cluster: &Cluster, topics: [&'static str; 2], max_bytes: i32) -> [Option<i64>; 2] {
-    /// Names topics.
+    /// A version that identifies topics by name.
     const VERSION: i16 = 12;
     let topics = topics.map(|name| FetchTopic {
         topic: Str::from_static(name),
@@ -417,7 +419,7 @@ fn remote_reads_neither_block_local_ones_nor_skip_records() {
         let via = cluster.wait_until_ready().await;
         create_at(cluster, via, 1).await;
         create_on(cluster, via, "news", &[1]).await;
-        // A large batch, and smaller ones in the segments behind it.
+        // Write a large batch, followed by segments of smaller ones.
         let producer = Producer::new(cluster.clients(), ProducerOptions::default());
         let (topic, value) = (TOPIC.to_owned(), Some(vec![7; 300 << 10].into()));
         let large = ProducerRecord { topic, value, ..Default::default() };
@@ -446,7 +448,7 @@ fn deleted_key_stays_deleted_when_remote_compaction_is_interrupted() {
         ("delete.retention.ms", "1000"),
         ("klamm.remote.copy.max.lag.ms", "3000"),
     ];
-    // In the end there is room for ten keys at a time.
+    // In the last case, the offset map holds only ten keys at a time.
     for (seed, memory) in [(343, "134217728"), (344, "134217728"), (345, "1")] {
         let memory = [("log.cleaner.dedupe.buffer.size", memory)];
         let settings: Vec<(&str, &str)> = SETTINGS.into_iter().chain(memory).collect();
@@ -456,7 +458,7 @@ fn deleted_key_stays_deleted_when_remote_compaction_is_interrupted() {
             let faults = BucketFaults { refused: 100, response_lost: 100, ..Default::default() };
             cluster.simulation.set_bucket_faults(faults);
             let producer = Producer::new(cluster.clients(), ProducerOptions::default());
-            // Of forty keys the first half is deleted in the end.
+            // The first twenty of forty keys end with a tombstone.
             for round in 0..8 {
                 for key in 0..40u8 {
                     let is_deleted = round == 6 && key < 20;
@@ -485,7 +487,7 @@ fn deleted_key_stays_deleted_when_remote_compaction_is_interrupted() {
     }
 }
 
-/// Where the last segment ends, and what is wrong with those before.
+/// Verifies all remote segments. Returns the end offset of the last one, and the problems found.
 async fn verify(admin: &Admin) -> (i64, Vec<String>) {
     let (mut end, mut problems) = (0, Vec::new());
     while let Some(segment) = admin.verify_segment(&partition(), end).await.expect("it is led") {
@@ -540,7 +542,7 @@ fn corrupt_manifest_falls_back_to_its_predecessor() {
         let (corrupt, key) =
             (Bytes::from_static(b"not what was written"), key.expect("it was listed"));
         bucket(cluster).put(&key, corrupt, Condition::None).await.expect("it is replaced");
-        // Nobody remembers what it said.
+        // Restart the brokers, so that none has the manifest cached.
         NODES.into_iter().for_each(|id| cluster.kill(id));
         NODES.into_iter().for_each(|id| cluster.start(id));
         cluster.wait_until_ready().await;
@@ -552,7 +554,7 @@ fn corrupt_manifest_falls_back_to_its_predecessor() {
     });
 }
 
-/// It may be at it as long as the bucket takes to answer.
+/// A former leader's write can arrive as late as the bucket takes to respond.
 #[test]
 fn late_write_of_a_former_leader_is_cleaned_up() {
     run_with(358, &SETTINGS, async |cluster| {

@@ -1,4 +1,4 @@
-//! Transactions after a restore from the bucket.
+//! Tests of transactions after a restore from the bucket.
 
 use std::time::Duration;
 
@@ -8,7 +8,8 @@ use wire::record::NewRecord;
 use super::bucket::{SETTINGS, create, partition, read};
 use crate::cluster::{Cluster, NODES, run_with};
 
-/// Writes a record, and an offset for the group that is named like the producer.
+/// Starts a transaction that writes a record, and an offset for the group named after the
+/// transactional ID.
 async fn begin_transaction(
     cluster: &Cluster,
     id: &'static str,

@@ -179,7 +179,8 @@ impl CredentialArgs {
                 salt: Some(salt.as_bytes()),
             };
             match (admin.set_credential(&credential).await, options.security.login.as_deref()) {
-                // Changing one's own password can close the connection before the response. Confirm with the new one.
+                // Changing the logged-in user's password can close the connection before the
+                // response. Retry with the new password.
                 (
                     Err(client::Error::Authentication { .. }),
                     Some(auth::Login::Password { scram, user, .. }),

@@ -1,4 +1,4 @@
-//! `klamm cluster balance`: what the balancer would do, and that it is to do so.
+//! `klamm cluster balance`: shows the balancer's plan, and starts or stops balancing.
 
 use std::time::Duration;
 
@@ -11,7 +11,7 @@ use crate::options::{self, Connect};
 use crate::output::{self, Format, FormatParser, Table};
 use crate::session;
 
-/// How often it is asked how far it is: a plan is made anew each time.
+/// How often to poll for progress. Each poll makes the controller compute a new plan.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Show or apply a plan that evens out load across brokers.
@@ -145,7 +145,7 @@ fn show(plan: BalancePlan, format: Format) -> Result<(), Failure> {
     changes.print()
 }
 
-/// How something is, and how it will be, if that differs.
+/// Formats a current value, followed by the planned value if that differs.
 fn format_change<T: PartialEq + std::fmt::Display>((current, planned): &(T, T)) -> String {
     if current == planned { current.to_string() } else { format!("{current} -> {planned}") }
 }

@@ -9,7 +9,7 @@ use crate::failure::Failure;
 use crate::options::{Connect, Wait};
 use crate::{output, session};
 
-/// How often it is asked how far a drain is.
+/// How often to poll the progress of a drain.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 /// Move leadership and replicas off a broker.

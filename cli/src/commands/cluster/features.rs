@@ -84,7 +84,7 @@ fn row((feature, description): (String, FeatureDescription)) -> Row {
 pub(super) fn features(args: &FeaturesArgs) -> Result<(), Failure> {
     session::run(async {
         let mut features = Vec::from_iter(session::admin(&args.connect)?.features().await?);
-        // Scripts written when this was the only feature read the first row.
+        // Existing scripts expect the metadata version in the first row.
         features.sort_by_key(|(name, _)| name != METADATA_VERSION);
         let rows: Vec<Row> = features.into_iter().map(row).collect();
         if args.output == Format::Json {

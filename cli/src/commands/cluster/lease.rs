@@ -1,4 +1,5 @@
-//! `klamm cluster lease`: leave to take one broker out of service.
+//! `klamm cluster lease`: manages the disruption lease, which permits taking one broker out of
+//! service.
 
 use std::time::Duration;
 

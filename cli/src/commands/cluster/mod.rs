@@ -1,4 +1,4 @@
-//! `klamm cluster`: brokers, and what operating them takes.
+//! `klamm cluster`: commands for inspecting and operating brokers.
 
 use std::path::PathBuf;
 use std::time::Duration;

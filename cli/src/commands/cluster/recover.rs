@@ -1,4 +1,5 @@
-//! `klamm cluster recover`: on the machine of a stopped broker.
+//! `klamm cluster recover`: rebuilds the metadata quorum from the data directory of a stopped
+//! broker.
 
 use std::path::PathBuf;
 
@@ -121,7 +122,7 @@ fn join_ids(ids: &[i32]) -> String {
     ids.iter().map(i32::to_string).collect::<Vec<_>>().join(", ")
 }
 
-/// Asks a person, if there is one.
+/// Prompts the user for confirmation. Returns `false` if there is no terminal.
 fn confirm(info: &RecoveryInfo) -> Result<bool, Failure> {
     let answer = output::prompt(format_args!(
         "\nMetadata changes after offset {} will be lost, and so will records that were only on the \

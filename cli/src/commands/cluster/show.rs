@@ -125,7 +125,7 @@ async fn collect_status(admin: &Admin) -> Result<Status, Failure> {
     })
 }
 
-/// One broker in the list.
+/// A row of `klamm cluster brokers`.
 #[derive(Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
 struct BrokerRow {
@@ -179,7 +179,8 @@ impl From<BrokerDetails> for BrokerRow {
 }
 
 impl BrokerRow {
-    /// What is special about it.
+    /// Returns the NOTES column: the broker's role, cordon and drain state, and anything that
+    /// blocks its drain.
     fn notes(&self) -> String {
         let mut notes = Vec::new();
         if self.controller {
@@ -255,7 +256,7 @@ fn impact_row(impact: &RestartImpact) -> ImpactRow {
     }
 }
 
-/// How many partitions are named to a person.
+/// The maximum number of partitions listed by name in text output.
 const MAX_LISTED_PARTITIONS: usize = 3;
 
 pub(super) fn restart_check(args: &RestartCheckArgs) -> Result<(), Failure> {

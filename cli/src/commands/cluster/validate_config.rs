@@ -1,4 +1,4 @@
-//! `klamm cluster validate-config`.
+//! `klamm cluster validate-config`: has the cluster validate topic or broker settings.
 
 use std::path::PathBuf;
 
@@ -11,7 +11,7 @@ use crate::options::Connect;
 use crate::output::{self, Format, FormatParser, Table};
 use crate::{session, user_file};
 
-/// Say whether settings could be set, as the cluster sees it, and set nothing.
+/// Validate settings against the cluster without applying them.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Exits with 1 if any setting is invalid.")]
 pub(super) struct ValidateConfigArgs {

@@ -1,12 +1,12 @@
-//! How records are written: kcat's format strings, or JSON lines.
+//! Output formats for records: kcat's format strings, or JSON lines.
 //!
-//! | in a format | is written |
+//! | Placeholder | Output |
 //! | --- | --- |
 //! | `%s` `%S` | value; its length, -1 for null |
 //! | `%k` `%K` | key; its length, -1 for null |
 //! | `%t` `%p` `%o` `%T` | topic, partition, offset, timestamp in milliseconds |
 //! | `%h` | headers as `name=value,…` |
-//! | `%%` `\n` `\t` `\r` `\0` `\\` `\xHH` | a percent sign, a byte |
+//! | `%%` `\n` `\t` `\r` `\0` `\\` `\xHH` | a percent sign; an escaped byte |
 
 use std::io::{self, Write};
 
@@ -15,7 +15,7 @@ use bytes::Bytes;
 use client::ConsumedRecord;
 use serde::Serialize;
 
-/// A part of a format.
+/// A literal or a placeholder in a format string.
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum Part {
     Text(Vec<u8>),
@@ -30,11 +30,11 @@ enum Part {
     Headers,
 }
 
-/// How records are written.
+/// A parsed format string.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct RecordFormat(Vec<Part>);
 
-/// Reads a format.
+/// Parses a format string.
 pub(crate) fn parse(text: &str) -> Result<RecordFormat, String> {
     let mut parts = Vec::new();
     let mut literal = Vec::new();
@@ -89,7 +89,7 @@ fn placeholder(letter: u8) -> Result<Part, String> {
     })
 }
 
-/// The byte after a backslash; also used for delimiters on the command line.
+/// Parses the escape sequence after a backslash. Also used for delimiters on the command line.
 fn parse_escape(bytes: &mut impl Iterator<Item = u8>) -> Result<u8, String> {
     match bytes.next() {
         Some(b'n') => Ok(b'\n'),
@@ -111,7 +111,7 @@ fn parse_escape(bytes: &mut impl Iterator<Item = u8>) -> Result<u8, String> {
     }
 }
 
-/// Reads a delimiter, in which a byte may be escaped.
+/// Parses a delimiter, which may contain escape sequences.
 pub(crate) fn delimiter(text: &str) -> Result<Vec<u8>, String> {
     let mut delimiter = Vec::new();
     let mut bytes = text.bytes();
@@ -159,7 +159,7 @@ fn write_headers(record: &ConsumedRecord, out: &mut impl Write) -> io::Result<()
     Ok(())
 }
 
-/// A record as a JSON object. Bytes that are not UTF-8 stand as base64 in a field of their own.
+/// A record as a JSON object. A key or value that is not UTF-8 goes into a separate base64 field.
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
 struct JsonRecord<'a> {

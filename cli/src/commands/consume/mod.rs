@@ -1,4 +1,4 @@
-//! `klamm consume`: prints records, of partitions that were named or as a member of a group.
+//! `klamm consume`: prints records, either from assigned partitions or as a member of a group.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, BufWriter, IsTerminal, Write};
@@ -80,7 +80,7 @@ pub(crate) struct ConsumeArgs {
     connect: Connect,
 }
 
-/// Prints until told to stop.
+/// Prints records until a signal arrives or a limit given on the command line is reached.
 pub(crate) fn run(args: &ConsumeArgs) -> Result<(), Failure> {
     session::run(async {
         let cluster = session::cluster(&args.connect)?;
@@ -129,7 +129,7 @@ async fn consume_assigned(
     let clock = cluster.world().clock.clone();
     let mut consumer = Consumer::new(cluster, read_options);
     consumer.assign(offsets);
-    // Whoever named partitions, or wants what there was, wants no others.
+    // New partitions are not followed if partitions were selected or the read is bounded.
     let follows_new_partitions = args.partition.is_empty() && !is_bounded;
     let mut next_refresh_at = clock.tick() + PARTITION_REFRESH_INTERVAL;
     let work = async {
@@ -139,7 +139,7 @@ async fn consume_assigned(
                 let is_past_end = ends.as_ref().is_some_and(|ends| {
                     ends.get(&partition).is_some_and(|end| record.offset >= *end)
                 });
-                // What came after we began does not count as what was there.
+                // Skip records at or beyond the end offset that was fixed at startup.
                 if !is_past_end && printer.print(&record).await? {
                     return Ok(());
                 }
@@ -161,7 +161,8 @@ async fn consume_assigned(
     }
 }
 
-/// Reads partitions that were added meanwhile as well, from their beginning: all that is there is new.
+/// Assigns partitions that were added since the start. They are read from the beginning, because
+/// all their records are new.
 async fn add_partitions(
     admin: &Admin,
     args: &ConsumeArgs,
@@ -204,7 +205,8 @@ async fn ends(
     Ok(Some(ends))
 }
 
-/// Whether all that was there is read of the partitions that stand at `at`. Who has none has nothing to read.
+/// Whether every position has reached its end offset. Always false without `ends`; otherwise true
+/// if no partition is assigned.
 fn is_at_end(
     positions: &BTreeMap<TopicPartition, i64>,
     ends: Option<&BTreeMap<TopicPartition, i64>>,
@@ -249,7 +251,8 @@ async fn consume_in_group(
             result = work => result,
         }
     };
-    // Records that were fetched and not printed are not committed: the next member gets them.
+    // Do not commit records that were fetched but not printed, so that the next member receives
+    // them.
     for (partition, offset) in unprinted {
         member.seek(partition, offset);
     }
@@ -257,11 +260,12 @@ async fn consume_in_group(
     result.and(leave_result)
 }
 
-/// The first record of each partition that was fetched and is not where the output goes.
+/// For each partition, the offset of the first record that was fetched but not yet flushed to the
+/// output.
 type Unprinted = BTreeMap<TopicPartition, i64>;
 
-/// Prints what the member gets; with `ends`, until it has read what was there. What came since and was fetched with it is
-/// printed as well, since it is committed.
+/// Prints the records that the member receives, up to `ends` if given. Newer records in the same
+/// fetch are printed too, because their offsets get committed.
 async fn poll_group(
     member: &mut GroupConsumer,
     ends: Option<&BTreeMap<TopicPartition, i64>>,
@@ -272,7 +276,7 @@ async fn poll_group(
         let records = member.poll().await?;
         let mut next_offsets = Unprinted::new();
         for record in records.iter().rev() {
-            // The last entry to be put in is the first record of each partition.
+            // In reverse order, the last insert for each partition is its first record.
             next_offsets
                 .insert(TopicPartition::new(&record.topic, record.partition), record.offset);
         }
@@ -295,7 +299,7 @@ async fn poll_group(
     }
 }
 
-/// Writes records, and counts them.
+/// Writes records to standard output and counts them.
 struct Printer {
     out: BufWriter<io::Stdout>,
     format: Option<RecordFormat>,
@@ -307,7 +311,7 @@ struct Printer {
 
 impl Printer {
     fn new(args: &ConsumeArgs, cluster: &Cluster) -> Self {
-        // A bar between the records on one terminal helps nobody.
+        // A progress bar would be interleaved with the records if both went to the terminal.
         let is_shown = io::stderr().is_terminal() && !io::stdout().is_terminal();
         let progress = is_shown.then(|| match args.count {
             Some(count) => ProgressBar::new(count),
@@ -323,7 +327,7 @@ impl Printer {
         }
     }
 
-    /// Writes a record; says whether that was the last one that was asked for.
+    /// Writes a record. Returns whether `--count` has been reached.
     async fn print(&mut self, record: &ConsumedRecord) -> Result<bool, Failure> {
         if self.count == Some(0) {
             return Ok(true);

@@ -1,4 +1,4 @@
-//! Where to begin: `beginning`, `end`, `42`, `-10`, `@time`.
+//! Start positions on the command line: `beginning`, `end`, `42`, `-10` or `@time`.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -7,24 +7,24 @@ use client::{Admin, Isolation, TopicPartition};
 
 use crate::failure::Failure;
 
-/// Where to begin in each partition.
+/// The position at which to start in each partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Start {
-    /// The first record that is still there.
+    /// The log start offset.
     Beginning,
-    /// Behind the last record.
+    /// The end of the log.
     End,
-    /// This offset.
+    /// An absolute offset.
     Offset(i64),
     /// This many records before the end.
     Last(i64),
-    /// The first record at or after this time, milliseconds since the Unix epoch.
+    /// The first record at or after this time, in milliseconds since the Unix epoch.
     Time(i64),
     /// The first record that is at most this many milliseconds old.
     Ago(i64),
 }
 
-/// Reads a [`Start`]: the words of kcat and rpk.
+/// Parses a [`Start`], accepting the syntax of kcat and rpk.
 pub(crate) fn parse(text: &str) -> Result<Start, String> {
     match text {
         "beginning" | "start" | "earliest" | "oldest" => return Ok(Start::Beginning),
@@ -57,7 +57,7 @@ pub(crate) fn parse(text: &str) -> Result<Start, String> {
     })
 }
 
-/// Reads a time: milliseconds since the Unix epoch, or RFC 3339.
+/// Parses a time given in milliseconds since the Unix epoch or in RFC 3339 format.
 pub(crate) fn parse_time(text: &str) -> Result<i64, String> {
     if let Ok(ms) = text.parse::<i64>() {
         return if ms >= 0 { Ok(ms) } else { Err("the time must not be negative".to_owned()) };
@@ -70,7 +70,7 @@ pub(crate) fn parse_time(text: &str) -> Result<i64, String> {
     })
 }
 
-/// The partitions of `topic`, or those of `only`.
+/// Returns the partitions of `topic`, limited to `only` unless that is empty.
 pub(crate) async fn partitions(
     admin: &Admin,
     topic: &str,
@@ -87,7 +87,8 @@ pub(crate) async fn partitions(
     Ok(indexes.map(|index| TopicPartition::new(topic, *index)).collect())
 }
 
-/// The offset of each partition at `start`. An offset is taken as it is, there or not.
+/// Resolves `start` to an offset in each partition. An absolute offset is not checked against the
+/// log's range.
 pub(crate) async fn resolve(
     admin: &Admin,
     start: Start,

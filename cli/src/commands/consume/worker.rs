@@ -94,7 +94,7 @@ impl Worker<'_> {
         let offsets =
             start::resolve(&self.admin, from, &uninitialized, Isolation::Uncommitted).await?;
         match self.admin.alter_share_offsets(group, &offsets).await {
-            // Another worker was first.
+            // Another worker joined the group first.
             Err(error) if error.code() == Some(ErrorCode::NonEmptyGroup) => {
                 uninitialized = self.uninitialized_partitions(group).await?;
             }

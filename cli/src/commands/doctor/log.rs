@@ -1,4 +1,4 @@
-//! `klamm doctor log`: looks into what is on disk, changes nothing, and believes nothing.
+//! `klamm doctor log`: verifies and dumps a partition directory without modifying it.
 
 use std::io::{self, BufWriter, Write};
 use std::path::PathBuf;
@@ -22,7 +22,7 @@ pub(super) struct LogArgs {
     problems: bool,
 }
 
-/// Looks into the folder.
+/// Prints the contents of the partition directory. Fails if it has problems or holds no log.
 pub(super) fn run(args: &LogArgs) -> Result<(), Failure> {
     let world = session::world();
     let mut out = BufWriter::new(io::stdout().lock());

@@ -1,9 +1,7 @@
-//! `klamm doctor`: names what is wrong with a cluster, and what mends it; or looks into what is on disk.
+//! `klamm doctor`: diagnoses a cluster and suggests fixes, or inspects a partition directory.
 //!
-//! ```text
-//! LookArgs (a live cluster) ───────┐
-//! report::facts_of (a report) ─────┴─▶ Facts ─▶ findings/ ─▶ a person, or JSON
-//! ```
+//! [`Facts`] are collected from a live cluster or read from a support bundle. The checks in
+//! `findings/` turn them into findings, which are printed as text or JSON.
 
 use std::path::PathBuf;
 
@@ -19,7 +17,7 @@ use crate::output::{self, Format, FormatParser, pluralize};
 
 mod log;
 
-/// Say what is wrong with a cluster, and what mends it.
+/// Diagnose a cluster and suggest fixes.
 #[derive(Debug, clap::Args)]
 #[command(
     after_help = "Findings are sorted by urgency. Exits with 1 if there are any or no broker can \
@@ -44,7 +42,7 @@ enum DoctorCommand {
     Log(log::LogArgs),
 }
 
-/// What is looked at, and how the findings are written.
+/// The cluster to diagnose, and the output options.
 #[derive(Debug, clap::Args)]
 pub(crate) struct ExamineArgs {
     /// Output format
@@ -57,7 +55,7 @@ pub(crate) struct ExamineArgs {
     pub(crate) look: CollectArgs,
 }
 
-/// Looks, and says what is wrong.
+/// Collects the facts and prints the findings.
 pub(crate) fn run(args: &DoctorArgs) -> Result<(), Failure> {
     if let Some(DoctorCommand::Log(args)) = &args.command {
         return log::run(args);
@@ -69,7 +67,7 @@ pub(crate) fn run(args: &DoctorArgs) -> Result<(), Failure> {
     print_findings(&facts, args.examine.output, &args.examine.ignore)
 }
 
-/// Says what is wrong, and fails if anything is.
+/// Prints the findings. Fails if there are any, or if no broker could be reached.
 pub(crate) fn print_findings(
     facts: &Facts,
     format: Format,
@@ -107,7 +105,7 @@ pub(crate) fn print_findings(
     Err(Failure::new(format!("{problems}, {urgent} urgent")))
 }
 
-/// What is wrong, for people; also kept in a report.
+/// Returns the findings as text, as stored in a support bundle.
 pub(crate) fn findings_text(facts: &Facts) -> String {
     format_findings(facts, &findings(facts))
 }

@@ -1,4 +1,4 @@
-//! `klamm group describe`.
+//! `klamm group describe`: shows a group's members, committed offsets and lag.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -23,7 +23,7 @@ pub(super) struct DescribeArgs {
     connect: Connect,
 }
 
-/// How far a group is behind in one partition.
+/// A group's lag in one partition.
 #[derive(Clone, Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub(crate) struct LagRow {
@@ -31,7 +31,7 @@ pub(crate) struct LagRow {
     pub(crate) partition: i32,
     pub(crate) committed: i64,
     pub(crate) end: Option<i64>,
-    /// Below zero if the group has read records that are lost since.
+    /// Negative if the group has consumed records that were later lost.
     pub(crate) lag: i64,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) member: Option<String>,
@@ -39,7 +39,7 @@ pub(crate) struct LagRow {
 
 impl LagRow {
     fn new(partition: TopicPartition, committed: i64, end: Option<i64>) -> Self {
-        // Of a partition that is gone there is nothing to read.
+        // A partition that no longer exists has no lag.
         let lag = end.map_or(0, |end| end - committed);
         let TopicPartition { topic, partition } = partition;
         Self { topic, partition, committed, end, lag, member: None }
@@ -76,7 +76,7 @@ struct MemberRow {
     partitions: Vec<String>,
 }
 
-/// The lag of `group` in each partition that it has committed an offset for.
+/// Returns the lag of `group` in each partition for which it has committed an offset.
 pub(crate) async fn group_lag(
     admin: &Admin,
     group: &str,

@@ -20,7 +20,7 @@ pub(super) struct ListArgs {
     connect: Connect,
 }
 
-/// One group in a list.
+/// A row of `klamm group list`.
 #[derive(Clone, Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub(crate) struct GroupRow {
@@ -34,7 +34,7 @@ pub(crate) struct GroupRow {
     pub(crate) coordinator: i32,
 }
 
-/// All groups, as their coordinators describe them.
+/// Returns a row for each group, as described by its coordinator.
 pub(crate) async fn gather(admin: &Admin) -> Result<Vec<GroupRow>, Failure> {
     let mut rows = Vec::new();
     for group in admin.list_groups().await? {
@@ -45,9 +45,9 @@ pub(crate) async fn gather(admin: &Admin) -> Result<Vec<GroupRow>, Failure> {
             }
             description => description?,
         };
-        // It may have gone since it was listed.
+        // The group may have been deleted since it was listed.
         let Some(description) = description else { continue };
-        // Who is ahead in one partition has no less to read in another.
+        // A negative lag in one partition must not offset the lag in another.
         let lag = group_lag(admin, &group.id, description.kind)
             .await?
             .iter()
@@ -66,7 +66,7 @@ pub(crate) async fn gather(admin: &Admin) -> Result<Vec<GroupRow>, Failure> {
     Ok(rows)
 }
 
-/// The groups as a table.
+/// Formats the groups as a table.
 pub(crate) fn table(rows: &[GroupRow]) -> Table {
     let mut table = Table::new(&["NAME", "STATE", "MEMBERS", "LAG", "TYPE"]);
     for row in rows {
@@ -99,7 +99,8 @@ pub(super) struct DeleteArgs {
     connect: Connect,
 }
 
-/// Brokers without share groups have none, and Kafka refuses the request for other types of group.
+/// Returns the number of dead letters that a group has not written yet. That is 0 if the brokers
+/// have no share groups, or reject the request because of the group's type, as Kafka does.
 async fn pending_dead_letters(admin: &Admin, group: &str) -> Result<u64, client::Error> {
     let not_applicable =
         [ErrorCode::UnsupportedVersion, ErrorCode::GroupIdNotFound, ErrorCode::InvalidGroupId];

@@ -1,4 +1,4 @@
-//! `klamm group`: the consumer groups of a cluster.
+//! `klamm group`: commands for inspecting and managing groups.
 
 use clap::Subcommand;
 use client::Admin;

@@ -1,4 +1,4 @@
-//! `klamm group reset`: moves a group's committed offsets, exactly once per token.
+//! `klamm group reset`: changes a group's committed offsets, exactly once per token.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -96,7 +96,7 @@ pub(super) fn run(args: &ResetArgs) -> Result<(), Failure> {
             if result.already_done {
                 output::note("a reset with this token was applied before; no offsets were changed");
                 if let Some(shift) = args.target.shift_by {
-                    // That shift began at the offsets of that time.
+                    // The original shift started from the offsets that were committed at that time.
                     let from = result
                         .previous
                         .iter()
@@ -167,7 +167,7 @@ async fn partitions(
     Ok(selected)
 }
 
-/// The nearest offsets that are there.
+/// Clamps each offset to the range between its partition's log start and end offsets.
 async fn clamp_to_log(
     admin: &Admin,
     offsets: BTreeMap<TopicPartition, i64>,

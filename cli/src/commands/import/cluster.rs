@@ -14,7 +14,7 @@ pub(super) fn convert(source: &Source, pools: &[&Source], name: &str) -> Result<
     let listeners: Vec<Value> =
         kafka.at("listeners").children().iter().filter_map(listener::convert).collect();
     if listeners.is_empty() {
-        // The default listener would be open to all.
+        // Otherwise the Cluster would get the default listener, which has no authentication.
         return Err("none of its listeners can be converted".to_owned());
     }
     let rack = kafka.translate(
@@ -89,7 +89,8 @@ pub(super) fn convert(source: &Source, pools: &[&Source], name: &str) -> Result<
     Ok(spec)
 }
 
-/// The pool's own name if its pods can have it, and otherwise a shortened one that ends in the pool's index.
+/// Returns the pool's name if it is valid in pod names, and otherwise a shortened name that ends in
+/// the pool's index.
 fn pool_name(pool: &Source, index: usize, cluster: &str) -> String {
     let (original, max_len) =
         (pool.name(), STATEFUL_SET_NAME_MAX.saturating_sub(cluster.len() + 1));

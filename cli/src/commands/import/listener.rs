@@ -1,4 +1,5 @@
-//! Converts a listener. One whose authentication has no counterpart is left out, never opened.
+//! Converts a listener. A listener with unsupported authentication is omitted, never converted to
+//! an unauthenticated one.
 
 use serde_json::{Value, json};
 

@@ -141,7 +141,7 @@ fn remove_nulls(value: &mut Value) {
     }
 }
 
-/// Null instead of a list or object without content.
+/// Replaces an empty list, or an object whose fields are all null, with null.
 fn null_if_empty(value: Value) -> Value {
     match &value {
         Value::Object(fields) if fields.values().all(Value::is_null) => Value::Null,

@@ -96,7 +96,8 @@ impl Source {
         })
     }
 
-    /// What was not carried over. Values are never shown, because they may be secret.
+    /// Lists the fields that were not carried over. Values are never shown, because they may be
+    /// secret.
     pub(super) fn omissions(&self) -> Vec<String> {
         if self.taken.borrow().is_empty() {
             return vec!["the whole resource was not carried over".to_owned()];

@@ -1,4 +1,4 @@
-//! Reads records from files or standard input, a chunk at a time on a thread that may block.
+//! Reads records from files or standard input, one chunk at a time on a blocking thread.
 
 use std::collections::VecDeque;
 use std::path::PathBuf;
@@ -12,28 +12,28 @@ use super::source::{BomPolicy, Source};
 use crate::failure::Failure;
 use crate::{output, user_file};
 
-/// The longest record that is read: above the default of `max.message.bytes` by far.
+/// The maximum size of an input record, far above the default `max.message.bytes`.
 const MAX_RECORD_BYTES: usize = 256 << 20;
 
-/// How records stand in the input.
+/// How the input is divided into records.
 #[derive(Clone, Debug)]
 pub(super) enum Layout {
-    /// One after the other.
+    /// Records separated by a delimiter.
     Lines {
-        /// Between records.
+        /// The separator between records.
         delimiter: Vec<u8>,
-        /// Between key and value.
+        /// The separator between key and value.
         key_delimiter: Option<Vec<u8>>,
-        /// An empty key or value is null.
+        /// Whether an empty key or value is sent as null.
         null: bool,
     },
-    /// A JSON object per line.
+    /// One JSON object per line.
     Json(JsonLines),
-    /// One per source.
+    /// One record per source.
     Whole,
 }
 
-/// A record of the input.
+/// A record parsed from the input.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Record {
     pub(super) key: Option<Bytes>,
@@ -42,13 +42,14 @@ pub(super) struct Record {
     pub(super) timestamp: Option<i64>,
 }
 
-/// Where records come from.
+/// A reader of records from a sequence of sources.
 pub(super) struct Input {
     world: World,
     layout: Layout,
     sources: VecDeque<Source>,
     buffer: Vec<u8>,
-    /// Where in `read` the next record begins, and up to where no delimiter was found.
+    /// The position in `buffer` of the next record. There is no delimiter between it and
+    /// `search_start`.
     record_start: usize,
     search_start: usize,
     bytes_consumed: u64,
@@ -59,7 +60,7 @@ pub(super) struct Input {
 }
 
 impl Input {
-    /// Opens `files`; standard input if there are none.
+    /// Opens `files`, or standard input if there are none.
     pub(super) fn open(
         world: World,
         files: &[PathBuf],
@@ -95,17 +96,17 @@ impl Input {
         })
     }
 
-    /// Bytes of all files, if that is known.
+    /// Returns the total size of the files, if known.
     pub(super) fn total_bytes(&self) -> Option<u64> {
         self.total_bytes
     }
 
-    /// Bytes of the records that were given out.
+    /// Returns the number of input bytes consumed by the records so far.
     pub(super) fn bytes_consumed(&self) -> u64 {
         self.bytes_consumed
     }
 
-    /// The next record; `None` at the end.
+    /// Returns the next record, or `None` at the end of the input.
     pub(super) async fn next(&mut self) -> Result<Option<Record>, Failure> {
         if matches!(self.layout, Layout::Whole) {
             return self.next_source().await;
@@ -160,7 +161,7 @@ impl Input {
         }
     }
 
-    /// Cuts the next record off what was read.
+    /// Splits the next complete record off the buffer.
     fn split_next(&mut self) -> Option<Vec<u8>> {
         let delimiter = self.delimiter().to_vec();
         let rest = &self.buffer[self.search_start..];
@@ -171,7 +172,7 @@ impl Input {
             self.bytes_consumed += (line.len() + delimiter.len()) as u64;
             return Some(line);
         }
-        // A delimiter may be cut at the end of what was read.
+        // The buffer may end in the middle of a delimiter.
         self.search_start =
             self.buffer.len().saturating_sub(delimiter.len() - 1).max(self.record_start);
         None
@@ -211,13 +212,13 @@ fn find(haystack: &[u8], needle: &[u8]) -> Option<usize> {
     }
 }
 
-/// A record, or `None` for a line that holds none.
+/// Parses a line. Returns `None` if it holds no record.
 fn parse(layout: &mut Layout, line: &[u8]) -> Result<Option<Record>, String> {
     match layout {
         Layout::Json(json) => json.parse(line),
         Layout::Whole => unreachable!("it has no lines"),
         Layout::Lines { key_delimiter, null, delimiter } => {
-            // Files from Windows end lines with two bytes.
+            // Windows files end lines with CRLF.
             let line = match line.strip_suffix(b"\r") {
                 Some(line) if delimiter == b"\n" => line,
                 _ => line,

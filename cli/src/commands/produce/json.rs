@@ -60,7 +60,7 @@ struct Header {
     value_base64: Option<String>,
 }
 
-/// Parses lines, and warns once about each kind of doubtful line.
+/// A parser of JSON lines. It warns once about unknown fields and once about missing values.
 #[derive(Clone, Debug, Default)]
 pub(super) struct JsonLines {
     warned_unknown_field: bool,

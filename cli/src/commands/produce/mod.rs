@@ -1,4 +1,4 @@
-//! `klamm produce`: sends records, one per line of the input.
+//! `klamm produce`: sends one record per input line.
 
 use std::io::{self, IsTerminal};
 use std::path::PathBuf;
@@ -25,7 +25,8 @@ mod source;
 
 use input::{Input, Layout};
 
-/// Deliveries that may be waited for at once; their records are bounded by the producer's buffer.
+/// The maximum number of pending deliveries. The producer's buffer separately limits the memory for
+/// their records.
 const MAX_IN_FLIGHT: usize = 100_000;
 
 /// Produce records, one per input line.
@@ -94,7 +95,7 @@ pub(crate) struct ProduceArgs {
     connect: Connect,
 }
 
-/// Bytes between two things.
+/// A separator between records, or between a key and a value.
 #[derive(Clone, Debug)]
 struct Delimiter(Vec<u8>);
 
@@ -156,7 +157,7 @@ struct DeliveryReport<'a> {
     timestamp: i64,
 }
 
-/// Sends until the input ends.
+/// Sends records until the input ends.
 pub(crate) fn run(args: &ProduceArgs) -> Result<(), Failure> {
     session::run(async {
         let cluster = session::cluster(&args.connect)?;
@@ -170,7 +171,7 @@ pub(crate) fn run(args: &ProduceArgs) -> Result<(), Failure> {
             delivery_timeout: args.connect.timeout.unwrap_or(defaults.delivery_timeout),
             ..defaults
         };
-        // Now rather than after the first line was typed.
+        // Connect first, so that an error appears before the user types the first line.
         cluster.any_connection().await?;
         let existing =
             cluster.retry(async || cluster.topics([args.topic.as_str()].into()).await).await?;
@@ -189,7 +190,7 @@ pub(crate) fn run(args: &ProduceArgs) -> Result<(), Failure> {
         let (result_tx, result_rx) = tokio::sync::oneshot::channel();
         let (topic, format) = (args.topic.clone(), args.output);
         spawn_local(async move {
-            // The command may have ended meanwhile.
+            // The command may have already ended.
             let _ = result_tx.send(await_deliveries(deliveries_rx, &topic, format).await);
         });
         let sent = tokio::select! {
@@ -198,14 +199,14 @@ pub(crate) fn run(args: &ProduceArgs) -> Result<(), Failure> {
                 true => stopped.and(Err(Failure::new("stopped before the input ended"))),
                 false => stopped,
             },
-            // A delivery failed, and the watcher reports why.
+            // A delivery failed; `await_deliveries` reports the error.
             () = deliveries.closed() => Ok(()),
             sent = send_all(args, &world, &producer, &deliveries, encoder, is_new) => sent,
         };
         tokio::select! {
             biased;
             () = producer.flush() => {}
-            // Whoever asks again does not want to wait for what cannot be delivered.
+            // A signal during the flush abandons the undelivered records.
             signal = session::shutdown_signal() => {
                 signal?;
                 return Err(Failure::new("stopped before all records were delivered"));
@@ -276,7 +277,7 @@ async fn send_all(
             output::warning(format_args!("topic {} did not exist and was created", args.topic));
         }
         if deliveries.send(delivery).await.is_err() {
-            // A delivery failed, and the watcher says why.
+            // A delivery failed; `await_deliveries` reports the error.
             return Ok(());
         }
         progress.set_position(input.bytes_consumed());
@@ -285,7 +286,7 @@ async fn send_all(
     Ok(())
 }
 
-/// Waits for each delivery, in the order of the input; counts them. Ends with the first failure.
+/// Waits for each delivery in input order and returns their number. Stops at the first failure.
 async fn await_deliveries(
     mut deliveries: mpsc::Receiver<client::producer::Delivery>,
     topic: &str,
@@ -304,7 +305,8 @@ async fn await_deliveries(
     Ok(count)
 }
 
-/// A bar over the bytes of files; hidden for standard input, and where nobody looks.
+/// Returns a progress bar over the bytes of the input files. It is hidden for standard input, and
+/// if stderr is not a terminal.
 fn progress(bytes: Option<u64>) -> ProgressBar {
     let Some(bytes) = bytes.filter(|_| io::stderr().is_terminal()) else {
         return ProgressBar::hidden();

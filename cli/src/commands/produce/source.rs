@@ -85,7 +85,7 @@ impl Source {
     }
 
     fn detect_encoding(&mut self, chunk: &mut Vec<u8>, bom_policy: BomPolicy) -> io::Result<()> {
-        // A pipe may deliver the mark in pieces.
+        // A pipe may deliver the byte-order mark in pieces.
         if matches!(chunk[..], [0xef | 0xfe | 0xff] | [0xef, 0xbb]) {
             self.reader.by_ref().take(2).read_to_end(chunk)?;
         }

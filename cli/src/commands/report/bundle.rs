@@ -1,4 +1,5 @@
-//! A report as a file: a `.tar.gz` with one folder, which is written bit by bit and read for its facts.
+//! The support bundle file: a `.tar.gz` with one directory. It is built incrementally, and its
+//! facts can be read back.
 
 use std::io::{self, Read};
 use std::path::Path;
@@ -15,69 +16,69 @@ use super::redaction::Redaction;
 use crate::failure::Failure;
 use crate::{output, user_file};
 
-/// What `klamm doctor --report` reads.
+/// The file that `klamm doctor --report` reads.
 const FACTS_FILE: &str = "facts.json";
-/// What a person reads first.
+/// The file that describes the bundle's contents.
 const README_FILE: &str = "README.txt";
-/// How gzip files begin.
+/// The first bytes of a gzip file.
 const GZIP_MAGIC: [u8; 2] = [0x1f, 0x8b];
-/// The largest facts that are read: a file may pretend to be small.
+/// The maximum size of the facts that are read. A small archive can decompress to far more.
 const MAX_FACTS_BYTES: u64 = 512 << 20;
 
-/// A report that is being written. All that goes in passes the redaction.
+/// A support bundle under construction. Everything added to it is redacted.
 pub(crate) struct Bundle {
-    /// The folder in it, which is the file's name without its ending.
+    /// The directory in the archive: the file name without its extension.
     name: String,
     redaction: Redaction,
     archive: tar::Builder<GzEncoder<Vec<u8>>>,
     now_ms: i64,
-    /// What is in it, with its sizes.
+    /// The files added so far, with their sizes.
     contents: Vec<(String, usize)>,
-    /// What is not, and why.
+    /// The items that could not be collected, each with its error.
     missing: Vec<String>,
 }
 
-/// A report that was written.
+/// A description of a bundle that has been written.
 pub(crate) struct BundleSummary {
-    /// The files in it, with their sizes.
+    /// The files in the bundle, with their sizes.
     pub(crate) contents: Vec<(String, usize)>,
-    /// How large it is.
+    /// The compressed size.
     pub(crate) bytes: usize,
 }
 
 impl Bundle {
-    /// An empty one.
+    /// Creates an empty bundle.
     pub(crate) fn new(name: String, redaction: Redaction, now_ms: i64) -> Self {
         let archive = tar::Builder::new(GzEncoder::new(Vec::new(), Compression::default()));
         Self { name, redaction, archive, now_ms, contents: Vec::new(), missing: Vec::new() }
     }
 
-    /// Adds a text.
+    /// Adds a text file.
     pub(crate) fn add_text(&mut self, path: &str, text: &str) -> Result<(), Failure> {
         let text = self.redaction.text(text);
         self.append(path, text.as_bytes())
     }
 
-    /// Adds objects of Kubernetes, or other JSON.
+    /// Adds Kubernetes objects or other JSON.
     pub(crate) fn add_json(&mut self, path: &str, value: &impl Serialize) -> Result<(), Failure> {
         let mut value = serde_json::to_value(value).map_err(io::Error::from)?;
         self.redaction.value(&mut value);
         self.append_json(path, &value)
     }
 
-    /// Adds what is known of the cluster.
+    /// Adds the cluster's facts.
     pub(crate) fn add_facts(&mut self, facts: &Facts) -> Result<(), Failure> {
         self.missing.extend(facts.unknown.iter().cloned());
         let facts = self.redaction.facts(facts);
         self.append_json(FACTS_FILE, &facts)
     }
 
-    /// When it was begun.
+    /// Returns the bundle's creation time.
     pub(crate) fn now_ms(&self) -> i64 {
         self.now_ms
     }
 
-    /// Notes what could not be had.
+    /// Records that `subject` could not be collected.
     pub(crate) fn record_missing(&mut self, subject: &str, error: &impl std::fmt::Display) {
         self.missing.push(format!("{subject}: {}", error.to_string().replace('\n', " ")));
     }
@@ -90,7 +91,7 @@ impl Bundle {
     fn append(&mut self, path: &str, bytes: &[u8]) -> Result<(), Failure> {
         let mut header = tar::Header::new_gnu();
         header.set_size(bytes.len() as u64);
-        // It may tell more than everybody should know.
+        // The files may hold sensitive information, so only their owner may read them.
         header.set_mode(0o600);
         header.set_mtime(u64::try_from(self.now_ms / 1000).unwrap_or(0));
         self.archive.append_data(&mut header, format!("{}/{path}", self.name), bytes)?;
@@ -98,12 +99,12 @@ impl Bundle {
         Ok(())
     }
 
-    /// Says what is in it, and writes it to `path`.
+    /// Adds the README and writes the bundle to `path`.
     pub(crate) fn write(mut self, disk: &dyn Disk, path: &Path) -> Result<BundleSummary, Failure> {
         let readme = self.readme();
         self.add_text(README_FILE, &readme)?;
         let bytes = self.archive.into_inner()?.finish()?;
-        // The folder of a file that is named alone is this one.
+        // A bare file name has an empty parent, which stands for the current directory.
         let is_bare_name = path.parent().is_some_and(|parent| parent.as_os_str().is_empty());
         let path = if is_bare_name { Path::new(".").join(path) } else { path.to_owned() };
         disk.write_atomic(&path, &bytes).map_err(|error| {
@@ -134,7 +135,7 @@ impl Bundle {
     }
 }
 
-/// What is known of a cluster by a report, or by the file `facts.json` that was taken out of one.
+/// Reads the facts from a bundle, or from a `facts.json` that was extracted from one.
 pub(crate) fn read_facts(path: &Path) -> Result<Facts, Failure> {
     let failure = |error: &dyn std::fmt::Display| {
         Failure::new(format!("cannot read {}: {error}", path.display()))

@@ -1,9 +1,8 @@
-//! `klamm report`: all that somebody needs who is to help from afar, in one file, and no secret.
+//! `klamm report`: creates a support bundle, a single file with diagnostics and without secrets.
 //!
-//! ```text
-//! LookArgs ─▶ Facts ─▶ words.rs, commands/doctor ─▶ bundle.rs ─▶ klamm-report-….tar.gz
-//! kubectl/report.rs: resources, Events, logs ─▶ redaction.rs ─▲
-//! ```
+//! The collected [`Facts`] are rendered by `summary.rs` and by `doctor`. `kubectl/report.rs` adds
+//! resources, Events and logs. `bundle.rs` passes everything through `redaction.rs` and writes
+//! `klamm-report-TIME.tar.gz`.
 
 use std::path::PathBuf;
 
@@ -40,7 +39,7 @@ pub(crate) struct ReportArgs {
     pub(crate) look: CollectArgs,
 }
 
-/// Gathers it, from a cluster of which only the brokers' address is known.
+/// Creates a bundle for a cluster that is known only by its bootstrap servers.
 pub(crate) fn run(args: &ReportArgs) -> Result<(), Failure> {
     let (facts, pages) = args.look.collect_all()?;
     let mut bundle = args.new_bundle(&facts);
@@ -52,7 +51,7 @@ pub(crate) fn run(args: &ReportArgs) -> Result<(), Failure> {
 }
 
 impl ReportArgs {
-    /// An empty report about what these facts are of.
+    /// Returns an empty bundle, set up to redact the topic and group names in `facts` if requested.
     pub(crate) fn new_bundle(&self, facts: &Facts) -> Bundle {
         let names_of = |kind: &'static str| {
             facts.resources.iter().filter(move |it| it.kind == kind).map(|it| it.name.as_str())
@@ -80,7 +79,7 @@ impl ReportArgs {
         Bundle::new(name.to_owned(), Redaction::new(names), now_ms)
     }
 
-    /// Adds what is told of the cluster, writes all of it, and says what is in it and where it is.
+    /// Adds the facts, writes the bundle, and prints its contents and path.
     pub(crate) fn finish_bundle(&self, mut bundle: Bundle, facts: &Facts) -> Result<(), Failure> {
         bundle.add_text("metadata.txt", &summary::metadata(facts))?;
         bundle.add_text("doctor.txt", &doctor::findings_text(facts))?;
@@ -99,7 +98,8 @@ impl ReportArgs {
     }
 
     fn path(&self, now_ms: i64) -> PathBuf {
-        // 2026-11-21T09:00:00Z, without what a file system may not like, and no fractions of a second.
+        // The time is formatted without colons, which some file systems reject, and without
+        // fractional seconds.
         let time = output::time(now_ms / 1000 * 1000).replace(':', "-");
         self.to.clone().unwrap_or_else(|| PathBuf::from(format!("klamm-report-{time}.tar.gz")))
     }

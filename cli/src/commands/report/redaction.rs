@@ -1,15 +1,15 @@
-//! What leaves the house in a report carries no secret: values that may be one are hidden before they are written.
+//! Redacts values that may be secrets before they are written to a support bundle.
 //!
-//! | what | becomes |
+//! | Input | Result |
 //! | --- | --- |
-//! | user and password of an address, as in `s3://key:secret@bucket` | `s3://[hidden]@bucket` |
-//! | the value behind a name that speaks of a secret, in logs, settings and links | `password=[hidden]` |
-//! | tokens, also where nobody names them; private keys | `[hidden]` |
-//! | the values of containers' variables, of headers, and of annotations that others made | `[hidden]` |
-//! | `last-applied-configuration` | nothing |
-//! | names of topics and groups, if that was asked for | `topic-1`, `group-2` |
+//! | user and password in a URL, as in `s3://key:secret@bucket` | `s3://[hidden]@bucket` |
+//! | the value of a secret-like name, in logs, settings and URLs | `password=[hidden]` |
+//! | tokens, even without a name; private keys | `[hidden]` |
+//! | values of container variables, HTTP headers and third-party annotations | `[hidden]` |
+//! | `last-applied-configuration` | removed |
+//! | topic and group names, on request | `topic-1`, `group-2` |
 //!
-//! Secrets of Kubernetes are no part of it: nobody reads them.
+//! Kubernetes Secrets are never read, so they need no redaction.
 
 use std::borrow::Cow;
 use std::cmp::Reverse;
@@ -20,7 +20,7 @@ use regex_lite::Regex;
 use serde_json::{Map, Value, json};
 
 const HIDDEN: &str = "[hidden]";
-/// What names of secrets have in common, however their words are divided.
+/// Keywords that mark a name as that of a secret, regardless of word separators.
 const SECRET_KEYWORDS: [&str; 10] = [
     "password",
     "passwd",
@@ -33,16 +33,16 @@ const SECRET_KEYWORDS: [&str; 10] = [
     "private key",
     "jaas",
 ];
-/// A name or a place of a secret is none.
+/// Suffixes of names that refer to a secret, such as `secretName`, without containing it.
 const REFERENCE_SUFFIXES: [&str; 5] = ["name", "ref", "dir", "file", "path"];
-/// How tokens begin: JSON Web Tokens, and keys of Amazon.
+/// Lowercase prefixes of JSON Web Tokens and AWS access keys.
 const TOKEN_PREFIXES: [&str; 3] = ["eyj", "akia", "asia"];
-/// Annotations of these are about the cluster; what others say is theirs.
+/// Prefixes of the annotations that describe the cluster. The values of all others are hidden.
 const KNOWN_ANNOTATIONS: [&str; 3] = ["klamm.io/", "kubernetes.io/", "k8s.io/"];
-/// The whole resource again, as somebody applied it.
+/// The annotation in which kubectl stores a copy of the whole resource.
 const LAST_APPLIED: &str = "kubectl.kubernetes.io/last-applied-configuration";
 
-/// Hides what must not be read by others.
+/// Hides secrets and, optionally, topic and group names.
 pub(crate) struct Redaction {
     userinfo: Regex,
     authorization: Regex,
@@ -51,21 +51,22 @@ pub(crate) struct Redaction {
     jaas_user: Regex,
     token: Regex,
     private_key: Regex,
-    /// [`SECRETIVE`], as [`squeezed`] leaves it.
+    /// [`SECRET_KEYWORDS`] after [`normalize`].
     keywords: Vec<String>,
-    /// What names of topics and groups become.
+    /// The alias of each topic and group name.
     names: BTreeMap<String, String>,
-    /// The same of names that are more than a word, such as `acme:billing`, as they stand in texts; the longest first.
+    /// The aliases of names with special characters, such as `acme:billing`, in the forms in which
+    /// they appear in text, longest first.
     phrases: Vec<(String, String)>,
 }
 
-/// What topics and groups are called instead, each by its place in the alphabet.
+/// Returns an alias for each topic and group, numbered in the order given.
 pub(crate) fn numbered_aliases<'n>(
     topics: impl Iterator<Item = &'n str>,
     groups: impl Iterator<Item = &'n str>,
 ) -> BTreeMap<String, String> {
     let mut names = BTreeMap::new();
-    // Of a group that is called as a topic is, both are called by the topic's number.
+    // If a group and a topic have the same name, both get the topic's alias.
     for (index, group) in groups.enumerate() {
         names.insert(group.to_owned(), format!("group-{}", index + 1));
     }
@@ -76,12 +77,13 @@ pub(crate) fn numbered_aliases<'n>(
 }
 
 impl Redaction {
-    /// Hides secrets, and calls what has these names otherwise.
+    /// Creates a redaction that hides secrets and replaces `names` with their aliases.
     pub(crate) fn new(names: BTreeMap<String, String>) -> Self {
         let regex = |pattern: &str| Regex::new(pattern).expect("the pattern is a constant");
         let name = SECRET_KEYWORDS.join("|").replace(' ', "[_.-]?");
         let value = [
-            // JSON in JSON: each quote has a backslash, and one within the value has three.
+            // JSON nested in JSON: each quote has one backslash, and a quote inside the value has
+            // three.
             r#"\\"(?:[^"\\\n]|\\[^"\\\n]|\\\\(?:\\.|.)?)*(?:\\?"|$)"#,
             r#""(?:[^"\\\n]|\\.?)*(?:"|$)"#,
             r"'[^'\n]*(?:'|$)",
@@ -90,7 +92,7 @@ impl Redaction {
         let value = value.join("|");
         let assignment = format!(r#"(?im)([\w.-]*(?:{name})[\w.-]*)(\\?["']?\s*[:=]\s*)({value})"#);
         let plain = Self {
-            // Up to the last @ of the word: a secret may have a slash or an @ in it.
+            // Match up to the word's last `@`, because a secret may contain `/` or `@`.
             userinfo: regex(r#"(://)[^\s"']+@"#),
             authorization: regex(r#"(?i)(authorization["']?\s*[:=]\s*["']?|bearer\s+)[^"'\r\n]+"#),
             assignment: regex(&assignment),
@@ -106,7 +108,7 @@ impl Redaction {
         let mut phrases = Vec::new();
         for (name, alias) in &names {
             if name.contains(char::is_alphanumeric) && !name.chars().all(is_name_char) {
-                // As it is, and between the quotes of logs and metrics.
+                // Match the name both verbatim and escaped, as in logs and metrics.
                 let quoted = json!(name).to_string();
                 let forms = [name, &quoted[1..quoted.len() - 1]];
                 phrases.extend(forms.map(|form| (plain.text(form), alias.clone())));
@@ -117,7 +119,7 @@ impl Redaction {
         Self { names, phrases, ..plain }
     }
 
-    /// A text without secrets.
+    /// Returns `text` with its secrets hidden.
     pub(crate) fn text(&self, text: &str) -> String {
         let text = match text.contains("PRIVATE KEY-----") {
             true => self.private_key.replace_all(text, HIDDEN),
@@ -126,7 +128,8 @@ impl Redaction {
         text.split_inclusive('\n').map(|line| self.line(line)).collect()
     }
 
-    /// Patterns are slow and logs are long: most lines have nothing that one could match.
+    /// Redacts one line. Logs are long and regular expressions are slow, so each one runs only if a
+    /// keyword is present.
     fn line(&self, line: &str) -> String {
         let normalized = normalize(line);
         let has = |needles: &[&str]| needles.iter().any(|word| normalized.contains(word));
@@ -153,13 +156,14 @@ impl Redaction {
         if self.names.is_empty() { line } else { self.replace_names(&line) }
     }
 
-    /// The line without the values of what is called like a secret.
+    /// Hides the values assigned to secret-like names.
     fn hide_secret_values(&self, line: &str) -> String {
         let (mut redacted, mut rest) = (String::with_capacity(line.len()), line);
         while let Some(captures) = self.assignment.captures(rest) {
             let value = captures.get(3).expect("each match has a value");
             redacted.push_str(&rest[..value.start()]);
-            // What seems to be the value of a place may go on with a secret: `secretName=a,password=b`.
+            // Rescan the value of a reference, because a secret may follow:
+            // `secretName=a,password=b`.
             rest = &rest[value.start()..];
             if self.is_secret(&captures[1]) {
                 redacted.push_str(&placeholder_for(value.as_str()));
@@ -175,12 +179,12 @@ impl Redaction {
         has_keyword && !REFERENCE_SUFFIXES.iter().any(|suffix| name.ends_with(suffix))
     }
 
-    /// The text, with other names for topics and groups.
+    /// Replaces topic and group names with their aliases.
     fn replace_names(&self, text: &str) -> String {
         let phrases: Vec<_> = self.phrases.iter().filter(|(it, _)| text.contains(it)).collect();
         let (mut output, mut rest) = (String::with_capacity(text.len()), text);
         while let Some(first) = rest.chars().next() {
-            // A sentence may end with it, and no word goes on behind it.
+            // The name may be followed by a full stop, but not by more name characters.
             let is_boundary =
                 |suffix: &str| !suffix.trim_start_matches('.').starts_with(is_name_char);
             let matched =
@@ -201,12 +205,12 @@ impl Redaction {
         output
     }
 
-    /// What a topic, a group or a partition is called instead.
+    /// Returns the alias of a topic, group or partition name, or else `word` unchanged.
     fn name(&self, word: &str) -> String {
         if let Some(name) = self.names.get(word) {
             return name.clone();
         }
-        // `orders-3` is a partition, and a sentence may end with a name.
+        // Strip a partition index, as in `orders-3`, and a trailing full stop.
         let stem = word.trim_end_matches('.').trim_end_matches(|c: char| c.is_ascii_digit());
         let stem = stem.trim_end_matches(['.', '-']);
         match self.names.get(stem) {
@@ -215,14 +219,15 @@ impl Redaction {
         }
     }
 
-    /// What is known of a cluster, as JSON without secrets.
+    /// Returns the facts as redacted JSON.
     pub(crate) fn facts(&self, facts: &Facts) -> Value {
         let mut value = json!(facts);
         self.value(&mut value);
         for section in ["topics", "groups"] {
             let Value::Object(map) = &mut value[section] else { continue };
             for (name, it) in std::mem::take(map) {
-                // A group's name may be any text; two that differ only in their secrets stay two.
+                // A group id can be any text. Two ids that differ only in a secret must remain
+                // distinct.
                 let mut name = self.names.get(&name).cloned().unwrap_or_else(|| self.text(&name));
                 if map.contains_key(&name) {
                     name = format!("{name} {}", map.len());
@@ -233,7 +238,7 @@ impl Redaction {
         value
     }
 
-    /// Takes secrets out of JSON, as objects of Kubernetes are.
+    /// Redacts JSON, such as a Kubernetes object, in place.
     pub(crate) fn value(&self, value: &mut Value) {
         match value {
             Value::String(text) => *text = self.text(text),
@@ -243,7 +248,8 @@ impl Redaction {
         }
     }
 
-    /// A list may be a command line, where the secret stands behind its name: `--password hunter2`.
+    /// Redacts an array. It may be a command line, in which a secret follows its flag:
+    /// `--password hunter2`.
     fn redact_array(&self, items: &mut [Value]) {
         let mut is_secret = false;
         for item in items {
@@ -257,7 +263,7 @@ impl Redaction {
     }
 
     fn redact_object(&self, fields: &mut Map<String, Value>) {
-        // Who has changed which field: longer than the object, and nobody asks.
+        // Field ownership data is longer than the object itself and of no use here.
         fields.remove("managedFields");
         for (name, value) in fields.iter_mut() {
             match (name.as_str(), value) {
@@ -284,12 +290,12 @@ impl Redaction {
     }
 }
 
-/// Whether a topic's name may have it.
+/// Whether `c` is valid in a topic name.
 fn is_name_char(c: char) -> bool {
     c.is_ascii_alphanumeric() || "._-".contains(c)
 }
 
-/// What stands for a value: in the same quotes, or with what closes a list.
+/// Returns the placeholder for `value`, keeping its quotes or trailing punctuation.
 fn placeholder_for(value: &str) -> String {
     let quote = ["\\\"", "\"", "'"].into_iter().find(|quote| value.starts_with(quote));
     let suffix =
@@ -303,7 +309,7 @@ fn hide_value(variable: &mut Value) {
     }
 }
 
-/// In small letters and without what divides words, so that `ACCESS_KEY` and `access-key` are one.
+/// Lowercases `text` and removes word separators, so that `ACCESS_KEY` equals `access-key`.
 fn normalize(text: &str) -> String {
     text.chars().filter(|c| !"_-. ".contains(*c)).map(|c| c.to_ascii_lowercase()).collect()
 }

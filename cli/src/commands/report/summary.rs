@@ -1,11 +1,12 @@
-//! The metadata of a cluster in words: who is there, who votes, what each topic has, who leads it, who reads it.
+//! Renders a cluster's metadata as text: brokers, voters, features, partitions, groups and
+//! settings.
 
 use diagnostics::facts::rows;
 use diagnostics::facts::{Facts, PartitionFacts};
 
 use crate::output::{self, Table};
 
-/// A text of some tables.
+/// Returns the contents of `metadata.txt`.
 pub(super) fn metadata(facts: &Facts) -> String {
     let lease = facts.lease.as_ref();
     let lease = lease.map(|it| format!("held by {} for broker {}", it.holder, it.broker));

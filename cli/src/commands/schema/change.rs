@@ -97,7 +97,8 @@ impl Candidate {
         Ok(json!({"schemaType": format, "schema": schema, "references": self.reference}))
     }
 
-    /// Reads a REST body, or the output of `schema get -o json`. As a JSON Schema, it would accept everything.
+    /// Parses `file` as a REST body or the output of `schema get -o json`. Read as a JSON Schema,
+    /// such a file would accept everything.
     fn parse_rest_body(&self, file: &str) -> Option<Value> {
         let document: Value = serde_json::from_str(file).ok()?;
         if !document["schema"].is_string()

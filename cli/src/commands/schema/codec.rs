@@ -145,7 +145,8 @@ impl Decoder {
         }
     }
 
-    /// Data that cannot be decoded stays as it is, with a warning. It fails only if the registry does.
+    /// Decodes a record. Data that cannot be decoded is left unchanged, with a warning. Fails only
+    /// if the registry does.
     pub(crate) async fn decode<'a>(
         &mut self,
         record: &'a ConsumedRecord,
@@ -193,7 +194,8 @@ impl Decoder {
         self.validations[topic][part].clone()
     }
 
-    /// The subject tells the registry which context the id is in.
+    /// Returns the schema with `id`, from the cache or the registry. `subject` selects the context
+    /// of the id.
     async fn schema(&mut self, subject: String, id: SchemaId) -> Result<Option<&Schema>, Failure> {
         let key = (subject, id);
         if !self.schemas.contains_key(&key) {
@@ -212,15 +214,16 @@ impl Decoder {
     }
 }
 
-/// What a topic's settings say about its keys or values.
+/// A topic's schema settings for its keys or values.
 #[derive(Clone)]
 struct Validation {
-    /// Whether they are JSON without a prefix.
+    /// Whether the data is JSON without a prefix.
     is_plain: bool,
     subject: String,
 }
 
-/// A topic that is missing or hidden has the defaults.
+/// Reads a topic's schema settings for keys and values. Returns the defaults if the topic cannot be
+/// described.
 async fn validation(admin: &Admin, topic: &str) -> [Validation; 2] {
     let resource = ConfigResource::Topic(topic.into());
     let settings = admin.describe_configs(&resource, false).await.unwrap_or_default();

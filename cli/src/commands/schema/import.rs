@@ -32,9 +32,10 @@ pub(crate) struct ImportArgs {
 }
 
 struct Contents {
-    /// Each with whether it is soft-deleted, after those that it references.
+    /// The versions, each with whether it is soft-deleted. A version comes after those that it
+    /// references.
     versions: Vec<(Value, bool)>,
-    /// Each with its subject or context, or with none for the whole registry.
+    /// The settings, each with its subject or context, or with `None` for the whole registry.
     configs: Vec<(Option<String>, Value)>,
     /// The subjects that have a mode of their own.
     modes: Vec<String>,
@@ -92,20 +93,22 @@ async fn read(source: &Source) -> Result<Contents, Failure> {
     let mut configs = vec![(None, source.get("/config").await?)];
     let mut contexts: BTreeSet<_> =
         subjects.iter().map(|it| split_subject(text(it)).0.to_owned()).collect();
-    // This also names those that have only settings. Not every registry has the route.
+    // This also lists contexts that have only settings. Not every registry has the route.
     let listed = source.get("/contexts").await.unwrap_or_default();
     contexts.extend(
         items(&listed).iter().map(text).filter(|it| *it != ".").map(|it| format!(":{it}:")),
     );
     for context in contexts.iter().filter(|it| !it.is_empty()) {
-        // The effective settings, because a context of Confluent's does not inherit those of the default one.
+        // Read the effective settings, because in Confluent's registry a context does not inherit
+        // those of the default context.
         let path = format!("/config/{}?defaultToGlobal=true", escape(context));
         configs.push((Some(context.clone()), source.get(&path).await?));
         modes.extend(read_only_mode(source, context).await);
     }
     for subject in subjects.iter().map(text) {
         let (path, escaped) = (versions_path(subject), escape(subject));
-        // In this order, a version that is registered meanwhile is not taken for a deleted one.
+        // In this order, a version that is registered between the two requests is not mistaken for
+        // a deleted one.
         let (all_versions, live_versions) =
             (source.get(&format!("{path}?deleted=true")).await?, source.get(&path).await?);
         for number in items(&all_versions) {
@@ -120,14 +123,16 @@ async fn read(source: &Source) -> Result<Contents, Failure> {
     Ok(Contents { versions: in_reference_order(versions), configs, modes })
 }
 
-/// Not every registry has modes, and they only cause a warning.
+/// Describes the subject's mode if it is read-only. Errors are ignored: not every registry has
+/// modes, and they only cause a warning.
 async fn read_only_mode(source: &Source, subject: &str) -> Option<String> {
     let response = source.get(&format!("/mode/{}", escape(subject))).await.ok()?;
     let mode = text(&response["mode"]);
     mode.starts_with("READONLY").then(|| format!("{subject} ({mode})"))
 }
 
-/// Versions with a reference that the other registry lacks come last.
+/// Sorts versions after those that they reference. Versions with a reference that the source
+/// registry lacks come last.
 fn in_reference_order(mut pending: Vec<(Value, bool)>) -> Vec<(Value, bool)> {
     let (mut ordered, mut ordered_keys) = (Vec::new(), BTreeSet::new());
     loop {
@@ -194,7 +199,7 @@ async fn write(admin: &Admin, contents: &Contents) -> Result<(), Failure> {
     for (version, is_deleted) in &contents.versions {
         let subject = versions_path(text(&version["subject"]));
         let path = format!("{subject}/{}", version["version"]);
-        // A repeated import must not bring back what was deleted here.
+        // A repeated import must not restore versions that were deleted in this registry.
         let stored = admin.registry("GET", &format!("{path}?deleted=true"), &Value::Null).await;
         if stored.is_ok_and(|it| it["deleted"] == true && it["id"] == version["id"]) {
             continue;

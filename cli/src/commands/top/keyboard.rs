@@ -1,4 +1,4 @@
-//! The keyboard, key by key, as long as this is there.
+//! Unbuffered keyboard input.
 
 use std::io;
 use std::time::Duration;
@@ -6,17 +6,17 @@ use std::time::Duration;
 use crossterm::event::{self, Event, KeyEvent};
 use crossterm::terminal::{disable_raw_mode, enable_raw_mode};
 
-/// A terminal that hands over each key at once, and shows none of them.
+/// Keeps the terminal in raw mode, without line buffering or echo, until it is dropped.
 pub(super) struct Keyboard(());
 
 impl Keyboard {
-    /// Takes the keyboard.
+    /// Puts the terminal into raw mode.
     pub(super) fn enter_raw_mode() -> io::Result<Self> {
         enable_raw_mode()?;
         Ok(Self(()))
     }
 
-    /// The next key that was pressed, if one was.
+    /// Returns the next pending key press, without blocking.
     pub(super) fn poll_key(&self) -> io::Result<Option<KeyEvent>> {
         while event::poll(Duration::ZERO)? {
             if let Event::Key(key) = event::read()? {
@@ -29,7 +29,7 @@ impl Keyboard {
 
 impl Drop for Keyboard {
     fn drop(&mut self) {
-        // A terminal that has gone needs it no more.
+        // The terminal may already be closed.
         let _ = disable_raw_mode();
     }
 }

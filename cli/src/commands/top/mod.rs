@@ -1,10 +1,8 @@
-//! `klamm top`: what brokers, topics and groups do, live, from what every Kafka tells: how offsets grow, how large logs
-//! are, what groups have committed.
+//! `klamm top`: a live view of brokers, topics and groups. It is based on what any Kafka broker
+//! reports: offsets, log sizes and committed offsets.
 //!
-//! ```text
-//! facts::load ── Facts ─▶ sheet.rs (tables) ─▶ desk.rs (what a person has chosen) ─▶ screen::Screen
-//!                                                 ▲ keys.rs
-//! ```
+//! [`facts::load`] takes the samples and `sortable_table.rs` turns them into tables.
+//! `view_state.rs` applies the input from `keyboard.rs` and lays out the [`Screen`].
 
 use std::cell::{Cell, Ref, RefCell};
 use std::collections::VecDeque;
@@ -26,12 +24,13 @@ mod keyboard;
 mod sortable_table;
 mod view_state;
 
-/// How often keys are read and the screen is drawn.
+/// How often the keyboard is read and the screen is redrawn.
 const DRAW_INTERVAL: Duration = Duration::from_millis(100);
-/// A look at a large cluster takes long: at least so many times that are left between two.
+/// Sampling a large cluster is slow, so the pause between samples is at least this many times their
+/// duration.
 const IDLE_FACTOR: u32 = 4;
-/// Rates are over so long, if it was looked for so long: most consumers commit every five seconds, and would seem to
-/// stand still in between.
+/// The window over which rates are averaged. Most consumers commit every five seconds and would
+/// appear stalled in between.
 const RATE_WINDOW: Duration = Duration::from_secs(10);
 
 /// Show live activity of brokers, topics and groups.
@@ -61,7 +60,7 @@ pub(crate) struct TopArgs {
     connect: Connect,
 }
 
-/// Shows it.
+/// Shows the live view, or prints it once.
 pub(crate) fn run(args: &TopArgs) -> Result<(), Failure> {
     session::run(async {
         let sampler = Sampler::new(session::observer(&args.connect)?);
@@ -81,14 +80,14 @@ pub(crate) fn run(args: &TopArgs) -> Result<(), Failure> {
     })
 }
 
-/// One look after the other.
+/// Samples the cluster repeatedly.
 struct Sampler {
     admin: Admin,
-    /// What was seen, the newest last, as far back as rates go.
+    /// The samples within the rate window, newest last.
     samples: RefCell<VecDeque<Facts>>,
-    /// Why there is none newer.
+    /// The error of the last attempt, if it failed.
     failure: RefCell<Option<String>>,
-    /// Whether somebody answers what only a Klamm is asked.
+    /// Whether the brokers serve Klamm's private requests.
     is_klamm: Cell<bool>,
 }
 
@@ -108,13 +107,13 @@ impl Sampler {
         &*self.admin.cluster().world().clock
     }
 
-    /// Looks, and compares with a look before.
+    /// Takes a sample and compares it with the oldest one in the rate window.
     async fn sample(&self) -> Result<(), Error> {
         let mut facts = facts::load(&self.admin, usize::MAX).await?;
         if self.is_klamm.get() {
             match status::add_brokers(&self.admin, &mut facts).await {
                 Ok(()) => status::add_time_lags(&self.admin, &mut facts).await,
-                // It would end the connection each time.
+                // Stop sending private requests: each one would close the connection.
                 Err(Error::Disconnected { is_private: true, .. }) => self.is_klamm.set(false),
                 Err(error) => facts.record_unknown("which brokers are down", &error),
             }
@@ -133,7 +132,7 @@ impl Sampler {
         Ok(())
     }
 
-    /// Looks for ever.
+    /// Takes samples forever.
     async fn run(&self, every: Duration) {
         let mut elapsed = Duration::ZERO;
         loop {
@@ -146,7 +145,7 @@ impl Sampler {
     }
 }
 
-/// Draws, and does what keys say, until one says to end.
+/// Redraws the screen and handles keys until the user quits.
 async fn run_interactive(sampler: &Sampler, view: View) -> Result<(), Failure> {
     let to_failure = |error| {
         Failure::new(format!("cannot read the keyboard: {error}"))
@@ -167,7 +166,7 @@ async fn run_interactive(sampler: &Sampler, view: View) -> Result<(), Failure> {
     }
 }
 
-/// Writes all of it.
+/// Prints all views once.
 fn print_once(facts: &Facts, format: Format) -> Result<(), Failure> {
     if format == Format::Json {
         return output::json(&json!({

@@ -1,4 +1,4 @@
-//! Brokers, topics and groups as tables whose rows can be put in order.
+//! Sortable tables of brokers, topics and groups.
 
 use std::cmp::Ordering;
 
@@ -7,7 +7,7 @@ use diagnostics::facts::{COMMIT_WINDOW_MS, Facts};
 
 use crate::output::{self, Table};
 
-/// A table, and which of its rows a person should look at.
+/// A sortable table whose rows can be highlighted.
 pub(super) struct SortableTable {
     heading: &'static [&'static str],
     rows: Vec<Row>,
@@ -18,7 +18,7 @@ struct Row {
     is_alert: bool,
 }
 
-/// What is written, and what it counts when rows are put in order: a number, or else the text.
+/// A cell's text and sort key. A cell without a numeric key is sorted by its text.
 struct Cell {
     text: String,
     sort_key: Option<f64>,
@@ -36,7 +36,7 @@ fn count(count: usize) -> Cell {
     number(count.to_string(), count as f64)
 }
 
-/// What nobody tells comes last.
+/// Returns a cell for an optional number. Unknown values are sorted last.
 fn optional(value: Option<f64>, render: impl FnOnce(f64) -> String) -> Cell {
     value.map_or_else(|| number("-".to_owned(), -1.0), |value| number(render(value), value))
 }
@@ -50,7 +50,7 @@ fn bytes(count: i64) -> Cell {
     number(output::bytes(count), count as f64)
 }
 
-/// A count of records in five characters or so: a table has to fit.
+/// Formats a record count in about five characters, so that tables fit the screen.
 fn format_count(count: f64) -> String {
     match count {
         _ if count < 100_000.0 => format!("{count:.0}"),
@@ -60,12 +60,13 @@ fn format_count(count: f64) -> String {
     }
 }
 
-/// The brokers.
+/// Builds the table of brokers.
 pub(super) fn brokers(facts: &Facts) -> SortableTable {
     let heading = &["BROKER", "STATE", "LEADS", "REPL", "SYNC", "IN/S", "OUT/S", "LOGS", "DISK"];
     let row = |row: BrokerRow| {
         let id = if row.controller { format!("{} *", row.id) } else { row.id.to_string() };
-        // What a controller of its own does; the word itself is too long here.
+        // A dedicated controller is shown as "voter", because "controller" is too wide for the
+        // column.
         let state = if row.state == "controller" { "voter" } else { row.state };
         let cells = vec![
             number(id, f64::from(row.id)),
@@ -85,7 +86,7 @@ pub(super) fn brokers(facts: &Facts) -> SortableTable {
     SortableTable { heading, rows: rows::brokers(facts).into_iter().map(row).collect() }
 }
 
-/// The topics.
+/// Builds the table of topics.
 pub(super) fn topics(facts: &Facts) -> SortableTable {
     let heading = &["TOPIC", "PARTS", "SYNC", "IN/S", "OUT/S", "SIZE", "LAG"];
     let row = |row: TopicRow| Row {
@@ -103,17 +104,17 @@ pub(super) fn topics(facts: &Facts) -> SortableTable {
     SortableTable { heading, rows: rows::topics(facts).into_iter().map(row).collect() }
 }
 
-/// The groups.
+/// Builds the table of groups.
 pub(super) fn groups(facts: &Facts) -> SortableTable {
     let heading = &["GROUP", "STATE", "MEMBERS", "OUT/S", "LAG", "BEHIND", "SLOWEST", "TYPE"];
     let row = |row: GroupRow| {
-        // Kafka has a longer word for each half of it.
+        // Shorten `PreparingRebalance` and `CompletingRebalance`.
         let state = if row.state.ends_with("Rebalance") { "Rebalance" } else { &row.state };
         let slowest = row.slowest.as_ref().map(|slowest| {
             let consumer = slowest.client_id.as_deref().unwrap_or("(none)");
             format!("{}-{} {consumer}", slowest.topic, slowest.partition)
         });
-        // Who reads nothing of what is there has stopped, if there was time to commit.
+        // A group with lag and no progress is stalled, provided that it has had time to commit.
         let is_idle = row.records_out_per_second == Some(0.0);
         let had_time_to_commit = facts.watched_ms >= COMMIT_WINDOW_MS;
         let is_alert = row.lag > 0 && row.members > 0 && is_idle && had_time_to_commit;
@@ -133,27 +134,27 @@ pub(super) fn groups(facts: &Facts) -> SortableTable {
 }
 
 impl SortableTable {
-    /// The names of its columns.
+    /// Returns the column names.
     pub(super) fn heading(&self) -> &'static [&'static str] {
         self.heading
     }
 
-    /// Puts the rows in order by a column: names from A on, numbers from the largest on; or the other way round.
+    /// Sorts the rows by a column: text ascending and numbers descending, or the reverse.
     pub(super) fn sort(&mut self, column: usize, is_reversed: bool) {
         let order = |a: &Row, b: &Row| match (a.cells.get(column), b.cells.get(column)) {
             (Some(a), Some(b)) => compare(a, b),
             _ => Ordering::Equal,
         };
-        // What is equal stays as it is, so that rows do not jump.
+        // The sort is stable, so that equal rows keep their positions.
         self.rows.sort_by(|a, b| if is_reversed { order(b, a) } else { order(a, b) });
     }
 
-    /// How many rows it has.
+    /// Returns the number of rows.
     pub(super) fn len(&self) -> usize {
         self.rows.len()
     }
 
-    /// The rows from `first` on, so many at most, as a table; and which of them a person should look at.
+    /// Returns up to `count` rows from `first` on as a table, and whether each is highlighted.
     pub(super) fn slice(&self, first: usize, count: usize) -> (Table, Vec<bool>) {
         let mut table = Table::new(self.heading);
         let rows = || self.rows.iter().skip(first).take(count);

@@ -1,4 +1,4 @@
-//! What a person has chosen to see, and what the keys do.
+//! The interactive state of `klamm top`, its key bindings and its screen layout.
 
 use crossterm::event::{KeyCode, KeyEvent, KeyModifiers};
 use diagnostics::facts::Facts;
@@ -7,16 +7,16 @@ use super::sortable_table::{self, SortableTable};
 use crate::output::{self, pluralize};
 use crate::screen::{Line, LineStyle};
 
-/// What the keys do, in less than eighty columns.
+/// The key help, which must fit in 80 columns.
 const KEY_HELP: &str = "b brokers  t topics  g groups  s sort  r reverse  ↑↓ scroll  q quit";
-/// Rows that a page key goes on by.
+/// The number of rows that Page Up and Page Down scroll.
 const PAGE_ROWS: usize = 10;
-/// Lines above the rows: the cluster, a blank one, the heading.
+/// The lines above the rows: the cluster summary, a blank line and the heading.
 const HEADER_LINES: usize = 3;
-/// Lines below them: the order, and the keys.
+/// The lines below the rows: the sort order and the key help.
 const FOOTER_LINES: usize = 2;
 
-/// What is shown.
+/// The table to display.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, clap::ValueEnum)]
 pub(super) enum View {
     /// Load and disk usage per broker
@@ -29,7 +29,7 @@ pub(super) enum View {
 }
 
 impl View {
-    /// Its table.
+    /// Builds the table for this view.
     pub(super) fn table(self, facts: &Facts) -> SortableTable {
         match self {
             Self::Brokers => sortable_table::brokers(facts),
@@ -39,7 +39,7 @@ impl View {
     }
 }
 
-/// What a person has chosen.
+/// The view, sort order and scroll position that the user has selected.
 #[derive(Debug, Default, PartialEq)]
 pub(super) struct ViewState {
     view: View,
@@ -49,12 +49,12 @@ pub(super) struct ViewState {
 }
 
 impl ViewState {
-    /// Begins with a view.
+    /// Returns the initial state for `view`.
     pub(super) fn new(view: View) -> Self {
         Self { view, ..Self::default() }
     }
 
-    /// Does what a key says. False if it says to end.
+    /// Applies a key press. Returns `false` if the key quits.
     pub(super) fn handle_key(&mut self, key: KeyEvent, facts: &Facts) -> bool {
         let is_control = key.modifiers.contains(KeyModifiers::CONTROL);
         match key.code {
@@ -86,7 +86,8 @@ impl ViewState {
         true
     }
 
-    /// The lines of a screen of this size. `failure` is why the last look failed.
+    /// Lays out a screen of the given size. `failure` is the error of the last sample, if it
+    /// failed.
     pub(super) fn lines(
         &self,
         facts: &Facts,
@@ -118,11 +119,11 @@ impl ViewState {
     }
 }
 
-/// The cluster in a line.
+/// Returns a one-line summary of the cluster.
 pub(super) fn summary_line(facts: &Facts) -> String {
     let up = facts.brokers.values().filter(|broker| broker.is_up).count();
     let time = output::time(facts.collected_at_ms);
-    // Of 2026-11-21T09:00:00.123Z the part that changes while one looks.
+    // Keep only the time of day of 2026-11-21T09:00:00.123Z.
     let time = time.get(11..19).unwrap_or(&time);
     let (brokers, cluster) = (facts.brokers.len(), &facts.cluster_id);
     let topics = facts.topics.values().filter(|topic| !topic.is_internal).count();

@@ -168,8 +168,8 @@ pub(super) fn trim(args: &TrimArgs) -> Result<(), Failure> {
     })
 }
 
-/// Fails if a share group has pending dead letters of these topics. A topic must be deletable while coordinators are down, as on
-/// a full disk, so groups that cannot be read in time are passed over.
+/// Fails if a share group has pending dead letters of these topics. A topic must be deletable while
+/// coordinators are down, as on a full disk, so groups that cannot be read in time are skipped.
 async fn check_dead_letters(
     admin: &client::Admin,
     topics: &BTreeSet<String>,

@@ -1,4 +1,4 @@
-//! `klamm topic describe`.
+//! `klamm topic describe`: shows a topic's partitions, offsets and settings.
 
 use std::collections::BTreeSet;
 

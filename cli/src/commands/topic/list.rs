@@ -1,4 +1,4 @@
-//! `klamm topic list`.
+//! `klamm topic list`: lists topics with their size.
 
 use std::collections::BTreeMap;
 
@@ -27,7 +27,7 @@ pub(super) struct ListArgs {
     connect: Connect,
 }
 
-/// One topic in a list.
+/// A row of `klamm topic list`.
 #[derive(Clone, Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub(crate) struct TopicRow {
@@ -41,7 +41,7 @@ pub(crate) struct TopicRow {
     pub(crate) id: String,
 }
 
-/// All topics, as the brokers describe them.
+/// Returns a row for each topic, including internal ones if `internal` is set.
 pub(crate) async fn gather(admin: &Admin, internal: bool) -> Result<Vec<TopicRow>, Failure> {
     let metadata = admin.topics(None).await?;
     let mut bytes: BTreeMap<String, i64> = BTreeMap::new();
@@ -79,7 +79,7 @@ pub(crate) async fn gather(admin: &Admin, internal: bool) -> Result<Vec<TopicRow
     Ok(rows.map(row).collect())
 }
 
-/// The topics as a table.
+/// Formats the topics as a table.
 pub(crate) fn table(rows: &[TopicRow]) -> Table {
     let mut table = Table::new(&["NAME", "PARTITIONS", "REPLICAS", "SIZE"]);
     for row in rows {

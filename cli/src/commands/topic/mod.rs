@@ -1,4 +1,4 @@
-//! `klamm topic`: the topics of a cluster.
+//! `klamm topic`: commands for inspecting and managing topics.
 
 use std::collections::BTreeMap;
 
@@ -74,7 +74,7 @@ pub(crate) fn run(args: &TopicArgs) -> Result<(), Failure> {
     }
 }
 
-/// Settings of the command line, checked before brokers are asked.
+/// Validates topic settings from the command line before they are sent to the brokers.
 fn validated_config(pairs: &[(String, String)]) -> Result<BTreeMap<String, String>, Failure> {
     let config: BTreeMap<_, _> = pairs.iter().cloned().collect();
     config::validate_topic_config(&config).map_err(Failure::usage)?;

@@ -1,4 +1,5 @@
-//! `klamm topic reassign`, `set-replicas` and `elect-leaders`: who holds partitions, and who leads them.
+//! `klamm topic reassign`, `set-replicas` and `elect-leaders`: change the replicas and leaders of
+//! partitions.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -11,7 +12,7 @@ use crate::failure::Failure;
 use crate::options::{Connect, Wait};
 use crate::{output, session};
 
-/// How often it is asked how far moves are.
+/// How often to poll the progress of reassignments.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 /// Move replicas to other brokers.
@@ -145,7 +146,7 @@ fn print_reassignment(partition: &TopicPartition, to: Option<&[i32]>) -> Result<
     }
 }
 
-/// Tells what was done, then the first failure.
+/// Prints each successful result, then returns the first error.
 fn print_results<T>(
     results: &BTreeMap<TopicPartition, Result<T, client::Error>>,
     print_success: impl Fn(&TopicPartition) -> Result<(), Failure>,
@@ -205,7 +206,7 @@ pub(super) fn elect_leaders(args: &ElectLeadersArgs) -> Result<(), Failure> {
             true => admin.preview_unclean_election(partitions.as_deref()).await?,
             false => admin.elect_leaders(args.unclean, partitions.as_deref()).await?,
         };
-        // Whoever leads already need not be elected.
+        // Omit partitions that need no election.
         let is_not_needed =
             |error: &client::Error| error.code() == Some(wire::ErrorCode::ElectionNotNeeded);
         results.retain(|_, result| !result.as_ref().is_err_and(is_not_needed));

@@ -35,7 +35,7 @@ impl Patterns {
     }
 }
 
-/// The names themselves, or with `is_regex` the topics that match them. There is at least one.
+/// Returns `arguments`, or with `is_regex` the topics that match them. Fails if no topic matches.
 pub(crate) async fn names(
     admin: &Admin,
     arguments: &[String],

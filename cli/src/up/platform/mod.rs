@@ -1,5 +1,5 @@
-//! The laptop as a place to run brokers: all of them in this process, resources from files, statuses in a
-//! file and on the screen.
+//! The operator's `Platform` for `klamm up`. All brokers run in this process, resources come from
+//! files, and status goes to a file and the screen.
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -31,28 +31,28 @@ use crate::status_file::{self, StatusFile};
 
 mod security;
 
-/// The cluster without files.
+/// The name of the cluster that runs when no manifest is given.
 const DEFAULT_CLUSTER: &str = "local";
-/// How long the planners wait for one answer.
+/// The timeout for each admin request of the planners.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
-/// How long they try again within one pass.
+/// How long the planners retry a request within one pass.
 const RETRY_FOR: Duration = Duration::from_secs(2);
-/// What one machine carries.
+/// The maximum number of brokers on one machine.
 const MAX_BROKERS: i32 = 5;
-/// How many resources are looked at side by side.
+/// The number of resources that are reconciled concurrently.
 const MAX_CONCURRENT_RECONCILES: usize = 8;
-/// Holds the id of a cluster with several brokers.
+/// The file that holds the id of a cluster with several brokers.
 const CLUSTER_ID_FILE: &str = "cluster.id";
-/// What a broker's data directory says of itself.
+/// The file that identifies a broker's data directory.
 const META_PROPERTIES_FILE: &str = "meta.properties";
-/// Events that are remembered for the screen.
+/// The number of events that are kept for display.
 const MAX_EVENTS: usize = 100;
 
-/// One machine.
+/// The platform that runs a Cluster on the local machine.
 pub(super) struct LocalPlatform {
     world: World,
     data_dir: Option<PathBuf>,
-    /// Settings of the command line, above those of the files.
+    /// Settings from the command line, which override those in the manifests.
     command_line: CommandLine,
     state: RefCell<State>,
     /// The Cluster that was declared at the start.
@@ -70,27 +70,27 @@ struct State {
     /// Why files or documents cannot be read.
     file_errors: Vec<String>,
     local: Option<LocalCluster>,
-    /// Newest last, with the time in milliseconds.
+    /// Recent events with their time in milliseconds, newest last.
     events: VecDeque<(i64, Event)>,
-    /// How many events there were.
+    /// The total number of events so far.
     event_count: u64,
 }
 
-/// The brokers of the one cluster.
+/// The brokers of the running Cluster.
 struct LocalCluster {
     cluster: Key,
     dir: PathBuf,
     config: DesiredBrokers,
-    /// By id; none if they could not be started.
+    /// The brokers by id; empty if they could not be started.
     brokers: BTreeMap<i32, LocalBroker>,
-    /// Those that are too many, and give away what they hold.
+    /// Surplus brokers that are being drained.
     leaving: BTreeSet<i32>,
     failure: Option<BrokerFailure>,
     listeners: Vec<ListenerStatus>,
     client: Option<client::Admin>,
 }
 
-/// What a person is shown.
+/// The state that the view displays.
 pub(super) struct Snapshot {
     pub(super) resources: Vec<Resource>,
     pub(super) unmanaged: Vec<Key>,
@@ -103,10 +103,11 @@ pub(super) struct Snapshot {
 }
 
 impl LocalPlatform {
-    /// A machine on which nothing runs yet.
+    /// Creates the platform, with no broker running yet.
     ///
     /// # Errors
-    /// When the status file of an earlier run is damaged.
+    /// Fails if the status file of an earlier run is damaged, or unless exactly one Cluster is
+    /// declared.
     pub(super) fn new(
         world: World,
         args: &UpArgs,
@@ -148,15 +149,15 @@ impl LocalPlatform {
         })
     }
 
-    /// Takes over what files declare now.
+    /// Applies the current declarations of the files.
     pub(super) fn declare(&self, declared: BTreeMap<Key, Resource>, file_errors: Vec<String>) {
         let mut state = self.state.borrow_mut();
         state.resources.declare(declared, &Now::from_clock(&*self.world.clock).rfc3339());
         state.file_errors = file_errors;
     }
 
-    /// Whether the broker came up at the first try. Settings that it refused can be corrected in the
-    /// file while we wait; a port in use or a locked directory cannot.
+    /// Fails if the first start failed for a reason that editing the manifest cannot fix, such as a
+    /// port in use or a locked directory. Invalid settings can be corrected while `klamm up` runs.
     pub(super) fn check_started(&self) -> Result<(), Failure> {
         let state = self.state.borrow();
         match state.local.as_ref().and_then(|local| local.failure.as_ref()) {
@@ -171,12 +172,12 @@ impl LocalPlatform {
                     failure
                 })
             }
-            // The others are no reason to give up: they end by themselves, or with a changed file.
+            // Other failures are not fatal: they resolve by themselves or when a file changes.
             Some(_) | None => Ok(()),
         }
     }
 
-    /// Takes what `klamm delete` asks for; whether something begins to be deleted.
+    /// Applies pending requests from `klamm delete`. Returns whether a deletion has started.
     pub(super) fn take_deletions(&self) -> bool {
         let Some(dir) = self.dir() else { return false };
         let now = Now::from_clock(&*self.world.clock).rfc3339();
@@ -184,19 +185,20 @@ impl LocalPlatform {
         self.state.borrow_mut().resources.delete_all(keys, &now)
     }
 
-    /// The data directory, while our brokers hold its locks: before that it may be somebody else's.
+    /// Returns the data directory, but only while this process's brokers hold its locks. Otherwise
+    /// another process may own it.
     pub(super) fn dir(&self) -> Option<PathBuf> {
         let state = self.state.borrow();
         let local = state.local.as_ref()?;
         local.brokers.values().any(|broker| broker.instance().is_some()).then(|| local.dir.clone())
     }
 
-    /// The way to the broker, if it runs.
+    /// Returns an admin client, if the brokers have been started.
     pub(super) fn client(&self) -> Option<client::Admin> {
         self.state.borrow().local.as_ref().and_then(|local| local.client.clone())
     }
 
-    /// Writes the status file if anything changed since it was last written; else says why it could not.
+    /// Writes the status file if anything has changed since the last write.
     pub(super) async fn save(&self) -> Result<(), String> {
         let Some(dir) = self.dir() else { return Ok(()) };
         let file = {
@@ -223,7 +225,7 @@ impl LocalPlatform {
         })
     }
 
-    /// Stops the brokers that run.
+    /// Stops all running brokers.
     pub(super) async fn stop(&self) -> Result<(), Failure> {
         let running = self.state.borrow_mut().local.as_mut().map(LocalCluster::take_running);
         stop_all(running.unwrap_or_default()).await.map_err(|error| {
@@ -232,7 +234,7 @@ impl LocalPlatform {
         })
     }
 
-    /// What a person is shown.
+    /// Returns the state to display, including the given `problems`.
     pub(super) fn snapshot(&self, mut problems: Vec<String>) -> Snapshot {
         let state = self.state.borrow();
         problems.extend(state.resources.rejected());
@@ -263,7 +265,7 @@ impl LocalPlatform {
         }
     }
 
-    /// Starts all brokers, or none.
+    /// Starts all brokers. If one fails, the others are stopped.
     async fn start(
         &self,
         dir: &Path,
@@ -295,7 +297,7 @@ impl LocalPlatform {
         for warning in all_settings.iter().take(1).flat_map(config::Settings::warnings) {
             tracing::warn!("{warning}");
         }
-        // Together: none is ready before a majority is there.
+        // Start them concurrently, because none becomes ready until a majority is up.
         let starting = all_settings
             .iter()
             .map(|settings| BrokerInstance::start(&self.world, settings.clone()));
@@ -316,21 +318,21 @@ impl LocalPlatform {
                 Ok((1..).zip(brokers).collect())
             }
             Some(reason) => {
-                // What the others have is as they found it.
+                // The other brokers have changed no data, so errors in stopping them are ignored.
                 let _ = stop_all(running).await;
                 Err(BrokerFailure::Down(reason))
             }
         }
     }
 
-    /// Ends one broker as a crash would.
+    /// Stops one broker abruptly, as in a crash.
     pub(super) async fn kill_broker(&self, id: i32) -> Result<(), String> {
         self.take_broker(id)?.kill().await;
         Ok(())
     }
 
-    /// Ends the brokers that cannot go on, as their own processes would end. The others serve on; without any,
-    /// it says why.
+    /// Kills brokers that have failed, as their own processes would exit. The others keep serving;
+    /// if none is left, returns the error.
     pub(super) async fn reap_failed(&self) -> Result<(), Failure> {
         let (failed, reason) = {
             let mut state = self.state.borrow_mut();
@@ -348,12 +350,12 @@ impl LocalPlatform {
         reason.map_or(Ok(()), |reason| Err(Failure::new(reason).or_hint(hint)))
     }
 
-    /// Stops one broker in order.
+    /// Stops one broker gracefully.
     pub(super) async fn stop_broker(&self, id: i32) -> Result<(), String> {
         self.take_broker(id)?.stop().await.map_err(|error| error.to_string())
     }
 
-    /// Starts one broker again that was killed or stopped.
+    /// Restarts a broker that was killed or stopped.
     pub(super) async fn start_broker(&self, id: i32) -> Result<(), String> {
         let settings = match self
             .with_broker(id, |broker| (broker.instance().is_some(), broker.settings().clone()))?
@@ -384,7 +386,7 @@ impl LocalPlatform {
         broker.map(action).ok_or_else(|| format!("there is no broker {id}"))
     }
 
-    /// The id that all brokers of this directory share, drawn once.
+    /// Returns the cluster id shared by all brokers in `dir`, generating it on first use.
     fn cluster_id(&self, dir: &Path) -> Result<String, BrokerFailure> {
         let (disk, path) = (&self.world.disk, dir.join(CLUSTER_ID_FILE));
         let to_failure = |error| BrokerFailure::Down(format!("{}: {error}", path.display()));
@@ -392,13 +394,13 @@ impl LocalPlatform {
             let bytes = disk.read(&path).map_err(to_failure)?;
             return Ok(String::from_utf8_lossy(&bytes).trim().to_owned());
         }
-        // One that began with a single broker has the id that this one drew.
+        // A cluster that started with one broker keeps the id that this broker generated.
         let identity = dir.join(META_PROPERTIES_FILE);
         if disk.exists(&identity) {
             let bytes = disk.read(&identity).map_err(to_failure)?;
             let properties = config::properties::parse(&String::from_utf8_lossy(&bytes));
             let id = properties.ok().and_then(|properties| properties.get("cluster.id").cloned());
-            // If there is none, the broker says what is wrong with the file.
+            // If the id is missing, the broker reports the invalid file.
             return Ok(id.unwrap_or_default());
         }
         let mut id = [0; 16];
@@ -409,7 +411,7 @@ impl LocalPlatform {
         Ok(id)
     }
 
-    /// Whether the brokers run as wanted, and none of them is about to go.
+    /// Whether the brokers run with the desired configuration and none is being removed.
     fn is_running_as(&self, desired: &DesiredBrokers) -> bool {
         let state = self.state.borrow();
         let matches = |it: &LocalCluster| {
@@ -418,7 +420,7 @@ impl LocalPlatform {
         state.local.as_ref().is_some_and(matches)
     }
 
-    /// Lets so many brokers be left, without those that are too many; says whether that is done.
+    /// Advances the removal of brokers with ids above `count`. Returns whether it is complete.
     async fn scale_down_to(&self, count: i32) -> bool {
         let (admin, leaving, returning) = {
             let mut state = self.state.borrow_mut();
@@ -436,7 +438,8 @@ impl LocalPlatform {
         is_done
     }
 
-    /// The next step towards being without `leaving`; those who are `returning` stay after all.
+    /// Takes the next step in removing the `leaving` brokers, and cancels the drain of the
+    /// `returning` ones.
     async fn remove_brokers(
         &self,
         admin: &client::Admin,
@@ -522,7 +525,7 @@ impl LocalPlatform {
         } else {
             0
         };
-        // There may be more than are wanted: they run until they are drained.
+        // Data may exist for more brokers than desired. Those run until they are drained.
         let desired = &DesiredBrokers { count: desired.count.max(existing), ..desired.clone() };
         self.check_internal_ports(&dir, desired)?;
         let security = self.client_security()?;
@@ -592,7 +595,7 @@ fn listeners(
     }
 }
 
-/// Stops all brokers at once; tells the first failure.
+/// Stops all brokers concurrently and returns the first error.
 async fn stop_all(running: Vec<BrokerInstance>) -> std::io::Result<()> {
     let stopping = running.into_iter().map(BrokerInstance::stop);
     futures_util::future::join_all(stopping).await.into_iter().collect()
@@ -684,7 +687,7 @@ fn key_of(cluster: &Declared) -> Key {
     crds::resource::key(Kind::Cluster, &cluster.metadata)
 }
 
-/// What is run without files: one broker, as large as its disk.
+/// Returns the Cluster that runs when no manifest is given: one broker, limited only by its disk.
 fn default_cluster() -> Resource {
     let cluster = json!({
         "apiVersion": crds::API_VERSION,

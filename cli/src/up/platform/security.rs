@@ -49,7 +49,8 @@ impl LocalPlatform {
         Ok(desired)
     }
 
-    /// Brokers look for each other at their registered ports, which security changes.
+    /// Rejects turning security on or off for several existing brokers. They find each other at
+    /// their registered ports, which that would change.
     pub(super) fn check_internal_ports(
         &self,
         dir: &Path,

@@ -36,7 +36,7 @@ pub fn parse(text: &str) -> Result<BTreeMap<String, String>, Error> {
     Ok(options)
 }
 
-/// Reads what follows a backslash, as Java's `StreamTokenizer` does.
+/// Decodes the escape sequence after a backslash, as Java's `StreamTokenizer` does.
 fn unescape(text: &str) -> String {
     let control = ["a", "b", "t", "n", "v", "f", "r"].into_iter().zip(7..).find(|it| it.0 == text);
     let code = control.map(|it| it.1).or_else(|| u8::from_str_radix(text, 8).ok());

@@ -42,7 +42,7 @@ impl KeySet {
         Ok(set)
     }
 
-    /// Whether it has no usable key.
+    /// Whether the set has no usable key.
     pub fn is_empty(&self) -> bool {
         self.keys.is_empty()
     }

@@ -68,7 +68,7 @@ fn utf8(message: &[u8]) -> Result<&str, Error> {
     std::str::from_utf8(message).map_err(|_| malformed())
 }
 
-/// A client cannot ask to act as another user.
+/// Rejects an authorization id that differs from the user name: impersonation is not supported.
 fn check_authorization_id(id: &str, user: &str) -> Result<(), Error> {
     if id.is_empty() || id == user {
         Ok(())

@@ -67,9 +67,9 @@ fn decode(part: &str) -> Option<Value> {
 
 /// The claims that a token must have.
 pub struct ExpectedClaims {
-    /// The issuer.
+    /// The expected `iss` claim.
     pub issuer: String,
-    /// The token must be for one of these.
+    /// The accepted audiences. The `aud` claim must contain one of them.
     pub audiences: Vec<String>,
     /// Whether a token without an audience is rejected.
     pub requires_audience: bool,
@@ -155,7 +155,8 @@ mod tests {
         json!({"sub": "app", "iss": "idp", "aud": "kafka", "exp": 100})
     }
 
-    /// The user name, or the error. A token without an audience is acceptable.
+    /// Verifies a signed token, and returns the user name or the error. A token without an audience
+    /// is accepted.
     fn authenticate(
         jwk: &Value,
         algorithm: &str,

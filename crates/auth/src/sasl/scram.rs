@@ -62,7 +62,7 @@ impl Hash {
     }
 }
 
-/// What a server stores to verify a password.
+/// The credential that a server stores to verify a password.
 #[derive(Clone)]
 pub struct Verifier {
     /// The mechanism.
@@ -153,11 +153,11 @@ impl ClientFirst {
     }
 }
 
-/// A server that waits for the client's proof.
+/// The server's state while it waits for the client's proof.
 pub struct Challenge {
     /// The server's first message.
     pub message: String,
-    /// What it responds to.
+    /// The client's first message.
     pub first: ClientFirst,
     verifier: Verifier,
     nonce: String,

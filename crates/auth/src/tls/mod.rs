@@ -30,12 +30,12 @@ use crate::{Certificate, Error, Source, certificate};
 /// Whether a server asks for a client certificate.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum ClientAuth {
-    /// It does not.
+    /// No certificate is requested.
     #[default]
     None,
-    /// A client without one is anonymous.
+    /// A client without a certificate is anonymous.
     Requested,
-    /// A client without one is rejected.
+    /// A client without a certificate is rejected.
     Required,
 }
 
@@ -46,7 +46,8 @@ pub struct TlsOptions {
     pub chain: Option<Source>,
     /// The private key, unless it is stored with the chain.
     pub key: Option<Source>,
-    /// The trusted CAs and certificates. Servers, but never clients, are verified against the system's if this is unset.
+    /// The trusted CAs and certificates. If unset, servers, but never clients, are verified against
+    /// the system's CAs.
     pub trust: Option<Source>,
     /// The password of `chain` and `key`, if they are PKCS #12.
     pub keystore_password: String,
@@ -82,7 +83,8 @@ impl TlsOptions {
         ]))
     }
 
-    /// This is separate from reading, because decrypting a keystore is slow and files are polled.
+    /// Decodes the files to text. This is separate from reading, because decrypting a keystore is
+    /// slow and files are polled.
     fn decode(
         &self,
         Material([chain, key, trust, revoked]): &Material,
@@ -164,7 +166,7 @@ impl TlsOptions {
 
 /// Loaded certificates and keys.
 pub struct Tls {
-    /// This end's certificate.
+    /// The local certificate.
     pub certificate: Option<Certificate>,
     /// The entries of the truststore.
     pub trusted: Arc<[Certificate]>,
@@ -178,12 +180,12 @@ pub struct Tls {
 
 /// A client certificate that was verified.
 pub struct Peer {
-    /// The leaf.
+    /// The leaf certificate.
     pub certificate: Certificate,
     chain: Vec<CertificateDer<'static>>,
     /// The fingerprints under which a certificate of the chain can be revoked.
     fingerprints: Vec<String>,
-    /// The truststore entries against which it was last verified.
+    /// The truststore entries against which the chain was last verified.
     trusted: Arc<BTreeSet<String>>,
 }
 
@@ -321,7 +323,7 @@ fn explain_io(error: io::Error) -> io::Error {
     }
 }
 
-/// Describes the common mistakes in a user's terms.
+/// Describes a TLS error, with a plain explanation for common misconfigurations.
 fn explain(error: &rustls::Error) -> String {
     const CAUSES: &[(&str, &str)] = &[
         ("UnknownIssuer", "the peer's certificate is not signed by a trusted CA"),

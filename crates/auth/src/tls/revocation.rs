@@ -1,7 +1,8 @@
-//! The list of revoked certificates, and the fingerprints under which a certificate can be on it.
+//! Parses the list of revoked certificates, and computes the fingerprints under which a certificate
+//! may be listed.
 //!
-//! If (r, s) is a valid ECDSA signature, so is (r, n - s), where n is the order of the curve. The holder of a
-//! certificate can therefore give it a second fingerprint without any key.
+//! If (r, s) is a valid ECDSA signature, so is (r, n - s), where n is the order of the curve. The
+//! holder of a certificate can therefore give it a second fingerprint without any key.
 
 use std::collections::BTreeSet;
 

@@ -1,4 +1,4 @@
-//! The streams below and above rustls.
+//! Stream adapters for rustls: a read-ahead buffer over the socket, and the TLS stream itself.
 
 use std::future::poll_fn;
 use std::io::{self, IoSlice};
@@ -15,7 +15,8 @@ const BUFFER_BYTES_MAX: usize = 256 << 10;
 /// The first byte of a TLS handshake. As the start of a Kafka frame it would announce at least 352 MiB.
 const HANDSHAKE_RECORD: u8 = 0x16;
 
-/// Reads ahead of rustls, which would make a system call for every few kilobytes. An idle stream holds no buffer.
+/// A read buffer between the socket and rustls, which would otherwise make a system call for every
+/// few kilobytes. An idle stream holds no buffer.
 pub struct ReadAhead {
     inner: Box<dyn Stream>,
     buffer: Vec<u8>,

@@ -1,4 +1,4 @@
-//! Which certificates a listener and a client accept.
+//! Tests of certificate verification by listeners and clients.
 
 use std::time::Duration;
 

@@ -1,4 +1,5 @@
-//! The contents of a truststore: CAs, which can issue certificates, and entries that are trusted only as themselves.
+//! The contents of a truststore: CAs, which can issue certificates, and directly trusted
+//! certificates, which cannot.
 
 use std::sync::Arc;
 
@@ -21,7 +22,7 @@ const ANY_PURPOSE: ObjectIdentifier = ObjectIdentifier::new_unwrap("2.5.29.37.0"
 pub(super) struct TrustStore {
     /// The entries that may issue certificates. rustls does not check the constraints of a root.
     pub(super) roots: Arc<RootCertStore>,
-    /// The issuers that a client may choose its certificate by.
+    /// The issuer names that are sent to a client, to help it choose a certificate.
     pub(super) hints: Vec<DistinguishedName>,
     entries: Vec<(CertificateDer<'static>, x509_cert::Certificate)>,
 }
@@ -44,7 +45,8 @@ impl TrustStore {
         Ok(Self { roots: Arc::new(roots), hints, entries })
     }
 
-    /// Verifies a peer's certificate if it is itself an entry. Otherwise it needs a chain to one of the roots.
+    /// Verifies a peer's certificate that is itself a truststore entry. Returns `None` for any
+    /// other certificate, which needs a chain to one of the roots.
     pub(super) fn verify_entry(
         &self,
         leaf: &CertificateDer<'_>,
@@ -111,7 +113,8 @@ pub(super) fn check_key_usage(leaf: &CertificateDer<'_>) -> Result<(), Certifica
     }
 }
 
-/// A version 1 certificate has no extensions, so it counts as a CA if it is its own issuer.
+/// Whether a certificate is a CA. A version 1 certificate has no extensions, so it counts as a CA
+/// if it is its own issuer.
 fn may_issue(certificate: &x509_cert::Certificate) -> bool {
     let fields = certificate.tbs_certificate();
     if fields.version() != Version::V3 {

@@ -1,4 +1,4 @@
-//! Verifies the certificates of servers and clients, at the world's time.
+//! Verifies the certificates of servers and clients, using the `World` clock.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -121,7 +121,7 @@ impl ServerCertVerifier for ServerVerifier {
 /// Accepts the entries of a truststore that are not revoked, and the certificates that the CAs among them have issued.
 #[derive(Debug)]
 pub(super) struct ClientVerifier {
-    /// The fingerprints of those entries.
+    /// The fingerprints of the truststore entries that are not revoked.
     pub(super) entries: Arc<BTreeSet<String>>,
     trust: TrustStore,
     /// `None` if no entry is a CA.

@@ -1,4 +1,4 @@
-//! Amazon's client, set up as the settings say.
+//! Builds the AWS SDK client from the broker's settings.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -25,30 +25,31 @@ use world::bucket::BucketError;
 
 use super::credentials::CredentialFiles;
 
-/// What stores other than Amazon's take, whatever it is.
+/// The region to use with a custom endpoint. Stores other than Amazon S3 accept it regardless of
+/// their location.
 const DEFAULT_REGION: &str = "us-east-1";
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
-/// A part of 8 MiB takes that long at 1 Mbit/s.
+/// The timeout of one attempt. An 8 MiB part takes about this long at 1 Mbit/s.
 const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(65);
 const OPERATION_TIMEOUT: Duration = Duration::from_secs(150);
-/// An answer that stands still for so long has ended.
+/// A response body that makes no progress for this long fails.
 const STALL_TIMEOUT: Duration = Duration::from_secs(20);
 
 const ATTEMPTS_MAX: u32 = 4;
 const BACKOFF_MIN: Duration = Duration::from_millis(200);
 const BACKOFF_MAX: Duration = Duration::from_secs(5);
-/// What tries after the first cost, 5 or 10 each, is taken from here, and so much comes back per second: 100 tries at
-/// once, and then one per second.
+/// The capacity of the retry token bucket. A retry costs 5 or 10 tokens, so the budget allows a
+/// burst of up to 100 retries and then one per second.
 const RETRY_BUDGET: usize = 500;
 const RETRY_BUDGET_PER_SECOND: f32 = 5.0;
 
-/// How a bucket is reached.
+/// The settings for connecting to a bucket.
 pub(super) struct ClientSettings {
     pub(super) endpoint: Option<String>,
     region: Option<String>,
     is_path_style: bool,
-    /// Whether the store is told checksums of what is written, CRC-32.
+    /// Whether uploads carry CRC-32 checksums.
     pub(super) has_checksums: bool,
     ca_file: Option<PathBuf>,
     pub(super) credentials_dir: Option<PathBuf>,
@@ -72,7 +73,7 @@ impl ClientSettings {
         }
     }
 
-    /// What `klamm.tier.ca.file` holds now, if it is set.
+    /// Reads the current content of `klamm.tier.ca.file`, if it is set.
     pub(super) fn read_ca_bundle(&self) -> Result<Option<Vec<u8>>, BucketError> {
         let read = |file: &Path| {
             self.disk.read(file).map_err(|error| ca_file_error(file, &error.to_string()))
@@ -80,8 +81,8 @@ impl ClientSettings {
         self.ca_file.as_deref().map(read).transpose()
     }
 
-    /// A client that trusts these authorities, or whom the system trusts. It looks for region and credentials where
-    /// Amazon's tools do, if the settings name none.
+    /// Builds a client that trusts `ca_bundle`, or the system's CAs without one. A region or
+    /// credentials that the settings do not specify come from the SDK's default provider chain.
     pub(super) async fn build_client(
         &self,
         ca_bundle: Option<&[u8]>,
@@ -97,7 +98,7 @@ impl ClientSettings {
                 .credentials_provider(CredentialFiles { dir, disk })
                 .identity_cache(IdentityCache::no_cache());
         }
-        // Boxed, for it is large.
+        // The future is large, so it is boxed.
         let sdk_config = Box::pin(sdk_config.load()).await;
         if sdk_config.region().is_none() {
             return Err(BucketError::Refused(
@@ -141,7 +142,8 @@ impl ClientSettings {
         Ok(Client::from_conf(builder.build()))
     }
 
-    /// The same client with connections of its own. What it knows of credentials, and how often it may try again, stays.
+    /// Returns a copy of `client` with a new connection pool. It keeps the credentials cache and
+    /// the retry budget.
     pub(super) fn with_new_connections(
         &self,
         client: &Client,
@@ -158,7 +160,7 @@ impl ClientSettings {
                 check_certificates(file, pem)?;
                 TrustStore::empty().with_pem_certificate(pem)
             }
-            // Where nobody needs them, none have to be there.
+            // A plaintext endpoint must work even if the system has no CA certificates.
             None if is_plaintext => TrustStore::empty(),
             None => TrustStore::default(),
         };
@@ -178,7 +180,7 @@ impl ClientSettings {
     }
 }
 
-/// Makes sure that these are certificates: the client takes them as given, and panics.
+/// Checks that `pem` contains valid certificates, because the SDK panics on invalid ones.
 fn check_certificates(file: &Path, pem: &[u8]) -> Result<(), BucketError> {
     let mut store = RootCertStore::empty();
     for certificate in CertificateDer::pem_slice_iter(pem) {

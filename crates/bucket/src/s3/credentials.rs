@@ -1,4 +1,5 @@
-//! Keys from files that somebody may replace at any time, as Kubernetes does with those of a Secret.
+//! Credentials from files that can be replaced at any time, such as those of a mounted Kubernetes
+//! Secret.
 
 use std::fmt;
 use std::io;
@@ -14,11 +15,11 @@ pub(super) const KEY_ID: &str = "AWS_ACCESS_KEY_ID";
 pub(super) const SECRET_KEY: &str = "AWS_SECRET_ACCESS_KEY";
 const SESSION_TOKEN: &str = "AWS_SESSION_TOKEN";
 
-/// How often the files are read again because they changed meanwhile.
+/// The maximum number of attempts to read a consistent set of files.
 const ATTEMPTS_MAX: usize = 5;
 
-/// Reads the files for each request: they are small and in memory, and what they hold may be refused from one
-/// request to the next.
+/// Reads the credential files for every request. They are small and cached in memory, and old
+/// credentials can be revoked at any moment.
 pub(super) struct CredentialFiles {
     pub(super) dir: PathBuf,
     pub(super) disk: Arc<dyn Disk>,
@@ -61,7 +62,8 @@ impl CredentialFiles {
             if current_id == id {
                 return Ok(Credentials::new(id, secret, token, None, "files"));
             }
-            // The others may be of the pair before.
+            // The key ID changed during the read, so the secret and the token may belong to the
+            // previous key.
             id = current_id;
         }
         Err(CredentialsError::provider_error("the credential files kept changing while being read"))

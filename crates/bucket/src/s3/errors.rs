@@ -1,4 +1,4 @@
-//! What went wrong, and what to do about it, in words.
+//! Maps S3 and transport errors to [`BucketError`]s with a cause and a hint.
 
 use std::error::Error;
 use std::fmt;
@@ -20,7 +20,7 @@ impl fmt::Display for Store {
 }
 
 impl Store {
-    /// The error of a request about `key` for which somebody needs the `right`.
+    /// Maps the error of a request for `key` that requires the IAM permission `action`.
     pub(super) fn map_error<E>(&self, error: &SdkError<E>, action: &str, key: &str) -> BucketError
     where
         E: Error + ProvideErrorMetadata + 'static,
@@ -34,7 +34,7 @@ impl Store {
         self.map_response(&response, action, key)
     }
 
-    /// The error of an answer that ended too soon.
+    /// Maps the error of a response body that ended early.
     pub(super) fn incomplete_response(&self, error: &(dyn Error + 'static)) -> BucketError {
         BucketError::Unavailable(format!("incomplete response from {self}: {}", error_chain(error)))
     }
@@ -98,7 +98,7 @@ impl Store {
             ),
             _ => match response.status {
                 412 => BucketError::Conflict(key.to_owned()),
-                // Others write the same object; or the store has trouble, or more to do than it can.
+                // A concurrent write to the same object, throttling, or a server error.
                 409 | 429 | 500.. => {
                     BucketError::Unavailable(format!("request to {self} failed: {response}"))
                 }
@@ -106,7 +106,7 @@ impl Store {
                     format!("{self} did not return an S3 response: {response}"),
                     "correct klamm.tier.endpoint",
                 ),
-                // What was sent came as something else, or too slowly.
+                // The request body was corrupted in transit or arrived too slowly.
                 _ if matches!(
                     response.code,
                     "BadDigest" | "XAmzContentSHA256Mismatch" | "RequestTimeout"
@@ -131,7 +131,7 @@ impl Store {
         }
     }
 
-    /// The error of a request that got no answer.
+    /// Maps the error of a request that received no response.
     fn map_transport_error<E: Error + 'static>(&self, error: &SdkError<E>) -> BucketError {
         let is_timeout = match error {
             SdkError::TimeoutError(_) => true,
@@ -148,7 +148,7 @@ impl Store {
         if let Some(error) = causes().find_map(|it| it.downcast_ref::<rustls::Error>()) {
             return self.map_tls_error(error);
         }
-        // What the resolver says has no kind of its own.
+        // Resolver errors have no distinct type or kind.
         if causes().any(|it| it.to_string() == "dns error") {
             return BucketError::Unavailable(format!(
                 "cannot resolve {self}: {}; hint: correct klamm.tier.endpoint, or check DNS",
@@ -169,7 +169,7 @@ impl Store {
 
     fn map_credentials_error(&self, error: &CredentialsError) -> BucketError {
         match error {
-            // Written by us, with what to do.
+            // The error comes from the credential files, and already includes a hint.
             CredentialsError::InvalidConfiguration(_) if self.access.credentials_dir.is_some() => {
                 BucketError::Refused(error.source().map(ToString::to_string).unwrap_or_default())
             }
@@ -227,7 +227,7 @@ impl Store {
     }
 }
 
-/// What a store answered.
+/// An error response from the store.
 struct ErrorResponse<'a> {
     status: u16,
     code: &'a str,
@@ -245,16 +245,16 @@ impl fmt::Display for ErrorResponse<'_> {
     }
 }
 
-/// An error, and what it comes from.
+/// Iterates over an error and its causes.
 fn causes<'a>(error: &'a (dyn Error + 'static)) -> impl Iterator<Item = &'a (dyn Error + 'static)> {
     successors(Some(error), |&error| match error.downcast_ref::<io::Error>() {
-        // Its own source is that of the error inside.
+        // `io::Error::source` would skip the wrapped error itself.
         Some(error) => error.get_ref().map(|inner| inner as &(dyn Error + 'static)),
         None => error.source(),
     })
 }
 
-/// An error and its causes, each once.
+/// Formats an error and its causes, without repetitions.
 fn error_chain(error: &(dyn Error + 'static)) -> String {
     let mut messages: Vec<String> = Vec::new();
     for cause in causes(error).map(ToString::to_string) {

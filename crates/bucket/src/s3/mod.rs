@@ -1,10 +1,12 @@
-//! A bucket of an S3-compatible store, through Amazon's client.
+//! An S3-compatible bucket, accessed through the AWS SDK.
 //!
-//! The client wants a runtime with sockets and timers, and tasks that may change threads. It has a thread of its own:
-//! requests are sent there from every shard, and end when whoever asked is no longer interested.
+//! The SDK needs a runtime with sockets and timers, and `Send` tasks, so it runs on a dedicated
+//! thread. Every shard sends its requests there, and a request is cancelled when its future is
+//! dropped.
 //!
-//! It tries again by itself, with pauses of random length, what may be done twice. How often is bounded for all requests
-//! together: a store that is down or overloaded is left alone. Whoever gets a [`BucketError::Unavailable`] tries later.
+//! The SDK retries idempotent requests with jittered backoff. All requests share one retry budget,
+//! so that a store that is down or overloaded is not flooded. A caller that gets
+//! [`BucketError::Unavailable`] should retry later.
 
 use std::future::Future;
 use std::ops::Range;
@@ -36,35 +38,36 @@ mod upload;
 use client::ClientSettings;
 use upload::S3Upload;
 
-/// Requests of one broker that are under way at once. Others wait for their turn.
+/// The maximum number of concurrent requests per broker. Further requests wait.
 const REQUESTS_MAX: usize = 64;
-/// An answer that takes longer may never come, for its connection is dead. Large parts take as long where the network is
-/// slow: a new connection does no harm then.
+/// After this time without a response, the connection may be dead, and later requests use a new
+/// one. A large part on a slow network can take as long, in which case reconnecting is harmless.
 const SLOW_RESPONSE_THRESHOLD: Duration = Duration::from_secs(10);
-/// Room that is made for an answer before it comes, at most: more grows with it.
+/// The maximum size to preallocate for a response body. The buffer grows beyond it as data arrives.
 const PREALLOCATE_BYTES_MAX: usize = 8 << 20;
-/// Memory of answers that is used again: most are parts of a segment of this size, one after the other.
+/// The size of the pooled response buffers. Most responses are consecutive ranges of a segment,
+/// each of this size.
 const BUFFER_BYTES: usize = 2 << 20;
-/// Buffers that are kept for the next answers, at most.
+/// The maximum number of idle response buffers kept for reuse.
 const BUFFERS_IDLE_MAX: usize = 8;
-/// How often those are let go of that nobody needs.
+/// The interval at which unused buffers are freed.
 const BUFFER_RELEASE_INTERVAL: Duration = Duration::from_secs(10);
-/// Keys that a store lists at once.
+/// The maximum number of keys in one page of a listing.
 const PAGE_KEYS: usize = 1000;
 
-/// A bucket of an S3-compatible store. Cheap to clone.
+/// A bucket in an S3-compatible store. Cheap to clone.
 #[derive(Clone)]
 pub struct S3 {
     store: Arc<Store>,
     runtime: Handle,
-    /// The thread ends with the last of these.
+    /// The client thread exits when the last clone of this is dropped.
     _shutdown_tx: Arc<oneshot::Sender<()>>,
 }
 
-/// Which bucket it is, and how it is reached.
+/// The bucket's location and the state of its client.
 struct Store {
     name: String,
-    /// What all keys begin with: nothing, or a prefix with its slash.
+    /// The prefix of all keys: either empty, or ending with a slash.
     key_prefix: String,
     access: ClientSettings,
     cached_client: Mutex<Option<Arc<CachedClient>>>,
@@ -72,19 +75,19 @@ struct Store {
     buffers: Arc<BufferPool>,
 }
 
-/// A client, and the authorities that it trusts.
+/// An SDK client and the CA certificates that it trusts.
 struct CachedClient {
     ca_bundle: Option<Vec<u8>>,
     client: Client,
-    /// Whether an answer is [`LATE`].
+    /// Whether a request has exceeded [`SLOW_RESPONSE_THRESHOLD`].
     is_stalled: AtomicBool,
 }
 
 impl S3 {
-    /// Reaches the bucket `name`, and what is below `prefix` in it, as `config` says. Nobody is asked anything yet.
+    /// Starts a client for the keys under `prefix` in the bucket `name`. No request is sent yet.
     ///
     /// # Errors
-    /// When its thread cannot be started.
+    /// Fails if the client thread cannot be started.
     #[expect(clippy::disallowed_methods, reason = "Amazon's client goes by this time as well")]
     pub async fn start(
         name: &str,
@@ -99,7 +102,7 @@ impl S3 {
         let main = move || -> LocalFuture<()> {
             Box::pin(async move {
                 if handle_tx.send(Handle::current()).is_ok() {
-                    // Until nobody is left who could ask for anything.
+                    // Run until every handle to the bucket is dropped.
                     while tokio::time::timeout(BUFFER_RELEASE_INTERVAL, &mut shutdown_rx)
                         .await
                         .is_err()
@@ -109,7 +112,7 @@ impl S3 {
                 }
             })
         };
-        // Nobody waits for its end: it has nothing to finish.
+        // Detach the thread, which has no work to finish at shutdown.
         drop(world.tasks.start_shard("s3".to_owned(), Box::new(main)));
         let start_error =
             |_| BucketError::Unavailable("cannot start the S3 client thread".to_owned());
@@ -125,7 +128,8 @@ impl S3 {
         Ok(Self { store: Arc::new(store), runtime, _shutdown_tx: Arc::new(shutdown_tx) })
     }
 
-    /// Does `work` on the client's thread when it is its turn. It ends when this is dropped.
+    /// Runs `work` on the client thread once a permit is available. Dropping the returned future
+    /// cancels it.
     #[expect(clippy::disallowed_methods, reason = "Amazon's client goes by this time as well")]
     fn request<T, F>(
         &self,
@@ -140,7 +144,7 @@ impl S3 {
             let store = Arc::clone(&this.store);
             let mut task = JoinSet::new();
             let run = async move {
-                // It is never closed.
+                // The semaphore is never closed.
                 let _permit = store.permits.acquire().await;
                 let cached = store.client().await?;
                 let mut response = pin!(work(Arc::clone(&store), cached.client.clone()));
@@ -149,8 +153,8 @@ impl S3 {
                 {
                     return response;
                 }
-                // With HTTP/2 all requests have one connection, and the kernel takes a quarter of an hour to find out that
-                // nobody is at its other end. Who comes next is not to wait for that.
+                // With HTTP/2, all requests share one connection, and the kernel takes 15 minutes
+                // to detect a dead peer. Later requests must not wait for that.
                 cached.is_stalled.store(true, Ordering::Relaxed);
                 response.await
             };
@@ -171,7 +175,8 @@ impl Store {
         format!("{}{key}", self.key_prefix)
     }
 
-    /// The client: another one when the authorities were replaced, as keys may be at any time, or when an answer is late.
+    /// Returns the cached client. It is replaced if the CA file has changed, which can happen at
+    /// any time, or if a request has stalled.
     async fn client(&self) -> Result<Arc<CachedClient>, BucketError> {
         let ca_bundle = self.access.read_ca_bundle()?;
         let mut cached = self.cached_client.lock().await;
@@ -191,8 +196,8 @@ impl Store {
     }
 }
 
-/// All of an answer, which says that it has so many bytes. What has come is copied at once: then the client's memory is
-/// free for what follows.
+/// Reads a whole response body with the declared `length`. Each chunk is copied immediately, which
+/// frees the SDK's buffer for the next one.
 async fn read_body(
     store: &Store,
     mut body: ByteStream,
@@ -208,7 +213,8 @@ async fn read_body(
     Ok(buffer.into_bytes().slice(..end))
 }
 
-/// For what must not be done twice: a second try would find what the first has written.
+/// Returns a configuration override without retries, for conditional writes. A retry would conflict
+/// with the first attempt's write.
 fn no_retries() -> aws_sdk_s3::config::Builder {
     Config::builder().retry_config(RetryConfig::disabled())
 }
@@ -247,12 +253,13 @@ impl Bucket for S3 {
                     .err()
                     .and_then(SdkError::raw_response)
                     .map(|it| it.status().as_u16());
-                // A store that rejects this spelling has given its answer already.
+                // If the store rejects the unquoted form, keep the first result.
                 if !matches!(status, Some(400 | 501)) {
                     result = Some(retry);
                 }
             }
-            // A store that refuses conditions is as one that passes over them: the probe tells of both.
+            // Treat a store that rejects conditions like one that ignores them. The probe reports
+            // both.
             let is_supported = |result: &Result<_, SdkError<_>>| {
                 result.as_ref().err().and_then(ProvideErrorMetadata::code) != Some("NotImplemented")
             };
@@ -263,7 +270,7 @@ impl Bucket for S3 {
             match result {
                 Ok(put) => Ok(put.e_tag.unwrap_or_default()),
                 Err(error) => match store.map_error(&error, "s3:PutObject", &key) {
-                    // There is nothing that could have the tag.
+                    // A missing object cannot match the ETag.
                     BucketError::NotFound(key) if matches!(condition, Condition::Tag(_)) => {
                         Err(BucketError::Conflict(key))
                     }

@@ -1,4 +1,4 @@
-//! Objects that are written in parts.
+//! S3 multipart uploads.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
@@ -15,17 +15,17 @@ use world::clock::LocalFuture;
 
 use super::{S3, Store};
 
-/// An object that is written in parts. The store is told of it with the first one.
+/// A multipart upload. It is created in the store when the first part is added.
 pub(super) struct S3Upload {
     s3: S3,
     key: Arc<str>,
     state: Arc<Mutex<UploadState>>,
 }
 
-/// What the store has of it.
+/// The upload's state in the store.
 #[derive(Clone, Default)]
 struct UploadState {
-    /// The store's name for it.
+    /// The upload ID, once the upload is created.
     id: Option<String>,
     parts: Vec<CompletedPart>,
     bytes: usize,
@@ -38,7 +38,7 @@ impl S3Upload {
 }
 
 fn locked(state: &Mutex<UploadState>) -> MutexGuard<'_, UploadState> {
-    // Nothing panics while it is held.
+    // No code panics while it holds this lock.
     state.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
@@ -105,13 +105,13 @@ impl Upload for S3Upload {
     }
 }
 
-/// One sweep stops listing after this many uploads; the next sweep gets the rest.
+/// One cleanup run stops listing after this many uploads; the next run handles the rest.
 const LISTED_UPLOADS_MAX: usize = 10_000;
 const NO_SUCH_UPLOAD: &str = "NoSuchUpload";
 
 async fn create_upload(store: &Store, client: &Client, key: &str) -> Result<String, BucketError> {
     let create = client.create_multipart_upload().bucket(&store.name).key(store.key(key));
-    // Otherwise a store takes those of the parts for a mistake.
+    // Declare the algorithm, or the store rejects the checksums of the parts.
     let algorithm = store.access.has_checksums.then_some(ChecksumAlgorithm::Crc32);
     let create = create.set_checksum_algorithm(algorithm);
     let created = create.send().await;
@@ -121,7 +121,7 @@ async fn create_upload(store: &Store, client: &Client, key: &str) -> Result<Stri
         .ok_or_else(|| BucketError::Unavailable(format!("{store} returned no upload id")))
 }
 
-/// Sends a part and its number; `None` if the store does not know the upload any more.
+/// Uploads a part with its number. Returns `None` if the upload no longer exists.
 async fn upload_part(
     store: &Store,
     client: &Client,
@@ -134,7 +134,8 @@ async fn upload_part(
     match upload.part_number(number).body(ByteStream::from(part)).send().await {
         Ok(response) => {
             let part = CompletedPart::builder().part_number(number).set_e_tag(response.e_tag);
-            // A store that was told checksums of the parts wants to hear them again, and else none.
+            // The completion request must repeat the parts' checksums if they were sent, and must
+            // omit them otherwise.
             let checksum = response.checksum_crc32.filter(|_| store.access.has_checksums);
             Ok(Some(part.set_checksum_crc32(checksum).build()))
         }
@@ -143,8 +144,9 @@ async fn upload_part(
     }
 }
 
-/// An upload that the store does not know any more was given up, or it is the object since a try whose answer was
-/// lost. Then this is there, with all its bytes.
+/// Checks the outcome of an upload that no longer exists. It was either aborted, or completed by an
+/// earlier attempt whose response was lost. In the latter case, the object exists with the full
+/// length.
 async fn check_completed(
     store: &Store,
     client: &Client,
@@ -154,7 +156,7 @@ async fn check_completed(
     let head = client.head_object().bucket(&store.name).key(store.key(key));
     let actual_len = match head.send().await {
         Ok(head) => head.content_length.and_then(|len| usize::try_from(len).ok()),
-        // This answer has no body that could say more.
+        // A HEAD response has no body, and therefore no error code.
         Err(error) if error.raw_response().is_some_and(|it| it.status().as_u16() == 404) => None,
         Err(error) => return Err(store.map_error(&error, "s3:GetObject", key)),
     };
@@ -164,7 +166,8 @@ async fn check_completed(
     }
 }
 
-/// Gives up one upload, whose key is told whole; says whether there was something to do.
+/// Aborts one upload, given its full key including the prefix. Returns whether the upload still
+/// existed.
 async fn abort_upload(
     store: &Store,
     client: &Client,
@@ -174,13 +177,13 @@ async fn abort_upload(
     let abort = client.abort_multipart_upload().bucket(&store.name).key(key).upload_id(upload_id);
     match abort.send().await {
         Ok(_) => Ok(true),
-        // Somebody else was quicker, or it is the object by now.
+        // The upload was aborted or completed concurrently.
         Err(error) if error.code() == Some(NO_SUCH_UPLOAD) => Ok(false),
         Err(error) => Err(store.map_error(&error, "s3:AbortMultipartUpload", key)),
     }
 }
 
-/// Gives up what was begun below `prefix` before `before_ms`; says how many.
+/// Aborts the uploads under `prefix` that started before `before_ms`, and returns their number.
 pub(super) async fn abort(
     store: Arc<Store>,
     client: Client,
@@ -215,7 +218,7 @@ pub(super) async fn abort(
     Ok(aborted)
 }
 
-/// Lists the uploads under `requested`, and keeps those whose key starts with `prefix`.
+/// Lists the uploads under `request_prefix`, and keeps those whose key starts with `prefix`.
 async fn list(
     store: &Store,
     client: &Client,
@@ -244,7 +247,7 @@ async fn list(
     }
 }
 
-/// When the first part of an upload was written, if it has one.
+/// Returns the time at which the first part of an upload was written, if it has one.
 async fn first_part_time(
     store: &Store,
     client: &Client,

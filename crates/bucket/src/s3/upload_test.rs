@@ -25,7 +25,7 @@ fn listing(uploads: &[(&str, &str)], has_times: bool) -> String {
     format!("<ListMultipartUploadsResult>{uploads}</ListMultipartUploadsResult>")
 }
 
-/// The paths that are aborted on a store that answers each GET with `answer`.
+/// Returns the paths that are aborted on a store whose GET responses come from `respond`.
 async fn aborted(respond: impl Fn(&str) -> String) -> Vec<String> {
     let (world, keys) = (World::real(RealOptions::default()), tempfile::tempdir().unwrap());
     for name in ["AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY"] {

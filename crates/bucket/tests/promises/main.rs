@@ -1,4 +1,4 @@
-//! A folder and the simulated bucket keep the promises of a bucket, and the probe finds out who does not.
+//! Contract tests for the directory and simulated buckets, and for the capability probe.
 
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on has failed")]
 
@@ -52,7 +52,7 @@ fn directory_bucket_keeps_objects_after_power_loss() {
     });
 }
 
-/// Else each try would take some of the last room.
+/// Otherwise each retry would use up more of the remaining disk space.
 #[test]
 fn failed_writes_to_a_full_disk_leave_no_temporary_files() {
     let simulation = Simulation::new(SimulationOptions::new(4));
@@ -102,7 +102,7 @@ fn probe_detects_stores_that_ignore_or_reject_conditional_writes() {
     });
 }
 
-/// Knows no conditions.
+/// A bucket that ignores write conditions, or rejects them if `rejects` is set.
 struct NoConditionalWrites {
     inner: DirectoryBucket,
     rejects: bool,

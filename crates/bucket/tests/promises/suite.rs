@@ -1,4 +1,5 @@
-//! What every bucket promises, whatever is behind it. `e2e/tests/bucket.rs` asks a real S3 server the same.
+//! The contract that every bucket implementation must meet. `e2e/tests/bucket.rs` runs it against a
+//! real S3 server.
 
 use std::collections::BTreeSet;
 
@@ -19,7 +20,8 @@ fn conflict<T>(result: &Result<T, BucketError>) -> bool {
     matches!(result, Err(BucketError::Conflict(_)))
 }
 
-/// Holds an empty bucket to all of it. A server may `hang up` on a part that it does not want, before its answer is seen.
+/// Runs all checks against an empty bucket. `may_disconnect` allows the server to close the
+/// connection on a rejected part before the client reads the response.
 pub(crate) async fn check(bucket: &dyn Bucket, may_disconnect: bool) {
     get_returns_the_last_write(bucket).await;
     ranges_are_clamped_to_the_object(bucket).await;
@@ -82,7 +84,7 @@ async fn only_one_concurrent_create_succeeds(bucket: &dyn Bucket) {
 }
 
 async fn keys_are_listed_in_order(bucket: &dyn Bucket) {
-    // A folder comes where its slash does, not where its name would.
+    // A directory sorts as its name followed by a slash, not as its name alone.
     let keys = ["l/a-b", "l/a.b", "l/a/b", "l/a/c/d", "l/a/c/e", "l/a0", "l/b"];
     assert_eq!(BTreeSet::from(keys).into_iter().collect::<Vec<_>>(), keys);
     for key in keys.iter().rev().chain(&["k/a", "m/a"]) {
@@ -116,7 +118,7 @@ async fn multipart_upload_is_atomic(bucket: &dyn Bucket) {
     assert!(not_found(&bucket.get_range("u/1", 0..1).await));
     assert_eq!(bucket.list("u/", None, 10).await.unwrap(), [""; 0]);
     upload.finish(bytes("end")).await.unwrap();
-    // As after an answer that was lost.
+    // A retry after a lost response must succeed.
     upload.finish(bytes("end")).await.unwrap();
     let object = bucket.get("u/1").await.unwrap().bytes;
     assert!(object == [&part(1)[..], &part(2), b"end"].concat());
@@ -149,7 +151,7 @@ async fn incomplete_uploads_can_be_aborted(bucket: &dyn Bucket, may_disconnect: 
     assert!(not_found(&bucket.get("g/a/1").await));
 }
 
-/// Other applications may use the same bucket.
+/// Other applications may share the bucket.
 async fn abort_skips_other_prefixes(bucket: &dyn Bucket) {
     let [mut own_upload, mut foreign_upload] =
         ["i/ours/1", "i/others/1"].map(|key| bucket.upload(key));
@@ -168,7 +170,7 @@ async fn aborted_upload_leaves_no_data(bucket: &dyn Bucket) {
     upload.add_part(Bytes::from(vec![7; PART_BYTES_MIN])).await.unwrap();
     upload.abort().await.unwrap();
     assert_eq!(bucket.abort_uploads("h/", i64::MAX).await, Ok(0), "there is something left");
-    // As after an answer that was lost.
+    // A retry after a lost response must succeed.
     upload.abort().await.unwrap();
     assert!(not_found(&bucket.get("h/2").await));
 }

@@ -1,4 +1,4 @@
-//! Brokers: who they are, and what they store.
+//! Describes the cluster and the log directories of its brokers.
 
 use std::collections::BTreeMap;
 
@@ -8,46 +8,46 @@ use super::Admin;
 use crate::TopicPartition;
 use crate::error::Error;
 
-/// A cluster, as its brokers describe it.
+/// The result of DescribeCluster.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ClusterDescription {
-    /// The id that the brokers gave themselves.
+    /// The cluster ID.
     pub cluster_id: String,
-    /// The broker that answers for the controller, if one does.
+    /// The broker that is reported as the controller, if any.
     pub controller: Option<i32>,
-    /// The brokers that are registered and not fenced, by node id.
+    /// The registered, unfenced brokers, sorted by node ID.
     pub brokers: Vec<BrokerDescription>,
 }
 
-/// One broker.
+/// A broker in a cluster description.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct BrokerDescription {
-    /// Its node id.
+    /// The node ID.
     pub id: i32,
-    /// Where clients connect: `host:port`.
+    /// The advertised `host:port`.
     pub address: String,
-    /// Its rack, if it has one.
+    /// The rack, if configured.
     pub rack: Option<String>,
 }
 
 /// One log directory of a broker.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LogDirDescription {
-    /// Where it is on the broker.
+    /// The directory's path on the broker.
     pub path: String,
-    /// Bytes of its volume, if known.
+    /// The size of its volume in bytes, if known.
     pub total_bytes: Option<i64>,
-    /// Bytes of its volume that can still be written, if known.
+    /// The usable free space of its volume in bytes, if known.
     pub usable_bytes: Option<i64>,
-    /// Bytes of each partition in it.
+    /// The size of each partition in bytes.
     pub partitions: BTreeMap<TopicPartition, i64>,
 }
 
 impl Admin {
-    /// Who serves.
+    /// Describes the cluster and its live brokers.
     ///
     /// # Errors
-    /// When nobody answers.
+    /// If no broker responds.
     pub async fn describe_cluster(&self) -> Result<ClusterDescription, Error> {
         let body = DescribeClusterRequest { endpoint_type: 1, ..Default::default() };
         self.cluster
@@ -73,10 +73,11 @@ impl Admin {
             .await
     }
 
-    /// Whether this client has Describe on the cluster. Unlike a denied request, this is not audited.
+    /// Whether this client has the Describe permission on the cluster. Unlike a denied request,
+    /// this check is not audited.
     ///
     /// # Errors
-    /// When no broker responds.
+    /// If no broker responds.
     pub async fn may_describe_cluster(&self) -> Result<bool, Error> {
         let request = DescribeClusterRequest {
             endpoint_type: 1,
@@ -89,10 +90,10 @@ impl Admin {
             != 0)
     }
 
-    /// What the broker `id` stores, and where.
+    /// Describes the log directories of broker `id`.
     ///
     /// # Errors
-    /// When it does not answer, or one of its directories failed.
+    /// If the broker does not respond, or one of its directories has failed.
     pub async fn describe_log_dirs(&self, id: i32) -> Result<Vec<LogDirDescription>, Error> {
         let body = DescribeLogDirsRequest { topics: None, ..Default::default() };
         self.cluster

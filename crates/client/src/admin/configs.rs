@@ -1,4 +1,4 @@
-//! Settings of topics, brokers and groups: read, and changed one by one (KIP-339).
+//! Describes and incrementally alters (KIP-339) the settings of topics, brokers and groups.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -12,17 +12,17 @@ use super::Admin;
 use super::topics::missing_result;
 use crate::error::Error;
 
-/// Topics whose settings are asked for in one request: an answer has some forty for each.
+/// Maximum topics per DescribeConfigs request. The response has about forty settings for each.
 const TOPICS_PER_REQUEST: usize = 100;
 
-/// Whose settings.
+/// A resource that has settings.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum ConfigResource {
-    /// A topic's.
+    /// A topic.
     Topic(String),
-    /// A broker's; those of all brokers if `None`.
+    /// A broker, or the defaults for all brokers if `None`.
     Broker(Option<i32>),
-    /// A group's (KIP-848).
+    /// A group (KIP-848).
     Group(String),
     /// The log levels of a broker (KIP-412).
     BrokerLogger(i32),
@@ -59,39 +59,39 @@ impl fmt::Display for ConfigResource {
     }
 }
 
-/// One setting.
+/// A setting and its value.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ConfigEntry {
-    /// Its name.
+    /// The setting's key.
     pub name: String,
-    /// Its value; `None` if it is unset, or secret.
+    /// The value; `None` if it is unset or sensitive.
     pub value: Option<String>,
-    /// Who set it.
+    /// The source of the value.
     pub source: ConfigSource,
-    /// Whether it can be changed only by a restart.
+    /// Whether changing the setting requires a restart.
     pub is_read_only: bool,
-    /// Whether its value is kept secret.
+    /// Whether the value is hidden.
     pub is_sensitive: bool,
-    /// What it does, if that was asked for.
+    /// The documentation, if requested.
     pub documentation: Option<String>,
 }
 
-/// Who set a setting.
+/// The source of a setting's value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum ConfigSource {
-    /// Set on the topic.
+    /// A topic override.
     Topic,
-    /// Set on the broker while it ran.
+    /// A dynamic setting of the broker.
     Broker,
-    /// Set for all brokers while they ran.
+    /// A dynamic default for all brokers.
     AllBrokers,
-    /// In the broker's file, environment or command line.
+    /// The broker's file, environment or command line.
     Static,
-    /// Nobody.
+    /// The built-in default.
     Default,
-    /// Set on the group.
+    /// A group override.
     Group,
-    /// Somebody that we do not know.
+    /// A source that this client does not recognize.
     Other(i8),
 }
 
@@ -124,10 +124,10 @@ impl fmt::Display for ConfigSource {
 }
 
 impl Admin {
-    /// The settings of `resource`, by name.
+    /// Returns the settings of `resource`, by key.
     ///
     /// # Errors
-    /// When the brokers refuse, among others with [`ErrorCode::UnknownTopicOrPartition`].
+    /// If the broker returns an error, such as [`ErrorCode::UnknownTopicOrPartition`].
     pub async fn describe_configs(
         &self,
         resource: &ConfigResource,
@@ -171,7 +171,7 @@ impl Admin {
         Ok(result.configs.into_iter().map(config_entry).collect())
     }
 
-    /// The settings that a group overrides.
+    /// Returns the settings that a group overrides.
     pub async fn group_overrides(&self, group: &str) -> Result<BTreeMap<String, String>, Error> {
         let entries =
             self.describe_configs(&ConfigResource::Group(group.to_owned()), false).await?;
@@ -179,10 +179,10 @@ impl Admin {
         Ok(overrides.map(|it| (it.name, it.value.unwrap_or_default())).collect())
     }
 
-    /// The settings of each of these topics, by name. Topics that do not exist are left out.
+    /// Returns the settings of each topic, by key. Unknown topics are omitted.
     ///
     /// # Errors
-    /// When nobody answers.
+    /// If no broker responds.
     pub async fn describe_topic_configs(
         &self,
         topics: &[String],
@@ -207,10 +207,11 @@ impl Admin {
         Ok(by_topic)
     }
 
-    /// Changes settings of `resource`, all or none: `Some` sets, `None` goes back to the default.
+    /// Alters settings of `resource` atomically. `Some` sets a value and `None` resets it to the
+    /// default.
     ///
     /// # Errors
-    /// When the brokers refuse, among others with [`ErrorCode::InvalidConfig`].
+    /// If the broker returns an error, such as [`ErrorCode::InvalidConfig`].
     pub async fn alter_configs(
         &self,
         resource: &ConfigResource,

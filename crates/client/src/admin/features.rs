@@ -1,4 +1,4 @@
-//! Feature levels (KIP-584): which are finalized, and which the brokers can go along with.
+//! Describes and updates feature levels (KIP-584).
 
 use std::collections::BTreeMap;
 
@@ -8,17 +8,18 @@ use wire::{ApiVersionsRequest, DescribeBrokersRequest, Str, UpdateFeaturesReques
 use super::Admin;
 use crate::error::Error;
 
-/// A feature, as the cluster has it.
+/// A feature's finalized and supported levels.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct FeatureDescription {
     /// The finalized level; 0 if there is none.
     pub finalized: i16,
-    /// The least and the newest level that each registered broker can go along with, if it knows the feature.
+    /// The minimum and maximum supported level of each registered broker; `None` if it does not
+    /// know the feature.
     pub brokers: BTreeMap<i32, Option<(i16, i16)>>,
 }
 
 impl FeatureDescription {
-    /// The newest level that all brokers can go along with, if there is one.
+    /// Returns the highest level that all brokers support, if any.
     pub fn max_common_level(&self) -> Option<i16> {
         let max_level = self.brokers.values().map(|it| it.map(|(_, max)| max));
         let max_level = max_level.collect::<Option<Vec<_>>>()?.into_iter().min()?;
@@ -27,22 +28,22 @@ impl FeatureDescription {
     }
 }
 
-/// How a level may change.
+/// The kind of feature level update.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum UpgradeType {
-    /// Up.
+    /// Raise the level.
     Upgrade,
-    /// Down, if nothing is lost by that.
+    /// Lower the level, only if no metadata is lost.
     SafeDowngrade,
-    /// Down, whatever is lost.
+    /// Lower the level, even if metadata is lost.
     UnsafeDowngrade,
 }
 
 impl Admin {
-    /// The features that some broker knows, by name.
+    /// Describes every feature that is finalized or supported by a broker, by name.
     ///
     /// # Errors
-    /// When nobody answers.
+    /// If no broker responds.
     pub async fn features(&self) -> Result<BTreeMap<String, FeatureDescription>, Error> {
         let api_versions = ApiVersionsRequest {
             client_software_name: Str::from_static("klamm"),
@@ -76,10 +77,12 @@ impl Admin {
             .await
     }
 
-    /// Finalizes another level of a feature; with `is_dry` only says whether that could be done.
+    /// Finalizes a new level of a feature. With `validate_only`, only checks that the update is
+    /// possible.
     ///
     /// # Errors
-    /// When some broker cannot go along with it, something would be lost, or nobody answers.
+    /// If a broker does not support the level, a safe downgrade would lose metadata, or no broker
+    /// responds.
     pub async fn update_feature(
         &self,
         feature: &str,

@@ -21,7 +21,7 @@ pub enum GroupKind {
 }
 
 impl GroupKind {
-    /// Kafka's name for it.
+    /// Returns the type's name in Kafka.
     pub fn name(self) -> &'static str {
         match self {
             Self::Classic => "classic",
@@ -33,7 +33,7 @@ impl GroupKind {
 }
 
 impl Admin {
-    /// The group, if it exists.
+    /// Describes a group of any type, or returns `None` if it does not exist.
     pub async fn describe_group(&self, group: &str) -> Result<Option<GroupDescription>, Error> {
         use GroupKind::{Classic, Consumer, Share, Streams};
         // A group may become classic between two of these requests.
@@ -61,7 +61,8 @@ impl Admin {
         Ok(None)
     }
 
-    /// The start offsets of a share group, or the committed offsets of another. Only the former come with a lag.
+    /// Returns the start offsets of a share group, or the committed offsets of any other group.
+    /// Only share groups report a lag.
     pub async fn group_offsets(
         &self,
         group: &str,

@@ -1,4 +1,4 @@
-//! Groups: list, describe, delete, and move their committed offsets exactly once per token.
+//! Lists, describes and deletes groups, and resets their committed offsets exactly once per token.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -14,82 +14,82 @@ use super::{Admin, GroupKind};
 use crate::TopicPartition;
 use crate::error::Error;
 
-/// A group in a list.
+/// An entry in the list of groups.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct GroupListing {
-    /// The group's id.
+    /// The group ID.
     pub id: String,
-    /// What it is doing, as Kafka names it; empty from old brokers.
+    /// The group state, as Kafka names it; empty from old brokers.
     pub state: String,
-    /// The protocol type that the members gave, for example `consumer`.
+    /// The members' protocol type, such as `consumer`.
     pub protocol_type: String,
-    /// The broker that coordinates it.
+    /// The coordinator's broker ID.
     pub coordinator: i32,
 }
 
-/// A group.
+/// The description of a group.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct GroupDescription {
-    /// Its type.
+    /// The group type.
     pub kind: GroupKind,
-    /// What it is doing, as Kafka names it.
+    /// The group state, as Kafka names it.
     pub state: String,
-    /// The protocol type that the members gave, for example `consumer`.
+    /// The members' protocol type, such as `consumer`.
     pub protocol_type: String,
-    /// How partitions are assigned, for example `range`.
+    /// The assignor, such as `range`.
     pub protocol: String,
-    /// The broker that coordinates it.
+    /// The coordinator's broker ID.
     pub coordinator: i32,
-    /// Its members.
+    /// The group's members.
     pub members: Vec<MemberDescription>,
 }
 
 /// A member of a group.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct MemberDescription {
-    /// The id that the coordinator gave it.
+    /// The member ID.
     pub id: String,
-    /// The id that it gave itself, if it is a static member.
+    /// The group instance ID of a static member.
     pub instance_id: Option<String>,
-    /// What it says it is.
+    /// The client ID.
     pub client_id: String,
-    /// Where it comes from.
+    /// The client's host.
     pub host: String,
-    /// Its partitions; empty if the group does not speak the consumer protocol.
+    /// The assigned partitions; empty if the group does not use the consumer protocol.
     pub partitions: Vec<TopicPartition>,
 }
 
-/// A reset of committed offsets.
+/// A request to reset committed offsets.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct GroupReset {
-    /// The group's id.
+    /// The group ID.
     pub group: String,
-    /// Names the reset: it is carried out once.
+    /// The idempotency token. A reset is applied once per token.
     pub token: String,
-    /// Drop the members first, instead of refusing while there are any.
+    /// Whether to remove the members first. Otherwise the reset fails if the group has members.
     pub fence: bool,
     /// The new committed offsets.
     pub offsets: BTreeMap<TopicPartition, i64>,
 }
 
-/// What a reset did.
+/// The result of an offset reset.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ResetOutcome {
-    /// The token had been carried out before; nothing was done now.
+    /// Whether a reset with this token was already applied, so this request changed nothing.
     pub already_done: bool,
-    /// The group's generation after it.
+    /// The group's generation after the reset.
     pub generation: i32,
-    /// The committed offset of each partition before it; `None` if there was none.
+    /// The committed offset of each partition before the reset; `None` if there was none.
     pub previous: BTreeMap<TopicPartition, Option<i64>>,
-    /// Partitions for which a member has since committed the position of before the reset again.
+    /// Partitions in which a member has since recommitted its position from before the reset.
     pub overwritten: BTreeSet<TopicPartition>,
 }
 
 impl Admin {
-    /// All groups of all brokers, by id.
+    /// Lists the groups of all brokers, sorted by ID.
     ///
     /// # Errors
-    /// When a broker does not answer.
+    /// If a broker does not respond.
     pub async fn list_groups(&self) -> Result<Vec<GroupListing>, Error> {
         self.cluster
             .retry(async || {
@@ -112,7 +112,7 @@ impl Admin {
             .await
     }
 
-    /// The group, if it exists and is a classic group.
+    /// Describes a classic group, or returns `None` if there is no classic group with this ID.
     pub(super) async fn describe_classic_group(
         &self,
         group: &str,
@@ -130,7 +130,7 @@ impl Admin {
                     return Ok(None);
                 }
                 Error::check(result.error_code, context, result.error_message.as_ref())?;
-                // Before version 6, a group that does not exist is dead.
+                // Before version 6, an unknown group is reported with the state `Dead`.
                 if result.group_state == "Dead" {
                     return Ok(None);
                 }
@@ -162,7 +162,7 @@ impl Admin {
     /// Deletes the group and its offsets.
     ///
     /// # Errors
-    /// When its coordinator refuses, among others with [`ErrorCode::NonEmptyGroup`] or
+    /// If the coordinator returns an error, such as [`ErrorCode::NonEmptyGroup`] or
     /// [`ErrorCode::GroupIdNotFound`].
     pub async fn delete_group(&self, group: &str) -> Result<(), Error> {
         let body = DeleteGroupsRequest { groups_names: vec![group.into()], ..Default::default() };
@@ -177,11 +177,12 @@ impl Admin {
             .await
     }
 
-    /// Moves committed offsets, exactly once per token: Klamm's own request, which may be repeated.
-    /// Makes the group if there is none.
+    /// Resets committed offsets with a private Klamm API, creating the group if necessary. The
+    /// request is safe to retry, because each token is applied once.
     ///
     /// # Errors
-    /// When the coordinator refuses, among others with [`ErrorCode::NonEmptyGroup`], or is no Klamm.
+    /// If the coordinator returns an error, such as [`ErrorCode::NonEmptyGroup`], or is not a Klamm
+    /// broker.
     pub async fn reset_group_offsets(&self, reset: &GroupReset) -> Result<ResetOutcome, Error> {
         let mut topics: BTreeMap<&str, Vec<ResetPartition>> = BTreeMap::new();
         for (partition, offset) in &reset.offsets {
@@ -208,17 +209,19 @@ impl Admin {
         self.reset(&reset.group, &body).await
     }
 
-    /// What the reset with this token did, if it was carried out and is still remembered.
+    /// Returns the result of the reset with this token, if it was applied and the coordinator still
+    /// has it.
     ///
     /// # Errors
-    /// When the coordinator cannot be asked, or is no Klamm.
+    /// If the coordinator is unreachable or is not a Klamm broker.
     pub async fn find_group_reset(
         &self,
         group: &str,
         token: &str,
     ) -> Result<Option<ResetOutcome>, Error> {
-        // A known token is answered before anything else is looked at; an unknown one fails, because no
-        // group can be at this generation. So the question changes nothing.
+        // The coordinator returns a known token's result before any other check. An unknown token
+        // fails, because no group can have this generation. Either way, the request changes
+        // nothing.
         let placeholder = ResetTopic {
             name: "-".into(),
             partitions: vec![ResetPartition::default()],
@@ -259,7 +262,7 @@ impl Admin {
                 let checked =
                     Error::check(response.error_code, context, response.error_message.as_ref());
                 match checked {
-                    // Waiting makes no partitions.
+                    // Do not retry: the partition does not exist.
                     Err(error) if error.code() == Some(ErrorCode::UnknownTopicOrPartition) => {
                         Ok(Err(error))
                     }
@@ -286,13 +289,13 @@ fn reset_outcome(response: &ResetGroupOffsetsResponse) -> Result<ResetOutcome, E
     Ok(ResetOutcome { already_done, generation, previous, overwritten })
 }
 
-/// The partitions in a member's assignment: a version, then the message at that version.
+/// Decodes a member's version-prefixed assignment into its partitions.
 pub(crate) fn decode_assignment(bytes: bytes::Bytes) -> Option<Vec<TopicPartition>> {
     if bytes.is_empty() {
         return Some(Vec::new());
     }
     let mut reader = Reader::new(bytes);
-    // A newer version begins like the newest that we know.
+    // Newer versions only append fields, so decode them as the latest known version.
     let version = reader.i16().ok()?.min(*ConsumerProtocolAssignment::VERSIONS.end());
     let assigned = ConsumerProtocolAssignment::decode(&mut reader, version).ok()?;
     let partitions = assigned.assigned_partitions.iter().flat_map(|topic| {

@@ -1,5 +1,5 @@
-//! Operating a cluster: may this broker restart, who may disrupt, take away what it carries. All of it is
-//! Klamm's own; another broker closes the connection.
+//! Cluster maintenance: restart checks, the disruption lease, drains, cordons and balancing. These
+//! are private Klamm APIs, and other brokers close the connection.
 
 use std::time::Duration;
 
@@ -14,113 +14,116 @@ use super::Admin;
 use crate::TopicPartition;
 use crate::error::Error;
 
-/// What would follow if brokers were restarted.
+/// The result of a restart check.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct RestartCheckResult {
-    /// Whether they may be restarted now.
+    /// Whether the brokers can be restarted now.
     pub is_ok: bool,
-    /// What would follow, also of what is accepted.
+    /// The impacts of the restart, including accepted ones.
     pub impacts: Vec<RestartImpact>,
 }
 
-/// One thing that would follow.
+/// One impact of restarting brokers.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RestartImpact {
-    /// What.
+    /// The kind of impact.
     pub kind: ImpactKind,
-    /// Whether it happens with every restart, also when all is well.
+    /// Whether the impact is accepted because every restart has it, even in a healthy cluster.
     pub is_accepted: bool,
-    /// Of which partitions; none for the quorum.
+    /// The affected partitions; empty for an impact on the quorum.
     pub partitions: Vec<TopicPartition>,
 }
 
-/// What a restart can do.
+/// The kind of impact that a restart has.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ImpactKind {
-    /// Without the disks of these brokers, records would be lost.
+    /// Records would be lost if these brokers lost their disks.
     DataLoss,
-    /// Nobody would lead.
+    /// Partitions would have no leader.
     Unavailable,
     /// Fewer replicas than `min.insync.replicas` would be in sync.
     UnderMinIsr,
     /// The quorum would have no majority.
     Quorum,
-    /// Something that this build does not know.
+    /// A kind that this build does not recognize.
     Unknown,
 }
 
 /// The disruption lease.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LeaseDescription {
-    /// Who may be disrupted.
+    /// The broker that may be disrupted.
     pub broker: i32,
-    /// Who may do so.
+    /// The lease holder.
     pub holder: String,
-    /// How long it still lasts, unless it is renewed.
+    /// The time until the lease expires, unless it is renewed.
     pub remaining: Duration,
 }
 
-/// What a broker gives away.
+/// The extent to which a broker is drained.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum DrainMode {
-    /// Nothing (any more).
+    /// No drain. Setting this cancels a drain.
     None,
-    /// What it leads, until it is restarted.
+    /// Move leaderships off the broker, until it restarts.
     Leadership,
-    /// All that it holds.
+    /// Move all replicas off the broker.
     All,
 }
 
-/// What a broker carries, and how it is.
+/// The state and load of a broker.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct BrokerDetails {
-    /// Its id.
+    /// The broker ID.
     pub id: i32,
-    /// Its registration.
+    /// The broker epoch.
     pub epoch: i64,
-    /// `host:port`.
+    /// The broker's `host:port`.
     pub address: String,
-    /// Where it runs.
+    /// The rack, if configured.
     pub rack: Option<String>,
-    /// Whether it does not run, or has yet to read its logs.
+    /// Whether the broker is fenced: it is down, or still loading its logs.
     pub is_fenced: bool,
-    /// Whether it is about to stop.
+    /// Whether the broker is shutting down.
     pub is_stopping: bool,
-    /// Whether new replicas are placed elsewhere.
+    /// Whether the broker is excluded from new replica assignments.
     pub is_cordoned: bool,
-    /// Whether it votes in the quorum.
+    /// Whether the broker is a quorum voter.
     pub is_voter: bool,
-    /// Whether it is the active controller.
+    /// Whether the broker is the active controller.
     pub is_controller: bool,
-    /// What it gives away.
+    /// The current drain mode.
     pub drain: DrainMode,
-    /// Whether nothing is left of that.
+    /// Whether the drain is complete.
     pub is_drained: bool,
-    /// Why something is left that cannot go now.
+    /// The reasons that the drain cannot currently finish.
     pub obstacles: Vec<String>,
-    /// Partitions that it leads.
+    /// The number of partitions that the broker leads.
     pub leaders: i32,
-    /// Replicas that it holds.
+    /// The number of replicas on the broker.
     pub replicas: i32,
-    /// Those of them that are in sync.
+    /// The number of its replicas that are in sync.
     pub in_sync: i32,
-    /// Partitions that it is preferred to lead.
+    /// The number of partitions for which it is the preferred leader.
     pub preferred: i32,
-    /// Those of them that it leads.
+    /// The number of preferred partitions that it actually leads.
     pub preferred_led: i32,
-    /// Replicas that have yet to catch up with a leader; `None` if the controller does not tell.
+    /// The number of its replicas that are catching up with a leader; `None` if the controller does
+    /// not report it.
     pub lagging: Option<i32>,
-    /// How many bytes it may store, as it was told while it runs; 0 if it was not, `None` if it cannot be told.
+    /// The dynamically configured storage limit in bytes; 0 if none is set, `None` if not reported.
     pub storage_limit: Option<i64>,
 }
 
 impl BrokerDetails {
-    /// How many of a hundred of its replicas are in sync, rounded down; 100 if it has none.
+    /// Returns the percentage of the broker's replicas that are in sync, rounded down; 100 if it
+    /// has none.
     pub fn in_sync_percent(&self) -> i32 {
         percent(self.in_sync, self.replicas)
     }
 
-    /// How many of a hundred that it is preferred to lead it leads, rounded down; 100 if there are none.
+    /// Returns the percentage of its preferred partitions that the broker leads, rounded down; 100
+    /// if it has none.
     pub fn preferred_percent(&self) -> i32 {
         percent(self.preferred_led, self.preferred)
     }
@@ -131,64 +134,64 @@ fn percent(part: i32, total: i32) -> i32 {
     i32::try_from(percent).unwrap_or(100)
 }
 
-/// Something wrong with a setting.
+/// A validation error in a setting.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ConfigProblem {
-    /// The key; empty if it is none alone.
+    /// The key; empty if the error involves several settings.
     pub key: String,
-    /// What is wrong.
+    /// The error message.
     pub message: String,
-    /// What to do about it.
+    /// How to fix the error.
     pub hint: Option<String>,
 }
 
-/// What the balancer would do, and how far it is.
+/// The balancer's plan and progress.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct BalancePlan {
-    /// Whether it is done by and by.
+    /// Whether the balancer is executing the plan.
     pub is_running: bool,
-    /// Why nothing is begun now.
+    /// The reason that the balancer is not starting new moves, if any.
     pub paused_reason: Option<String>,
-    /// Partitions whose replicas are being moved; they count as moved already.
+    /// The number of partitions being reassigned. The plan treats them as already moved.
     pub moving: i32,
-    /// Replicas that are to go elsewhere, in this order.
+    /// The planned replica moves, in order.
     pub moves: Vec<PlannedChange>,
-    /// Partitions that are to be led by others.
+    /// The planned leader changes.
     pub leaders: Vec<PlannedChange>,
-    /// What brokers carry, and will when all is done.
+    /// The load of each broker before and after the plan.
     pub loads: Vec<PlannedLoad>,
 }
 
 impl BalancePlan {
-    /// How much is left to do, of replicas and leaders together.
+    /// Returns the number of remaining replica moves and leader changes.
     pub fn remaining(&self) -> usize {
         self.moves.len() + self.leaders.len() + usize::try_from(self.moving).unwrap_or(0)
     }
 }
 
-/// A replica, or a leadership, that is to go to another broker.
+/// A planned move of a replica or a leadership to another broker.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PlannedChange {
-    /// Of which partition.
+    /// The partition.
     pub partition: TopicPartition,
-    /// Who has it.
+    /// The source broker.
     pub from: i32,
-    /// Who will.
+    /// The destination broker.
     pub to: i32,
-    /// How much is copied, as far as is known; nothing for a leadership.
+    /// The bytes to copy, as far as known; 0 for a leader change.
     pub bytes: i64,
 }
 
-/// What a broker carries, now and when all is done.
+/// A broker's load, as pairs of the current and the planned value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct PlannedLoad {
-    /// The broker.
+    /// The broker ID.
     pub broker: i32,
-    /// Replicas.
+    /// The number of replicas.
     pub replicas: (i32, i32),
-    /// Their bytes, as far as they are known.
+    /// The size of the replicas in bytes, as far as known.
     pub bytes: (i64, i64),
-    /// Partitions that it is preferred to lead.
+    /// The number of partitions for which the broker is the preferred leader.
     pub preferred: (i32, i32),
 }
 
@@ -198,10 +201,10 @@ const RELEASE: i8 = 2;
 const DESCRIBE: i8 = 3;
 
 impl Admin {
-    /// What would follow if these brokers were restarted together, now.
+    /// Predicts the impact of restarting these brokers together now.
     ///
     /// # Errors
-    /// When nobody answers, or there is no such broker.
+    /// If a broker does not exist, or no broker responds.
     pub async fn restart_check(&self, brokers: &[i32]) -> Result<RestartCheckResult, Error> {
         let body = RestartCheckRequest { broker_ids: brokers.to_vec(), ..Default::default() };
         let context = || "restart check".to_owned();
@@ -232,10 +235,11 @@ impl Admin {
             .await
     }
 
-    /// Takes the disruption lease for `broker`; whoever has it already gets it again.
+    /// Acquires the disruption lease for `broker`. Succeeds again for the current holder.
     ///
     /// # Errors
-    /// When somebody else has it, the broker cannot be missed now, or nobody answers.
+    /// If another holder has the lease, the broker cannot safely be stopped now, or no broker
+    /// responds.
     pub async fn acquire_lease(
         &self,
         broker: i32,
@@ -247,26 +251,26 @@ impl Admin {
         Ok(lease.unwrap_or(LeaseDescription { broker, holder: holder.to_owned(), remaining: ttl }))
     }
 
-    /// Lets the lease run anew.
+    /// Renews the lease.
     ///
     /// # Errors
-    /// When `holder` does not have it any more, or nobody answers.
+    /// If `holder` no longer has the lease, or no broker responds.
     pub async fn renew_lease(&self, broker: i32, holder: &str) -> Result<(), Error> {
         self.lease_request(RENEW, broker, holder, 0).await.map(|_| ())
     }
 
-    /// Gives the lease back.
+    /// Releases the lease.
     ///
     /// # Errors
-    /// When `holder` does not have it, or nobody answers.
+    /// If `holder` does not have the lease, or no broker responds.
     pub async fn release_lease(&self, broker: i32, holder: &str) -> Result<(), Error> {
         self.lease_request(RELEASE, broker, holder, 0).await.map(|_| ())
     }
 
-    /// Who has the lease, if anybody does.
+    /// Returns the current lease, if one is held.
     ///
     /// # Errors
-    /// When nobody answers.
+    /// If no broker responds.
     pub async fn lease(&self) -> Result<Option<LeaseDescription>, Error> {
         self.lease_request(DESCRIBE, -1, "", 0).await
     }
@@ -295,11 +299,11 @@ impl Admin {
             .await
     }
 
-    /// Has a broker give away what it carries, or keep what it has left. It goes on in the background:
-    /// [`Admin::describe_brokers`] tells how far it is.
+    /// Starts or cancels a drain. The drain runs in the background, and [`Admin::describe_brokers`]
+    /// reports its progress.
     ///
     /// # Errors
-    /// When nobody answers, or there is no such broker.
+    /// If the broker does not exist, or no broker responds.
     pub async fn drain_broker(&self, id: i32, mode: DrainMode) -> Result<(), Error> {
         let mode = match mode {
             DrainMode::None => 0,
@@ -316,10 +320,10 @@ impl Admin {
             .await
     }
 
-    /// Has new replicas placed elsewhere than on a broker, or there again.
+    /// Excludes a broker from new replica assignments, or includes it again.
     ///
     /// # Errors
-    /// When nobody answers, or there is no such broker.
+    /// If the broker does not exist, or no broker responds.
     pub async fn cordon_broker(&self, id: i32, is_cordoned: bool) -> Result<(), Error> {
         let body = CordonBrokerRequest { broker_id: id, is_cordoned, ..Default::default() };
         self.cluster
@@ -331,10 +335,10 @@ impl Admin {
             .await
     }
 
-    /// What the registered brokers carry, and how far their drains are.
+    /// Returns the state, load and drain progress of all registered brokers.
     ///
     /// # Errors
-    /// When nobody answers.
+    /// If no broker responds.
     pub async fn describe_brokers(&self) -> Result<Vec<BrokerDetails>, Error> {
         let body = DescribeBrokersRequest::default();
         self.cluster
@@ -347,19 +351,19 @@ impl Admin {
             .await
     }
 
-    /// What the balancer would do now.
+    /// Returns the balancer's current plan.
     ///
     /// # Errors
-    /// When nobody answers.
+    /// If no broker responds.
     pub async fn balance_plan(&self) -> Result<BalancePlan, Error> {
         self.balance_request(0).await
     }
 
-    /// Has the balancer run until nothing is left to do, or begin nothing more. It goes on in the
-    /// background: [`Admin::balance_plan`] tells how far it is.
+    /// Runs the balancer until its plan is complete, or with `enable` false, stops it from starting
+    /// new moves. It runs in the background, and [`Admin::balance_plan`] reports its progress.
     ///
     /// # Errors
-    /// When nobody answers.
+    /// If no broker responds.
     pub async fn balance(&self, enable: bool) -> Result<BalancePlan, Error> {
         self.balance_request(if enable { 1 } else { 2 }).await
     }
@@ -376,10 +380,11 @@ impl Admin {
             .await
     }
 
-    /// Forgets a broker that does not run and holds nothing; `epoch` is its registration that is meant.
+    /// Unregisters a broker that is stopped and has no replicas. If `epoch` is given, it must match
+    /// the broker's registration.
     ///
     /// # Errors
-    /// When nobody answers, it runs, holds replicas, or is registered with another epoch.
+    /// If the broker is running, has replicas or has a different epoch, or no broker responds.
     pub async fn unregister_broker(&self, id: i32, epoch: Option<i64>) -> Result<(), Error> {
         let expected_epoch = epoch.unwrap_or(-1);
         let body = ForgetBrokerRequest { broker_id: id, expected_epoch, ..Default::default() };
@@ -391,10 +396,10 @@ impl Admin {
         .await
     }
 
-    /// What is wrong with settings of topics, or of brokers; nothing is set.
+    /// Validates topic or broker settings without applying them.
     ///
     /// # Errors
-    /// When nobody answers.
+    /// If no broker responds.
     pub async fn validate_config(
         &self,
         is_topic: bool,

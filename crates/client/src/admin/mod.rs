@@ -1,8 +1,7 @@
-//! Asks and changes what is around the records: topics, settings, groups, offsets, brokers; and
-//! what operating a cluster takes.
+//! The admin client, for topics, settings, groups, offsets, brokers and cluster maintenance.
 //!
-//! Each call finds out whom to ask, tries again within the cluster's `retry_for` while the refusal says
-//! that it may help, and gives back plain data.
+//! Each call routes its request to the right broker, retries retriable errors for the cluster's
+//! `retry_for`, and returns plain data.
 
 use crate::cluster::Cluster;
 use crate::error::Error;
@@ -50,25 +49,25 @@ pub use topics::{ChangedTopics, CreatedTopic, NewTopic};
 pub use transactions::{OpenTransaction, TransactionDescription, TransactionListing};
 pub use voters::VoterStatus;
 
-/// Asks and changes what is around the records. Cheap to clone.
+/// An admin client. Cheap to clone.
 #[derive(Clone)]
 pub struct Admin {
     cluster: Cluster,
 }
 
 impl Admin {
-    /// An admin of `cluster`.
+    /// Creates an admin client for `cluster`.
     pub fn new(cluster: Cluster) -> Self {
         Self { cluster }
     }
 
-    /// The cluster that is asked.
+    /// Returns the underlying cluster handle.
     pub fn cluster(&self) -> &Cluster {
         &self.cluster
     }
 
-    /// As [`Cluster::retry`], for what must not be done twice: only a refusal is a reason to ask again.
-    /// When an answer was lost, nobody knows whether it was done.
+    /// Like [`Cluster::retry`], for non-idempotent requests. Disconnects and timeouts are not
+    /// retried, because the request may have been applied.
     async fn retry_non_idempotent<T>(
         &self,
         mut attempt: impl AsyncFnMut() -> Result<T, Error>,

@@ -1,4 +1,4 @@
-//! Offsets: where records are, and what groups have committed.
+//! Lists partition offsets, and reads and writes the committed offsets of groups.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -17,21 +17,21 @@ use crate::TopicPartition;
 use crate::consumer::Isolation;
 use crate::error::Error;
 
-/// The newest version of OffsetCommit and OffsetFetch that names topics by name.
+/// The last version of OffsetCommit and OffsetFetch that identifies topics by name.
 pub(crate) const TOPIC_NAME_MAX_VERSION: i16 = 9;
 /// The timestamp in a ListTimestamps response if offsets remain, but none of them holds a data record.
 pub const ONLY_MARKERS: i64 = -2;
-/// The first version of OffsetFetch that asks for several groups.
+/// The first OffsetFetch version that supports several groups.
 const MULTI_GROUP_MIN_VERSION: i16 = 8;
 
-/// Where in a partition.
+/// The offset to look up in a partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum OffsetSpec {
-    /// The first record that is still there.
+    /// The log start offset.
     Earliest,
-    /// Behind the last record.
+    /// The offset after the last record.
     Latest,
-    /// The first record at or after this time, milliseconds since the Unix epoch.
+    /// The first record at or after this time, in milliseconds since the Unix epoch.
     Time(i64),
     /// The record with the largest timestamp.
     MaxTimestamp,
@@ -49,40 +49,40 @@ impl OffsetSpec {
             Self::MaxTimestamp => -3,
             Self::EarliestLocal => -4,
             Self::LatestTiered => -5,
-            // Below lie Kafka's special values.
+            // Negative timestamps are Kafka's special values.
             Self::Time(timestamp) => timestamp.max(0),
         }
     }
 }
 
-/// An offset that was found.
+/// The result of an offset lookup.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ListedOffset {
     /// The offset.
     pub offset: i64,
-    /// The record's timestamp; -1 if it was not looked at.
+    /// The record's timestamp; -1 if the lookup did not read it.
     pub timestamp: i64,
-    /// The epoch of the leader that wrote it; -1 if not known.
+    /// The leader epoch of the record; -1 if unknown.
     pub leader_epoch: i32,
 }
 
 /// An offset that a group has committed.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct CommittedOffset {
-    /// Where the group goes on.
+    /// The offset at which the group resumes.
     pub offset: i64,
-    /// The epoch of the leader that wrote the record before it; -1 if not known.
+    /// The leader epoch of the preceding record; -1 if unknown.
     pub leader_epoch: i32,
-    /// A note that was kept with it.
+    /// The metadata stored with the offset.
     pub metadata: String,
 }
 
 impl Admin {
-    /// The offset of each partition at `at`. Left out: partitions that do not exist, and those that
-    /// have no record at `at`.
+    /// Looks up `spec` in each partition. Omits partitions that do not exist or have no matching
+    /// record.
     ///
     /// # Errors
-    /// When a leader cannot be asked, or refuses.
+    /// If a leader is unreachable or returns an error.
     pub async fn list_offsets(
         &self,
         spec: OffsetSpec,
@@ -92,10 +92,11 @@ impl Admin {
         self.cluster.retry(async || self.list_offsets_once(spec, partitions, isolation).await).await
     }
 
-    /// As [`Admin::list_offsets`], where a partition without a record for the time stands at its end.
+    /// Like [`Admin::list_offsets`], but returns the end offset of a partition that has no matching
+    /// record.
     ///
     /// # Errors
-    /// As [`Admin::list_offsets`].
+    /// The errors of [`Admin::list_offsets`].
     pub async fn offsets_or_end(
         &self,
         spec: OffsetSpec,
@@ -154,11 +155,12 @@ impl Admin {
         Ok(offsets)
     }
 
-    /// When the first committed record at each offset or behind it was written, in milliseconds since the Unix epoch
-    /// (private key 10012). Left out: partitions that do not exist or have no such record.
+    /// Returns the timestamp of the first committed record at or after each offset, in milliseconds
+    /// since the Unix epoch (private API key 10012). Omits partitions that do not exist or have no
+    /// such record.
     ///
     /// # Errors
-    /// When a leader cannot be asked, or refuses.
+    /// If a leader is unreachable or returns an error.
     pub async fn list_timestamps(
         &self,
         offsets: &BTreeMap<TopicPartition, i64>,
@@ -169,9 +171,11 @@ impl Admin {
         Ok(timestamps)
     }
 
-    /// The partitions in which only transaction markers remain unread. Many consumers never commit past those.
+    /// Returns the partitions in which only transaction markers remain unread. Many consumers never
+    /// commit past those.
     ///
-    /// Best effort: it is empty if the brokers do not answer ListTimestamps, and long ranges are not examined.
+    /// Best effort: the result is empty if the brokers do not support ListTimestamps, and long
+    /// ranges are not examined.
     pub async fn partitions_with_only_markers(
         &self,
         unread: BTreeMap<TopicPartition, std::ops::Range<i64>>,
@@ -224,7 +228,7 @@ impl Admin {
         Ok(timestamps)
     }
 
-    /// Who leads the partitions. Those that do not exist are left out.
+    /// Groups partitions by leader, omitting those that do not exist.
     pub(super) async fn by_leader<'p>(
         &self,
         partitions: impl IntoIterator<Item = &'p TopicPartition>,
@@ -245,10 +249,10 @@ impl Admin {
         Ok(by_leader)
     }
 
-    /// All offsets that `group` has committed; empty if the group does not exist.
+    /// Returns all committed offsets of `group`; empty if the group does not exist.
     ///
     /// # Errors
-    /// When the coordinator cannot be asked, or refuses.
+    /// If the coordinator is unreachable or returns an error.
     pub async fn fetch_offsets(
         &self,
         group: &str,
@@ -331,8 +335,8 @@ impl Admin {
     /// Commits offsets for a group without members.
     ///
     /// # Errors
-    /// When the coordinator refuses, among others with [`ErrorCode::UnknownMemberId`] because the group
-    /// has members.
+    /// If the coordinator returns an error, such as [`ErrorCode::UnknownMemberId`] if the group has
+    /// members.
     pub async fn commit_offsets(
         &self,
         group: &str,
@@ -347,10 +351,11 @@ impl Admin {
         self.cluster.retry(async || self.commit_once(group, &body).await).await
     }
 
-    /// Commits offsets that `offsets.retention.minutes` does not expire. They last until their topic or group is deleted.
+    /// Commits offsets that `offsets.retention.minutes` does not expire. They last until their
+    /// topic or group is deleted.
     ///
     /// # Errors
-    /// As [`Admin::commit_offsets`].
+    /// The errors of [`Admin::commit_offsets`].
     pub async fn commit_non_expiring_offsets(
         &self,
         group: &str,
@@ -389,10 +394,11 @@ impl Admin {
         Ok(())
     }
 
-    /// Forgets offsets that `group` has committed.
+    /// Deletes committed offsets of `group`.
     ///
     /// # Errors
-    /// When the coordinator refuses, among others because the group reads one of the topics.
+    /// If the coordinator returns an error, for example because the group is subscribed to one of
+    /// the topics.
     pub async fn delete_offsets(
         &self,
         group: &str,
@@ -433,7 +439,7 @@ impl Admin {
     }
 }
 
-/// The body of an OffsetCommit.
+/// Builds the topic list of an OffsetCommit request.
 pub(crate) fn commit_topics(
     offsets: &BTreeMap<TopicPartition, CommittedOffset>,
 ) -> Vec<OffsetCommitRequestTopic> {

@@ -1,22 +1,23 @@
-//! Where the replicas of a topic go when it shall have more of them, or fewer.
+//! Plans replica placement when a topic's replication factor changes.
 
 use std::collections::BTreeMap;
 
 use super::{BrokerDetails, DrainMode, OngoingReassignment};
 use crate::{PartitionMetadata, TopicMetadata, TopicPartition};
 
-/// Fewer brokers take replicas than a partition shall have: so many.
+/// The error when too few brokers can accept replicas. Contains the number of eligible brokers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("only {0} brokers can accept replicas")]
 pub struct TooFewBrokers(pub usize);
 
-/// Which partitions of the topic `name` have to move where, so that each has `count` replicas. New ones go to brokers
-/// that are up and hold the fewest, in other racks if there are; those go that are not in sync, then those of the
-/// fullest brokers, the leader's last. Where a partition is among the `moves` that are under way, it is looked at what it
-/// is to be.
+/// Plans the reassignments that give each partition of topic `name` exactly `count` replicas.
+///
+/// New replicas go to available brokers, preferring other racks and then the fewest replicas.
+/// Out-of-sync replicas are removed first, then those on the brokers with the most replicas, and
+/// the leader last. A partition with a reassignment in `moves` is planned from its target replicas.
 ///
 /// # Errors
-/// When there are not enough brokers that take replicas.
+/// If too few brokers can accept replicas.
 pub fn plan_replication_factor(
     name: &str,
     topic: &TopicMetadata,
@@ -59,7 +60,8 @@ pub fn plan_replication_factor(
     Ok(reassignments)
 }
 
-/// Which replica goes first: one out of sync, else that of the fullest broker; rather not the leader's.
+/// Returns the index of the replica to remove first: an out-of-sync one, or else the one on the
+/// broker with the most replicas. The leader is the last choice.
 fn replica_to_remove(
     partition: &PartitionMetadata,
     replicas: &[i32],

@@ -1,4 +1,4 @@
-//! Who votes about the metadata.
+//! Describes the metadata quorum, and adds and removes voters.
 
 use std::collections::BTreeMap;
 
@@ -13,35 +13,35 @@ use wire::{
 use super::Admin;
 use crate::error::Error;
 
-/// The partition that stands for the quorum's log.
+/// The topic name that identifies the metadata log in quorum requests.
 const METADATA_TOPIC: &str = "__cluster_metadata";
 const ERROR_CONTEXT: &str = "the quorum";
 
-/// Who knows what was decided, with the ids of their data directories.
+/// The members of the quorum, with their directory IDs.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct QuorumDescription {
-    /// Who leads them: the active controller, if one is known.
+    /// The quorum leader, which is the active controller, if known.
     pub leader: Option<i32>,
-    /// Who votes.
+    /// The voters' directory IDs, by node ID.
     pub voters: BTreeMap<i32, Uuid>,
-    /// Who follows without a vote.
+    /// The observers' directory IDs, by node ID.
     pub observers: BTreeMap<i32, Uuid>,
 }
 
 impl Admin {
-    /// Who votes, and who follows.
+    /// Describes the quorum's voters and observers.
     ///
     /// # Errors
-    /// When nobody answers.
+    /// If no broker responds.
     pub async fn describe_quorum(&self) -> Result<QuorumDescription, Error> {
         self.cluster.retry(async || self.describe_quorum_once().await).await
     }
 
-    /// Gives the node `id` a vote, once it has what the others have. It has the data directory `directory`, and the voters
-    /// reach it at `host` and `port`.
+    /// Adds node `id` as a voter, once it has caught up. `directory` is its directory ID, and the
+    /// other voters connect to it at `host` and `port`.
     ///
     /// # Errors
-    /// When it is not there, has another directory, or nobody answers.
+    /// If the node is unavailable or has a different directory ID, or no broker responds.
     pub async fn add_voter(
         &self,
         id: i32,
@@ -60,7 +60,7 @@ impl Admin {
         let context = || format!("adding broker {id} as a voter");
         self.cluster
             .retry(async || {
-                // The answer to the last try may have been lost.
+                // The previous attempt may have succeeded and lost its response.
                 if self.describe_quorum_once().await?.voters.get(&id) == Some(&directory) {
                     return Ok(());
                 }
@@ -70,10 +70,10 @@ impl Admin {
             .await
     }
 
-    /// Takes the vote of the broker `id`, if it has one.
+    /// Removes node `id` from the voters, if it is one.
     ///
     /// # Errors
-    /// When it is the last one, or nobody answers.
+    /// If it is the last voter, or no broker responds.
     pub async fn remove_voter(&self, id: i32) -> Result<(), Error> {
         let context = || format!("removing broker {id} as a voter");
         self.cluster
@@ -105,7 +105,8 @@ impl Admin {
         Ok(description)
     }
 
-    /// What the quorum's leader says of its log, and of who has how much of it.
+    /// Sends DescribeQuorum, which returns the leader's view of the metadata log and of each
+    /// replica's progress.
     pub(super) async fn send_describe_quorum(&self) -> Result<DescribeQuorumResponse, Error> {
         let topic = TopicData {
             topic_name: Str::from_static(METADATA_TOPIC),

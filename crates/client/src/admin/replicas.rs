@@ -1,4 +1,4 @@
-//! Who leads partitions, and who holds them: elections and moves.
+//! Leader elections and partition reassignments.
 
 use std::collections::BTreeMap;
 
@@ -12,32 +12,35 @@ use super::Admin;
 use crate::TopicPartition;
 use crate::error::Error;
 
-/// Partitions, each with what became of it.
+/// The result of an operation for each partition.
 pub type PartitionResults = BTreeMap<TopicPartition, Result<(), Error>>;
 
-/// Klamm's own election type: computes an unclean election without running it. Other brokers reject it.
+/// A private Klamm election type that computes an unclean election without running it. Other
+/// brokers reject it.
 pub const PREVIEW_UNCLEAN_ELECTION: i8 = 101;
 
-/// The result of each partition's election, with the broker's description of what is lost, if it gave one.
+/// The result of each partition's election, with the broker's description of the data loss, if it
+/// gave one.
 pub type ElectionResults = BTreeMap<TopicPartition, Result<Option<String>, Error>>;
 
-/// A move of replicas that is under way.
+/// A partition reassignment in progress.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct OngoingReassignment {
-    /// Who holds the partition until the move is done.
+    /// All replicas of the partition until the reassignment completes.
     pub replicas: Vec<i32>,
-    /// Those of them that come.
+    /// The replicas being added.
     pub adding: Vec<i32>,
-    /// Those of them that go.
+    /// The replicas being removed.
     pub removing: Vec<i32>,
 }
 
 impl Admin {
-    /// Elects the preferred leaders of these partitions, or of all, and then tells only of those that
-    /// needed it. With `unclean`, elects the replica with the best log where nobody leads: records may be lost.
+    /// Elects the preferred leaders of `partitions`. With `None`, covers all partitions and reports
+    /// only those that needed an election. With `unclean`, elects the replica with the best log in
+    /// leaderless partitions, which may lose records.
     ///
     /// # Errors
-    /// When nobody answers.
+    /// If no broker responds.
     pub async fn elect_leaders(
         &self,
         unclean: bool,
@@ -46,10 +49,10 @@ impl Admin {
         self.elect(i8::from(unclean), partitions).await
     }
 
-    /// Returns what an unclean election would do.
+    /// Returns the outcome that an unclean election would have.
     ///
     /// # Errors
-    /// When no broker answers, or the controller does not support previews.
+    /// If no broker responds, or the controller does not support previews.
     pub async fn preview_unclean_election(
         &self,
         partitions: Option<&[TopicPartition]>,
@@ -97,11 +100,12 @@ impl Admin {
             .await
     }
 
-    /// Begins to move replicas to these brokers, preferred leader first; `None` cancels a move. It goes on
-    /// in the background: [`Admin::list_moves`] tells which are left.
+    /// Starts reassigning partitions to the target replicas, preferred leader first. A target of
+    /// `None` cancels a reassignment. Reassignments run in the background;
+    /// [`Admin::list_reassignments`] returns the unfinished ones.
     ///
     /// # Errors
-    /// When nobody answers.
+    /// If no broker responds.
     pub async fn alter_reassignments(
         &self,
         targets: &BTreeMap<TopicPartition, Option<Vec<i32>>>,
@@ -143,10 +147,10 @@ impl Admin {
             .await
     }
 
-    /// The moves that are under way.
+    /// Lists the reassignments in progress.
     ///
     /// # Errors
-    /// When nobody answers.
+    /// If no broker responds.
     pub async fn list_reassignments(
         &self,
     ) -> Result<BTreeMap<TopicPartition, OngoingReassignment>, Error> {
@@ -177,7 +181,7 @@ impl Admin {
     }
 }
 
-/// What belongs to one topic, together.
+/// Groups per-partition values by topic.
 fn by_topic<'a, T>(
     partitions: impl Iterator<Item = (&'a TopicPartition, T)>,
 ) -> BTreeMap<&'a str, Vec<T>> {

@@ -6,7 +6,7 @@ use wire::SchemaRegistryRequest;
 
 use super::Admin;
 
-/// Why a registry request failed.
+/// An error from a schema registry request.
 #[derive(Debug, thiserror::Error)]
 pub enum RegistryError {
     /// No broker responded.
@@ -23,7 +23,7 @@ pub enum RegistryError {
 }
 
 impl RegistryError {
-    /// The `error_code`, if the registry responded.
+    /// Returns the `error_code`, if the registry responded.
     pub fn code(&self) -> Option<i64> {
         match self {
             Self::Client(_) => None,
@@ -32,7 +32,7 @@ impl RegistryError {
     }
 }
 
-/// A subject as one segment of a path.
+/// Percent-encodes a subject as one path segment.
 pub fn escape(subject: &str) -> String {
     const ESCAPED: &percent_encoding::AsciiSet =
         &NON_ALPHANUMERIC.remove(b'-').remove(b'_').remove(b'.');
@@ -43,7 +43,7 @@ impl Admin {
     /// Sends a request with a JSON body, or `null` for none. `target` is a path and query.
     ///
     /// # Errors
-    /// When the response does not have status 200.
+    /// If the response status is not 200.
     pub async fn registry(
         &self,
         method: &str,

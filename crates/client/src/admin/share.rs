@@ -19,9 +19,9 @@ use crate::{Error, TopicPartition};
 pub struct ShareOffset {
     /// The first offset whose delivery is not complete.
     pub start: i64,
-    /// The number of such offsets, if the leader could be reached.
+    /// The number of offsets whose delivery is not complete, if the leader could be reached.
     pub lag: Option<i64>,
-    /// The records that wait for the dead-letter topic. Only Klamm reports them.
+    /// The number of records waiting to be written to the dead-letter topic. Only Klamm reports it.
     pub pending_dead_letters: u64,
 }
 
@@ -34,7 +34,7 @@ fn pending_dead_letters(fields: &wire::TaggedFields) -> u64 {
 }
 
 impl Admin {
-    /// The group, if it exists and is a share group.
+    /// Describes a share group, or returns `None` if there is no share group with this ID.
     pub async fn describe_share_group(
         &self,
         group: &str,
@@ -71,7 +71,7 @@ impl Admin {
         }))
     }
 
-    /// The partitions in which the group has a start offset.
+    /// Returns the group's progress in each partition that has a start offset.
     pub async fn share_offsets(
         &self,
         group: &str,
@@ -106,7 +106,8 @@ impl Admin {
         Ok(offsets)
     }
 
-    /// The records of a group that wait for its dead-letter topic, in all topics. Only Klamm reports them.
+    /// Returns the number of records, across all topics, waiting to be written to the group's
+    /// dead-letter topic. Only Klamm reports it.
     pub async fn pending_dead_letters(&self, group: &str) -> Result<u64, Error> {
         let no_topics = DescribeShareGroupOffsetsRequestGroup {
             group_id: group.into(),
@@ -159,7 +160,8 @@ impl Admin {
         Ok(())
     }
 
-    /// Retries a request until the group-level error is gone. Returns the coordinator and its response.
+    /// Sends a request to the group's coordinator, retrying retriable group-level errors. Returns
+    /// the coordinator and its response.
     pub(super) async fn call_coordinator<R: Request>(
         &self,
         group: &str,

@@ -1,4 +1,4 @@
-//! What is in the bucket: verified, and cleared of what nothing names.
+//! Tiered storage operations: verifying remote segments and deleting orphaned objects.
 
 use std::time::Duration;
 
@@ -8,26 +8,26 @@ use super::Admin;
 use crate::TopicPartition;
 use crate::error::Error;
 
-/// A segment may be large, and many objects are removed one by one.
+/// The timeout is long because a segment may be large, and objects are deleted one at a time.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(600);
 
-/// What a look at one segment in the bucket has shown.
+/// The result of verifying one remote segment.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct VerifiedSegment {
-    /// Where to look on.
+    /// The offset at which to continue verifying.
     pub next_offset: i64,
-    /// Bytes of its object.
+    /// The size of the segment's object in bytes.
     pub bytes: i64,
-    /// What is wrong with it.
+    /// A description of the corruption, if any.
     pub corruption: Option<String>,
 }
 
 impl Admin {
-    /// Has the leader read the first segment in the bucket that ends behind `from`, and compare it with what is known of it.
-    /// Gives nothing behind the last one.
+    /// Makes the leader read the first remote segment that ends after `from_offset` and check it
+    /// against its metadata. Returns `None` after the last segment.
     ///
     /// # Errors
-    /// When there is no such partition, or the bucket does not answer.
+    /// If the partition does not exist or the bucket is unavailable.
     pub async fn verify_segment(
         &self,
         partition: &TopicPartition,
@@ -41,18 +41,19 @@ impl Admin {
         }))
     }
 
-    /// Has the leader remove the partition's objects that nothing names. Says how many there were.
+    /// Makes the leader delete the partition's unreferenced objects. Returns the number deleted.
     ///
     /// # Errors
-    /// As for [`Self::verify_segment`].
+    /// The errors of [`Self::verify_segment`].
     pub async fn delete_orphans(&self, partition: &TopicPartition) -> Result<i32, Error> {
         Ok(self.run_remote_task(partition, 1, 0).await?.removed)
     }
 
-    /// Has the active controller remove what is left of deleted topics. Says how many objects there were.
+    /// Makes the active controller delete the remaining objects of deleted topics. Returns the
+    /// number deleted.
     ///
     /// # Errors
-    /// When nobody is the active controller, or the bucket does not answer.
+    /// If there is no active controller or the bucket is unavailable.
     pub async fn purge_deleted_topics(&self) -> Result<i32, Error> {
         self.cluster
             .retry(async || {
@@ -67,28 +68,29 @@ impl Admin {
             .await
     }
 
-    /// Why the bucket does not do what brokers ask of it, if so. Each is asked: one may not reach it though others do.
+    /// Returns a broker's error in accessing the bucket, if any. Checks every broker, because one
+    /// may be unable to reach the bucket while the others can.
     ///
     /// # Errors
-    /// When nobody says which brokers there are.
+    /// If the list of brokers cannot be fetched.
     pub async fn bucket_error(&self) -> Result<Option<String>, Error> {
         self.first_broker_error(3).await
     }
 
-    /// Why what was read of the bucket is not kept on brokers' disks as well, if so.
+    /// Returns a broker's error in caching remote reads on its disk, if any.
     ///
     /// # Errors
-    /// As for [`Self::bucket_error`].
+    /// The errors of [`Self::bucket_error`].
     pub async fn bucket_cache_error(&self) -> Result<Option<String>, Error> {
         self.first_broker_error(4).await
     }
 
-    /// What the first broker says that has to say something about itself.
+    /// Sends a status `operation` to each broker, and returns the first error that one reports.
     async fn first_broker_error(&self, operation: i8) -> Result<Option<String>, Error> {
         let metadata = self.cluster.retry(async || self.cluster.metadata(Some(&[])).await).await?;
         let request = TendTierRequest { operation, ..Default::default() };
         for id in metadata.brokers.into_keys() {
-            // One that is down, or older, asks nothing of the bucket.
+            // Skip a broker that is down or too old, since it does not access the bucket.
             if let Ok(TendTierResponse { damage: Some(reason), .. }) =
                 self.cluster.send_to_broker(id, &request).await
             {

@@ -1,4 +1,4 @@
-//! Topics: create, delete, grow; delete their oldest records.
+//! Creates and deletes topics, adds partitions and deletes records.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -16,50 +16,52 @@ use crate::TopicPartition;
 use crate::error::Error;
 use crate::metadata::ClusterMetadata;
 
-/// The first version of DeleteTopics that names topics by their id.
+/// The first DeleteTopics version that supports topic IDs.
 const TOPIC_ID_MIN_VERSION: i16 = 6;
 
-/// Which topics are not as they were.
+/// The topics that changed since a metadata version.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ChangedTopics {
-    /// Up to which version of the metadata this tells.
+    /// The metadata version up to which changes are included.
     pub version: i64,
-    /// Those that are new, or have other partitions or settings. `None` if it may be any: brokers or their settings have
-    /// changed, or it is too long ago.
+    /// The topics that were created, or whose partitions or settings changed. `None` means that any
+    /// topic may have changed: brokers or their settings changed, or the requested version is too
+    /// old.
     pub names: Option<BTreeSet<String>>,
-    /// The ids, as text, of those that were deleted: their names are known no more.
+    /// The IDs of deleted topics, as text. Their names are no longer known.
     pub deleted: BTreeSet<String>,
 }
 
 /// A topic to be created.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct NewTopic {
-    /// Its name.
+    /// The topic name.
     pub name: String,
-    /// How many partitions; the brokers' default if `None`.
+    /// The number of partitions; `None` uses the broker default.
     pub partitions: Option<i32>,
-    /// How many replicas; the brokers' default if `None`.
+    /// The replication factor; `None` uses the broker default.
     pub replicas: Option<i16>,
-    /// Its settings, by Kafka's names.
+    /// The topic's setting overrides.
     pub configs: BTreeMap<String, String>,
 }
 
 /// A topic that was created.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct CreatedTopic {
-    /// Its id; zero from brokers without topic ids.
+    /// The topic ID; zero if the broker does not support topic IDs.
     pub id: Uuid,
-    /// How many partitions it has.
+    /// The number of partitions.
     pub partitions: i32,
-    /// How many replicas each has.
+    /// The replication factor.
     pub replicas: i16,
 }
 
 impl Admin {
-    /// What has changed since a version of the metadata; since 0, anything has. Asked once, of an internal listener.
+    /// Returns the topics that changed since metadata version `since`. For version 0, any topic may
+    /// have changed. Requires an internal listener, and is not retried.
     ///
     /// # Errors
-    /// When that is not answered.
+    /// If the request fails.
     pub async fn changed_topics(&self, since: i64) -> Result<ChangedTopics, Error> {
         const TOPIC: i8 = 2;
         let body = WatchMetadataRequest { version: since, max_wait_ms: 0, ..Default::default() };
@@ -75,18 +77,18 @@ impl Admin {
         })
     }
 
-    /// All topics, or those of `names` that exist.
+    /// Returns the metadata of all topics, or of those in `names` that exist.
     ///
     /// # Errors
-    /// When nobody answers.
+    /// If no broker responds.
     pub async fn topics(&self, names: Option<&[String]>) -> Result<ClusterMetadata, Error> {
         self.cluster.retry(async || self.cluster.metadata(names).await).await
     }
 
-    /// Creates a topic; with `validate_only`, only says whether it could be.
+    /// Creates a topic. With `validate_only`, only checks that it can be created.
     ///
     /// # Errors
-    /// When the brokers refuse, among others with [`ErrorCode::TopicAlreadyExists`].
+    /// If the broker returns an error, such as [`ErrorCode::TopicAlreadyExists`].
     pub async fn create_topic(
         &self,
         topic: &NewTopic,
@@ -126,7 +128,7 @@ impl Admin {
     /// Deletes the topic `name` and its records.
     ///
     /// # Errors
-    /// When the brokers refuse, among others with [`ErrorCode::UnknownTopicOrPartition`].
+    /// If the broker returns an error, such as [`ErrorCode::UnknownTopicOrPartition`].
     pub async fn delete_topic(&self, name: &str) -> Result<(), Error> {
         let state = DeleteTopicState { name: Some(name.into()), ..Default::default() };
         let body = DeleteTopicsRequest {
@@ -142,11 +144,13 @@ impl Admin {
         self.delete(&body, &by_name, &format!("topic {name}")).await
     }
 
-    /// Deletes the topic with this id, whatever its name, and no other. It does not wait for the files to be removed, so
-    /// that the broker can remove those of many topics after a single checkpoint.
+    /// Deletes the topic with this ID, and never another topic of the same name. Does not wait for
+    /// the files to be removed, so that the broker can remove those of many topics after a single
+    /// checkpoint.
     ///
     /// # Errors
-    /// When the brokers refuse, among others with [`ErrorCode::UnknownTopicId`], or know no ids.
+    /// If the broker returns an error, such as [`ErrorCode::UnknownTopicId`], or does not support
+    /// topic IDs.
     pub async fn delete_topic_by_id(&self, id: Uuid) -> Result<(), Error> {
         let state = DeleteTopicState { name: None, topic_id: id, ..Default::default() };
         let body = DeleteTopicsRequest { topics: vec![state], timeout_ms: 0, ..Default::default() };
@@ -173,7 +177,7 @@ impl Admin {
                     || context.to_owned(),
                     result.error_message.as_ref(),
                 );
-                // Retriable for whoever reads it; nothing that can be waited for when deleting.
+                // An unknown topic is retriable for readers, but retrying a deletion does not help.
                 match checked {
                     Err(error) if error.code().is_some_and(|code| unknown.contains(&code)) => {
                         Ok(Err(error))
@@ -186,11 +190,11 @@ impl Admin {
         deleted
     }
 
-    /// Grows the topic `name` to `count` partitions.
+    /// Increases the partition count of topic `name` to `count`.
     ///
     /// # Errors
-    /// When the brokers refuse, among others with [`ErrorCode::InvalidPartitions`] if it has that many
-    /// or more.
+    /// If the broker returns an error, such as [`ErrorCode::InvalidPartitions`] if the topic
+    /// already has at least that many.
     pub async fn create_partitions(
         &self,
         name: &str,
@@ -223,11 +227,11 @@ impl Admin {
         created
     }
 
-    /// Deletes the records of each partition before its offset (-1: all). Gives back where each
-    /// partition begins now.
+    /// Deletes each partition's records before the given offset, or all of them for -1. Returns the
+    /// new log start offsets.
     ///
     /// # Errors
-    /// When a leader refuses.
+    /// If a leader returns an error.
     pub async fn delete_records(
         &self,
         offsets: &BTreeMap<TopicPartition, i64>,
@@ -272,7 +276,7 @@ impl Admin {
     }
 }
 
-/// The answer does not speak of what was asked.
+/// Creates the error for a response that lacks the requested resource.
 pub(super) fn missing_result(context: &str) -> Error {
     Error::Refused {
         context: context.to_owned(),

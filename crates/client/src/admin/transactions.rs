@@ -20,18 +20,18 @@ pub const STATE_TOPIC: &str = "__transaction_state";
 pub struct TransactionListing {
     /// The transactional id.
     pub id: String,
-    /// Kafka's name of the state.
+    /// The transaction state, as Kafka names it.
     pub state: String,
     /// The current producer id.
     pub producer_id: i64,
-    /// The broker that coordinates it.
+    /// The coordinator's broker ID.
     pub coordinator: i32,
 }
 
 /// A transactional id, as its coordinator sees it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TransactionDescription {
-    /// The fields that a list has too.
+    /// The fields shared with a listing.
     pub listing: TransactionListing,
     /// The current epoch.
     pub producer_epoch: i16,
@@ -48,21 +48,22 @@ pub struct TransactionDescription {
 pub struct OpenTransaction {
     /// The partition.
     pub partition: TopicPartition,
-    /// The producer.
+    /// The producer ID.
     pub producer_id: i64,
-    /// Its epoch.
+    /// The producer epoch.
     pub producer_epoch: i16,
-    /// The coordinator epoch of its last marker, or -1.
+    /// The coordinator epoch of the producer's last marker, or -1.
     pub coordinator_epoch: i32,
     /// The transaction's first offset.
     pub first_offset: i64,
 }
 
 impl Admin {
-    /// The transactional ids of these producers, or all for an empty slice, sorted.
+    /// Lists the transactional IDs of these producers, or of all for an empty slice, in sorted
+    /// order.
     ///
     /// # Errors
-    /// If a coordinator is unavailable, so that the list would be incomplete.
+    /// If a coordinator is unavailable, which would make the list incomplete.
     pub async fn list_transactions(
         &self,
         producer_ids: &[i64],
@@ -108,7 +109,7 @@ impl Admin {
         let context = || format!("transactional id {id}");
         let not_found = || Error::refused(context(), ErrorCode::TransactionalIdNotFound);
         let attempt = async || {
-            // Looking for the coordinator would create the topic.
+            // Looking up the coordinator would create the topic.
             let topic = self.cluster.topic(STATE_TOPIC, false).await;
             if topic.is_err_and(|it| it.code() == Some(ErrorCode::UnknownTopicOrPartition)) {
                 return Err(not_found());
@@ -137,10 +138,10 @@ impl Admin {
         self.cluster.retry(attempt).await
     }
 
-    /// The open transactions of a partition, oldest first.
+    /// Returns the open transactions of a partition, oldest first.
     ///
     /// # Errors
-    /// If its leader is unavailable.
+    /// If the partition's leader is unavailable.
     pub async fn open_transactions(
         &self,
         partition: &TopicPartition,
@@ -173,7 +174,8 @@ impl Admin {
         self.cluster.retry(attempt).await
     }
 
-    /// The coordinator's transaction that will end `open`. With `None`, it has either just ended or is hanging.
+    /// Returns the coordinator's transaction that will end `open`. `None` means that `open` has
+    /// either just ended or is hanging.
     ///
     /// # Errors
     /// If a coordinator is unavailable.

@@ -1,4 +1,4 @@
-//! How far each voter of the quorum is.
+//! The replication progress of the quorum's voters.
 
 use std::time::Duration;
 
@@ -7,22 +7,23 @@ use wire::describe_quorum::response::{PartitionData, ReplicaState};
 use super::Admin;
 use crate::error::Error;
 
-/// One voter, as the quorum's leader sees it.
+/// A voter's progress, as reported by the quorum leader.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct VoterStatus {
-    /// Its node id.
+    /// The node ID.
     pub id: i32,
-    /// Decisions that it has yet to get; `None` if the leader does not know.
+    /// The number of committed metadata log entries that the voter lacks; `None` if the leader does
+    /// not know.
     pub lag: Option<i64>,
-    /// How long it has not answered the leader; `None` if the leader never heard of it.
+    /// The time since the leader last had contact with the voter; `None` if it never had.
     pub since_last_fetch: Option<Duration>,
 }
 
 impl Admin {
-    /// The voters with how far each is, by id.
+    /// Returns the progress of each voter, sorted by ID.
     ///
     /// # Errors
-    /// When nobody answers.
+    /// If no broker responds.
     pub async fn describe_voters(&self) -> Result<Vec<VoterStatus>, Error> {
         let response = self.cluster.retry(async || self.send_describe_quorum().await).await?;
         let partitions = response.topics.iter().flat_map(|topic| &topic.partitions);
@@ -33,7 +34,7 @@ impl Admin {
 }
 
 fn voter_statuses(log: &PartitionData) -> Vec<VoterStatus> {
-    // All times are by the leader's clock, and it has just heard of itself.
+    // All timestamps use the leader's clock, and the leader's own entry is the current time.
     let leader = log.current_voters.iter().find(|voter| voter.replica_id == log.leader_id);
     let now_ms = leader.map_or(-1, |leader| leader.last_fetch_timestamp);
     let voter = |voter: &ReplicaState| {

@@ -1,4 +1,4 @@
-//! The settings of one broker that the code reads.
+//! The broker settings that Klamm implements.
 
 use std::fmt;
 
@@ -18,7 +18,7 @@ pub(super) const fn unset(key: &'static str, kind: Kind) -> Setting {
 }
 
 settings! {
-    /// What a broker reads, resolved from all its layers.
+    /// The effective settings of a broker, resolved from all layers.
     pub struct BrokerConfig {
         /// This broker's id, unique in its cluster.
         node_id: i32 = row("node.id", Kind::Int, "1")
@@ -465,12 +465,12 @@ settings! {
 }
 
 impl BrokerConfig {
-    /// The listeners that clients are told.
+    /// Returns the listeners that are advertised to clients.
     pub fn advertised(&self) -> &[Listener] {
         self.advertised_listeners.as_deref().unwrap_or(&self.listeners)
     }
 
-    /// The listener on which brokers talk to each other.
+    /// Returns the listener for traffic between brokers.
     pub fn inter_broker_listener(&self) -> &Listener {
         let name = self
             .inter_broker_listener_name
@@ -481,17 +481,17 @@ impl BrokerConfig {
         named.or(listeners.first()).expect("an empty list is refused")
     }
 
-    /// Whether this node is there for the quorum alone.
+    /// Whether this node is a dedicated controller.
     pub fn is_controller_only(&self) -> bool {
         !list(&self.process_roles).any(|role| role == "broker")
     }
 
-    /// Whether a listener is one of the controllers', on which no client reaches a broker.
+    /// Whether a listener is in `controller.listener.names`. Such listeners do not serve clients.
     pub fn is_controller_listener(&self, listener: &str) -> bool {
         list(&self.controller_listener_names).any(|name| name.eq_ignore_ascii_case(listener))
     }
 
-    /// Whether a listener answers what only brokers and who operates them may ask.
+    /// Whether a listener serves the inter-broker and administrative APIs.
     pub fn is_internal(&self, listener: &str) -> bool {
         let has_name = |name: &str| name.eq_ignore_ascii_case(listener);
         has_name(&self.inter_broker_listener().name)
@@ -504,14 +504,15 @@ impl BrokerConfig {
         !self.is_internal(listener) || self.listeners.iter().all(|it| self.is_internal(&it.name))
     }
 
-    /// The maximum number of connections from an address.
+    /// Returns the maximum number of connections from an address.
     pub fn max_connections_from(&self, address: std::net::IpAddr) -> i32 {
         let override_entry =
             self.connection_overrides().flatten().find(|it| it.0 == address.to_canonical());
         override_entry.map_or(self.max_connections_per_ip, |it| it.1)
     }
 
-    /// The entries of `max.connections.per.ip.overrides`, with `None` for one that is not an address and a count.
+    /// Parses the entries of `max.connections.per.ip.overrides`, yielding `None` for a malformed
+    /// one.
     pub(crate) fn connection_overrides(
         &self,
     ) -> impl Iterator<Item = Option<(std::net::IpAddr, i32)>> {
@@ -522,7 +523,7 @@ impl BrokerConfig {
         })
     }
 
-    /// Checks what no single row can.
+    /// Validates the constraints that involve several settings.
     pub(crate) fn check(&self) -> Result<(), ConfigError> {
         self.check_listeners()?;
         self.check_advertised()?;
@@ -564,11 +565,12 @@ impl BrokerConfig {
         list(&self.process_roles).any(|role| role == "controller")
     }
 
-    /// The address in `controller.quorum.bootstrap.servers` of a node that has no list of voters, named after the
-    /// listener with that port. The caller must verify that the host is this machine.
+    /// For a node without a voter list, returns the address in
+    /// `controller.quorum.bootstrap.servers`, named after the listener with that port. The caller
+    /// must verify that the host is this machine.
     ///
     /// # Errors
-    /// When the setting names a controller that cannot be this node.
+    /// If the setting names a controller that cannot be this node.
     pub fn standalone_controller(&self) -> Result<Option<Listener>, ConfigError> {
         let servers = &self.controller_quorum_bootstrap_servers;
         if !self.controller_quorum_voters.is_empty() || list(servers).next().is_none() {
@@ -690,7 +692,7 @@ impl BrokerConfig {
         }
     }
 
-    /// The security protocol of a listener name.
+    /// Returns the security protocol of a listener.
     pub(crate) fn security_protocol(&self, name: &str) -> Option<&str> {
         list(&self.listener_security_protocol_map)
             .filter_map(|entry| entry.split_once(':'))
@@ -713,7 +715,7 @@ pub(crate) fn conflict(
     }
 }
 
-/// Every broker setting.
+/// Iterates over all broker settings.
 pub fn rows() -> impl Iterator<Item = &'static Setting> {
     BrokerConfig::ROWS
         .iter()
@@ -730,7 +732,7 @@ pub fn rows() -> impl Iterator<Item = &'static Setting> {
         .chain(compat::OBSOLETE)
 }
 
-/// The row of a broker setting.
+/// Looks up a broker setting by key.
 pub fn find(key: &str) -> Result<&'static Setting, ConfigError> {
     if let Some(row) = rows().find(|row| row.key == key) {
         return Ok(row);

@@ -1,4 +1,4 @@
-//! What brokers may be given.
+//! Tests of broker setting validation.
 
 use super::*;
 use crate::{Properties, Settings};

@@ -34,12 +34,12 @@ settings! {
     }
 }
 
-/// Every setting of a subscription.
+/// Iterates over all subscription settings.
 pub fn rows() -> impl Iterator<Item = &'static Setting> {
     SubscriptionSettings::ROWS.iter()
 }
 
-/// The row of a subscription setting.
+/// Looks up a subscription setting by key.
 pub fn find(key: &str) -> Result<&'static Setting, ConfigError> {
     rows()
         .find(|row| row.key == key)

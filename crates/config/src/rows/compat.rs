@@ -1,8 +1,9 @@
-//! Kafka's broker settings that nothing here reads.
+//! Kafka broker settings that Klamm recognizes but does not implement.
 //!
-//! Most are accepted: a file written for Kafka starts a broker, and tools that list settings find what
-//! they look for. A setting whose absence would be dangerous, because somebody would believe in a lock
-//! that is not there, is refused unless it holds its default; whole families of those are [`REFUSED`].
+//! Most are accepted, so that a file written for Kafka starts a broker and tools that list settings
+//! find the keys they expect. A setting that is unsafe to ignore, because the user would rely on
+//! protection that does not exist, accepts only its default. Whole families of such settings are in
+//! [`REJECTED_PREFIXES`].
 
 use crate::setting::{Kind, Setting, Validator};
 
@@ -26,8 +27,8 @@ const PROVIDERS: &str =
     "remove it, and replace each reference with ${env:NAME}, which always works";
 const PLUGIN: &str = "Java classes cannot be loaded; leave it unset";
 
-/// Keys that begin like this belong to features whose silent absence would be dangerous; none of them is
-/// accepted. With what to do.
+/// Key prefixes of unsupported features that are unsafe to ignore, each with a hint. Keys with
+/// these prefixes are rejected.
 pub const REJECTED_PREFIXES: &[(&str, &str)] = &[
     ("listener.name.", "only TLS and SASL settings can be set per listener"),
     ("sasl.kerberos.", "Kerberos is not supported; use SCRAM, OAUTHBEARER or mutual TLS"),
@@ -52,7 +53,7 @@ const fn unset(key: &'static str, kind: Kind, doc: &'static str) -> Setting {
 const AT_LEAST_1: Validator = Validator::AtLeast(1);
 const AT_LEAST_0: Validator = Validator::AtLeast(0);
 
-/// Threads, buffers, sockets and the quorum of Kafka's own construction.
+/// Settings for Kafka's internals: threads, buffers, sockets and its quorum implementation.
 #[rustfmt::skip]
 pub const INTERNALS: &[Setting] = &[
     unset("broker.id", Int, "An older name of `node.id`.").valid(AT_LEAST_0),
@@ -108,7 +109,7 @@ pub const INTERNALS: &[Setting] = &[
     row("metrics.sample.window.ms", Long, "30000", "The duration of a metrics sample.").valid(AT_LEAST_1).ignored(METRICS),
 ];
 
-/// What replication, tiers, quotas, transactions and group protocols have in Kafka.
+/// Kafka's settings for replication, tiered storage, quotas, transactions and group protocols.
 #[rustfmt::skip]
 pub const FEATURES: &[Setting] = &[
     row("controlled.shutdown.enable", Boolean, "true", "Whether a stopping broker hands its partitions over first.").ignored("a stopping broker always transfers leadership; klamm.stop.wait.ms limits the wait"),
@@ -157,7 +158,7 @@ pub const FEATURES: &[Setting] = &[
     row("config.providers", List, "", "Config providers that resolve values from external sources.").cluster_wide().refused(PROVIDERS),
 ];
 
-/// Internals of Kafka's features, which few files set.
+/// Advanced settings of Kafka's features, which are rarely set.
 #[rustfmt::skip]
 pub const ADVANCED: &[Setting] = &[
     row("share.coordinator.state.topic.min.isr", Short, "2", "The `min.insync.replicas` of `__share_group_state`.").valid(AT_LEAST_1).ignored(SHARE_STATE),

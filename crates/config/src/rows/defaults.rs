@@ -1,11 +1,11 @@
-//! Broker-wide defaults of topic settings. Nothing but [`crate::TopicConfig`] reads them; its rows name
-//! them as aliases, and a test holds the two tables together.
+//! Broker-wide defaults of topic settings. Only [`crate::TopicConfig`] reads them, through the
+//! aliases of its rows. A test keeps the two tables consistent.
 
 use crate::setting::{Kind, Setting, Validator};
 
 use Kind::{Boolean, Double, Int, List, Long, String};
 
-/// A row and the topic setting whose default it is.
+/// Documents a row as the default of a topic setting.
 macro_rules! default_of {
     ($topic_key:literal, $row:expr) => {
         $row.doc(concat!("The default of the topic setting `", $topic_key, "`."))

@@ -115,12 +115,12 @@ const IGNORED: &[Setting] = &[
         .ignored(NO_TAGS),
 ];
 
-/// Every group setting.
+/// Iterates over all group settings.
 pub fn rows() -> impl Iterator<Item = &'static Setting> {
     GroupSettings::ROWS.iter().chain(IGNORED)
 }
 
-/// The row of a group setting.
+/// Looks up a group setting by key.
 pub fn find(key: &str) -> Result<&'static Setting, ConfigError> {
     rows()
         .find(|row| row.key == key)

@@ -1,4 +1,4 @@
-//! The tables. One row is one setting; a new one is added here and nowhere else.
+//! The setting tables. Each row defines one setting, and a new setting is declared only here.
 
 pub mod broker;
 pub mod client_metrics;

@@ -1,4 +1,4 @@
-//! The settings of one topic.
+//! Topic settings.
 
 use crate::Properties;
 use crate::error::ConfigError;
@@ -19,7 +19,7 @@ const fn alias(key: &'static str) -> Alias {
 }
 
 settings! {
-    /// What a topic reads, resolved from its overrides and the broker's layers.
+    /// The effective settings of a topic, resolved from its overrides and the broker's layers.
     pub struct TopicConfig {
         /// The retention policy: `delete` removes old segments by age and size, and `compact` keeps
         /// the latest record of each key. Both can be combined. An empty list keeps everything.
@@ -231,13 +231,13 @@ settings! {
     }
 }
 
-/// Topic settings that nothing reads yet.
+/// Topic settings that are accepted but ignored.
 pub const IGNORED: &[Setting] = &[row("message.downconversion.enable", Kind::Boolean, "true")
     .ignored("older record formats are not supported, as in Kafka 4")
     .doc("Accepted for compatibility with tools that still send it.")];
 
 impl TopicConfig {
-    /// What `klamm.durability` comes to for a topic with `replicas` replicas.
+    /// Resolves `klamm.durability` for a topic with `replicas` replicas.
     pub fn durability(&self, replicas: usize) -> Durability {
         match self.durability {
             Some(durability) => durability,
@@ -272,7 +272,7 @@ impl TopicConfig {
         Ok(())
     }
 
-    /// Checks what a topic may have with this broker's settings, as Kafka does.
+    /// Validates the tiered storage settings against the broker's settings, as Kafka does.
     pub(crate) fn check_tiering(&self, broker: &BrokerConfig) -> Result<(), ConfigError> {
         if !self.remote_storage_enable {
             return Ok(());
@@ -292,7 +292,7 @@ impl TopicConfig {
             ("retention.bytes", self.retention_bytes, self.local_retention_bytes),
             ("retention.ms", self.retention_ms, self.local_retention_ms),
         ] {
-            // Below 0 are no limit, and that of the whole log.
+            // -1 means no limit, and a local value of -2 means the total retention.
             if total >= 0 && (local == -1 || local > total) {
                 return conflict(
                     &format!("local.{name}"),
@@ -306,19 +306,19 @@ impl TopicConfig {
     }
 }
 
-/// Every topic setting.
+/// Iterates over all topic settings.
 pub fn rows() -> impl Iterator<Item = &'static Setting> {
     TopicConfig::ROWS.iter().chain(IGNORED)
 }
 
-/// The row of a topic setting.
+/// Looks up a topic setting by key.
 pub fn find(key: &str) -> Result<&'static Setting, ConfigError> {
     rows()
         .find(|row| row.key == key)
         .ok_or_else(|| ConfigError::unknown("topic", key, rows().map(|row| row.key)))
 }
 
-/// Checks the overrides of one topic, by themselves and, where two do not go together, with each other.
+/// Validates a topic's overrides, individually and against each other.
 pub fn validate_topic_config(config: &Properties) -> Result<(), ConfigError> {
     config.iter().try_for_each(|(key, value)| find(key)?.check(value))?;
     let number = |key: &str| config.get(key).and_then(|value| value.trim().parse::<i64>().ok());

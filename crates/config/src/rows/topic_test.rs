@@ -1,4 +1,4 @@
-//! What topics may be given.
+//! Tests of topic setting validation.
 
 use super::*;
 
@@ -117,7 +117,7 @@ fn conflicting_settings_are_rejected() {
 
 #[test]
 fn every_kafka_topic_config_key_is_recognized() {
-    // `org.apache.kafka.common.config.TopicConfig` of Kafka 4.4.
+    // The keys in Kafka 4.4's `org.apache.kafka.common.config.TopicConfig`.
     let keys = "segment.bytes segment.ms segment.jitter.ms segment.index.bytes flush.messages flush.ms \
         retention.bytes retention.ms remote.storage.enable local.retention.ms local.retention.bytes \
         remote.log.copy.disable remote.copy.lag.ms remote.copy.lag.bytes remote.log.delete.on.disable \

@@ -1,18 +1,18 @@
-//! What has changed between two looks at a cluster.
+//! Computes the changes between two samples of a cluster.
 
 use std::collections::BTreeMap;
 
 use super::Facts;
 
 impl Facts {
-    /// Notes what has come, and who has read, since `before`.
+    /// Records how many records were produced and consumed since the sample `before`.
     pub fn compare(&mut self, before: &Self) {
         let elapsed_ms = self.collected_tick.saturating_sub(before.collected_tick).as_millis();
         self.watched_ms = i64::try_from(elapsed_ms).unwrap_or(i64::MAX);
         for (name, topic) in &mut self.topics {
             for (index, partition) in &mut topic.partitions {
                 let previous = before.partition(name, *index).and_then(|it| it.end);
-                // A topic that was made anew begins at 0.
+                // A re-created topic starts at offset 0 again.
                 partition.produced = partition
                     .end
                     .zip(previous)

@@ -1,4 +1,4 @@
-//! The page `/metrics` of a broker, and what time it is there: an answer says when it was given.
+//! Scrapes a broker's `/metrics` page, and derives its clock offset from the `Date` header.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -11,11 +11,11 @@ use world::World;
 
 use super::{BrokerFacts, Facts};
 
-/// The setting that says where a broker serves it.
+/// The setting that holds the address of a broker's HTTP listener.
 pub(super) const HTTP_LISTENER_KEY: &str = "klamm.http.listener";
-/// How long a page may take.
+/// The timeout for fetching one page.
 const TIMEOUT: Duration = Duration::from_secs(10);
-/// Answers tell the time in whole seconds: in the middle they are half a second late.
+/// The `Date` header is truncated to whole seconds, so it is half a second behind on average.
 const HALF_A_SECOND_MS: i64 = 500;
 
 /// The budgets for state that clients create, and the prefixes of their metrics.
@@ -27,17 +27,17 @@ const STATE_MEMORY: [(&str, &str); 5] = [
     ("schemas", "klamm_schema_registry"),
 ];
 
-/// What was answered.
+/// A broker's response to a metrics request.
 #[derive(Debug, PartialEq)]
 pub struct MetricsPage {
     /// The response body.
     pub text: String,
-    /// How far the clock there is ahead of ours, if the answer says when it was given.
+    /// How far the broker's clock is ahead of the local one, if the response has a `Date` header.
     pub clock_ahead_ms: Option<i64>,
 }
 
 impl MetricsPage {
-    /// Notes what only its page tells of a broker.
+    /// Adds the facts that only the metrics provide to `broker`.
     pub fn apply_to(&self, broker: &mut BrokerFacts) {
         broker.clock_ahead_ms = self.clock_ahead_ms;
         broker.old_clients = self.text.lines().filter_map(old_client).collect();
@@ -118,10 +118,10 @@ fn old_client(line: &str) -> Option<(String, String)> {
     label(labels, "client_id").zip(label(labels, "request"))
 }
 
-/// Asks whoever listens on `host:port` for its metrics.
+/// Fetches the metrics from `host:port`.
 ///
 /// # Errors
-/// What went wrong, for people.
+/// Returns a message for the user if the request fails or times out.
 pub async fn metrics(world: &World, host: &str, port: u16) -> Result<MetricsPage, String> {
     let before_ms = world.clock.wall_ms();
     let response = tokio::select! {
@@ -151,7 +151,8 @@ fn parse_response(response: Response<String>, local_time_ms: i64) -> Result<Metr
     Ok(MetricsPage { text: response.into_body(), clock_ahead_ms })
 }
 
-/// The pages of the brokers that serve them where this machine can ask, by broker. Notes what they tell.
+/// Scrapes all brokers that are reachable from this host and adds the results to `facts`. Returns
+/// the pages by broker id.
 pub async fn scrape_all(world: &World, facts: &mut Facts) -> BTreeMap<i32, String> {
     let targets =
         facts.brokers.iter().filter(|(_, broker)| broker.is_serving).map(|(id, broker)| {
@@ -167,7 +168,8 @@ pub async fn scrape_all(world: &World, facts: &mut Facts) -> BTreeMap<i32, Strin
         Some((host, port)) => (id, metrics(world, &host, port).await),
         None => (id, Err(format!("{HTTP_LISTENER_KEY} is off or not reachable from this machine"))),
     };
-    // All at once: where a firewall swallows the question, each takes as long as it may.
+    // Scrape concurrently: behind a firewall that drops packets, each request takes the full
+    // timeout.
     let responses = join_all(targets.map(scrape)).await;
     let mut pages = BTreeMap::new();
     for (id, response) in responses {
@@ -187,7 +189,8 @@ pub async fn scrape_all(world: &World, facts: &mut Facts) -> BTreeMap<i32, Strin
     pages
 }
 
-/// How a broker at `address` that serves metrics on `listener` is reached, if others than itself may ask.
+/// Returns the host and port at which to scrape the broker at `address`. Returns `None` if
+/// `listener` is unset, or is bound to loopback on another host.
 fn metrics_address(address: &str, listener: &str) -> Option<(String, u16)> {
     let (host, _) = split_address(address).ok()?;
     let (bind_host, port) = split_address(listener).ok()?;

@@ -1,7 +1,7 @@
-//! Asks brokers what partitions and groups carry, by requests that every Kafka answers.
+//! Collects partitions, offsets, disk usage and groups, using only standard Kafka requests.
 //!
-//! A cluster that is looked at may be unwell: what is not answered is noted and passed over, and only if nobody answers
-//! at all there is nothing to know.
+//! The cluster may be unhealthy, so a failed request is recorded and skipped. Collection fails only
+//! if no broker returns metadata.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -14,10 +14,10 @@ use super::{
     TopicFacts,
 };
 
-/// One look at all topics, and at the first `groups_max` groups.
+/// Takes one sample of all topics and of the first `max_groups` groups.
 ///
 /// # Errors
-/// When nobody says what there is.
+/// Fails if no broker returns the metadata.
 pub async fn load(admin: &Admin, max_groups: usize) -> Result<Facts, Error> {
     let metadata = admin.topics(None).await?;
     let clock = &admin.cluster().world().clock;
@@ -40,7 +40,8 @@ pub async fn load(admin: &Admin, max_groups: usize) -> Result<Facts, Error> {
         ..Facts::default()
     };
     add_storage(admin, &mut facts).await;
-    // Before the ends: what has been committed by then lies before them, unless records are lost.
+    // Read committed offsets before end offsets, so that they exceed the end only if records were
+    // lost.
     add_groups(admin, max_groups, &mut facts).await;
     add_offsets(admin, OffsetSpec::Latest, &mut facts, |partition_facts, end| {
         partition_facts.end = Some(end)
@@ -69,7 +70,8 @@ fn partition(metadata: &PartitionMetadata) -> PartitionFacts {
     }
 }
 
-/// Asks each leader for the offset at `at` of what it leads: one that does not answer hides no other.
+/// Lists the offsets for `spec` from each leader separately, so that an unresponsive leader does
+/// not affect the others.
 pub(super) async fn add_offsets(
     admin: &Admin,
     spec: OffsetSpec,
@@ -153,7 +155,7 @@ async fn add_groups(admin: &Admin, max_groups: usize, facts: &mut Facts) {
             Ok(Some(group)) => {
                 facts.groups.insert(listed.id, group);
             }
-            // It has gone since it was listed.
+            // The group was deleted after it was listed.
             Ok(None) => {}
             Err(error) => facts.record_unknown(&format!("group {}", listed.id), &error),
         }

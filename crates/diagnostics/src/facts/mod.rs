@@ -1,16 +1,17 @@
-//! What is known of a cluster at one moment: `klamm top` shows it, `klamm doctor` judges it, `klamm report` keeps it.
-//! It is plain data, the same whether brokers were asked or a report was read.
+//! A snapshot of a cluster's state. `klamm top` displays it, `klamm doctor` checks it and
+//! `klamm report` saves it. It is plain data, and is the same whether it comes from the brokers or
+//! from a support bundle.
 //!
-//! ```text
-//! load.rs       what partitions and groups carry, as any broker that speaks Kafka tells it
-//! standing.rs   what operating takes besides: settings, votes, levels, who is taken out of service
-//! transactions.rs   open transactions that hold back partitions
-//! growth.rs     two looks, a while apart: what has come, and who has read
-//! rows.rs       a line for each broker, topic and group
-//! http.rs       the page `/metrics` of a broker, and what time it is there
-//! ```
+//! | File | Purpose |
+//! | --- | --- |
+//! | `load.rs` | partitions, offsets and groups, from standard Kafka requests |
+//! | `status.rs` | settings, voters, feature levels and maintenance state |
+//! | `transactions.rs` | open transactions that hold back partitions |
+//! | `growth.rs` | records produced and consumed between two samples |
+//! | `rows.rs` | a summary row for each broker, topic and group |
+//! | `http.rs` | a broker's `/metrics` page and clock offset |
 //!
-//! What is absent: opinions. They are in `findings/`.
+//! Facts contain no diagnoses; those are in `findings/`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -29,81 +30,83 @@ pub mod transactions;
 
 pub use load::load;
 
-/// Consumers commit every five seconds if nobody says otherwise: who was watched for less may yet do so.
+/// How long a group must be watched before a missing commit is significant. Consumers commit every
+/// five seconds by default.
 pub const COMMIT_WINDOW_MS: i64 = 6_000;
 
-/// All that is known.
+/// The state of a cluster at one point in time.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 pub struct Facts {
-    /// When it was asked, by the clock of who asked: milliseconds since the Unix epoch.
+    /// The collection time by the local clock, in milliseconds since the Unix epoch.
     #[serde(rename = "atMs")]
     pub collected_at_ms: i64,
-    /// The same by a clock that never jumps; it means nothing to another process.
+    /// The collection time by the monotonic clock. It has no meaning in another process.
     #[serde(skip)]
     pub collected_tick: Duration,
-    /// For how long it was seen what has grown; 0 after a single look.
+    /// The time between the two samples, or 0 if there was only one.
     pub watched_ms: i64,
-    /// The id that the brokers gave themselves.
+    /// The cluster id.
     pub cluster_id: String,
     /// The active controller, if one is known.
     pub controller: Option<i32>,
     /// The nodes, by id.
     pub brokers: BTreeMap<i32, BrokerFacts>,
-    /// The topics, also Kafka's own, by name.
+    /// The topics, including internal ones, by name.
     pub topics: BTreeMap<String, TopicFacts>,
     /// The groups, by id.
     pub groups: BTreeMap<String, GroupFacts>,
     /// The oldest open transaction of partitions that have one.
     pub transactions: Vec<transactions::TransactionFacts>,
-    /// Who votes about the metadata, and how far each is.
+    /// The voters of the metadata quorum and their progress.
     pub voters: Vec<VoterFacts>,
-    /// Features with their levels, by name.
+    /// The feature levels, by feature name.
     pub features: BTreeMap<String, LevelFacts>,
-    /// Which broker is out of service in order, if one is.
+    /// The disruption lease, if it is held.
     pub lease: Option<LeaseFacts>,
-    /// Why the bucket does not do what is asked of it, if so.
+    /// The error with which bucket requests are failing, if any.
     pub bucket_error: Option<String>,
-    /// Whether it runs on Kubernetes.
+    /// Whether the cluster runs on Kubernetes.
     pub is_kubernetes: bool,
-    /// What is declared, with what is said about it.
+    /// The declared resources and their conditions.
     pub resources: Vec<ResourceFacts>,
     /// Why `klamm up` cannot read files or documents.
     pub file_errors: Vec<String>,
     /// The error with which a broker refused to list its groups.
     pub groups_error: Option<String>,
-    /// What could not be asked, and why.
+    /// The facts that could not be collected, each with its error.
     pub unknown: Vec<String>,
 }
 
-/// One node.
+/// The state of one node.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 pub struct BrokerFacts {
-    /// `host:port`, as clients are told.
+    /// The advertised `host:port`.
     pub address: String,
-    /// Where it runs.
+    /// The broker's rack.
     pub rack: Option<String>,
-    /// Whether it runs, and has read its logs.
+    /// Whether the node is running and has loaded its logs.
     pub is_up: bool,
-    /// Whether clients are sent to it; no controller of its own is.
+    /// Whether the node is advertised to clients. A dedicated controller is not.
     pub is_serving: bool,
-    /// Whether it is drained, cordoned, or about to stop.
+    /// Whether the broker is draining, cordoned or about to stop.
     pub is_leaving: bool,
     /// Whether all of its replicas are being moved away.
     pub is_draining: bool,
-    /// Whether a person keeps it stopped (`kubectl klamm fence`).
+    /// Whether the broker was stopped with `kubectl klamm fence`.
     #[serde(rename = "isKeptStopped")]
     pub is_fenced_by_user: bool,
-    /// What it stores, if it tells.
+    /// The disk usage, if the broker reported it.
     pub storage: Option<StorageFacts>,
-    /// Its settings that differ from their defaults; none that may be a secret.
+    /// The settings that differ from their defaults, except sensitive ones.
     pub settings: BTreeMap<String, String>,
-    /// The image that its pod runs.
+    /// The image of the broker's pod.
     pub image: Option<String>,
-    /// How far its clock is ahead of the clock of who asked; to a second.
+    /// How far the broker's clock is ahead of the local clock, accurate to a second.
     pub clock_ahead_ms: Option<i64>,
-    /// Clients that ask it as before Kafka 2.1: their ids, and what, as `Fetch v4`.
+    /// Clients that use protocol versions older than Kafka 2.1: the client id and the request, such
+    /// as `Fetch v4`.
     pub old_clients: Vec<(String, String)>,
     /// Replicas whose log cannot be opened, as `topic-partition`.
     pub offline_logs: BTreeSet<String>,
@@ -127,71 +130,71 @@ pub struct BrokerFacts {
     pub certificates: Vec<(String, String, i64)>,
 }
 
-/// What a broker stores.
+/// The disk usage of a broker.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 pub struct StorageFacts {
-    /// Bytes of its logs.
+    /// The total size of the broker's logs.
     pub log_bytes: i64,
-    /// Bytes of its volume, if known.
+    /// The size of the volume, if known.
     pub total_bytes: Option<i64>,
-    /// Bytes of its volume that can still be written, if known.
+    /// The free space on the volume, if known.
     pub usable_bytes: Option<i64>,
 }
 
-/// One topic.
+/// The state of one topic.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 pub struct TopicFacts {
-    /// Whether it is one of Kafka's own.
+    /// Whether this is an internal topic.
     pub is_internal: bool,
-    /// Its settings that differ from their defaults, and those that findings look at.
+    /// The settings that differ from their defaults, and those that the checks need.
     pub config: BTreeMap<String, String>,
     /// Its partitions, by index.
     pub partitions: BTreeMap<i32, PartitionFacts>,
 }
 
-/// One partition.
+/// The state of one partition.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 pub struct PartitionFacts {
-    /// Who leads it, if anybody does.
+    /// The leader, if there is one.
     pub leader: Option<i32>,
-    /// Who holds it, the preferred leader first.
+    /// The replicas, with the preferred leader first.
     pub replicas: Vec<i32>,
-    /// Those that are in sync.
+    /// The in-sync replicas.
     pub isr: Vec<i32>,
-    /// Whether its replicas are being moved.
+    /// Whether a reassignment is in progress.
     pub is_moving: bool,
-    /// Bytes of all replicas together.
+    /// The total size of all replicas.
     pub bytes: i64,
-    /// The first offset that is kept.
+    /// The log start offset.
     pub start: Option<i64>,
-    /// The first offset on the leader's disk, of a topic that has older records in a bucket.
+    /// The leader's local log start offset, for a tiered topic.
     pub local_start: Option<i64>,
-    /// The offset that the next record gets.
+    /// The end offset.
     pub end: Option<i64>,
-    /// How many records have come while it was watched.
+    /// The number of records produced between the two samples.
     #[serde(rename = "came")]
     pub produced: Option<i64>,
 }
 
-/// One group.
+/// The state of one group.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 pub struct GroupFacts {
     /// `classic`, `consumer`, `share` or `streams`.
     #[serde(rename = "type")]
     pub kind: String,
-    /// What it is doing, as Kafka names it.
+    /// The group state, as Kafka names it.
     pub state: String,
-    /// The broker that coordinates it.
+    /// The id of the coordinator.
     pub coordinator: i32,
-    /// Its members.
+    /// The current members.
     pub members: Vec<MemberFacts>,
-    /// Whether it had members when the watch began.
+    /// Whether the group had members in the first sample.
     pub had_members: bool,
-    /// What it has committed.
+    /// The committed offsets.
     pub offsets: Vec<OffsetFacts>,
 }
 
@@ -199,15 +202,15 @@ pub struct GroupFacts {
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 pub struct MemberFacts {
-    /// What it says it is.
+    /// The member's client id.
     pub client_id: String,
-    /// Where it comes from.
+    /// The host that the member connects from.
     pub host: String,
-    /// Its partitions, as topic and index.
+    /// The assigned partitions, as topic and index.
     pub partitions: Vec<(String, i32)>,
 }
 
-/// How far a group is in a partition.
+/// A group's position in one partition.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 pub struct OffsetFacts {
@@ -215,41 +218,41 @@ pub struct OffsetFacts {
     pub topic: String,
     /// The partition's index.
     pub partition: i32,
-    /// Where the group goes on.
+    /// The committed offset.
     pub committed: i64,
     /// The lag that a share group reports. It excludes records that were completed out of order.
     pub queue_lag: Option<i64>,
-    /// By how much that has moved while it was watched.
+    /// How far the committed offset advanced between the two samples.
     #[serde(rename = "moved")]
     pub consumed: Option<i64>,
-    /// How old the first record is that it has not read; nothing if it has read all, or nobody tells.
+    /// The age of the first unread record. `None` if there is no lag or the age is unknown.
     #[serde(rename = "behindMs")]
     pub time_lag_ms: Option<i64>,
     /// Whether only transaction markers follow the committed offset.
     pub has_only_markers: bool,
 }
 
-/// Who votes about the metadata.
+/// A voter of the metadata quorum.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 pub struct VoterFacts {
-    /// Its node id.
+    /// The node id.
     pub id: i32,
-    /// Decisions that it has yet to get, if known.
+    /// The number of log entries by which the voter lags, if known.
     #[serde(rename = "lacks")]
     pub lag: Option<i64>,
-    /// How long it has not answered, if known.
+    /// The time since the voter's last fetch, if known.
     #[serde(rename = "silentMs")]
     pub since_last_fetch_ms: Option<i64>,
 }
 
-/// The disruption lease: one broker at a time is restarted, and the others wait until it is back.
+/// The disruption lease, which allows only one broker at a time to restart.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 pub struct LeaseFacts {
-    /// Who is out of service.
+    /// The broker that is out of service.
     pub broker: i32,
-    /// Who has taken it out of service.
+    /// The name of the lease holder.
     pub holder: String,
 }
 
@@ -257,32 +260,32 @@ pub struct LeaseFacts {
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 pub struct LevelFacts {
-    /// The level that is finalized.
+    /// The finalized level.
     pub finalized: i16,
-    /// The newest that all brokers support.
+    /// The highest level that all brokers support.
     #[serde(rename = "newestOfAll")]
     pub max_common_level: Option<i16>,
-    /// The newest that each broker supports, if it knows the feature.
+    /// The highest level that each broker supports, or `None` if it does not know the feature.
     #[serde(rename = "newest")]
     pub max_levels: BTreeMap<i32, Option<i16>>,
 }
 
-/// A resource, and what is said about it.
+/// A declared resource and its conditions.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct ResourceFacts {
-    /// `Cluster`, `Topic` or `ConsumerGroup`.
+    /// The resource kind, such as `Cluster` or `Topic`.
     pub kind: String,
-    /// Its namespace.
+    /// The resource's namespace.
     pub namespace: String,
-    /// Its name.
+    /// The resource's name.
     pub name: String,
-    /// What is claimed about it.
+    /// The conditions in the resource's status.
     pub conditions: Vec<Condition>,
 }
 
 impl Facts {
-    /// Notes what could not be asked, once.
+    /// Records that `subject` could not be collected. Duplicates are ignored.
     pub fn record_unknown(&mut self, subject: &str, error: &impl std::fmt::Display) {
         let message = crate::text::printable(&format!("{subject}: {error}"));
         if !self.unknown.contains(&message) {
@@ -290,7 +293,7 @@ impl Facts {
         }
     }
 
-    /// All partitions, each with its topic's name and its index.
+    /// Returns all partitions, each with its topic name and index.
     pub fn partitions(&self) -> impl Iterator<Item = (&str, i32, &PartitionFacts)> {
         self.topics.iter().flat_map(|(name, topic)| {
             topic
@@ -300,30 +303,32 @@ impl Facts {
         })
     }
 
-    /// One partition, if it exists.
+    /// Returns a partition, if it exists.
     pub fn partition(&self, topic: &str, index: i32) -> Option<&PartitionFacts> {
         self.topics.get(topic)?.partitions.get(&index)
     }
 
-    /// Whether a broker is being restarted in order: what it lacks ends by itself.
+    /// Whether the broker is restarting under the disruption lease, so that its problems are
+    /// temporary.
     pub fn is_restarting(&self, id: i32) -> bool {
         self.lease.as_ref().is_some_and(|lease| lease.broker == id)
     }
 
-    /// Whether brokers are being restarted, one after the other.
+    /// Whether a rolling restart is in progress.
     pub fn is_rolling(&self) -> bool {
         self.lease.is_some()
             || self.resources.iter().any(|it| it.has_ready_reason(ClusterReason::Rolling))
     }
 
-    /// How many records a group has yet to read in a partition. Of one that is gone there is nothing to read.
+    /// Returns a group's lag in a partition, in records. A partition that no longer exists has no
+    /// lag.
     pub fn lag(&self, offset: &OffsetFacts) -> i64 {
         let end = self.partition(&offset.topic, offset.partition).and_then(|it| it.end);
         end.filter(|_| !offset.has_only_markers)
             .map_or(0, |end| offset.queue_lag.unwrap_or(end - offset.committed).max(0))
     }
 
-    /// So many records in a second, if they were counted while it was watched.
+    /// Converts a count between the two samples to a rate per second.
     pub fn per_second(&self, count: Option<i64>) -> Option<f64> {
         let seconds = self.watched_ms as f64 / 1000.0;
         count.filter(|_| seconds > 0.0).map(|count| count as f64 / seconds)
@@ -331,24 +336,24 @@ impl Facts {
 }
 
 impl PartitionFacts {
-    /// Bytes of one replica.
+    /// Returns the average size of one replica.
     pub fn log_bytes(&self) -> i64 {
         self.bytes.checked_div(i64::try_from(self.replicas.len()).unwrap_or(0)).unwrap_or(0)
     }
 
-    /// How many replicas are not in sync.
+    /// Returns the number of replicas outside the ISR.
     pub fn out_of_sync_count(&self) -> usize {
         self.replicas.iter().filter(|id| !self.isr.contains(id)).count()
     }
 }
 
 impl TopicFacts {
-    /// Whether its older records are in a bucket.
+    /// Whether remote storage is enabled for the topic.
     pub fn is_tiered(&self) -> bool {
         self.config.get("remote.storage.enable").is_some_and(|it| it == "true")
     }
 
-    /// A setting as a number.
+    /// Returns a setting parsed as a number.
     pub fn numeric_config(&self, key: &str) -> Option<i64> {
         self.config.get(key)?.parse().ok()
     }
@@ -363,7 +368,7 @@ impl From<&Resource> for ResourceFacts {
 }
 
 impl ResourceFacts {
-    /// Whether it is a Cluster of which `Ready` says so.
+    /// Whether this is a Cluster whose `Ready` condition has the given reason.
     pub fn has_ready_reason(&self, reason: ClusterReason) -> bool {
         let ready = conditions::get(&self.conditions, READY);
         self.kind == "Cluster" && ready.is_some_and(|ready| ready.reason == reason.as_str())
@@ -371,7 +376,7 @@ impl ResourceFacts {
 }
 
 impl std::fmt::Display for ResourceFacts {
-    /// `Topic default/orders`.
+    /// Formats the resource like `Topic default/orders`.
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         write!(f, "{} {}/{}", self.kind, self.namespace, self.name)
     }

@@ -1,4 +1,4 @@
-//! A line for each broker, topic and group: who carries what, how fast it goes, and who is behind.
+//! Summary rows for brokers, topics and groups: load, throughput and lag.
 
 use std::collections::BTreeMap;
 
@@ -6,7 +6,7 @@ use serde::Serialize;
 
 use super::{BrokerFacts, Facts, GroupFacts, PartitionFacts, TopicFacts};
 
-/// One broker.
+/// The summary of one broker.
 #[derive(Clone, Debug, Default, PartialEq, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct BrokerRow {
@@ -16,23 +16,23 @@ pub struct BrokerRow {
     pub state: &'static str,
     /// Whether it is the active controller.
     pub controller: bool,
-    /// Partitions that it leads.
+    /// The number of partitions that the broker leads.
     pub leaders: usize,
-    /// Partitions that it holds.
+    /// The number of replicas on the broker.
     pub replicas: usize,
-    /// Those of them that are in sync.
+    /// The number of those replicas that are in sync.
     pub in_sync: usize,
-    /// Records that come to the partitions that it leads.
+    /// The produce rate of the partitions that the broker leads.
     pub records_in_per_second: Option<f64>,
-    /// Records of them that groups have read.
+    /// The rate at which groups consume those partitions.
     pub records_out_per_second: Option<f64>,
-    /// Bytes of its logs.
+    /// The total size of the broker's logs.
     pub log_bytes: Option<i64>,
-    /// How much of its volume is in use, by whomever.
+    /// The used share of the volume, including other programs' files.
     pub volume_percent: Option<i64>,
 }
 
-/// One topic.
+/// The summary of one topic.
 #[derive(Clone, Debug, Default, PartialEq, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct TopicRow {
@@ -42,21 +42,21 @@ pub struct TopicRow {
     pub partitions: usize,
     /// The number of partitions without a leader.
     pub without_leader: usize,
-    /// Replicas of all partitions.
+    /// The number of replicas across all partitions.
     pub replicas: usize,
-    /// Those of them that are in sync.
+    /// The number of those replicas that are in sync.
     pub in_sync: usize,
     /// The produce rate, if it was sampled.
     pub records_in_per_second: Option<f64>,
     /// The rate at which groups commit its records, if it was sampled.
     pub records_out_per_second: Option<f64>,
-    /// Bytes of all replicas.
+    /// The total size of all replicas.
     pub bytes: i64,
-    /// The lag of the group that has most.
+    /// The largest lag of any group.
     pub lag: i64,
 }
 
-/// One group.
+/// The summary of one group.
 #[derive(Clone, Debug, Default, PartialEq, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct GroupRow {
@@ -73,14 +73,14 @@ pub struct GroupRow {
     pub records_out_per_second: Option<f64>,
     /// The lag over all partitions, in records.
     pub lag: i64,
-    /// How old the oldest record is that it has not read, if somebody tells.
+    /// The age of the oldest unread record, if known.
     #[serde(rename = "behindMs")]
     pub time_lag_ms: Option<i64>,
-    /// Where most is left to read.
+    /// The partition with the largest lag.
     pub slowest: Option<SlowestPartition>,
 }
 
-/// Where a group is furthest behind.
+/// The partition in which a group has its largest lag.
 #[derive(Clone, Debug, Default, PartialEq, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct SlowestPartition {
@@ -90,18 +90,18 @@ pub struct SlowestPartition {
     pub partition: i32,
     /// The lag in records.
     pub lag: i64,
-    /// What the member that reads it says it is; nobody does if there is none.
+    /// The client id of the assigned member, or `None` if the partition is unassigned.
     pub client_id: Option<String>,
-    /// Where it comes from.
+    /// The host of the assigned member.
     pub host: Option<String>,
 }
 
-/// How many of a hundred are in sync, rounded down.
+/// Returns the percentage of replicas that are in sync, rounded down.
 pub fn percent(in_sync: usize, replicas: usize) -> usize {
     (in_sync * 100).checked_div(replicas).unwrap_or(100)
 }
 
-/// The brokers, by id.
+/// Returns a row for each broker, ordered by id.
 pub fn brokers(facts: &Facts) -> Vec<BrokerRow> {
     facts.brokers.iter().map(|(id, broker)| broker_row(facts, *id, broker)).collect()
 }
@@ -139,7 +139,7 @@ fn broker_row(facts: &Facts, id: i32, broker: &BrokerFacts) -> BrokerRow {
     row
 }
 
-/// The topics that are not Kafka's own, by name.
+/// Returns a row for each topic that is not internal, ordered by name.
 pub fn topics(facts: &Facts) -> Vec<TopicRow> {
     let consumption = consumption_by_topic(facts);
     let user_topics = facts.topics.iter().filter(|(_, topic)| !topic.is_internal);
@@ -165,12 +165,12 @@ pub fn topics(facts: &Facts) -> Vec<TopicRow> {
     user_topics.map(row).collect()
 }
 
-/// What groups read of a topic.
+/// The consumption of a topic by all groups.
 #[derive(Clone, Copy, Default)]
 struct Consumption {
-    /// Records that all of them have read while it was watched.
+    /// The number of records that all groups together consumed between the two samples.
     consumed: Option<i64>,
-    /// The lag of the group that has most.
+    /// The largest lag of any group.
     lag: i64,
 }
 
@@ -190,7 +190,7 @@ fn consumption_by_topic(facts: &Facts) -> BTreeMap<&str, Consumption> {
     by_topic
 }
 
-/// The groups, by id.
+/// Returns a row for each group, ordered by id.
 pub fn groups(facts: &Facts) -> Vec<GroupRow> {
     let row = |(name, group): (&String, &GroupFacts)| {
         let mut consumed = None;
@@ -223,7 +223,8 @@ fn slowest(facts: &Facts, group: &GroupFacts) -> Option<SlowestPartition> {
     })
 }
 
-/// Adds what is known; nothing is known as long as nothing was. Who goes back has read nothing.
+/// Adds `count` to `sum`, which stays `None` until a count is known. A negative count, from a
+/// rewound offset, adds 0.
 fn add_count(sum: &mut Option<i64>, count: Option<i64>) {
     if let Some(count) = count {
         *sum = Some(sum.unwrap_or(0) + count.max(0));

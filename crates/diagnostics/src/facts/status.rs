@@ -1,5 +1,7 @@
-//! Asks for all that operating a cluster takes besides. Some of it only a Klamm tells, and only on an internal
-//! listener: where nobody answers that, the rest is known all the same.
+//! Collects a cluster's operational state: settings, voters, feature levels and maintenance.
+//!
+//! Some of it requires Klamm's private requests on an internal listener. If those fail, the rest is
+//! still collected.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -15,7 +17,7 @@ use super::{
     BrokerFacts, Facts, LeaseFacts, LevelFacts, OffsetFacts, PartitionFacts, TopicFacts, VoterFacts,
 };
 
-/// Topic settings that are known also where they hold their defaults, since findings look at them.
+/// Topic settings that are collected even at their default values, because the checks need them.
 const ALWAYS_COLLECTED: [&str; 6] = [
     "cleanup.policy",
     "local.retention.ms",
@@ -126,7 +128,7 @@ async fn add_broker_settings(admin: &Admin, facts: &mut Facts) {
     }
 }
 
-/// Those that somebody has set, and some others.
+/// Returns the settings that are set explicitly or listed in `always`, except sensitive ones.
 fn non_default_settings(
     settings: BTreeMap<String, ConfigEntry>,
     always: &[&str],
@@ -144,10 +146,10 @@ fn voter(status: client::admin::VoterStatus) -> VoterFacts {
     VoterFacts { id: status.id, lag: status.lag, since_last_fetch_ms }
 }
 
-/// Adds those that are down, and how the others are.
+/// Adds the brokers that are down, and the maintenance state of all brokers.
 ///
 /// # Errors
-/// When nobody answers Klamm's own requests.
+/// Fails if no broker serves Klamm's private requests.
 pub async fn add_brokers(admin: &Admin, facts: &mut Facts) -> Result<(), Error> {
     admin.describe_brokers().await?.iter().for_each(|details| add_broker(facts, details));
     Ok(())
@@ -197,7 +199,7 @@ fn levels(feature: &FeatureDescription) -> LevelFacts {
     }
 }
 
-/// Adds how old the first record is that each group has not read, where it lags.
+/// Adds the age of the first unread record for each partition in which a group lags.
 pub async fn add_time_lags(admin: &Admin, facts: &mut Facts) {
     for name in facts.groups.keys().cloned().collect::<Vec<_>>() {
         let lagging: BTreeMap<TopicPartition, i64> = facts.groups[&name]

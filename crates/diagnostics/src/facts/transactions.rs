@@ -57,7 +57,7 @@ async fn find_open(admin: &Admin, facts: &Facts) -> Result<Vec<TransactionFacts>
             continue;
         };
         let owner = admin.owner_of(&open).await?;
-        // It may have ended while the coordinators were asked.
+        // The transaction may have ended while the coordinators were queried.
         if admin.open_transactions(&partition).await?.contains(&open) {
             transactions.push(TransactionFacts {
                 topic: partition.topic,
@@ -72,7 +72,7 @@ async fn find_open(admin: &Admin, facts: &Facts) -> Result<Vec<TransactionFacts>
     Ok(transactions)
 }
 
-/// Marks the committed offsets that only transaction markers follow.
+/// Flags the committed offsets that are followed only by transaction markers.
 pub(super) async fn add_markers(admin: &Admin, facts: &mut Facts) {
     if !facts.topics.contains_key(STATE_TOPIC) {
         return;

@@ -1,4 +1,4 @@
-//! Can all be read and written now?
+//! Checks for partitions that are offline, under their minimum ISR or under-replicated.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -59,7 +59,7 @@ pub(super) fn find(facts: &Facts) -> Vec<Finding> {
     findings
 }
 
-/// How many replicas have to be in sync before records are taken; no more can be than there are.
+/// Returns the effective `min.insync.replicas`, which is capped at the number of replicas.
 fn min_isr(topic: &TopicFacts, partition: &PartitionFacts) -> Option<usize> {
     let min_isr = usize::try_from(topic.numeric_config("min.insync.replicas")?).ok()?;
     Some(min_isr.min(partition.replicas.len()))
@@ -97,7 +97,7 @@ fn offline_finding(
     ))
 }
 
-/// What brings replicas in sync, of which these brokers have some and are down.
+/// Returns advice on getting replicas back in sync, given which of their brokers are down.
 fn resync_advice(facts: &Facts, down: &BTreeSet<i32>) -> String {
     match down.is_empty() {
         true => {

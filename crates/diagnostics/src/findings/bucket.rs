@@ -1,4 +1,4 @@
-//! Does the bucket answer?
+//! Checks for failing requests to the bucket.
 
 use super::{Finding, Urgency};
 use crate::facts::Facts;

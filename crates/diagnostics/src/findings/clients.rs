@@ -1,4 +1,4 @@
-//! Does a client go without what keeps its records safe?
+//! Checks for clients whose protocol versions are too old to detect log truncation.
 
 use std::collections::BTreeSet;
 

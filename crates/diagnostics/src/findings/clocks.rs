@@ -1,10 +1,11 @@
-//! Do brokers agree on the time? Retention, and how far groups are behind, are told by their clocks.
+//! Checks for clock skew between brokers. Retention and time lag depend on their clocks.
 
 use super::{Finding, Urgency};
 use crate::facts::Facts;
 use crate::text;
 
-/// Answers tell whole seconds, and may be a moment old.
+/// The tolerated skew. HTTP `Date` headers have a resolution of one second, and responses take
+/// time.
 const MAX_SKEW_MS: i64 = 5_000;
 
 pub(super) fn find(facts: &Facts) -> Vec<Finding> {
@@ -26,7 +27,8 @@ pub(super) fn find(facts: &Facts) -> Vec<Finding> {
     skewed.map(finding).collect()
 }
 
-/// What most clocks say; of two or fewer, ours is right.
+/// Returns the median clock offset. With fewer than three brokers, the local clock is the
+/// reference.
 fn reference_offset(mut ahead_ms: Vec<i64>) -> i64 {
     if ahead_ms.len() < 3 {
         return 0;

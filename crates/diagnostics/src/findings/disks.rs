@@ -1,18 +1,19 @@
-//! Is there room on the disks, and for how long?
+//! Checks for broker disks that are nearly full or will fill up soon.
 
 use super::{Finding, Urgency};
 use crate::facts::{BrokerFacts, Facts, TopicFacts};
 use crate::text;
 
-/// The setting that bounds what a broker stores.
+/// The setting that limits a broker's storage.
 const STORAGE_LIMIT_KEY: &str = "klamm.storage.limit.bytes";
-/// Below a tenth of what it may store, a broker is nearly full.
+/// A broker is nearly full when less than a tenth of its capacity is free.
 const MIN_FREE_DIVISOR: i64 = 10;
-/// With less left than this, and than a twentieth of it, a volume is nearly full whoever has filled it.
+/// A volume is nearly full when both less than this and less than 5 % is free, even if other
+/// programs filled it.
 const MIN_FREE_VOLUME_BYTES: i64 = 1 << 30;
-/// What fills up later than in three days has time until somebody looks again.
+/// A disk is reported only if it will be full within this many hours.
 const WARNING_HOURS: f64 = 72.0;
-/// What fills up within this time cannot wait.
+/// A disk that will be full within this many hours is urgent.
 const URGENT_HOURS: f64 = 6.0;
 
 pub(super) fn find(facts: &Facts) -> Vec<Finding> {
@@ -41,7 +42,7 @@ fn check_broker(facts: &Facts, id: i32, broker: &BrokerFacts) -> Option<Finding>
     }
     let (rate, steady_state_bytes) = growth(facts, id);
     let hours = free_bytes as f64 / rate / 3600.0;
-    // At a steady rate a log grows only until its oldest records are due to go.
+    // At a steady rate, a log grows only until retention starts deleting its oldest records.
     if steady_state_bytes <= capacity as f64 || hours > WARNING_HOURS {
         return None;
     }
@@ -54,7 +55,8 @@ fn check_broker(facts: &Facts, id: i32, broker: &BrokerFacts) -> Option<Finding>
     Some(Finding::new(urgency, "disk-filling", problem, remedy))
 }
 
-/// By how many bytes in a second the logs of a broker grow, and how large they are once as much is deleted as comes.
+/// Returns the growth of a broker's logs in bytes per second, and their size once retention
+/// balances that growth.
 fn growth(facts: &Facts, id: i32) -> (f64, f64) {
     let (mut rate, mut steady_state_bytes) = (0.0, 0.0);
     for topic in facts.topics.values() {
@@ -71,11 +73,12 @@ fn growth(facts: &Facts, id: i32) -> (f64, f64) {
     (rate, steady_state_bytes)
 }
 
-/// How large a replica gets that has `now` bytes and grows by so many in a second.
+/// Returns the size that a replica reaches under the topic's retention, given its growth rate and
+/// current `size`.
 fn steady_state_size(topic: &TopicFacts, bytes_per_second: f64, size: f64) -> f64 {
     let policy = topic.config.get("cleanup.policy").map_or("delete", String::as_str);
     if !policy.contains("delete") || bytes_per_second <= 0.0 {
-        // One record of each key is left: how many keys there are nobody knows.
+        // The size of a compacted log depends on the number of keys, which is unknown.
         return size;
     }
     let retention = |key: &str| {
@@ -115,7 +118,7 @@ mod tests {
             (95, 100, 5, 0, true),
             (10, 100, 90, 11, true),
             (10, 100, 90, 20, false),
-            // Others have filled the volume.
+            // Other programs have filled the volume.
             (0, 100, 0, 0, true),
             (0, 1000, 20, 0, false),
         ] {
@@ -132,7 +135,7 @@ mod tests {
 
     #[test]
     fn filling_disk_reports_the_time_until_full() {
-        // Ten records of 100 KiB in a second for each of six partitions.
+        // Each of six partitions receives ten 100 KiB records per second.
         let grow_fast = |facts: &mut Facts| {
             set_storage(facts, 10, 1000, 900);
             for partition in facts.topics.get_mut("orders").unwrap().partitions.values_mut() {
@@ -153,7 +156,8 @@ mod tests {
             grow_fast(facts);
             let orders = facts.topics.get_mut("orders").unwrap();
             for partition in orders.partitions.values_mut() {
-                // A tenth of the records is on the disk: each is ten times as large as it would seem.
+                // Only a tenth of the records are local, so the record size must be computed from
+                // the local range.
                 (partition.bytes, partition.local_start) = (partition.bytes / 10, Some(900));
             }
             orders.config.insert("remote.storage.enable".to_owned(), "true".to_owned());

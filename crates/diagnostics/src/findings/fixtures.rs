@@ -1,4 +1,4 @@
-//! Clusters with which nothing is wrong, for tests that spoil them.
+//! Test fixtures: healthy clusters into which tests introduce problems.
 
 use std::collections::BTreeMap;
 
@@ -22,7 +22,8 @@ fn broker(id: i32) -> BrokerFacts {
     }
 }
 
-/// A topic whose partitions are led by one broker after the other, and grow by a record in a second.
+/// Returns a topic whose leaders are assigned round-robin and whose partitions each grow by one
+/// record per second.
 pub(super) fn topic(brokers: i32, partitions: i32) -> TopicFacts {
     let partition = |index: i32| {
         let replicas: Vec<i32> =
@@ -52,7 +53,7 @@ pub(super) fn topic(brokers: i32, partitions: i32) -> TopicFacts {
     }
 }
 
-/// A group with two members that read a topic of six partitions as it grows.
+/// Returns a group whose two members keep up with a topic of six partitions.
 fn group() -> GroupFacts {
     let offset = |partition| OffsetFacts {
         topic: "orders".to_owned(),
@@ -97,12 +98,12 @@ fn cluster(brokers: i32) -> Facts {
     }
 }
 
-/// Three brokers in three zones, under some load.
+/// Returns three brokers in three zones, under light load.
 pub(super) fn healthy() -> Facts {
     cluster(3)
 }
 
-/// One broker, as on a laptop.
+/// Returns a single broker, as used for development.
 pub(super) fn single_broker() -> Facts {
     cluster(1)
 }

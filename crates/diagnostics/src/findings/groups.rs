@@ -1,12 +1,13 @@
-//! Do readers get on?
+//! Checks for groups that are stalled, past the log end, not committing or overprovisioned.
 
 use super::{Finding, Urgency, abbreviate, pluralize, suggested_command};
 use crate::facts::{COMMIT_WINDOW_MS, Facts, GroupFacts, OffsetFacts};
 use crate::text;
 
-/// A reader that goes on has nothing that old left to read.
+/// The minimum time lag of a stalled group. A group that makes progress has no unread record this
+/// old.
 const STALLED_AFTER_MS: i64 = 60_000;
-/// What members do while they share partitions out says nothing.
+/// The group state in which assignments can be checked. They are not meaningful during a rebalance.
 const STABLE: &str = "Stable";
 
 pub(super) fn find(facts: &Facts) -> Vec<Finding> {
@@ -29,7 +30,8 @@ pub(super) fn find(facts: &Facts) -> Vec<Finding> {
     facts.groups.iter().flat_map(check_group).collect()
 }
 
-/// Nobody reads behind the end: what was there is lost, as after a restore from a bucket.
+/// Reports committed offsets beyond the log end. They mean that records were lost, for example in a
+/// restore from a bucket.
 fn past_log_end(facts: &Facts, name: &str, group: &GroupFacts) -> Option<Finding> {
     let ahead_by = |offset: &OffsetFacts| {
         let end = facts.partition(&offset.topic, offset.partition)?.end?;
@@ -109,7 +111,8 @@ fn stalled(facts: &Facts, name: &str, group: &GroupFacts) -> Option<Finding> {
         let key = (offset.topic.clone(), offset.partition);
         group.members.iter().find(|member| member.partitions.contains(&key))
     };
-    // What is nobody's is left over from a topic that it reads no more. Of a protocol that we do not know, all is.
+    // Offsets of unassigned partitions are left over from an earlier subscription. With an unknown
+    // protocol no assignment can be decoded, so all offsets are checked.
     let has_assignments = group.members.iter().any(|member| !member.partitions.is_empty());
     let is_assigned = |offset: &&OffsetFacts| !has_assignments || owner(offset).is_some();
     let is_stalled = |offset: &&OffsetFacts| {
@@ -149,7 +152,7 @@ fn too_many_members(name: &str, group: &GroupFacts) -> Option<Finding> {
     let members = group.members.len();
     let busy = members - idle;
     let partitions: usize = group.members.iter().map(|member| member.partitions.len()).sum();
-    // One that stands by is no waste. Of a protocol that we do not know, all seem to be idle.
+    // A few standby members are fine. With an unknown protocol, all members appear idle.
     if busy == 0 || idle <= busy {
         return None;
     }

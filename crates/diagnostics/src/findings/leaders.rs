@@ -1,19 +1,19 @@
-//! Is the load spread over brokers? Whoever leads does most of the work.
+//! Checks that leadership is spread evenly across brokers, because leaders do most of the work.
 
 use std::collections::BTreeMap;
 
 use super::{Finding, Urgency};
 use crate::facts::{BrokerFacts, Facts};
 
-/// A difference of fewer partitions is none.
+/// The smallest reported difference from the average, in partitions.
 const MIN_SKEW: f64 = 5.0;
-/// Half as many again as its share, or half of it, are too far off.
+/// The tolerated difference, as a fraction of the average.
 const MAX_SKEW_RATIO: f64 = 0.5;
-/// Has brokers given back what they are preferred to lead, within minutes; it is on unless somebody says no.
+/// The setting that restores preferred leaders within minutes. It is enabled by default.
 const AUTO_REBALANCE: &str = "auto.leader.rebalance.enable";
 
 pub(super) fn find(facts: &Facts) -> Vec<Finding> {
-    // While somebody is away or goes, others lead for it.
+    // Skew is expected while a broker is down, leaving or restarting.
     if facts.brokers.values().any(|it| !it.is_up || it.is_leaving) || facts.is_rolling() {
         return Vec::new();
     }

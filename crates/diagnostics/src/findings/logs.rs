@@ -1,4 +1,4 @@
-//! Can every broker open and read its logs?
+//! Finds offline, corrupt and stray logs, unavailable groups, and low open-file limits.
 
 use super::{Finding, Urgency, abbreviate};
 use crate::facts::{BrokerFacts, Facts};

@@ -1,4 +1,4 @@
-//! Budgets for the state that clients create.
+//! Finds memory budgets for client-created state that are full or nearly full.
 
 use super::{Finding, Urgency, join_ids};
 use crate::facts::Facts;

@@ -1,26 +1,27 @@
-//! What is wrong with a cluster, or will be, and what mends it: a file for each subject. Pure.
+//! The checks of `klamm doctor`, one file per subject. Each is a pure function from facts to
+//! findings.
 //!
-//! | file | asks |
+//! | File | Checks for |
 //! | --- | --- |
-//! | `availability.rs` | can all be read and written now? |
-//! | `logs.rs` | can every broker open and read its logs? |
-//! | `replicas.rs` | what does the loss of a broker cost? |
-//! | `quorum.rs` | who decides, and can one of them be missed? |
-//! | `disks.rs` | is there room, and for how long? |
-//! | `memory.rs` | is a budget for groups, transactions, metadata or schemas full? |
-//! | `groups.rs` | do readers get on? |
-//! | `transactions.rs` | does a transaction block `read_committed` consumers? |
-//! | `retention.rs` | is anything deleted before it is read? |
-//! | `declared.rs` | what do resources say of themselves? |
-//! | `bucket.rs` | does the bucket answer? |
-//! | `versions.rs` | is an upgrade half done? |
-//! | `clients.rs` | does a client go without what keeps its records safe? |
-//! | `leaders.rs`, `racks.rs` | is the load spread, and the risk? |
-//! | `partitions.rs` | is there more than anybody needs? |
-//! | `security.rs` | are clients authenticated, and certificates valid? |
-//! | `clocks.rs` | do brokers agree on the time? |
+//! | `availability.rs` | offline and under-replicated partitions |
+//! | `logs.rs` | logs that a broker cannot open or read |
+//! | `replicas.rs` | unsafe replication settings |
+//! | `quorum.rs` | too few or unhealthy metadata voters |
+//! | `disks.rs` | disks that are full or filling up |
+//! | `memory.rs` | exhausted memory budgets |
+//! | `groups.rs` | stalled or misconfigured groups |
+//! | `transactions.rs` | transactions that block `read_committed` consumers |
+//! | `retention.rs` | records deleted before they are consumed |
+//! | `resources.rs` | problems reported in resource conditions |
+//! | `bucket.rs` | failing bucket requests |
+//! | `versions.rs` | incomplete upgrades |
+//! | `clients.rs` | clients with old protocol versions |
+//! | `leaders.rs`, `racks.rs` | uneven leadership and rack placement |
+//! | `partitions.rs` | topics with too many partitions |
+//! | `security.rs` | unauthenticated listeners and certificate problems |
+//! | `clocks.rs` | clock skew between brokers |
 //!
-//! A healthy cluster has none: what is a matter of taste is no finding.
+//! A healthy cluster has no findings: matters of preference are not reported.
 
 use std::collections::BTreeSet;
 
@@ -50,15 +51,15 @@ mod security;
 mod transactions;
 mod versions;
 
-/// How soon somebody should do something.
+/// How soon a finding needs action.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Urgency {
-    /// Clients are refused, or records are lost.
+    /// Client requests are failing, or records are being lost.
     Now,
-    /// It will come to that, or the next loss brings it about.
+    /// An outage or data loss will follow, either over time or with the next failure.
     Soon,
-    /// It could be better.
+    /// A recommended improvement.
     Sometime,
 }
 
@@ -72,17 +73,17 @@ impl std::fmt::Display for Urgency {
     }
 }
 
-/// Something that is wrong.
+/// A problem and its suggested fix.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Finding {
     /// How soon to act.
     pub urgency: Urgency,
-    /// What kind of thing it is, for programs; it does not change.
+    /// A stable, machine-readable identifier of the kind of problem.
     pub name: &'static str,
-    /// What is wrong, with names and numbers.
+    /// A description of the problem, with the affected names and numbers.
     pub problem: String,
-    /// The command or the setting that mends it.
+    /// The command or setting that fixes the problem.
     pub remedy: String,
 }
 
@@ -102,7 +103,7 @@ impl Finding {
     }
 }
 
-/// All that is wrong, the most urgent first.
+/// Runs all checks and returns their findings, the most urgent first.
 pub fn findings(facts: &Facts) -> Vec<Finding> {
     let checks: [fn(&Facts) -> Vec<Finding>; _] = [
         availability::find,
@@ -139,10 +140,10 @@ pub fn findings(facts: &Facts) -> Vec<Finding> {
     all
 }
 
-/// How many of several are named.
+/// The maximum number of names that a finding lists.
 const MAX_LISTED_NAMES: usize = 3;
 
-/// Some of these, and how many more there are.
+/// Lists the first few names, followed by the number of remaining ones.
 fn abbreviate(names: &[String]) -> String {
     let more = names.len().saturating_sub(MAX_LISTED_NAMES);
     let listed = names.iter().take(MAX_LISTED_NAMES).cloned().collect::<Vec<_>>().join(", ");
@@ -157,12 +158,12 @@ fn suggested_command(subcommand: &str, name: &str, options: &str) -> String {
     format!("`klamm {subcommand} {}`", arguments.join(" ").trim())
 }
 
-/// Ids as a person writes them.
+/// Formats ids as a comma-separated list.
 fn join_ids(ids: impl IntoIterator<Item = i32>) -> String {
     ids.into_iter().map(|id| id.to_string()).collect::<Vec<_>>().join(", ")
 }
 
-/// What brings brokers back that are down.
+/// Returns advice on how to bring the brokers in `down` back up.
 fn restart_advice(facts: &Facts, down: &BTreeSet<i32>) -> String {
     let is_fenced = |id: &i32| facts.brokers.get(id).is_some_and(|it| it.is_fenced_by_user);
     let (restarting, down): (Vec<i32>, Vec<i32>) =

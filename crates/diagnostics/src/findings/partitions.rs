@@ -1,13 +1,14 @@
-//! Is there more than anybody needs? Each partition costs its brokers some memory, and a restart some time.
+//! Checks for topics with far more partitions than they need. Each partition costs broker memory
+//! and restart time.
 
 use super::{Finding, Urgency, abbreviate};
 use crate::facts::{Facts, TopicFacts};
 
-/// Fewer partitions are no matter.
+/// Topics with fewer partitions are not reported.
 const MIN_PARTITIONS: usize = 100;
-/// Records in a second and partition from which on a topic has some load.
+/// The rate, in records per second and partition, below which a topic is idle.
 const IDLE_RATE: f64 = 0.01;
-/// With so many records in each partition, somebody had a use for them.
+/// A topic that holds this many records per partition counts as used.
 const USED_PARTITION_RECORDS: i64 = 1_000;
 
 pub(super) fn find(facts: &Facts) -> Vec<Finding> {
@@ -30,7 +31,7 @@ pub(super) fn find(facts: &Facts) -> Vec<Finding> {
 fn has_too_many(facts: &Facts, topic: &TopicFacts) -> bool {
     let partitions = || topic.partitions.values();
     let count = topic.partitions.len();
-    // Of records that nobody has counted, nothing can be said.
+    // Without a throughput sample, the topic cannot be assessed.
     let Some(produced) = partitions().map(|it| it.produced).sum::<Option<i64>>() else {
         return false;
     };

@@ -1,13 +1,14 @@
-//! Who decides about the metadata, and can one of them be missed?
+//! Checks that the metadata quorum can tolerate the loss of a voter.
 
 use super::{Finding, Urgency, pluralize, restart_advice};
 use crate::facts::{Facts, VoterFacts};
 
-/// The fewest voters of which one can be missed.
+/// The smallest quorum that tolerates the loss of one voter.
 const MIN_VOTERS: usize = 3;
-/// The leader hears of a healthy voter several times in a second.
+/// How long a voter may be unresponsive. A healthy one contacts the leader several times per
+/// second.
 const MAX_SILENCE_MS: i64 = 5_000;
-/// Decisions that a healthy voter may have yet to get, in a cluster that changes much.
+/// The number of log entries by which a healthy voter may lag in a busy cluster.
 const MAX_LAG: i64 = 1_000;
 
 pub(super) fn find(facts: &Facts) -> Vec<Finding> {
@@ -40,11 +41,11 @@ pub(super) fn find(facts: &Facts) -> Vec<Finding> {
     findings
 }
 
-/// What is wrong with a voter, if anything.
+/// Reports a voter that is down, unresponsive or lagging.
 fn check_voter(facts: &Facts, voter: &VoterFacts) -> Option<Finding> {
     let id = voter.id;
     let is_down = facts.brokers.get(&id).is_some_and(|it| !it.is_up);
-    // Nothing is known of who was never heard of: the leader may be new.
+    // A voter without a last fetch time is not reported, because the leader may be new.
     let is_unresponsive =
         voter.since_last_fetch_ms.is_some_and(|elapsed_ms| elapsed_ms > MAX_SILENCE_MS);
     let problem = match voter.lag {

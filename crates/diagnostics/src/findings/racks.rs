@@ -1,4 +1,4 @@
-//! Is the risk spread over racks?
+//! Checks that brokers and replicas are spread across racks.
 
 use std::collections::BTreeSet;
 
@@ -9,7 +9,7 @@ pub(super) fn find(facts: &Facts) -> Vec<Finding> {
     let serving = || facts.brokers.values().filter(|broker| broker.is_serving);
     let racks: BTreeSet<&str> = serving().filter_map(|broker| broker.rack.as_deref()).collect();
     let brokers = serving().count();
-    // Who names no racks has none to lose.
+    // The check applies only if there are several brokers and all of them have a rack.
     if brokers < 2 || racks.is_empty() || serving().any(|broker| broker.rack.is_none()) {
         return Vec::new();
     }

@@ -1,16 +1,16 @@
-//! What does the loss of a broker cost?
+//! Checks for replication settings that make the loss of a broker cause an outage or data loss.
 
 use super::{Finding, Urgency, abbreviate, suggested_command};
 use crate::facts::{Facts, OffsetFacts, TopicFacts};
 
-/// What bears the loss of a broker while another one is away.
+/// The replication factor that survives the loss of one broker while another is down.
 const SAFE_REPLICAS: usize = 3;
 
 pub(super) fn find(facts: &Facts) -> Vec<Finding> {
     let brokers =
         facts.brokers.values().filter(|it| (it.is_serving || !it.is_up) && !it.is_draining).count();
     if brokers < 2 {
-        // Then there is no other disk.
+        // A single broker cannot replicate.
         return Vec::new();
     }
     let (mut one_replica, mut two_replicas) = (Vec::new(), Vec::new());
@@ -30,7 +30,7 @@ pub(super) fn find(facts: &Facts) -> Vec<Finding> {
         }
         match min_isr {
             Some(min_isr) if min_isr >= replicas => min_isr_all.push(name.clone()),
-            // Of two brokers, one has to do while the other one is away.
+            // With only two brokers, one replica must suffice while the other is down.
             Some(1) if brokers >= SAFE_REPLICAS => min_isr_one.push(name.clone()),
             Some(_) | None => {}
         }
@@ -91,7 +91,7 @@ pub(super) fn find(facts: &Facts) -> Vec<Finding> {
     findings.into_iter().flatten().collect()
 }
 
-/// One finding about all topics of which something is so; the remedy is for the first.
+/// Returns one finding for all affected `topics`, with the remedy for the first.
 fn topics_finding(
     topics: &[String],
     urgency: Urgency,
@@ -103,7 +103,7 @@ fn topics_finding(
     Some(Finding::new(urgency, name, format!("{problem}: {}", abbreviate(topics)), remedy(first)))
 }
 
-/// Whether somebody depends on it: brokers, or a group that reads it.
+/// Whether the topic is internal or is consumed by a group.
 fn is_in_use(facts: &Facts, name: &str, topic: &TopicFacts) -> bool {
     let is_for_topic = |offset: &OffsetFacts| offset.topic == name;
     topic.is_internal || facts.groups.values().any(|group| group.offsets.iter().any(is_for_topic))
@@ -114,7 +114,8 @@ mod tests {
     use super::super::fixtures::{healthy, single_broker};
     use super::*;
 
-    /// What is found if `orders` has so many replicas, of which so many have to be in sync.
+    /// Returns the names of the findings when `orders` has the given replication factor and minimum
+    /// ISR.
     fn finding_names(replicas: usize, min_isr: &str, mut facts: Facts) -> Vec<&'static str> {
         let orders = facts.topics.get_mut("orders").unwrap();
         orders.config.insert("min.insync.replicas".to_owned(), min_isr.to_owned());

@@ -1,4 +1,4 @@
-//! What do resources say of themselves? Their conditions carry the reason, and what to do.
+//! Checks the conditions of declared resources, which carry both the reason and a hint.
 
 use crds::cluster::{ClusterReason, FINALIZE_PENDING, ROLLOUT_BLOCKED, STORAGE_PENDING};
 use crds::conditions::{self, READY, STALLED};
@@ -8,11 +8,12 @@ use crds::{Condition, ConditionStatus};
 use super::{Finding, Urgency};
 use crate::facts::{Facts, ResourceFacts};
 
-/// Conditions that say, while they hold, that something waits for a person or for other brokers.
+/// Conditions that, while true, mean that the operator is waiting for the user or for other
+/// brokers.
 const WAITING_CONDITIONS: [&str; 2] = [ROLLOUT_BLOCKED, STORAGE_PENDING];
-/// What follows it in a message is what a person can do.
+/// Separates the problem from the suggested action in a condition's message.
 const HINT_SEPARATOR: &str = "; hint: ";
-/// Whoever is on the way is ready by then.
+/// How long a Cluster may take to become ready before it is reported.
 const READY_GRACE_MS: i64 = 600_000;
 /// How long the loss of a topic is reported. Its condition stays.
 const LOSS_REPORTED_MS: i64 = 86_400_000;
@@ -67,7 +68,7 @@ fn check_resource(facts: &Facts, resource: &ResourceFacts) -> Vec<Finding> {
     {
         findings.push(condition_finding(resource, lost, Urgency::Now, "records-lost"));
     }
-    // One that ends by itself waits for nobody.
+    // Without a hint, the upgrade is finalized automatically and needs no action.
     if let Some(upgrade) =
         true_condition(FINALIZE_PENDING).filter(|it| it.message.contains(HINT_SEPARATOR))
     {
@@ -85,14 +86,15 @@ fn check_resource(facts: &Facts, resource: &ResourceFacts) -> Vec<Finding> {
     if let Some(stalled) = true_condition(STALLED) {
         findings.push(condition_finding(resource, stalled, Urgency::Now, "stalled"));
     }
-    // While one is restarted, the others wait for it.
+    // A blocked rollout is expected while a broker restarts under the disruption lease.
     let is_reportable = |type_: &&str| *type_ != ROLLOUT_BLOCKED || facts.lease.is_none();
     let waiting = WAITING_CONDITIONS.into_iter().filter(is_reportable).filter_map(true_condition);
     findings.extend(waiting.map(|it| condition_finding(resource, it, Urgency::Soon, "waiting")));
     findings
 }
 
-/// Whether a Cluster should be ready, and is not. If no broker answers, that is so from the first moment on.
+/// Whether a Cluster should be ready by now but is not. There is no grace period if no broker can
+/// be reached.
 fn is_overdue(facts: &Facts, resource: &ResourceFacts, ready: &Condition) -> bool {
     use ClusterReason::{Deleting, Fenced, Hibernated, Paused};
     let is_intentional =
@@ -110,7 +112,7 @@ fn is_older_than(facts: &Facts, condition: &Condition, age_ms: i64) -> bool {
     since.is_ok_and(|time| facts.collected_at_ms - time.as_millisecond() > age_ms)
 }
 
-/// What a condition says, divided into the problem and what to do.
+/// Builds a finding from a condition by splitting its message into the problem and the remedy.
 fn condition_finding(
     resource: &ResourceFacts,
     condition: &Condition,

@@ -1,10 +1,11 @@
-//! Is anything deleted before it is read?
+//! Checks for records that retention deletes before a group has consumed them.
 
 use super::{Finding, Urgency, abbreviate, pluralize, suggested_command};
 use crate::facts::{Facts, GroupFacts, OffsetFacts, TopicFacts};
 use crate::text;
 
-/// From so many of a hundred on of the time that records are kept, a group is about to lose them.
+/// A group is about to lose records once its time lag reaches this percentage of the retention
+/// time.
 const WARNING_PERCENT: i64 = 80;
 
 pub(super) fn find(facts: &Facts) -> Vec<Finding> {
@@ -66,12 +67,13 @@ fn nearly_deleted_unread(facts: &Facts, name: &str, group: &GroupFacts) -> Optio
     ))
 }
 
-/// Nobody waits for what a group without members has not read.
+/// Unread records of a group without members are not urgent.
 fn urgency(group: &GroupFacts) -> Urgency {
     if group.members.is_empty() { Urgency::Sometime } else { Urgency::Now }
 }
 
-/// How long a record is still kept that is so old, if that is not long.
+/// Returns the time until retention deletes a record of this age, if that is close enough to
+/// report.
 fn remaining_ms(topic: &TopicFacts, age_ms: i64) -> Option<i64> {
     let retention_ms = topic.numeric_config("retention.ms").filter(|ms| *ms > 0)?;
     let deletes = topic.config.get("cleanup.policy").is_none_or(|it| it.contains("delete"));

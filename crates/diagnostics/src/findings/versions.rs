@@ -1,4 +1,4 @@
-//! Is an upgrade half done?
+//! Checks for incomplete upgrades.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -13,7 +13,7 @@ pub(super) fn find(facts: &Facts) -> Vec<Finding> {
         return Vec::new();
     }
     let mut findings: Vec<Finding> = different_builds(facts).into_iter().collect();
-    // Such a Cluster says itself how its upgrade ends: declared.rs.
+    // A Cluster resource reports a pending upgrade in its own condition; see `resources.rs`.
     let has_pending_upgrade =
         |it: &ResourceFacts| conditions::get(&it.conditions, FINALIZE_PENDING).is_some();
     if findings.is_empty() && !facts.resources.iter().any(has_pending_upgrade) {
@@ -24,7 +24,7 @@ pub(super) fn find(facts: &Facts) -> Vec<Finding> {
     findings
 }
 
-/// Brokers that run different images, or support different levels.
+/// Reports brokers that run different images or support different feature levels.
 fn different_builds(facts: &Facts) -> Option<Finding> {
     let mut builds: BTreeMap<String, Vec<i32>> = BTreeMap::new();
     for (id, broker) in &facts.brokers {

@@ -1,62 +1,62 @@
-//! The errors that a group coordinator answers with, by Kafka's names and numbers.
+//! The group coordinator's errors, with Kafka's names and codes.
 
-/// Why a request was refused.
+/// The reason a request was rejected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, thiserror::Error)]
 #[repr(i16)]
 pub enum GroupError {
-    /// What the group would have to write does not fit a batch.
+    /// The group's metadata does not fit in one batch.
     #[error("UNKNOWN_SERVER_ERROR")]
     UnknownServerError = -1,
-    /// The metadata string of an offset is too long.
+    /// An offset's metadata string is too long.
     #[error("OFFSET_METADATA_TOO_LARGE")]
     OffsetMetadataTooLarge = 12,
-    /// There is no memory for what the member brings, or others have yet to tell whether they know its protocols: it is
-    /// to try again, and goes on to.
+    /// The client should retry. For example, there is no memory for the member's metadata, or
+    /// restored members have yet to report whether they support its protocols.
     #[error("COORDINATOR_NOT_AVAILABLE")]
     CoordinatorNotAvailable = 15,
-    /// The generation is not the group's.
+    /// The request's generation is not the group's current one.
     #[error("ILLEGAL_GENERATION")]
     IllegalGeneration = 22,
     /// The protocol type differs from the group's, or no protocol is common to all members.
     #[error("INCONSISTENT_GROUP_PROTOCOL")]
     InconsistentGroupProtocol = 23,
-    /// The group id is empty where it may not be.
+    /// The group ID is empty or too long.
     #[error("INVALID_GROUP_ID")]
     InvalidGroupId = 24,
-    /// The group does not know this member.
+    /// The group has no member with this ID.
     #[error("UNKNOWN_MEMBER_ID")]
     UnknownMemberId = 25,
-    /// The session timeout is out of the bounds.
+    /// The session timeout is outside the allowed range.
     #[error("INVALID_SESSION_TIMEOUT")]
     InvalidSessionTimeout = 26,
-    /// The member must join again.
+    /// The member must rejoin.
     #[error("REBALANCE_IN_PROGRESS")]
     RebalanceInProgress = 27,
     /// The offsets of one request do not fit a batch.
     #[error("INVALID_COMMIT_OFFSET_SIZE")]
     InvalidCommitOffsetSize = 28,
-    /// A field of the request makes no sense, or a string is longer than any record can hold.
+    /// A field of the request is invalid, or a string is too long to store in a record.
     #[error("INVALID_REQUEST")]
     InvalidRequest = 42,
     /// The group still has members.
     #[error("NON_EMPTY_GROUP")]
     NonEmptyGroup = 68,
-    /// There is no such group. OffsetCommit below version 9 says `ILLEGAL_GENERATION` instead.
+    /// The group does not exist. OffsetCommit below version 9 returns `ILLEGAL_GENERATION` instead.
     #[error("GROUP_ID_NOT_FOUND")]
     GroupIdNotFound = 69,
-    /// Join again with the member id in this answer (KIP-394).
+    /// The client must rejoin with the member ID from this response (KIP-394).
     #[error("MEMBER_ID_REQUIRED")]
     MemberIdRequired = 79,
-    /// The group is full, of members or of what they bring.
+    /// The group has reached its limit on members or on the size of their metadata.
     #[error("GROUP_MAX_SIZE_REACHED")]
     GroupMaxSizeReached = 81,
-    /// Another member has taken this group instance id (KIP-345).
+    /// Another member has taken over this group instance ID (KIP-345).
     #[error("FENCED_INSTANCE_ID")]
     FencedInstanceId = 82,
-    /// The group reads this topic: its offsets cannot be deleted.
+    /// The group is subscribed to the topic, so its offsets cannot be deleted.
     #[error("GROUP_SUBSCRIBED_TO_TOPIC")]
     GroupSubscribedToTopic = 86,
-    /// The member may not describe a topic that it names.
+    /// The member is not authorized to describe a topic in its request.
     #[error("TOPIC_AUTHORIZATION_FAILED")]
     TopicAuthorizationFailed = 29,
     /// The protocol is disabled, or the request is too old for it.
@@ -89,7 +89,7 @@ pub enum GroupError {
 }
 
 impl GroupError {
-    /// The error's number on the wire.
+    /// Returns the Kafka error code.
     pub fn code(self) -> i16 {
         self as i16
     }

@@ -1,4 +1,4 @@
-//! The end of offsets and groups: retention (KIP-211), deleted topics, DeleteGroups.
+//! Removal of offsets and groups: retention (KIP-211), topic deletion and DeleteGroups.
 
 use std::sync::Arc;
 
@@ -9,11 +9,11 @@ use super::records::GroupRecord;
 use super::{GroupConfig, GroupError, GroupState};
 use crate::{Now, TopicId, TopicPartition};
 
-/// Tombstones, up to what one batch holds.
+/// Collects tombstones, up to the size of one batch.
 pub(super) struct Tombstones {
     pub(super) records: Vec<GroupRecord>,
     remaining_bytes: usize,
-    /// Something did not fit any more.
+    /// Whether a tombstone was left out because the batch is full.
     pub(super) full: bool,
 }
 
@@ -24,7 +24,7 @@ impl Tombstones {
 
     fn push(&mut self, record: GroupRecord) {
         let size = record.size();
-        // At least one goes through: else a tiny limit would stop expiry for ever.
+        // Always accept the first record, or a very small limit would block expiry forever.
         if size > self.remaining_bytes && !self.records.is_empty() {
             self.full = true;
         }
@@ -36,8 +36,8 @@ impl Tombstones {
 }
 
 impl Group {
-    /// Tombstones for what has outlived its retention. While members read, an offset lives on; a
-    /// group without offsets and members goes too.
+    /// Adds tombstones for expired offsets. Offsets of subscribed topics do not expire. The group
+    /// itself is removed once it has neither offsets nor members.
     pub(super) fn expire(
         &self,
         offsets: &GroupOffsets,
@@ -93,7 +93,8 @@ impl Group {
         tombstones.push(GroupRecord::group_tombstone(self.id()));
     }
 
-    /// Tombstones for the offsets of `topic`. There may be another one of its name by now, and commits to that.
+    /// Adds tombstones for the offsets of a deleted topic. Offsets committed for a recreated topic
+    /// of the same name, which has another ID, are kept.
     pub(super) fn delete_topic_offsets(
         &self,
         offsets: &GroupOffsets,
@@ -110,7 +111,7 @@ impl Group {
         }
     }
 
-    /// Tombstones for all of it.
+    /// Returns the tombstones for the group and all its offsets. Fails if the group has members.
     pub(super) fn delete(&self, offsets: &GroupOffsets) -> Result<Vec<GroupRecord>, GroupError> {
         if self.current_state() != GroupState::Empty {
             return Err(GroupError::NonEmptyGroup);

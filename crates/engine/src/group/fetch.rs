@@ -1,9 +1,9 @@
-//! OffsetFetch: what a group has committed, also while newer commits are on their way to the replicas.
+//! OffsetFetch: reads a group's committed offsets while newer commits are still being replicated.
 //!
 //! ```text
-//!   t-0    5 ─── 7 ─── 9      what is decided builds on the newest
-//!          │     └─────┴── written, and not committed yet
-//!          └── committed: what readers are told
+//!   t-0    5 ─── 7 ─── 9      decisions are based on the latest offset
+//!          │     └─────┴── appended, but not yet replicated
+//!          └── replicated: the offset that readers get
 //! ```
 
 use std::collections::BTreeSet;
@@ -16,9 +16,8 @@ use crate::metadata::Image;
 use crate::{TopicId, TopicPartition};
 
 impl Groups {
-    /// What a group has committed; one that does not exist has committed nothing.
-    ///
-    /// Changes nothing but the watch for a reset that is overwritten.
+    /// Returns a group's committed offsets. A missing group has none. The only state that this
+    /// changes is the detection of overwritten resets.
     pub fn fetch_offsets(
         &mut self,
         group: &str,
@@ -31,7 +30,8 @@ impl Groups {
         group.fetch_offsets(selection, offsets, &superseded, self.cluster.image())
     }
 
-    /// Whether these offsets stay as they are until somebody commits anew: none is on its way (KIP-447).
+    /// Whether the selected offsets are stable, meaning that no commit for them is still being
+    /// replicated (KIP-447).
     pub fn is_stable(&self, group: &str, selection: &OffsetSelection) -> bool {
         let superseded = self.offsets.superseded(group);
         match selection {
@@ -42,10 +42,11 @@ impl Groups {
         }
     }
 
-    /// The next batch of [`super::Effects::records`] is committed: from now on readers are told what it says.
+    /// Marks the oldest pending batch of [`super::Effects::records`] as committed, which makes its
+    /// offsets visible to readers.
     ///
     /// # Panics
-    /// If there is none.
+    /// If no batch is pending.
     pub fn mark_committed(&mut self) {
         self.offsets.commit_batch();
     }
@@ -80,7 +81,7 @@ impl GroupHeader {
         }
     }
 
-    /// What is committed for a partition, unless it was for another topic of that name.
+    /// Returns a partition's committed offset, unless it belongs to another topic of the same name.
     fn fetch_offset(
         &mut self,
         partition: &TopicPartition,
@@ -110,7 +111,7 @@ impl GroupHeader {
 }
 
 impl FetchedOffset {
-    /// There is no commit.
+    /// The result for a partition without a committed offset.
     fn no_offset(partition: TopicPartition, topic_id: TopicId) -> Self {
         Self {
             partition,

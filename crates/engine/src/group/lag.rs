@@ -1,11 +1,11 @@
-//! How far groups are behind: in records, as `kafka-consumer-groups` counts them, and in time.
+//! Consumer lag, both in records (as `kafka-consumer-groups` counts it) and in time.
 //!
 //! ```text
-//! Groups::progress ─► Position ─┬─► lag ─► Progress::lags, by topic
-//!      who leads says: Readable ┘
+//! Groups::progress ─► Position ─┬─► Lag ─► GroupProgress::lags, by topic
+//!    leader ─► ReadableRange ───┘
 //! ```
 //!
-//! What was never committed does not count, nor does what was committed to a topic that is gone.
+//! Partitions without a committed offset and partitions of deleted topics are not counted.
 
 use std::sync::Arc;
 
@@ -15,58 +15,60 @@ use super::{GroupState, Groups};
 use crate::metadata::Image;
 use crate::{Offset, TopicId, TopicPartition};
 
-/// How far a group has come.
+/// A group's state and committed offsets.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct GroupProgress {
-    /// Its id.
+    /// The group ID.
     pub group: Arc<str>,
-    /// Its type.
+    /// The group type.
     pub kind: super::GroupType,
-    /// What it is doing.
+    /// The group state.
     pub state: GroupState,
-    /// How many members it has.
+    /// The number of members.
     pub members: usize,
-    /// The wall clock of its newest commit, in milliseconds.
+    /// The wall-clock time of the latest commit, in milliseconds.
     pub committed_at_ms: Option<i64>,
-    /// What it has committed, by topic.
+    /// The committed offsets, sorted by topic.
     pub positions: Vec<Position>,
 }
 
-/// What a group has committed to a partition.
+/// A group's committed offset for one partition.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Position {
     /// The partition.
     pub partition: TopicPartition,
-    /// Its topic's id when it was committed; zero if that is not known.
+    /// The topic ID at the time of the commit, or zero if unknown.
     pub topic_id: TopicId,
-    /// The next offset that the group reads.
+    /// The next offset that the group will read.
     pub offset: Offset,
     /// How many later offsets a share group has completed.
     pub completed: i64,
 }
 
-/// What a log has for who reads it.
+/// The range of a log that consumers can read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ReadableRange {
-    /// Its first offset.
+    /// The log start offset.
     pub start: Offset,
-    /// Its high watermark.
+    /// The high watermark.
     pub end: Offset,
 }
 
-/// How far behind a group is.
+/// How far a group is behind the end of the log.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Lag {
-    /// How many offsets lie between what is committed and the end. Below zero where more is committed than there is.
+    /// The number of offsets between the committed offset and the high watermark. Negative if the
+    /// committed offset is beyond it.
     pub records: i64,
-    /// How many of them the log has no more: it begins behind what is committed.
+    /// How many of those records were deleted unread, because the log start passed the committed
+    /// offset.
     pub missed_records: i64,
-    /// When the first record was written that is yet to be read, in milliseconds; `None` if there is none.
+    /// The timestamp of the oldest unread record, in milliseconds, or `None` if there is none.
     pub oldest_unread_at_ms: Option<i64>,
 }
 
 impl Lag {
-    /// Takes in the lag of something else.
+    /// Adds another lag to this one, keeping the older timestamp.
     pub fn add(&mut self, other: Self) {
         self.records = self.records.saturating_add(other.records);
         self.missed_records = self.missed_records.saturating_add(other.missed_records);
@@ -76,7 +78,7 @@ impl Lag {
 }
 
 impl Position {
-    /// Whether it is one of a partition that still exists.
+    /// Whether the partition still exists, in the same topic that the offset was committed for.
     pub fn exists(&self, image: &Image) -> bool {
         let topic = image.topic(&self.partition.topic);
         topic.is_some_and(|topic| {
@@ -85,12 +87,14 @@ impl Position {
         })
     }
 
-    /// From where on a record is to be looked for that is yet to be read; `None` if nothing can be there.
+    /// Returns the offset at which to search for the oldest unread record, or `None` if the group
+    /// is caught up.
     pub fn first_unread_offset(&self, log: ReadableRange) -> Option<Offset> {
         Some(self.offset.max(log.start)).filter(|next| *next < log.end)
     }
 
-    /// The lag; the first record from [`Position::unread`] on was written at `written_at_ms`.
+    /// Computes the lag. `written_at_ms` is the timestamp of the first record at or after
+    /// [`Position::first_unread_offset`].
     pub fn lag(&self, log: ReadableRange, written_at_ms: Option<i64>) -> Lag {
         let missed_records = log.start.saturating_sub(self.offset.max(0)).max(0);
         Lag {
@@ -100,7 +104,8 @@ impl Position {
         }
     }
 
-    /// The lag if the log holds only transaction markers from [`Position::unread`] on. Many clients never commit those.
+    /// Computes the lag for a log that has only transaction markers from
+    /// [`Position::first_unread_offset`] on. Many clients never commit past those.
     pub fn lag_before_markers(&self, log: ReadableRange) -> Lag {
         let lag = self.lag(log, None);
         Lag { records: lag.missed_records, ..lag }
@@ -108,7 +113,7 @@ impl Position {
 }
 
 impl GroupProgress {
-    /// The lag by topic; `None` where that of a partition is not known.
+    /// Sums the lag by topic. A topic's lag is `None` if that of any of its partitions is unknown.
     pub fn lags(&self, lag_of: impl Fn(&Position) -> Option<Lag>) -> Vec<(Arc<str>, Option<Lag>)> {
         let topics = self.positions.chunk_by(|a, b| a.partition.topic == b.partition.topic);
         let topic_lag = |positions: &[Position]| {
@@ -126,7 +131,7 @@ impl GroupProgress {
 }
 
 impl Groups {
-    /// How far each group has come.
+    /// Returns the progress of every group.
     pub fn progress(&self) -> Vec<GroupProgress> {
         self.groups
             .values()
@@ -174,11 +179,12 @@ mod tests {
     fn lag_is_the_distance_from_committed_offset_to_high_watermark() {
         for (committed, first_unread, records, missed_records) in [
             (20, Some(20), 10, 0),
-            // Idle: all is read.
+            // The group is caught up.
             (30, None, 0, 0),
-            // Retention was faster: what is gone counts as well, and the first that is left is the next.
+            // Retention passed the group: deleted records count as lag, and reading resumes at the
+            // log start.
             (4, Some(10), 26, 6),
-            // The log was cut below it.
+            // The log was truncated below the committed offset.
             (31, None, -1, 0),
         ] {
             let position = position_at("t", 0, committed);

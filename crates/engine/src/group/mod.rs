@@ -1,22 +1,27 @@
-//! Groups and committed offsets, as a state machine. The consumer and streams protocols are in `incremental`.
+//! The group coordinator's state machine: group membership and committed offsets.
 //!
 //! ```text
 //!   request + token ─► Groups::step ─┐
 //!   time ────────────► Groups::tick ─┼─► Effects { records, replies }
-//!   topics deleted ──► …             ┘        │         │
-//!                                     one batch in      to the clients, once the records (and all
-//!                                  __consumer_offsets   records before them) are committed
+//!   deleted topics ──► …             ┘        │         │
+//!                                     one batch in      sent once these records and all
+//!                                  __consumer_offsets   earlier ones are committed
 //! ```
 //!
-//! One [`Groups`] holds all groups of one partition of `__consumer_offsets`. On load the host feeds it
-//! every record of the log ([`Groups::apply`]), then calls [`Groups::loaded`]. A member that was
-//! there before the restart finds itself still a member of the same generation.
+//! One [`Groups`] holds all groups of one `__consumer_offsets` partition. To load it, the caller
+//! replays every record with [`Groups::apply`] and then calls [`Groups::finish_loading`]. Stored
+//! members stay in their generation, so a coordinator failover causes no rebalance.
 //!
-//! What is absent: the ends of logs (`lag.rs` is told them), ACLs, finding the coordinator, wire versions. Requests
-//! and replies here are plain; the host maps them. Heartbeats and reads are methods of their own: nothing of
-//! them is written, so they are answered at once. The protocol is indifferent to the protocol type:
-//! `consumer`, `connect` and any other behave alike, subscriptions are looked into only for expiry
-//! and [`Request::DeleteOffsets`].
+//! The classic protocol is in this module's files, the consumer and streams protocols are in
+//! `incremental`, and share groups are in `share`. The classic protocol treats `consumer`,
+//! `connect` and other protocol types alike. It parses subscriptions only where it needs the
+//! topics, as for offset expiry and [`Request::DeleteOffsets`]. Classic heartbeats and reads write
+//! no records, so they are separate methods that return their result directly.
+//!
+//! The broker finds the coordinator, authorizes access to the group and supplies log end offsets
+//! for lag. It also converts classic and offset requests to version-independent types, whereas
+//! consumer, streams and share heartbeats arrive as wire types. Topic ACLs for subscription
+//! patterns are evaluated here, using the client's [`Principal`].
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -71,27 +76,30 @@ use self::protocol::{Group, StepContext};
 use self::records::{GroupRecord, GroupSnapshot};
 use crate::{Now, Token, TopicId};
 
-/// What bounds groups and offsets. Durations; the names of Kafka's settings stand beside.
+/// Limits and timeouts for groups and offsets. Each field names its Kafka setting, if it has one.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct GroupConfig {
     /// `group.min.session.timeout.ms`.
     pub min_session_timeout: Duration,
     /// `group.max.session.timeout.ms`.
     pub max_session_timeout: Duration,
-    /// `group.initial.rebalance.delay.ms`: how long an empty group waits for more members.
+    /// `group.initial.rebalance.delay.ms`: how long an empty group waits for more members before
+    /// its first rebalance completes.
     pub initial_rebalance_delay: Duration,
-    /// `group.max.size`: members of one group.
+    /// `group.max.size`: the maximum number of members in a group.
     pub max_size: usize,
-    /// Members of one group that were given an id and did not come back with it yet.
+    /// The maximum number of pending members in a group: clients that were assigned a member ID and
+    /// have not yet rejoined with it.
     pub max_pending_members: usize,
-    /// `offset.metadata.max.bytes`: the metadata string of one committed offset.
+    /// `offset.metadata.max.bytes`: the maximum length of a committed offset's metadata.
     pub offset_metadata_max_bytes: usize,
-    /// `offsets.retention.minutes`: how long an offset outlives its group's last member.
+    /// `offsets.retention.minutes`: how long offsets are retained after the group's last member
+    /// leaves.
     pub offsets_retention: Duration,
-    /// The most bytes of keys and values that one step may write: `max.message.bytes` of
-    /// `__consumer_offsets` less the framing.
+    /// The maximum bytes of keys and values that one step may write: `max.message.bytes` of
+    /// `__consumer_offsets` minus the batch overhead.
     pub max_batch_bytes: usize,
-    /// Reset journals kept for one group, newest first.
+    /// How many of its latest offset resets a group keeps in its journal.
     pub max_journal_entries: usize,
 }
 
@@ -112,7 +120,7 @@ impl Default for GroupConfig {
 }
 
 /// The result of a step. The host appends all `records` as **one batch**, waits until that batch and all earlier ones are
-/// committed, calls [`Groups::committed`], and then sends the `replies`.
+/// committed, calls [`Groups::mark_committed`], and then sends the `replies`.
 ///
 /// Steps do not wait for each other, and replies are sent in the order of the steps. The host runs no step while the log
 /// rejects writes. If an append fails anyway, memory is ahead of the log: the host fails all unanswered requests with
@@ -120,10 +128,11 @@ impl Default for GroupConfig {
 #[derive(Debug, Default, PartialEq)]
 #[must_use = "records must be appended and replies sent"]
 pub struct Effects {
-    /// To append, timestamp = the wall clock of the step. Their bytes stay within
-    /// [`GroupConfig::max_batch_bytes`], except when a large group is deleted, converted or emptied.
+    /// The records to append, timestamped with the step's wall clock. Their total size is within
+    /// [`GroupConfig::max_batch_bytes`], except when a large group is deleted, converted or
+    /// emptied.
     pub records: Vec<EncodedRecord>,
-    /// To send.
+    /// The replies to send once the records are committed.
     pub replies: Vec<(Token, Reply)>,
 }
 
@@ -135,9 +144,9 @@ pub struct Groups {
     /// Changes whenever `cluster` does.
     cluster_version: u64,
     groups: BTreeMap<Arc<str>, Group>,
-    /// When groups want to be woken; each is in here at its `wake`.
+    /// The wakeup time of each group that has one, ordered by time.
     timers: BTreeSet<(Duration, Arc<str>)>,
-    /// What members of all groups take in memory.
+    /// Estimated memory of the members of all groups.
     member_bytes: usize,
     /// Estimated memory of the groups themselves.
     group_bytes: usize,
@@ -148,7 +157,8 @@ pub struct Groups {
 }
 
 impl Groups {
-    /// No groups yet; follow with [`Groups::apply`] for each record, then [`Groups::loaded`].
+    /// Creates an empty state. Call [`Groups::apply`] for each record in the log, then
+    /// [`Groups::finish_loading`].
     pub fn new(config: GroupConfig) -> Self {
         Self {
             config,
@@ -172,10 +182,10 @@ impl Groups {
         }
     }
 
-    /// Replays one record of the log. Records of key versions that belong to others are skipped.
+    /// Replays one record of the log. Records with unknown key versions are skipped.
     ///
     /// # Errors
-    /// When key or value do not decode; the state is unchanged and loading may go on.
+    /// If the key or value cannot be decoded. The state is unchanged, and loading can continue.
     pub fn apply(&mut self, record: &EncodedRecord) -> Result<(), RecordError> {
         if self.replay_share_record(record)? {
             return Ok(());
@@ -191,7 +201,7 @@ impl Groups {
         Ok(())
     }
 
-    /// The log is read: starts the timers of the restored members.
+    /// Starts the timers of the restored members. Call it once the whole log has been replayed.
     pub fn finish_loading(&mut self, now: Now) -> Effects {
         let ids: Vec<_> = self.groups.keys().cloned().collect();
         let mut records = Vec::new();
@@ -204,8 +214,8 @@ impl Groups {
         self.finish(records, replies)
     }
 
-    /// Takes a request. The reply to `token` is in these effects or, for parked joins and syncs, in
-    /// the effects of a later call.
+    /// Handles a request. The reply to `token` is in the returned effects or, for a JoinGroup or
+    /// SyncGroup that has to wait, in the effects of a later call.
     pub fn step(&mut self, token: Token, request: Request, now: Now) -> Effects {
         if let Some(reply) = self.refuse_growth(&request) {
             return self.finish(Vec::new(), vec![(token, reply)]);
@@ -252,10 +262,11 @@ impl Groups {
         self.finish(records, replies)
     }
 
-    /// Heartbeat: a member lives. What is due by now waits for [`Groups::tick`].
+    /// Handles a classic Heartbeat by renewing the member's session. Expired timers are left to
+    /// [`Groups::tick`].
     ///
     /// # Errors
-    /// When it is no member of this generation, or has to join again.
+    /// If the sender is not a member of the current generation, or must rejoin.
     pub fn heartbeat(&mut self, request: &HeartbeatRequest, now: Now) -> Result<(), GroupError> {
         self.check_group(&request.group).map_err(to_member_error)?;
         let (result, _) = self.mutate_group(&request.group, now, |group, step| {
@@ -267,13 +278,14 @@ impl Groups {
         result
     }
 
-    /// When [`Groups::tick`] should be called next, in monotonic time. Ticking early or late is
-    /// harmless (late ticks delay timeouts).
+    /// Returns when to call [`Groups::tick`] next, in monotonic time. An early call is harmless,
+    /// and a late one only delays timeouts.
     pub fn next_deadline(&self) -> Option<Duration> {
         self.timers.first().map(|(at, _)| *at)
     }
 
-    /// Lets time pass: session, rebalance and sync timeouts, the initial delay.
+    /// Runs the expired timers: session, rebalance and sync timeouts, and the initial rebalance
+    /// delay.
     pub fn tick(&mut self, now: Now) -> Effects {
         let mut records = Vec::new();
         let mut replies = Vec::new();
@@ -283,9 +295,9 @@ impl Groups {
             // A share group can fill a batch on its own.
             let limit = if self.is_share_group(&id) { 0 } else { self.config.max_batch_bytes / 2 };
             if GroupRecord::total_size(&records) > limit {
-                break; // The rest stays due.
+                break; // The remaining groups stay due for the next tick.
             }
-            // What is due is done whenever a group is looked at.
+            // `with_group` runs the group's expired timers.
             let (_, output) = self.with_group(&id, now, |_, _| ());
             records.extend(output.0);
             replies.extend(output.1);
@@ -293,8 +305,9 @@ impl Groups {
         self.finish(records, replies)
     }
 
-    /// Has time stand still after the fact: for `pause` until now nothing could be written, and members may have been
-    /// refused. Nobody is dropped for that. Call it before anything else once the log takes records again.
+    /// Extends all deadlines by `pause`, the time for which the log rejected writes. Members'
+    /// requests may have failed meanwhile, and they must not expire because of that. Call it before
+    /// any other step once the log accepts writes again.
     pub fn extend_deadlines(&mut self, pause: Duration, now: Now) {
         let ids: Vec<_> = self.timers.iter().map(|(_, id)| Arc::clone(id)).collect();
         for id in ids {
@@ -302,9 +315,9 @@ impl Groups {
         }
     }
 
-    /// Removes expired offsets and empty groups without offsets. Call it every
-    /// `offsets.retention.check.interval.ms` (10 minutes); when it returns `true`, the batch was full
-    /// and there is more to remove: call it again.
+    /// Removes expired offsets, and empty groups without offsets. Call it every
+    /// `offsets.retention.check.interval.ms` (10 minutes). Returns `true` if the batch is full, in
+    /// which case it must be called again.
     pub fn expire(&mut self, now: Now) -> (Effects, bool) {
         let mut tombstones = Tombstones::new(&self.config);
         for group in self.groups.values() {
@@ -325,8 +338,8 @@ impl Groups {
         (self.finish_tombstones(tombstones.records), tombstones.full)
     }
 
-    /// Removes the offsets of deleted topics. When it returns `true`, call it again with the same
-    /// topics.
+    /// Removes the offsets of deleted topics. Returns `true` if it must be called again with the
+    /// same topics.
     pub fn remove_deleted_topics(&mut self, topics: &[(Arc<str>, TopicId)]) -> (Effects, bool) {
         if let Some(effects) = self.remove_share_topics(topics) {
             return (effects, true);
@@ -341,27 +354,27 @@ impl Groups {
         (self.finish_tombstones(tombstones.records), tombstones.full)
     }
 
-    /// What a classic group looks like; `None` if it does not exist (DescribeGroups answers state `Dead`,
-    /// from version 6 on `GROUP_ID_NOT_FOUND`).
+    /// Describes a classic group. Returns `None` if there is no such group, which DescribeGroups
+    /// reports as state `Dead`, or as `GROUP_ID_NOT_FOUND` from version 6.
     pub fn describe(&self, group: &str) -> Option<GroupDescription> {
         self.groups.get(group).and_then(Group::as_classic).map(ClassicGroup::describe)
     }
 
-    /// All groups. The host filters by state and type.
+    /// Lists all groups. The caller filters them by state and type.
     pub fn list(&self) -> Vec<GroupListing> {
         self.groups.values().map(Group::listing).collect()
     }
 
-    /// What members take in memory with what they have brought and were given, about.
+    /// Returns the estimated memory of all members, including their metadata and assignments.
     pub fn member_bytes(&self) -> usize {
         self.member_bytes
     }
 }
 
-/// Records and replies of a step.
+/// The records, not yet encoded, and the replies of a step.
 type StepOutput = (Vec<GroupRecord>, Vec<(Token, Reply)>);
 
-/// Requests whose group may have to be made, or is not there.
+/// Request handlers that create the group or deal with a missing one.
 impl Groups {
     fn join(&mut self, token: Token, request: &JoinRequest, now: Now) -> StepOutput {
         let group = self.groups.get(&request.group);
@@ -431,7 +444,7 @@ impl Groups {
             if error == GroupError::InvalidGroupId {
                 return LeaveReply { error: Some(error), members: Vec::new() };
             }
-            // Without the group every member is unknown.
+            // If the group does not exist, every member is unknown.
             let members = request.members.iter().map(|member| (member.clone(), Some(error)));
             LeaveReply { error: None, members: members.collect() }
         });
@@ -450,7 +463,7 @@ impl Groups {
             let error = GroupError::GroupIdNotFound;
             (CommitReply::error(request, error), StepOutput::default())
         } else {
-            // A group that only stores offsets comes to be with its first one.
+            // An offsets-only group is created when its first offset record is applied.
             let mut step = self.new_step(now);
             let reply = Group::for_offsets(&request.group).commit(request, &mut step);
             (reply, (step.records, step.replies))
@@ -485,7 +498,7 @@ impl Groups {
         self.with_group(&request.group, now, |group, step| group.reset(request, step))
     }
 
-    /// For requests of members: without the group there are none.
+    /// Runs `operation` for a member's request. A missing group results in `UNKNOWN_MEMBER_ID`.
     fn with_member_group<T>(
         &mut self,
         id: &Arc<str>,
@@ -519,7 +532,7 @@ impl Groups {
     }
 }
 
-/// What a member is told: without the group there are none.
+/// Maps a missing group to `UNKNOWN_MEMBER_ID`, the error that its members get.
 fn to_member_error(error: GroupError) -> GroupError {
     match error {
         GroupError::GroupIdNotFound => GroupError::UnknownMemberId,
@@ -527,7 +540,7 @@ fn to_member_error(error: GroupError) -> GroupError {
     }
 }
 
-/// How a group is reached, and what follows.
+/// Access to a group, and the bookkeeping after each change.
 impl Groups {
     fn new_step(&self, now: Now) -> StepContext<'_> {
         StepContext {
@@ -548,7 +561,7 @@ impl Groups {
         })
     }
 
-    /// Has a group become what was stored.
+    /// Replaces a group's state with a stored snapshot.
     fn restore(&mut self, id: &Arc<str>, snapshot: GroupSnapshot) {
         let group = self.group_mut(id);
         let bytes_before = group.member_bytes();
@@ -560,7 +573,7 @@ impl Groups {
         self.member_bytes = self.member_bytes - bytes_before + bytes_after;
     }
 
-    /// Lets a group act, then do what is due.
+    /// Runs `operation` on a group, followed by the group's expired timers.
     fn with_group<T>(
         &mut self,
         id: &Arc<str>,
@@ -578,7 +591,7 @@ impl Groups {
         })
     }
 
-    /// Lets a group act, and keeps its timer.
+    /// Runs `operation` on a group, and updates the timer index and the memory estimate.
     fn mutate_group<T>(
         &mut self,
         id: &Arc<str>,
@@ -610,8 +623,8 @@ impl Groups {
         (result, (step.records, step.replies))
     }
 
-    /// Writes what was decided to memory, and hands it out. What the protocol does to a living group
-    /// is in memory already: its record is only for the log.
+    /// Encodes a step's records and applies them to memory. Membership changes of an existing group
+    /// are already in memory, so their records are only logged.
     fn finish(&mut self, records: Vec<GroupRecord>, replies: Vec<(Token, Reply)>) -> Effects {
         let encoded = records.iter().map(GroupRecord::encode).collect();
         if !records.is_empty() {
@@ -660,8 +673,8 @@ impl Groups {
         }
     }
 
-    /// The group's membership is over. Offsets that were not deleted stay, as of a group that only
-    /// stores offsets.
+    /// Applies a group tombstone. If offsets or journal entries remain, an offsets-only group takes
+    /// the group's place.
     fn remove_group(&mut self, id: &Arc<str>) {
         let Some(group) = self.groups.get_mut(id) else { return };
         assert!(

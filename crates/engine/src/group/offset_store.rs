@@ -19,7 +19,7 @@ pub(super) fn offset_bytes(partition: &TopicPartition, metadata: &str) -> usize 
     256 + partition.topic.len() + metadata.len() / 64 * 64
 }
 
-/// An offset before a record changed it; `None` if there was none.
+/// A partition's offset before a record changed it; `None` if it had none.
 #[derive(Debug)]
 struct PreviousOffset {
     group: Arc<str>,

@@ -1,4 +1,4 @@
-//! Offsets: who may commit and delete them.
+//! OffsetCommit and OffsetDelete: validation and the resulting records.
 
 use std::sync::Arc;
 
@@ -11,14 +11,14 @@ use super::{
 use crate::metadata::Image;
 use crate::{LeaderEpoch, Now, Offset, TopicId, TopicPartition};
 
-/// An offset as it is kept.
+/// A stored offset.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct CommittedOffset {
     pub(super) offset: Offset,
     pub(super) leader_epoch: i32,
     pub(super) metadata: Arc<str>,
     pub(super) committed_at_ms: i64,
-    /// Set by clients that choose the retention themselves (OffsetCommit 2 to 4).
+    /// Set if the client specified its own retention time (OffsetCommit versions 2 to 4).
     pub(super) expires_at_ms: Option<i64>,
     pub(super) topic_id: TopicId,
     /// The partition's latest truncation at the time of the commit. Later ones lower the offset when it is read.
@@ -48,7 +48,7 @@ impl CommittedOffset {
     ) -> Self {
         Self {
             offset: to_commit.offset,
-            // The record version that holds an expiry has no room for it.
+            // The value version that has an expiry time has no leader epoch field.
             leader_epoch: if expires_at_ms.is_none() { to_commit.leader_epoch } else { -1 },
             metadata: Arc::clone(&to_commit.metadata),
             committed_at_ms: now.wall_ms,
@@ -60,7 +60,7 @@ impl CommittedOffset {
 }
 
 impl CommitReply {
-    /// The same error for every partition.
+    /// Creates a reply with the same error for every partition.
     pub(super) fn error(request: &CommitRequest, error: GroupError) -> Self {
         let partitions = request
             .offsets
@@ -71,13 +71,14 @@ impl CommitReply {
     }
 }
 
-/// Lengths are counted as Java counts them.
+/// Whether an offset's metadata exceeds the limit. Its length is counted in UTF-16 code units, as
+/// in Java.
 pub(super) fn is_metadata_too_long(metadata: &str, config: &GroupConfig) -> bool {
     metadata.len() > config.offset_metadata_max_bytes
         && metadata.encode_utf16().count() > config.offset_metadata_max_bytes
 }
 
-/// The reply to an admitted commit, and the records of its acceptable offsets.
+/// Returns the reply to a validated commit, and the records of its acceptable offsets.
 pub(super) fn commit_records(
     request: &CommitRequest,
     config: &GroupConfig,
@@ -108,7 +109,8 @@ pub(super) fn commit_records(
 }
 
 impl Group {
-    /// Writes the offsets of an admitted commit: all that are acceptable, or none if they do not fit.
+    /// Writes all acceptable offsets of a validated commit, or none if they do not fit in one
+    /// batch.
     pub(super) fn commit(
         &mut self,
         request: &CommitRequest,

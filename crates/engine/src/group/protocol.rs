@@ -15,7 +15,7 @@ use super::{
 };
 use crate::Now;
 
-/// What one step gathers.
+/// The inputs of one step, and the records and replies that it has produced so far.
 pub(super) struct StepContext<'a> {
     pub(super) now: Now,
     pub(super) config: &'a GroupConfig,

@@ -1,12 +1,14 @@
-//! The records of `__consumer_offsets`: Kafka's schemas, and one of our own for reset journals.
+//! The records of `__consumer_offsets`: Kafka's schemas, plus a Klamm schema for the offset reset
+//! journal.
 //!
-//! | key version | key | value | written as |
+//! | Key version | Key | Value | Value version written |
 //! | --- | --- | --- | --- |
-//! | 0, 1 | group, topic, partition | offset, epoch, metadata, times | 3; 1 with an expiry; headers `topic-id` and `truncation-epoch` |
-//! | 2 | group | generation, protocol, leader, members | 3, which every Kafka since 2.3 reads |
-//! | 10000 | group, token | generation, time, moved offsets | 0, ours; Kafka's tools skip it |
+//! | 0, 1 | group, topic, partition | offset, epoch, metadata, times | 3, or 1 with an expiry time; headers `topic-id` and `truncation-epoch` |
+//! | 2 | group | generation, protocol, leader, members | 3, readable by Kafka 2.3 and later |
+//! | 10000 | group, token | generation, time, moved offsets | 0; Kafka's tools skip this key |
 //!
-//! Consumer and streams groups are in `incremental/records.rs`. Unknown keys are skipped on load.
+//! The records of consumer and streams groups are in `incremental/records.rs`. Unknown keys are
+//! skipped on load.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -29,25 +31,25 @@ use crate::{LeaderEpoch, TopicId, TopicPartition};
 
 const OFFSET_KEYS: std::ops::RangeInclusive<i16> = 0..=1;
 const GROUP_KEY: i16 = 2;
-/// Far above all that Kafka may come to use.
+/// Far above any key version that Kafka is likely to use.
 const RESET_KEY: i16 = 10_000;
 const RESET_VALUE: i16 = 0;
-/// The header with the id of the topic that an offset was committed for. Values have room for it from version 4 on,
-/// which many who read offsets here do not know: Burrow, and Kafka's own tools before 4.1.
+/// The header with the ID of the topic that an offset was committed for. Value version 4 has a
+/// field for it, but Burrow and Kafka's own tools before 4.1 cannot read that version.
 const TOPIC_ID_HEADER: &[u8] = b"topic-id";
 /// The header with [`CommittedOffset::truncation_epoch`], if there is one.
 const TRUNCATION_EPOCH_HEADER: &[u8] = b"truncation-epoch";
-/// What a record costs in its batch beside key, value and headers, at most.
+/// An upper bound for a record's size in a batch, excluding its key, value and headers.
 const RECORD_OVERHEAD: usize = 24;
 
-/// One record to append.
+/// A serialized record of `__consumer_offsets`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct EncodedRecord {
-    /// The key, beginning with its version.
+    /// The key, which starts with its version.
     pub key: Bytes,
     /// The value; `None` for a tombstone.
     pub value: Option<Bytes>,
-    /// For which topic an offset was committed; zero if that is not known, and for all that is no offset.
+    /// The topic that an offset was committed for. Zero if unknown, and for all other records.
     pub topic_id: TopicId,
     /// For an offset, its partition's latest truncation at the time of the commit.
     pub truncation_epoch: Option<LeaderEpoch>,
@@ -59,7 +61,8 @@ impl EncodedRecord {
         Self { key, value, topic_id: TopicId::ZERO, truncation_epoch: None }
     }
 
-    /// A record of a batch; `None` if it has no key, as no record of ours.
+    /// Converts a record from a batch. Returns `None` if it has no key, which every coordinator
+    /// record has.
     pub fn from_record(record: &Record<'_>) -> Option<Self> {
         let header = |name: &[u8]| record.headers().find(|header| header.key == name)?.value;
         let id: Option<[u8; 16]> = header(TOPIC_ID_HEADER).and_then(|it| it.try_into().ok());
@@ -73,7 +76,7 @@ impl EncodedRecord {
         })
     }
 
-    /// The same, to be put into a batch.
+    /// Converts to a record that can be added to a batch.
     pub fn into_record(self, timestamp: i64) -> NewRecord {
         let Self { key, value, topic_id, truncation_epoch } = self;
         let mut headers = Vec::new();
@@ -89,7 +92,7 @@ impl EncodedRecord {
     }
 }
 
-/// A record of `__consumer_offsets` that does not decode.
+/// A record of `__consumer_offsets` that cannot be decoded.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("cannot decode a record of __consumer_offsets: {0}")]
 pub struct RecordError(pub String);
@@ -100,20 +103,20 @@ impl From<DecodeError> for RecordError {
     }
 }
 
-/// A group as it is stored.
+/// The stored form of a classic group.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct GroupSnapshot {
-    /// Empty for none.
+    /// Empty if the group has no protocol type.
     pub(super) protocol_type: Arc<str>,
     pub(super) generation: i32,
     pub(super) protocol: Option<Arc<str>>,
     pub(super) leader: Option<Arc<str>>,
-    /// Wall clock; -1 if unknown.
+    /// The wall-clock time of the last state change, or -1 if unknown.
     pub(super) state_since_ms: i64,
     pub(super) members: Vec<MemberSnapshot>,
 }
 
-/// A member as it is stored.
+/// The stored form of a classic member.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct MemberSnapshot {
     pub(super) id: Arc<str>,
@@ -126,7 +129,7 @@ pub(super) struct MemberSnapshot {
     pub(super) assignment: Bytes,
 }
 
-/// A record with its meaning. A `None` is a tombstone.
+/// A decoded record. A `None` value is a tombstone.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum GroupRecord {
     Offset {
@@ -157,7 +160,7 @@ impl GroupRecord {
         Self::Group { group: Arc::clone(&group.header.id), value: Some(group.snapshot()) }
     }
 
-    /// A group that nobody has joined yet.
+    /// Creates the record of a group that has never had members.
     pub(super) fn empty_group(group: &Arc<str>) -> Self {
         let value = ClassicGroup::new(GroupHeader::new(Arc::clone(group))).snapshot();
         Self::Group { group: Arc::clone(group), value: Some(value) }
@@ -179,7 +182,8 @@ impl GroupRecord {
         Self::Reset { group: Arc::clone(group), token: Arc::clone(token), value: None }
     }
 
-    /// Its bytes, at most; `usize::MAX` if it has a string that no record can hold.
+    /// Returns an upper bound for the encoded size, or `usize::MAX` if a string is too long to
+    /// encode.
     pub(super) fn size(&self) -> usize {
         let mut counter = SizeCounter(RECORD_OVERHEAD + 2);
         match self {
@@ -189,7 +193,7 @@ impl GroupRecord {
             Self::Offset { group, partition, committed } => {
                 counter.string(group).string(&partition.topic).fixed(4);
                 if let Some(committed) = committed {
-                    // With the headers.
+                    // The fixed part includes the headers.
                     counter.string(&committed.metadata).fixed(60);
                     counter.fixed(
                         committed.truncation_epoch.map_or(0, |_| TRUNCATION_EPOCH_HEADER.len() + 6),
@@ -227,7 +231,7 @@ impl GroupRecord {
         self.size() <= config.max_batch_bytes
     }
 
-    /// Whether these fit one batch.
+    /// Whether the records fit in one batch.
     pub(super) fn all_fit(records: &[Self], config: &GroupConfig) -> bool {
         Self::total_size(records) <= config.max_batch_bytes
     }
@@ -273,7 +277,8 @@ impl GroupRecord {
         }
     }
 
-    /// Reads a record; `None` if its kind is not ours.
+    /// Decodes a record. One with any other key version is returned undecoded, as
+    /// [`Self::Encoded`].
     pub(super) fn decode(record: &EncodedRecord) -> Result<Option<Self>, RecordError> {
         let mut key = Reader::new(record.key.clone());
         let value = record.value.clone().map(Reader::new);
@@ -299,7 +304,7 @@ impl GroupRecord {
     }
 }
 
-/// Adds up sizes.
+/// Adds up the encoded sizes of fields.
 struct SizeCounter(usize);
 
 impl SizeCounter {
@@ -358,7 +363,7 @@ fn decode_offset(
         metadata: to_arc_str(&value.metadata),
         committed_at_ms: value.commit_timestamp,
         expires_at_ms: Some(value.expire_timestamp).filter(|at| *at >= 0),
-        // Kafka writes it into the value.
+        // Kafka stores the topic ID in the value.
         topic_id: if topic_id.is_zero() { value.topic_id } else { topic_id },
         truncation_epoch,
     })
@@ -403,7 +408,7 @@ fn decode_group(mut value: Reader) -> Result<GroupSnapshot, RecordError> {
     let mut ids = BTreeSet::new();
     let mut members = Vec::with_capacity(value.members.len());
     for member in &value.members {
-        // Version 0 has no rebalance timeout of its own.
+        // Version 0 has no rebalance timeout.
         let rebalance_timeout = if version == 0 || member.rebalance_timeout < 0 {
             member.session_timeout
         } else {
@@ -436,7 +441,7 @@ fn decode_group(mut value: Reader) -> Result<GroupSnapshot, RecordError> {
     })
 }
 
-/// The least bytes of one move: an empty topic name and the numbers.
+/// The minimum encoded size of an offset move: an empty topic name and the fixed fields.
 const MOVE_MIN_BYTES: usize = 2 + 4 + 8 + 4 + 8 + 1;
 
 pub(super) fn encode_reset(reset: &Reset) -> Result<Bytes, EncodeError> {
@@ -480,7 +485,8 @@ pub(super) fn decode_reset(token: &Arc<str>, mut r: Reader) -> Result<Reset, Rec
     Ok(Reset::from_stored(Arc::clone(token), generation, at_ms, moves, overwritten))
 }
 
-/// The topics of a consumer's subscription. Version 0 begins every version, so the rest is not read.
+/// Parses the topics of a consumer subscription. Every version starts with the fields of version 0,
+/// so the rest is not read.
 pub(super) fn subscribed_topics(metadata: &Bytes) -> Option<BTreeSet<Arc<str>>> {
     let mut r = Reader::new(metadata.clone());
     r.i16().ok()?;

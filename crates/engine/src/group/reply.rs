@@ -1,4 +1,5 @@
-//! What a group coordinator answers, independent of the wire's versions.
+//! The group coordinator's replies. Those for classic groups and offsets are independent of the API
+//! version.
 
 use std::fmt;
 use std::sync::Arc;
@@ -8,7 +9,7 @@ use bytes::Bytes;
 use super::{GroupError, HeartbeatError, StreamsReply};
 use crate::{Offset, TopicId, TopicPartition};
 
-/// The answer to one [`super::Request`], variant by variant.
+/// The reply to a [`super::Request`], with a variant for each kind of request.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Reply {
     /// ConsumerGroupHeartbeat.
@@ -23,7 +24,7 @@ pub enum Reply {
     Leave(LeaveReply),
     /// OffsetCommit.
     Commit(CommitReply),
-    /// OffsetDelete; the error is the top-level one.
+    /// OffsetDelete. `Err` is the top-level error.
     DeleteOffsets(Result<DeleteOffsetsReply, GroupError>),
     /// DeleteGroups.
     DeleteGroup(Result<(), GroupError>),
@@ -33,99 +34,101 @@ pub enum Reply {
     Share,
 }
 
-/// JoinGroup. On an error, `generation` is -1 and all but `member_id` is empty.
+/// The reply to JoinGroup. On an error, `generation` is -1 and all other fields except `member_id`
+/// are empty.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct JoinReply {
-    /// Why not, if not.
+    /// The error, if the join failed.
     pub error: Option<GroupError>,
-    /// The generation joined.
+    /// The generation that the member joined.
     pub generation: i32,
-    /// The group's protocol type (`None` on errors).
+    /// The group's protocol type; `None` on an error.
     pub protocol_type: Option<Arc<str>>,
-    /// The protocol chosen (`None` on errors; versions 0 to 6 send an empty string then).
+    /// The selected protocol; `None` on an error, which versions 0 to 6 encode as an empty string.
     pub protocol_name: Option<Arc<str>>,
-    /// The leader's member id; empty on errors.
+    /// The leader's member ID; empty on an error.
     pub leader: Arc<str>,
-    /// The leader need not assign (version 9, KIP-814).
+    /// Whether the leader should skip computing the assignment (version 9, KIP-814).
     pub skip_assignment: bool,
-    /// The member's id.
+    /// The member ID.
     pub member_id: Arc<str>,
-    /// All members, for the leader only.
+    /// All members if the reply is for the leader, otherwise empty.
     pub members: Vec<JoinedMember>,
 }
 
-/// One member as the leader sees it.
+/// A member in the leader's JoinGroup reply.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct JoinedMember {
-    /// Its id.
+    /// The member ID.
     pub member_id: Arc<str>,
-    /// Its instance id, if static.
+    /// The instance ID of a static member.
     pub instance_id: Option<Arc<str>>,
-    /// Its metadata for the chosen protocol.
+    /// The member's metadata for the selected protocol.
     pub metadata: Bytes,
 }
 
-/// SyncGroup.
+/// The reply to SyncGroup.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SyncReply {
     /// The group's protocol type.
     pub protocol_type: Option<Arc<str>>,
-    /// The protocol chosen.
+    /// The selected protocol.
     pub protocol_name: Option<Arc<str>>,
-    /// What the leader gave to this member.
+    /// The member's assignment, as computed by the leader.
     pub assignment: Bytes,
 }
 
-/// LeaveGroup. Versions 0 to 2 report the only member's error at the top.
+/// The reply to LeaveGroup. Versions 0 to 2 report the single member's error as the top-level
+/// error.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LeaveReply {
     /// The top-level error.
     pub error: Option<GroupError>,
-    /// Per member, in the order of the request.
+    /// The result for each member, in request order.
     pub members: Vec<(super::LeavingMember, Option<GroupError>)>,
 }
 
-/// OffsetCommit.
+/// The reply to OffsetCommit.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct CommitReply {
-    /// Per partition, in the order of the request.
+    /// The result for each partition, in request order.
     pub partitions: Vec<(TopicPartition, Option<GroupError>)>,
 }
 
-/// OffsetDelete.
+/// The reply to OffsetDelete.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DeleteOffsetsReply {
-    /// Per partition, in the order of the request.
+    /// The result for each partition, in request order.
     pub partitions: Vec<(TopicPartition, Option<GroupError>)>,
 }
 
-/// One committed offset, or offset `-1` where there is none.
+/// One partition's result in OffsetFetch.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct FetchedOffset {
-    /// Which partition.
+    /// The partition.
     pub partition: TopicPartition,
-    /// The topic's id when it was committed, zero if unknown.
+    /// The topic ID at the time of the commit, or zero if unknown.
     pub topic_id: TopicId,
-    /// The next offset to read; `-1` for none.
+    /// The next offset to read, or -1 if none is committed.
     pub offset: Offset,
-    /// The leader epoch; `-1` for unknown.
+    /// The leader epoch, or -1 if unknown.
     pub leader_epoch: i32,
-    /// The client's own words.
+    /// The metadata that the client committed with the offset.
     pub metadata: Arc<str>,
-    /// When it was committed, wall-clock milliseconds; `-1` for none.
+    /// The wall-clock time of the commit in milliseconds, or -1 if there is none.
     pub committed_at_ms: i64,
 }
 
-/// What a group is doing. `Display` gives Kafka's names.
+/// The state of a group. `Display` uses Kafka's names.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum GroupState {
-    /// No members.
+    /// The group has no members.
     Empty,
     /// Waiting for the members to join.
     PreparingRebalance,
     /// Waiting for the leader's assignment.
     CompletingRebalance,
-    /// Every member has its assignment, or can get it.
+    /// Every member has its assignment, or can fetch it with SyncGroup.
     Stable,
     /// A consumer or streams group waits for a new target assignment.
     Assigning,
@@ -149,37 +152,37 @@ impl fmt::Display for GroupState {
     }
 }
 
-/// DescribeGroups, and what Klamm's own request shows beyond it.
+/// A classic group's DescribeGroups result, with the additional fields of Klamm's own API.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct GroupDescription {
-    /// What it is doing.
+    /// The group state.
     pub state: GroupState,
-    /// Its generation.
+    /// The current generation.
     pub generation: i32,
-    /// Empty if never set.
+    /// The protocol type; empty if it was never set.
     pub protocol_type: Arc<str>,
-    /// The protocol chosen; empty unless `Stable`.
+    /// The selected protocol; empty unless the group is `Stable`.
     pub protocol_name: Arc<str>,
-    /// Its members.
+    /// The members.
     pub members: Vec<MemberDescription>,
-    /// Its newest reset, if any.
+    /// The latest offset reset, if any.
     pub last_reset: Option<LastReset>,
 }
 
-/// One member of a [`Description`].
+/// One member in a [`GroupDescription`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct MemberDescription {
-    /// Its id.
+    /// The member ID.
     pub member_id: Arc<str>,
-    /// Its instance id, if static.
+    /// The instance ID of a static member.
     pub instance_id: Option<Arc<str>>,
-    /// Its client's id.
+    /// The client ID.
     pub client_id: Arc<str>,
-    /// Where it is.
+    /// The client's address.
     pub client_host: Arc<str>,
-    /// Its metadata for the chosen protocol; empty unless `Stable`.
+    /// The member's metadata for the selected protocol; empty unless the group is `Stable`.
     pub metadata: Bytes,
-    /// Its assignment; empty unless `Stable`.
+    /// The member's assignment; empty unless the group is `Stable`.
     pub assignment: Bytes,
 }
 
@@ -208,53 +211,53 @@ impl GroupType {
     }
 }
 
-/// One group in a list.
+/// One group in ListGroups.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct GroupListing {
-    /// Its type.
+    /// The group type.
     pub kind: GroupType,
-    /// Its id.
+    /// The group ID.
     pub group: Arc<str>,
-    /// Its protocol type; empty for a group that only stores offsets.
+    /// The protocol type; empty for an offsets-only group.
     pub protocol_type: Arc<str>,
-    /// What it is doing.
+    /// The group state.
     pub state: GroupState,
 }
 
-/// The result of a reset.
+/// The result of an offset reset.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ResetReply {
-    /// The token was in the journal: nothing was done now.
+    /// Whether the token was already in the journal, so that this request changed nothing.
     pub already_done: bool,
-    /// The generation that the reset opened.
+    /// The generation that the reset started.
     pub generation: i32,
-    /// When it was executed, wall-clock milliseconds.
+    /// The wall-clock time of the reset, in milliseconds.
     pub at_ms: i64,
-    /// What moved, in the order of the request that was executed.
+    /// The offset changes, in the order of the request that performed the reset.
     pub moves: Vec<OffsetMove>,
-    /// Partitions for which a member of a later generation committed the position of before the reset
-    /// again (`ResetOverwritten`).
+    /// The partitions for which a member of a later generation committed its position from before
+    /// the reset (`ResetOverwritten`).
     pub overwritten: Vec<TopicPartition>,
 }
 
-/// One partition that a reset moved.
+/// The change that a reset made to one partition's offset.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct OffsetMove {
-    /// Which partition.
+    /// The partition.
     pub partition: TopicPartition,
-    /// The offset before; `-1` for none.
+    /// The previous offset, or -1 if there was none.
     pub from: Offset,
-    /// The leader epoch before; `-1` for none.
+    /// The previous leader epoch, or -1 if there was none.
     pub from_leader_epoch: i32,
-    /// The offset after.
+    /// The new offset.
     pub to: Offset,
 }
 
-/// A group's newest reset.
+/// A group's latest offset reset.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LastReset {
-    /// Its token.
+    /// The reset's idempotency token.
     pub token: Arc<str>,
-    /// What it did.
+    /// The recorded result.
     pub result: ResetReply,
 }

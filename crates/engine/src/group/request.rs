@@ -1,4 +1,5 @@
-//! What a group coordinator is asked for, independent of the wire's versions.
+//! The group coordinator's requests. Those for classic groups and offsets are independent of the
+//! API version.
 
 use std::sync::Arc;
 
@@ -7,7 +8,8 @@ use bytes::Bytes;
 use super::Caller;
 use crate::{Offset, TopicId, TopicPartition};
 
-/// A request that may change what is stored of a group. Heartbeats and reads are methods of [`super::Groups`].
+/// A request that may write records. Classic heartbeats and reads are methods of [`super::Groups`]
+/// instead.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Request {
     /// ConsumerGroupHeartbeat.
@@ -24,181 +26,186 @@ pub enum Request {
     Commit(CommitRequest),
     /// OffsetDelete.
     DeleteOffsets(DeleteOffsetsRequest),
-    /// DeleteGroups, one group of it.
+    /// One group of a DeleteGroups request.
     DeleteGroup(Arc<str>),
-    /// ResetGroupOffsets, Klamm's own.
+    /// ResetGroupOffsets, a Klamm API.
     Reset(ResetRequest),
 }
 
-/// JoinGroup.
+/// A JoinGroup request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct JoinRequest {
-    /// The group's id.
+    /// The group ID.
     pub group: Arc<str>,
-    /// Empty on the first join.
+    /// The member ID; empty on the first join.
     pub member_id: Arc<str>,
-    /// Set by static members (KIP-345).
+    /// The instance ID of a static member (KIP-345).
     pub instance_id: Option<Arc<str>>,
-    /// The request's client id; a new member's id begins with it.
+    /// The client ID, which is the prefix of a new dynamic member's ID.
     pub client_id: Arc<str>,
-    /// Where the client is, as DescribeGroups shows it.
+    /// The client's address, as shown by DescribeGroups.
     pub client_host: Arc<str>,
-    /// Milliseconds without a heartbeat after which the member is dropped.
+    /// The time without a heartbeat after which the member is removed, in milliseconds.
     pub session_timeout_ms: i32,
-    /// Milliseconds that the member may take to join again; in version 0 the session timeout.
+    /// The time that the member may take to rejoin, in milliseconds. Version 0 uses the session
+    /// timeout.
     pub rebalance_timeout_ms: i32,
-    /// `consumer`, `connect`, …
+    /// The protocol type, such as `consumer` or `connect`.
     pub protocol_type: Arc<str>,
-    /// Names and metadata, the member's favourite first.
+    /// The name and metadata of each supported protocol, in order of preference.
     pub protocols: Vec<(Arc<str>, Bytes)>,
-    /// Version 4 on: a new dynamic member is given an id and must come back with it (KIP-394).
+    /// Whether a new dynamic member must first obtain an ID and then rejoin with it (from version
+    /// 4, KIP-394).
     pub require_member_id: bool,
-    /// Version 9 on: a leader may be told to skip the assignment (KIP-814).
+    /// Whether a leader can be asked to skip the assignment (from version 9, KIP-814).
     pub supports_skip_assignment: bool,
-    /// Chance for a new member id.
+    /// Random bits for a new member ID.
     pub random_id: u128,
-    /// How many bytes there is memory for, of what members of all groups bring ([`super::Groups::member_bytes`]).
+    /// The unused part of the memory budget for the members of all groups
+    /// ([`super::Groups::member_bytes`]).
     pub available_bytes: usize,
 }
 
-/// Who asks, for requests of members.
+/// Identifies the member that sent a request.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct MemberRef {
-    /// The member's id.
+    /// The member ID.
     pub member_id: Arc<str>,
-    /// The static member's instance id, if any.
+    /// The instance ID of a static member.
     pub instance_id: Option<Arc<str>>,
-    /// The generation that the member believes in; `-1` for none.
+    /// The member's generation, or -1 if it has none.
     pub generation: i32,
 }
 
-/// SyncGroup.
+/// A SyncGroup request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SyncRequest {
-    /// The group's id.
+    /// The group ID.
     pub group: Arc<str>,
-    /// Who asks.
+    /// The sender.
     pub member: MemberRef,
-    /// Version 5 on: must agree with the group's if given (KIP-559).
+    /// If set, must match the group's protocol type (from version 5, KIP-559).
     pub protocol_type: Option<Arc<str>>,
-    /// Version 5 on: must agree with the group's if given.
+    /// If set, must match the group's protocol (from version 5).
     pub protocol_name: Option<Arc<str>>,
-    /// Member ids and assignments, from the leader; empty from all others.
+    /// The assignment for each member ID. Only the leader sends these.
     pub assignments: Vec<(Arc<str>, Bytes)>,
 }
 
-/// Heartbeat.
+/// A classic Heartbeat request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct HeartbeatRequest {
-    /// The group's id.
+    /// The group ID.
     pub group: Arc<str>,
-    /// Who asks.
+    /// The sender.
     pub member: MemberRef,
 }
 
-/// LeaveGroup; versions 0 to 2 name one member.
+/// A LeaveGroup request. Versions 0 to 2 have exactly one member.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LeaveRequest {
-    /// The group's id.
+    /// The group ID.
     pub group: Arc<str>,
-    /// Who leaves.
+    /// The members to remove.
     pub members: Vec<LeavingMember>,
 }
 
 /// One member of a [`LeaveRequest`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LeavingMember {
-    /// The member's id; empty when an administrator removes a static member by instance id.
+    /// The member ID; empty when an administrator removes a static member by its instance ID.
     pub member_id: Arc<str>,
-    /// The static member's instance id, if any.
+    /// The instance ID of a static member.
     pub instance_id: Option<Arc<str>>,
 }
 
-/// OffsetCommit.
+/// An OffsetCommit request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct CommitRequest {
-    /// The group's id.
+    /// The group ID.
     pub group: Arc<str>,
-    /// Who asks; generation `-1` and no member id for a consumer without a group membership.
+    /// The sender. A consumer that is not a group member has generation -1 and an empty member ID.
     pub member: MemberRef,
-    /// Versions 2 to 4: how long to keep the offsets, milliseconds; `None` for the broker's setting.
+    /// How long to retain the offsets, in milliseconds (versions 2 to 4); `None` for the broker's
+    /// setting.
     pub retention_ms: Option<i64>,
-    /// What to store.
+    /// The offsets to commit.
     pub offsets: Vec<OffsetToCommit>,
 }
 
 /// One partition of a [`CommitRequest`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct OffsetToCommit {
-    /// Which partition.
+    /// The partition.
     pub partition: TopicPartition,
-    /// The topic's id, zero if unknown.
+    /// The topic ID, or zero if unknown.
     pub topic_id: TopicId,
     /// The next offset to read.
     pub offset: Offset,
-    /// The leader epoch of the last record read; `-1` for unknown.
+    /// The leader epoch of the last record read, or -1 if unknown.
     pub leader_epoch: i32,
-    /// The client's own words.
+    /// The client's metadata to store with the offset.
     pub metadata: Arc<str>,
 }
 
-/// Which offsets to fetch.
+/// The offsets that an OffsetFetch requests.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum OffsetSelection {
-    /// All of the group.
+    /// All of the group's offsets.
     All,
-    /// These; a partition without a commit is answered with offset `-1`. With a topic id that is not
-    /// zero, an offset that was committed for another topic of that name does not count.
+    /// The given partitions. One without a commit gets offset -1. If the topic ID is not zero, an
+    /// offset committed for another topic of the same name is ignored.
     Partitions(Vec<(TopicPartition, TopicId)>),
 }
 
-/// OffsetDelete.
+/// An OffsetDelete request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DeleteOffsetsRequest {
-    /// The group's id.
+    /// The group ID.
     pub group: Arc<str>,
-    /// Which partitions.
+    /// The partitions whose offsets to delete.
     pub partitions: Vec<TopicPartition>,
 }
 
-/// What a reset does when the group has members.
+/// How a reset treats a group that has members.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum ResetMode {
-    /// Refuses with `NON_EMPTY_GROUP`.
+    /// Fails with `NON_EMPTY_GROUP`.
     Fail,
-    /// Drops the members and opens a new generation: their late commits are refused, and they join
-    /// again by the normal protocol.
+    /// Removes the members and starts a new generation. Their late commits are rejected, and they
+    /// rejoin through the normal protocol.
     Fence,
 }
 
-/// ResetGroupOffsets: moves committed offsets, exactly once per token.
+/// A ResetGroupOffsets request, which changes committed offsets exactly once per token.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ResetRequest {
-    /// The group's id.
+    /// The group ID.
     pub group: Arc<str>,
-    /// Names the reset; 1 to 64 bytes. A token that is in the journal is not executed again.
+    /// The idempotency token, of 1 to 64 bytes. A reset whose token is in the journal is not
+    /// executed again.
     pub token: Arc<str>,
-    /// What to do with members.
+    /// How to treat existing members.
     pub mode: ResetMode,
-    /// Refuse with `GROUP_ID_NOT_FOUND` instead of making a group.
+    /// Whether to fail with `GROUP_ID_NOT_FOUND` instead of creating the group.
     pub must_exist: bool,
-    /// Refuse with `ILLEGAL_GENERATION` unless the group is at this generation.
+    /// If set, the reset fails with `ILLEGAL_GENERATION` unless the group is at this generation.
     pub expected_generation: Option<i32>,
-    /// Where to.
+    /// The new offsets.
     pub targets: Vec<ResetTarget>,
 }
 
 /// One partition of a [`ResetRequest`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ResetTarget {
-    /// Which partition.
+    /// The partition.
     pub partition: TopicPartition,
-    /// The topic's id, zero if unknown.
+    /// The topic ID, or zero if unknown.
     pub topic_id: TopicId,
     /// The offset to commit.
     pub offset: Offset,
-    /// Its leader epoch; `-1` for unknown.
+    /// The offset's leader epoch, or -1 if unknown.
     pub leader_epoch: i32,
-    /// A note kept with the offset.
+    /// The metadata to store with the offset.
     pub metadata: Arc<str>,
 }

@@ -1,13 +1,14 @@
-//! ResetGroupOffsets: moves committed offsets, exactly once per token, even under running members.
+//! ResetGroupOffsets: changes committed offsets exactly once per token, even while the group has
+//! members.
 //!
-//! One batch holds the new offsets, the group at its next generation and without members, and a
-//! journal with the token and what was there before. Whoever committed under an older generation is
-//! refused from then on; members join again by the normal protocol and fetch the new offsets. The
-//! journal answers a repeated token, also after a restart.
+//! One batch holds the new offsets, the group at its next generation without members, and a journal
+//! entry with the token and the previous offsets. From then on, commits from older generations are
+//! rejected. Members rejoin through the normal protocol and fetch the new offsets. A repeated token
+//! gets its result from the journal, even after a restart.
 //!
-//! One leak cannot be closed by generations: a client that keeps a position through a rebalance and
-//! commits it as a member of the new generation. It is detected: a member commits another offset than
-//! the reset's for a partition that nobody has fetched since the new generation began.
+//! Generations cannot stop a client that keeps its position across the rebalance and commits it as
+//! a member of the new generation. That case is detected instead: a member commits an offset other
+//! than the reset's, for a partition whose offset has not been fetched in the new generation.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -24,21 +25,21 @@ use super::{
 use crate::TopicPartition;
 use crate::metadata::Image;
 
-/// The longest token.
+/// The maximum length of a token.
 const TOKEN_MAX_BYTES: usize = 64;
 
-/// A journal entry.
+/// An entry of the reset journal.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Reset {
     pub(super) token: Arc<str>,
-    /// The generation that it opened.
+    /// The generation that the reset started.
     pub(super) generation: i32,
     pub(super) at_ms: i64,
-    /// In the order of the request.
+    /// The offset changes, in request order.
     pub(super) moves: Vec<OffsetMove>,
     pub(super) overwritten: BTreeSet<TopicPartition>,
-    /// Moved partitions that no member has fetched or committed since. Not stored: after a restart
-    /// it is not known who has fetched, so nobody is accused.
+    /// The reset partitions whose offset no member has fetched or committed since. This is not
+    /// stored: after a restart, earlier fetches are unknown, so no overwrite is reported.
     pub(super) unfetched: BTreeSet<TopicPartition>,
 }
 
@@ -64,7 +65,7 @@ impl Reset {
 }
 
 impl ResetRequest {
-    /// What can be refused before looking at the group.
+    /// Validates the parts of the request that do not depend on the group.
     pub(super) fn check(&self, config: &GroupConfig) -> Result<(), GroupError> {
         if self.group.is_empty() {
             return Err(GroupError::InvalidGroupId);
@@ -89,7 +90,7 @@ impl ResetRequest {
 }
 
 impl Group {
-    /// Executes a reset. Nothing has changed when it is refused.
+    /// Executes a reset. On an error, nothing has changed.
     pub(super) fn reset(
         &mut self,
         request: &ResetRequest,
@@ -151,7 +152,7 @@ impl Group {
 }
 
 impl GroupHeader {
-    /// What this token did, if it was executed.
+    /// Returns the recorded result if the token is in the journal.
     pub(super) fn completed_reset(&self, token: &str) -> Option<ResetReply> {
         let entry = self.resets.iter().find(|reset| *reset.token == *token);
         entry.map(|reset| reset.reply(true))
@@ -200,7 +201,7 @@ impl GroupHeader {
         records
     }
 
-    /// Tombstones of journals that the next one pushes out.
+    /// Returns tombstones for the journal entries that a new entry evicts.
     fn evicted_journal_tombstones(
         &self,
         config: &GroupConfig,
@@ -218,14 +219,14 @@ impl GroupHeader {
         self.resets.len() * 256 + moves.map(|it| 160 + it.partition.topic.len()).sum::<usize>()
     }
 
-    /// Files a journal entry, in the order of generations; the same token replaces itself.
+    /// Inserts a journal entry in generation order, replacing any entry with the same token.
     pub(super) fn add_journal_entry(&mut self, reset: Reset) {
         self.resets.retain(|entry| entry.token != reset.token);
         let index = self.resets.partition_point(|entry| entry.generation <= reset.generation);
         self.resets.insert(index, reset);
     }
 
-    /// Somebody was told the new position of a partition.
+    /// Records that a client has fetched the partition's new offset.
     pub(super) fn record_fetch(&mut self, partition: &TopicPartition) {
         let generation = self.generation;
         if let Some(reset) = self.resets.last_mut().filter(|reset| reset.generation < generation) {
@@ -233,8 +234,9 @@ impl GroupHeader {
         }
     }
 
-    /// A member commits. Where it cannot have the position from us, it overwrites the reset: the
-    /// journal is written again, with this partition marked.
+    /// Detects a commit that overwrites the latest reset: a different offset for a partition whose
+    /// new offset was never fetched. Returns the updated journal record, with those partitions
+    /// marked.
     pub(super) fn detect_overwrite(&mut self, request: &CommitRequest) -> Option<GroupRecord> {
         let reset = self.resets.last_mut().filter(|reset| !reset.unfetched.is_empty())?;
         let mut updated = reset.clone();
@@ -254,7 +256,7 @@ impl GroupHeader {
 }
 
 impl Reset {
-    /// An entry as it is read back.
+    /// Creates an entry from its stored fields.
     pub(super) fn from_stored(
         token: Arc<str>,
         generation: i32,

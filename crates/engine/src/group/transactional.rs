@@ -11,7 +11,8 @@ use super::{
 use crate::{Now, TopicPartition};
 
 impl Groups {
-    /// Stores offsets as pending. The host appends the records as a transactional batch of this producer.
+    /// Stores offsets as pending. The caller appends the records as a transactional batch of this
+    /// producer.
     pub fn commit_in_transaction(
         &mut self,
         token: Token,
@@ -43,7 +44,8 @@ impl Groups {
         Effects { records: encoded, replies: vec![(token, Reply::Commit(reply))] }
     }
 
-    /// Unlike a plain commit, this is allowed during a rebalance, and without a membership.
+    /// Checks that the sender may commit. Unlike a plain commit, this is allowed during a
+    /// rebalance, and for non-members.
     fn check_committer(&mut self, request: &CommitRequest) -> Result<(), GroupError> {
         let member = &request.member;
         let Some(group) = self.groups.get_mut(&request.group) else {
@@ -74,7 +76,7 @@ impl Groups {
     /// Replays a record of a transaction that is still open.
     ///
     /// # Errors
-    /// If it cannot be decoded.
+    /// If the record cannot be decoded.
     pub fn apply_pending(
         &mut self,
         producer_id: i64,
@@ -93,7 +95,8 @@ impl Groups {
         }
     }
 
-    /// Applies a marker. The host appends it, and calls [`Groups::committed`] once it is replicated.
+    /// Applies a transaction marker. The caller appends it, and calls [`Groups::mark_committed`]
+    /// once it is replicated.
     pub fn end_transaction(&mut self, producer_id: i64, commit: bool) {
         let records =
             if commit { self.offsets.pending.commit_records(producer_id) } else { Vec::new() };
@@ -142,7 +145,7 @@ mod tests {
         }
     }
 
-    /// Each producer has its id times ten pending.
+    /// Creates a state in which each producer has a pending offset of ten times its ID.
     fn with_pending(producers: &[i64]) -> Groups {
         let mut groups = Groups::new(GroupConfig::default());
         for id in producers {

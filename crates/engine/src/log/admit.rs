@@ -1,10 +1,10 @@
-//! May this batch enter the log?
+//! Validation of a record batch before it is appended.
 //!
-//! A batch is admitted only if every mainstream consumer can read it. Its header is checked against its records, which
-//! are validated in a streaming pass. With [`LogConfig::validate_packed`] off, compressed records are read only if
-//! another rule needs them.
+//! A batch is admitted only if every mainstream consumer can read it. Its header is checked against
+//! its records, which are validated in a streaming pass. With [`LogConfig::validate_compressed`]
+//! off, compressed records are read only if another rule needs them.
 //!
-//! What is absent: sequence numbers ([`super::producers`]) and offsets (given at the append).
+//! Sequence numbers are checked in [`super::producers`], and offsets are assigned by the append.
 
 use bytes::BytesMut;
 use wire::record::compress::check_framing;
@@ -16,70 +16,71 @@ use wire::record::{
 
 use super::config::{LogConfig, RECORD_BYTES_UNBOUNDED};
 
-/// One record that is at fault (KIP-467).
+/// An error in one record of a batch (KIP-467).
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct InvalidRecordDetail {
-    /// Which record of the batch, from 0.
+    /// The record's index in the batch, starting at 0.
     pub index: i32,
-    /// What is wrong with it.
+    /// The error message.
     pub message: String,
 }
 
-/// Why a batch may not enter.
+/// The reason a batch was rejected.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum AdmitError {
-    /// → `CORRUPT_MESSAGE`, or `INVALID_RECORD` if it is truncated.
+    /// Maps to `CORRUPT_MESSAGE`, or to `INVALID_RECORD` if the batch is truncated.
     #[error("corrupt batch: {0}")]
     Corrupt(BatchError),
-    /// → `INVALID_RECORD`.
+    /// An unsupported record format. Maps to `INVALID_RECORD`.
     #[error("record format v{0} is not supported, only v2 is")]
     Magic(i8),
-    /// → `MESSAGE_TOO_LARGE`.
+    /// The batch exceeds `max.message.bytes`. Maps to `MESSAGE_TOO_LARGE`.
     #[error("batch of {size} bytes exceeds max.message.bytes: {max}")]
     TooLarge {
-        /// Bytes of the batch, as packed.
+        /// The batch's size in bytes, after compression.
         size: usize,
-        /// Bytes that are allowed.
+        /// The limit in bytes.
         max: u32,
     },
-    /// → `MESSAGE_TOO_LARGE`.
+    /// Validation would take too much work. Maps to `MESSAGE_TOO_LARGE`.
     #[error("the batch takes too long to validate; hint: send smaller batches")]
     TooSlowToValidate,
-    /// → `RECORD_LIST_TOO_LARGE`.
+    /// The batch exceeds `segment.bytes`. Maps to `RECORD_LIST_TOO_LARGE`.
     #[error("batch of {size} bytes exceeds segment.bytes: {max}")]
     ExceedsSegment {
-        /// Bytes of the batch, as packed.
+        /// The batch's size in bytes, after compression.
         size: usize,
-        /// Bytes that are allowed.
+        /// The limit in bytes.
         max: u32,
     },
-    /// → `INVALID_RECORD`, with [`AdmitError::faults`].
+    /// Maps to `INVALID_RECORD`, with [`AdmitError::record_errors`].
     #[error("{message}")]
     InvalidRecord {
-        /// What is wrong with the batch.
+        /// The error message for the batch.
         message: String,
-        /// The records at fault, at most [`FAULTS_MAX`]; empty if the batch as such is.
+        /// The invalid records, at most [`MAX_RECORD_ERRORS`]. Empty if the error concerns the
+        /// batch as a whole.
         record_errors: Vec<InvalidRecordDetail>,
     },
-    /// → `INVALID_TIMESTAMP`, with [`AdmitError::faults`].
+    /// Maps to `INVALID_TIMESTAMP`, with [`AdmitError::record_errors`].
     #[error("one or more records have a timestamp out of bounds")]
     InvalidTimestamp {
-        /// The records at fault, at most [`FAULTS_MAX`].
+        /// The invalid records, at most [`MAX_RECORD_ERRORS`].
         record_errors: Vec<InvalidRecordDetail>,
     },
-    /// → `INVALID_RECORD`, or `MESSAGE_TOO_LARGE` if there is too much behind them.
+    /// Maps to `INVALID_RECORD`, or to `MESSAGE_TOO_LARGE` if the data exceeds a size limit.
     #[error("{0}")]
     Compression(CompressError),
-    /// → `INVALID_RECORD`.
+    /// A record cannot be parsed. Maps to `INVALID_RECORD`.
     #[error("malformed record: {0}")]
     Records(RecordError),
 }
 
-/// How many faults are reported for one batch.
+/// The maximum number of record errors reported for one batch.
 pub const MAX_RECORD_ERRORS: usize = 128;
 
 impl AdmitError {
-    /// The records at fault, for the response's `RecordErrors`.
+    /// Returns the invalid records, for the response's `RecordErrors`.
     pub fn record_errors(&self) -> &[InvalidRecordDetail] {
         match self {
             Self::InvalidRecord { record_errors, .. }
@@ -95,16 +96,18 @@ impl AdmitError {
     }
 }
 
-/// Who hands in a batch.
+/// The source of a batch, which determines the checks that apply.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Origin {
-    /// A producer: all rules.
+    /// A producer. All checks apply.
     Client,
-    /// A producer whose batch passed [`Origin::of_decompressed`]. It is decompressed again only if a topic setting needs that.
+    /// A producer whose batch passed [`Origin::check_decompressed`]. The batch is decompressed
+    /// again only if a topic setting requires it.
     CheckedClient,
     /// A producer whose batch passed [`validate`]. Only its header is checked again.
     ValidatedClient,
-    /// A coordinator of this broker: may write control batches, larger ones, and any timestamp.
+    /// A coordinator on this broker. It may write control batches, batches above
+    /// `max.message.bytes`, and any timestamp.
     Coordinator,
 }
 
@@ -134,21 +137,21 @@ impl Origin {
     }
 }
 
-/// A batch that may enter, as it is after stamping.
+/// A batch that passed validation, after its timestamps were updated.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct AcceptedBatch {
-    /// Its header. Offsets and leader epoch are not stamped yet.
+    /// The batch header. The offsets and leader epoch are not assigned yet.
     pub header: Header,
-    /// The broker's time, if the topic has `LogAppendTime`.
+    /// The broker's time, if the topic uses `LogAppendTime`.
     pub append_time_ms: Option<i64>,
-    /// Known if the records were read.
+    /// Set if the records were scanned.
     payload: Option<Payload>,
 }
 
-/// Decides about `bytes`, which should hold exactly one batch, and stamps its timestamps in place.
+/// Validates `bytes`, which should hold exactly one batch, and updates its timestamps in place.
 ///
 /// # Errors
-/// When the batch may not enter; `bytes` are unchanged then.
+/// If the batch is rejected. `bytes` is then unchanged.
 pub fn admit(
     bytes: &mut [u8],
     origin: Origin,
@@ -166,11 +169,12 @@ pub fn needs_codec(bytes: &[u8], config: &LogConfig) -> bool {
     })
 }
 
-/// Checks a producer's batch and converts it to the topic's codec, so that the log need not. Returns the work that this took,
-/// in decompressed bytes, or `None` if it would exceed `work_max`. The batch is unchanged then.
+/// Validates a producer's batch and converts it to the topic's codec, so that the append need not.
+/// Returns the work done, in decompressed bytes. Returns `None` and leaves the batch unchanged if
+/// the work would exceed `max_work`.
 ///
 /// # Errors
-/// When the batch may not enter.
+/// If the batch is rejected.
 pub fn validate(
     bytes: &mut BytesMut,
     origin: Origin,
@@ -226,7 +230,7 @@ fn admit_within(
     } else if let Some(max_timestamp) =
         max_timestamp.filter(|it| *it != header.max_timestamp || claims_append_time)
     {
-        // Retention and the time index believe the header: it must not lie.
+        // Retention and the time index rely on the header, so correct it.
         batch::set_max_timestamp(bytes, TimestampType::CreateTime, max_timestamp);
     } else {
         return Ok(AcceptedBatch { header, append_time_ms, payload });
@@ -235,11 +239,11 @@ fn admit_within(
     Ok(AcceptedBatch { header, append_time_ms, payload })
 }
 
-/// The batch in the codec in which the log keeps batches; `None` if it is in that already. `bytes` have
-/// been admitted.
+/// Converts an admitted batch to the compression format that the log stores. Returns `None` if no
+/// conversion is needed.
 ///
 /// # Errors
-/// When the records cannot be unpacked, or take too much room in that codec.
+/// If the records cannot be decompressed, or the converted batch is too large.
 pub fn recompress(
     bytes: &[u8],
     accepted: &AcceptedBatch,
@@ -295,7 +299,7 @@ fn check_header(
             len - header.size
         )));
     }
-    // What a coordinator writes is bound by its own rules.
+    // Coordinators enforce their own size limits.
     let max_batch_bytes = if origin.is_client() { config.max_message_bytes } else { u32::MAX };
     check_size(header.size, max_batch_bytes, config)?;
     let count = header.record_count;
@@ -388,7 +392,7 @@ fn check_records(
     }
 }
 
-/// Why the topic does not accept a well-formed record.
+/// Returns the reason if the topic does not accept a well-formed record.
 fn check_record(record: &RecordSummary, codec: Codec, config: &LogConfig) -> Option<String> {
     let (size, max) = (record.size, config.max_record_bytes);
     // max.message.bytes already limits an uncompressed record.

@@ -7,7 +7,8 @@
 //! orders 1 998
 //! ```
 
-/// The check value is from 1 to this. As it is an odd prime, every flipped bit and every changed digit alters it.
+/// Check values range from 1 to this. It is an odd prime, so any flipped bit or changed digit
+/// alters the value.
 const MODULUS: usize = 61;
 
 /// The entries of a file whose header is valid.
@@ -20,7 +21,7 @@ pub struct Entries<'a> {
 }
 
 impl<'a> Entries<'a> {
-    /// The contents of the file.
+    /// Returns the contents of the file.
     pub fn encode(self) -> String {
         let zeros = "0".repeat(if self.is_checked { check_value(self.lines) } else { 0 });
         format!("0\n{zeros}{}\n{}", self.lines.lines().count(), self.lines)

@@ -1,21 +1,23 @@
-//! Which part of a log is compacted next, and which of its records stay (KIP-58, KIP-354, KIP-534).
+//! Log compaction: which part of a log is compacted next, and which records are retained (KIP-58,
+//! KIP-354, KIP-534).
 //!
 //! ```text
-//! start              cleaned up to            up to here         end
-//!   │ a record for each key │ dirty               │ not yet: active, young, unstable │
+//! log start          cleaned offset         end of pass                           log end
+//!   │ one record per key │ dirty                │ active, too recent or unstable    │
 //! ```
 //!
-//! A pass reads the keys of the dirty part ([`Keys`]), and then writes all that lies before its end anew, without the
-//! records that have a newer one for their key ([`Cleaning`]). Offsets stay what they are: there are gaps afterwards.
+//! A pass reads the keys of the dirty range into an [`OffsetMap`]. It then rewrites everything
+//! before its end, dropping the records that have a newer record for their key ([`CleanerPass`]).
+//! Offsets are preserved, which leaves gaps.
 //!
-//! | what | stays |
+//! | Item | Retained |
 //! | --- | --- |
-//! | a record | as long as it is its key's newest |
-//! | one without a value (a tombstone) | for `delete.retention.ms` after the first pass that met it, and while a bucket, or a replica that is away, has what it covers |
-//! | a record of an aborted transaction | no longer |
-//! | the end of a transaction | while something of that is there, and then as long as a tombstone |
-//! | the last batch of each producer, and of what is written | at least its header: sequences go on from there, and readers reach the end |
-//! | the first batch of each leader epoch | at least its header: who copies the log learns from it where the epoch begins |
+//! | A record | While it is the latest for its key |
+//! | A tombstone | For `delete.retention.ms` after the first pass that saw it, and while the bucket or an out-of-sync replica may still have an older value |
+//! | A record of an aborted transaction | No |
+//! | A transaction marker | While any batch of its transaction remains, and then as long as a tombstone |
+//! | The last batch of each producer and of each rewritten segment | At least its header, so that sequences continue and readers reach the end |
+//! | The first batch of each leader epoch | At least its header, from which followers learn where the epoch starts |
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -27,30 +29,32 @@ use super::epochs::Epochs;
 use super::retain::SegmentInfo;
 use crate::ids::Offset;
 
-/// What the next pass is about.
+/// The range of the next compaction pass.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct CompactionPlan {
-    /// So many of the oldest segments are written anew.
+    /// The number of oldest segments to rewrite.
     pub segments: usize,
-    /// The keys below were looked at before.
+    /// The first dirty offset. Earlier keys were processed by previous passes.
     pub from: Offset,
-    /// The offset after the last of those segments.
+    /// The end offset of the last segment to rewrite.
     pub to: Offset,
-    /// No record goes, and none is looked at: those between these offsets become one segment ([`Manifest::merger`]).
+    /// Whether the pass only merges the records between `from` and `to` into one segment, without
+    /// reading keys or dropping records ([`Manifest::plan_merge`]).
     ///
-    /// [`Manifest::merger`]: crate::tier::Manifest::merger
+    /// [`Manifest::plan_merge`]: crate::tier::Manifest::plan_merge
     pub merge_only: bool,
 }
 
 impl CompactionPlan {
-    /// Room for the keys of the dirty part, as far as these bytes reach.
+    /// Allocates an offset map for the dirty range, of at most `max_bytes`.
     pub fn new_offset_map(&self, max_bytes: usize) -> OffsetMap {
         OffsetMap::new(usize::try_from(self.to - self.from).unwrap_or(usize::MAX), max_bytes)
     }
 }
 
-/// Plans a pass; `None` if there is not enough to gain. `sealed` ascend, and do without the active segment. Nothing at
-/// `bound` or behind it may be touched: it is not stable, or not flushed.
+/// Plans a pass, or returns `None` if too little is dirty. `sealed` is in offset order and excludes
+/// the active segment. Data from `first_uncleanable_offset` on is unstable or unflushed, and is
+/// left untouched.
 pub fn plan(
     sealed: &[SegmentInfo],
     cleaned_offset: Offset,
@@ -63,7 +67,7 @@ pub fn plan(
     }
     let lag_ms = config.compaction_lag_min_ms;
     let is_cleanable = |segment: &&SegmentInfo| {
-        // Where none is left alone, one from the future is not either.
+        // Without a minimum lag, a timestamp in the future must not block compaction.
         let is_too_recent = lag_ms > 0 && now_ms.saturating_sub(segment.newest_ms) < lag_ms;
         segment.end <= first_uncleanable_offset && !is_too_recent
     };
@@ -86,20 +90,21 @@ pub fn plan(
     })
 }
 
-/// The newest offset of each key, by a digest of 128 bits that nobody can aim at. Takes the room that it is given at once.
+/// Maps each key to its latest offset. Keys are identified by 128 bits of their SHA-256 digest, so
+/// collisions cannot feasibly be crafted. All memory is allocated up front.
 pub struct OffsetMap {
-    /// Open addressing; an offset of -1 is room.
+    /// An open-addressing hash table. An offset of -1 marks a free slot.
     slots: Vec<([u64; 2], Offset)>,
     len: usize,
 }
 
 impl OffsetMap {
-    /// Bytes that one key takes.
+    /// The bytes per slot.
     const SLOT_BYTES: usize = size_of::<([u64; 2], Offset)>();
 
-    /// Room for so many keys, as far as these bytes reach.
+    /// Allocates a map for `key_count` keys, or for as many as fit in `max_bytes`.
     pub fn new(key_count: usize, max_bytes: usize) -> Self {
-        // A third stays free, so that what is looked for is found within a few steps.
+        // A third of the slots stays free, to keep probe sequences short.
         let slots = key_count
             .saturating_mul(3)
             .div_ceil(2)
@@ -107,25 +112,25 @@ impl OffsetMap {
         Self { slots: vec![([0; 2], -1); slots], len: 0 }
     }
 
-    /// How many keys there are.
+    /// Returns the number of keys.
     pub fn len(&self) -> usize {
         self.len
     }
 
-    /// Whether there is none.
+    /// Whether the map has no keys.
     pub fn is_empty(&self) -> bool {
         self.len == 0
     }
 
-    /// Whether no further key may come.
+    /// Whether the map has reached its capacity.
     pub fn is_full(&self) -> bool {
         self.len >= self.slots.len() / 3 * 2
     }
 
-    /// The key has a record at `offset`, which is the newest so far.
+    /// Records `offset` as the key's latest offset.
     ///
     /// # Panics
-    /// When there is no room: look at [`Self::is_full`] before.
+    /// If the map is full. Check [`Self::is_full`] first.
     pub fn put(&mut self, key: &[u8], offset: Offset) {
         assert!(!self.is_full(), "there is room for one more");
         let digest = digest(key);
@@ -135,16 +140,16 @@ impl OffsetMap {
         (*slot_digest, *slot_offset) = (digest, offset);
     }
 
-    /// The newest offset of the key, if one was put.
+    /// Returns the key's latest offset, if the key is in the map.
     pub fn get(&self, key: &[u8]) -> Option<Offset> {
         let (_, offset) = self.slots[self.slot(digest(key))];
         (offset >= 0).then_some(offset)
     }
 
-    /// Where the key is, or would be.
+    /// Returns the slot that holds the digest, or the free slot for it.
     fn slot(&self, digest: [u64; 2]) -> usize {
         let count = self.slots.len();
-        // The remainder is below a length.
+        // The cast is lossless, because the remainder is less than `count`.
         let mut slot = (digest[0] % count as u64) as usize;
         while self.slots[slot].1 >= 0 && self.slots[slot].0 != digest {
             slot = (slot + 1) % count;
@@ -160,23 +165,24 @@ fn digest(key: &[u8]) -> [u64; 2] {
     })
 }
 
-/// Where a transaction lies that was aborted.
+/// The offset range of an aborted transaction.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct AbortedRange {
-    /// Its producer.
+    /// The producer ID.
     pub producer_id: i64,
-    /// Its first offset.
+    /// The offset of the transaction's first record.
     pub first_offset: Offset,
-    /// The offset of its end.
+    /// The offset of the abort marker.
     pub last_offset: Offset,
 }
 
-/// All transactions that were aborted.
+/// The aborted transactions of a log, indexed by producer ID and marker offset.
 #[derive(Clone, Debug, Default)]
 pub struct AbortedTransactions(BTreeMap<(i64, Offset), Offset>);
 
 impl FromIterator<AbortedRange> for AbortedTransactions {
-    /// One may be told of twice: a log that began in its midst does not know how early it began.
+    /// A transaction can be listed twice, because a log that starts in the middle of it does not
+    /// know its real first offset. The earliest one is kept.
     fn from_iter<I: IntoIterator<Item = AbortedRange>>(transactions: I) -> Self {
         let mut first_offsets = BTreeMap::new();
         for AbortedRange { producer_id, first_offset: first, last_offset: last } in transactions {
@@ -188,7 +194,8 @@ impl FromIterator<AbortedRange> for AbortedTransactions {
 }
 
 impl AbortedTransactions {
-    /// Whether the batch with this header is of one of them: as if it had never been written, for its keys as well.
+    /// Whether the batch belongs to an aborted transaction. Such a batch is treated as never
+    /// written, so its keys supersede no other record.
     pub fn contains(&self, header: &Header) -> bool {
         if !header.is_transactional() || header.is_control() {
             return false;
@@ -201,40 +208,41 @@ impl AbortedTransactions {
     }
 }
 
-/// What becomes of a batch.
+/// What compaction does with a batch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum BatchRetention {
-    /// It stays as it is.
+    /// Keep the batch unchanged.
     Retain,
-    /// Its records are asked for one by one ([`Cleaning::stays`]).
+    /// Decide for each record, with [`CleanerPass::should_retain_record`].
     FilterRecords,
-    /// It stays, and may go from [`Cleaning::horizon_ms`] on.
+    /// Keep the batch, and mark it as removable from [`CleanerPass::new_delete_horizon_ms`] on.
     SetDeleteHorizon,
-    /// Nothing of it stays, but for its header if that [is needed](Cleaning::needs_header).
+    /// Drop the batch, except for its header if that [is needed](CleanerPass::needs_header).
     Delete,
 }
 
-/// One pass over the batches of a log, oldest first.
+/// The state of one compaction pass over a log's batches, oldest first.
 pub struct CleanerPass {
-    /// The newest offset of keys between `from` and `to`, without what was aborted.
+    /// The latest offset of each key in the dirty range, excluding aborted records.
     offset_map: OffsetMap,
     aborted: AbortedTransactions,
-    /// The last batch of each producer that is known.
+    /// The last offset of each known producer.
     producer_last_offsets: BTreeMap<i64, Offset>,
-    /// Those of the log.
+    /// The log's leader epochs.
     epochs: Epochs,
-    /// Producers of whose transaction something was kept.
+    /// The producers whose current transaction has a retained batch.
     producers_with_data: BTreeSet<i64>,
     now_ms: i64,
     tombstone_retention_ms: i64,
-    /// From here on no tombstone goes, and no end of a transaction.
+    /// Tombstones and transaction markers from this offset on are always retained.
     retain_tombstones_from: Offset,
-    /// From here on no pass has met one of these yet, whatever they say.
+    /// Batches from this offset on count as seen for the first time, even if they have a delete
+    /// horizon.
     ignore_horizons_from: Offset,
 }
 
 impl CleanerPass {
-    /// `newest` holds the last offset of each producer that is known.
+    /// Creates a pass. `producer_last_offsets` has the last offset of each known producer.
     pub fn new(
         offset_map: OffsetMap,
         aborted: AbortedTransactions,
@@ -259,39 +267,40 @@ impl CleanerPass {
         }
     }
 
-    /// There may be older records, here or elsewhere, that only what lies at this offset or behind it covers: tombstones and
-    /// ends of transactions stay from there on.
+    /// Retains all tombstones and transaction markers from `offset` on. Older records that they
+    /// apply to may still exist, in this log or elsewhere.
     #[must_use]
     pub fn with_tombstones_retained_from(self, offset: Offset) -> Self {
         Self { retain_tombstones_from: offset, ..self }
     }
 
-    /// Batches from this offset on come from another log, where a pass may have met them. Here this is the first, and what
-    /// they say of when their tombstones may go was about that one.
+    /// Ignores the delete horizons of batches from `offset` on. Those batches come from another
+    /// log, and a horizon set by a pass over that log does not apply to this one.
     #[must_use]
     pub fn with_horizons_ignored_from(self, offset: Offset) -> Self {
         Self { ignore_horizons_from: offset, ..self }
     }
 
-    /// From when on what is marked now may go.
+    /// Returns the delete horizon that this pass assigns: the time from which tombstones and
+    /// markers first seen now may be removed.
     pub fn new_delete_horizon_ms(&self) -> i64 {
         self.now_ms.saturating_add(self.tombstone_retention_ms)
     }
 
-    /// The same, if this is the first pass that meets the batch with this header.
+    /// Returns the delete horizon to set on the batch, if this is the first pass to see it.
     pub fn delete_horizon_to_set(&self, header: &Header) -> Option<i64> {
         self.delete_horizon(header).is_none().then(|| self.new_delete_horizon_ms())
     }
 
-    /// From when on the tombstones of a batch may go, if a pass has met it before.
+    /// Returns the delete horizon that an earlier pass set on the batch.
     fn delete_horizon(&self, header: &Header) -> Option<i64> {
         header.delete_horizon_ms().filter(|_| header.base_offset < self.ignore_horizons_from)
     }
 
-    /// What becomes of the batch with this header.
+    /// Decides what to do with a batch.
     pub fn batch_retention(&mut self, header: &Header) -> BatchRetention {
         if header.is_control() {
-            // The end of a transaction of which something is left is needed for as long.
+            // A marker is needed for as long as any batch of its transaction remains.
             if self.producers_with_data.remove(&header.producer_id) {
                 return BatchRetention::Retain;
             }
@@ -310,14 +319,15 @@ impl CleanerPass {
         }
     }
 
-    /// Whether a record stays.
+    /// Whether a record is retained.
     pub fn should_retain_record(
         &self,
         header: &Header,
         record: &RecordSummary,
         key: Option<&[u8]>,
     ) -> bool {
-        // Nobody asks for what has no key, and such a topic takes none: it is from before it was compacted.
+        // A compacted topic rejects records without a key, so this one predates compaction, and is
+        // dropped.
         let Some(key) = key else { return false };
         let is_latest =
             self.offset_map.get(key).is_none_or(|latest_offset| record.offset >= latest_offset);
@@ -326,24 +336,26 @@ impl CleanerPass {
             && (!record.is_tombstone || !self.delete_horizon(header).is_some_and(is_removable))
     }
 
-    /// Whether what says that something is gone has been there for long enough.
+    /// Whether a tombstone or marker has passed its delete horizon and is no longer needed.
     fn is_removable(&self, offset: Offset, horizon_ms: i64) -> bool {
         self.now_ms >= horizon_ms && offset < self.retain_tombstones_from
     }
 
-    /// Whether a batch without records is to stay all the same: it is its producer's last, or its leader's first.
+    /// Whether a batch's header must be kept even without records, because it is its producer's
+    /// last batch or its leader epoch's first.
     pub fn needs_header(&self, header: &Header) -> bool {
         self.producer_last_offsets.get(&header.producer_id) == Some(&header.last_offset())
             || self.epochs.epoch_of(header.base_offset - 1)
                 != self.epochs.epoch_of(header.last_offset())
     }
 
-    /// The batch is kept because it cannot be read. It may hold any key, so all later tombstones are kept too.
+    /// Records that a batch is kept because it cannot be read. It may hold any key, so all later
+    /// tombstones are kept too.
     pub fn keep_unreadable(&mut self, header: &Header) {
         self.retain_tombstones_from = self.retain_tombstones_from.min(header.base_offset);
     }
 
-    /// The batch was kept, or its header.
+    /// Records that the batch, or at least its header, was retained.
     pub fn producers_with_data(&mut self, header: &Header) {
         if header.is_transactional() && !header.is_control() {
             self.producers_with_data.insert(header.producer_id);

@@ -1,4 +1,4 @@
-//! Passes over small logs.
+//! Tests of compaction planning and record retention on small logs.
 
 use wire::record::scan::scan_keys;
 use wire::record::{Batch, BatchBuilder, Codec, NewRecord};
@@ -46,7 +46,7 @@ fn sealed_stable_segments_are_compacted_at_the_dirty_ratio_or_max_lag() {
     assert_eq!(plan_range(&with_max_lag, 30, 50), Some((4, 30, 40)), "it has waited for too long");
 }
 
-/// Whoever writes one has a clock of their own.
+/// Timestamps come from the producer's clock, which may be ahead.
 #[test]
 fn future_timestamp_does_not_block_compaction() {
     let segment = |index: i64, newest_ms| SegmentInfo {
@@ -80,7 +80,8 @@ fn offset_map_keeps_the_latest_offset_per_key_until_full() {
     assert!(small_map.is_full());
 }
 
-/// A record for each letter, with a value if it is a capital.
+/// Builds a batch with one record per letter. An uppercase letter has a value, and a lowercase one
+/// is a tombstone.
 fn batch(base_offset: Offset, text: &str) -> BatchBuilder {
     let mut builder = BatchBuilder::new(Codec::None);
     builder.base_offset = base_offset;
@@ -97,7 +98,7 @@ fn batch(base_offset: Offset, text: &str) -> BatchBuilder {
     builder
 }
 
-/// Which letters stay of a batch.
+/// Returns the letters whose records are retained.
 fn retained_keys(pass: &CleanerPass, builder: &BatchBuilder, text: &str) -> String {
     let bytes = builder.finish();
     let batch = Batch::parse(&bytes).expect("it was just built");

@@ -1,20 +1,22 @@
-//! The settings that a log obeys, as plain numbers. The broker maps a topic's settings to them.
+//! The settings of a log, as plain values. The broker derives them from the topic's configuration.
 
 use wire::record::{CompressionConfig, TimestampType};
 
-/// What `max.decompressed.message.bytes` is when it is no bound: no batch is that large.
+/// The value of `max.decompressed.message.bytes` that means unlimited. No batch is that large.
 pub const RECORD_BYTES_UNBOUNDED: usize = 2_147_483_639;
 
-/// Settings of one log. Times are milliseconds, sizes bytes; `None` is "without bound" (`-1` in Kafka).
+/// The settings of one log. Times are in milliseconds and sizes in bytes. `None` means unlimited
+/// (`-1` in Kafka).
 #[derive(Clone, Debug, PartialEq)]
 pub struct LogConfig {
     /// `segment.bytes`: roll before the file would exceed this.
     pub segment_bytes: u32,
     /// `segment.ms`: roll when the first record is this old.
     pub segment_ms: i64,
-    /// `segment.jitter.ms`, already drawn: taken off `segment_ms` so that not all logs roll at once.
+    /// A random value within `segment.jitter.ms`. It is subtracted from `segment_ms`, so that logs
+    /// do not all roll at once.
     pub segment_jitter_ms: i64,
-    /// `index.interval.bytes`: one index entry per so many bytes.
+    /// `index.interval.bytes`: the bytes of log between two index entries.
     pub index_interval_bytes: u32,
     /// `segment.index.bytes`: roll when the index would exceed this.
     pub index_size_max: u32,
@@ -22,11 +24,12 @@ pub struct LogConfig {
     pub retention_ms: Option<i64>,
     /// `retention.bytes`.
     pub retention_bytes: Option<u64>,
-    /// `max.message.bytes`: the largest batch, as packed.
+    /// `max.message.bytes`: the maximum size of a batch, after compression.
     pub max_message_bytes: u32,
-    /// `compression.type` and its level; `None` keeps what the producer sent.
+    /// `compression.type` and its level. `None` keeps the producer's compression.
     pub compression: Option<CompressionConfig>,
-    /// `max.decompressed.message.bytes`: the largest record of a packed batch, unpacked.
+    /// `max.decompressed.message.bytes`: the maximum decompressed size of a record in a compressed
+    /// batch.
     pub max_record_bytes: usize,
     /// `message.timestamp.type`.
     pub timestamp_type: TimestampType,
@@ -34,39 +37,42 @@ pub struct LogConfig {
     pub timestamp_before_max_ms: i64,
     /// `message.timestamp.after.max.ms`.
     pub timestamp_after_max_ms: i64,
-    /// `cleanup.policy` holds `compact`: every record needs a key.
+    /// Whether `cleanup.policy` includes `compact`, which requires a key in every record.
     pub compact: bool,
-    /// `min.cleanable.dirty.ratio`: which part of a compacted log has to be new before it is compacted again.
+    /// `min.cleanable.dirty.ratio`: the share of the log that must be dirty before it is compacted
+    /// again.
     pub dirty_ratio_min: f64,
-    /// `min.compaction.lag.ms`: for so long a record is left alone.
+    /// `min.compaction.lag.ms`: the minimum age of a record before it is compacted.
     pub compaction_lag_min_ms: i64,
-    /// `max.compaction.lag.ms`: after so long a record is looked at, however little there is to gain.
+    /// `max.compaction.lag.ms`: the age at which a dirty record triggers compaction, regardless of
+    /// the dirty ratio.
     pub compaction_lag_max_ms: i64,
-    /// `delete.retention.ms`: for so long readers find out that a key is gone.
+    /// `delete.retention.ms`: how long tombstones are retained, so that consumers see the deletion.
     pub tombstone_retention_ms: i64,
-    /// `cleanup.policy` holds `delete`: retention applies.
+    /// Whether `cleanup.policy` includes `delete`, which enables retention by time and size.
     pub delete: bool,
-    /// Unpack and check every packed batch, not only where the topic needs it.
+    /// Whether to decompress and validate every compressed batch, even if no topic setting requires
+    /// it.
     pub validate_compressed: bool,
-    /// `producer.id.expiration.ms`: forget a producer that was silent for so long.
+    /// `producer.id.expiration.ms`: how long the state of an idle producer is kept.
     pub producer_id_expiration_ms: i64,
-    /// `remote.storage.enable`: old segments go to a bucket.
+    /// Set if `remote.storage.enable` is on, so that old segments are uploaded to a bucket.
     pub tiering: Option<TieringConfig>,
 }
 
-/// What of a log is copied to the bucket when, and how much of that stays on local disk. Numbers are as in Kafka: -1 is
-/// without bound, but for what follows another setting.
+/// When segments are uploaded to the bucket, and how long they also stay on local disk. As in
+/// Kafka, -1 means unlimited, unless the field uses it to inherit another setting.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct TieringConfig {
-    /// `remote.log.copy.disable` is not set: segments are copied.
+    /// Whether segments are uploaded, which is the inverse of `remote.log.copy.disable`.
     pub copy_enabled: bool,
-    /// `local.retention.ms`; -2 follows `retention.ms`.
+    /// `local.retention.ms`; -2 inherits `retention.ms`.
     pub local_retention_ms: i64,
-    /// `local.retention.bytes`; -2 follows `retention.bytes`.
+    /// `local.retention.bytes`; -2 inherits `retention.bytes`.
     pub local_retention_bytes: i64,
-    /// `remote.copy.lag.ms`; -1 follows `local.retention.ms`.
+    /// `remote.copy.lag.ms`; -1 inherits `local.retention.ms`.
     pub copy_lag_ms: i64,
-    /// `remote.copy.lag.bytes`; -1 follows `local.retention.bytes`.
+    /// `remote.copy.lag.bytes`; -1 inherits `local.retention.bytes`.
     pub copy_lag_bytes: i64,
 }
 
@@ -83,17 +89,18 @@ impl Default for TieringConfig {
     }
 }
 
-/// How old records may become, and how many bytes there may be; `None` is without bound.
+/// An age limit and a size limit. `None` means unlimited.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct LogLimits {
-    /// Milliseconds.
+    /// The age limit, in milliseconds.
     pub ms: Option<i64>,
-    /// Bytes.
+    /// The size limit, in bytes.
     pub bytes: Option<u64>,
 }
 
 impl LogLimits {
-    /// Whether a segment is too old by its newest record, or more than needed, since the `rest` behind it is enough.
+    /// Whether a segment is beyond a limit: its newest record is too old, or the `remaining_bytes`
+    /// after it already reach the size limit.
     pub fn is_exceeded(&self, max_timestamp_ms: i64, remaining_bytes: u64, now_ms: i64) -> bool {
         self.ms.is_some_and(|ms| now_ms.saturating_sub(max_timestamp_ms) > ms)
             || self.bytes.is_some_and(|bytes| remaining_bytes >= bytes)
@@ -101,7 +108,7 @@ impl LogLimits {
 }
 
 impl LogConfig {
-    /// How much of the log is kept.
+    /// Returns the retention limits for the whole log.
     pub fn retention(&self) -> LogLimits {
         match self.delete {
             true => LogLimits { ms: self.retention_ms, bytes: self.retention_bytes },
@@ -109,10 +116,10 @@ impl LogConfig {
         }
     }
 
-    /// How much is kept on local disk of what is in the bucket as well.
+    /// Returns the local retention limits for segments that are also in the bucket.
     pub fn local_retention(&self) -> LogLimits {
         let total = self.retention();
-        // As in Kafka, it is for logs that grow in the bucket.
+        // As in Kafka, local retention applies only while uploads are enabled.
         let Some(tiering) = self.tiering.filter(|tiering| tiering.copy_enabled) else {
             return total;
         };
@@ -122,7 +129,8 @@ impl LogConfig {
         }
     }
 
-    /// How old a closed segment becomes, or how many bytes follow it, before it is copied to the bucket.
+    /// Returns how old a closed segment must be, or how many bytes must follow it, before it is
+    /// uploaded.
     pub fn copy_lag(&self) -> LogLimits {
         let Some(tiering) = self.tiering else { return LogLimits::default() };
         let local = self.local_retention();
@@ -133,7 +141,8 @@ impl LogConfig {
     }
 }
 
-/// The bound that `value` stands for, which may be that of `other`.
+/// Converts a setting to a limit: `inherited` if it equals `inherit_value`, and unlimited if it is
+/// otherwise negative.
 fn resolve_limit<T: TryFrom<i64>>(
     value: i64,
     inherit_value: i64,

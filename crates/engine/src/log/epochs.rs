@@ -1,8 +1,8 @@
-//! Which leader wrote which offsets (KIP-101, KIP-320), and Kafka's `leader-epoch-checkpoint` file.
+//! The leader epoch cache (KIP-101, KIP-320), and Kafka's `leader-epoch-checkpoint` file.
 //!
 //! ```text
-//! epoch 0 from 0, epoch 3 from 20, log ends at 50
-//! asked 3 → (3, 50)   asked 1 → (0, 20)   asked 4 → undefined: the asker knows more than we do
+//! epoch 0 starts at 0, epoch 3 starts at 20, the log ends at 50
+//! end of epoch 3 → (3, 50)   of epoch 1 → (0, 20)   of epoch 4 → unknown: newer than this log
 //! ```
 
 use std::fmt::Write;
@@ -14,28 +14,29 @@ use crate::ids::{LeaderEpoch, Offset};
 /// The first offset of a leader epoch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct EpochStart {
-    /// The epoch.
+    /// The leader epoch.
     pub epoch: LeaderEpoch,
-    /// Its first offset.
+    /// The epoch's first offset.
     pub start: Offset,
 }
 
-/// The epochs of a log, ascending in both epoch and start.
+/// The leader epochs of a log, in ascending order of both epoch and start offset.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Epochs {
     starts: Vec<EpochStart>,
 }
 
-/// Why a `leader-epoch-checkpoint` cannot be read.
+/// A `leader-epoch-checkpoint` file is corrupt.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("leader epoch checkpoint is corrupt at line {line}")]
 pub struct EpochsError {
-    /// The line, from 1.
+    /// The line number, starting at 1.
     pub line: usize,
 }
 
 impl Epochs {
-    /// These epochs, if they ascend in both epoch and start.
+    /// Creates a cache from its entries. Returns `None` unless they ascend in both epoch and start
+    /// offset.
     pub fn from_starts(starts: Vec<EpochStart>) -> Option<Self> {
         let ascends = |previous: &EpochStart, next: &EpochStart| {
             previous.epoch < next.epoch && previous.start <= next.start
@@ -43,12 +44,12 @@ impl Epochs {
         starts.is_sorted_by(ascends).then_some(Self { starts })
     }
 
-    /// The epochs, ascending.
+    /// Returns the entries in ascending order.
     pub fn starts(&self) -> &[EpochStart] {
         &self.starts
     }
 
-    /// Those in which the records at these offsets were written.
+    /// Returns the epochs that cover the given offsets.
     #[must_use]
     pub fn within(&self, offsets: Range<Offset>) -> Self {
         let first = self.starts.partition_point(|it| it.start <= offsets.start).saturating_sub(1);
@@ -56,14 +57,14 @@ impl Epochs {
         Self { starts: overlapping.copied().collect() }
     }
 
-    /// The newest epoch.
+    /// Returns the latest epoch.
     pub fn latest(&self) -> Option<EpochStart> {
         self.starts.last().copied()
     }
 
-    /// Records that `epoch` begins at `start`, or goes on there; says whether that was news. Entries that
-    /// contradict it (a later start, or a newer epoch) go: they were never committed. A leader that wrote
-    /// nothing leaves such an entry behind.
+    /// Records that `epoch` starts or continues at `start`, and returns whether the cache changed.
+    /// Conflicting entries, with a later start or a newer epoch, are removed, because they were
+    /// never committed. A leader that wrote nothing leaves such an entry.
     pub fn assign(&mut self, epoch: LeaderEpoch, start: Offset) -> bool {
         let previous_len = self.starts.len();
         let continues = |entry: &EpochStart| entry.epoch == epoch && entry.start <= start;
@@ -75,9 +76,10 @@ impl Epochs {
         !is_known || self.starts.len() != previous_len
     }
 
-    /// The records from `start` to before `end` were all written in `epoch`, as they themselves say; says whether that was
-    /// news. An epoch may begin before `start`, where it is known to; entries of others that begin within go. Who wrote what
-    /// lies before the first entry was forgotten with the log's start, and is not learned again.
+    /// Records that the batches in `start..end` all carry `epoch`, and returns whether the cache
+    /// changed. The epoch keeps an earlier known start, and other epochs that start within the
+    /// range are removed. Offsets before the first entry are ignored: their epochs were dropped
+    /// when the log start advanced, and are not restored.
     pub fn confirm(&mut self, epoch: LeaderEpoch, start: Offset, end: Offset) -> bool {
         let start = self.starts.first().map_or(end, |first| first.start.max(start));
         if start >= end {
@@ -91,22 +93,24 @@ impl Epochs {
         (!is_known && self.assign(epoch, start)) || removed_any
     }
 
-    /// A compacted log has no batch in this `gap`, and one of the epoch `next` behind it. Others that begin within go: their
-    /// leaders wrote nothing, or the first batch would be there. Says whether there were any.
+    /// Removes the epochs that start within a `gap` of a compacted log, except `next_epoch`, the
+    /// epoch of the batch after the gap. Compaction keeps each epoch's first batch, so their
+    /// leaders wrote nothing. Returns whether any were removed.
     pub fn remove_in_gap(&mut self, gap: Range<Offset>, next_epoch: LeaderEpoch) -> bool {
         let previous_len = self.starts.len();
         self.starts.retain(|it| it.epoch == next_epoch || !gap.contains(&it.start));
         self.starts.len() != previous_len
     }
 
-    /// Forgets epochs that begin at `end` or later; says whether there were any.
+    /// Removes the epochs that start at or after `end`, and returns whether there were any.
     pub fn truncate_end(&mut self, end: Offset) -> bool {
         let previous_len = self.starts.len();
         self.starts.retain(|entry| entry.start < end);
         self.starts.len() != previous_len
     }
 
-    /// Forgets epochs that end at or before `start`; says whether anything changed.
+    /// Removes the epochs that end at or before `start`, and raises the first entry to `start`.
+    /// Returns whether the cache changed.
     pub fn truncate_start(&mut self, start: Offset) -> bool {
         let removed_count =
             self.starts.partition_point(|entry| entry.start <= start).saturating_sub(1);
@@ -118,15 +122,16 @@ impl Epochs {
         removed_count > 0 || start_moved
     }
 
-    /// The epoch that wrote `offset`.
+    /// Returns the epoch in which `offset` was written.
     pub fn epoch_of(&self, offset: Offset) -> Option<LeaderEpoch> {
         let next_index = self.starts.partition_point(|entry| entry.start <= offset);
         next_index.checked_sub(1).map(|index| self.starts[index].epoch)
     }
 
-    /// The largest epoch that is at most `asked`, and where it ends in a log that ends at `log_end`. When
-    /// all known epochs are newer, `asked` itself ends where they begin. `None` when `asked` is newer than
-    /// all (the asker knows more), or none is known.
+    /// Returns the largest epoch that is at most `requested`, with its end offset in a log that
+    /// ends at `log_end`. If all known epochs are newer, returns `requested` with the start of the
+    /// first one. Returns `None` if `requested` is negative or newer than all known epochs, or if
+    /// the cache is empty.
     pub fn end_offset_for(
         &self,
         requested: LeaderEpoch,
@@ -145,7 +150,7 @@ impl Epochs {
         Some((epoch, end))
     }
 
-    /// The content of `leader-epoch-checkpoint`.
+    /// Returns the contents of `leader-epoch-checkpoint`.
     pub fn encode(&self) -> String {
         let mut text = String::new();
         for entry in &self.starts {
@@ -154,10 +159,10 @@ impl Epochs {
         Entries { lines: &text, is_checked: true }.encode()
     }
 
-    /// Reads the content of `leader-epoch-checkpoint`.
+    /// Parses the contents of `leader-epoch-checkpoint`.
     ///
     /// # Errors
-    /// When a line is missing, malformed, or out of order.
+    /// If a line is missing, malformed or out of order.
     pub fn decode(text: &str) -> Result<Self, EpochsError> {
         let lines = Entries::decode(text).ok_or(EpochsError { line: 2 })?.lines.lines();
         let mut epochs = Self::default();

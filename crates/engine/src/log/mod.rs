@@ -1,17 +1,17 @@
-//! What one partition knows about its log, and decides about it, without touching a disk.
+//! The state of a partition's log and the decisions about it, without disk I/O.
 //!
-//! | question | file |
+//! | Subject | Module |
 //! | --- | --- |
-//! | where does it start and end, what is committed? | [`state`] |
-//! | may this batch enter? | [`admit`] |
-//! | is it the next one of its producer, or one that we have? | [`producers`], [`snapshot`] |
-//! | which transactions are open? | [`transactions`] |
-//! | which leader wrote which offsets? | [`epochs`] |
-//! | does it need a new segment? | [`roll`] |
-//! | which segments go? | [`retain`] |
-//! | which records of a compacted log go? | [`compact`] |
+//! | Start offset, end offset and high watermark | [`state`] |
+//! | Batch validation | [`admit`] |
+//! | Producer sequences and duplicate detection | [`producers`], [`snapshot`] |
+//! | Open transactions | [`transactions`] |
+//! | The leader epoch cache | [`epochs`] |
+//! | Segment rolling | [`roll`] |
+//! | Retention | [`retain`] |
+//! | Compaction | [`compact`] |
 //!
-//! `storage` carries these decisions out.
+//! The `storage` crate executes these decisions.
 
 pub mod admit;
 pub mod checkpoint_text;

@@ -1,4 +1,4 @@
-//! Idempotent producers (KIP-98): which batch is next, which one do we have already?
+//! Producer state for idempotence (KIP-98): sequence validation and duplicate detection.
 //!
 //! ```text
 //! known epoch 3, last sequence 41
@@ -6,17 +6,18 @@
 //!   epoch 3, seq 42    → next
 //!   epoch 3, seq 40–41 → duplicate, if it is one of the last five batches
 //!   epoch 3, seq 44    → OutOfOrder
-//!   epoch 4, seq 0     → next; anything else is OutOfOrder
+//!   epoch 4, seq 0     → next; any other sequence is OutOfOrder
 //! unknown producer     → any sequence is next
-//!   its batch refused  → nothing behind that is next: it will come again
+//!   after a rejection  → later sequences are OutOfOrder until that batch is retried
 //! ```
 //!
-//! That any is next is Kafka 4's rule: what is known of a producer can be gone (expired, or its records deleted),
-//! and refusing it then (as `UNKNOWN_PRODUCER_ID` did) helped nobody. Sequences wrap from 2^31 - 1 to 0.
-//! Where there are too many, who was silent for longest is forgotten first: it is the least likely to try again what
-//! is here already.
+//! Accepting any sequence from an unknown producer follows Kafka 4. A producer's state can expire
+//! or be deleted with its records, and rejecting it then, as `UNKNOWN_PRODUCER_ID` did, had no
+//! benefit. Sequences wrap from 2^31 - 1 to 0. If there are too many producers, the one idle for
+//! longest is evicted first, because it is the least likely to retry a batch that is already in the
+//! log.
 //!
-//! What is absent: the snapshot file, which is [`super::snapshot`].
+//! The snapshot file is in [`super::snapshot`].
 
 use std::collections::BTreeMap;
 
@@ -25,73 +26,76 @@ use wire::record::{ControlType, EndMarker, Header};
 use super::transactions::{CompletedTransaction, Transactions};
 use crate::ids::Offset;
 
-/// Batches remembered per producer: as many as a client keeps in flight.
+/// The number of batches cached per producer, which is as many as a client keeps in flight.
 pub const MAX_CACHED_BATCHES: usize = 5;
-/// Producers remembered per log. Beyond it, those silent for longest go (Kafka has no bound).
+/// The maximum number of producers per log. Beyond it, those idle for longest are evicted. Kafka
+/// has no such limit.
 pub const MAX_PRODUCERS: usize = 100_000;
-/// So many each log may remember, whatever other logs do: most have fewer.
+/// The number of producers that every log may keep, regardless of other logs' usage. Most logs have
+/// fewer.
 pub const GUARANTEED_PRODUCERS: usize = 200;
-/// What one takes in memory, about: with its place among the others, and what is lost between allocations.
+/// The estimated memory of one producer, including its map entry and allocator overhead.
 pub const PRODUCER_BYTES: usize = size_of::<Producer>() + 40;
 
-/// Why a batch of an idempotent producer is refused.
+/// The reason a batch of an idempotent producer was rejected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum SequenceError {
-    /// → `OUT_OF_ORDER_SEQUENCE_NUMBER`.
+    /// Maps to `OUT_OF_ORDER_SEQUENCE_NUMBER`.
     #[error("producer {producer_id} sent sequence {found}, expected {expected}")]
     OutOfOrder {
-        /// The producer.
+        /// The producer ID.
         producer_id: i64,
-        /// What would have been next.
+        /// The expected sequence number.
         expected: i32,
-        /// What came.
+        /// The batch's sequence number.
         found: i32,
     },
-    /// → `INVALID_PRODUCER_EPOCH`.
+    /// Maps to `INVALID_PRODUCER_EPOCH`.
     #[error("producer {producer_id} sent epoch {found}, but its current epoch is {current}")]
     StaleEpoch {
-        /// The producer.
+        /// The producer ID.
         producer_id: i64,
-        /// The newest epoch.
+        /// The producer's current epoch.
         current: i16,
-        /// The one that came.
+        /// The batch's producer epoch.
         found: i16,
     },
-    /// → `INVALID_TXN_STATE`: the batch does not belong to its producer's open transaction.
+    /// The batch does not belong to its producer's open transaction. Maps to `INVALID_TXN_STATE`.
     #[error("producer {producer_id} must first end its transaction at offset {first_offset}")]
     OpenTransaction {
-        /// The producer.
+        /// The producer ID.
         producer_id: i64,
-        /// Where the open transaction starts.
+        /// The first offset of the open transaction.
         first_offset: Offset,
     },
-    /// → `TRANSACTION_COORDINATOR_FENCED`: the marker's coordinator has been replaced.
+    /// The marker's coordinator has been replaced. Maps to `TRANSACTION_COORDINATOR_FENCED`.
     #[error("coordinator epoch {found} for producer {producer_id} is stale: current is {current}")]
     StaleCoordinator {
-        /// The producer.
+        /// The producer ID.
         producer_id: i64,
-        /// The newest epoch.
+        /// The current coordinator epoch.
         current: i32,
-        /// The one that came.
+        /// The marker's coordinator epoch.
         found: i32,
     },
 }
 
-/// What is remembered of a batch.
+/// The cached metadata of an appended batch, used to detect duplicates.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct BatchMetadata {
-    /// Sequence of its last record.
+    /// The sequence number of the batch's last record.
     pub last_sequence: i32,
-    /// Offset of its last record.
+    /// The offset of the batch's last record.
     pub last_offset: Offset,
-    /// Last offset minus base offset.
+    /// The last offset minus the base offset.
     pub offset_delta: i32,
-    /// Its max timestamp; if it is known from a snapshot, when it came.
+    /// The batch's max timestamp or, if loaded from a snapshot, the time at which the producer was
+    /// last seen.
     pub timestamp: i64,
 }
 
 impl BatchMetadata {
-    /// Offset of its first record.
+    /// Returns the offset of the batch's first record.
     pub fn base_offset(&self) -> Offset {
         self.last_offset - i64::from(self.offset_delta)
     }
@@ -111,18 +115,20 @@ impl BatchMetadata {
     }
 }
 
-/// What is known of one producer.
+/// The state of one producer.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Producer {
-    /// Its newest epoch.
+    /// The producer's current epoch.
     pub epoch: i16,
-    /// Epoch of the coordinator that wrote its last marker; -1 if none.
+    /// The epoch of the coordinator that wrote the producer's last marker, or -1 if there is none.
     pub coordinator_epoch: i32,
-    /// First offset of its open transaction.
+    /// The first offset of the producer's open transaction.
     pub transaction_first_offset: Option<Offset>,
-    /// Wall clock when it was last heard of; expiry counts from here, not from what producers claim.
+    /// The broker's wall-clock time when the producer was last seen. Expiry uses this instead of
+    /// the timestamps in its records.
     pub last_seen_ms: i64,
-    /// While no batch of its epoch is known: none with a larger sequence may be the first.
+    /// The highest sequence accepted for the first batch, while no batch of the current epoch is
+    /// cached.
     pub(super) first_sequence: i32,
     batches: [BatchMetadata; MAX_CACHED_BATCHES],
     batch_count: usize,
@@ -141,12 +147,13 @@ impl Producer {
         }
     }
 
-    /// The batches remembered, oldest first.
+    /// Returns the cached batches, oldest first.
     pub fn batches(&self) -> &[BatchMetadata] {
         &self.batches[..self.batch_count]
     }
 
-    /// Sequence of its last record; -1 when no batch of its epoch is known.
+    /// Returns the sequence of the producer's last record, or -1 if no batch of its epoch is
+    /// cached.
     pub fn last_sequence(&self) -> i32 {
         self.batches().last().map_or(-1, |batch| batch.last_sequence)
     }
@@ -170,55 +177,57 @@ impl Producer {
     }
 }
 
-/// What a check says.
+/// The result of a successful sequence check.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum SequenceCheck {
-    /// Append it.
+    /// The batch is next in sequence, and can be appended.
     Next,
-    /// It is in the log already.
+    /// The batch is already in the log.
     Duplicate(BatchMetadata),
 }
 
-/// How to take back what [`Producers::apply`] did.
+/// The state needed to revert a [`Producers::apply`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Undo {
     producer_id: i64,
     previous: Option<Producer>,
 }
 
-/// What is known of a log's producers.
+/// The producer state of one log.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Producers {
-    /// In boxes: a tree makes room for eleven at once, and most logs have one producer.
+    /// Boxed, because a `BTreeMap` node has space for eleven values and most logs have one
+    /// producer.
     by_id: BTreeMap<i64, Box<Producer>>,
     transactions: Transactions,
 }
 
 impl Producers {
-    /// How many producers are known.
+    /// Returns the number of known producers.
     pub fn len(&self) -> usize {
         self.by_id.len()
     }
 
-    /// Whether none is known.
+    /// Whether no producer is known.
     pub fn is_empty(&self) -> bool {
         self.by_id.is_empty()
     }
 
-    /// The producers, by id.
+    /// Iterates over the producers in ID order.
     pub fn iter(&self) -> impl Iterator<Item = (i64, &Producer)> {
         self.by_id.iter().map(|(id, producer)| (*id, &**producer))
     }
 
-    /// One producer.
+    /// Returns a producer's state.
     pub fn get(&self, producer_id: i64) -> Option<&Producer> {
         self.by_id.get(&producer_id).map(AsRef::as_ref)
     }
 
-    /// May the batch with this header be appended?
+    /// Checks a batch's producer epoch and sequence before it is appended.
     ///
     /// # Errors
-    /// As the table on top of this file says.
+    /// If the epoch is stale, the sequence is out of order, or the batch does not belong to the
+    /// producer's open transaction. See the module documentation.
     pub fn check(&self, header: &Header) -> Result<SequenceCheck, SequenceError> {
         let producer_id = header.producer_id;
         let Some(producer) = self.by_id.get(&producer_id).filter(|_| header.has_producer()) else {
@@ -267,10 +276,10 @@ impl Producers {
         Err(SequenceError::OutOfOrder { producer_id, expected, found: found_sequence })
     }
 
-    /// May this marker be appended? (Its epoch is [`Producers::check`]'s.)
+    /// Checks a marker's coordinator epoch. Its producer epoch is checked by [`Producers::check`].
     ///
     /// # Errors
-    /// When a newer coordinator has written one already.
+    /// If a newer coordinator has already written a marker for this producer.
     pub fn check_marker(&self, header: &Header, marker: EndMarker) -> Result<(), SequenceError> {
         let current =
             self.by_id.get(&header.producer_id).map_or(-1, |current| current.coordinator_epoch);
@@ -284,8 +293,9 @@ impl Producers {
         })
     }
 
-    /// The batch with this header (offsets stamped) is in the log. `marker` is what a control batch holds.
-    /// `None` when it has no producer. Total: replay goes through here as well.
+    /// Updates the state for an appended batch, whose offsets must be assigned. `marker` is the
+    /// content of a control batch. Returns `None` if the batch has no producer ID. This accepts any
+    /// batch, because replay uses it too.
     pub fn apply(
         &mut self,
         header: &Header,
@@ -330,7 +340,7 @@ impl Producers {
         Some((undo, completed))
     }
 
-    /// Takes back the newest [`Producers::apply`] that was not taken back.
+    /// Reverts the latest [`Producers::apply`] that has not been reverted yet.
     pub fn undo(&mut self, undo: Undo) {
         let current = self.by_id.remove(&undo.producer_id);
         let states = [current.as_deref(), undo.previous.as_ref()];
@@ -342,8 +352,9 @@ impl Producers {
         }
     }
 
-    /// The batch with this header was refused, and will come again. If its producer is unknown, none that follows
-    /// may enter before: clients take such a success for one of the first as well (KAFKA-14359).
+    /// Records that a batch was rejected and will be retried. If its producer is unknown, later
+    /// batches must not be appended first, because clients take their success to cover the earlier
+    /// batch too (KAFKA-14359).
     pub fn on_rejected(&mut self, header: &Header, now_ms: i64) {
         if header.has_producer() && self.get(header.producer_id).is_none() {
             self.evict_if_full(MAX_PRODUCERS);
@@ -353,8 +364,9 @@ impl Producers {
         }
     }
 
-    /// Remembers a batch from before a snapshot, which keeps the last one only. Called oldest first,
-    /// after the snapshot was loaded; it matters if it directly precedes what is known.
+    /// Restores cached batches from before a snapshot, which stores only each producer's last one.
+    /// Call it after loading the snapshot, with the headers oldest first. A batch is added only if
+    /// it directly precedes the cached ones.
     pub fn restore_older_batches(&mut self, older_headers: &[Header]) {
         for header in older_headers.iter().rev() {
             let Some(producer) = self.by_id.get_mut(&header.producer_id) else { continue };
@@ -372,12 +384,12 @@ impl Producers {
         }
     }
 
-    /// Everything below `high_watermark` is committed.
+    /// Marks everything below `high_watermark` as committed.
     pub fn commit(&mut self, high_watermark: Offset) {
         self.transactions.commit(high_watermark);
     }
 
-    /// All transactions have ended, though their ends may lie where this log does not reach.
+    /// Marks all transactions as ended, even though their markers may not be in this log.
     pub fn end_transactions(&mut self) {
         self.transactions = Transactions::default();
         for producer in self.by_id.values_mut() {
@@ -385,17 +397,18 @@ impl Producers {
         }
     }
 
-    /// The first offset and the producer id of each open transaction, oldest first.
+    /// Returns the first offset and the producer ID of each open transaction, oldest first.
     pub fn open_transactions(&self) -> impl Iterator<Item = (Offset, i64)> {
         self.transactions.open()
     }
 
-    /// The first offset that an open transaction, or an uncommitted marker, holds back.
+    /// Returns the first offset of the oldest transaction that is open or whose marker is not
+    /// committed.
     pub fn first_unstable_offset(&self) -> Option<Offset> {
         self.transactions.first_unstable_offset()
     }
 
-    /// Forgets producers that were silent for `expiration_ms` and have no open transaction.
+    /// Removes the producers that have been idle for `expiration_ms` and have no open transaction.
     pub fn expire(&mut self, expiration_ms: i64, now_ms: i64) {
         self.by_id.retain(|_, producer| {
             producer.transaction_first_offset.is_some()
@@ -410,8 +423,8 @@ impl Producers {
         self.by_id.insert(producer_id, Box::new(producer));
     }
 
-    /// One more is about to be known. If there are `most` already, forgets an eighth of them, so that the cost per new
-    /// producer stays small.
+    /// Makes space for a new producer. If there are already `limit` producers, evicts an eighth of
+    /// them, which keeps the amortized cost low.
     pub fn evict_if_full(&mut self, limit: usize) {
         let count = self.by_id.len();
         if count >= limit {
@@ -419,7 +432,8 @@ impl Producers {
         }
     }
 
-    /// Forgets those that were silent for longest, until there are at most so many. Who has an open transaction stays.
+    /// Evicts the producers idle for longest until at most `limit` remain. Producers with an open
+    /// transaction are never evicted.
     pub fn retain_most_recent(&mut self, limit: usize) {
         let excess = self.by_id.len().saturating_sub(limit);
         if excess == 0 {
@@ -430,7 +444,8 @@ impl Producers {
             .iter()
             .filter(|(_, producer)| producer.transaction_first_offset.is_none())
             .map(|(id, producer)| {
-                // Those that a start has found in the log were all seen then.
+                // Producers recovered from the log at startup have the same time, so the last
+                // offset breaks the tie.
                 let last_offset = producer.batches().last().map_or(-1, |batch| batch.last_offset);
                 (producer.last_seen_ms, last_offset, *id)
             })
@@ -489,7 +504,7 @@ mod tests {
         assert_eq!(check(&history, (4, 0, 1)), "next");
     }
 
-    /// Its first one ever, or its first since it was forgotten.
+    /// The batch is the producer's first ever, or its first since its state was evicted.
     #[test]
     fn batches_cannot_overtake_an_unknown_producers_rejected_first_batch() {
         for sequence in [0, 1000] {
@@ -553,7 +568,7 @@ mod tests {
         let mut producers = Producers::default();
         for id in 0..100 {
             producers.evict_if_full(40);
-            // The first one is heard of again and again.
+            // Producer 0 stays active throughout.
             for producer_id in [id, 0] {
                 let header = Header { producer_id, ..header(0, 0, 0, 1) };
                 producers.apply(&header, None, id);
@@ -577,12 +592,13 @@ mod tests {
         assert_eq!(producers.iter().map(|(id, _)| id).collect::<Vec<_>>(), [0, 2]);
     }
 
-    /// Else each start would keep them for another day. What their records say of the time is their own business.
+    /// Otherwise every restart would keep the producers for another day. The timestamps in their
+    /// records are irrelevant.
     #[test]
     fn loading_a_snapshot_does_not_reset_last_seen_times() {
         let mut producers = Producers::default();
         producers.apply(&header(0, 0, 0, 1), None, 500);
-        // The last two are of a clock that was ahead, and without a time.
+        // Producer 3 was seen by a clock that was ahead, and producer 4 has no timestamp.
         for (producer_id, last_seen_ms) in [(2, 900), (3, 5000), (4, -1)] {
             producers.on_rejected(&Header { producer_id, ..header(0, 0, 0, 1) }, last_seen_ms);
         }

@@ -1,42 +1,44 @@
-//! Which of the oldest segments are due to go?
+//! Retention: which of the oldest segments to delete.
 //!
-//! A segment goes when all of it is committed and it lies below the log's start, is older than
-//! `retention.ms` by its newest record, or the rest still holds `retention.bytes`. Always from the
-//! oldest on, without gaps. The active segment goes too when it is due: the caller begins a new one first.
+//! A segment is deleted once it is fully committed and one of these holds: it is below the log
+//! start offset, its newest record is older than `retention.ms`, or the later segments still hold
+//! `retention.bytes`. Deletion proceeds from the oldest segment, without gaps. The active segment
+//! can expire too, in which case the caller rolls a new one first.
 //!
-//! One that is in the bucket as well goes by the bounds of what is kept locally, and the log starts where it did. One that
-//! is not stays until nothing older is left in the bucket: there would be a hole before it.
+//! A segment that is also in the bucket is deleted by the local retention limits, and the log start
+//! offset does not change. A segment that was not uploaded is kept until nothing older remains in
+//! the bucket, because deleting it would leave a gap in the log.
 
 use super::config::LogConfig;
 use super::state::LogState;
 use crate::ids::Offset;
 
-/// What is known of a segment.
+/// The properties of a segment that retention, compaction and uploads are planned from.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct SegmentInfo {
-    /// Offset in its name.
+    /// The base offset, as in the file name.
     pub base: Offset,
-    /// The offset after its last record.
+    /// The offset after the segment's last record.
     pub end: Offset,
-    /// Bytes in it.
+    /// The size in bytes.
     pub size: u64,
-    /// Largest timestamp of its first batch; if it has none, when the segment was begun.
+    /// The max timestamp of the first batch or, if it has none, the segment's creation time.
     pub oldest_ms: i64,
-    /// Largest timestamp of its records; if none has one, when the segment was last written to.
+    /// The largest record timestamp or, if no record has one, the time of the last write.
     pub newest_ms: i64,
 }
 
-/// What is to be done.
+/// The result of a retention check.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct RetentionPlan {
-    /// So many of the oldest segments go.
+    /// The number of oldest segments to delete.
     pub segments: usize,
-    /// The log's start afterwards.
+    /// The log start offset after the deletion.
     pub start: Offset,
 }
 
-/// Plans retention; `None` when all stays. `segments` ascend; the last one is active. What lies below `copied` is in the
-/// bucket.
+/// Plans retention, or returns `None` if nothing is to be deleted. `segments` is in offset order,
+/// and ends with the active segment. Offsets below `remote_end` are in the bucket.
 pub fn plan(
     segments: &[SegmentInfo],
     state: &LogState,
@@ -57,7 +59,7 @@ pub fn plan(
         let is_uploaded = segment.end <= remote_end;
         let mut limits = if is_uploaded { local_limits } else { total_limits };
         if is_active {
-            // It is never too much.
+            // The size limit never deletes the active segment.
             limits.bytes = None;
         }
         let leaves_no_gap = is_uploaded || state.start() >= remote_end;

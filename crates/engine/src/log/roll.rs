@@ -1,43 +1,43 @@
-//! Does the active segment take this batch, or does a new one begin with it?
+//! Segment rolling: whether a batch goes into the active segment or starts a new one.
 
 use super::config::LogConfig;
 use crate::ids::Offset;
 
-/// What is known of the active segment.
+/// The properties of the active segment that determine when it rolls.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ActiveSegment {
-    /// Offset in its name.
+    /// The base offset, as in the file name.
     pub base: Offset,
-    /// Bytes in it.
+    /// The size in bytes.
     pub size: u64,
-    /// Max timestamp of its first batch, if it has one that is not -1.
+    /// The max timestamp of the first batch, unless the segment is empty or that timestamp is -1.
     pub first_timestamp: Option<i64>,
-    /// Wall clock when it was begun, as far as is known.
+    /// The segment's creation time by the wall clock, as far as it is known.
     pub created_ms: i64,
-    /// Entries of its offset index.
+    /// The number of entries in the offset index.
     pub index_entries: usize,
-    /// Entries of its time index.
+    /// The number of entries in the time index.
     pub time_entries: usize,
 }
 
-/// The batch that wants in.
+/// The batch to be appended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct IncomingBatch {
-    /// Its bytes.
+    /// The size in bytes.
     pub size: usize,
-    /// Its last offset.
+    /// The offset of the batch's last record.
     pub last_offset: Offset,
-    /// Its max timestamp.
+    /// The batch's max timestamp.
     pub max_timestamp: i64,
 }
 
-/// Bytes of an entry of an offset index.
+/// The size of an offset index entry, in bytes.
 pub const INDEX_ENTRY_LEN: usize = 8;
-/// Bytes of an entry of a time index.
+/// The size of a time index entry, in bytes.
 pub const TIME_ENTRY_LEN: usize = 12;
 
-/// Whether a new segment begins with `incoming`. Age is counted between records where they have
-/// timestamps (so that replayed history rolls as it did), else by the wall clock.
+/// Whether `incoming` must start a new segment. Age is measured between record timestamps, so that
+/// replayed data rolls as it did originally. Without timestamps, the wall clock is used.
 pub fn must_roll(
     active: &ActiveSegment,
     incoming: &IncomingBatch,
@@ -53,7 +53,7 @@ pub fn must_roll(
     let max_index_bytes = config.index_size_max as usize;
     let index_full = active.index_entries >= max_index_bytes / INDEX_ENTRY_LEN
         || active.time_entries + 1 >= max_index_bytes / TIME_ENTRY_LEN;
-    // Positions and offsets in the index are 31 bits, relative to the segment.
+    // Index entries store positions and offsets in 31 bits, relative to the segment.
     let overflows = incoming.last_offset - active.base > i64::from(i32::MAX);
     overflows || (active.size > 0 && (is_full || is_old || index_full))
 }

@@ -1,13 +1,14 @@
-//! Kafka's `<offset>.snapshot`: what is known of the producers below an offset.
+//! Kafka's producer snapshot file, `<offset>.snapshot`: the producer state as of an offset.
 //!
 //! ```text
 //! version i16 = 1 | crc u32, CRC-32C of the rest | count i32 | per producer:
-//! id i64, epoch i16, last sequence i32, last offset i64, offset delta i32, timestamp i64,
-//! coordinator epoch i32, first offset of the open transaction i64 (-1: none)
+//!   id i64, epoch i16, last sequence i32, last offset i64, offset delta i32, timestamp i64,
+//!   coordinator epoch i32, first offset of the open transaction i64 (-1: none)
 //! ```
 //!
-//! The timestamp is when this broker last heard of the producer: Kafka's is that of its last record, and may be any.
-//! Only the last batch of each producer is in it; [`Producers::remember`] adds the others from the log.
+//! The timestamp is the time at which this broker last saw the producer. Kafka stores the timestamp
+//! of the producer's last record, which can be any value. The file has only each producer's last
+//! batch, and [`Producers::restore_older_batches`] adds the others from the log.
 
 use wire::record::batch::crc32c;
 
@@ -16,21 +17,22 @@ use super::producers::{BatchMetadata, Producer, Producers};
 const HEADER_LEN: usize = 6;
 const ENTRY_LEN: usize = 46;
 
-/// Why a snapshot cannot be used. Another one is then, or the log itself.
+/// The reason a snapshot cannot be used. Recovery then falls back to another snapshot, or to the
+/// log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum SnapshotError {
-    /// A newer format.
+    /// The file has an unsupported format version.
     #[error("unsupported producer snapshot version {0}, expected 1")]
     Version(i16),
-    /// Torn or rotten.
+    /// The file is incomplete or corrupt.
     #[error("producer snapshot does not match its checksum")]
     Checksum,
-    /// The count does not fit the length.
+    /// The file's length does not match its entry count.
     #[error("producer snapshot has an invalid length of {0} bytes")]
     Length(usize),
 }
 
-/// The content of a snapshot file.
+/// Returns the contents of a snapshot file.
 pub fn encode(producers: &Producers) -> Vec<u8> {
     let mut bytes = Vec::with_capacity(HEADER_LEN + 4 + producers.len() * ENTRY_LEN);
     bytes.extend_from_slice(&1i16.to_be_bytes());
@@ -60,11 +62,11 @@ pub fn encode(producers: &Producers) -> Vec<u8> {
     bytes
 }
 
-/// Reads a snapshot file. Its producers count as seen when it says, and at `now_ms` at the latest: were it always that,
-/// each start would keep all of them for another day.
+/// Parses a snapshot file. Producers keep their stored last-seen time, capped at `now_ms`. Always
+/// using `now_ms` would keep every producer for another day after each restart.
 ///
 /// # Errors
-/// When it is damaged or of another version.
+/// If the file is corrupt or has another version.
 pub fn decode(bytes: &[u8], now_ms: i64) -> Result<Producers, SnapshotError> {
     let length_error = SnapshotError::Length(bytes.len());
     let (header, rest) = bytes.split_at_checked(HEADER_LEN).ok_or(length_error)?;
@@ -91,7 +93,7 @@ pub fn decode(bytes: &[u8], now_ms: i64) -> Result<Producers, SnapshotError> {
             offset_delta: i32::from_be_bytes(reader.take()),
             timestamp: i64::from_be_bytes(reader.take()),
         };
-        // Without a timestamp nobody knows.
+        // Without a timestamp, the producer counts as seen now.
         producer.last_seen_ms =
             if last.timestamp < 0 { now_ms } else { last.timestamp.min(now_ms) };
         producer.coordinator_epoch = i32::from_be_bytes(reader.take());

@@ -1,12 +1,14 @@
-//! The four offsets of a log, and the order that always holds between them.
+//! The offsets of a log, and the order that always holds between them.
 //!
 //! ```text
 //! start ≤ last stable ≤ high watermark ≤ end
 //! ```
+//!
+//! The last stable offset is derived from the open transactions, and is not stored here.
 
 use crate::ids::Offset;
 
-/// Where a log starts, ends, and up to where it is committed and stable.
+/// A log's start offset, end offset and high watermark.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct LogState {
     start: Offset,
@@ -15,42 +17,42 @@ pub struct LogState {
 }
 
 impl LogState {
-    /// A log with these offsets; the watermark is brought within them.
+    /// Creates the state, clamping the high watermark between `start` and `end`.
     ///
     /// # Panics
-    /// When `start` is negative or beyond `end`.
+    /// If `start` is negative or greater than `end`.
     pub fn new(start: Offset, end: Offset, high_watermark: Offset) -> Self {
         assert!(start >= 0, "a log starts at 0 or later");
         assert!(start <= end, "a log starts before it ends");
         Self { start, end, high_watermark: high_watermark.clamp(start, end) }
     }
 
-    /// The first offset that can be read.
+    /// Returns the log start offset, the first offset that can be read.
     pub fn start(&self) -> Offset {
         self.start
     }
 
-    /// The offset that the next record gets.
+    /// Returns the log end offset, which the next record gets.
     pub fn end(&self) -> Offset {
         self.end
     }
 
-    /// The first offset that is not committed: consumers read below it.
+    /// Returns the first uncommitted offset. Consumers read only below it.
     pub fn high_watermark(&self) -> Offset {
         self.high_watermark
     }
 
-    /// Records were written up to `end`.
+    /// Advances the log end offset after an append.
     ///
     /// # Panics
-    /// When the end goes back.
+    /// If `end` is less than the current end offset.
     pub fn append(&mut self, end: Offset) {
         assert!(end >= self.end, "appending does not shorten a log");
         self.end = end;
         self.assert_invariants();
     }
 
-    /// Moves the watermark forward, at most to the end; says whether it moved.
+    /// Advances the high watermark, at most to the log end. Returns whether it moved.
     pub fn commit(&mut self, high_watermark: Offset) -> bool {
         let new_offset = high_watermark.clamp(self.high_watermark, self.end);
         let moved = new_offset > self.high_watermark;
@@ -59,7 +61,7 @@ impl LogState {
         moved
     }
 
-    /// Moves the start forward, at most to the watermark; says whether it moved.
+    /// Advances the log start offset, at most to the high watermark. Returns whether it moved.
     pub fn advance_start(&mut self, start: Offset) -> bool {
         let new_offset = start.clamp(self.start, self.high_watermark);
         let moved = new_offset > self.start;
@@ -68,7 +70,7 @@ impl LogState {
         moved
     }
 
-    /// Cuts the log's end back to `end`. The watermark, if beyond, follows.
+    /// Truncates the log to `end`, and lowers the high watermark if it is beyond that.
     pub fn truncate(&mut self, end: Offset) {
         self.end = end.clamp(self.start, self.end);
         self.high_watermark = self.high_watermark.min(self.end);

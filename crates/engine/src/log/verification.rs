@@ -1,4 +1,5 @@
-//! What a partition checks before it appends a transaction's first batch or its marker (KIP-890).
+//! The checks that a partition makes before it appends a transaction's first batch or its marker
+//! (KIP-890).
 
 use super::{Producers, SequenceError};
 use crate::ProducerEpoch;
@@ -8,7 +9,7 @@ use crate::ProducerEpoch;
 pub struct Marker {
     /// The id and epoch to write.
     pub producer: ProducerEpoch,
-    /// Commit or abort.
+    /// Whether the transaction commits or aborts.
     pub commit: bool,
     /// Whether the epoch is higher than that of the transaction's records.
     pub is_bumped: bool,
@@ -17,11 +18,12 @@ pub struct Marker {
 }
 
 impl Producers {
-    /// Whether this producer's transaction is open here. If not, its coordinator must confirm the next batch.
+    /// Whether this producer has an open transaction in this partition. If not, its coordinator
+    /// must verify the next batch.
     ///
     /// # Errors
-    /// If the epoch is stale, or if a transaction of an older epoch has lost its marker. Continuing that one could
-    /// commit aborted records.
+    /// If the epoch is stale, or if a transaction of an older epoch is missing its marker.
+    /// Continuing that transaction could commit aborted records.
     pub fn is_in_transaction(&self, producer: ProducerEpoch) -> Result<bool, SequenceError> {
         let ProducerEpoch { id: producer_id, epoch: found } = producer;
         let Some(state) = self.get(producer_id) else { return Ok(false) };
@@ -36,10 +38,10 @@ impl Producers {
         }
     }
 
-    /// Checks a marker. A repeated one is accepted as long as no later transaction has started.
+    /// Checks a marker. A repeated marker is accepted as long as no later transaction has started.
     ///
     /// # Errors
-    /// If it is from a replaced coordinator, or for an earlier transaction.
+    /// If the marker is from a replaced coordinator, or for an earlier transaction.
     pub fn verify_marker(&self, marker: Marker) -> Result<(), SequenceError> {
         let ProducerEpoch { id: producer_id, epoch: found } = marker.producer;
         let Some(state) = self.get(producer_id) else { return Ok(()) };

@@ -1,5 +1,5 @@
-//! Decisions about brokers: registration, cordons, blocks of producer ids. Who of them is there is the
-//! matter of `heartbeat.rs`.
+//! Controller decisions about brokers: registration, cordoning and producer ID blocks. Liveness is
+//! handled in `heartbeat.rs`.
 
 use std::sync::Arc;
 
@@ -14,118 +14,121 @@ use super::maintenance::broker_loads;
 use super::partitions::{PartitionChangeBuilder, is_live};
 use super::record::{Record, Resource};
 
-/// How many producer ids a broker gets at once.
+/// The number of producer IDs allocated to a broker at once.
 const PRODUCER_IDS_PER_BLOCK: i64 = 1000;
 
-/// A broker asks to be part of the cluster.
+/// A broker's registration request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Registration {
-    /// Its id.
+    /// The broker ID.
     pub id: BrokerId,
-    /// Chosen at the start of its process.
+    /// The ID of this process, generated at startup.
     pub incarnation: wire::Uuid,
-    /// Chosen when its log directory was made.
+    /// The ID of the log directory, generated when it was created.
     pub directory: wire::Uuid,
-    /// Where it is reached.
+    /// The advertised listeners.
     pub listeners: Vec<Listener>,
-    /// Where it runs.
+    /// The broker's rack.
     pub rack: Option<Arc<str>>,
-    /// Which levels of which features it can go along with.
+    /// The feature levels that the broker supports.
     pub features: Vec<SupportedFeature>,
-    /// The epoch under which its logs were last known to be whole; -1 if they may have lost something
-    /// (KIP-966): the machine has crashed, or nobody knows.
+    /// The broker epoch under which the broker's logs were last known to be complete (KIP-966). It
+    /// is -1 if they may have lost records, because the machine crashed or their state is unknown.
     pub previous_epoch: i64,
-    /// Whether another process with the same id was heard of within its session.
+    /// Whether another process with the same ID still has an active session.
     pub predecessor_is_alive: bool,
-    /// Whether it is there for the quorum alone.
+    /// Whether the node is a dedicated controller.
     pub is_controller_only: bool,
 }
 
 impl Registration {
-    /// Whether it has the disk that it had when it was registered last.
+    /// Whether the broker has the same disk as at its previous registration.
     fn has_same_disk(&self, existing: Option<&Broker>) -> bool {
         match existing {
             Some(existing) => existing.directory == self.directory,
-            // Of one that was unregistered only its disk still knows that it was there before.
+            // After unregistration, only a stored previous epoch shows that the disk was used
+            // before.
             None => self.previous_epoch >= 0,
         }
     }
 }
 
-/// Why a broker may not register.
+/// The reason a registration was rejected.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum RegisterBrokerError {
-    /// Two processes with one id.
+    /// Another running process has the same broker ID.
     #[error("broker {id} is already registered by another running process")]
     Duplicate {
-        /// The id.
+        /// The broker ID.
         id: BrokerId,
     },
-    /// It could not read what the others write.
+    /// The broker could not read records of a finalized feature level.
     #[error(
         "broker {id} does not support the finalized level {level} of {feature}; hint: upgrade the \
          broker"
     )]
     Feature {
-        /// The id.
+        /// The broker ID.
         id: BrokerId,
-        /// The feature.
+        /// The feature name.
         feature: Arc<str>,
         /// The finalized level.
         level: i16,
     },
-    /// Nobody could reach it.
+    /// The broker has no listeners, so it would be unreachable.
     #[error("broker {id} has no listeners")]
     NoListeners {
-        /// The id.
+        /// The broker ID.
         id: BrokerId,
     },
-    /// Clients would not find what it holds.
+    /// A dedicated controller is hidden from clients, so they could not reach its replicas.
     #[error(
         "node {id} holds replicas and cannot become a dedicated controller; hint: drain it first, \
          or give it both roles"
     )]
     HasReplicas {
-        /// The id.
+        /// The node ID.
         id: BrokerId,
     },
 }
 
-/// The broker is not registered, or not under this epoch.
+/// The broker is not registered, or has a different epoch.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("broker {id} is not registered with epoch {epoch}")]
 pub struct UnknownBroker {
-    /// The id.
+    /// The broker ID.
     pub id: BrokerId,
-    /// The epoch asked for.
+    /// The broker epoch in the request.
     pub epoch: i64,
 }
 
-/// Why a broker is not unregistered.
+/// The reason a broker cannot be unregistered.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum UnregisterBrokerError {
-    /// It is not registered, or another process than was meant.
+    /// The broker is not registered, or has a different epoch.
     #[error(transparent)]
     Unknown(#[from] UnknownBroker),
-    /// It would register again, and until then tell watermarks of partitions that others lead.
+    /// A running broker would register again. Until then, it would report high watermarks for
+    /// partitions that other brokers lead.
     #[error("broker {id} is running; hint: stop it first")]
     Running {
-        /// The broker.
+        /// The broker ID.
         id: BrokerId,
     },
 }
 
-/// Producer ids that one broker may give away.
+/// A block of producer IDs for one broker to assign.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ProducerIdBlock {
-    /// The first one.
+    /// The first ID in the block.
     pub first: i64,
-    /// How many.
+    /// The number of IDs.
     pub len: i64,
 }
 
 impl Controller<'_> {
-    /// As [`Self::register_broker`], in the cluster `cluster_id`, which the first broker makes begin.
+    /// Like [`Self::register_broker`], but the first successful registration also bootstraps the
+    /// cluster with `cluster_id`.
     pub fn register_in(
         &self,
         cluster_id: &Arc<str>,
@@ -143,11 +146,12 @@ impl Controller<'_> {
         decision
     }
 
-    /// Registers a broker, fenced, and answers its epoch. Unless it proves that its logs are what its last
-    /// registration left, it loses its standing wherever somebody else has the records.
+    /// Registers a broker as fenced, and returns its epoch. Unless its previous epoch shows that
+    /// its logs are complete, it is removed from the ISR and ELR wherever another replica has the
+    /// committed records.
     ///
-    /// The directory is locked by whoever uses it: a new process on the same one has no living
-    /// predecessor.
+    /// A running broker locks its log directory, so a new process with the same directory has no
+    /// live predecessor.
     pub fn register_broker(
         &self,
         registration: Registration,
@@ -200,7 +204,7 @@ impl Controller<'_> {
             cordoned: existing.is_some_and(|existing| existing.cordoned),
             is_controller_only,
         };
-        // An unregistered broker whose disk proves a complete log needs no recovery.
+        // An unregistered broker whose disk shows that its logs are complete needs no recovery.
         let is_verified_by_disk = existing.is_none() && has_same_disk;
         let record = Record::RegisterBroker { id, broker };
         let mut records =
@@ -215,23 +219,24 @@ impl Controller<'_> {
                 }
             });
         if self.image.drain(id) == Some(Drain::Leadership) {
-            // It was to give them away for this restart.
+            // A leadership drain prepares for one restart, which has now happened.
             records.push(Record::Drain { id, drain: None });
         }
         Decision { records, reply: Ok(epoch) }
     }
 
-    /// How many partitions a broker that is about to be registered goes on to lead, though it may lack committed records of
-    /// them: it does not prove that its logs are what its last registration left, and nobody else has more. That does not
-    /// show in the records. What was acknowledged after it was on disk goes only with the disk. With unclean recovery,
-    /// the later election is counted instead.
+    /// Counts the partitions that a registering broker will keep leading although it may lack
+    /// committed records: its logs are not known to be complete, and it is the only ISR or ELR
+    /// member. The metadata records do not show these unclean elections. An `fsync` partition
+    /// counts only if the disk is new. With unclean recovery enabled, this returns 0 and the later
+    /// election is counted instead.
     pub fn count_unclean_leaderships(&self, registration: &Registration) -> u64 {
         let id = registration.id;
         let existing = self.image.broker(id).map(|broker| &**broker);
         let has_same_disk = registration.has_same_disk(existing);
         let is_verified = existing.map_or(has_same_disk, |existing| {
             let logs_complete = has_same_disk && existing.epoch == registration.previous_epoch;
-            // The same request again was counted.
+            // A retried registration was already counted.
             logs_complete || existing.incarnation == registration.incarnation
         });
         if is_verified || self.image.has_unclean_recovery() {
@@ -239,7 +244,7 @@ impl Controller<'_> {
         }
         let is_last_complete_replica = |partition: &Partition| {
             let mut complete_replicas = partition.isr.iter().chain(&partition.elr);
-            // With an empty disk only the one replica that there is leads.
+            // A broker with an empty disk can lead only if it is the sole replica.
             let may_lead = has_same_disk || partition.replicas.len() == 1;
             may_lead
                 && partition.isr.contains(&id)
@@ -264,9 +269,10 @@ impl Controller<'_> {
         count
     }
 
-    /// Forgets a broker that is gone for good. What it alone has stays its own, if it comes back and its disk proves that
-    /// it has all that its last registration left. One that cannot prove it, as after the crash of its machine, is taken
-    /// for one with a new disk: which disk it had is not known any more.
+    /// Unregisters a broker that is permanently gone. It stays the last ISR member of a partition
+    /// that no other replica has in full, and can lead it again if it returns with a previous epoch
+    /// that shows complete logs. Without that, as after a machine crash, it is treated as having a
+    /// new disk, because its directory ID is no longer known.
     pub fn unregister_broker(
         &self,
         id: BrokerId,
@@ -281,14 +287,14 @@ impl Controller<'_> {
         let record = Record::UnregisterBroker { id, epoch };
         let mut records =
             self.with_partition_changes(id, record, |change| change.remove_from_isr(id));
-        // It took the lease for its stop, and will not give it back.
+        // The broker acquired the lease for its shutdown, and will never release it.
         if self.image.lease().is_some_and(|lease| lease.broker == id) {
             records.push(Record::Lease { lease: None });
         }
         Decision { records, reply: Ok(()) }
     }
 
-    /// Places new replicas on other brokers from now on, or on this one again.
+    /// Cordons a broker, which excludes it from new replica assignments, or uncordons it.
     pub fn cordon_broker(
         &self,
         id: BrokerId,
@@ -303,10 +309,10 @@ impl Controller<'_> {
         Decision { records: vec![change_broker_record(id, &broker)], reply: Ok(()) }
     }
 
-    /// Gives away the next producer ids.
+    /// Allocates the next block of producer IDs.
     ///
     /// # Panics
-    /// When all 2^63 ids are used up.
+    /// If all 2^63 IDs are used up.
     pub fn allocate_producer_ids(&self) -> Decision<ProducerIdBlock> {
         let first = self.image.next_producer_id();
         let next = first.checked_add(PRODUCER_IDS_PER_BLOCK).expect("ids outlast the hardware");
@@ -316,7 +322,7 @@ impl Controller<'_> {
         }
     }
 
-    /// A broker, if it is registered with this epoch.
+    /// Returns the broker if it is registered with this epoch.
     pub(super) fn registered_broker(
         &self,
         id: BrokerId,
@@ -326,8 +332,8 @@ impl Controller<'_> {
         broker.map(|broker| &**broker).ok_or(UnknownBroker { id, epoch })
     }
 
-    /// A record about a broker, and one for each partition that holds a replica of it and changes for that
-    /// reason.
+    /// Returns `record`, which changes broker `id`, followed by a record for each of that broker's
+    /// partitions that changes as a result.
     pub(super) fn with_partition_changes(
         &self,
         id: BrokerId,
@@ -358,7 +364,8 @@ impl Controller<'_> {
         records
     }
 
-    /// One record for each partition that is `concerned` and that `change` changes.
+    /// Applies `change` to every partition that `is_affected`, and returns a record for each one
+    /// that changes.
     pub(super) fn change_partitions(
         &self,
         is_affected: impl Fn(&Partition) -> bool,
@@ -401,7 +408,7 @@ impl Controller<'_> {
         topic.durability(&self.settings.topic_lenient(&overrides), partition) == Durability::Fsync
     }
 
-    /// `min.insync.replicas` of a topic.
+    /// Returns a topic's `min.insync.replicas`.
     pub(super) fn min_isr(&self, topic: &Topic) -> usize {
         let overrides = self.image.config(&Resource::Topic(topic.name.clone()));
         let min_isr = self.settings.min_insync_replicas(&overrides);
@@ -409,7 +416,7 @@ impl Controller<'_> {
     }
 }
 
-/// The record of what a broker may do now.
+/// Builds the record of a broker's fencing, shutdown and cordon state.
 pub(super) fn change_broker_record(id: BrokerId, broker: &Broker) -> Record {
     let Broker { epoch, fenced, in_controlled_shutdown, cordoned, .. } = *broker;
     Record::ChangeBroker { id, epoch, fenced, in_controlled_shutdown, cordoned }
@@ -459,7 +466,8 @@ mod tests {
         );
     }
 
-    /// What becomes of the partition when broker `id` registers, with the proof or without.
+    /// Checks the partition's state after broker `id` registers again with its logs in the given
+    /// condition.
     fn check_reregistration(before: &str, id: i32, condition: LogCondition, expected: &str) {
         let mut cluster =
             Cluster::with_brokers(3).with_setting("min.insync.replicas", "2").without_recovery();
@@ -488,7 +496,7 @@ mod tests {
             check_reregistration("1/1,2,3/1,2,3", 3, condition, "1/1,2,3/1,2");
             check_reregistration("1/1,2,3/1,2,3", 1, condition, "2/1,2,3/2,3");
         }
-        // Without it, too few are left.
+        // Without this broker, the ISR is below the minimum.
         check_reregistration("1/1,2,3/1,2", 2, LogCondition::Complete, "1/1,2,3/1/2");
         check_reregistration("1/1,2,3/1,2", 2, LogCondition::Unverified, "1/1,2,3/1");
         check_reregistration("1/1,2,3/1,2", 2, LogCondition::NewDisk, "1/1,2,3/1");
@@ -507,7 +515,8 @@ mod tests {
         check_reregistration("-/1/1", 1, LogCondition::NewDisk, "-/1/1");
     }
 
-    /// Registers a broker again; says how many partitions it then leads though it may lack records.
+    /// Registers a broker again, and returns how many partitions it then leads although it may lack
+    /// records.
     fn register_and_count_unclean(cluster: &mut Cluster, request: &Registration) -> u64 {
         let controller = Controller { image: &cluster.image, settings: &cluster.settings };
         let count = controller.count_unclean_leaderships(request);

@@ -1,44 +1,44 @@
-//! What all decisions share: the state they read, and the shape of their outcome.
+//! The types that all controller decisions share: their input state and their result.
 //!
-//! The operations are methods of [`Controller`], each beside its request: `topics`, `configs`, `brokers`,
-//! `heartbeat`, `partitions`, `upkeep`.
+//! The operations are methods of [`Controller`], each defined next to its request type, in modules
+//! such as `topics`, `configs`, `brokers`, `heartbeat`, `partitions` and `maintenance`.
 
 use config::Settings;
 
 use super::image::Image;
 use super::record::Record;
 
-/// Decides about requests. Reads, never writes.
+/// Turns requests into metadata records. It only reads the state.
 #[derive(Clone, Copy, Debug)]
 pub struct Controller<'a> {
-    /// The state after every record that was decided so far.
+    /// The state after all records decided so far.
     pub image: &'a Image,
     /// The settings of the broker that runs the controller.
     pub settings: &'a Settings,
 }
 
-/// The outcome of a request. The records are appended together, all or none, before anyone sees the
-/// reply. No records: nothing changes, and the reply may be sent at once.
+/// The result of a request. Its records are appended atomically before the reply is sent. If there
+/// are none, nothing changes and the reply can be sent immediately.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Decision<R> {
-    /// What changes.
+    /// The records to append.
     pub records: Vec<Record>,
-    /// What is answered.
+    /// The reply to the request.
     pub reply: R,
 }
 
 impl<R> Decision<R> {
-    /// Nothing changes.
+    /// Creates a decision without records.
     pub(super) fn reply_only(reply: R) -> Self {
         Self { records: Vec::new(), reply }
     }
 
-    /// The same decision with another reply.
+    /// Transforms the reply, keeping the records.
     pub(super) fn map<T>(self, map_reply: impl FnOnce(R) -> T) -> Decision<T> {
         Decision { records: self.records, reply: map_reply(self.reply) }
     }
 
-    /// The same decision, or with `validate_only` the same reply and no change.
+    /// Drops the records if `validate_only` is set, keeping the reply.
     pub(super) fn unless_validate_only(mut self, validate_only: bool) -> Self {
         if validate_only {
             self.records.clear();

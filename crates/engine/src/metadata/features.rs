@@ -1,8 +1,10 @@
-//! Feature levels (KIP-584): what every broker of a cluster can read and do, agreed on apart from the builds
-//! that they run. Brokers are upgraded first, and can go back as long as the new level is not finalized:
-//! nothing that only the newer build can read is written before.
+//! Feature levels (KIP-584): the cluster-wide agreement on what every broker can read and do,
+//! independent of the binaries that they run. Brokers are upgraded first, and can be rolled back
+//! until the new level is finalized, because nothing that only the newer build can read is written
+//! before then.
 //!
-//! One of Kafka's own features is listed only when all of it works, because clients act on its finalized level.
+//! One of Kafka's own features is listed only once it is fully implemented, because clients act on
+//! its finalized level.
 
 use std::ops::RangeInclusive;
 use std::sync::Arc;
@@ -13,8 +15,8 @@ use super::controller::{Controller, Decision};
 use super::image::{Broker, Image};
 use super::record::{Record, Resource};
 
-/// The feature whose level says which records the metadata log may hold: Klamm's counterpart of Kafka's
-/// `metadata.version`, whose levels stand for Kafka's own records.
+/// The feature that determines which records the metadata log may hold. It is Klamm's counterpart
+/// of Kafka's `metadata.version`, whose levels describe Kafka's own records.
 pub const METADATA_VERSION: &str = "klamm.metadata.version";
 /// Kafka's feature for transactions. Level 0 disables them, 1 is the protocol of KIP-98, and 2 adds that of KIP-890.
 pub const TRANSACTION_VERSION: &str = "transaction.version";
@@ -28,32 +30,35 @@ pub const STREAMS_VERSION: &str = "streams.version";
 /// Kafka's feature for share groups. Level 1 enables them (KIP-932), and 2 adds dead-letter topics (KIP-1191).
 pub const SHARE_VERSION: &str = "share.version";
 
-/// Which records the schema registry may write. Level 0 makes it read-only, and 2 adds metadata, rules and contexts.
+/// The feature that determines which records the schema registry may write. Level 0 makes it
+/// read-only, and 2 adds metadata, rules and contexts.
 pub const SCHEMA_VERSION: &str = "klamm.schema.version";
 
-/// The records that every build reads.
+/// The base records, which every build can read.
 pub(super) const LEVEL_INITIAL: i16 = 1;
-/// [`Record::Drain`] and [`Record::Balance`].
+/// Adds [`Record::Drain`] and [`Record::Balance`].
 pub(super) const LEVEL_MAINTENANCE: i16 = 2;
-/// [`Record::Tier`], [`Record::Remnant`] and [`Record::Life`].
+/// Adds [`Record::ManifestPointer`], [`Record::PendingRemoteDeletion`] and
+/// [`Record::ClusterIncarnation`].
 pub(super) const LEVEL_TIERED_STORAGE: i16 = 3;
-/// [`Record::Security`].
+/// Adds [`Record::Security`].
 pub(super) const LEVEL_SECURITY: i16 = 4;
-/// [`Record::Partition`] with a last known ELR or truncations.
+/// Adds the last known ELR and truncations to [`Record::Partition`].
 pub(super) const LEVEL_UNCLEAN_RECOVERY: i16 = 5;
-/// [`Record::Config`] of a client metrics subscription, or of the authors of a group's settings.
+/// Adds [`Record::Config`] for client metrics subscriptions, and for the authors of a group's
+/// settings.
 pub(super) const LEVEL_ADDED_RESOURCES: i16 = 5;
 
-/// A feature that this build knows.
+/// A feature that this build supports.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Feature {
-    /// Its name.
+    /// The feature name.
     pub name: &'static str,
-    /// The levels that it can have.
+    /// The supported levels.
     pub levels: RangeInclusive<i16>,
 }
 
-/// All features that this build knows.
+/// All features that this build supports.
 pub const FEATURES: &[Feature] = &[
     Feature { name: METADATA_VERSION, levels: LEVEL_INITIAL..=LEVEL_UNCLEAN_RECOVERY },
     Feature { name: SHARE_VERSION, levels: 0..=2 },
@@ -63,19 +68,19 @@ pub const FEATURES: &[Feature] = &[
     Feature { name: SCHEMA_VERSION, levels: 0..=2 },
 ];
 
-/// The levels of a feature that a broker can go along with, as it says when it registers.
+/// The range of levels that a broker supports for a feature, as sent in its registration.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SupportedFeature {
-    /// The feature.
+    /// The feature name.
     pub name: Arc<str>,
-    /// The least level.
+    /// The lowest supported level.
     pub min: i16,
-    /// The newest level.
+    /// The highest supported level.
     pub max: i16,
 }
 
 impl SupportedFeature {
-    /// What this build says when it registers.
+    /// Returns the ranges that this build sends in its registration.
     pub fn for_this_build() -> Vec<Self> {
         let features = FEATURES.iter();
         let supported = features.map(|Feature { name, levels }| Self {
@@ -87,44 +92,44 @@ impl SupportedFeature {
     }
 }
 
-/// How a feature's level is to change.
+/// The kind of level change that a request allows.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum UpdateType {
-    /// Up, or not at all.
+    /// The level may only increase.
     Upgrade,
-    /// Down, if nothing is lost by that.
+    /// The level may decrease if no state is lost.
     SafeDowngrade,
-    /// Down, whatever is lost.
+    /// The level may decrease even if that discards state.
     UnsafeDowngrade,
 }
 
-/// One feature is to have another level.
+/// A request to change one feature's level.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct FeatureUpdate {
-    /// The feature.
+    /// The feature name.
     pub name: String,
-    /// The level that it is to have.
+    /// The requested level.
     pub level: i16,
-    /// How it may change.
+    /// The kind of change allowed.
     pub update: UpdateType,
 }
 
-/// Why no feature was changed.
+/// The reason an UpdateFeatures request failed. No feature was changed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("cannot set {name} to level {level}: {reason}")]
 pub struct UpdateFeaturesError {
-    /// The first feature in the way.
+    /// The first feature that could not be updated.
     pub name: String,
-    /// The level that it was to have.
+    /// The requested level.
     pub level: i16,
-    /// What is in the way.
+    /// The cause of the failure.
     pub reason: FeatureProblem,
 }
 
-/// What is in the way of another level.
+/// The reason a feature cannot be set to a level.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum FeatureProblem {
-    /// This build does not know it.
+    /// This build does not support the feature.
     #[error("unknown feature")]
     Unknown,
     /// Logs may hold records of transactions.
@@ -139,46 +144,48 @@ pub enum FeatureProblem {
          does, then request an unsafe downgrade"
     )]
     Groups,
-    /// The registry may hold what level 1 lacks. The controller does not read its log.
+    /// The registry may hold state that level 1 does not support. The controller does not read its
+    /// log.
     #[error(
         "the schema registry may have contexts, metadata or rules; hint: check that it never had a \
          named context and that no client needs the others, then request an unsafe downgrade"
     )]
     Schemas,
-    /// It is named twice.
+    /// The request lists the feature twice.
     #[error("duplicate feature in the request")]
     Duplicate,
-    /// The active controller runs a build that cannot have it.
+    /// The active controller's build does not support the level.
     #[error("the active controller supports levels {} to {}", .0.start(), .0.end())]
     Controller(RangeInclusive<i16>),
-    /// A registered broker could not read what is written then.
+    /// A registered broker does not support the level.
     #[error(
         "broker {id} does not support it{}; hint: upgrade the broker, or unregister it if it has \
          been removed",
         levels(supported.as_ref())
     )]
     Broker {
-        /// The broker.
+        /// The broker ID.
         id: BrokerId,
-        /// The levels that it supports, if it knows the feature at all.
+        /// The broker's supported range, if it supports the feature at all.
         supported: Option<SupportedFeature>,
     },
-    /// Only an upgrade was asked for.
+    /// The level would decrease, but the request allows only an upgrade.
     #[error(
         "the current level is {0}, and the request only allows an upgrade; hint: request a \
          downgrade"
     )]
     Downgrade(i16),
-    /// Only a downgrade was asked for.
+    /// The level would increase, but the request allows only a downgrade.
     #[error("the current level is {0}, and the request only allows a downgrade")]
     Upgrade(i16),
-    /// Something is there that the lower level does not have.
+    /// The cluster has state that the lower level cannot represent.
     #[error(
         "{0}; hint: resolve that first, or \
          request an unsafe downgrade to discard the state"
     )]
     WouldLoseState(String),
-    /// Something is there that the lower level does not have, and that nobody may drop: records that are nowhere else.
+    /// The lower level cannot reference tiered segments. They may be the only copy of their
+    /// records, so even an unsafe downgrade is rejected.
     #[error(
         "topic {0} has segments that exist only in remote storage; hint: delete the topic first"
     )]
@@ -192,33 +199,33 @@ fn levels(supported: Option<&SupportedFeature>) -> String {
     supported.map_or(String::new(), |it| format!(" (it supports levels {} to {})", it.min, it.max))
 }
 
-/// Something needs a level that is not finalized yet.
+/// An operation requires a level that is not finalized yet.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
     "this operation requires level {required} of {METADATA_VERSION}, but the finalized level is \
      {finalized}; hint: upgrade all brokers, then run `klamm cluster finalize`"
 )]
 pub struct LevelTooLow {
-    /// The level that it needs.
+    /// The required level.
     pub required: i16,
-    /// The level that is finalized.
+    /// The finalized level.
     pub finalized: i16,
 }
 
 impl Broker {
-    /// What it supports of a feature, if it knows it.
+    /// Returns the broker's supported range for a feature, if it has one.
     pub fn supported(&self, feature: &str) -> Option<&SupportedFeature> {
         self.features.iter().find(|it| *it.name == *feature)
     }
 }
 
-/// Whether a broker that supports this can go along with a level.
+/// Whether the supported ranges include the level. Level 0 is always supported.
 pub(super) fn supports_level(supported: &[SupportedFeature], name: &str, level: i16) -> bool {
     level == 0 || supported.iter().any(|it| *it.name == *name && (it.min..=it.max).contains(&level))
 }
 
 impl Image {
-    /// The level of the metadata's records.
+    /// Returns the finalized level of [`METADATA_VERSION`].
     pub fn metadata_version(&self) -> i16 {
         self.feature(METADATA_VERSION).unwrap_or(LEVEL_INITIAL)
     }
@@ -228,10 +235,10 @@ impl Image {
         self.feature(TRANSACTION_VERSION).is_some()
     }
 
-    /// Whether the metadata log may say what is in the bucket.
+    /// Checks that the metadata level has the records for tiered storage.
     ///
     /// # Errors
-    /// When its level has no records for that.
+    /// If the finalized level is too low.
     pub fn check_tiered_storage(&self) -> Result<(), LevelTooLow> {
         self.check_level(LEVEL_TIERED_STORAGE)
     }
@@ -248,7 +255,8 @@ impl Image {
 }
 
 impl Controller<'_> {
-    /// What a cluster begins with: its id, and the newest level of every feature.
+    /// Returns the records that bootstrap a cluster: its ID, and the highest level of every
+    /// feature.
     pub(super) fn bootstrap_records(&self, cluster_id: &Arc<str>) -> Vec<Record> {
         let has_cluster_id = self.image.cluster_id().is_some();
         let cluster_record =
@@ -263,12 +271,12 @@ impl Controller<'_> {
         cluster_record.into_iter().chain(levels).collect()
     }
 
-    /// Refuses what needs a level that is not finalized.
+    /// Fails if the finalized metadata level is below `required`.
     pub(super) fn require_level(&self, required: i16) -> Result<(), LevelTooLow> {
         self.image.check_level(required)
     }
 
-    /// Finalizes other levels: all of them, or none.
+    /// Finalizes the requested levels atomically.
     pub fn update_features(
         &self,
         updates: &[FeatureUpdate],
@@ -370,7 +378,8 @@ impl Controller<'_> {
         }
     }
 
-    /// What there is that a level of the metadata does not have, and what ends it.
+    /// Lists the state that a metadata level cannot represent: a description of each item, and the
+    /// record that discards it.
     fn state_above_level(&self, level: i16) -> Vec<(String, Record)> {
         let pending_deletions = self.image.pending_remote_deletions().map(|topic_id| {
             let description =

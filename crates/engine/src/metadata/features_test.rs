@@ -1,4 +1,4 @@
-//! Which levels are finalized, and who is refused because of them.
+//! Tests of feature level finalization, and of the registrations that it rejects.
 
 use super::{
     FEATURES, FeatureProblem, FeatureUpdate, LEVEL_INITIAL, LEVEL_MAINTENANCE,
@@ -29,7 +29,7 @@ impl Cluster {
     }
 }
 
-/// A broker whose build supports other levels.
+/// Returns the registration of a broker that supports the given range of metadata levels.
 fn registration_with_levels(id: i32, min: i16, max: i16) -> Registration {
     let mut features = SupportedFeature::for_this_build();
     features[0] = SupportedFeature { name: METADATA_VERSION.into(), min, max };
@@ -50,7 +50,7 @@ fn cluster_bootstraps_with_its_id_and_the_highest_levels() {
     let mut highest: Vec<_> = FEATURES.iter().map(|it| (it.name, *it.levels.end())).collect();
     highest.sort_unstable();
     assert_eq!(finalized, highest);
-    // Neither is given twice.
+    // The cluster ID and the levels are set only once.
     let other_id = "two".into();
     assert_eq!(cluster.run(|c| c.register_in(&other_id, registration(2, 1))), Ok(2));
     assert_eq!(cluster.image.cluster_id().map(AsRef::as_ref), Some("one"));
@@ -80,7 +80,7 @@ fn older_broker_can_register_until_the_level_is_finalized() {
         cluster.run(|c| c.register_broker(without_features)).is_err(),
         "it does not know the feature"
     );
-    // One that has grown beyond it is refused as well.
+    // A broker whose minimum level is above the finalized one is rejected too.
     assert!(cluster.run(|c| c.register_broker(registration_with_levels(3, 3, 4))).is_err());
     assert!(cluster.run(|c| c.register_broker(registration_with_levels(3, 2, 4))).is_ok());
 }

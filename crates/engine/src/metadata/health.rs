@@ -1,4 +1,4 @@
-//! How well partitions are, and what decisions did to them: what whoever operates a cluster watches.
+//! Statistics for monitoring: partition health, and counts of elections and ISR changes.
 
 use crate::ids::BrokerId;
 
@@ -6,39 +6,40 @@ use super::controller::Controller;
 use super::image::{Image, Partition};
 use super::record::Record;
 
-/// How well partitions are.
+/// Partition counts for one broker and for the cluster.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct PartitionHealth {
-    /// How many one broker leads.
+    /// The number of partitions that the broker leads.
     pub leaders: usize,
-    /// How many it holds, as the leader or not.
+    /// The number of replicas on the broker, including leaders.
     pub replicas: usize,
-    /// Of those that it leads, how many have a replica that is not in sync.
+    /// The number of partitions led by the broker that have an out-of-sync replica.
     pub under_replicated: usize,
-    /// Of those that it leads, how many have too few in sync to take a record from who wants all to have it.
+    /// The number of partitions led by the broker that are below the minimum ISR, and so reject
+    /// `acks=all` writes.
     pub under_min_isr: usize,
-    /// In the whole cluster, how many nobody leads.
+    /// The number of partitions in the cluster that have no leader.
     pub offline: usize,
-    /// In the whole cluster, how many are being moved.
+    /// The number of partitions in the cluster that are being reassigned.
     pub reassigning: usize,
 }
 
-/// What decisions did to partitions.
+/// Counts of the partition changes that decisions have made.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct PartitionChangeCounts {
-    /// How often one got another leader.
+    /// The number of leader elections.
     pub elections: u64,
-    /// How often that one may have lacked committed records. What its records do not show is to be added
-    /// ([`Controller::unproven`]).
+    /// The number of elections whose leader may have lacked committed records. The caller must add
+    /// those that the records do not show ([`Controller::count_unclean_leaderships`]).
     pub unclean_elections: u64,
-    /// How often somebody was in sync no more.
+    /// The number of ISR shrinks.
     pub isr_shrinks: u64,
-    /// How often somebody has caught up.
+    /// The number of ISR expansions.
     pub isr_expands: u64,
 }
 
 impl Controller<'_> {
-    /// How well the partitions are: those of the broker `id`, and all.
+    /// Computes the partition counts for broker `id` and for the cluster.
     pub fn partition_health(&self, id: BrokerId) -> PartitionHealth {
         let mut health = PartitionHealth::default();
         for topic in self.image.topics() {
@@ -64,7 +65,7 @@ impl Controller<'_> {
 }
 
 impl PartitionChangeCounts {
-    /// Counts what records do that were decided on `image`.
+    /// Adds the changes in `records`, which were decided against `image`.
     pub fn count(&mut self, records: &[Record], image: &Image) {
         for record in records {
             let Record::Partition { topic_id, index, partition: next } = record else { continue };
@@ -81,7 +82,7 @@ impl PartitionChangeCounts {
         self.isr_shrinks += u64::from(before.isr.iter().any(|id| !next.isr.contains(id)));
         let Some(leader) = next.leader.filter(|_| next.leader != before.leader) else { return };
         self.elections += 1;
-        // Whoever takes over cleanly was in sync or eligible, or joins others who were in sync.
+        // A cleanly elected leader was in the ISR or ELR, or joins an ISR that has other members.
         let was_ineligible =
             next.isr == [leader] && joined(&leader) && !before.elr.contains(&leader);
         // A recovery that records no truncation has elected a complete log.

@@ -1,9 +1,9 @@
-//! Decisions about which brokers are there: heartbeats, fencing, controlled shutdown.
+//! Controller decisions about broker liveness: heartbeats, fencing and controlled shutdown.
 //!
 //! ```text
 //!   registered ──► fenced ── caught up with the metadata ──► active ── wants to stop ──► shutting down
 //!                    ▲                                          │                             │
-//!                    └──────────── not heard of, or asks for it ┴─────────────────────────────┘
+//!                    └──────────── session expired, or on request ─────────────────────────────┘
 //! ```
 
 use crate::ids::BrokerId;
@@ -14,34 +14,37 @@ use super::image::{Broker, Partition};
 use super::partitions::{is_active, is_live};
 use super::record::Record;
 
-/// A broker says that it is there.
+/// A broker's heartbeat request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Heartbeat {
-    /// Its id.
+    /// The broker ID.
     pub id: BrokerId,
-    /// The epoch that it was registered with.
+    /// The broker epoch from its registration.
     pub epoch: i64,
-    /// Whether it wants to be fenced, or to stay so.
+    /// Whether the broker asks to be fenced, or to stay fenced.
     pub want_fence: bool,
-    /// Whether it wants to stop.
+    /// Whether the broker asks for a controlled shutdown.
     pub want_shut_down: bool,
-    /// Whether it has applied the metadata up to its own registration, and to when it was fenced.
+    /// Whether the broker has applied the metadata up to its own registration, and up to the point
+    /// at which it was fenced.
     pub is_caught_up: bool,
 }
 
-/// What a broker is told.
+/// The reply to a heartbeat.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct HeartbeatReply {
-    /// Whether it may neither lead nor be in sync.
+    /// Whether the broker is fenced, and so may neither lead nor be in an ISR.
     pub is_fenced: bool,
-    /// Whether it may stop now: it leads nothing that others can, or soon could, and nobody waits for it.
+    /// Whether the broker may stop now: it leads no partition that another broker can or soon could
+    /// lead, and no ISR depends on it.
     pub should_shut_down: bool,
 }
 
 impl Controller<'_> {
-    /// Lets a broker in once it has caught up, and out in an orderly way: as long as it stops, it gives
-    /// away what others can lead. It may go when there is nothing to give, and it has left the in-sync replicas
-    /// of everything that others lead ([`Controller::let_go`]).
+    /// Handles a heartbeat. A fenced broker is unfenced once it has caught up. During a controlled
+    /// shutdown, each heartbeat transfers the leaderships that other brokers can take. The broker
+    /// may stop once there are none left, and it has been removed from the ISR of every partition
+    /// that another broker leads ([`Controller::remove_from_isr`]).
     pub fn heartbeat(
         &self,
         heartbeat: Heartbeat,
@@ -64,7 +67,7 @@ impl Controller<'_> {
         Decision { records, reply: Ok(HeartbeatReply { is_fenced: fenced, should_shut_down }) }
     }
 
-    /// Fences a broker, whose partitions get other leaders, or unfences it.
+    /// Fences a broker, which moves its leaderships, or unfences it.
     pub fn fence_broker(
         &self,
         id: BrokerId,
@@ -80,8 +83,9 @@ impl Controller<'_> {
         }
     }
 
-    /// Whether others who are there are in sync with a broker, and so commit nothing without it; or copy what it leads, and
-    /// could lead once they are in sync.
+    /// Whether a stopping broker must keep running. That is the case if it shares an ISR with live
+    /// brokers, which cannot commit without it, or if it leads a partition whose active followers
+    /// could take over once they are in sync.
     fn must_delay_shutdown(&self, id: BrokerId) -> bool {
         let needs_broker = |Partition { leader, replicas, isr, .. }: &Partition| {
             let is_other_live = |other: &BrokerId| *other != id && is_live(self.image, *other);

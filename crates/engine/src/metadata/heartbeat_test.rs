@@ -1,4 +1,4 @@
-//! Heartbeats: who comes in, who goes out.
+//! Tests of heartbeats: unfencing, fencing and controlled shutdown.
 
 use super::{Heartbeat, HeartbeatReply};
 use crate::ids::BrokerId;
@@ -61,11 +61,11 @@ fn stopping_broker_may_exit_after_leaving_leadership_and_isr() {
     check(&mut cluster, shutting_down, (false, false), "2/1,2/1,2");
     cluster.apply_isr_removals();
     check(&mut cluster, shutting_down, (false, true), "2/1,2/2/1");
-    // The other has nobody to give it to.
+    // Broker 2 has no replica to transfer the leadership to.
     let shutting_down = Heartbeat { want_shut_down: true, ..heartbeat_from(2, 2) };
     check(&mut cluster, shutting_down, (false, false), "2/1,2/2/1");
     check(&mut cluster, shutting_down, (false, true), "2/1,2/2/1");
-    // One that never came in may go at once.
+    // A broker that was never unfenced may stop immediately.
     cluster.run(|c| c.register_broker(registration(1, 2))).unwrap();
     let shutting_down = Heartbeat { want_shut_down: true, ..heartbeat_from(1, 3) };
     check(&mut cluster, shutting_down, (true, true), "2/1,2/2");

@@ -1,4 +1,4 @@
-//! The topics in which brokers keep their own state.
+//! The internal topics, in which brokers store their own state.
 
 use config::BrokerConfig;
 
@@ -9,23 +9,23 @@ use super::partitions::{PartitionChangeBuilder, begin_reassignment};
 use super::record::Record;
 use super::topics::NewTopic;
 
-/// Where groups keep their offsets and members.
+/// The topic that stores groups and their committed offsets.
 pub const CONSUMER_OFFSETS: &str = "__consumer_offsets";
-/// Where transactions keep their state.
+/// The topic that stores transaction state.
 pub const TRANSACTION_STATE: &str = "__transaction_state";
 /// The log of the schema registry.
 pub const SCHEMA_REGISTRY: &str = "__schema_registry";
 
-/// Whether clients are told that this topic is internal.
+/// Whether the topic is reported to clients as internal.
 pub fn is_internal(topic: &str) -> bool {
     topic == CONSUMER_OFFSETS || topic == TRANSACTION_STATE || topic == SCHEMA_REGISTRY
 }
 
-/// The creation of an internal topic. Fewer replicas than the settings ask for are accepted if no more
-/// brokers are live. `dice` becomes the topic's id.
+/// Builds the creation request for an internal topic. The configured replication factor is capped
+/// at the number of live brokers. The topic ID is derived from `random_bits`.
 ///
 /// # Panics
-/// If `topic` is not internal.
+/// If `topic` is not an internal topic.
 pub fn new_internal_topic(
     topic: &str,
     broker: &BrokerConfig,
@@ -51,7 +51,7 @@ pub fn new_internal_topic(
         ("cleanup.policy", "compact".to_owned()),
         ("compression.type", "producer".to_owned()),
         ("segment.bytes", segment_bytes.to_string()),
-        // What a group or a transaction was told is on disk before it is told.
+        // Coordinator state must be on disk before a client gets the response.
         ("klamm.durability", "fsync".to_owned()),
     ];
     if topic == SCHEMA_REGISTRY {
@@ -74,8 +74,8 @@ pub fn new_internal_topic(
     }
 }
 
-/// Whether a partition of an internal topic has fewer replicas than the settings ask for, and there are brokers that
-/// have none of it.
+/// Whether a partition of an internal topic has fewer replicas than configured, although there are
+/// enough live brokers to add one.
 pub fn internal_topics_need_replicas(image: &Image, broker: &BrokerConfig) -> bool {
     let live = image.live_brokers().count();
     [CONSUMER_OFFSETS, TRANSACTION_STATE, SCHEMA_REGISTRY].into_iter().any(|name| {
@@ -100,8 +100,9 @@ fn target_replica_count(topic: &str, broker: &BrokerConfig) -> usize {
 }
 
 impl Controller<'_> {
-    /// Gives internal topics the replicas that the settings ask for, as soon as there are brokers for them. The first client
-    /// has such a topic made: perhaps before most brokers are there, or when there was one only.
+    /// Adds replicas to internal topics, up to the configured number, as brokers become available.
+    /// These topics are created on first use, which may be before most brokers have started, or
+    /// while the cluster has only one.
     pub fn expand_internal_topics(&self) -> Decision<()> {
         let mut records = Vec::new();
         if !internal_topics_need_replicas(self.image, &self.settings.broker) {
@@ -142,7 +143,7 @@ mod tests {
     use super::*;
     use crate::metadata::invariants_test::{Cluster, registration};
 
-    /// How many replicas each partition is to have.
+    /// Returns the number of assigned replicas of each partition.
     fn replica_counts(cluster: &Cluster) -> Vec<usize> {
         let topic = cluster.image.topic(CONSUMER_OFFSETS).unwrap();
         topic.partitions.iter().map(|partition| partition.replicas.len()).collect()

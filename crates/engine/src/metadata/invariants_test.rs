@@ -1,4 +1,4 @@
-//! A cluster in memory, and what holds after every decision.
+//! An in-memory cluster for tests, and the invariants that must hold after every decision.
 
 use config::{Properties, Settings};
 use proptest::prelude::*;
@@ -15,7 +15,7 @@ use super::{
 use crate::ids::{BrokerId, LeaderEpoch};
 use crate::tier::{ManifestPointer, ObjectId};
 
-/// An image, and the records that made it.
+/// A metadata image and the records that produced it.
 #[derive(Debug)]
 pub(super) struct Cluster {
     pub(super) image: Image,
@@ -24,7 +24,7 @@ pub(super) struct Cluster {
 }
 
 impl Cluster {
-    /// A cluster of brokers 1 to `brokers`, all live.
+    /// Creates a cluster with live brokers 1 to `brokers`.
     pub(super) fn with_brokers(brokers: i32) -> Self {
         let settings = Settings::resolve(Properties::new()).unwrap();
         let mut cluster = Self { image: Image::default(), settings, log: Vec::new() };
@@ -35,7 +35,7 @@ impl Cluster {
         cluster
     }
 
-    /// The broker has caught up.
+    /// Sends a heartbeat from a caught-up broker, which unfences it.
     pub(super) fn heartbeat(&mut self, id: i32) {
         let (want_fence, want_shut_down) = (false, false);
         let (id, epoch) = (BrokerId(id), self.epoch(id));
@@ -51,7 +51,7 @@ impl Cluster {
         self.image.broker(BrokerId(id)).map(|broker| (BrokerId(id), broker.epoch))
     }
 
-    /// The broker begins to stop, and has given nothing away yet.
+    /// Marks a broker as in controlled shutdown, without moving its leaderships.
     pub(super) fn begin_shutdown(&mut self, id: i32) {
         self.set_broker(id, |broker| broker.in_controlled_shutdown = true);
     }
@@ -70,7 +70,8 @@ impl Cluster {
         self.log.push(record);
     }
 
-    /// The topic `t` has one partition like this. If nobody leads it, nobody who could is there.
+    /// Sets partition 0 of topic `t` to a state in the format of [`parse_partition`]. If it has no
+    /// leader, its ISR and ELR members are fenced.
     pub(super) fn set_partition(&mut self, state: &str) {
         let partition = parse_partition(state);
         if partition.leader.is_none() {
@@ -83,12 +84,12 @@ impl Cluster {
         self.apply(Record::Partition { topic_id, index: 0, partition });
     }
 
-    /// The first partition of `t`.
+    /// Formats the state of partition 0 of topic `t`.
     pub(super) fn partition_state(&self) -> String {
         format_partition(self.image.partition("t", 0).unwrap())
     }
 
-    /// The leader of the first partition of `t` says who is in sync.
+    /// Proposes an ISR for partition 0 of topic `t`, as its leader.
     pub(super) fn propose_isr(
         &mut self,
         leader: i32,
@@ -107,7 +108,8 @@ impl Cluster {
         reply.unwrap().remove(0).1.map(|_| ())
     }
 
-    /// Everybody who is there copies and obeys, until all moves have ended that can.
+    /// Adds all live replicas to their ISRs and applies the pending ISR removals, which completes
+    /// every reassignment that can finish.
     pub(super) fn catch_up(&mut self) {
         for (leader, request) in self.proposals() {
             let epoch = self.epoch(leader.0);
@@ -116,14 +118,14 @@ impl Cluster {
         self.apply_isr_removals();
     }
 
-    /// Everybody who is there obeys.
+    /// Applies all pending ISR removals, as if every broker had confirmed the leadership changes.
     pub(super) fn apply_isr_removals(&mut self) {
         let controller = Controller { image: &self.image, settings: &self.settings };
         let removals = controller.pending_isr_removals();
         self.run(|c| c.remove_from_isr(&removals));
     }
 
-    /// The leaders of all partitions say that every replica is in sync.
+    /// Builds a proposal for each partition with a leader, whose ISR is all live replicas.
     fn proposals(&self) -> Vec<(BrokerId, AlterPartition)> {
         let mut proposals = Vec::new();
         for topic in self.image.topics() {
@@ -143,20 +145,21 @@ impl Cluster {
         proposals
     }
 
-    /// The same cluster with this setting in its file.
+    /// Replaces the broker's static settings with this one setting.
     pub(super) fn with_setting(mut self, key: &str, value: &str) -> Self {
         let properties = Properties::from([(key.to_owned(), value.to_owned())]);
         self.settings = Settings::resolve(properties).unwrap();
         self
     }
 
-    /// The same cluster at the last feature level without unclean recovery.
+    /// Lowers the metadata version to the last level without unclean recovery.
     pub(super) fn without_recovery(mut self) -> Self {
         self.apply(Record::Feature { name: METADATA_VERSION.into(), level: 4 });
         self
     }
 
-    /// Decides, and applies the records after they went through their bytes.
+    /// Runs a decision, round-trips its records through the codec, applies them and checks the
+    /// invariants.
     pub(super) fn run<R>(&mut self, decide: impl FnOnce(Controller<'_>) -> Decision<R>) -> R {
         let controller = Controller { image: &self.image, settings: &self.settings };
         let Decision { records, reply } = decide(controller);
@@ -170,7 +173,7 @@ impl Cluster {
         reply
     }
 
-    /// Creates a topic, which must succeed.
+    /// Creates a topic, and asserts that this succeeds.
     pub(super) fn create(&mut self, name: &str, partitions: i32, replicas: i16) {
         let topic = new_topic(name, partitions, replicas);
         let reply = self.run(|controller| controller.create_topics(vec![topic], false));
@@ -213,7 +216,8 @@ impl Cluster {
     }
 }
 
-/// Reads `leader/replicas/isr/elr/adding/removing/last known elr`, of which the last four may be left out.
+/// Parses `leader/replicas/isr/elr/adding/removing/last known elr`. The last four parts are
+/// optional.
 pub(super) fn parse_partition(state: &str) -> Partition {
     let mut parts = state.split('/');
     let leader = parts.next().unwrap().parse().ok().map(BrokerId);
@@ -235,7 +239,7 @@ pub(super) fn parse_partition(state: &str) -> Partition {
     }
 }
 
-/// The reverse of [`partition`].
+/// Formats a partition in the syntax of [`parse_partition`].
 pub(super) fn format_partition(partition: &Partition) -> String {
     let Partition { leader, replicas, isr, elr, adding, removing, .. } = partition;
     let ids =
@@ -273,7 +277,7 @@ pub(super) fn new_topic(name: &str, partitions: i32, replication_factor: i16) ->
     }
 }
 
-/// What may happen to a cluster, in any order.
+/// An operation on the cluster. These are applied in random order.
 #[derive(Clone, Debug)]
 enum Event {
     Create { name: String, partitions: i32, replicas: i16, config: Option<(String, String)> },
@@ -431,7 +435,7 @@ fn apply_event(cluster: &mut Cluster, event: Event, random_bits: u64) {
         }
         Event::Unregister { id } => {
             let Some((id, epoch)) = cluster.id_and_epoch(id) else { return };
-            // It may be running.
+            // Fails if the broker is running.
             let _ = cluster.run(|controller| controller.unregister_broker(id, epoch));
         }
         Event::Propose { name, index, isr } => {
@@ -458,7 +462,7 @@ fn apply_event(cluster: &mut Cluster, event: Event, random_bits: u64) {
         Event::ReevaluatePartitions => cluster.run(|controller| controller.reevaluate_partitions()),
         Event::ApplyIsrRemovals => cluster.apply_isr_removals(),
         Event::Drain { id, drain } => {
-            // There may be no such broker.
+            // Fails if the broker is not registered.
             let _ = cluster.run(|controller| controller.drain_broker(BrokerId(id), drain));
         }
         Event::AdvanceDrains => cluster.run(|controller| controller.advance_drains(2)),
@@ -471,13 +475,13 @@ fn apply_event(cluster: &mut Cluster, event: Event, random_bits: u64) {
         }
         Event::Lease { id, is_expired } => {
             let lease = Lease { broker: BrokerId(id), holder: "a".into(), ttl_ms: 1000 };
-            // It may be held, or refused.
+            // Fails if the lease is held or the restart check does not pass.
             let _ = cluster.run(|controller| controller.acquire_lease(lease, is_expired, &[]));
         }
         Event::Level { level, update } => {
             let name = METADATA_VERSION.to_owned();
             let update = FeatureUpdate { name, level, update };
-            // It may be lower, or something would be lost.
+            // Fails if the direction is wrong or state would be lost.
             let _ = cluster.run(|controller| controller.update_features(&[update], false));
         }
         Event::CommitManifest { name, index, uploaded, expired } => {
@@ -498,7 +502,7 @@ fn apply_event(cluster: &mut Cluster, event: Event, random_bits: u64) {
             };
             let request = CommitTier { topic_id: topic.id, index, pointer };
             let epoch = cluster.epoch(leader.0);
-            // It may go back, or need another level.
+            // Fails if an offset would decrease or the metadata level is too low.
             let _ = cluster.run(|controller| controller.commit_tier(leader, epoch, request));
         }
         Event::CompleteRemoteDeletion => {
@@ -513,7 +517,7 @@ fn apply_event(cluster: &mut Cluster, event: Event, random_bits: u64) {
     }
 }
 
-/// What holds between the states of a partition before and after one decision.
+/// Checks the invariants between the images before and after one event.
 fn check_transitions(before: &Image, after: &Image, may_add_to_isr: bool) {
     let is_tiered = after.topics().any(|topic| !topic.manifest_pointers.is_empty());
     assert!(!is_tiered || after.metadata_version() >= 3, "a lower level has no tiers");
@@ -578,7 +582,7 @@ proptest! {
             );
             apply_event(&mut cluster, event, random_bits);
             check_transitions(&before, &cluster.image, may_add_to_isr);
-            // Applying what the changes say to the old topics gives the new ones.
+            // Applying the reported changes to the old topics must give the new topics.
             let mut topics: std::collections::BTreeMap<_, _> =
                 before.topics().map(|topic| (topic.name.clone(), topic.clone())).collect();
             for change in cluster.image.changed_topics(&before) {

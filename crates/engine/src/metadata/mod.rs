@@ -1,18 +1,18 @@
-//! Cluster-wide state: topics, partitions, brokers, settings, producer ids.
+//! Cluster metadata: topics, partitions, brokers, settings and producer IDs.
 //!
 //! ```text
 //! request ──▶ Controller::…(request) ──▶ Decision { records, reply }
 //!                 reads Image                  │
 //!                                              ▼  the broker appends the records to the fsynced
-//!             Arc<Image> ◀── Image::apply ◀── metadata log; only then it sends the reply
+//!             Arc<Image> ◀── Image::apply ◀── metadata log, and only then sends the reply
 //! ```
 //!
-//! The state changes only through [`Record`]s. [`Controller`] decides and never writes,
-//! [`Image::apply`] writes and never decides, so replaying the records rebuilds the image. A snapshot is
-//! a list of records as well: [`Image::to_records`].
+//! The state changes only through [`Record`]s. [`Controller`] makes decisions without changing the
+//! state, and [`Image::apply`] changes the state without making decisions, so replaying the records
+//! rebuilds the image. A snapshot is also a list of records: see [`Image::to_records`].
 //!
-//! What is absent: the log itself, sessions of brokers, and the answer's error codes; each operation has
-//! its own error enum and the broker maps it once.
+//! The metadata log, broker sessions and Kafka error codes belong to the broker. Each operation has
+//! its own error enum, which the broker maps to error codes in one place.
 
 pub mod balance;
 mod brokers;

@@ -1,32 +1,33 @@
-//! What a topic may be called.
+//! Validation of topic names.
 
-/// Why a name is refused. Kafka answers INVALID_TOPIC_EXCEPTION.
+/// The reason a topic name is invalid. Maps to `INVALID_TOPIC_EXCEPTION`.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum TopicNameError {
-    /// No name at all.
+    /// The name is empty.
     #[error("topic name must not be empty")]
     Empty,
-    /// `.` and `..` are directories.
+    /// The name is `.` or `..`, which are special directory names.
     #[error("topic name must not be '.' or '..'")]
     Dots,
-    /// More than 249 characters.
+    /// The name has more than 249 characters.
     #[error("topic name must be at most 249 characters, found {found}")]
     TooLong {
-        /// How many.
+        /// The number of characters.
         found: usize,
     },
-    /// A character outside of `[a-zA-Z0-9._-]`.
+    /// The name has a character outside `[a-zA-Z0-9._-]`.
     #[error("topic name may contain only ASCII letters, digits, '.', '_' and '-': {name:?}")]
     InvalidCharacters {
-        /// The name.
+        /// The rejected name.
         name: String,
     },
-    /// Differs from an existing name in `.` and `_` only, which metrics cannot tell apart.
+    /// The name differs from an existing one only in `.` and `_`, which metric names do not
+    /// distinguish.
     #[error("the name {name} collides with the topic {existing}: '.' and '_' count as the same")]
     Collision {
-        /// The name.
+        /// The rejected name.
         name: String,
-        /// The topic that exists.
+        /// The existing topic's name.
         existing: String,
     },
     /// Differs from an existing name in case only, and the disk would store both in one directory.
@@ -34,17 +35,18 @@ pub enum TopicNameError {
         "the name {name} collides with the topic {existing}: the broker's file system ignores case"
     )]
     CaseCollision {
-        /// The name.
+        /// The rejected name.
         name: String,
-        /// The topic that exists.
+        /// The existing topic's name.
         existing: String,
     },
 }
 
-/// The longest name, so that `name-partition.log` and its suffixes fit a file system's 255 bytes.
+/// The maximum length, which keeps file names with the partition number and suffixes within a file
+/// system's 255 bytes.
 const MAX_NAME_LEN: usize = 249;
 
-/// Checks length and characters.
+/// Checks a name's length and characters.
 pub fn check_topic_name(name: &str) -> Result<(), TopicNameError> {
     let is_legal = |byte: u8| byte.is_ascii_alphanumeric() || b"._-".contains(&byte);
     match name {
@@ -60,12 +62,12 @@ pub fn check_topic_name(name: &str) -> Result<(), TopicNameError> {
     }
 }
 
-/// Whether two different names differ in `.` and `_` only.
+/// Whether two different names differ only in `.` and `_`.
 pub fn topic_names_collide(a: &str, b: &str) -> bool {
     a != b && metric_name(a) == metric_name(b)
 }
 
-/// The name as metrics show it. Two names with one such form collide.
+/// Returns the name as it appears in metrics. Two topics with the same such name collide.
 pub(super) fn metric_name(name: &str) -> String {
     name.replace('.', "_")
 }

@@ -1,9 +1,9 @@
-//! Where the replicas of new partitions go: a plan.
+//! Replica placement for new partitions.
 //!
-//! Leaders go round robin over the brokers, with neighbours in different racks. The followers of a
-//! partition come next in that order, always from the rack that holds the fewest of its replicas; each
-//! time round, the followers shift by one, so that the partitions of one leader do not all share one
-//! follower.
+//! Leaders are assigned round-robin over the brokers, ordered so that neighbors are in different
+//! racks. A partition's followers are the next brokers in that order, each from the rack with the
+//! fewest of its replicas. After each full round, the followers shift by one, so that the
+//! partitions of one leader do not all share a follower.
 //!
 //! ```text
 //! brokers 1 2 3 4, replicas 3     partition 0: 1 2 3      4: 1 3 4
@@ -15,20 +15,21 @@ use std::sync::Arc;
 
 use crate::ids::BrokerId;
 
-/// A broker that may hold replicas.
+/// A broker that can accept replicas.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Candidate {
-    /// Its id.
+    /// The broker ID.
     pub id: BrokerId,
-    /// Its rack. Brokers without one share a rack of their own.
+    /// The broker's rack. All brokers without one count as a single rack.
     pub rack: Option<Arc<str>>,
 }
 
-/// Plans the replicas of `partitions` partitions; `start` shifts the first leader, so that not every
-/// topic begins at the same broker.
+/// Assigns replicas to `partitions` partitions. `start` rotates the first leader, so that topics do
+/// not all start at the same broker.
 ///
 /// # Panics
-/// If there are fewer candidates than replicas, or no replicas: callers refuse that before.
+/// If the replication factor is 0 or exceeds the number of candidates. Callers must reject that
+/// first.
 pub fn assign_replicas(
     candidates: &[Candidate],
     partitions: usize,
@@ -48,7 +49,7 @@ pub fn assign_replicas(
         .collect()
 }
 
-/// The brokers, ordered so that neighbours are in different racks as far as possible.
+/// Orders the brokers so that neighbors are in different racks wherever possible.
 fn alternate_racks(candidates: &[Candidate]) -> Vec<&Candidate> {
     let mut racks: BTreeMap<Option<&str>, Vec<&Candidate>> = BTreeMap::new();
     for candidate in candidates {
@@ -69,7 +70,7 @@ fn choose_replicas(
     replication_factor: usize,
 ) -> Vec<BrokerId> {
     let mut chosen = vec![order[leader]];
-    // The others, in their order behind the leader, turned by `shift`.
+    // The other brokers, in order after the leader and rotated by `shift`.
     let other_count = order.len() - 1;
     let mut remaining: Vec<&Candidate> = (0..other_count)
         .map(|step| order[(leader + 1 + (step + shift) % other_count) % order.len()])

@@ -1,7 +1,7 @@
-//! The records of the metadata log: every way in which cluster-wide state can change.
+//! The records of the metadata log, which cover every change to the cluster's state.
 //!
-//! Their bytes are in `codec.rs`. A kind or a version that this build does not know is an error, never
-//! skipped: an image that missed a record is another cluster.
+//! Their encoding is in `codec`. An unknown record kind or version is an error and is never
+//! skipped, because an image that missed a record would diverge from the cluster.
 
 use std::sync::Arc;
 
@@ -16,152 +16,153 @@ use super::features::{
 use super::image::{Broker, Drain, Lease, Partition};
 use super::incarnation::ClusterIncarnation;
 
-/// One change.
+/// One change to the cluster metadata.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Record {
-    /// The cluster's id. The first record of a new cluster.
+    /// Sets the cluster ID. This is the first record of a new cluster.
     Cluster {
-        /// 22 characters of URL-safe base64.
+        /// The ID, as 22 characters of URL-safe base64.
         cluster_id: Arc<str>,
     },
     /// An ACL, a SCRAM credential or a quota changes.
     Security(SecurityRecord),
-    /// A feature is finalized at this level (KIP-584); 0 removes it.
+    /// Finalizes a feature level (KIP-584). Level 0 removes the feature.
     Feature {
-        /// Its name, such as `klamm.metadata.version`.
+        /// The feature name, such as `klamm.metadata.version`.
         name: Arc<str>,
         /// The finalized level.
         level: i16,
     },
-    /// A broker has registered, for the first time or again.
+    /// Registers a broker, or replaces its registration.
     RegisterBroker {
-        /// Its id.
+        /// The broker ID.
         id: BrokerId,
-        /// All about it.
+        /// The complete registration.
         broker: Broker,
     },
-    /// What a broker may do has changed. Holds all of it.
+    /// Sets a broker's fencing, shutdown and cordon state. The record always has all three.
     ChangeBroker {
-        /// Its id.
+        /// The broker ID.
         id: BrokerId,
-        /// The epoch that is meant; another one means nothing.
+        /// The broker epoch. The record is ignored if the broker has another one.
         epoch: i64,
-        /// Whether it is fenced from now on.
+        /// Whether the broker is fenced.
         fenced: bool,
-        /// Whether it is about to stop.
+        /// Whether the broker is in controlled shutdown.
         in_controlled_shutdown: bool,
-        /// Whether new replicas are placed elsewhere.
+        /// Whether the broker is excluded from new replica assignments.
         cordoned: bool,
     },
-    /// A broker is gone for good.
+    /// Removes a broker's registration.
     UnregisterBroker {
-        /// Its id.
+        /// The broker ID.
         id: BrokerId,
-        /// The epoch that is meant; another one means nothing.
+        /// The broker epoch. The record is ignored if the broker has another one.
         epoch: i64,
     },
-    /// What a broker gives away from now on; with `None`, nothing any more.
+    /// Starts, changes or cancels a broker's drain.
     Drain {
-        /// Its id.
+        /// The broker ID.
         id: BrokerId,
-        /// What it gives away.
+        /// The kind of drain, or `None` to cancel it.
         drain: Option<Drain>,
     },
-    /// Who may disrupt the cluster from now on; with `None`, nobody.
+    /// Sets or clears the cluster's disruption lease.
     Lease {
-        /// The one lease that there is.
+        /// The lease, or `None` to clear it.
         lease: Option<Lease>,
     },
-    /// Whether the balancer is to run until nothing is left to do.
+    /// Sets or clears the request to run the balancer until the cluster is balanced.
     Balance {
-        /// Somebody asked for it.
+        /// Whether balancing is requested.
         is_requested: bool,
     },
-    /// Broker epochs up to this one are given away, also to brokers that are gone.
+    /// Reserves all broker epochs up to `last`, including those of unregistered brokers.
     BrokerEpochs {
-        /// The newest one.
+        /// The highest epoch that has been used.
         last: i64,
     },
-    /// A topic exists, with no partitions yet.
+    /// Creates a topic without partitions.
     Topic {
-        /// Its id.
+        /// The topic ID.
         id: TopicId,
-        /// Its name.
+        /// The topic name.
         name: Arc<str>,
     },
-    /// A partition exists, or has changed. Holds all of its state.
+    /// Creates or changes a partition. The record always has its complete state.
     Partition {
-        /// Its topic.
+        /// The topic ID.
         topic_id: TopicId,
-        /// Its index. A new one is the topic's next.
+        /// The partition index. A new partition must have the topic's next index.
         index: i32,
-        /// Its state.
+        /// The partition's state.
         partition: Partition,
     },
-    /// A topic, its partitions and its settings are gone.
+    /// Deletes a topic with its partitions and settings.
     RemoveTopic {
-        /// Its id.
+        /// The topic ID.
         id: TopicId,
     },
-    /// Who declares this topic.
+    /// Sets the Kubernetes resource that manages a topic.
     ClaimTopic {
-        /// The topic.
+        /// The topic ID.
         topic_id: TopicId,
-        /// `namespace/name/uid` of a `Topic` resource, or nobody.
+        /// `namespace/name/uid` of a `Topic` resource, or `None` to release the claim.
         owner: Option<Arc<str>>,
     },
-    /// A setting of a resource.
+    /// Sets or removes one configuration override.
     Config {
-        /// Whose.
+        /// The resource that the setting belongs to.
         resource: Resource,
-        /// The key.
+        /// The setting's name.
         key: Arc<str>,
         /// The value; `None` removes the override.
         value: Option<Arc<str>>,
     },
-    /// Producer ids below this one are given away.
+    /// Reserves all producer IDs below `next`.
     ProducerIds {
-        /// The first id of the next block.
+        /// The first ID of the next block.
         next: i64,
     },
-    /// Other segments of a partition are in the bucket than before.
+    /// Updates the pointer to a partition's manifest, which lists its segments in the bucket.
     ManifestPointer {
-        /// Its topic.
+        /// The topic ID.
         topic_id: TopicId,
-        /// Its index.
+        /// The partition index.
         index: i32,
-        /// Which ones.
+        /// The new pointer.
         pointer: ManifestPointer,
     },
-    /// Another life of the cluster begins, or none has a bucket any more.
+    /// Starts a new cluster incarnation, or clears it so that the cluster no longer owns a bucket.
     ClusterIncarnation {
-        /// [`Image::life`](super::Image::life).
+        /// See [`Image::incarnation`](super::Image::incarnation).
         incarnation: Option<ClusterIncarnation>,
     },
-    /// Whether objects of a topic that is gone are still in the bucket.
+    /// Records whether a deleted topic still has objects in the bucket.
     PendingRemoteDeletion {
-        /// The topic.
+        /// The ID of the deleted topic.
         topic_id: TopicId,
-        /// Some are.
+        /// Whether objects remain to be deleted.
         is_pending: bool,
     },
 }
 
-/// What a record says something new of.
+/// The part of the metadata that a record changes.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Subject {
     /// The cluster as a whole.
     Cluster,
     /// A broker.
     Broker(BrokerId),
-    /// A topic, or a partition of it.
+    /// A topic or one of its partitions.
     Topic(TopicId),
     /// The settings of a resource.
     Settings(Resource),
 }
 
 impl Record {
-    /// The level of [`METADATA_VERSION`](super::METADATA_VERSION) from which on it may be written.
+    /// Returns the lowest level of [`METADATA_VERSION`](super::METADATA_VERSION) at which the
+    /// record may be written.
     pub fn level(&self) -> i16 {
         match self {
             Self::ManifestPointer { .. }
@@ -188,7 +189,8 @@ impl Record {
         }
     }
 
-    /// What it says something new of; `None` if only brokers need to know.
+    /// Returns the part of the metadata that the record changes, or `None` if the change concerns
+    /// only the brokers themselves.
     pub fn subject(&self) -> Option<Subject> {
         match self {
             Self::Cluster { .. }
@@ -215,16 +217,16 @@ impl Record {
     }
 }
 
-/// What has settings (Kafka's `ConfigResource`).
+/// An entity that has settings (Kafka's `ConfigResource`).
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Resource {
     /// A topic, by name.
     Topic(Arc<str>),
     /// One broker.
     Broker(BrokerId),
-    /// All brokers: the broker resource with the name `""`.
+    /// The cluster-wide broker defaults, which requests address as the broker resource named `""`.
     AllBrokers,
-    /// A group, by id.
+    /// A group, by ID.
     Group(Arc<str>),
     /// A client metrics subscription, by name.
     ClientMetrics(Arc<str>),
@@ -232,33 +234,33 @@ pub enum Resource {
     GroupAuthors(Arc<str>),
 }
 
-/// Why a type and a name are no [`Resource`].
+/// The reason a type and a name do not identify a [`Resource`].
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ResourceError {
     /// The metadata holds no settings of this type.
     #[error("unsupported config resource type {0}")]
     Type(i8),
-    /// A broker is named by its id.
+    /// The name of a broker resource is not a broker ID.
     #[error("a broker resource name must be a node id, or empty for all brokers: {0:?}")]
     BrokerName(String),
-    /// A name is needed.
+    /// The name is empty.
     #[error("the resource name must not be empty")]
     Unnamed,
 }
 
 impl Resource {
-    /// Kafka's code of topics.
+    /// Kafka's resource type for topics.
     pub const TOPIC: i8 = 2;
-    /// Kafka's code of brokers.
+    /// Kafka's resource type for brokers.
     pub const BROKER: i8 = 4;
-    /// Kafka's code of a broker's loggers, which are not stored.
+    /// Kafka's resource type for a broker's loggers, which are not stored.
     pub const BROKER_LOGGER: i8 = 8;
-    /// Kafka's code of client metrics subscriptions.
+    /// Kafka's resource type for client metrics subscriptions.
     pub const CLIENT_METRICS: i8 = 16;
-    /// Kafka's code of groups.
+    /// Kafka's resource type for groups.
     pub const GROUP: i8 = 32;
 
-    /// Reads the type and the name of a request.
+    /// Parses the resource type and name from a request.
     pub fn parse(code: i8, name: &str) -> Result<Self, ResourceError> {
         match code {
             Self::TOPIC | Self::GROUP | Self::CLIENT_METRICS if name.is_empty() => {
@@ -276,7 +278,7 @@ impl Resource {
         }
     }
 
-    /// Its type in a response.
+    /// Returns the resource type for a response.
     pub fn code(&self) -> i8 {
         match self {
             Self::Topic(_) => Self::TOPIC,
@@ -286,7 +288,7 @@ impl Resource {
         }
     }
 
-    /// The metadata level that its settings need.
+    /// Returns the metadata level that the resource's settings require.
     pub(super) fn level(&self) -> i16 {
         match self {
             Self::Topic(_) | Self::Broker(_) | Self::AllBrokers | Self::Group(_) => LEVEL_INITIAL,
@@ -294,7 +296,7 @@ impl Resource {
         }
     }
 
-    /// Its name in a response.
+    /// Returns the resource name for a response.
     pub fn name(&self) -> String {
         match self {
             Self::Topic(name)

@@ -1,9 +1,9 @@
-//! What a follower does with its leader's answer to a Fetch.
+//! How a follower handles its leader's Fetch response.
 //!
-//! A Fetch names the epoch of the follower's last record. If the leader's log is another one there, its
-//! answer is the epoch and the offset up to which that may still agree, and the follower cuts and asks
-//! again, until both have a common prefix (KIP-101, KIP-279). Nothing else makes it cut: its own watermark
-//! least of all.
+//! A Fetch carries the epoch of the follower's last record. If the leader's log differs there, it
+//! returns the epoch and offset up to which the logs may still agree. The follower truncates and
+//! fetches again, until both logs share a prefix (KIP-101, KIP-279). Nothing else makes it
+//! truncate, and in particular not its own high watermark.
 
 use std::time::Duration;
 
@@ -13,50 +13,54 @@ use crate::log::epochs::Epochs;
 use crate::log::state::LogState;
 use crate::{LeaderEpoch, Now, Offset};
 
-/// Pauses after an answer that was no use: doubled each time, up to the longest. Who has just become the leader may
-/// come to know that a moment later than we do, and nothing is committed until we have asked again.
+/// The backoff after an unusable response doubles from the minimum to the maximum. It starts short,
+/// because a new leader may learn of its role slightly later than this follower, and nothing is
+/// committed until the follower fetches again.
 const MIN_BACKOFF: Duration = Duration::from_millis(2);
 const MAX_BACKOFF: Duration = Duration::from_secs(1);
 
-/// The answer for one partition, without its records.
+/// One partition's part of a Fetch response, without its records.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct PartitionResponse {
-    /// The error, or none.
+    /// The error code.
     pub error: ErrorCode,
-    /// The largest epoch of the leader that is at most the follower's last, and where it ends there.
+    /// If the logs diverge, the leader's largest epoch that is not newer than the follower's last,
+    /// and its end offset on the leader.
     pub diverging: Option<(LeaderEpoch, Offset)>,
-    /// Where the leader's log begins; -1 if it does not say.
+    /// The leader's log start offset, or -1 if the response has none.
     pub log_start: Offset,
 }
 
-/// What to do next.
+/// What the follower must do after a response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum FollowerAction {
-    /// Ask again, after the pause.
+    /// Fetch again after the backoff.
     Retry,
-    /// Append the records, if any; take over the leader's watermark as far as the own log reaches, and its
-    /// log start.
+    /// Append the records, if any. Adopt the leader's log start offset, and its high watermark up
+    /// to the local log end.
     Append,
-    /// Cut the end of the log, and ask again.
+    /// Truncate the log and fetch again.
     Truncate {
-        /// Where the log ends after it.
+        /// The new log end offset.
         to: Offset,
-        /// Whether this takes away records that were committed: an unclean leader, or lost disks.
+        /// Whether this removes committed records, which means an unclean election or lost disks.
         loses_committed: bool,
     },
-    /// Drop the whole log and begin an empty one: nothing of it is in the leader's.
+    /// Delete the whole log and start an empty one, because the leader has none of its records.
     ResetLog {
-        /// Where the leader's log begins.
+        /// The leader's log start offset.
         at: Offset,
-        /// Whether this takes away records that were committed and that the leader has not outlived.
+        /// Whether this removes committed records, other than those that the leader deleted by
+        /// advancing its log start.
         loses_committed: bool,
     },
-    /// What follows is in the bucket alone, as far as the leader is concerned: begin behind what is there.
+    /// The leader has the next records only in the bucket. Reset the log to the remote end offset.
     ResetToRemoteEnd,
 }
 
 impl FollowerAction {
-    /// Checks that the step removes records only for a reason, and reports the loss of committed ones.
+    /// Asserts that the action removes records only for a valid reason, and reports any loss of
+    /// committed ones.
     fn assert_safe(&self, response: &PartitionResponse, log: &LogState) {
         match *self {
             Self::Retry | Self::ResetToRemoteEnd => {}
@@ -89,7 +93,7 @@ impl FollowerAction {
     }
 }
 
-/// Follows one leader in one leader epoch.
+/// A follower's fetch state for one leader epoch.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct FollowerState {
     leader_epoch: LeaderEpoch,
@@ -98,38 +102,38 @@ pub struct FollowerState {
 }
 
 impl FollowerState {
-    /// Follows from now on.
+    /// Creates the state for a new leader epoch.
     pub fn new(leader_epoch: LeaderEpoch) -> Self {
         Self { leader_epoch, backoff: MIN_BACKOFF, next_fetch_at: Duration::ZERO }
     }
 
-    /// The leader's epoch.
+    /// Returns the leader epoch being followed.
     pub fn leader_epoch(&self) -> LeaderEpoch {
         self.leader_epoch
     }
 
-    /// Whether it is time to ask.
+    /// Whether the backoff has elapsed.
     pub fn may_fetch(&self, now: Now) -> bool {
         now.tick >= self.next_fetch_at
     }
 
-    /// The monotonic time from which on it is.
+    /// Returns the monotonic time at which the backoff ends.
     pub fn next_fetch_at(&self) -> Duration {
         self.next_fetch_at
     }
 
-    /// What was answered was no use, or could not be written.
+    /// Backs off, because a response was unusable or could not be written.
     pub fn on_failure(&mut self, now: Now) {
         self.next_fetch_at = now.after(self.backoff);
         self.backoff = (self.backoff * 2).min(MAX_BACKOFF);
     }
 
-    /// What was answered is in the log: the next failure has nothing to do with those before.
+    /// Resets the backoff after a response was written to the log.
     pub fn on_appended(&mut self) {
         self.backoff = MIN_BACKOFF;
     }
 
-    /// Takes the answer to a Fetch from the end of `log`.
+    /// Decides how to handle the response to a Fetch from the end of `log`.
     pub fn on_response(
         &mut self,
         response: &PartitionResponse,
@@ -156,7 +160,7 @@ impl FollowerState {
     }
 }
 
-/// The leader's records of epochs up to `epoch` end at `end`.
+/// Handles a divergence: the leader's records of epochs up to `epoch` end at `end`.
 fn handle_divergence(
     epoch: LeaderEpoch,
     end: Offset,
@@ -167,7 +171,7 @@ fn handle_divergence(
     let local_end = epochs.end_offset_for(epoch, log.end()).map_or(log.end(), |(_, end)| end);
     let to = local_end.min(end);
     if to >= log.end() {
-        // That is no divergence: a leader that says so is not to be believed.
+        // The logs do not actually diverge, so ignore the response.
         FollowerAction::Retry
     } else if to >= log.start() {
         FollowerAction::Truncate { to, loses_committed: to < log.high_watermark() }
@@ -176,7 +180,7 @@ fn handle_divergence(
     }
 }
 
-/// The leader does not have the offset after the log's end.
+/// Handles a leader that does not have the offset at which the local log ends.
 fn handle_out_of_range(leader_start: Offset, log: &LogState) -> FollowerAction {
     let is_empty = log.start() == log.end() && log.end() != leader_start;
     let is_below_leader_start = log.end() < leader_start;

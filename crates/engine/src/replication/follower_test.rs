@@ -1,4 +1,4 @@
-//! What a follower does, answer by answer.
+//! Tests of a follower's action for each kind of Fetch response.
 
 use std::time::Duration;
 
@@ -23,7 +23,8 @@ fn ok(log_start: Offset) -> PartitionResponse {
     PartitionResponse { error: ErrorCode::None, diverging: None, log_start }
 }
 
-/// The log is 10..50 with epoch 1 from 10, 3 from 20, 5 from 40; 30 is committed.
+/// Checks the action for a log of offsets 10..50, with epoch 1 from 10, epoch 3 from 20, epoch 5
+/// from 40, and a high watermark of 30.
 fn check(response: PartitionResponse, expected: FollowerAction) {
     let log = LogState::new(10, 50, 30);
     let cache = epochs(&[(1, 10), (3, 20), (5, 40)]);
@@ -110,7 +111,7 @@ fn errors_back_off_exponentially() {
     assert!(follower.may_fetch(time_at(ms + 2)));
 }
 
-/// A log as its epochs: (epoch, how many records).
+/// Generates a log as the leader epoch of each record.
 fn log_epochs() -> impl Strategy<Value = Vec<i32>> {
     prop::collection::vec((1..6i32, 1..4usize), 0..5).prop_map(|mut runs| {
         runs.sort();
@@ -128,12 +129,13 @@ fn epochs_of(records: &[i32]) -> Epochs {
 }
 
 proptest! {
-    /// Two logs that agree up to somewhere: the follower ends with a prefix of the leader's, and
-    /// loses nothing of what both have.
+    /// Given two logs with a common prefix, the follower ends with a prefix of the leader's log,
+    /// and keeps every record that both had.
     #[test]
     fn truncation_converges_on_a_common_prefix(common in log_epochs(), follower_tail in log_epochs(), leader_tail in log_epochs()) {
         let with_tail = |tail: Vec<i32>, parity: i32| -> Vec<i32> {
-            // The same epoch is never written by two leaders: odd ones here, even ones there.
+            // No two leaders write the same epoch, so the follower's tail has odd epochs and the
+            // leader's even ones.
             let base = common.last().map_or(0, |epoch| epoch * 2);
             let tail = tail.into_iter().map(|epoch| base + epoch * 2 + parity);
             common.iter().map(|epoch| epoch * 2).chain(tail).collect()

@@ -1,4 +1,5 @@
-//! What the leader of a partition knows of its followers: the watermark, and who is in sync.
+//! A partition leader's tracking of its followers, from which it derives the high watermark and ISR
+//! changes.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -7,99 +8,104 @@ use super::replica_selector::ReplicaView;
 use crate::metadata::Partition;
 use crate::{BrokerId, LeaderEpoch, Now, Offset};
 
-/// How long the watermark waits for a follower that is about to be in sync and stopped fetching.
+/// How long the high watermark waits for a joining follower that has stopped fetching.
 const JOINING_TIMEOUT: Duration = Duration::from_millis(500);
-/// Pause after a proposal that was not taken.
+/// The backoff after a proposal that was rejected or got no response.
 const PROPOSAL_BACKOFF: Duration = Duration::from_millis(250);
 
-/// A leader's first moment.
+/// The state in which a broker starts a leader epoch.
 #[derive(Clone, Copy, Debug)]
 pub struct LeaderStart<'a> {
-    /// The broker that leads.
+    /// The leader's broker ID.
     pub leader_id: BrokerId,
-    /// The partition's place in the cluster.
+    /// The partition's state in the metadata.
     pub partition: &'a Partition,
-    /// Where the log ends: the first offset of this leader epoch.
+    /// The log end offset, which is the first offset of this leader epoch.
     pub epoch_start: Offset,
-    /// What the log knew to be committed.
+    /// The log's current high watermark.
     pub high_watermark: Offset,
-    /// What this process knew until now, if it led already.
+    /// The previous leader state, if this process was already the leader.
     pub previous: Option<&'a LeaderState>,
 }
 
-/// A follower's Fetch, after it was found not to diverge: all below its offset is the same on both sides.
+/// A follower's Fetch that passed the divergence check, so both logs are identical below its
+/// offset.
 #[derive(Clone, Copy, Debug)]
 pub struct FollowerFetch {
-    /// Who fetches.
+    /// The follower's broker ID.
     pub follower: BrokerId,
-    /// Its registration.
+    /// The follower's broker epoch.
     pub broker_epoch: i64,
-    /// Up to where it vouches for its records; with `durability=fsync` they are on its disk.
+    /// The fetch offset, which acknowledges all earlier records. With `fsync` durability, they are
+    /// on the follower's disk.
     pub offset: Offset,
-    /// Where its log begins.
+    /// The follower's log start offset.
     pub log_start: Offset,
-    /// Where the leader's log ends.
+    /// The leader's log end offset.
     pub leader_end: Offset,
-    /// Whether the controller would let it join the in-sync replicas: it is not about to stop.
+    /// Whether the controller would accept the follower into the ISR, which it does not for a
+    /// stopping broker.
     pub may_join: bool,
-    /// When.
+    /// The time of the fetch.
     pub now: Now,
 }
 
-/// A change of the in-sync replicas for the controller to compare and set.
+/// An ISR change for the controller to apply by compare-and-set.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct IsrProposal {
-    /// The epoch of this leader.
+    /// The proposing leader's epoch.
     pub leader_epoch: LeaderEpoch,
-    /// The state that it would change.
+    /// The partition epoch that the change is based on.
     pub partition_epoch: i32,
-    /// Who shall be in sync, each with its broker epoch; -1 for the leader itself.
+    /// The proposed ISR, with each member's broker epoch, or -1 for the leader.
     pub isr: Vec<(BrokerId, i64)>,
 }
 
-/// The progress of a partition, seen by its leader in one leader epoch.
+/// A leader's replication state for one partition in one leader epoch.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct LeaderState {
     leader_id: BrokerId,
     leader_epoch: LeaderEpoch,
     epoch_start: Offset,
     high_watermark: Offset,
-    /// Whether it led in the epoch before as well, and knew the watermark: nobody else has told one since.
+    /// Whether this process also led the previous epoch and knew its high watermark. No other
+    /// leader can have reported one since.
     continues_leadership: bool,
     partition_epoch: i32,
     isr: Vec<BrokerId>,
-    /// Whether nobody outside of the in-sync replicas may be elected. While somebody may, a record that
-    /// is committed now could be missing there.
+    /// Whether only ISR members can be elected. Otherwise a record that is committed now could be
+    /// missing on a future leader.
     only_isr_may_lead: bool,
     followers: BTreeMap<BrokerId, FollowerProgress>,
-    /// Who would be in sync if a proposal is taken that may still be.
+    /// The replicas that would join the ISR under a proposal that may still be accepted.
     proposed: Vec<BrokerId>,
-    /// Whether a proposal is under way, or taken and not yet in the metadata.
+    /// Whether a proposal is in flight, or was accepted and is not yet in the metadata.
     proposal_in_flight: bool,
-    /// Whether a proposal had no answer: it may be taken any time until the partition epoch moves.
+    /// Whether a proposal got no response. It can still be accepted at any time until the partition
+    /// epoch changes.
     proposal_unresolved: bool,
     needs_backoff: bool,
     next_proposal_at: Duration,
 }
 
-/// What is known of one follower. All is forgotten when it leaves the in-sync replicas or starts anew.
+/// The leader's view of one follower. It is reset when the follower leaves the ISR or restarts.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 struct FollowerProgress {
     broker_epoch: Option<i64>,
     offset: Option<Offset>,
-    /// Its first offset.
+    /// The follower's log start offset.
     log_start: Offset,
-    /// Its last Fetch, and where the leader's log ended then.
+    /// The time of the follower's last Fetch, and the leader's log end offset at that time.
     last_fetch: Option<(Duration, Offset)>,
-    /// When it last had all that the leader had.
+    /// The last time at which the follower had all of the leader's records.
     caught_up_at: Option<Duration>,
-    /// Whether it has just caught up and is not in sync yet. The watermark waits for it: else, under load,
-    /// it would always be a little behind and could never join.
+    /// Whether the follower has just caught up and is not in the ISR yet. The high watermark waits
+    /// for it, because under load it would otherwise stay slightly behind and never join.
     is_joining: bool,
 }
 
 impl LeaderState {
-    /// Begins to lead, or goes on under another epoch.
+    /// Creates the state for a new leadership, or for the same leader's next epoch.
     pub fn new(init: LeaderStart<'_>) -> Self {
         let leader_epoch = init.partition.leader_epoch;
         let had_known_watermark =
@@ -124,8 +130,8 @@ impl LeaderState {
         state
     }
 
-    /// The metadata have another state of the partition, under the same leader epoch. Whatever was proposed
-    /// before is settled by it.
+    /// Applies a newer partition state from the metadata, within the same leader epoch. This
+    /// resolves all earlier proposals.
     pub fn on_partition_change(&mut self, partition: &Partition) {
         if partition.partition_epoch <= self.partition_epoch {
             return;
@@ -178,7 +184,7 @@ impl LeaderState {
         }
     }
 
-    /// A follower has fetched.
+    /// Records a follower's Fetch.
     pub fn on_fetch(&mut self, fetch: FollowerFetch) {
         let FollowerFetch {
             follower: id,
@@ -214,10 +220,13 @@ impl LeaderState {
         self.assert_invariants();
     }
 
-    /// The first offset that is not committed, where the leader itself vouches for all below `own`.
+    /// Advances and returns the high watermark. `leader_offset` is the offset up to which the
+    /// leader itself acknowledges its records.
     ///
-    /// All that are in sync have what is below, and all that would be if a proposal was taken (KIP-497).
-    /// It moves only while `enough` are in sync ([`Partition::enough`], KIP-966), and never back.
+    /// The high watermark is the lowest offset in the maximal ISR, which includes the proposed
+    /// replicas (KIP-497). It advances only while the ISR has at least `min_isr` members
+    /// ([`Partition::effective_min_isr`]) and no other replica can be elected (KIP-966). It never
+    /// decreases.
     pub fn high_watermark(&mut self, leader_offset: Offset, min_isr: usize) -> Offset {
         if self.isr.len() < min_isr || !self.only_isr_may_lead {
             return self.high_watermark;
@@ -227,19 +236,20 @@ impl LeaderState {
         let replicated = follower_offsets
             .min()
             .map_or(leader_offset, |follower_offsets| follower_offsets.min(leader_offset));
-        // What earlier leaders wrote is committed together with what this one does.
+        // Records of earlier leaders are committed only once the whole ISR has reached the start of
+        // this epoch.
         if replicated >= self.epoch_start {
             self.high_watermark = self.high_watermark.max(replicated);
         }
         self.high_watermark
     }
 
-    /// Whether it is in sync, as the metadata have it.
+    /// Whether the follower is in the ISR according to the metadata.
     pub fn is_in_sync(&self, follower: BrokerId) -> bool {
         self.isr.contains(&follower)
     }
 
-    /// The followers that are in sync and have fetched from this leader.
+    /// Returns the ISR followers that have fetched from this leader.
     pub fn in_sync_followers(&self) -> impl Iterator<Item = ReplicaView> {
         let in_sync = self.followers.iter().filter(|(id, _)| self.isr.contains(id));
         in_sync.filter_map(|(id, it)| {
@@ -247,14 +257,15 @@ impl LeaderState {
         })
     }
 
-    /// How many records the follower that is furthest behind lacks of a log that ends at `end`; one that has yet to fetch
-    /// does not count.
+    /// Returns how many records the slowest follower is behind `end`. Followers that have not
+    /// fetched yet are ignored.
     pub fn lag(&self, end: Offset) -> i64 {
         let min_offset = self.followers.values().filter_map(|follower| follower.offset).min();
         min_offset.map_or(0, |min_offset| (end - min_offset).max(0))
     }
 
-    /// Whether whoever may lead next has told that it begins at `to` or later.
+    /// Whether every replica that could become leader has reported a log start offset of at least
+    /// `to`.
     pub fn all_start_at_or_after(&self, to: Offset) -> bool {
         let has_advanced =
             |follower: &FollowerProgress| follower.offset.is_some() && follower.log_start >= to;
@@ -262,24 +273,28 @@ impl LeaderState {
         self.only_isr_may_lead && maximal_isr.all(|(_, follower)| has_advanced(follower))
     }
 
-    /// Whether a follower is in sync, or would be if a proposal was taken (KIP-497), or is about to join.
+    /// Whether a follower is in the ISR, is in an unresolved proposal (KIP-497), or is about to
+    /// join.
     fn is_in_maximal_isr(&self, (id, follower): &(&BrokerId, &FollowerProgress)) -> bool {
         self.isr.contains(id) || self.proposed.contains(id) || follower.is_joining
     }
 
-    /// Whether the watermark is known to be at least what earlier leaders have told (KIP-207).
+    /// Whether the high watermark is known to be at least as high as any that earlier leaders
+    /// reported (KIP-207).
     pub fn is_high_watermark_known(&self) -> bool {
         self.continues_leadership || self.high_watermark >= self.epoch_start
     }
 
-    /// Whether the watermark waits for somebody who is about to join.
+    /// Whether the high watermark is waiting for a follower that is about to join the ISR.
     pub fn has_joining_follower(&self) -> bool {
         self.followers.values().any(|follower| follower.is_joining)
     }
 
-    /// Who should be in sync, if that is news and no proposal is under way. A follower joins with all that
-    /// is committed, and leaves when it has not caught up for `lag_max`. Whoever `may_join` excludes, as one that
-    /// is about to stop, is not proposed: it would be refused, and until then the watermark would wait for it.
+    /// Returns an ISR proposal if the ISR should change, or an earlier proposal is unresolved, and
+    /// none is in flight. A follower joins once it has all committed records, and leaves when it
+    /// has not caught up for `max_lag`. A follower that `may_join` excludes, such as a stopping
+    /// one, is not proposed. The controller would reject it, and the high watermark would wait for
+    /// it until then.
     pub fn propose_isr(
         &mut self,
         end: Offset,
@@ -309,7 +324,8 @@ impl LeaderState {
             }
         };
         let (current_isr, mut followers) = (&self.isr, self.followers.iter_mut());
-        // Thousands of leaders are asked many times a second: nothing is bought where nothing changes.
+        // This runs many times per second for thousands of partitions, so avoid allocating when
+        // nothing changes.
         let is_unchanged = followers.all(|(id, follower)| {
             let is_in_sync = current_isr.contains(id);
             belongs_in_isr(*id, follower, is_in_sync) == is_in_sync
@@ -327,7 +343,8 @@ impl LeaderState {
             "a proposal neither adds nor removes the leader"
         );
         let with_epoch = |id: &BrokerId| match self.followers.get(id) {
-            // One that has not fetched yet under this leader is not vouched for.
+            // The broker epoch of a follower that has not fetched from this leader is unknown, so
+            // no proposal can include it.
             Some(follower) => follower.broker_epoch.map(|epoch| (*id, epoch)),
             None => Some((*id, -1)),
         };
@@ -341,14 +358,15 @@ impl LeaderState {
         Some(IsrProposal { leader_epoch, partition_epoch, isr: with_epochs })
     }
 
-    /// The controller has answered the proposal: it was taken, and the metadata will have it; or refused.
+    /// Handles the controller's response to a proposal. An accepted proposal takes effect when it
+    /// appears in the metadata.
     pub fn on_proposal_response(&mut self, accepted: bool) {
         if !self.proposal_in_flight || accepted {
             return;
         }
         self.proposal_in_flight = false;
         self.needs_backoff = true;
-        // One before it may still be under way.
+        // An earlier proposal without a response may still be accepted.
         if !self.proposal_unresolved {
             self.proposed.clear();
         }
@@ -358,8 +376,8 @@ impl LeaderState {
         self.assert_invariants();
     }
 
-    /// Nobody knows whether the proposal was taken, or will be. Another is made until the partition epoch
-    /// moves; all that were made count until then.
+    /// Handles a proposal whose outcome is unknown. The leader keeps proposing until the partition
+    /// epoch changes, and all proposed replicas count until then.
     pub fn on_proposal_outcome_unknown(&mut self) {
         if self.proposal_in_flight {
             self.proposal_in_flight = false;
@@ -375,8 +393,8 @@ impl FollowerProgress {
         self.last_fetch.is_some_and(|(fetched_at, _)| now.saturating_sub(fetched_at) <= window)
     }
 
-    /// Whether it has been behind for too long. One that nobody looked at yet begins now; one that has
-    /// everything need not fetch to be told so.
+    /// Whether the follower has been behind for longer than `max_lag`. The time starts at the first
+    /// check, and a follower that has all records counts as caught up without fetching.
     fn is_lagging(&mut self, end: Offset, now: Duration, max_lag: Duration) -> bool {
         if self.offset == Some(end) {
             self.caught_up_at = Some(now);

@@ -1,4 +1,4 @@
-//! A leader's watermark and its proposals, step by step.
+//! Tests of a leader's high watermark and ISR proposals.
 
 use std::time::Duration;
 
@@ -31,7 +31,7 @@ fn time_at(ms: u64) -> Now {
     Now { wall_ms: 0, tick: Duration::from_millis(ms) }
 }
 
-/// Broker 1 begins to lead, with a log that ends at `start`.
+/// Creates the state of broker 1 as a new leader whose log ends at `epoch_start`.
 fn start_leading(
     partition: &Partition,
     epoch_start: Offset,
@@ -47,14 +47,15 @@ fn start_leading(
     })
 }
 
-/// Broker 1 leads 1, 2 and 3 in epoch 4, which begins at 100; its log ends at `end`.
+/// Broker 1 as the leader of replicas 1, 2 and 3 in epoch 4, which starts at offset 100. Its log
+/// ends at `end`.
 struct Leader {
     state: LeaderState,
     end: Offset,
     ms: u64,
-    /// Who may not join.
+    /// The brokers that may not join the ISR.
     stopping: Vec<BrokerId>,
-    /// Where the followers' logs begin.
+    /// The log start offset that the followers report.
     follower_log_start: Offset,
 }
 
@@ -110,7 +111,7 @@ impl Leader {
         self.state.propose_isr(self.end, time_at(self.ms), MAX_LAG, &may_join)
     }
 
-    /// The proposal as `id:epoch …`.
+    /// Returns the next proposal, formatted as `id:epoch …`.
     fn proposed_isr(&mut self) -> Option<String> {
         let proposal = self.proposal()?;
         let isr = proposal.isr.iter().map(|(id, epoch)| format!("{id}:{epoch}"));
@@ -155,7 +156,7 @@ fn high_watermark_waits_until_the_isr_reaches_the_epoch_start() {
     assert_eq!((leader.watermark(), leader.state.is_high_watermark_known()), (100, true));
 }
 
-/// While too few are in sync nothing more is committed; what is can be read.
+/// Below the minimum ISR nothing new is committed, but committed records stay readable.
 #[test]
 fn leader_that_continues_in_the_next_epoch_knows_its_high_watermark() {
     let mut leader = Leader::new(&[1, 2], &[]);
@@ -181,7 +182,7 @@ fn nothing_is_committed_below_the_minimum_isr() {
     sole_member.append(120);
     assert_eq!(sole_member.watermark(), 90);
     assert_eq!(sole_member.state.high_watermark(120, 1), 120);
-    // The setting says that one is enough, and the controller does not know that yet.
+    // The leader has a minimum ISR of 1, but the controller has not cleared the ELR yet.
     let mut sole_member = Leader::new(&[1], &[2]);
     assert_eq!(sole_member.state.high_watermark(120, 1), 90, "the other may be elected");
     sole_member.apply_metadata(8, &[1], &[]);
@@ -211,7 +212,7 @@ fn follower_with_all_committed_records_joins_the_isr() {
     leader.fetch(3, 120);
     assert_eq!(leader.proposed_isr().as_deref(), Some("1:-1 2:2 3:3"));
     assert_eq!(leader.proposed_isr(), None, "one at a time");
-    // Whether it is taken or not: it counts.
+    // A proposed replica holds back the high watermark, whether or not the proposal is accepted.
     leader.append(130).fetch(2, 130);
     assert_eq!(leader.watermark(), 120);
     leader.fetch(3, 125);
@@ -230,7 +231,7 @@ fn high_watermark_waits_for_a_joining_follower() {
     assert_eq!(leader.watermark(), 100, "under load it would never be level");
     leader.fetch(3, 110);
     assert_eq!(leader.watermark(), 110);
-    // One that stopped fetching is not waited for.
+    // The high watermark stops waiting for a joining follower that has stopped fetching.
     leader.state.on_proposal_response(false);
     leader.append(120).fetch(2, 120).fetch(3, 110).advance_time(600);
     assert_eq!(leader.watermark(), 110);
@@ -246,7 +247,7 @@ fn lagging_follower_is_removed_from_the_isr() {
     assert_eq!(leader.proposed_isr(), None);
     leader.advance_time(9_000).append(200).fetch(2, 200).fetch(3, 120);
     assert_eq!(leader.proposed_isr(), None);
-    // At 9 s it had all of what there was at 0 s.
+    // At 9 s, the follower had all the records that existed at 0 s.
     leader.advance_time(900).fetch(3, 150);
     assert_eq!(leader.proposed_isr(), None);
     leader.advance_time(200).fetch(3, 160);
@@ -275,7 +276,8 @@ fn idle_caught_up_follower_gets_the_full_lag_time_after_an_append() {
     }
     leader.append(110).advance_time(50);
     assert_eq!(leader.proposed_isr(), None, "it could not know");
-    // Its last Fetch is long ago, and had all of that time: that says nothing about now.
+    // Reaching the log end of its previous, much older Fetch does not make the follower caught up
+    // now.
     leader.fetch(2, 105).advance_time(9_900);
     assert_eq!(leader.proposed_isr(), None);
     leader.fetch(2, 110).advance_time(200);
@@ -312,7 +314,8 @@ fn rejected_proposal_stops_counting_but_an_unresolved_one_does_not() {
         assert_eq!(leader.proposed_isr(), None, "after a pause");
         leader.advance_time(300);
         let retry = leader.proposed_isr();
-        // The third is behind now; a proposal of what is makes the old one void.
+        // Broker 3 has fallen behind. Only an unresolved proposal is repeated, until the partition
+        // epoch changes.
         assert_eq!(retry.as_deref(), if is_rejected { None } else { Some("1:-1 2:2 3:3") });
         leader.state.on_proposal_response(false);
         assert_eq!(leader.watermark(), if is_rejected { 110 } else { 100 });
@@ -381,14 +384,14 @@ fn deletion_completes_when_all_possible_leaders_advance_their_log_start() {
     leader.follower_log_start = 5;
     leader.fetch(2, 100);
     assert!(leader.state.all_start_at_or_after(5) && !leader.state.all_start_at_or_after(6));
-    // Another is about to join.
+    // Another follower is about to join.
     leader.follower_log_start = 0;
     leader.fetch(3, 100);
     assert!(!leader.state.all_start_at_or_after(5));
     leader.follower_log_start = 5;
     leader.fetch(3, 100);
     assert!(leader.state.all_start_at_or_after(5));
-    // One that is away may come back, and lead.
+    // An offline ELR member may return and become leader.
     let sole_member = Leader::new(&[1], &[2]);
     assert!(!sole_member.state.all_start_at_or_after(0));
 }

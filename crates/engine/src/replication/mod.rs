@@ -1,16 +1,16 @@
-//! Replication of one partition: what its leader knows of the followers, and what a follower does with
-//! what it is told.
+//! Replication of one partition: the leader's tracking of its followers, and a follower's handling
+//! of Fetch responses.
 //!
 //! ```text
-//!   leader                                          follower
-//!   Progress::fetched  ◄── Fetch(offset, epoch) ──  Follow::may_fetch
+//!   leader: LeaderState                             follower: FollowerState
+//!   on_fetch  ◄─────────── Fetch(offset, epoch) ──  may_fetch
 //!        │                                              ▲
-//!        ├─ high_watermark ── records, watermark ──►  Follow::answered ─► Step: append, cut, start again
-//!        └─ proposal ──► the controller (compare and set) ──► metadata ──► Progress::configured
+//!        ├─ high_watermark ── records, watermark ──► on_response ─► append, truncate or reset
+//!        └─ propose_isr ──► controller (compare-and-set) ──► metadata ──► on_partition_change
 //! ```
 //!
-//! What is absent: the log, the network, and whoever answers clients. The rules and why they hold are told
-//! in `docs/internals/replication.md`.
+//! The log, the network and client requests are the broker's responsibility.
+//! `docs/internals/replication.md` explains the rules and why they are safe.
 
 pub mod follower;
 pub mod leader;

@@ -1,20 +1,21 @@
-//! Which replica a consumer should read from (KIP-392), as Kafka's RackAwareReplicaSelector chooses.
+//! Selects the replica that a consumer should read from (KIP-392), like Kafka's
+//! `RackAwareReplicaSelector`.
 
 use crate::{BrokerId, Offset};
 
-/// A replica that is in sync, as its leader knows it.
+/// An in-sync replica, as known to its leader.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ReplicaView {
-    /// Who.
+    /// The broker ID.
     pub id: BrokerId,
-    /// Its first offset.
+    /// The log start offset.
     pub start: Offset,
-    /// Behind its last record.
+    /// The log end offset.
     pub end: Offset,
 }
 
-/// The follower to send a consumer to that is in `rack` and wants `offset`; `None` is the leader itself:
-/// because it is there as well, or nobody else there has what is wanted.
+/// Returns the most advanced follower in the consumer's `rack` that has `offset`. `None` means the
+/// leader, because it is in that rack too, or no follower there has the offset.
 pub fn select_read_replica<'r>(
     rack: &str,
     leader: BrokerId,

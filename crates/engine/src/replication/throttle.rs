@@ -1,32 +1,34 @@
-//! Paces what is copied by replicas that are not in sync (KIP-73): what was copied is paid for by waiting.
+//! Throttles the replication of out-of-sync replicas (KIP-73): after each transfer, the next waits
+//! until the rate has covered it.
 //!
-//! Bytes are owed, not times: whoever changes the rate changes how long the rest takes.
+//! The debt is kept in bytes instead of time, so a change of the rate also changes the remaining
+//! wait.
 
 use std::time::Duration;
 
 use crate::Now;
 
-/// How much may be copied in one go: as much as the rate gives in this time. What it copies in excess of
-/// that is one batch, which cannot be parted.
+/// One transfer may carry the bytes that the rate allows in this time. It can exceed that by one
+/// batch, because batches cannot be split.
 const BURST_WINDOW: Duration = Duration::from_millis(100);
-/// When to look again, if nothing may be copied at all.
+/// How long to wait before checking again if the rate is zero.
 const ZERO_RATE_RETRY: Duration = Duration::from_secs(1);
 
 const NANOS_PER_SECOND: u128 = 1_000_000_000;
 
-/// What is owed, of all partitions together.
+/// A replication throttle, shared by all throttled partitions.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Throttle {
-    /// Bytes, as of then.
+    /// The transferred bytes that the rate had not covered at `updated_at`.
     debt: u64,
     updated_at: Duration,
 }
 
 impl Throttle {
-    /// How many bytes may be copied now, at `rate` bytes per second.
+    /// Returns how many bytes may be transferred now, at `rate` bytes per second.
     ///
     /// # Errors
-    /// Nothing before this monotonic time.
+    /// The monotonic time until which nothing may be transferred.
     pub fn available(&self, rate: u64, now: Now) -> Result<u64, Duration> {
         match self.debt_at(rate, now) {
             _ if rate == 0 => Err(now.after(ZERO_RATE_RETRY)),
@@ -35,7 +37,7 @@ impl Throttle {
         }
     }
 
-    /// So many bytes were copied.
+    /// Records a transfer of `bytes`.
     pub fn record(&mut self, bytes: u64, rate: u64, now: Now) {
         let debt = self.debt_at(rate, now).saturating_add(bytes);
         *self = Self { debt, updated_at: now.tick };
@@ -50,7 +52,8 @@ fn bytes_in(rate: u64, time: Duration) -> u64 {
     u64::try_from(u128::from(rate) * time.as_nanos() / NANOS_PER_SECOND).unwrap_or(u64::MAX)
 }
 
-/// Rounded up: whoever waits so long may go on.
+/// Returns the time that `bytes` take at `rate`, rounded up so that the debt is fully paid after
+/// that wait.
 fn time_for(rate: u64, bytes: u64) -> Duration {
     let nanos = (u128::from(bytes) * NANOS_PER_SECOND).div_ceil(u128::from(rate));
     Duration::from_nanos(u64::try_from(nanos).unwrap_or(u64::MAX))
@@ -106,7 +109,7 @@ mod tests {
                         throttle.available(rate, now).expect("it has waited")
                     }
                 };
-                // One batch at least, and whole ones.
+                // A transfer consists of whole batches, and at least one.
                 let bytes = (bytes / batch).max(1) * batch;
                 throttle.record(bytes, rate, now);
                 (copied, largest) = (copied + bytes, largest.max(bytes));

@@ -11,7 +11,7 @@ use wire::acl::ResourceType::{Group, Topic};
 use crate::metadata::{Author, DEAD_LETTER_COPY, DEAD_LETTER_TOPIC, Image};
 use crate::security::{Requester, parse_network};
 
-/// The way of a group's failed records.
+/// The source and destination of a group's failed records.
 pub struct DeadLetterRoute<'a> {
     /// The group.
     pub group: &'a str,
@@ -23,10 +23,10 @@ pub struct DeadLetterRoute<'a> {
     pub copies: bool,
 }
 
-/// What may be written. The texts name the user and the missing right.
+/// How much of a dead letter may be written. The strings name the user and the missing permission.
 #[derive(Debug, PartialEq, Eq)]
 pub enum DeadLetterAccess {
-    /// What the group asks for.
+    /// Everything that the group's settings request.
     Allowed,
     /// Only the headers that locate the record.
     WithoutCopy(String),

@@ -22,13 +22,13 @@ pub const MAX_IN_FLIGHT: i64 = 20_000;
 pub struct LogSlice {
     /// Where the read started.
     pub from: Offset,
-    /// Whole batches.
+    /// The batches that were read, each complete.
     pub records: Records,
     /// The transactions to hide.
     pub aborted: AbortedTransactions,
 }
 
-/// What a fetch still asks for. Shared by all its partitions.
+/// The remaining limits of a fetch, shared by all its partitions.
 #[derive(Clone, Debug)]
 pub struct Demand {
     /// The member that gets the locks.
@@ -50,7 +50,7 @@ impl Demand {
     }
 }
 
-/// What a fetch acquired in one partition.
+/// The records that a fetch acquired in one partition.
 #[derive(Debug, Default)]
 pub struct Acquired {
     /// The batches that contain the records.

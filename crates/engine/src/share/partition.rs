@@ -52,18 +52,18 @@ impl From<&GroupSettings> for Policy {
     }
 }
 
-/// What a member reports about an offset.
+/// A member's acknowledgement type for an offset.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum AckType {
     /// There is no record at the offset.
     Gap,
-    /// It was processed.
+    /// The record was processed.
     Accept,
-    /// It should be delivered again.
+    /// The record should be delivered again.
     Release,
-    /// It cannot be processed.
+    /// The record cannot be processed.
     Reject,
-    /// It is still being processed (KIP-1222).
+    /// The record is still being processed (KIP-1222).
     Renew,
 }
 
@@ -155,7 +155,7 @@ pub(super) struct Run {
     pub(super) offsets: Range<Offset>,
     pub(super) deliveries: i16,
     pub(super) state: State,
-    /// Until then, a member that closes its session does not use up the last attempt.
+    /// Until this time, a member that closes its session does not use up the last attempt.
     pub(super) close_grace_until: Option<Duration>,
 }
 

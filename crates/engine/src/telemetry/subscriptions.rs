@@ -130,7 +130,7 @@ impl Subscription {
     }
 }
 
-/// What one client is asked to push.
+/// The metrics that one client must push, and how often.
 #[derive(Debug, PartialEq, Eq)]
 pub struct Assignment {
     /// A hash of the rest and of the client's instance id, which is equal on all brokers.

@@ -1,13 +1,15 @@
-//! The bytes of manifests and chunks.
+//! The binary encoding of manifests and chunks.
 //!
 //! ```text
-//! crc u32, CRC-32C of the rest │ version i16 = 1 │ fields, big-endian; lists prefixed with their length as u32
+//! crc u32, CRC-32C of the rest │ version i16 = 1 │ fields, big-endian; lists have a u32 length prefix
 //! ```
 //!
-//! The checksum comes first in every version, so that rot is not taken for a newer build's object.
+//! The checksum comes first in every version, so that corruption is not mistaken for a newer
+//! format.
 //!
-//! Whoever names an object names its checksum as well: one that is whole and not the one that is meant is refused.
-//! Lengths are checked against the bytes that are left before anything is allocated.
+//! Every reference to an object includes its checksum, so an intact object is rejected if it is not
+//! the referenced one. Lengths are checked against the remaining bytes before anything is
+//! allocated.
 
 use wire::record::batch::crc32c;
 
@@ -19,9 +21,10 @@ use crate::log::{EpochStart, Epochs};
 const VERSION: i16 = 1;
 const CRC_LEN: usize = 4;
 
-/// What a segment has at most, of offsets and of bytes: positions in it are 31 bits.
+/// The maximum number of offsets, and of bytes, in a segment. Positions within it have 31 bits.
 const MAX_SEGMENT_SIZE: u64 = 1 << 31;
-/// By so much notes may be longer than the batches that they are about: each log knows some producers.
+/// How much larger than its batches a segment's indexes may be. They include producer state, which
+/// does not depend on the segment's size.
 const MAX_INDEX_OVERHEAD: u64 = 16 << 20;
 
 const SEGMENT_ENTRY_LEN: usize = 60;
@@ -33,37 +36,37 @@ const SEGMENT: u8 = 0;
 const CHUNK: u8 = 1;
 const MANIFEST: u8 = 2;
 
-/// Why an object is not what its name says.
+/// The reason a manifest or chunk cannot be decoded.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum DecodeTierError {
-    /// Written by a newer build.
+    /// A newer build wrote the object.
     #[error(
         "unsupported object version {0}, expected 1; hint: it was written by a newer version of \
          klamm; upgrade this node"
     )]
     Version(i16),
-    /// Damaged, or another object.
+    /// The object is corrupt, or is not the referenced one.
     #[error("the object does not match its checksum")]
     Checksum,
-    /// It ends inside a field.
+    /// The input ends inside a field.
     #[error("the object is truncated in field {field}")]
     Truncated {
-        /// The field.
+        /// The field's name.
         field: &'static str,
     },
-    /// Bytes are left over.
+    /// There are bytes after the last field.
     #[error("{0} unexpected bytes at the end of the object")]
     TrailingBytes(usize),
-    /// A field holds what it cannot hold.
+    /// A field has an invalid value.
     #[error("invalid value in field {field}")]
     Invalid {
-        /// The field.
+        /// The field's name.
         field: &'static str,
     },
 }
 
 impl Manifest {
-    /// Its object, and the checksum for the pointer.
+    /// Returns the encoded manifest, and its checksum for the pointer.
     pub fn encode(&self) -> (Vec<u8>, u32) {
         let mut w = Writer::new();
         w.i64(self.cleaned_offset);
@@ -81,10 +84,10 @@ impl Manifest {
         w.finish()
     }
 
-    /// Reads one that nobody points to: it says itself what its checksum is.
+    /// Decodes a manifest that no pointer references, using the checksum in the object itself.
     ///
     /// # Errors
-    /// When it is damaged.
+    /// If the object is corrupt.
     pub fn decode(object: &[u8]) -> Result<Self, DecodeTierError> {
         let crc = object.first_chunk().ok_or(DecodeTierError::Truncated { field: "crc" })?;
         decode_manifest(object, u32::from_be_bytes(*crc))
@@ -92,10 +95,10 @@ impl Manifest {
 }
 
 impl ManifestPointer {
-    /// Reads the manifest that it points to.
+    /// Decodes the manifest that this pointer references.
     ///
     /// # Errors
-    /// When that is another object, or damaged.
+    /// If the object is corrupt, or is not the referenced one.
     pub fn decode_manifest(&self, object: &[u8]) -> Result<Manifest, DecodeTierError> {
         decode_manifest(object, self.crc)
     }
@@ -122,14 +125,14 @@ fn decode_manifest(object: &[u8], crc: u32) -> Result<Manifest, DecodeTierError>
     Ok(manifest)
 }
 
-/// The object of a chunk, and its checksum.
+/// Returns an encoded chunk and its checksum.
 pub(super) fn encode_chunk(segments: &[RemoteSegment]) -> (Vec<u8>, u32) {
     let mut w = Writer::new();
     w.list(segments, Writer::segment);
     w.finish()
 }
 
-/// Reads the object of a chunk.
+/// Decodes a chunk.
 pub(super) fn decode_chunk(object: &[u8], crc: u32) -> Result<Vec<RemoteSegment>, DecodeTierError> {
     let mut r = Reader::open(object, crc)?;
     let segments = r.list(SEGMENT_ENTRY_LEN, "segments", Reader::segment)?;
@@ -231,7 +234,7 @@ impl<'a> Reader<'a> {
         }
     }
 
-    /// All was read, and what was read follows one another.
+    /// Checks that all input was consumed, and that the offset ranges ascend without overlap.
     fn finish(self, ranges: &[(Offset, Offset)]) -> Result<(), DecodeTierError> {
         let is_ascending = ranges.is_sorted_by(|previous, next| previous.1 <= next.0);
         match self.remaining.len() {
@@ -260,7 +263,8 @@ impl<'a> Reader<'a> {
         self.array(field).map(u64::from_be_bytes)
     }
 
-    /// Things of `each` bytes, which are there before there is room for them.
+    /// Reads a list of items of `item_len` bytes each. Its length is checked against the input
+    /// before allocating.
     fn list<T>(
         &mut self,
         item_len: usize,
@@ -318,7 +322,7 @@ impl<'a> Reader<'a> {
             index_bytes: self.u32("bytes of the notes")?,
             crc: self.u32("crc")?,
         };
-        // Whoever reads it takes memory for the notes, and counts within it with 32 bits.
+        // Readers allocate memory for the indexes, and use 32-bit positions within the segment.
         let is_valid = segment.end.abs_diff(base) <= MAX_SEGMENT_SIZE
             && segment.log_bytes <= MAX_SEGMENT_SIZE
             && u64::from(segment.index_bytes) <= segment.log_bytes + MAX_INDEX_OVERHEAD;

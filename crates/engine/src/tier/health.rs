@@ -1,12 +1,13 @@
-//! Whether the bucket answers, and when it is asked again if it does not: later each time, and not by all brokers at once.
+//! Tracks bucket failures and when to retry. The backoff is exponential, with jitter so that
+//! brokers do not all retry at once.
 
 use std::time::Duration;
 
-/// Pauses after failures: doubled each time, up to the longest.
+/// The backoff doubles after each failure, from the minimum to the maximum.
 const MIN_BACKOFF: Duration = Duration::from_millis(50);
 const MAX_BACKOFF: Duration = Duration::from_secs(30);
 
-/// What is known of a bucket.
+/// The failure state of a bucket.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct BucketHealth {
     failure: Option<Failure>,
@@ -21,23 +22,24 @@ struct Failure {
 }
 
 impl BucketHealth {
-    /// Why it was not reached when it was last asked, if it was not.
+    /// Returns the error of the last request, if it failed.
     pub fn failure(&self) -> Option<&str> {
         self.failure.as_ref().map(|failure| failure.error.as_str())
     }
 
-    /// The monotonic time until which it is left alone, if that is after `now`.
+    /// Returns the monotonic time at which the backoff ends, if that is after `now`.
     pub fn backoff_until(&self, now: Duration) -> Option<Duration> {
         self.failure.as_ref().map(|failure| failure.retry_at).filter(|until| *until > now)
     }
 
-    /// It has answered; gives how long it had not.
+    /// Records a successful request. Returns how long the bucket had been failing, if it had.
     pub fn on_success(&mut self, now: Duration) -> Option<Duration> {
         self.failure.take().map(|failure| now.saturating_sub(failure.since))
     }
 
-    /// It did not answer, or refused, what it was asked at `asked`. Of several that were asked together the first counts.
-    /// `chance` is any number. Says whether that is news.
+    /// Records the failure of a request that was sent at `sent_at`. Of several concurrent requests,
+    /// only the first extends the backoff. `random` provides the jitter. Returns whether the bucket
+    /// was healthy until now.
     pub fn on_failure(
         &mut self,
         sent_at: Duration,
@@ -52,7 +54,7 @@ impl BucketHealth {
         }
         let backoff =
             previous.as_ref().map_or(MIN_BACKOFF, |failure| (failure.backoff * 2).min(MAX_BACKOFF));
-        // Between half of it and all.
+        // Wait between half the backoff and all of it.
         let half = backoff / 2;
         let micros = u64::try_from(half.as_micros()).expect("half a minute at most");
         let retry_at = now + half + Duration::from_micros(random % micros);
@@ -80,7 +82,7 @@ mod tests {
             assert_eq!(health.backoff_until(now), None);
             attempts += 1;
         }
-        // Ten pauses until the longest one, then one each 15 to 30 seconds.
+        // Ten attempts until the maximum backoff, then one every 15 to 30 seconds.
         assert!((25..60).contains(&attempts), "{attempts}");
         assert_eq!(health.failure(), Some("no answer"));
         assert_eq!(health.on_success(now), Some(now - seconds(100)));

@@ -1,24 +1,25 @@
-//! When a request is made a second time though the first may be answered yet. The slowest of many answers is often so
-//! by chance, and who reads waits for each of them.
+//! Request hedging: when to send a duplicate of a request that has not completed yet. The slowest
+//! of many responses is often slow by chance, and a reader waits for all of them.
 
 use std::time::Duration;
 
-/// One in so many requests may be made twice.
+/// At most one in this many requests is hedged.
 const REQUESTS_PER_HEDGE: i32 = 20;
-/// So many at once, after a time in which none was.
+/// The maximum number of hedged requests in a burst, after a period without any.
 const MAX_BURST: i32 = 10;
-/// How long a store may take that nobody knows yet.
+/// The hedging delay before any latency has been measured.
 const INITIAL_DELAY: Duration = Duration::from_millis(500);
-/// Who is answered within this time has not waited, and after the longest nobody waits any more.
+/// The bounds of the delay. A faster response is not worth hedging, and no reader waits for a
+/// slower one.
 const MIN_DELAY: Duration = Duration::from_millis(20);
 const MAX_DELAY: Duration = Duration::from_secs(10);
 
-/// How long answers take, and how many requests may be made twice.
+/// The latency estimate and the budget for hedged requests.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Hedge {
-    /// About nineteen of twenty answers come within this time.
+    /// An estimate of the 95th percentile of the response time.
     p95_latency: Duration,
-    /// Grows by one with each request; one that is made twice takes [`SHARE`].
+    /// Grows by one with each request. A hedged request costs [`REQUESTS_PER_HEDGE`].
     budget: i32,
 }
 
@@ -29,15 +30,15 @@ impl Default for Hedge {
 }
 
 impl Hedge {
-    /// How long to wait for the answer to a request that is made now, before it is made again; `None` if it is not to
-    /// be.
+    /// Returns how long to wait for a response before hedging a request that is sent now, or `None`
+    /// if the budget does not allow it.
     pub fn delay(&self) -> Option<Duration> {
         (self.budget >= REQUESTS_PER_HEDGE).then_some(self.p95_latency)
     }
 
-    /// A request was answered after `took`; by then it had been made twice, if it `was_repeated`.
+    /// Records a request's latency, and whether it was hedged.
     pub fn on_response(&mut self, latency: Duration, was_hedged: bool) {
-        // In balance when one of twenty takes longer.
+        // The estimate is stable when one in twenty requests takes longer.
         let step = self.p95_latency / 64;
         let p95_latency = if latency > self.p95_latency {
             self.p95_latency + step * 19
@@ -61,7 +62,7 @@ mod tests {
         for max_latency_ms in [100, 2000] {
             let (mut hedge, mut late) = (Hedge::default(), 0);
             for number in 0..20_000u64 {
-                // Evenly spread up to the slowest one.
+                // Latencies are uniformly distributed up to the maximum.
                 let latency = Duration::from_millis(number * 7919 % max_latency_ms);
                 late += u32::from(number >= 10_000 && Some(latency) > hedge.delay());
                 hedge.on_response(latency, false);

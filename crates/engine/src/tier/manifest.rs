@@ -1,16 +1,17 @@
-//! Which segments of a partition are in the bucket, and which objects there are to go.
+//! The manifest: a partition's segments in the bucket, and the objects that are waiting to be
+//! deleted.
 //!
 //! ```text
-//! front            chunks                     recent
+//!   front            chunks                     recent
 //! [s][s][s] │ [ 1,024 ][ 1,024 ][ 1,024 ] │ [s][s][s][s][s]     ◀── push
-//!  └▶ gone     └▶ open_first                └▶ gather
+//!  └▶ deleted  └▶ expand_first_chunk        └▶ pack_chunk
 //! ```
 //!
-//! A manifest is written anew with each change, so it is kept small: the entries of many segments are gathered in an
-//! object of their own, which is read only by who looks for something in there, or lets go of it.
+//! Every change writes a new manifest, so it is kept small. The entries of many segments are packed
+//! into a separate chunk object, which is read only to look up or remove one of those segments.
 //!
-//! What goes is noted in a journal first. Its objects are removed when the quorum has the manifest that does without
-//! them, and whoever read an older one is done.
+//! An object that is dropped is first listed as a pending deletion. It is deleted once the quorum
+//! points to the manifest without it, and readers of older manifests have finished.
 
 use std::cmp::Reverse;
 
@@ -19,72 +20,73 @@ use super::{ManifestPointer, ObjectId, ObjectKind, ObjectName};
 use crate::ids::{LeaderEpoch, Offset};
 use crate::log::Epochs;
 
-/// So many entries are gathered in one chunk.
+/// The number of segment entries in one chunk.
 pub const SEGMENTS_PER_CHUNK: usize = 1024;
-/// So many objects are noted as gone, at most: further segments stay until some of them were removed.
+/// The maximum number of pending deletions. Further segments stay in the manifest until some
+/// deletions have completed.
 pub const MAX_PENDING_DELETIONS: usize = 8192;
 
-/// A segment in the bucket: its batches, and behind them what is noted of them.
+/// A segment in the bucket. Its object holds the batches, followed by the indexes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct RemoteSegment {
-    /// Its first offset.
+    /// The base offset.
     pub base: Offset,
-    /// The offset after its last record.
+    /// The offset after the segment's last record.
     pub end: Offset,
-    /// The epoch of the leader that copied it.
+    /// The epoch of the leader that uploaded the segment.
     pub epoch: LeaderEpoch,
-    /// Its object's id.
+    /// The object ID.
     pub id: ObjectId,
-    /// Largest timestamp of its records; if none has one, when it was last written to.
+    /// The largest record timestamp or, if no record has one, the time of the last write.
     pub newest_ms: i64,
-    /// Bytes of its batches, with which the object begins.
+    /// The size of the batches at the start of the object.
     pub log_bytes: u64,
-    /// Bytes of the notes, with which it ends.
+    /// The size of the indexes at the end of the object.
     pub index_bytes: u32,
-    /// Checksum of the whole object.
+    /// The checksum of the whole object.
     pub crc: u32,
 }
 
 impl RemoteSegment {
-    /// What its object is called.
+    /// Returns the segment's object name.
     pub fn name(&self) -> ObjectName {
         let Self { base, epoch, id, .. } = *self;
         ObjectName { base, epoch, id, kind: ObjectKind::Segment }
     }
 }
 
-/// An object with the entries of many segments.
+/// A reference to an object that holds the entries of many segments.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Chunk {
-    /// The first offset of its first segment.
+    /// The base offset of the first segment.
     pub base: Offset,
-    /// The offset after its last segment.
+    /// The end offset of the last segment.
     pub end: Offset,
-    /// The epoch of the leader that gathered it.
+    /// The epoch of the leader that wrote the chunk.
     pub epoch: LeaderEpoch,
-    /// Its object's id.
+    /// The object ID.
     pub id: ObjectId,
-    /// [`Stored::newest_ms`] of its first segment.
+    /// The first segment's [`RemoteSegment::newest_ms`].
     pub first_ms: i64,
-    /// The largest [`Stored::newest_ms`] of all.
+    /// The largest [`RemoteSegment::newest_ms`] among the segments.
     pub newest_ms: i64,
-    /// Bytes of all batches.
+    /// The total size of the segments' batches.
     pub log_bytes: u64,
-    /// Checksum of the object.
+    /// The checksum of the object.
     pub crc: u32,
 }
 
 impl Chunk {
-    /// What its object is called.
+    /// Returns the chunk's object name.
     pub fn name(&self) -> ObjectName {
         let Self { base, epoch, id, .. } = *self;
         ObjectName { base, epoch, id, kind: ObjectKind::Chunk }
     }
 
-    /// Reads its object.
+    /// Decodes the chunk's object.
     ///
     /// # Errors
-    /// When that is another one, or damaged.
+    /// If the object is corrupt, or is not the referenced one.
     pub fn decode(&self, object: &[u8]) -> Result<Vec<RemoteSegment>, DecodeTierError> {
         let segments = codec::decode_chunk(object, self.crc)?;
         let range =
@@ -96,21 +98,21 @@ impl Chunk {
     }
 }
 
-/// An object that nothing names any more.
+/// An object that is no longer needed, and is waiting to be deleted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct PendingDeletion {
-    /// The object.
+    /// The object name.
     pub name: ObjectName,
-    /// Since when, in milliseconds since the Unix epoch.
+    /// When the object was dropped from the manifest, in milliseconds since the Unix epoch.
     pub since_ms: i64,
 }
 
-/// Where something is that was looked for.
+/// The result of a lookup in a manifest.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ManifestEntry<'a> {
-    /// In this segment.
+    /// A segment that the manifest lists directly.
     Segment(&'a RemoteSegment),
-    /// In a segment of this chunk, which is to be read.
+    /// A chunk, which must be read to find the segment.
     Chunk(&'a Chunk),
 }
 
@@ -129,7 +131,7 @@ impl ManifestEntry<'_> {
         }
     }
 
-    /// [`Stored::newest_ms`], the largest of all.
+    /// Returns the largest [`RemoteSegment::newest_ms`] in the entry.
     pub fn newest_ms(&self) -> i64 {
         match self {
             Self::Segment(segment) => segment.newest_ms,
@@ -145,74 +147,76 @@ impl ManifestEntry<'_> {
     }
 }
 
-/// Whether a manifest needs an object.
+/// Whether a manifest references an object.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Reference<'a> {
-    /// It does, or notes it as gone.
+    /// The object is in use, or is listed as a pending deletion.
     Direct,
-    /// Only if this chunk has an entry for it.
+    /// The object is referenced only if this chunk has an entry for it.
     MaybeInChunk(&'a Chunk),
-    /// It does not know it.
+    /// The manifest does not reference the object.
     Unreferenced,
 }
 
-/// All that is known of a partition's objects. Its leader changes a copy, writes that to the bucket, and has the quorum
-/// point to it.
+/// The list of a partition's objects. The leader changes a copy, uploads it, and commits the
+/// pointer to it in the quorum.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Manifest {
-    /// What was the first chunk.
+    /// The remaining segments of the oldest chunk, which has been expanded.
     pub(super) front: Vec<RemoteSegment>,
     pub(super) chunks: Vec<Chunk>,
     pub(super) recent: Vec<RemoteSegment>,
-    /// [`Tier::cleaned`].
+    /// See [`ManifestPointer::cleaned_offset`].
     pub(super) cleaned_offset: Offset,
-    /// Which leader wrote what, up to the end.
+    /// The leader epochs, up to the remote end offset.
     pub(super) epochs: Epochs,
-    /// Oldest first.
+    /// The objects to delete, oldest first.
     pub(super) pending_deletions: Vec<PendingDeletion>,
 }
 
 impl Manifest {
-    /// The offset after the last segment; `None` if there is none.
+    /// Returns the end offset of the last segment, or `None` if there is none.
     pub fn end(&self) -> Option<Offset> {
         self.entries().next_back().map(|last| last.end())
     }
 
-    /// Bytes of all batches.
+    /// Returns the total size of all batches.
     pub fn log_bytes(&self) -> u64 {
         self.entries().map(|entry| entry.log_bytes()).fold(0, u64::saturating_add)
     }
 
-    /// [`Tier::cleaned`].
+    /// Returns [`ManifestPointer::cleaned_offset`].
     pub fn cleaned_offset(&self) -> Offset {
         self.cleaned_offset
     }
 
-    /// Which leader wrote what, up to the end.
+    /// Returns the leader epochs, up to the remote end offset.
     pub fn epochs(&self) -> &Epochs {
         &self.epochs
     }
 
-    /// Where the record at `offset` is.
+    /// Returns the entry that contains `offset`.
     pub fn find(&self, offset: Offset) -> Option<ManifestEntry<'_>> {
         let mut later = self.entries().skip_while(|entry| entry.end() <= offset);
         later.next().filter(|entry| entry.base() <= offset)
     }
 
-    /// The first segment that may have a record at `from` or behind it that is so late. It may have none, if its
-    /// records have no timestamps: look on behind it then.
+    /// Returns the first entry that may have a record at or after both `from` and `timestamp`. It
+    /// may have none, for example if its records have no timestamps. The caller then continues
+    /// after it.
     pub fn find_by_timestamp(&self, timestamp: i64, from: Offset) -> Option<ManifestEntry<'_>> {
         self.entries().find(|entry| entry.end() > from && entry.newest_ms() >= timestamp)
     }
 
-    /// All that there is, by the newest record: that first which may be the newest of all.
+    /// Returns all entries by their largest timestamp, in descending order.
     pub fn newest_first(&self) -> Vec<ManifestEntry<'_>> {
         let mut entries: Vec<ManifestEntry<'_>> = self.entries().collect();
         entries.sort_by_key(|entry| Reverse(entry.newest_ms()));
         entries
     }
 
-    /// Whether the object of this name is needed, or noted as gone. The manifest's own is not among those.
+    /// Checks whether an object is in use or listed as a pending deletion. The manifest does not
+    /// reference its own object.
     pub fn reference_to(&self, name: &ObjectName) -> Reference<'_> {
         let is_chunk = self.chunks.iter().any(|chunk| chunk.name() == *name);
         if is_chunk || self.pending_deletions.iter().any(|deletion| deletion.name == *name) {
@@ -225,10 +229,11 @@ impl Manifest {
         }
     }
 
-    /// Whether a log with these epochs has the same records as the bucket, from `start` on and below `end`.
+    /// Whether a log with these epochs has the same records as the bucket in `start..end`.
     pub fn agrees_with(&self, epochs: &Epochs, start: Offset, end: Offset) -> bool {
-        // An epoch seems to begin later in the copy of a log that starts in a gap, or that an older broker has compacted. But
-        // one that has followed the same leader up to the end has all before it as that had (KIP-101).
+        // An epoch appears to start later in a replica of a log that starts in a compaction gap, or
+        // that an older broker compacted. But a log that has followed the same leader up to the end
+        // has the same earlier records as that leader (KIP-101).
         let last_epoch =
             self.epochs.epoch_of(end - 1).filter(|_| self.end().is_some_and(|it| end <= it));
         let starts_later =
@@ -246,10 +251,11 @@ impl Manifest {
         boundaries.all(|offset| self.epochs.epoch_of(offset) == epochs.epoch_of(offset))
     }
 
-    /// A segment was copied. `epochs` are those of the log that it is from, which may know less of what lies before.
+    /// Appends an uploaded segment. `epochs` are those of the source log, which may not cover
+    /// earlier offsets.
     ///
     /// # Panics
-    /// When it begins before the last one ends.
+    /// If the segment is empty, or starts before the last one ends.
     pub fn push(&mut self, segment: RemoteSegment, epochs: &Epochs) {
         let end = self.end().unwrap_or(0);
         let is_in_order = end <= segment.base && segment.base < segment.end;
@@ -263,8 +269,8 @@ impl Manifest {
         self.epochs.truncate_end(segment.end);
     }
 
-    /// Gathers the oldest of the recent segments, once there are [`CHUNK_LEN`]. Gives the object that has to be in the
-    /// bucket before this manifest is.
+    /// Packs the oldest recent segments into a chunk, once there are [`SEGMENTS_PER_CHUNK`].
+    /// Returns the chunk's object, which must be uploaded before this manifest.
     pub fn pack_chunk(
         &mut self,
         epoch: LeaderEpoch,
@@ -291,13 +297,14 @@ impl Manifest {
         Some((chunk.name(), object))
     }
 
-    /// Takes the entries of the first chunk over, so that they can go one by one. `object` is what the chunk names.
+    /// Moves the first chunk's entries into the manifest, so that they can expire individually.
+    /// `object` is the chunk's content.
     ///
     /// # Errors
-    /// When that is another object, or damaged.
+    /// If the object is corrupt, or is not the referenced one.
     ///
     /// # Panics
-    /// When there is no chunk, or something lies before it.
+    /// If there is no chunk, or segments precede it.
     pub fn expand_first_chunk(
         &mut self,
         object: &[u8],
@@ -309,28 +316,30 @@ impl Manifest {
         Ok(())
     }
 
-    /// Lets go of the first chunk and of all its segments, when what it says of them is lost: nothing names those any more.
+    /// Drops the first chunk and all its segments, for use when the chunk's object is lost. The
+    /// segments' objects become orphans.
     ///
     /// # Panics
-    /// When there is no chunk, or something lies before it.
+    /// If there is no chunk, or segments precede it.
     pub fn drop_first_chunk(&mut self, now_ms: i64) {
         assert!(self.front.is_empty(), "the first chunk is the oldest that there is");
         let chunk = self.chunks.remove(0);
         self.schedule_deletion(chunk.name(), now_ms);
     }
 
-    /// The chunk to be [opened](Self::open_last) next, before segments can be replaced.
+    /// Returns the chunk to [expand](Self::expand_last_chunk) next, before segments can be
+    /// replaced.
     pub fn last_chunk(&self) -> Option<&Chunk> {
         self.chunks.last()
     }
 
-    /// Takes the entries of the last chunk over. `object` is what the chunk names.
+    /// Moves the last chunk's entries into the manifest. `object` is the chunk's content.
     ///
     /// # Errors
-    /// When that is another object, or damaged.
+    /// If the object is corrupt, or is not the referenced one.
     ///
     /// # Panics
-    /// When there is no chunk.
+    /// If there is no chunk.
     pub fn expand_last_chunk(&mut self, object: &[u8], now_ms: i64) -> Result<(), DecodeTierError> {
         let chunk = *self.last_chunk().expect("there is a chunk to be opened");
         self.recent.splice(..0, chunk.decode(object)?);
@@ -339,11 +348,11 @@ impl Manifest {
         Ok(())
     }
 
-    /// What was left of the segments between the ends of this one takes their place. With chunks, they are among the
-    /// newest.
+    /// Replaces the segments in the offset range of `replacement`, which is their compacted or
+    /// merged form. If there are chunks, those segments must be among the recent ones.
     ///
     /// # Panics
-    /// When no segments have these ends.
+    /// If the range does not match segment boundaries.
     pub fn replace(&mut self, replacement: RemoteSegment, now_ms: i64) {
         if self.chunks.is_empty() {
             self.recent.splice(..0, self.front.drain(..));
@@ -363,13 +372,13 @@ impl Manifest {
         }
     }
 
-    /// A pass over all of it has ended, which knew the keys up to here.
+    /// Records that a compaction pass over all segments has completed, with the keys up to `to`.
     pub fn advance_cleaned_offset(&mut self, to: Offset) {
         self.cleaned_offset = self.cleaned_offset.max(to);
     }
 
-    /// Lets go of the segments that end at `to` or before it: as many as the journal has room for, and none of a chunk
-    /// that was not [opened](Self::open_first).
+    /// Drops the segments that end at or before `to`, up to the limit on pending deletions.
+    /// Segments in a chunk that has not been [expanded](Self::expand_first_chunk) are kept.
     pub fn truncate_start(&mut self, to: Offset, now_ms: i64) {
         let capacity = MAX_PENDING_DELETIONS.saturating_sub(self.pending_deletions.len());
         let count_below =
@@ -386,16 +395,18 @@ impl Manifest {
         self.epochs.truncate_start(to);
     }
 
-    /// This manifest is about to replace the one that `old` points to.
+    /// Schedules the deletion of the manifest that `old` points to, which this one is about to
+    /// replace.
     pub fn supersede(&mut self, old: &ManifestPointer, now_ms: i64) {
         for deletion in &mut self.pending_deletions {
-            // A clock that was ahead must not hold up all that is noted behind.
+            // A time from a clock that was ahead must not block all later deletions.
             deletion.since_ms = deletion.since_ms.min(now_ms);
         }
         self.schedule_deletion(old.name(), now_ms);
     }
 
-    /// The objects that nobody can be reading any more. Once they are removed, [`Self::forget`] them.
+    /// Returns the pending deletions whose grace period has passed, so that no reader still uses
+    /// them. Call [`Self::complete_deletions`] once they are deleted.
     pub fn due_deletions(&self, grace_ms: i64, now_ms: i64) -> &[PendingDeletion] {
         let is_due =
             |deletion: &&PendingDeletion| now_ms.saturating_sub(deletion.since_ms) >= grace_ms;
@@ -403,18 +414,19 @@ impl Manifest {
         &self.pending_deletions[..count]
     }
 
-    /// The first `count` objects of the journal were removed.
+    /// Removes the first `count` pending deletions, whose objects have been deleted.
     pub fn complete_deletions(&mut self, count: usize) {
         self.pending_deletions.drain(..count);
     }
 
-    /// The segments whose entries are the oldest here, if they are.
+    /// Returns the oldest segments, or none if they are in an unexpanded chunk.
     pub(super) fn oldest_segments(&self) -> &[RemoteSegment] {
         let has_older = !self.front.is_empty() || !self.chunks.is_empty();
         if has_older { &self.front } else { &self.recent }
     }
 
-    /// Without room it is an orphan, as if a broker had died: found by who lists the bucket.
+    /// Adds a pending deletion. If the list is full, the object becomes an orphan, as after a
+    /// broker crash, and orphan cleanup finds it.
     fn schedule_deletion(&mut self, name: ObjectName, since_ms: i64) {
         if self.pending_deletions.len() < MAX_PENDING_DELETIONS {
             self.pending_deletions.push(PendingDeletion { name, since_ms });

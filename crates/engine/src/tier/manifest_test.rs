@@ -1,4 +1,4 @@
-//! A manifest against a plain list of segments, and its bytes.
+//! Tests of the manifest against a plain list of segments, and of its encoding.
 
 use std::collections::BTreeMap;
 
@@ -9,7 +9,7 @@ use crate::ids::{LeaderEpoch, Offset};
 use crate::log::Epochs;
 use crate::tier::{DecodeTierError, ManifestPointer, ObjectId, ObjectKind, ObjectName};
 
-/// A bucket with the chunks of one manifest, and all segments that should be found by it.
+/// A manifest, its chunk objects, and the list of segments that it should contain.
 #[derive(Default)]
 struct Model {
     manifest: Manifest,
@@ -21,16 +21,16 @@ struct Model {
     pending_deletions: Vec<ObjectName>,
 }
 
-/// What happens to a manifest.
+/// An operation on a manifest.
 #[derive(Clone, Debug)]
 enum Event {
-    /// So many segments of so many records are copied.
+    /// Uploads `count` segments of `records` records each.
     Upload { count: usize, records: i64, timestamps: Vec<i64> },
-    /// Another leader copies from now on, and so many offsets are left out: they were too old.
+    /// A new leader takes over, and skips offsets that expired before their upload.
     Elect { skipped: i64 },
-    /// This part of the segments, of a thousand, goes.
+    /// Expires this many thousandths of the segments.
     Expire { per_mille: usize },
-    /// All that is to be removed was.
+    /// Completes all pending deletions.
     CompleteDeletions,
 }
 
@@ -116,7 +116,7 @@ impl Model {
         }
     }
 
-    /// The segment that a reader comes to.
+    /// Resolves a lookup to a segment as a reader would, by reading the chunk if necessary.
     fn resolve(
         &self,
         found: Option<ManifestEntry<'_>>,
@@ -141,7 +141,8 @@ impl Model {
         let found = self.manifest.find_by_timestamp(timestamp, offset);
         let expected = self.segments.iter().copied().find(matches_time);
         match self.resolve(found, matches_time) {
-            // What is late in a chunk may lie before the offset: whoever looks goes on behind it.
+            // A chunk's matching timestamp may lie before the offset. A reader then continues after
+            // the chunk.
             None if found.is_some() => {}
             resolved => assert_eq!(resolved, expected),
         }
@@ -161,7 +162,7 @@ impl Model {
     }
 }
 
-/// Whether a manifest needs an object, or notes it as gone.
+/// Whether the manifest uses an object or lists it as a pending deletion.
 fn is_referenced(model: &Model, name: &ObjectName) -> bool {
     match model.manifest.reference_to(name) {
         Reference::Direct => true,
@@ -186,7 +187,7 @@ fn unreferenced_objects_are_orphans() {
     for segment in &all {
         let name = segment.name();
         assert!(is_referenced(&model, &name), "{name}");
-        // Another leader had tried to copy the same.
+        // Another leader's attempt to upload the same segment.
         let other = ObjectName { id: ObjectId(u128::MAX), ..name };
         assert!(!is_referenced(&model, &other));
     }
@@ -222,7 +223,8 @@ fn log_agrees_if_the_same_epochs_cover_the_same_offsets() {
     check(&[(1, 10), (3, 50), (4, 70)], 0, false);
     check(&[], 0, true);
 
-    // Seed 6513 of the storm: a follower had copied a compacted log, without the first records of an epoch.
+    // Simulator seed 6513: a follower had replicated a compacted log without the first records of
+    // an epoch.
     let (epoch, id) = (LeaderEpoch(5), ObjectId(1));
     let segment = RemoteSegment {
         base: 10,
@@ -283,7 +285,7 @@ proptest! {
         let position = position.index(object.len());
         prop_assert!(pointer_with_crc(crc).decode_manifest(&object[..position]).is_err());
         prop_assert_eq!(pointer_with_crc(crc ^ 1).decode_manifest(&object), Err(DecodeTierError::Checksum));
-        // Somebody who knows how to make a checksum.
+        // Corrupt input with a recomputed checksum.
         let check_forged = |mut object: Vec<u8>| {
 object[4..6].copy_from_slice(&[0, 1]);
 let crc = wire::record::batch::crc32c(&object[4..]);
@@ -291,7 +293,7 @@ object[..4].copy_from_slice(&crc.to_be_bytes());
             let decoded = pointer_with_crc(crc).decode_manifest(&object);
 assert_ne!(decoded, Err(DecodeTierError::Checksum));
             if let Ok(manifest) = &decoded {
-                // Whatever it says can be worked with.
+                // Any manifest that decodes must be usable.
                 let _ = (manifest.end(), manifest.log_bytes(), manifest.find(5));
                 assert_eq!(manifest.encode().0, object);
             }

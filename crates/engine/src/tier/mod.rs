@@ -1,21 +1,22 @@
-//! Old segments in a bucket: which objects there are, which are due, and what is copied next.
+//! Tiered storage: the objects in the bucket, and the decisions about what to upload and delete.
 //!
 //! ```text
-//! the quorum      Tier ──▶ manifest ──┬─▶ an entry for each of the oldest and the newest segments
-//!                                     └─▶ chunks: objects with the entries of 1,024 segments each
+//! quorum: ManifestPointer ──▶ manifest ──┬─▶ entries for the oldest and the newest segments
+//!                                        └─▶ chunks: objects with the entries of 1,024 segments each
 //! ```
 //!
-//! No object is ever changed. What is there counts from the moment on at which the quorum has the pointer to the
-//! manifest that names it; before that, and after a broker died on the way, it is an orphan.
+//! Objects are immutable. An object takes effect once the quorum has committed the pointer to a
+//! manifest that references it. Until then it is an orphan, and it stays one if the broker crashes
+//! first.
 //!
-//! | question | file |
+//! | Subject | Module |
 //! | --- | --- |
-//! | which segments are in the bucket, which objects are to go? | [`manifest`] |
-//! | which segment is copied next, which are too old? | [`plan`] |
-//! | does the bucket answer, and when is it asked again? | [`health`] |
-//! | is it late, and asked a second time? | [`hedge`] |
+//! | The segments in the bucket, and the pending deletions | [`manifest`] |
+//! | The next upload, retention, compaction and merging | [`plan`] |
+//! | Bucket failures and retry backoff | [`health`] |
+//! | Hedging of slow requests | [`hedge`] |
 //!
-//! What is absent: the bucket.
+//! This module does no I/O. The broker makes the object store requests.
 
 use std::fmt;
 use std::ops::Range;
@@ -35,54 +36,57 @@ pub use hedge::Hedge;
 pub use manifest::{Chunk, Manifest, ManifestEntry, PendingDeletion, Reference, RemoteSegment};
 pub use plan::{NextUpload, RetentionAction, next_upload, overdue_ms};
 
-/// What the quorum holds of a partition whose old segments are in the bucket.
+/// The quorum's pointer to the manifest of a partition that has segments in the bucket.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct ManifestPointer {
-    /// The log starts here, or later where its leader has not said so yet.
+    /// The log start offset. The actual one may be higher if the leader has not committed it yet.
     pub start: Offset,
-    /// All below is in the bucket, or was.
+    /// The remote end offset. All earlier records are or were in the bucket.
     pub end: Offset,
-    /// Of a compacted topic: what covers an older record there with its key, or a transaction there, lies here or behind.
-    /// Until a tombstone lies before it, no disk lets go of that.
+    /// For a compacted topic, the offset up to which the bucket is compacted. Tombstones and
+    /// markers from here on may still apply to older records in the bucket, so no replica removes
+    /// them until this offset has passed them.
     pub cleaned_offset: Offset,
-    /// Counts the changes, from 1; compared and set by whoever changes it.
+    /// The pointer's version, starting at 1, which is used for compare-and-set.
     pub generation: i32,
-    /// The leader that wrote the manifest.
+    /// The epoch of the leader that wrote the manifest.
     pub epoch: LeaderEpoch,
-    /// The manifest's id.
+    /// The manifest's object ID.
     pub manifest: ObjectId,
     /// The manifest's checksum.
     pub crc: u32,
 }
 
 impl ManifestPointer {
-    /// What the manifest is called. It is written anew for each change of the pointer.
+    /// Returns the manifest's object name. Each change of the pointer writes a new manifest.
     pub fn name(&self) -> ObjectName {
         let (kind, id) = (ObjectKind::Manifest, self.manifest);
         ObjectName { kind, base: self.start, epoch: self.epoch, id }
     }
 }
 
-/// The id of an object: when it was made, and chance. Ascends with time, as far as clocks agree.
+/// An object ID, consisting of the creation time and random bits. IDs ascend with time, as far as
+/// the brokers' clocks agree.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ObjectId(pub u128);
 
 impl ObjectId {
     const RANDOM_BITS: u32 = 80;
 
-    /// A new one, made at `now_ms` since the Unix epoch.
+    /// Creates an ID for an object created at `now_ms` since the Unix epoch.
     pub fn new(now_ms: i64, random_bytes: [u8; 10]) -> Self {
         let random = random_bytes.iter().fold(0, |bits, byte| (bits << 8) | u128::from(*byte));
         let time = u128::from(now_ms.max(0).unsigned_abs()) << Self::RANDOM_BITS;
         Self(time | random)
     }
 
-    /// When it was made, in milliseconds since the Unix epoch.
+    /// Returns the creation time, in milliseconds since the Unix epoch.
     pub fn created_ms(self) -> i64 {
         i64::try_from(self.0 >> Self::RANDOM_BITS).expect("48 bits fit")
     }
 
-    /// Whether its moment lies in a span of time: there is one in every `period_ms`, by chance.
+    /// Whether the object is due for a periodic task within `span_ms`. Each object is due once per
+    /// `period_ms`, at a random phase derived from its ID.
     pub fn is_due(self, span_ms: Range<i64>, period_ms: i64) -> bool {
         let period = u128::from(period_ms.max(1).unsigned_abs());
         let phase = i64::try_from(self.0 % period).expect("less than the period");
@@ -97,14 +101,14 @@ impl fmt::Display for ObjectId {
     }
 }
 
-/// What an object holds.
+/// The kind of an object.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum ObjectKind {
-    /// The batches of a segment, and what is noted of them.
+    /// A segment's batches, followed by its indexes.
     Segment,
-    /// The entries of many segments.
+    /// The manifest entries of many segments.
     Chunk,
-    /// Which segments and chunks there are.
+    /// The list of a partition's segments and chunks.
     Manifest,
 }
 
@@ -120,20 +124,20 @@ impl ObjectKind {
     }
 }
 
-/// What an object is called, below the [prefix](partition_prefix) of its partition.
+/// An object's name, relative to the [prefix](partition_prefix) of its partition.
 ///
 /// ```text
 /// 00000000000000004711-0000000003-018cc251f4007a3b9c1d2e3f40516273.segment
 /// ```
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ObjectName {
-    /// The first offset of what it holds, or tells of.
+    /// The first offset that the object contains or describes.
     pub base: Offset,
-    /// The epoch of the leader that made it.
+    /// The epoch of the leader that created the object.
     pub epoch: LeaderEpoch,
-    /// Tells it from another attempt.
+    /// The unique ID, which distinguishes repeated attempts.
     pub id: ObjectId,
-    /// What it holds.
+    /// The kind of object.
     pub kind: ObjectKind,
 }
 
@@ -144,7 +148,7 @@ impl fmt::Display for ObjectName {
     }
 }
 
-/// Why a text is no [`ObjectName`].
+/// A string is not a valid [`ObjectName`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("invalid object name, expected BASE-EPOCH-ID.KIND")]
 pub struct ParseObjectNameError;
@@ -161,7 +165,7 @@ fn parse(text: &str) -> Option<ObjectName> {
     let (name, kind) = text.split_once('.')?;
     let mut parts = name.split('-');
     let (base, epoch, id) = (parts.next()?, parts.next()?, parts.next()?);
-    // Numbers may have a sign otherwise, and the same one several names.
+    // Integer parsing alone would accept a sign, so several strings could parse to the same name.
     let has_format = |part: &str, len: usize, digit: fn(&u8) -> bool| {
         part.len() == len && part.as_bytes().iter().all(digit)
     };
@@ -178,12 +182,12 @@ fn parse(text: &str) -> Option<ObjectName> {
     })
 }
 
-/// Where all objects of a topic are, with a slash at the end.
+/// Returns the key prefix of a topic's objects, with a trailing slash.
 pub fn topic_prefix(topic_id: TopicId) -> String {
     format!("{:032x}/", u128::from_be_bytes(topic_id.0))
 }
 
-/// The topic to which the object of a key belongs, if it is one.
+/// Returns the topic that an object key belongs to, if any.
 pub fn topic_of(key: &str) -> Option<TopicId> {
     let (topic, _) = key.split_once('/')?;
     let id = u128::from_str_radix(topic, 16).ok()?;
@@ -191,7 +195,7 @@ pub fn topic_of(key: &str) -> Option<TopicId> {
     key.starts_with(&topic_prefix(id)).then_some(id)
 }
 
-/// Where all objects of a partition are, with a slash at the end.
+/// Returns the key prefix of a partition's objects, with a trailing slash.
 pub fn partition_prefix(topic_id: TopicId, index: i32) -> String {
     format!("{}{index}/", topic_prefix(topic_id))
 }

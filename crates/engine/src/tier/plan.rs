@@ -1,5 +1,5 @@
-//! Which segment is copied to the bucket next, and which of those in there are due to go, to be compacted, or to become
-//! one?
+//! Plans the next upload to the bucket, and the retention, compaction and merging of the segments
+//! in it.
 
 use std::ops::Range;
 
@@ -9,28 +9,33 @@ use crate::log::LogConfig;
 use crate::log::compact::{self, CompactionPlan};
 use crate::log::retain::SegmentInfo;
 
-/// So many small neighbours become one object, at least: what is saved with each read is worth the one write.
+/// The minimum number of small adjacent segments to merge, so that the savings on reads outweigh
+/// the extra write.
 const MIN_MERGE_SEGMENTS: usize = 16;
-/// And no more at once: each is brought by requests of its own, and copies wait meanwhile.
+/// The maximum number of segments in one merge. Each takes its own download requests, and uploads
+/// wait meanwhile.
 const MAX_MERGE_SEGMENTS: usize = 128;
-/// None of them has more than one in so many of their bytes. Else those of a large one would be written again for a few
-/// new ones, and again.
+/// No segment in a merge may have more than 1/N of its bytes. Otherwise a large segment would be
+/// rewritten repeatedly to absorb a few new ones.
 const MERGE_SIZE_RATIO: u64 = 8;
-/// They take no more together, with what is noted of each: more take as many requests in one object as in several.
+/// The maximum size of a merge, including indexes. Reading a larger object takes as many requests
+/// as reading several smaller ones.
 const MAX_MERGE_BYTES: u64 = 32 << 20;
 
-/// A segment that is to be copied.
+/// The next segment to upload.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct NextUpload {
-    /// Its number among those of the log.
+    /// The segment's index in the log.
     pub segment: usize,
-    /// From this offset on: leaders need not have begun their segments at the same ones.
+    /// The first offset to upload. It can be inside the segment, because leaders may have different
+    /// segment boundaries.
     pub from: Offset,
 }
 
-/// The oldest segment that is not in the bucket, if it is due (KIP-405, KIP-1241). `segments` ascend; the last one is
-/// active. All below `copied` is in the bucket, or is to be there no more; nothing at `bound` or behind it may be copied:
-/// it is not stable, or not flushed.
+/// Returns the oldest segment that is not in the bucket, if it is due (KIP-405, KIP-1241).
+/// `segments` is in offset order, and ends with the active segment. Offsets below `remote_end` are
+/// uploaded or no longer needed. Data from `upload_limit` on is unstable or unflushed, and must not
+/// be uploaded.
 pub fn next_upload(
     segments: &[SegmentInfo],
     remote_end: Offset,
@@ -46,7 +51,7 @@ pub fn next_upload(
     let next = &sealed[segment];
     let later_bytes = segments[segment + 1..].iter().map(|info| info.size).sum::<u64>();
     let lag = config.copy_lag();
-    // One from the future does not wait until then.
+    // A segment with a timestamp in the future is due immediately.
     let is_within_lag = |ms| (next.newest_ms..next.newest_ms.saturating_add(ms)).contains(&now_ms);
     let is_due = lag.ms.is_some_and(|ms| !is_within_lag(ms))
         || lag.bytes.is_some_and(|bytes| later_bytes >= bytes);
@@ -54,28 +59,32 @@ pub fn next_upload(
         .then_some(NextUpload { segment, from: next.base.max(remote_end) })
 }
 
-/// For how many milliseconds a segment should have been copied by now, as its topic's settings want it; 0 if not yet,
-/// or if only what follows it says when. Its first record was written at `since_ms`, and it stays open for
-/// `open_max_ms` at most.
+/// Returns how many milliseconds a segment's upload is overdue under its topic's settings. That is
+/// 0 if it is not due yet, or if only a size limit triggers uploads. The segment's first record was
+/// written at `first_record_ms`, and it stays active for at most `max_open_ms`.
 pub fn overdue_ms(first_record_ms: i64, max_open_ms: i64, config: &LogConfig, now_ms: i64) -> i64 {
     let Some(lag_ms) = config.copy_lag().ms else { return 0 };
-    // One from the future is due, for a clock was ahead: by how much is all that is known of its age.
+    // A timestamp in the future comes from a clock that was ahead, and the segment is due. Its
+    // distance from now is the only available measure of its age.
     let age_ms = i64::try_from(now_ms.abs_diff(first_record_ms)).unwrap_or(i64::MAX);
     age_ms.saturating_sub(max_open_ms.saturating_add(lag_ms)).max(0)
 }
 
-/// What is to be done about what is in the bucket.
+/// The next step of remote retention.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum RetentionAction<'a> {
-    /// All below is to go ([`Manifest::truncate_start`]); the log starts there, if not later.
+    /// Drop everything below this offset ([`Manifest::truncate_start`]), and advance the log start
+    /// offset at least to it.
     AdvanceStart(Offset),
-    /// Something of this chunk may be due: it is to be opened first ([`Manifest::open_first`]).
+    /// This chunk may contain expired segments, and must be expanded first
+    /// ([`Manifest::expand_first_chunk`]).
     ExpandChunk(&'a Chunk),
 }
 
 impl Manifest {
-    /// Plans retention over the whole log, which starts at `start` and of which `local_bytes` are not in the bucket; `None`
-    /// when all stays, or the journal has no room. Ask again once that is done.
+    /// Plans the next retention step over the whole log, which starts at `start` and has
+    /// `local_bytes` that are not in the bucket. Returns `None` if nothing has expired or there are
+    /// too many pending deletions. Call it again after each step.
     pub fn plan_retention(
         &self,
         start: Offset,
@@ -91,7 +100,7 @@ impl Manifest {
         if self.front.is_empty()
             && let Some(chunk) = self.chunks.first()
         {
-            // How large its first segment is nobody knows yet.
+            // The size of the chunk's first segment is unknown, so assume one byte.
             let is_expired =
                 limits.is_exceeded(chunk.first_ms, remaining_bytes.saturating_sub(1), now_ms);
             return (chunk.base < start || is_expired)
@@ -110,8 +119,9 @@ impl Manifest {
         action
     }
 
-    /// Whether all of the first chunk is due, which is the oldest that there is: where its object is lost, nobody knows
-    /// its segments one by one. Of the log `local_bytes` are not in the bucket.
+    /// Whether the whole first chunk has expired. If its object is lost, its segments can only
+    /// expire together. It must be the manifest's oldest entry. `local_bytes` is the size of the
+    /// log that is not in the bucket.
     pub fn is_first_chunk_expired(
         &self,
         start: Offset,
@@ -127,8 +137,8 @@ impl Manifest {
         })
     }
 
-    /// Plans a pass over a compacted log; `None` if there is not enough to gain, or there are still
-    /// [chunks to be opened](Self::open_last).
+    /// Plans a compaction pass. Returns `None` if too little is dirty, or if there are still
+    /// [chunks to expand](Self::expand_last_chunk).
     pub fn plan_compaction(&self, config: &LogConfig, now_ms: i64) -> Option<CompactionPlan> {
         let segment_info = |it: &RemoteSegment| SegmentInfo {
             base: it.base,
@@ -141,9 +151,9 @@ impl Manifest {
         compact::plan(&segments, self.cleaned_offset, Offset::MAX, config, now_ms)
     }
 
-    /// Plans to have small neighbours among the newest segments become one, where that saves requests; `None` if there
-    /// are none. It is as one that a log may have: no larger, and of no longer time, so that it goes when it is too
-    /// old.
+    /// Plans a merge of small adjacent recent segments, which saves requests, or returns `None` if
+    /// there are none. The result stays within the size and time limits of a local segment, so that
+    /// it expires on time.
     pub fn plan_merge(&self, config: &LogConfig) -> Option<CompactionPlan> {
         (0..self.recent.len()).find_map(|first| {
             let candidates = &self.recent[first..];
@@ -153,7 +163,8 @@ impl Manifest {
         })
     }
 
-    /// The next step of a pass that writes anew what begins before `to`: so many segments from `from` on as fit into one.
+    /// Returns the next group of a pass that rewrites the segments starting before `to`: as many
+    /// from `from` on as fit into one segment.
     pub fn next_group(&self, from: Offset, to: Offset, config: &LogConfig) -> Vec<RemoteSegment> {
         let mut log_bytes = 0;
         let mut group: Vec<RemoteSegment> = Vec::new();
@@ -169,19 +180,19 @@ impl Manifest {
         group
     }
 
-    /// All segments, if all are known.
+    /// Returns all segments, unless some are in chunks.
     fn segments(&self) -> Option<impl Iterator<Item = &RemoteSegment>> {
         self.chunks.is_empty().then(|| self.front.iter().chain(&self.recent))
     }
 }
 
-/// Whether a segment may have these offsets, and so many bytes of batches.
+/// Whether one segment can hold this offset range and this many bytes of batches.
 fn fits_one_segment(offsets: Range<Offset>, log_bytes: u64, config: &LogConfig) -> bool {
     log_bytes <= u64::from(config.segment_bytes)
         && offsets.end - offsets.start <= i64::from(i32::MAX)
 }
 
-/// So many of the first of these are worth being one.
+/// Returns how many of the first segments are worth merging, if any.
 fn mergeable_count(segments: &[RemoteSegment], config: &LogConfig) -> Option<usize> {
     let first = segments.first()?;
     let (mut log_bytes, mut object_bytes, mut largest, mut best_count) = (0, 0, 0, None);

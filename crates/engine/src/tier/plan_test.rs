@@ -1,4 +1,4 @@
-//! What is copied when, and what goes from the bucket.
+//! Tests of upload, retention and merge planning.
 
 use super::{MAX_MERGE_BYTES, RetentionAction, next_upload, overdue_ms};
 use crate::ids::{LeaderEpoch, Offset};
@@ -7,7 +7,8 @@ use crate::log::{Epochs, LogConfig, TieringConfig};
 use crate::tier::manifest::{MAX_PENDING_DELETIONS, SEGMENTS_PER_CHUNK};
 use crate::tier::{Manifest, ObjectId, RemoteSegment};
 
-/// Five segments of ten records and 100 bytes each, one every second; the last one is active.
+/// Returns five segments of ten records and 100 bytes each, one second apart. The last one is
+/// active.
 fn segments() -> Vec<SegmentInfo> {
     let segment = |index: i64| SegmentInfo {
         base: index * 10,
@@ -35,7 +36,7 @@ fn oldest_closed_stable_segment_is_uploaded_next() {
     check(0, 10, Some((0, 0)));
     check(0, 9, None);
     check(10, 50, Some((1, 10)));
-    // Another leader had begun its segments elsewhere.
+    // The previous leader had different segment boundaries.
     check(15, 50, Some((1, 15)));
     check(30, 50, Some((3, 30)));
     check(40, 50, None);
@@ -76,11 +77,11 @@ fn upload_is_due_by_copy_lag_time_or_bytes() {
     check((500, 10_000), 1500, true);
     check((10_000, 300), 1000, true);
     check((10_000, 301), 1000, false);
-    // As long, and as much, as is kept locally.
+    // A lag of -1 inherits the local retention limit.
     check((-1, 10_000), 9999, false);
     check((-1, 10_000), 10_000, true);
     check((10_000, -1), 1000, true);
-    // It is from the future.
+    // The segment's timestamp is in the future.
     check((500, 10_000), 999, true);
 }
 
@@ -98,7 +99,7 @@ fn nothing_is_uploaded_if_uploads_are_disabled() {
     }
 }
 
-/// One every second.
+/// Returns a remote segment of ten records, with a timestamp of `index` seconds.
 fn remote_segment(index: i64, log_bytes: u64) -> RemoteSegment {
     RemoteSegment {
         base: index * 10,
@@ -112,7 +113,7 @@ fn remote_segment(index: i64, log_bytes: u64) -> RemoteSegment {
     }
 }
 
-/// So many segments of 100 bytes, in chunks as far as they fill some.
+/// Builds a manifest of `count` segments of 100 bytes, packed into chunks where possible.
 fn manifest(count: usize) -> (Manifest, Vec<Vec<u8>>) {
     let (mut manifest, mut objects) = (Manifest::default(), Vec::new());
     for index in (0..).take(count) {
@@ -150,7 +151,7 @@ fn chunk_is_expanded_before_its_segments_expire() {
     let timestamp_of = |index: usize| i64::try_from(index).unwrap() * 1000;
     let config = LogConfig { retention_ms: Some(0), ..LogConfig::default() };
     assert_eq!(manifest.plan_retention(0, 0, &config, 0), None);
-    // All of the first chunk and one segment of the second one are too old.
+    // The whole first chunk and one segment of the second have expired.
     let now_ms = timestamp_of(SEGMENTS_PER_CHUNK + 1);
     let mut steps = Vec::new();
     while let Some(action) = manifest.plan_retention(0, 0, &config, now_ms) {
@@ -177,7 +178,7 @@ fn lost_chunk_expires_once_all_its_segments_have() {
     let end = i64::try_from(SEGMENTS_PER_CHUNK).unwrap() * 10;
     let check = |ms: Option<i64>, bytes: Option<u64>, start, expected: bool| {
         let config = LogConfig { retention_ms: ms, retention_bytes: bytes, ..LogConfig::default() };
-        // Its last segment is of a second ago.
+        // The chunk's last segment is one second old.
         let found = manifest.is_first_chunk_expired(start, 50, &config, end * 100);
         assert_eq!(found, expected, "{ms:?} {bytes:?} {start}");
     };
@@ -248,7 +249,7 @@ fn small_segments_are_merged_within_segment_size_and_time_limits() {
     check(&base_config, &[100; 15], None);
     check(&base_config, &[100; 16], Some((0, 160)));
     check(&base_config, &[100; 20], Some((0, 200)));
-    // What has become one before waits for others that are as large.
+    // An already merged segment waits for others of similar size.
     let (small, large) = ([100u64; 16], [1600u64]);
     check(&base_config, &[&large[..], &small[..15]].concat(), None);
     check(&base_config, &[&large[..], &small[..]].concat(), Some((10, 170)));

@@ -50,11 +50,11 @@ pub struct TxnConfig {
 #[derive(Debug, Default)]
 #[must_use = "records must be appended, and replies and markers sent"]
 pub struct Effects {
-    /// To append as one batch.
+    /// The records to append as one batch.
     pub records: Vec<NewRecord>,
-    /// To send. Each token is answered once.
+    /// The replies to send. Each token gets exactly one.
     pub replies: Vec<(Token, Reply)>,
-    /// To write, each followed by [`Operation::Complete`].
+    /// The markers to write, each followed by [`Operation::Complete`].
     pub markers: Vec<Markers>,
     bytes: usize,
 }
@@ -91,7 +91,8 @@ pub struct Transactions {
 }
 
 impl Transactions {
-    /// An empty coordinator. Call [`Self::apply`] for each record of the log, then [`Self::loaded`].
+    /// Creates an empty coordinator. Call [`Self::apply`] for each record of the log, then
+    /// [`Self::finish_loading`].
     pub fn new(config: TxnConfig) -> Self {
         Self {
             config,
@@ -111,7 +112,7 @@ impl Transactions {
     /// Replays a record.
     ///
     /// # Errors
-    /// If it cannot be decoded.
+    /// If the record cannot be decoded.
     pub fn apply(&mut self, record: &Record<'_>) -> Result<(), RecordError> {
         let (id, transaction) = records::decode(record)?;
         self.store(&id, transaction);

@@ -9,15 +9,15 @@ use crate::{ProducerEpoch, TopicPartition};
 pub struct Request {
     /// The transactional id.
     pub id: Arc<str>,
-    /// What to do.
+    /// The operation to perform.
     pub operation: Operation,
-    /// An unused producer id. The host supplies one after [`TxnError::NeedsProducerId`].
+    /// An unused producer id. The caller supplies one after [`TxnError::NeedsProducerId`].
     pub spare_producer_id: Option<i64>,
     /// Whether the memory budget allows a new transactional id or more partitions.
     pub may_grow: bool,
 }
 
-/// What a request asks for.
+/// The operation that a request performs.
 #[derive(Clone, Debug)]
 pub enum Operation {
     /// InitProducerId: fences earlier instances and aborts their transaction.
@@ -35,7 +35,7 @@ pub enum Operation {
     End {
         /// The sender.
         producer: ProducerEpoch,
-        /// Commit or abort.
+        /// Whether to commit or abort.
         commit: bool,
         /// Transaction version 2: the next transaction gets a new epoch.
         bump: bool,
@@ -54,11 +54,11 @@ pub struct Markers {
     pub id: Arc<str>,
     /// The id and epoch to write.
     pub producer: ProducerEpoch,
-    /// Commit or abort.
+    /// Whether the transaction commits or aborts.
     pub commit: bool,
     /// Whether the epoch is higher than that of the transaction's records.
     pub is_bumped: bool,
-    /// Where to write them.
+    /// The partitions to write the markers to.
     pub partitions: Vec<TopicPartition>,
 }
 
@@ -92,7 +92,7 @@ pub enum TxnError {
     /// `COORDINATOR_NOT_AVAILABLE`.
     #[error("the transaction coordinator's memory limit is reached")]
     OutOfMemory,
-    /// Nothing has changed. The host repeats the request with [`Request::spare_producer_id`].
+    /// Nothing has changed. The caller repeats the request with [`Request::spare_producer_id`].
     #[error("a new producer id is required")]
     NeedsProducerId,
 }

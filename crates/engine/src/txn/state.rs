@@ -65,7 +65,8 @@ pub struct Transaction {
     /// The partitions that need a marker, sorted.
     pub partitions: Vec<TopicPartition>,
     pub(super) updated_ms: i64,
-    /// What the owner may still be using, because it missed a response or timed out. Never a replaced instance.
+    /// The id and epoch that the owner may still be using, because it missed a response or timed
+    /// out. Never those of a replaced instance.
     pub(super) previous: Option<ProducerEpoch>,
     /// Replaces an exhausted producer id once the markers are written.
     pub(super) next_producer_id: Option<i64>,
@@ -183,7 +184,7 @@ impl Transaction {
         Ok(self.successor())
     }
 
-    /// Answers an EndTxn for a transaction that has already ended with a new epoch.
+    /// Handles an EndTxn for a transaction that has already ended with a new epoch.
     fn repeat_end(&mut self, commit: bool, spare: Option<i64>) -> Reply {
         match (self.state, commit) {
             (State::PrepareCommit | State::CompleteCommit, true) => Ok(self.successor()),

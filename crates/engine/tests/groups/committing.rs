@@ -1,4 +1,4 @@
-//! OffsetCommit, OffsetFetch, OffsetDelete.
+//! Tests of OffsetCommit, OffsetFetch and OffsetDelete.
 
 use expect_test::expect;
 

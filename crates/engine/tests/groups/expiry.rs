@@ -1,4 +1,4 @@
-//! Retention, deleted topics, deleted groups.
+//! Tests of offset expiry, and of deleting topics and groups.
 
 use expect_test::expect;
 

@@ -1,4 +1,4 @@
-//! JoinGroup: ids, protocols, delays.
+//! Tests of JoinGroup: member IDs, protocol selection and rebalance delays.
 
 use expect_test::expect;
 

@@ -1,4 +1,4 @@
-//! How many members a group takes, and how much they may bring.
+//! Tests of the limits on group size and member metadata.
 
 use expect_test::expect;
 
@@ -148,7 +148,7 @@ fn group_metadata_is_limited_to_a_few_batches() {
     );
 }
 
-/// With their ids, these two take a little more than a group may.
+/// With their IDs, these two members slightly exceed the group's size limit.
 #[test]
 fn existing_member_of_a_full_group_can_rejoin() {
     let long = "x".repeat(1800);
@@ -177,7 +177,7 @@ fn existing_member_of_a_full_group_can_rejoin() {
     );
 }
 
-/// Whoever is a member already stays one: what it brings is there.
+/// An existing member can still rejoin, because its metadata is already in memory.
 #[test]
 fn join_beyond_the_memory_budget_gets_a_retriable_error() {
     check(

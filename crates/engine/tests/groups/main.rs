@@ -1,4 +1,5 @@
-//! Consumer groups as scripts: what clients send, and what they get and the log gets.
+//! Scripted tests of consumer groups. Each script lists client requests, and the expected output
+//! shows the replies and log records.
 
 mod committing;
 mod expiry;

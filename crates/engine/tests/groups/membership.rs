@@ -1,4 +1,4 @@
-//! Heartbeats, sessions, leaving, static members.
+//! Tests of heartbeats, session expiry, leaving and static members.
 
 use expect_test::expect;
 

@@ -1,4 +1,4 @@
-//! What holds after any sequence of events.
+//! Property tests: invariants that hold after any sequence of group events.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -70,15 +70,16 @@ struct Model {
     log: Vec<EncodedRecord>,
     now: Now,
     clients: Vec<Client>,
-    /// Who asked, until answered.
+    /// The client of each request that has no reply yet.
     pending: BTreeMap<Token, usize>,
     next_token: u64,
     generations: BTreeMap<Arc<str>, i32>,
-    /// The protocol that each generation was told.
+    /// The protocol that was reported for each generation.
     protocols: BTreeMap<(Arc<str>, i32), Option<Arc<str>>>,
 }
 
-/// Clients 0 and 1 are static, 1 and 2 take turns in the same instance; 3 is in the other group.
+/// Returns a client's group and instance ID. Clients 0 to 2 are static, and 1 and 2 share an
+/// instance ID. Client 3 is in the other group.
 fn group_and_instance(client: usize) -> (Arc<str>, Option<Arc<str>>) {
     let group = GROUPS[usize::from(client == 3)];
     let instance = [Some("i"), Some("j"), Some("j"), None][client];
@@ -130,7 +131,7 @@ impl Model {
             }
             Event::Heartbeat { client } => {
                 let (group, member) = self.member(client);
-                // It may have to join again, and will some time.
+                // Ignore errors. If the member must rejoin, a later event does that.
                 let _ = self.groups.heartbeat(&HeartbeatRequest { group, member }, self.now);
             }
             Event::Leave { client, by_instance } => {
@@ -296,7 +297,7 @@ impl Model {
             self.pending.remove(&token).expect("only open tokens are parked");
         }
         assert!(self.pending.is_empty(), "what is open is parked: {:?}", self.pending);
-        // A generation that was never stored may be used again.
+        // A generation that was never stored may be reused.
         self.generations.clear();
         self.protocols.clear();
         let effects = self.groups.finish_loading(self.now);
@@ -346,7 +347,7 @@ proptest! {
             model.run(event);
             model.check();
         }
-        // In the end time answers everybody: nothing stays parked for ever.
+        // Eventually every request times out or completes, so none stays parked.
         model.wait(3600);
         prop_assert!(model.pending.is_empty(), "still open: {:?}", model.pending);
         prop_assert_eq!(model.groups.member_bytes(), 0, "all have gone");

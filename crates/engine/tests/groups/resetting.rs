@@ -1,4 +1,5 @@
-//! ResetGroupOffsets: once, whole, and not undone by those who come late.
+//! Tests of ResetGroupOffsets: a reset is atomic, applies once per token, and is not undone by late
+//! commits.
 
 use expect_test::expect;
 

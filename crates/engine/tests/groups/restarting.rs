@@ -1,4 +1,4 @@
-//! A coordinator that comes back.
+//! Tests of groups after a coordinator restart.
 
 use expect_test::expect;
 
@@ -225,7 +225,7 @@ fn an_empty_group_keeps_its_generation() {
     );
 }
 
-/// The log has one protocol of each member.
+/// The log stores only the selected protocol of each member.
 #[test]
 fn member_with_another_protocol_waits_until_all_members_have_rejoined() {
     check(
@@ -297,7 +297,7 @@ fn incompatible_protocol_is_rejected_once_all_members_have_rejoined() {
     );
 }
 
-/// It has its place under another protocol, which is not stored before the sync.
+/// The member rejoined with another protocol, so its new ID is not stored until the sync.
 #[test]
 fn static_member_with_an_unstored_id_is_unknown_rather_than_fenced() {
     check(
@@ -364,7 +364,7 @@ fn static_member_that_has_made_contact_fences_its_predecessor() {
     );
 }
 
-/// Its clients join again, and say nothing else before.
+/// Here the client's first request after the restart is a JoinGroup.
 #[test]
 fn static_member_with_an_unstored_id_can_rejoin() {
     check(

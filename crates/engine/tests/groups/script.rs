@@ -1,19 +1,20 @@
-//! Runs a script of requests against [`Groups`] and prints what comes of it.
+//! Runs a script of requests against [`Groups`] and prints the replies and log records.
 //!
-//! A line is a verb, a client or group, and words `key=value`:
+//! Each line has a verb, a client or group, and `key=value` arguments:
 //!
 //! ```text
-//! config max_size=2                      before anything else; durations in seconds
+//! config max_size=2                      must come first; durations are in seconds
 //! join a instance=i v=4 session=10 rebalance=60 type=consumer protocols=range:t+u,sticky:t room=0
 //! sync a a=x b=y                         the leader's assignment: client=bytes
 //! heartbeat a · leave a b · leave instance=i · commit a t-0=5 meta=m · commit - t-0=5
 //! delete-offsets t-0 · delete-group · reset tok t-0=5 mode=fence · fetch t-0 · fetch
 //! describe · list · progress · wait 3 · expire · topics-deleted t · restart
-//! stall · go-on                          between them no replica takes what is written
+//! stall · go-on                          records written in between stay uncommitted
 //! ```
 //!
-//! A client keeps its member id and generation as real ones do; `id=`, `gen=`, `instance=` override.
-//! Member ids print as `client#n`. The group is `g` unless `group=` says otherwise.
+//! A client remembers its member id and generation, as a real one does; `id=`, `gen=` and
+//! `instance=` override them. Member ids are printed as `client#n`. The group is `g` unless
+//! `group=` is given.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -32,12 +33,12 @@ use expect_test::Expect;
 use wire::consumer_offsets::{GroupMetadataValue, OffsetCommitValue};
 use wire::{DecodeError, Message, Reader};
 
-/// Runs `script` and compares what it prints.
+/// Runs `script` and compares its output with `expect`.
 pub(crate) fn check(script: &str, expect: &Expect) {
     expect.assert_eq(&run_script(script));
 }
 
-/// As [`check`], printing `LONG` for a long word.
+/// Like [`check`], but replaces the string `long` with `SLOW_THRESHOLD` in the output.
 pub(crate) fn check_short(script: &str, long: &str, expect: &Expect) {
     expect.assert_eq(&run_script(script).replace(long, "LONG"));
 }
@@ -62,7 +63,7 @@ struct Runner {
     groups: Groups,
     log: Vec<EncodedRecord>,
     is_stalled: bool,
-    /// Batches that are not committed.
+    /// The number of batches that are written but not committed.
     uncommitted_batches: usize,
     now: Now,
     clients: BTreeMap<String, Client>,
@@ -89,7 +90,7 @@ impl<'a> Args<'a> {
         self.0.iter().filter_map(|word| word.split_once('='))
     }
 
-    /// Words `topic-partition=offset`.
+    /// Parses the arguments of the form `topic-partition=offset`.
     fn offsets(&self) -> Vec<(TopicPartition, i64)> {
         let pairs = self.pairs().filter_map(|(key, value)| Some((partition(key)?, value)));
         pairs.map(|(key, value)| (key, value.parse().expect("an offset"))).collect()
@@ -105,7 +106,7 @@ fn partition(text: &str) -> Option<TopicPartition> {
     Some(TopicPartition::new(topic, index.parse().ok()?))
 }
 
-/// A consumer's subscription, version 0.
+/// Encodes a consumer's subscription in version 0.
 pub(crate) fn subscription(topics: &[&str]) -> Bytes {
     let mut bytes = vec![0, 0];
     bytes.extend((topics.len() as i32).to_be_bytes());
@@ -568,7 +569,7 @@ fn print_reply(reply: &Reply) -> String {
     }
 }
 
-/// Reads records with the wire's schemas, not with the engine's code.
+/// Formats a record. It is decoded with the wire schemas, independently of the engine's code.
 fn print_record(record: &EncodedRecord) -> String {
     read_record(record).expect("a record of a known kind")
 }

@@ -1,4 +1,4 @@
-//! SyncGroup: who hands out, who waits, who is late.
+//! Tests of SyncGroup: distributing the assignment, waiting for the leader, and timeouts.
 
 use expect_test::expect;
 

@@ -1,5 +1,5 @@
-//! The model: a controller that never fails, four brokers, one partition, messages that arrive late or
-//! never.
+//! The model: a reliable controller, four brokers, one partition, and messages that may be delayed
+//! or lost.
 
 use std::time::Duration;
 
@@ -12,34 +12,34 @@ use engine::{BrokerId, Now, Offset};
 
 use super::node::{Disk, Fetch, FetchResponse, MIN_ISR, Node, Process, Role};
 
-/// What the model leaves out on purpose, to see that somebody notices.
+/// A deliberately broken rule, used to verify that the properties detect it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum Fault {
     #[default]
     None,
-    /// A machine that crashed says that its log is whole.
+    /// A broker whose machine crashed claims that its log is complete.
     IgnoresBootId,
-    /// A process takes its role from metadata that speak of the one before.
+    /// A process takes its role from metadata that refer to its predecessor.
     TrustsStaleMetadata,
-    /// A lost answer to a proposal is taken for a refusal.
+    /// A lost response to an ISR proposal is treated as a rejection.
     TreatsTimeoutAsRejection,
-    /// A proposal that was taken and made somebody else the leader is taken for refused.
+    /// A proposal that was applied and changed the leader is treated as rejected.
     TreatsLeaderChangeAsRejection,
-    /// A follower names the newest epoch that it knows, which may have no records.
+    /// A follower fetches with the latest epoch that it knows, which may have no records.
     FetchesWithEmptyEpoch,
-    /// A machine crashes before the one that crashed last is back.
+    /// A machine crashes before the previously crashed one has recovered.
     OverlappingCrashes,
 }
 
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Event {
-    /// At one that may believe that it leads.
+    /// Produces to a node, which may wrongly believe that it is the leader.
     Produce(usize),
-    /// At the leader that the controller knows.
+    /// Produces to the leader in the controller's metadata.
     ProduceAtLeader,
-    /// A Fetch and its answer, without delay.
+    /// A Fetch and its response, without delay.
     Replicate(usize),
-    /// For a moment everything works.
+    /// A round of metadata updates, produces and fetches without failures.
     HealthyRound,
     SendFetch(usize),
     HandleFetch(usize, usize),
@@ -60,37 +60,39 @@ pub(crate) enum Event {
     Flush(usize),
     ElectPreferred,
     Reassign(usize, usize, usize),
-    /// The leader's replica is to go, and does when the proposal that is under way is taken; before it hears what
-    /// the metadata say, there is another record, which those have that were in sync until then.
+    /// Reassigns the partition away from its leader, whose next proposal completes the removal.
+    /// Before the leader sees the new metadata, it appends another record, which the previous ISR
+    /// replicates.
     RemoveLeader,
-    /// While the leader proposes who is in sync, something else changes, of which it hears first: replicas move.
+    /// Reassigns replicas while an ISR proposal is in flight. The leader sees the reassignment
+    /// before the response.
     ReassignDuringProposal(usize),
-    /// The same, and what changes is that a machine crashes and is back.
+    /// Crashes and restarts a machine while an ISR proposal is in flight.
     CrashDuringProposal(usize),
     AdvanceTime,
 }
 
-/// A proposal on its way to the controller.
+/// An ISR proposal in flight to the controller.
 struct PendingProposal {
     leader: BrokerId,
     incarnation: u64,
     broker_epoch: i64,
     request: AlterPartition,
-    /// Whether the leader still waits for an answer.
+    /// Whether the leader is still waiting for the response.
     is_awaited: bool,
 }
 
 pub(crate) struct Cluster {
     settings: Settings,
     pub(crate) image: Image,
-    /// The records of each decision: whoever follows applies them together.
+    /// The records of each decision, which brokers apply atomically.
     decisions: Vec<Vec<Record>>,
     pub(crate) nodes: Vec<Node>,
     fetches: Vec<Fetch>,
     fetch_responses: Vec<FetchResponse>,
     proposals: Vec<PendingProposal>,
     pub(crate) acked: Vec<(Offset, u64)>,
-    /// The highest watermark that consumers were told.
+    /// The largest high watermark served to consumers so far.
     pub(crate) max_high_watermark: Offset,
     fault: Fault,
     id_counter: u64,
@@ -150,7 +152,7 @@ impl Cluster {
         self.id_counter
     }
 
-    /// Starts, registers, and catches up.
+    /// Starts a broker, registers it and brings its metadata up to date.
     fn bring_up(&mut self, node_index: usize) {
         self.apply(Event::Start(node_index));
         self.apply(Event::Register(node_index));
@@ -273,8 +275,8 @@ impl Cluster {
         }
     }
 
-    /// What consumers are told who ask this broker, if it leads. One that is fenced may go on for what is left of
-    /// its lease, which has no clock here.
+    /// Returns the high watermark that this broker serves to consumers, if it leads. A fenced
+    /// leader is excluded: it may serve until its lease expires, which the model does not time.
     pub(crate) fn served_high_watermark(&self, node_index: usize) -> Option<Offset> {
         let node = &self.nodes[node_index];
         let Role::Leader(leader_state) = &node.process.as_ref()?.role else { return None };
@@ -313,7 +315,7 @@ impl Cluster {
 
     fn propose(&mut self, node_index: usize) {
         let topic_id = self.image.topic("t").unwrap().id;
-        // It asks again when it has an answer, or waits for none any more.
+        // A leader sends its next proposal only after a response or a timeout.
         let node = &self.nodes[node_index];
         let is_pending = |pending: &PendingProposal| {
             let incarnation = node.process.as_ref().map(|process| process.incarnation);
@@ -345,8 +347,8 @@ impl Cluster {
         }
     }
 
-    /// Something happens while a proposal of the leader is under way, and is followed by a record, which those
-    /// have that are in sync without the proposal.
+    /// Runs `action` while a proposal of the leader is in flight. Then produces a record, which
+    /// only the current ISR replicates.
     fn during_proposal(&mut self, action: impl FnOnce(&mut Self, usize)) {
         let Some(leader) = self.image.partition("t", 0).unwrap().leader else { return };
         let node_index = usize::try_from(leader.0).unwrap();
@@ -363,7 +365,7 @@ impl Cluster {
     fn remove_leader(&mut self) {
         let partition = self.image.partition("t", 0).unwrap().clone();
         let Some(leader) = partition.leader else { return };
-        // One replica alone may lose what it has not flushed.
+        // A sole remaining replica could lose its unflushed records.
         if partition.replicas.len() < 3 {
             return;
         }
@@ -386,7 +388,7 @@ impl Cluster {
         }
     }
 
-    /// The controller decides about a proposal, that may have come late; its answer is heard or lost.
+    /// The controller handles a proposal, possibly late. The response is delivered or lost.
     fn handle_proposal(&mut self, slot: usize, is_delivered: bool) {
         if self.proposals.is_empty() {
             return;
@@ -482,7 +484,7 @@ impl Cluster {
         }
     }
 
-    /// Those go who have obeyed that somebody else leads.
+    /// Completes the pending ISR removals of brokers that have applied their leadership change.
     fn complete_isr_removals(&mut self) {
         let (image, settings) = (&self.image, &self.settings);
         let mut removals = Controller { image, settings }.pending_isr_removals();
@@ -495,14 +497,15 @@ impl Cluster {
         self.decide(|c| c.remove_from_isr(&removals));
     }
 
-    /// One machine is down at once: the last one that crashed has registered again, and everybody has
-    /// flushed since.
+    /// Whether another machine may crash. Only one may be down at a time: the previous one must
+    /// have registered again, and all brokers must have flushed since.
     fn may_crash(&self) -> bool {
         self.fault == Fault::OverlappingCrashes
             || self.nodes.iter().all(|node| !node.may_have_lost_records)
     }
 
-    /// A disk is lost for good, so somebody else must have what is committed.
+    /// Whether a disk may be lost. That is permanent, so another replica must have the committed
+    /// records.
     fn may_lose_disk(&self, node_index: usize) -> bool {
         let partition = self.image.partition("t", 0).unwrap();
         let mut eligible = partition.isr.iter().chain(&partition.elr);
@@ -514,10 +517,10 @@ impl Cluster {
         self.nodes[node_index].may_have_lost_records = true;
     }
 
-    /// Nothing fails any more; everything that is to be done is done.
+    /// Ends all failures and runs the cluster until it has converged.
     pub(crate) fn heal(&mut self) {
         for node_index in 0..4 {
-            // One that was about to stop does.
+            // A broker in controlled shutdown finishes stopping.
             if self.image.broker(self.nodes[node_index].id).unwrap().in_controlled_shutdown {
                 self.apply(Event::Kill(node_index));
             }

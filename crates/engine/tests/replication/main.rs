@@ -1,4 +1,5 @@
-//! Controller, leaders and followers together, with brokers that die in every way.
+//! Randomized tests of the controller, leaders and followers together, under process, machine and
+//! disk failures.
 
 #![expect(clippy::unwrap_used, reason = "a test that cannot go on has failed")]
 

@@ -1,4 +1,5 @@
-//! A broker of the model: what survives its process, its machine, its disk; and the process.
+//! A broker in the model: its process, and the state that survives a process, machine or disk
+//! failure.
 
 use std::time::Duration;
 
@@ -12,21 +13,22 @@ use wire::ErrorCode;
 pub(crate) const MIN_ISR: usize = 2;
 pub(crate) const MAX_LAG: Duration = Duration::from_secs(10);
 
-/// A record: the epoch of its leader, and a value that no other has.
+/// A record: its leader epoch and a unique value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Entry {
     pub(crate) epoch: LeaderEpoch,
     pub(crate) value: u64,
 }
 
-/// What is stored. A process that dies leaves all of it, a machine what was flushed, a disk nothing.
+/// A broker's stored state. A process crash keeps all of it, a machine crash only what was flushed,
+/// and a lost disk nothing.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Disk {
     pub(crate) directory: u8,
     pub(crate) log: Vec<Entry>,
     pub(crate) epochs: Epochs,
     pub(crate) flushed: usize,
-    /// The broker epoch under which the log is whole, unless the machine has crashed since.
+    /// The broker epoch for which the log is complete, or -1 after a machine crash.
     pub(crate) previous_broker_epoch: i64,
     pub(crate) high_watermark: Offset,
 }
@@ -59,13 +61,13 @@ impl Disk {
         self.high_watermark = self.high_watermark.min(to as Offset);
     }
 
-    /// The epoch of the last record.
+    /// Returns the epoch of the last record.
     fn last_epoch(&self) -> Option<LeaderEpoch> {
         self.epochs.epoch_of(self.end() - 1)
     }
 }
 
-/// A Fetch under way.
+/// A Fetch request in flight.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Fetch {
     pub(crate) from: BrokerId,
@@ -77,7 +79,7 @@ pub(crate) struct Fetch {
     pub(crate) last_epoch: Option<LeaderEpoch>,
 }
 
-/// The answer to it.
+/// A Fetch response in flight.
 #[derive(Clone, Debug)]
 pub(crate) struct FetchResponse {
     pub(crate) fetch: Fetch,
@@ -95,14 +97,14 @@ pub(crate) enum Role {
 /// A running broker.
 pub(crate) struct Process {
     pub(crate) incarnation: u64,
-    /// Its registration, once it has one.
+    /// The broker epoch, once the process has registered.
     pub(crate) broker_epoch: Option<i64>,
-    /// The metadata as far as it has followed them.
+    /// The metadata that the process has applied so far.
     pub(crate) image: Image,
     pub(crate) applied: usize,
     pub(crate) role: Role,
     pub(crate) partition: Option<Partition>,
-    /// Records whose producers wait.
+    /// Records that await acknowledgement.
     pub(crate) pending_acks: Vec<(Offset, u64)>,
 }
 
@@ -110,13 +112,13 @@ pub(crate) struct Node {
     pub(crate) id: BrokerId,
     pub(crate) disk: Disk,
     pub(crate) process: Option<Process>,
-    /// Whether its log may lack records, and the controller does not know yet.
+    /// Whether the log may have lost records without the controller knowing yet.
     pub(crate) may_have_lost_records: bool,
 }
 
 impl Node {
-    /// Takes the role that the metadata give. Metadata from before its registration give none: they speak
-    /// of the process before, which may have had a longer log.
+    /// Takes the role that the metadata assign. Metadata from before this process registered assign
+    /// none: they refer to its predecessor, which may have had a longer log.
     pub(crate) fn apply_role(&mut self, trusts_stale_metadata: bool) {
         let Some(process) = &mut self.process else { return };
         let registered_epoch = process.image.broker(self.id).map(|broker| broker.epoch);
@@ -161,7 +163,7 @@ impl Node {
         process.partition = partition.cloned();
     }
 
-    /// A record of a producer with `acks=all`.
+    /// Appends a record with `acks=all`.
     pub(crate) fn produce(&mut self, value: u64) {
         let Some(Process {
             role: Role::Leader(_), partition: Some(partition), pending_acks, ..
@@ -175,7 +177,7 @@ impl Node {
         }
     }
 
-    /// What is acknowledged now.
+    /// Advances the high watermark and returns the newly acknowledged records.
     pub(crate) fn acknowledge(&mut self) -> Vec<(Offset, u64)> {
         let end = self.disk.end();
         let Some(Process {
@@ -210,7 +212,7 @@ impl Node {
         })
     }
 
-    /// Answers a Fetch with at most `max` records.
+    /// Responds to a Fetch with at most `max` records.
     pub(crate) fn handle_fetch(
         &mut self,
         fetch: Fetch,
@@ -251,7 +253,8 @@ impl Node {
         Some(FetchResponse { fetch, response, entries, high_watermark: self.disk.high_watermark })
     }
 
-    /// Takes the answer, if this is still who asked and nothing has changed since.
+    /// Applies a Fetch response, unless the process, leader epoch or log end has changed since the
+    /// request.
     pub(crate) fn handle_fetch_response(&mut self, fetched: FetchResponse, now: Now) {
         let FetchResponse { fetch, response, entries, high_watermark } = fetched;
         let (end, local_high_watermark) = (self.disk.end(), self.disk.high_watermark);

@@ -1,4 +1,4 @@
-//! What must hold, whatever happens.
+//! The properties that must hold in every history.
 
 use std::collections::BTreeMap;
 
@@ -26,8 +26,8 @@ impl Cluster {
     }
 
     fn check(&self) -> Result<(), String> {
-        // Whoever may be elected has what was acknowledged; but of a machine that crashed, the controller
-        // hears only when it is back.
+        // Every electable replica has all acknowledged records. The exception is a crashed machine,
+        // which the controller learns about only when it registers again.
         let partition = self.image.partition("t", 0).unwrap();
         for id in partition.isr.iter().chain(&partition.elr) {
             let node = self.node(*id);
@@ -60,7 +60,7 @@ impl Cluster {
         Ok(())
     }
 
-    /// One offset and epoch is one record, and so are all before it.
+    /// Checks log matching: an offset and epoch identify one record and all records before it.
     fn check_logs_match(&self) -> Result<(), String> {
         let mut seen: BTreeMap<(usize, LeaderEpoch), (u64, Option<LeaderEpoch>)> = BTreeMap::new();
         for node in &self.nodes {
@@ -76,7 +76,8 @@ impl Cluster {
         Ok(())
     }
 
-    /// After everything has healed: all replicas are in sync and have all that was acknowledged.
+    /// Heals the cluster, then checks that all replicas are in sync and have all acknowledged
+    /// records.
     fn check_healed(&mut self) -> Result<(), String> {
         self.heal();
         self.check()?;
@@ -121,10 +122,11 @@ fn event() -> impl Strategy<Value = Event> {
     ]
 }
 
-/// How many histories must hold.
+/// The number of random histories to check.
 const CASES: u32 = 3_000;
 
-/// Runs many histories; the first that breaks a property, made short, or what all of them did.
+/// Runs `cases` random histories. Returns their totals, or the first failing history after
+/// shrinking.
 fn run(fault: Fault, cases: u32) -> Result<Totals, String> {
     let mut runner = TestRunner::new_with_rng(
         Config { cases, failure_persistence: None, ..Config::default() },

@@ -1,4 +1,4 @@
-//! Parses character classes, and adds the other case of letters.
+//! Parses character classes, and applies case folding.
 
 use std::sync::LazyLock;
 
@@ -10,7 +10,8 @@ use super::{Parser, invalid, negated_if};
 use crate::Result;
 use crate::syntax::{Folding, Set};
 
-/// Folding takes time for each character, so it is applied only to these.
+/// The characters that have a case. Folding takes time for each character, so it is applied only to
+/// these.
 static CASED: LazyLock<Set> = LazyLock::new(|| constant(r"\p{Cased}"));
 static ASCII: LazyLock<Set> = LazyLock::new(|| constant(r"[\x00-\x7f]"));
 
@@ -46,7 +47,7 @@ impl Parser {
         {
             return Ok(set);
         }
-        // Beside a hyphen, Java's `\v` has its old meaning.
+        // Next to a hyphen, Java's `\v` has its legacy meaning: a vertical tab.
         let first = match self.is_java() && self.starts_with(r"\v-") && self.accept(r"\v") {
             true => 0xb,
             false => match self.element()? {
@@ -107,7 +108,7 @@ impl Parser {
         let mut folded = set.clone();
         folded.intersect(letters);
         self.grow(folded.iter().map(Range::len).sum())?;
-        // A new set, because the library skips one that it takes for folded.
+        // Build a new set, because the library skips one that is marked as already folded.
         let mut folded = Set::new(folded.iter().copied());
         folded.case_fold_simple();
         folded.intersect(letters);

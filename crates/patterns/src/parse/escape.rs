@@ -1,4 +1,4 @@
-//! Parses what follows a backslash.
+//! Parses escape sequences.
 
 use super::properties::{self, constant};
 use super::{Parser, invalid, negated_if, unsupported};
@@ -127,7 +127,8 @@ impl Parser {
         Ok(Escape::Other(node))
     }
 
-    /// The class of a letter such as `d`. Its capital means the opposite.
+    /// Returns the class of an escape letter such as `d`. The caller negates it for an uppercase
+    /// letter.
     fn predefined_class(&self, letter: char) -> Option<Set> {
         let (is_java, is_unicode) = (self.is_java(), self.flags.has_unicode_classes);
         Some(constant(match letter.to_ascii_lowercase() {

@@ -11,9 +11,9 @@ use self::properties::constant;
 use crate::syntax::{Assertion, Folding, Node, Repeat, Set, Tree, UNBOUNDED};
 use crate::{Error, Result};
 
-/// Levels of groups and classes.
+/// The maximum nesting depth of groups and classes.
 pub(crate) const DEPTH_MAX: u32 = 50;
-/// Characters and ranges that a pattern may expand to. `\p{L}` has about 700.
+/// The maximum number of characters and ranges that a pattern may expand to. `\p{L}` has about 700.
 const SIZE_MAX: usize = 200_000;
 /// Added to the size for each predefined class, because looking it up is slow.
 const PREDEFINED_SIZE: usize = 50;
@@ -189,7 +189,7 @@ impl Parser {
         Ok(Node::Sequence(parts))
     }
 
-    /// Also returns whether it is possessive.
+    /// Reads a quantifier, and returns it with whether it is possessive.
     fn quantifier(&mut self) -> Result<Option<(Repeat, bool)>> {
         let (min, max) = if self.accept("?") {
             (0, 1)
@@ -235,7 +235,7 @@ impl Parser {
         }
     }
 
-    /// Returns `None` for a group that only sets flags.
+    /// Reads an atom. Returns `None` for a group that only sets flags.
     fn atom(&mut self) -> Result<Option<Node>> {
         let Flags { is_multiline, has_unix_lines: is_unix, .. } = self.flags;
         let is_java = self.is_java();
@@ -321,7 +321,8 @@ impl Parser {
                 'i' => flags.ignores_case = value,
                 'm' => flags.is_multiline = value,
                 's' => flags.dot_matches_all = value,
-                // It swaps greedy and lazy repetitions, which does not change whether a text matches.
+                // In RE2, this flag swaps greedy and lazy repetitions, which does not change
+                // whether a text matches.
                 'U' if !is_java => {}
                 'U' => (flags.has_unicode_classes, flags.has_unicode_case) = (value, value),
                 'd' if is_java => flags.has_unix_lines = value,

@@ -23,12 +23,13 @@ const POSIX: [(&str, &str); 12] = [
     ("Upper", r"\p{Uppercase}"),
     ("XDigit", r"[\d\p{Hex_Digit}]"),
 ];
-/// What may follow `Is` in Java, apart from categories, scripts and the names above.
+/// The binary properties that may follow `Is` in Java, apart from categories, scripts and the names
+/// above.
 const BINARY: &str = "Alphabetic Assigned Control Hex_Digit HexDigit Ideographic Join_Control JoinControl Letter \
                       Lowercase Noncharacter_Code_Point NoncharacterCodePoint Punctuation Uppercase White_Space \
                       WhiteSpace";
 
-/// A class in the syntax of the `regex` crate.
+/// Parses a class in the syntax of the `regex` crate.
 fn class(text: &str) -> Option<Set> {
     match regex_syntax::parse(text).ok()?.into_kind() {
         HirKind::Class(Class::Unicode(set)) => Some(set),

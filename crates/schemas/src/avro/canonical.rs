@@ -33,12 +33,12 @@ const FIELD_KEYS: [&str; 5] = ["name", "type", "doc", "default", "order"];
 pub(super) struct Canonicalizer<'a> {
     /// The canonical text of the last document.
     pub(super) text: String,
-    /// By `TYPE` or `TYPE FIELD`.
+    /// The aliases, keyed by `TYPE` or `TYPE FIELD`.
     pub(super) aliases: BTreeMap<String, Vec<String>>,
     pub(super) defaults: BTreeMap<String, String>,
     /// One item for each `bytes` and each definition of a `fixed`, in the order of the structure.
     pub(super) decimals: Vec<Option<Decimal>>,
-    /// By their substitute, the full names whose namespace the parser would refuse.
+    /// The full names whose namespace the parser would reject, keyed by their substitute.
     pub(super) real_names: BTreeMap<String, String>,
     /// The first invalid namespace or sort order of the last document.
     pub(super) defect: Option<Error>,
@@ -108,7 +108,8 @@ impl<'a> Canonicalizer<'a> {
         Ok(self.structure_name(space, short))
     }
 
-    /// Old versions of Java's library did not check namespaces, so those of Debezium often have hyphens.
+    /// Returns a type's name for the parser, with a substitute for an invalid namespace. Old
+    /// versions of Java's library did not check namespaces, so Debezium's often have hyphens.
     fn structure_name(&mut self, namespace: &str, short: &str) -> Value {
         let is_name = |part: &str| {
             part.starts_with(|it: char| !it.is_ascii_digit())
@@ -125,7 +126,8 @@ impl<'a> Canonicalizer<'a> {
         substitute.into()
     }
 
-    /// `declared_in` is the namespace around the object in its document, and `enclosing` that in the canonical text.
+    /// Rewrites a type that is given as a JSON object. `declared_in` is its enclosing namespace in
+    /// the document, and `enclosing` the one in the canonical text.
     fn object(
         &mut self,
         object: &Map<String, Value>,

@@ -20,7 +20,8 @@ struct Resolution<'a> {
     budget: &'a mut Budget,
     /// Pairs of records that are compatible, or are being checked.
     assumed: BTreeSet<(usize, usize)>,
-    /// The same pairs, so that those that relied on a failed one can be removed.
+    /// The pairs of `assumed` in insertion order, so that those that relied on a failed pair can be
+    /// removed.
     order: Vec<(usize, usize)>,
 }
 

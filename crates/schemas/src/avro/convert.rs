@@ -46,7 +46,7 @@ impl Plan {
         Ok(out)
     }
 
-    /// The input must be valid.
+    /// Appends the next value as JSON. The input must have been validated.
     fn print(&self, kind: usize, input: &mut Input<'_>, out: &mut String) -> Result {
         ensure!(
             out.len() <= DECODED_BYTES_MAX,
@@ -180,7 +180,7 @@ struct Encoder<'a> {
     plan: &'a Plan,
     out: &'a mut Vec<u8>,
     budget: &'a mut Budget,
-    /// Default values follow the specification exactly.
+    /// Whether a field's default is being encoded. Defaults follow the specification exactly.
     is_default: bool,
 }
 

@@ -18,7 +18,8 @@ pub(super) struct Decimal {
 }
 
 impl Decimal {
-    /// As the specification requires, an invalid logical type is ignored.
+    /// Reads the decimal type of a schema. As the specification requires, an invalid logical type
+    /// is ignored.
     pub(super) fn from_schema(schema: &Map<String, Value>) -> Option<Self> {
         let number = |value: &Value| usize::try_from(value.as_u64()?).ok();
         let precision = number(schema.get("precision")?)?;
@@ -29,7 +30,7 @@ impl Decimal {
         .then_some(Self { precision, scale })
     }
 
-    /// A JSON string, because many readers of JSON round numbers.
+    /// Formats the value as a JSON string, because many JSON parsers round numbers.
     pub(super) fn print(self, bytes: &[u8]) -> Result<Value> {
         ensure!(bytes.len() <= DIGITS_MAX, "the decimal has more than {DIGITS_MAX} bytes");
         let text = BigInt::from_signed_bytes_be(bytes).to_string();
@@ -39,7 +40,8 @@ impl Decimal {
         Ok(format!("{sign}{integer}{}{fraction}", if self.scale > 0 { "." } else { "" }).into())
     }
 
-    /// The unscaled value in two's complement, extended to `size` bytes if that is given. It never rounds.
+    /// Returns the unscaled value in two's complement, extended to `size` bytes if that is given.
+    /// Never rounds.
     pub(super) fn encode(self, value: &Value, size: Option<usize>) -> Result<Vec<u8>> {
         let text = match value {
             Value::String(text) => text.clone(),

@@ -8,7 +8,7 @@ use super::canonical::{qualify, split};
 use crate::Result;
 use crate::limits::{check_name, parse_json};
 
-/// The named types of some documents by their full name, each with the namespace around its definition.
+/// Named types by their full name, each with the namespace that encloses its definition.
 pub(super) type Definitions<'a> = BTreeMap<String, (&'a Value, String)>;
 
 /// Adds the definitions in a schema. A later one replaces an earlier one.
@@ -54,7 +54,7 @@ pub(super) fn parse_with_comments(text: &str) -> Result<Value> {
                 continue;
             }
         };
-        // Errors keep their line and column.
+        // Blank out the comment, so that errors keep their line and column.
         bytes[index..][..comment].iter_mut().filter(|it| **it != b'\n').for_each(|it| *it = b' ');
         index += comment;
     }

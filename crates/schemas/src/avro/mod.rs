@@ -20,11 +20,11 @@ use crate::error::bail;
 use crate::limits::measure_json;
 use crate::{Dependency, Error, Result};
 
-/// Types refer to each other by their index in `types`.
+/// A compiled Avro schema. Types refer to each other by their index in `types`.
 pub(crate) struct Plan {
     types: Vec<Type>,
     root: usize,
-    /// By type. Only the conversion from and to JSON uses them.
+    /// The decimal logical types, by type index. Only the conversion from and to JSON uses them.
     decimals: BTreeMap<usize, Decimal>,
     /// A violation of the specification that does not affect the encoding.
     pub(crate) defect: Option<Error>,
@@ -57,12 +57,12 @@ struct Field {
     name: String,
     kind: usize,
     aliases: Vec<String>,
-    /// JSON text.
+    /// The default value, as JSON text.
     default: Option<String>,
 }
 
 impl Type {
-    /// The name that selects it in a union.
+    /// Returns the name that selects this type in a union.
     fn name(&self) -> &str {
         match self {
             Self::Null => "null",

@@ -29,7 +29,7 @@ impl Plan {
         Ok(())
     }
 
-    /// Serializers write a top-level `bytes` without its length.
+    /// Whether the schema is a top-level `bytes`, which serializers write without a length.
     pub(super) fn is_raw(&self) -> bool {
         matches!(self.types[self.root], Type::Bytes)
     }

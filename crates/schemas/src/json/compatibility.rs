@@ -189,7 +189,8 @@ impl<'a> Comparison<'a> {
         ensure_implied(reaches_min && is_within_max, "contains")
     }
 
-    /// The writer must exclude all that the reader does, so the two swap their roles.
+    /// Checks `not`. The writer must exclude every value that the reader excludes, so the two swap
+    /// roles.
     fn check_not(&mut self, case: &Case<'_>, excluded: usize) -> Result {
         let mut swapped = Comparison {
             reader: self.writer,

@@ -18,7 +18,8 @@ pub(super) fn charge(graph: &Graph, document: &Value, budget: &mut Budget) -> Re
     Estimate { graph, budget, is_cached: true }.value(vec![0], "", document).map(drop)
 }
 
-/// Whether the cause of a failure may be looked for. That takes memory for each way in which a subschema is reached.
+/// Whether the budget allows locating the cause of a failure. Doing so takes memory for each path
+/// to a subschema.
 pub(super) fn can_explain(graph: &Graph, document: &Value, budget: &mut Budget) -> bool {
     let explanation_budget = &mut Budget::new(EXPLANATION_STEPS_MAX);
     let result = Estimate { graph, budget: explanation_budget, is_cached: false }.value(

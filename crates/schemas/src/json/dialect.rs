@@ -1,4 +1,5 @@
-//! Rewrites what Confluent's registry accepts and the validator refuses into a form with the same meaning.
+//! Rewrites schemas that Confluent's registry accepts but the validator rejects into an equivalent
+//! form.
 //!
 //! Only the validator sees the result. Clients get the text that was registered.
 

@@ -16,9 +16,10 @@ use crate::{Error, Result};
 const CHAIN_MAX: usize = 32;
 const PATTERNS_MAX: usize = 100;
 const COMPILED_PATTERN_BYTES_MAX: usize = 512 << 10;
-/// A schema with few patterns may share this among them instead.
+/// A total limit that a schema with few patterns may divide among them, instead of the per-pattern
+/// limit.
 const SHARED_PATTERN_BYTES_MAX: usize = 4 << 20;
-/// The backtracking matchers of all patterns.
+/// Maximum total size of the backtracking matchers of all patterns.
 const MATCHER_BYTES_MAX: usize = 8 << 20;
 
 /// Keywords whose subschemas apply to the same value.

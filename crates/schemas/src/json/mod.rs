@@ -103,7 +103,8 @@ fn locate(error: &ValidationError<'_>, reason: Error) -> Error {
     })
 }
 
-/// The library stores a path and a URI for each subschema, so their lengths multiply.
+/// Limits the length of paths. The library stores a path and a URI for each subschema, so their
+/// lengths multiply.
 fn check_paths(value: &Value, bytes: usize) -> Result {
     check_name(bytes)?;
     let id =

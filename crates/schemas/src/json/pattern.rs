@@ -1,5 +1,5 @@
-//! Compiles a pattern. It means what it does in Java, whose serializers validate with it. If Java cannot read it, it
-//! means what it does in ECMA-262, the specification's dialect.
+//! Compiles the patterns of a JSON Schema with Java's semantics, because Java serializers validate
+//! with them. A pattern that is invalid in Java is read as ECMA-262, the specification's dialect.
 
 use jsonschema::{PatternOptions, PatternSyntax, Validator};
 use patterns::{Java, Matcher};
@@ -10,14 +10,15 @@ use crate::error::bail;
 use crate::limits::RECORD_STEPS_MAX;
 use crate::{Budget, Result};
 
-/// Up to this size, a pattern costs a few steps per byte whatever the input. Each further part of it adds one.
+/// Up to this size, a pattern costs a few steps per byte for any input. Each further unit of size
+/// adds one step.
 const SMALL_SIZE: usize = 32;
 pub(super) const CACHE_BYTES_MAX: usize = 512 << 10;
 
 pub(super) struct Pattern {
     /// A schema with only this pattern, if it can be matched in linear time.
     linear: Option<Validator>,
-    /// Present if it is read as in Java.
+    /// The backtracking matcher, if the pattern is valid in Java.
     matcher: Option<Matcher>,
     /// The steps for matching one byte in linear time.
     steps_per_byte: usize,
@@ -53,12 +54,13 @@ impl Pattern {
         self.linear.is_some()
     }
 
-    /// The memory of its backtracking matcher.
+    /// Returns the memory use of the backtracking matcher.
     pub(super) fn matcher_bytes(&self) -> usize {
         self.matcher.as_ref().map_or(0, Matcher::memory_bytes)
     }
 
-    /// Whether a value is no string, or contains a match. [`Self::charge`] must have succeeded for it.
+    /// Whether a value is not a string, or contains a match. [`Self::charge`] must have succeeded
+    /// for the value.
     pub(super) fn allows(&self, value: &Value) -> bool {
         match (&self.linear, &self.matcher, value) {
             (Some(linear), ..) => linear.is_valid(value),
@@ -69,15 +71,16 @@ impl Pattern {
         }
     }
 
-    /// Takes the steps of a search from the budget. Those of backtracking are known only by trying it. With `backtracks`,
-    /// the library may search in either way.
+    /// Charges the steps of a search to the budget. The cost of backtracking is known only by
+    /// running the search. With `backtracks`, the library may use either algorithm, so both are
+    /// charged.
     pub(super) fn charge(&self, text: &str, backtracks: bool, budget: &mut Budget) -> Result {
         if self.is_linear() || backtracks {
             budget.spend(text.len().saturating_mul(self.steps_per_byte))?;
         }
         match &self.matcher {
             Some(matcher) if backtracks || !self.is_linear() => {
-                // The other half is for the search itself.
+                // This trial gets half of the budget. The other half is for the real search.
                 let granted = budget.remaining() / 2;
                 let mut steps = granted;
                 let result = matcher.find(text, &mut steps);
@@ -88,7 +91,7 @@ impl Pattern {
     }
 }
 
-/// In `[\w-.]`, the hyphen is a character and not a range, because one of its neighbours is a class.
+/// Escapes hyphens next to a class. In `[\w-.]`, the hyphen is a character and not a range.
 pub(super) fn escape_hyphens(pattern: &str) -> String {
     let is_class =
         |text: &str| matches!(text.as_bytes(), [b'\\', it, ..] if b"wWdDsS".contains(it));

@@ -1,6 +1,6 @@
 //! Estimates the size of a regular expression. In the worst case, matching visits all of it for each byte.
 
-/// The characters and classes of a pattern, with counted repetitions written out.
+/// Counts the characters and classes of a pattern, with counted repetitions expanded.
 pub(super) fn size(pattern: &str) -> usize {
     let (mut enclosing, mut total, mut last) = (Vec::new(), 0_usize, 0_usize);
     let mut rest = pattern.chars();

@@ -35,7 +35,8 @@ pub(super) fn build(
     {
         return Ok(validator);
     }
-    // A pattern is not Java's, its translation is too large, or a `$ref` contains it.
+    // Fall back to ECMA-262: a pattern is invalid in Java, its translation is too large, or a
+    // `$ref` contains it.
     let escaped = graph.name_patterns().map(|(text, _)| (text.to_owned(), escape_hyphens(text)));
     let result = compile_with(escaped.filter(|it| it.0 != it.1).collect(), PatternSyntax::Ecma262);
     match (result, graph.name_patterns().find(|(_, it)| !it.is_linear())) {
@@ -53,7 +54,7 @@ fn translations(graph: &Graph) -> Option<Renames> {
         let java = Java::parse(text).ok().filter(|_| pattern.is_java())?;
         let mut translated =
             if graph.names_backtrack { java.to_fancy_syntax() } else { java.to_linear_syntax() }?;
-        // Different patterns can have one translation.
+        // Different patterns can have the same translation, but the keys must stay distinct.
         while renames.values().any(|it| *it == translated) {
             translated += "(?:)";
         }

@@ -111,7 +111,8 @@ fn kind(read: &Kind, written: &Kind, pending: &mut Pending) -> Result {
     Ok(())
 }
 
-/// Equal for types that can be read as each other. A message may move to another package.
+/// Returns a key that is equal for wire-compatible types. It omits the package, so a message may
+/// move to another one.
 fn encoding(kind: &Kind) -> String {
     if let Kind::Message(it) = kind {
         return format!(

@@ -29,7 +29,7 @@ fn find_message(file: &FileDescriptor, name: Option<&str>) -> Result<MessageDesc
     Ok(message)
 }
 
-/// Whether a message has other positions in the text than in the descriptor.
+/// Whether a message's indexes in the text differ from those in the descriptor.
 pub(crate) fn has_two_positions(Compiled { file, numbering }: &Compiled, name: &str) -> bool {
     find_message(file, Some(name)).is_ok_and(|message| {
         // A descriptor's path alternates between field numbers and positions.

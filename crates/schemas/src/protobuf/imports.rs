@@ -1,4 +1,4 @@
-//! Describes the imported types that a schema uses, without what has no effect on a record.
+//! Describes the imported types that a schema uses, omitting details that do not affect records.
 
 use std::collections::BTreeMap;
 
@@ -6,7 +6,8 @@ use prost_reflect::{FileDescriptor, Kind};
 
 use super::print::type_name;
 
-/// Equal for two schemas with the same text if their imports give a record the same meaning.
+/// Returns a description that is equal for two schemas with the same text if their imports give a
+/// record the same meaning.
 pub(crate) fn describe_imports(file: &FileDescriptor) -> String {
     let declared = file.parent_pool().all_messages().filter(|it| it.parent_file() == *file);
     let (mut pending, mut descriptions) =

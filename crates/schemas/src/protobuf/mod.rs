@@ -44,12 +44,13 @@ pub(crate) struct Compiled {
 }
 
 impl Compiled {
-    /// Equal for two texts of one schema if they number its messages alike.
+    /// Returns the messages that follow a declared map entry, with their positions. Two texts of
+    /// one schema give the same result if they number its messages alike.
     pub(crate) fn shifted_messages(&self) -> Vec<(String, usize)> {
         self.numbering.shifted(&self.file)
     }
 
-    /// The schema's text if its map fields followed its nested messages.
+    /// Returns the schema's text with map fields placed after nested messages.
     pub(crate) fn with_messages_first(&self) -> String {
         print(&self.file, if has_groups(&self.file) { Style::Plain } else { Style::MessagesFirst })
     }
@@ -60,7 +61,7 @@ pub(crate) fn is_descriptor(text: &str) -> bool {
     BASE64_STANDARD.decode(text).is_ok()
 }
 
-/// Also returns the source text.
+/// Compiles source text or a serialized descriptor. Also returns the source text.
 pub(crate) fn parse(text: &str, dependencies: &[Dependency<'_>]) -> Result<(Compiled, String)> {
     let text = match BASE64_STANDARD.decode(text) {
         Ok(mut encoded) => {
@@ -199,7 +200,7 @@ fn count_file(elements: &mut Elements, file: &FileDescriptorProto) -> Result {
     count_types(elements, scope, &file.message_type, &file.enum_type)
 }
 
-/// `scope` is the length of the enclosing name.
+/// Counts messages and enums against the limits. `scope` is the length of the enclosing name.
 fn count_types(
     elements: &mut Elements,
     scope: usize,

@@ -1,7 +1,8 @@
-//! The positions by which a record names a nested message (ADR 0028).
+//! The message indexes by which a record identifies a nested message (ADR 0028).
 //!
-//! A `map` field implies a nested entry message. Clients that work from descriptors count it. Java counts the messages
-//! in the schema's text, so it counts an entry only if the text declares it, as the text of a generated class does.
+//! A `map` field implies a nested entry message. Clients that work from descriptors count it. Java
+//! counts the messages in the schema's text, so it counts an entry only if the text declares it, as
+//! the text of a generated class does.
 
 use std::collections::BTreeSet;
 
@@ -17,7 +18,8 @@ pub(crate) struct Numbering {
 }
 
 impl Numbering {
-    /// `source` is parsed but not compiled, so the `map_entry` option of a declared entry is not interpreted yet.
+    /// Computes the numbering. `source` is parsed but not compiled, so the `map_entry` option of a
+    /// declared entry is not interpreted yet.
     pub(super) fn from_source(source: &FileDescriptorProto) -> Self {
         fn collect(scope: &str, messages: &[DescriptorProto], implied: &mut BTreeSet<String>) {
             for (index, message) in messages.iter().enumerate() {

@@ -6,7 +6,7 @@
 use prost_reflect::prost_types::{DescriptorProto, FileDescriptorProto};
 use protox::file::File;
 
-/// Follows the name of the entry.
+/// Appended to the name of a map entry to form the name of its placeholder.
 pub(super) const SUFFIX: &str = "_map_entry";
 
 /// Moves the entries to their placeholders.

@@ -141,7 +141,8 @@ impl Printer {
         });
     }
 
-    /// Prints the messages that are no map entries, and returns the entries. There must be no groups.
+    /// Prints the messages that are not map entries, and returns the entries. There must be no
+    /// groups.
     fn declare_messages(&mut self, mut nested: Pending) -> Pending {
         let count = nested.iter().rposition(|it| !it.is_map_entry()).map_or(0, |it| it + 1);
         for message in nested.range(..count) {
@@ -166,7 +167,8 @@ impl Printer {
         fields
     }
 
-    /// A map or group declares a nested message. Prints those before it, so that all keep their positions.
+    /// Prints the messages that precede the one that a map or group field declares, so that all
+    /// keep their positions.
     fn declare_earlier(
         &mut self,
         field: &FieldDescriptorProto,
@@ -291,7 +293,7 @@ pub(super) fn type_name(kind: &Kind) -> String {
     }
 }
 
-/// `NAME = VALUE` for each option.
+/// Returns `NAME = VALUE` for each option.
 fn assignments(options: &DynamicMessage) -> Vec<String> {
     members(options, ['(', ')'], " = ")
 }

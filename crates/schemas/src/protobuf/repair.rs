@@ -1,10 +1,12 @@
 //! Corrections for source text that Confluent's registry accepts and `protoc` does not.
 //!
-//! They are tried only if the text does not compile. The corrected text is stored, so that every client can parse it.
+//! They are tried only if the text does not compile. The corrected text is stored, so that every
+//! client can parse it.
 
 use prost_reflect::prost_types::FileDescriptorProto;
 
-/// Files that generators use without importing them, each with the start of the names that it declares.
+/// Files that generators use without importing them, each with its package and the prefixes of the
+/// names that it declares.
 const IMPLIED_IMPORTS: [(&str, &str, &[&str]); 10] = [
     ("confluent/meta.proto", "confluent", &["file_meta", "message_meta", "field_meta", "enum_"]),
     ("confluent/type/decimal.proto", "confluent.type", &["Decimal"]),

@@ -18,7 +18,7 @@ const START_GROUP: u8 = 3;
 const END_GROUP: u8 = 4;
 const FIXED32: u8 = 5;
 
-/// Messages refer to each other by their index in `messages`.
+/// A compiled Protobuf schema. Messages refer to each other by their index in `messages`.
 pub(crate) struct Plan {
     messages: Vec<Message>,
     top_level: Vec<usize>,
@@ -34,7 +34,7 @@ struct Message {
     is_map_entry: bool,
 }
 
-/// Stands for the type of an unknown group.
+/// The message type used for an unknown group.
 static UNKNOWN: Message = Message {
     name: String::new(),
     fields: Vec::new(),
@@ -48,7 +48,7 @@ struct Field {
     wire_type: u8,
     is_packable: bool,
     content: Content,
-    /// Its position among the required fields.
+    /// The field's position among the required fields, if it is required.
     required: Option<usize>,
     name: String,
 }
@@ -109,7 +109,7 @@ impl Plan {
             .sum()
     }
 
-    /// Returns the name of the message and its data.
+    /// Validates a payload, and returns the name of its message and its data.
     pub(crate) fn validate<'a>(
         &self,
         payload: Payload<'a>,
@@ -135,7 +135,8 @@ impl Plan {
         }
     }
 
-    /// The name of the message that the payload is if its producer counted entries, if it is valid as that.
+    /// Returns the name of the message that the indexes select if map entries are counted, provided
+    /// that the payload is valid as that message.
     pub(super) fn name_by_descriptor_numbering(
         &self,
         payload: Payload<'_>,

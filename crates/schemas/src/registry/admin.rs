@@ -180,7 +180,7 @@ impl Call<'_> {
             ));
         }
         self.store(name, Settings { mode, ..current })?;
-        // Klamm's extension: new schemas get higher ids, whichever of these are imported.
+        // A Klamm extension: new schemas get ids above `reservedMaxId`, whichever ids are imported.
         let reserved: Option<i32> = body.take("reservedMaxId", INVALID_MODE)?;
         if reserved.is_some() && (!name.is_empty() || mode != Some(Mode::Import)) {
             let message = "reservedMaxId needs the mode IMPORT for the whole registry";
@@ -192,6 +192,7 @@ impl Call<'_> {
         Ok(without_nulls(json!({"mode": mode, "reservedMaxId": reserved})))
     }
 
+    /// Authorizes the request, and returns the name and the settings that are set directly on it.
     /// Any client may read the settings of the registry and of a context.
     fn own_settings<'s>(
         &mut self,
@@ -209,7 +210,7 @@ impl Call<'_> {
         Ok((name, self.state.own_settings(name)))
     }
 
-    /// Returns the settings from before the request.
+    /// Handles GET and DELETE of settings. Returns the settings from before the request.
     fn get_or_clear(
         &mut self,
         method: &str,

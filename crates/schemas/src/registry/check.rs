@@ -35,7 +35,7 @@ pub struct Rule {
     pub subject: String,
 }
 
-/// Why a key or value was not accepted.
+/// The reason that a key or value was not accepted.
 #[derive(Debug)]
 pub enum Failure {
     /// No change to the registry could make it valid.
@@ -83,15 +83,15 @@ pub struct Checker<'a> {
 }
 
 impl<'a> Checker<'a> {
-    /// Without a cache, it neither compiles schemas nor parses JSON.
+    /// Creates a checker. Without a cache, it neither compiles schemas nor parses JSON.
     pub fn new(state: &'a State, rule: &'a Rule, cache: Option<&'a ValidatorCache>) -> Self {
         Self { state, rule, cache, accepted: None, validator: None }
     }
 
-    /// Checks a key or value. `header` is the value of its schema id header.
+    /// Checks a key or value. `header` is the value of its schema ID header.
     ///
     /// # Errors
-    /// When it violates the rule, or cannot be checked without a cache.
+    /// If the data violates the rule, or cannot be checked without a cache.
     #[inline]
     pub fn check(
         &mut self,

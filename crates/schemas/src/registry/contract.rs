@@ -11,7 +11,8 @@ use crate::limits::SCHEMA_BYTES_MAX;
 /// Confluent's registry adds this property itself. It describes one version, so it is not inherited.
 const VERSION_PROPERTY: &str = "confluent:version";
 
-/// Both parts are without nulls and empty members, so that they compare equal whichever client wrote them.
+/// A data contract. Nulls and empty members are removed, so that contracts compare equal whichever
+/// client wrote them.
 #[derive(Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub(super) struct Contract {
@@ -43,7 +44,7 @@ impl Contract {
     }
 }
 
-/// What a request states. A part that it omits is inherited, and one that is empty is removed.
+/// The contract in a request. An omitted part is inherited, and an empty part is removed.
 pub(super) struct RequestedContract {
     metadata: Option<Value>,
     rule_set: Option<Value>,
@@ -66,7 +67,7 @@ impl RequestedContract {
         self.metadata.is_none() && self.rule_set.is_none()
     }
 
-    /// The contract of a new version that follows `previous`.
+    /// Returns the contract of a new version that follows `previous`.
     pub(super) fn merge_with(&self, previous: Option<&Contract>) -> Contract {
         let Contract { metadata, rule_set } = previous.cloned().unwrap_or_default();
         Contract {
@@ -75,7 +76,7 @@ impl RequestedContract {
         }
     }
 
-    /// Whether a stored contract has the parts that are stated.
+    /// Whether a stored contract has the parts that the request specifies.
     pub(super) fn matches(&self, stored: &Contract) -> bool {
         let is_equal =
             |it: &Value| *it == stored.metadata || *it == without_version(stored.metadata.clone());
@@ -91,7 +92,7 @@ fn without_version(mut metadata: Value) -> Value {
     prune(metadata)
 }
 
-/// Returns null if nothing is left.
+/// Removes nulls and empty members recursively. Returns null if nothing is left.
 fn prune(value: Value) -> Value {
     match value {
         Value::Object(members) => {

@@ -34,7 +34,7 @@ pub struct ApiError {
 }
 
 impl ApiError {
-    /// `code` has three or five digits.
+    /// Creates an error. `code` has three or five digits.
     pub fn new(code: u32, message: impl Into<String>) -> Self {
         Self { code, message: message.into() }
     }

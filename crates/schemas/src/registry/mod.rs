@@ -26,7 +26,7 @@ pub const FEATURE_LEVEL_MAX: i16 = 2;
 
 type Result<T = Value> = std::result::Result<T, ApiError>;
 
-/// What a request does with a subject, or with the whole registry.
+/// The operation that a request performs on a subject, or on the whole registry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Action {
     /// Read schemas and settings.
@@ -39,11 +39,12 @@ pub enum Action {
     Configure,
 }
 
-/// What a decision depends on, apart from the state.
+/// The inputs of a decision, apart from the state and the request.
 pub struct Context<'a> {
-    /// Whether the client may do something with a subject, or with the registry if there is none.
+    /// Whether the client may perform an action on a subject, or on the registry if the subject is
+    /// `None`.
     pub allows: &'a dyn Fn(Action, Option<&str>) -> bool,
-    /// Nothing is added once [`State::bytes`] has reached this.
+    /// The size limit. Nothing is added once [`State::bytes`] has reached it.
     pub bytes_max: usize,
     /// How many times the cluster was restored from its bucket.
     pub restores: u64,
@@ -55,11 +56,11 @@ pub struct Context<'a> {
 
 /// The result of a request.
 pub struct Decision {
-    /// Valid once the records are committed.
+    /// The response, which is valid once the records are committed.
     pub response: Response,
-    /// To be appended atomically, directly after the state that the decision was based on.
+    /// The records to append atomically, directly after the state that the decision was based on.
     pub records: Vec<Record>,
-    /// What the client was not allowed to do.
+    /// The action and subject that failed authorization.
     pub denied: Option<(Action, Option<String>)>,
 }
 
@@ -204,7 +205,8 @@ impl Call<'_> {
         }
     }
 
-    /// The second half of the registry is kept for subjects that are still small, so that one cannot fill it for all.
+    /// Checks the size limit. The second half of the capacity is reserved for subjects that are
+    /// still small, so that one subject cannot fill the registry.
     fn check_capacity(&self, subject: &str) -> Result<()> {
         let (bytes, bytes_max) = (self.state.bytes(), self.context.bytes_max);
         let problem = if bytes >= bytes_max {

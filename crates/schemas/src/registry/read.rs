@@ -86,7 +86,7 @@ impl<'a> Call<'a> {
         self.describe_version(subject, self.version(subject, version, self.with_deleted())?)
     }
 
-    /// The latest version whose metadata has all the properties in the query.
+    /// Returns the latest version whose metadata has all the properties in the query.
     pub(super) fn find_by_metadata(&mut self, subject: &str) -> Result {
         self.authorize(Action::Read, Some(subject))?;
         let has_properties = |definition: &Definition| {
@@ -159,8 +159,8 @@ impl<'a> Call<'a> {
         Ok(self.target.page(uses.into_iter()).collect())
     }
 
-    /// The contexts and ids that an id or a GUID names, at least one. A client may read a schema if it may read any
-    /// subject that has it.
+    /// Resolves an ID or a GUID to one or more contexts and IDs. A client may read a schema if it
+    /// may read any subject that uses it.
     fn readable_ids(&mut self, text: &str) -> Result<Vec<(&'a str, i32)>> {
         let state = self.state;
         let (schema_id, only_context) = match text.parse() {
@@ -189,7 +189,8 @@ impl<'a> Call<'a> {
         })
     }
 
-    /// The context that the request names. A deserializer names only a subject, which may have the id in any context.
+    /// Returns the context in which to look up `id`. A deserializer sends only a subject, which may
+    /// have the ID in any context.
     fn context_of_id(&self, id: i32) -> String {
         let hint = self.target.get("subject");
         let subject = qualify(&self.target.context, hint);
@@ -204,7 +205,7 @@ impl<'a> Call<'a> {
         self.target.flag("deleted") || self.target.flag("deletedOnly")
     }
 
-    /// The versions of a subject that must exist.
+    /// Returns the versions of a subject, or fails if it has none.
     pub(super) fn versions(
         &self,
         subject: &str,
@@ -257,7 +258,7 @@ impl<'a> Call<'a> {
     }
 }
 
-/// `None` means the latest.
+/// Parses a version. `None` means the latest.
 pub(super) fn parse_version(text: &str) -> Result<Option<i32>> {
     match text.parse() {
         Ok(number @ 1..) => Ok(Some(number)),

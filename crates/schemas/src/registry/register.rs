@@ -19,13 +19,15 @@ use crate::framing::{Guid, SchemaId};
 use crate::limits::{REFERENCES_MAX, check_name};
 use crate::{Budget, Error, Format, Schema, protobuf};
 
-/// Versions of one subject, including soft-deleted ones. Deleting them all takes one batch.
+/// Maximum number of versions of one subject, including soft-deleted ones. Deleting them all must
+/// fit in one batch.
 const VERSIONS_MAX: usize = 10_000;
 /// The bucket may hold records whose schemas were registered too late to be restored. Their ids are not reused.
 const IDS_SKIPPED_BY_RESTORE: i32 = 100_000;
-/// For all comparisons of one request. Parsing an earlier version takes one step for each byte.
+/// The step budget for all comparisons of one request. Parsing an earlier version takes one step
+/// per byte.
 const COMPARISON_STEPS_MAX: usize = 8_000_000;
-/// The lists of references that are tried for a Protobuf schema that has none.
+/// Maximum number of reference lists to try for a Protobuf schema that was sent without references.
 const BORROWED_REFERENCES_MAX: usize = 4;
 
 /// The schema in a request.
@@ -43,7 +45,7 @@ struct Candidate {
 }
 
 impl Candidate {
-    /// Whether the two may share an id.
+    /// Whether the candidate may share an ID with `stored`.
     fn is_same_schema(&self, state: &State, stored: &Definition) -> bool {
         self.has_schema_of(state, stored) && self.definition.contract == stored.contract
     }
@@ -245,7 +247,8 @@ impl Call<'_> {
             .ok_or_else(|| ApiError::not_permitted("No schema ids are left"))
     }
 
-    /// The checks that old registries did not make.
+    /// Runs the strict checks that older registries did not apply, unless the subject disables
+    /// them.
     fn check_new(&self, subject: &str, schema: &Schema) -> Result<()> {
         if self.state.settings(subject).validates != Some(false) {
             schema.check_strictly()?;
@@ -292,7 +295,8 @@ impl Call<'_> {
         id.saturating_add(missed.saturating_mul(IDS_SKIPPED_BY_RESTORE))
     }
 
-    /// The versions that equal the candidate, and then those that are equivalent to it, each newest first.
+    /// Iterates over the versions that equal the candidate, and then those that are equivalent to
+    /// it, each newest first.
     fn registered(
         &self,
         subject: &str,
@@ -425,7 +429,8 @@ impl Call<'_> {
         })
     }
 
-    /// A Protobuf text without references is that of a registered version if it equals it with that version's references.
+    /// Matches a Protobuf text without references to a registered version, by parsing it with that
+    /// version's references and comparing the hashes.
     fn borrow_references(&self, subject: &str, text: &str) -> Option<(Schema, Vec<Reference>)> {
         let versions = self.state.versions_of(subject, false).rev();
         let stored: Vec<_> =

@@ -17,7 +17,7 @@ pub struct Request {
     pub method: String,
     /// The path and query.
     pub target: String,
-    /// JSON, or nothing.
+    /// The body: JSON, or empty.
     pub body: Vec<u8>,
 }
 
@@ -42,7 +42,8 @@ pub struct Response {
 }
 
 pub(super) struct Target {
-    /// Without `/contexts/NAME`. A subject in it is qualified.
+    /// The path segments, without `/contexts/NAME`. A subject among them is qualified with its
+    /// context.
     pub(super) path: Vec<String>,
     /// The context that the path started with.
     pub(super) context: String,
@@ -137,7 +138,7 @@ impl Body {
         self.0.is_empty()
     }
 
-    /// Refuses members that ask for a feature that the registry lacks.
+    /// Rejects members that request an unsupported feature.
     pub(super) fn reject_unsupported(
         &self,
         is_unsupported: impl Fn(&str) -> bool,

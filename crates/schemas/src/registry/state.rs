@@ -111,7 +111,8 @@ pub(super) enum Key {
     /// Of a subject or a context. The empty one stands for the whole registry.
     Settings(String),
     LastId,
-    /// A key in a named context. Brokers that know no contexts do not take it for one in the default context.
+    /// A key in a named context. The wrapper keeps brokers without context support from reading it
+    /// as a key in the default context.
     InContext(String, Box<Key>),
 }
 
@@ -168,7 +169,7 @@ impl State {
     /// Applies a record of the log.
     ///
     /// # Errors
-    /// When it is malformed, or of a kind that this build does not know.
+    /// If the record is malformed, or of a kind that this build does not know.
     pub fn apply(&mut self, key: &[u8], value: Option<&[u8]>) -> Result {
         let (context, key) = match serde_json::from_slice(key).map_err(Error::new)? {
             Key::InContext(context, key) => (context, *key),
@@ -231,7 +232,7 @@ impl State {
         Ok(())
     }
 
-    /// An estimate of its size in memory.
+    /// Estimates the state's size in memory.
     pub fn bytes(&self) -> usize {
         self.bytes
     }

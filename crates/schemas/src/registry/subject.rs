@@ -52,7 +52,7 @@ pub(super) fn context_name(context: &str) -> &str {
     if context.is_empty() { "." } else { context.trim_matches(':') }
 }
 
-/// Whether it names a context or the whole registry, and no subject.
+/// Whether the name refers to a context or the whole registry rather than a subject.
 pub(super) fn is_context(subject: &str) -> bool {
     split_subject(subject).1.is_empty()
 }

@@ -1,4 +1,5 @@
-//! `metadata`, `ruleSet`, and what else a registry needs to take over from Confluent's.
+//! Tests of `metadata`, `ruleSet` and the other features needed to migrate from Confluent's
+//! registry.
 
 use serde_json::{Value, json};
 

@@ -1,4 +1,5 @@
-//! Schemas that Confluent's registry and its clients accept, although the libraries here do not.
+//! Tests of schemas that Confluent's registry and its clients accept, but the underlying libraries
+//! do not.
 
 use schemas::Format::{Avro, Json, Protobuf};
 use schemas::Schema;

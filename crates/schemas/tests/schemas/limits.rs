@@ -30,7 +30,7 @@ fn nest(count: usize, open: &str, inner: &str, close: &str) -> String {
     open.repeat(count) + inner + &close.repeat(count)
 }
 
-/// Definitions of which each refers to the next wherever `link` has an `@`.
+/// Builds a chain of definitions, each of which refers to the next wherever `link` has an `@`.
 fn chain(count: usize, link: &str, last: &str) -> String {
     let links = list(count, ",", |n| {
         format!(r#""{n}":{}"#, link.replace('@', &format!(r##"{{"$ref":"#/$defs/{}"}}"##, n + 1)))
@@ -113,7 +113,7 @@ fn check_hostile_payloads() {
         "items",
     );
     assert_contains(&validate(Avro, r#""string""#, b"\xfe\xff\xff\xff\xff\x7f"), "unexpected end");
-    // Each record has ten of the previous one, and none takes a byte.
+    // Each record has ten fields of the previous record's type, and all encode to zero bytes.
     let records = list(20, ",", |n| {
         let inner = if n == 1 { "null".to_owned() } else { format!("T{}", n - 1) };
         record(&list(10, ",", |f| format!(r#"{{"name":"f{f}","type":"{inner}"}}"#)))

@@ -16,7 +16,7 @@ fn parse(format: Format, text: &str) -> Schema {
     Schema::parse(format, text, &[]).unwrap_or_else(|error| panic!("{text:.300}: {error}"))
 }
 
-/// The violation in a payload without a prefix, or `valid`.
+/// Validates a payload without a prefix, and returns the violation or `valid`.
 fn validate(format: Format, schema: &str, data: &[u8]) -> String {
     let result = parse(format, schema)
         .into_validator()

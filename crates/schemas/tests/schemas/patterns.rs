@@ -10,7 +10,8 @@ fn check(schema: &Value, document: &Value) -> String {
     validate(Json, &schema.to_string(), document.to_string().as_bytes())
 }
 
-/// Whether it matches as a `pattern`, in `propertyNames` and in `patternProperties`.
+/// Returns whether the text matches the pattern as a `pattern`, in `propertyNames` and in
+/// `patternProperties`.
 fn matches(pattern: &str, text: &str) -> [bool; 3] {
     [
         (json!({"type": "string", "pattern": pattern}), json!(text)),
@@ -35,7 +36,7 @@ fn patterns_use_java_semantics_and_fall_back_to_ecmascript() {
         (r"^\p{L}+$", "Zoë", "1"),
         (r"^[a-z]{2,100000}$", "ab", "a"),
         (r"^(\p{L}(,|$))+$", "a,b", "ab"),
-        // Not Java's.
+        // These are invalid in Java.
         (r"^\p{Letter}+$", "Zoë", "1"),
         (r"^[^[\]]+$", "a", "["),
     ] {

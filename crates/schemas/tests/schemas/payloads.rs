@@ -232,7 +232,7 @@ fn avro_unions_keep_their_branch_and_value() {
 fn a_nested_message_after_a_map_is_not_decoded_as_its_neighbour() {
     let text = "message M { map<string, int32> m = 1; message A { int32 a = 1; } message B { int32 b = 2; } }";
     let schema = parse(Protobuf, &proto(text));
-    // The position 0, 1 is B in the text, and A in the descriptor.
+    // The message indexes 0, 1 select B in the text, and A in the descriptor.
     let decode = |fields: &[u8]| {
         let data = [&[0, 0, 0, 0, 1, 4, 0, 2], fields].concat();
         let (_, payload) = split(&data, None).expect("it has a prefix");

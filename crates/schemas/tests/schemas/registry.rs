@@ -1,4 +1,4 @@
-//! The REST API against a state in memory.
+//! Tests of the REST API against an in-memory state.
 
 use std::collections::BTreeMap;
 
@@ -46,7 +46,8 @@ impl Registry {
         serde_json::from_str(&decision.response.body).expect("it is JSON")
     }
 
-    /// The error code, or else the id, or else the whole response.
+    /// Sends a request, and compares `expected` with the error code, or else the id, or else the
+    /// whole response.
     #[track_caller]
     pub(crate) fn expect(&mut self, line: &str, body: &Value, expected: impl Into<Value>) {
         let response = self.send(line, body);

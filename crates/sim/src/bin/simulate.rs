@@ -1,5 +1,5 @@
-//! `storm`: runs a real broker through many seeds of bad luck, says what that came to, and how to see a
-//! failure again.
+//! The simulator's command line. It runs real brokers under many seeded fault schedules, reports
+//! the totals, and prints how to reproduce each failure.
 
 #![allow(
     clippy::print_stdout,
@@ -25,47 +25,48 @@ use sim::results;
 use sim::runner;
 use sim::runner::System;
 
-/// As the brokers have it: two storms at a time would wait for each other's locks.
+/// The broker's allocator. With the default one, parallel runs would contend for its locks.
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
-/// Lines of a trace that are kept when one is asked for.
+/// The maximum number of trace lines kept for a single seed.
 const MAX_TRACE_LINES: usize = 5_000_000;
 
-/// Runs a real broker through the storm.
+/// Run real brokers in the deterministic simulator.
 #[derive(Parser)]
 struct Args {
-    /// Seeds to run: `A..B`, the last not among them.
+    /// Seeds to run, as `A..B` with B excluded.
     #[arg(long, default_value = "0..60", value_parser = parse_range)]
     seeds: Range<u64>,
-    /// Only those of them in which old segments go to a bucket: every fourth.
+    /// Run only the seeds that use tiered storage: every fourth.
     #[arg(long)]
     bucket: bool,
-    /// What the clients do.
+    /// The client workload.
     #[arg(long, value_enum, default_value_t)]
     workload: Workload,
-    /// One seed only, told in full.
+    /// Run a single seed and report it in detail.
     #[arg(long)]
     seed: Option<u64>,
-    /// Print all that happened.
+    /// Print the full trace.
     #[arg(long, requires = "seed")]
     trace: bool,
-    /// Print what brokers log, by levels as in `broker=debug`.
+    /// Print the brokers' logs at these levels, such as `broker=debug`.
     #[arg(long, requires = "seed", value_name = "LEVELS")]
     log: Option<String>,
-    /// Go on with a campaign: one line of JSON per run in this file, which is made if it is not there.
+    /// Resume a campaign from this file, which has one line of JSON per run and is created if
+    /// missing.
     #[arg(long, value_name = "FILE")]
     resume: Option<PathBuf>,
     /// Brokers in each run: 1, 3 or 5.
     #[arg(long, default_value_t = 1)]
     brokers: usize,
-    /// Runs at a time.
+    /// Number of parallel runs.
     #[arg(long, default_value_t = 1)]
     jobs: usize,
-    /// Stop at the first seed in which something is broken.
+    /// Stop at the first seed with a violation.
     #[arg(long)]
     fail_fast: bool,
-    /// Stop at the first seed in which this property is broken, and succeed only if there is one.
+    /// Stop at the first seed that violates this property, and succeed only if there is one.
     #[arg(long, value_name = "PROPERTY", conflicts_with = "fail_fast")]
     until: Option<String>,
 }
@@ -107,7 +108,7 @@ fn main() -> ExitCode {
     }
 }
 
-/// Runs one seed twice: it must tell the same story.
+/// Runs one seed twice, and checks that both traces are identical.
 fn run_seed(seed: u64, args: &Args) -> Result<()> {
     let panics = PanicRecorder::install();
     let run = || runner::run(&args.system(), seed, MAX_TRACE_LINES, &panics);
@@ -156,7 +157,7 @@ fn run_campaign(args: &Args) -> Result<()> {
     report(&trials, args)
 }
 
-/// Runs the seeds that are not done.
+/// Runs the seeds that are not in `done`.
 fn run_pending(
     args: &Args,
     commit: &str,
@@ -234,7 +235,7 @@ fn report(trials: &[Trial], args: &Args) -> Result<()> {
         return Ok(());
     }
     if args.fail_fast {
-        // Whoever wants to hear of the first failure alone does not ask whether all was tried.
+        // With `--fail-fast`, coverage is not checked.
         return if totals.failed_seeds.is_empty() { Ok(()) } else { bail!("something is broken") };
     }
     let failures = totals.failures();

@@ -1,4 +1,4 @@
-//! Once all faults are over, the bucket has no object that nothing names.
+//! After all faults have ended, the bucket has no orphaned objects.
 
 use crate::history::{Event, History};
 

@@ -1,5 +1,5 @@
-//! Whatever has happened, the bucket has all that the newest manifest of a partition names, as it was written, and each
-//! offset between the first segment and the last.
+//! The bucket has every object that a partition's latest manifest references, intact, and the
+//! segments have no offset gaps.
 
 use crate::history::{Event, History};
 

@@ -1,5 +1,5 @@
-//! A group finds the position that it was promised to find: the last acknowledged one, or one that was
-//! being committed meanwhile.
+//! A fetched committed offset is the last acknowledged one, or one that was being committed
+//! concurrently.
 
 use crate::history::{Event, History};
 use crate::oracle::OffsetOracle;

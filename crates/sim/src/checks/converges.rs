@@ -1,5 +1,5 @@
-//! Once all faults are over and clients are quiet, every replica of every partition gets in sync, and nothing is
-//! left of what people did to the cluster.
+//! After all faults have ended and clients have stopped, every replica gets in sync and no
+//! maintenance state remains.
 
 use crate::history::{Event, History};
 

@@ -28,7 +28,7 @@ pub struct Ownership {
     pub until: Duration,
 }
 
-/// All properties.
+/// All properties of this workload.
 pub const ALL: [Check; 2] = [
     Check { name: "one_owner_per_partition", run: one_owner_per_partition },
     Check { name: "groups_converge", run: groups_converge },

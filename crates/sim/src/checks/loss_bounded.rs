@@ -1,5 +1,4 @@
-//! What a topic that does not wait for the disk may lose: only what was acknowledged shortly before a
-//! power loss.
+//! A topic without fsync loses only records that were acknowledged shortly before a power loss.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -8,7 +7,8 @@ use crate::history::{Event, History, Moment};
 
 use super::CheckResult;
 
-/// `klamm.flush.interval.ms`, one second, and as much again for a flush that runs already or is slow.
+/// `klamm.flush.interval.ms`, which is one second, plus a margin for a flush that is already
+/// running or is slow.
 const MAX_LOSS_WINDOW: Duration = Duration::from_millis(3_000);
 
 pub(super) fn check(history: &History) -> CheckResult {
@@ -36,8 +36,8 @@ pub(super) fn check(history: &History) -> CheckResult {
             continue;
         }
         let Some(records) = logs.get(partition) else { continue };
-        // The acknowledgement may have been on its way for long: only the sending is known to come
-        // before it was promised.
+        // The acknowledgement may have been delayed in transit. Only the send is known to precede
+        // the append.
         let sent = sent.get(&(partition, *record));
         let may_be_lost = power_losses.iter().any(|(moment, flushed_until)| {
             sent.is_none_or(|sent| sent < moment) && *flushed_until <= *at + MAX_LOSS_WINDOW

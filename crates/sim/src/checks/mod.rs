@@ -1,6 +1,7 @@
-//! What must be true of every run: one property per file, each a function of a [`History`].
+//! The properties that every run must satisfy, one per file. Each is a function of a [`History`].
 //!
-//! A check says how often it had something to judge: a property that never had is not known to hold.
+//! A check also reports how often it was evaluated, because a property that was never evaluated is
+//! untested.
 
 use crate::history::History;
 
@@ -25,20 +26,20 @@ mod replicas_agree;
 pub mod transactions;
 mod watermark_monotonic;
 
-/// What a check found.
+/// The result of a check.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct CheckResult {
     /// How often the property was evaluated.
     pub evaluated: u64,
-    /// Each way in which it is broken, in words; at most [`BROKEN_MAX`].
+    /// A message for each violation, up to [`MAX_VIOLATIONS`].
     pub violations: Vec<String>,
 }
 
-/// Violations that one check names; the first few tell enough.
+/// The maximum number of violations that one check reports.
 pub const MAX_VIOLATIONS: usize = 10;
 
 impl CheckResult {
-    /// Judges once: `holds`, or else `why` not.
+    /// Counts one evaluation, and records `message` as a violation unless `holds`.
     fn expect(&mut self, holds: bool, message: impl FnOnce() -> String) {
         self.evaluated += 1;
         if !holds && self.violations.len() < MAX_VIOLATIONS {
@@ -50,13 +51,13 @@ impl CheckResult {
 /// A property of every run.
 #[derive(Clone, Copy)]
 pub struct Check {
-    /// Its name, which is its file's.
+    /// The property's name, which is also the name of its file.
     pub name: &'static str,
-    /// Judges a history.
+    /// Checks a history.
     pub run: fn(&History) -> CheckResult,
 }
 
-/// All properties.
+/// All properties of the default workload.
 pub const ALL: [Check; 16] = [
     Check { name: "bucket_swept", run: bucket_swept::check },
     Check { name: "bucket_whole", run: bucket_whole::check },
@@ -76,7 +77,7 @@ pub const ALL: [Check; 16] = [
     Check { name: "watermark_monotonic", run: watermark_monotonic::check },
 ];
 
-/// Histories in a few words, for the checks' own tests.
+/// A compact notation for histories, for the checks' own tests.
 #[cfg(test)]
 mod test_support {
     use std::time::Duration;
@@ -97,7 +98,7 @@ mod test_support {
         word.parse().unwrap()
     }
 
-    /// A final log, a sending and so on from words such as `sent:1`, `acked:1@0`, `final:0=1,2`.
+    /// Parses an event such as `sent:1`, `acked:1@0` or `final:0=1,2`.
     fn event(word: &str, now: crate::history::Moment) -> Event {
         let (kind, rest) = word.split_once(':').unwrap_or((word, ""));
         let parse_record_at = |text: &str| {
@@ -177,7 +178,7 @@ mod test_support {
         }
     }
 
-    /// The history that `words` tell, one event per word.
+    /// Parses a history, with one event per word.
     pub(super) fn history(words: &str) -> History {
         let mut history = History::new();
         for word in words.split_whitespace() {
@@ -187,7 +188,7 @@ mod test_support {
         history
     }
 
-    /// Judges a history that keeps the property, and one that breaks it.
+    /// Asserts that the history `good` satisfies the property and `bad` violates it.
     pub(super) fn assert_detects(property: fn(&History) -> CheckResult, good: &str, bad: &str) {
         let result = property(&history(good));
         assert!(result.evaluated > 0, "nothing to judge in: {good}");

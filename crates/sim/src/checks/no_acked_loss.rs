@@ -1,4 +1,4 @@
-//! A record that was acknowledged at an offset is there at the end, at that offset.
+//! Every acknowledged record is in the final log, at its acknowledged offset.
 
 use std::collections::BTreeMap;
 
@@ -19,12 +19,12 @@ pub(super) fn check(history: &History) -> CheckResult {
         .collect();
     for (_, event) in history.events() {
         let Event::Acked { partition, record, offset, .. } = event else { continue };
-        // What these may lose is another property.
+        // `loss_bounded` covers these topics.
         if lossy.contains(partition.topic.as_str()) {
             continue;
         }
         let Some((start, records)) = logs.get(partition) else { continue };
-        // What retention removed was not lost.
+        // Records deleted by retention are not lost.
         if offset < start {
             continue;
         }

@@ -1,4 +1,4 @@
-//! What an idempotent producer sent is in the log at most once, however often it was sent again.
+//! A record from an idempotent producer is in the log at most once, regardless of retries.
 
 use std::collections::{BTreeMap, BTreeSet};
 

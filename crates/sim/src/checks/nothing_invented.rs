@@ -1,5 +1,4 @@
-//! Whatever consumers see, and whatever is in the log, was sent by a producer to that partition
-//! before.
+//! Every record that is consumed or is in the final log was previously sent to that partition.
 
 use std::collections::BTreeSet;
 

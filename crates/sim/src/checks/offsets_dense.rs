@@ -1,5 +1,5 @@
-//! A log has a record at every offset from its start to its end, in order: none is skipped, and none
-//! is used twice. (It does not hold for compacted topics, which the storm does not have yet.)
+//! A log's offsets are consecutive from its start to its end, with no gap or repetition. This does
+//! not hold for compacted topics, which this workload does not use.
 
 use crate::history::History;
 

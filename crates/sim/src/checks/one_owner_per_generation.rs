@@ -1,4 +1,4 @@
-//! Within a generation of a group a partition is given to one member only.
+//! Within one generation of a group, a partition is assigned to at most one member.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,4 @@
-//! What one producer sent to one partition is there in the order in which it was sent.
+//! A producer's records appear in a partition in the order in which they were sent.
 
 use std::collections::BTreeMap;
 
@@ -12,7 +12,7 @@ pub(super) fn check(history: &History) -> CheckResult {
         let mut last = BTreeMap::new();
         for (offset, record) in log.records {
             if let Some(previous) = last.insert(record.producer, record.sequence) {
-                // Equal is a duplicate, which is another property.
+                // An equal sequence is a duplicate, which `no_duplicate` covers.
                 result.expect(previous <= record.sequence, || {
                     format!("{partition}@{offset}: {record} comes after number {previous}")
                 });

@@ -15,11 +15,11 @@ pub struct Job {
     pub partition: i32,
     /// Its offset.
     pub offset: i64,
-    /// Its value.
+    /// The record's value.
     pub number: u32,
 }
 
-/// What a client saw of a job.
+/// A client's observation of a job.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum JobEvent {
     /// Its producer got an acknowledgement.

@@ -1,5 +1,5 @@
-//! An offset holds one record for ever: whoever reads it, is promised it, or finds it at the end, has
-//! the same one. What a consumer has seen does not go away either.
+//! The record at an offset never changes: reads, acknowledgements and the final log all agree. A
+//! record that was consumed never disappears.
 
 use std::collections::BTreeMap;
 

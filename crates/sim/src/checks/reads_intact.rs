@@ -1,4 +1,4 @@
-//! What consumers are served are whole batches whose CRC is right.
+//! Consumers receive only complete batches with a valid CRC.
 
 use crate::history::{Event, History};
 

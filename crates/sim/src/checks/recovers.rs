@@ -1,5 +1,5 @@
-//! Once all faults are over, each partition that clients write to, or would if they were able to, is written
-//! again, and can be read to its end.
+//! After all faults have ended, every partition that clients produce to accepts writes again and
+//! can be read to its end.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -14,7 +14,7 @@ pub(super) fn check(history: &History) -> CheckResult {
     else {
         return result;
     };
-    // Whether something was acknowledged after the healing, for each that clients want to write to.
+    // For each such partition, whether a record was acknowledged after the faults ended.
     let mut is_writable: BTreeMap<&Partition, bool> = BTreeMap::new();
     for (moment, event) in history.events() {
         if let Event::ProduceTarget { partition } | Event::Sent { partition, .. } = event {

@@ -8,14 +8,14 @@ use crate::history::{Event, History, RecordId};
 /// The consumers that must read every record that the logs keep.
 pub const READERS: [&str; 3] = ["classic group", "share group", "consumer without a group"];
 
-/// What happened around a loss of records.
+/// An event related to a loss of records.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum RecoveryEvent {
-    /// A partition had no complete replica, and got a leader.
+    /// A partition without a complete replica elected a leader.
     Elected {
-        /// The records on the disks that took part.
+        /// The records on the disks of the available replicas.
         available: BTreeSet<RecordId>,
-        /// The records of its log afterwards.
+        /// The records in the partition's log after the election.
         surviving: BTreeSet<RecordId>,
     },
     /// One of [`READERS`] received a record.
@@ -86,7 +86,7 @@ fn no_skipped_record(history: &History) -> CheckResult {
     result
 }
 
-/// Workers that have gone use up no delivery attempts.
+/// Disconnected workers use up no delivery attempts.
 fn no_undelivered_job(history: &History) -> CheckResult {
     let mut result = CheckResult::default();
     for event in events(history) {

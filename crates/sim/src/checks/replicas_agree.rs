@@ -1,5 +1,5 @@
-//! Once everything is quiet, all replicas of a partition hold the same bytes, or, where each broker compacts its own,
-//! the same newest records.
+//! Once writes have stopped, all replicas of a partition have the same bytes. For a compacted
+//! partition, they have the same latest record for each key.
 
 use std::collections::BTreeMap;
 

@@ -36,8 +36,8 @@ fn committed(history: &History) -> BTreeSet<Txn> {
     &requested & &done
 }
 
-/// Every output has all records of every committed transaction once, and a consumer that followed it skipped none.
-/// The compacted output has the last committed value of each key.
+/// Every output has all records of every committed transaction once, and a consumer that tailed it
+/// skipped none. The compacted output has the last committed value of each key.
 fn atomicity(history: &History) -> CheckResult {
     let (mut result, committed) = (CheckResult::default(), committed(history));
     for event in events(history) {

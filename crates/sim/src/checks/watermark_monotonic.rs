@@ -1,4 +1,5 @@
-//! The high watermark never goes back: who asks after somebody was told sees no lower one.
+//! The high watermark never decreases: a request that is sent after a response was received returns
+//! no lower value.
 
 use std::collections::BTreeMap;
 
@@ -9,7 +10,8 @@ use super::CheckResult;
 pub(super) fn check(history: &History) -> CheckResult {
     let mut result = CheckResult::default();
     let lossy = history.lossy_topics();
-    // Per partition: when somebody was told the highest watermark so far, rising in both.
+    // For each partition, every new maximum with the moment at which it was observed. Both are
+    // ascending.
     let mut observed: BTreeMap<&Partition, Vec<(Moment, i64)>> = BTreeMap::new();
     for (moment, event) in history.events() {
         let Event::Watermark { partition, requested_at, offset } = event else { continue };

@@ -1,5 +1,5 @@
-//! The budget of faults: what the brokers promise to bear, and never more. A run beyond it would find
-//! nothing but what was never promised.
+//! The fault budget: limits a schedule to the failures that brokers must tolerate. A run beyond it
+//! would only violate guarantees that do not exist.
 
 use world::simulated::SeededRng;
 
@@ -16,8 +16,9 @@ impl Schedule {
                 > 1
     }
 
-    /// Only one machine's disk rots, and while it may, no other machine loses its power or its disk. Half of the
-    /// clusters lose the power or the writes of one machine at most: then no topic may lose anything.
+    /// Restricts bit rot to one machine, and then also restricts power and disk losses to that
+    /// machine. In half of the clusters, at most one machine loses unflushed writes, so that no
+    /// topic may lose records.
     pub(super) fn apply_budget(&mut self, rng: &mut SeededRng, brokers: usize) {
         let bit_rot = self.faults.iter().find(|fault| fault.kind == FaultKind::BitRot);
         if let Some(target) = bit_rot.map(|bit_rot| bit_rot.target) {
@@ -47,7 +48,8 @@ impl Schedule {
         }
     }
 
-    /// No vote is taken where a disk is lost: until the new one votes, the others need theirs.
+    /// Removes no voter in a run that loses a disk: the other voters are needed until the new disk
+    /// has rejoined the quorum.
     fn keep_voters_if_a_disk_is_lost(&mut self) {
         if !self.faults.iter().any(|fault| fault.kind == FaultKind::DiskLost) {
             return;

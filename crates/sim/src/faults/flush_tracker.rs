@@ -1,12 +1,12 @@
-//! What a machine could have brought to its disk before it lost power: a bound on what topics that do not
-//! wait for the disk may lose.
+//! Tracks until when a broker was able to flush before a power loss, which bounds what topics
+//! without fsync may lose.
 
 use std::time::Duration;
 
-/// How long a host's process needs to run before it has flushed what an earlier one left.
+/// How long a process must run before it has flushed the writes of its predecessor.
 const FLUSH_TIME: Duration = Duration::from_secs(3);
 
-/// Until when a host's process has been able to flush what it wrote.
+/// Tracks until when a host's process was able to flush its writes.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct FlushTracker {
     flushed_until: Duration,
@@ -14,23 +14,23 @@ pub(super) struct FlushTracker {
 }
 
 impl FlushTracker {
-    /// Until when.
+    /// Returns the last time at which the process was able to flush.
     pub(super) fn flushed_until(&self) -> Duration {
         self.flushed_until
     }
 
-    /// Since when the process runs.
+    /// Returns the time at which the process started or resumed.
     pub(super) fn started(&self) -> Duration {
         self.started
     }
 
-    /// A process begins, or goes on.
+    /// Records that the process starts or resumes.
     pub(super) fn on_start(&mut self, at: Duration) {
         self.started = self.started.max(at);
     }
 
-    /// The process ends, or stands still; what it left is flushed by the next, or by itself later, if
-    /// there is time enough.
+    /// Records that the process exits or is suspended. Its remaining writes are flushed only once
+    /// it, or its successor, has run for long enough.
     pub(super) fn on_stop(&mut self, now: Duration) {
         if self.flushed_until.is_zero() || now.saturating_sub(self.started) >= FLUSH_TIME {
             self.flushed_until = now;

@@ -1,4 +1,4 @@
-//! How each kind of bad luck is done to a simulation, and undone.
+//! Injects each kind of fault into a simulation, and heals it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -10,37 +10,39 @@ use super::maintenance::MaintenanceTasks;
 use super::{Fault, FaultCounts, FaultKind, Schedule, millis, tiers};
 use crate::runner::System;
 
-/// Room on a sound disk, far more than a run needs.
+/// The capacity of a healthy disk, far more than a run needs.
 const DISK_BYTES: u64 = 1 << 30;
 
-/// How long others must have run when a disk is lost: those that came back are known to have by then.
+/// How long brokers must have run before a disk may be lost, so that the cluster has noticed their
+/// restarts.
 const MIN_UPTIME: Duration = Duration::from_secs(5);
-/// How long they may take to say that they can do without it.
+/// The timeout for asking the system whether a disk may be lost, or is back in sync.
 const QUERY_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// What is due at a moment of a run.
+/// A scheduled step of a run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Step {
-    /// A fault begins.
+    /// Starts the fault with this index.
     Inject(usize),
-    /// It ends, for one of the hosts that it struck.
+    /// Ends the fault with this index on one of its hosts.
     Heal(usize, HostId),
 }
 
-/// What happens to hosts, and what their disks could have kept.
+/// Injects faults, and tracks the resulting state of hosts and disks.
 struct Injector<'a, S> {
     simulation: &'a Simulation,
     system: &'a S,
     flush_tracker: BTreeMap<HostId, FlushTracker>,
-    /// How many faults each disk suffers from.
+    /// The number of active faults on each disk.
     failing: BTreeMap<HostId, u32>,
-    /// Who has got an empty disk, and may not have filled it yet.
+    /// Hosts with a replaced disk that may not be back in sync yet.
     resyncing: BTreeSet<HostId>,
 }
 
 impl Schedule {
-    /// Lets it all happen to `hosts`; says what struck, and what people have still under way. `power_lost` is
-    /// told, when a machine loses its power, how long its broker had run until then, long enough to flush.
+    /// Runs the schedule against `hosts`. Returns the fault counts and the maintenance operations
+    /// that are still running. When a machine loses power, `on_power_loss` receives the last time
+    /// at which its broker was able to flush.
     pub async fn run(
         &self,
         simulation: &Simulation,
@@ -52,9 +54,9 @@ impl Schedule {
         let (flush_tracker, failing, resyncing) =
             (BTreeMap::new(), BTreeMap::new(), BTreeSet::new());
         let mut injector = Injector { simulation, system, flush_tracker, failing, resyncing };
-        // What really happened of each.
+        // Each fault as it was actually injected.
         let mut injected: BTreeMap<usize, Fault> = BTreeMap::new();
-        // Behind a fault that has waited for its moment, all is so much later.
+        // A fault that waits for an upload step delays all later steps by the same amount.
         let mut delay = Duration::ZERO;
         for (due, step) in self.steps(hosts) {
             simulation.sleep((due + delay).saturating_sub(simulation.elapsed())).await;
@@ -95,7 +97,7 @@ impl Schedule {
         (fault_counts, maintenance)
     }
 
-    /// Begins and ends, in the order of time.
+    /// Returns the starts and ends of all faults, in time order.
     fn steps(&self, hosts: &[HostId]) -> Vec<(Duration, Step)> {
         let mut steps: Vec<(Duration, Step)> = Vec::new();
         for (index, fault) in self.faults.iter().enumerate() {
@@ -113,21 +115,21 @@ impl Schedule {
 }
 
 impl Fault {
-    /// Whom it strikes, in the order in which they recover.
+    /// Returns the affected hosts, in the order in which they recover.
     fn hosts(&self, hosts: &[HostId]) -> Vec<HostId> {
         let first = self.target % hosts.len();
         let count = if self.kind.affects_all_brokers() { hosts.len() } else { 1 };
         hosts.iter().cycle().skip(first).take(count).copied().collect()
     }
 
-    /// How far a clock jumps: up to an hour either way.
+    /// Returns the size of a clock jump, up to an hour in either direction.
     fn jump_ms(&self) -> i64 {
         let hour = 3_600_000;
         let offset_ms = i64::try_from(self.param % (2 * hour)).expect("it is below two hours");
         offset_ms - 3_600_000
     }
 
-    /// Which links are cut between `host` and `others`: one way, the other, or both.
+    /// Returns the links to block between `host` and `others`: inbound, outbound or both.
     fn links(&self, host: HostId, others: &[HostId]) -> Vec<(HostId, HostId)> {
         let between = |other: &HostId| match self.param % 3 {
             0 => vec![(*other, host)],
@@ -139,7 +141,7 @@ impl Fault {
 }
 
 impl Fault {
-    /// What it does to the bucket.
+    /// Returns the bucket's behavior during this fault.
     fn bucket_faults(&self) -> BucketFaults {
         let defaults = BucketFaults::default();
         match self.param % 4 {
@@ -156,7 +158,7 @@ impl<S: System> Injector<'_, S> {
         self.simulation.elapsed()
     }
 
-    /// Whom a cut of `host` concerns: one other host, or all other brokers.
+    /// Returns the hosts that `host` is cut off from: one other host, or all other brokers.
     fn blocked_peers(&self, fault: &Fault, host: HostId, brokers: &[HostId]) -> Vec<HostId> {
         let is_other = |other: &HostId| *other != host;
         if fault.kind == FaultKind::Isolate {
@@ -167,7 +169,7 @@ impl<S: System> Injector<'_, S> {
         others.get(choice % others.len().max(1)).copied().into_iter().collect()
     }
 
-    /// Ends one of a disk's faults; with the last of them the disk is sound again.
+    /// Ends one fault of a disk. After the last one, the disk is healthy again.
     fn repair_disk(&mut self, host: HostId) {
         let remaining = self.failing.entry(host).or_default();
         *remaining -= 1;
@@ -181,8 +183,8 @@ impl<S: System> Injector<'_, S> {
         }
     }
 
-    /// Until a new disk is filled, another machine that crashes is one too many, and so is a disk that cannot be read
-    /// when a broker begins: its process is killed instead.
+    /// Replaces the fault with a kill while a new disk is not back in sync. Another machine crash,
+    /// or a read error at startup, would then exceed the budget.
     async fn apply_budget(&mut self, fault: &Fault) -> Fault {
         let fallback = match fault.kind {
             kind if kind.causes_unclean_restart() => FaultKind::Kill,
@@ -190,7 +192,7 @@ impl<S: System> Injector<'_, S> {
             _ => return fault.clone(),
         };
         for host in self.resyncing.clone() {
-            // Else it may still be said of the disk before.
+            // Too early, the response could still describe the previous disk.
             let is_stable = self.is_healthy(host);
             let query = self.system.is_in_sync(self.simulation, host);
             if is_stable && self.simulation.timeout(QUERY_TIMEOUT, query).await == Some(true) {
@@ -201,14 +203,15 @@ impl<S: System> Injector<'_, S> {
         Fault { kind, ..fault.clone() }
     }
 
-    /// Whether a host has run for a while, and its disk is sound.
+    /// Whether the host has been running for a while with a healthy disk.
     fn is_healthy(&self, host: HostId) -> bool {
         let started = self.flush_tracker.get(&host).copied().unwrap_or_default().started();
         let is_failing = self.failing.get(&host).is_some_and(|count| *count > 0);
         self.simulation.is_running(host) && !is_failing && self.now() >= started + MIN_UPTIME
     }
 
-    /// Has a host lose its disk, if all are whole and the system says that it can do without; whether it did.
+    /// Replaces a host's disk if all brokers are healthy and the system reports that this is safe.
+    /// Returns whether it did.
     async fn lose_disk(&mut self, host: HostId, brokers: &[HostId]) -> bool {
         let query = self.system.can_lose_disk(self.simulation, host);
         let is_safe = self.simulation.timeout(QUERY_TIMEOUT, query).await;
@@ -223,7 +226,7 @@ impl<S: System> Injector<'_, S> {
         true
     }
 
-    /// Begins a fault; false if there was nothing to be struck.
+    /// Starts a fault on `host`. Returns `false` if it had no effect.
     fn inject(
         &mut self,
         fault: &Fault,
@@ -283,7 +286,7 @@ impl<S: System> Injector<'_, S> {
         if was_running && !simulation.is_running(host) {
             flush_tracker.on_stop(now);
         }
-        // From here on it is not known what it flushes, until it begins again.
+        // Flushes cannot be relied on from now until the process resumes.
         if was_running && (fault.kind == FaultKind::Pause || fault.kind.is_disk_fault()) {
             flush_tracker.on_stop(now);
             flush_tracker.on_start(now + fault.duration);
@@ -298,7 +301,7 @@ impl<S: System> Injector<'_, S> {
         }
     }
 
-    /// Ends what a fault began.
+    /// Ends a fault on `host`.
     fn heal(
         &mut self,
         fault: &Fault,
@@ -320,7 +323,7 @@ impl<S: System> Injector<'_, S> {
             | FaultKind::Lease
             | FaultKind::Balance
             | FaultKind::AddBroker => {}
-            // As long as that was its time to stop.
+            // The fault's duration was the grace period for stopping.
             FaultKind::Restart => simulation.kill(host),
             FaultKind::SlowDisk => simulation.set_pool_latency(host, PoolLatency::default()),
             FaultKind::BlockLink | FaultKind::Isolate => {
@@ -328,8 +331,8 @@ impl<S: System> Injector<'_, S> {
                     simulation.heal(from, to);
                 }
             }
-            // Whoever set it wrong sets it right: a clock that stays an hour behind makes a broker refuse
-            // its clients' records, as it should.
+            // Restore the clock. A broker whose clock stayed an hour behind would correctly reject
+            // its clients' records.
             FaultKind::ClockJump => simulation.jump_clock(host, -fault.jump_ms()),
             FaultKind::Pause => {}
             FaultKind::SlowNet => simulation.set_net_faults(NetFaults::default()),
@@ -340,13 +343,13 @@ impl<S: System> Injector<'_, S> {
         }
         let flush_tracker = self.flush_tracker.entry(host).or_default();
         if fault.kind == FaultKind::DiskError {
-            // All that it wrote since the last flush before may be gone.
+            // All writes since the last flush before the error may be lost.
             on_power_loss(flush_tracker.flushed_until());
         }
         if was_running && fault.kind == FaultKind::Restart {
             flush_tracker.on_stop(now);
         }
-        // Whoever repairs a disk starts the broker that has given up.
+        // Also restart a broker that exited because of a disk fault.
         let needs_start = fault.kind.is_restart() || fault.kind.is_disk_fault();
         if needs_start && !simulation.is_running(host) {
             self.system.start(simulation, host);

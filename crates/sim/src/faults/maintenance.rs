@@ -1,5 +1,5 @@
-//! What people do to a cluster while it is harmed: each a story of its own beside the schedule, which undoes what
-//! it did.
+//! Administrative operations that run concurrently with the fault schedule. Each is a task that
+//! reverts its own changes.
 
 use std::cell::RefCell;
 use std::rc::Rc;
@@ -12,19 +12,20 @@ use world::tasks::spawn_local;
 
 use super::{FaultCounts, FaultKind};
 
-/// How long stories may go on once all else is over: replicas are copied, and brokers missed.
+/// How long the operations may continue after all faults have ended, to copy replicas and to detect
+/// stopped brokers.
 const FINISH_TIMEOUT: Duration = Duration::from_secs(90);
 
-/// The stories that were begun.
+/// The operations that have been started.
 #[derive(Default)]
 pub struct MaintenanceTasks {
-    /// What came about.
+    /// The number of operations of each kind that took effect.
     fault_counts: Rc<RefCell<FaultCounts>>,
     tasks: Vec<JoinHandle<()>>,
 }
 
 impl MaintenanceTasks {
-    /// Begins a story, which says in the end whether what it is about came about.
+    /// Starts an operation, which resolves to whether it took effect.
     pub(super) fn spawn(&mut self, kind: FaultKind, operation: LocalFuture<bool>) {
         let fault_counts = Rc::clone(&self.fault_counts);
         self.tasks.push(spawn_local(async move {
@@ -34,8 +35,8 @@ impl MaintenanceTasks {
         }));
     }
 
-    /// Waits until all are over, or it has taken too long: then the checks find what is left behind. Adds what
-    /// came about.
+    /// Waits for all operations and adds their counts. Any that time out are aborted, and the
+    /// checks then report their leftovers.
     pub async fn finish(self, simulation: &Simulation, fault_counts: &mut FaultCounts) {
         let deadline = simulation.elapsed() + FINISH_TIMEOUT;
         for mut task in self.tasks {

@@ -1,14 +1,15 @@
-//! Bad luck: what happens to which broker when, drawn from the seed before the run begins.
+//! Fault schedules: which fault affects which broker and when, generated from the seed before the
+//! run starts.
 //!
-//! | file | knows |
+//! | File | Purpose |
 //! | --- | --- |
-//! | `mod` | which kinds there are; what is drawn |
-//! | `budget` | how much of it the brokers promise to bear |
-//! | `themes` | schedules for a single situation |
-//! | `perform` | how each kind is done to a simulation, and undone |
-//! | `tiers` | how faults are made to meet each step of a copy to the bucket, and of its collection |
-//! | `upkeep` | what the system does to itself meanwhile, because people ask for it |
-//! | `flushed` | what a machine could have brought to its disk before it lost power |
+//! | `mod` | the kinds of fault, and random schedules |
+//! | `budget` | limits a schedule to the failures that brokers must tolerate |
+//! | `scenarios` | schedules for specific combinations of faults |
+//! | `inject` | injects and heals each kind of fault |
+//! | `tiers` | times faults to hit each step of an upload and of garbage collection |
+//! | `maintenance` | runs administrative operations alongside the faults |
+//! | `flush_tracker` | tracks until when a broker could flush before a power loss |
 
 mod budget;
 mod flush_tracker;
@@ -22,53 +23,53 @@ use std::time::Duration;
 
 use world::simulated::SeededRng;
 
-/// A kind of bad luck.
+/// A kind of fault.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum FaultKind {
-    /// The process is killed, and started again after a while.
+    /// The process is killed, and restarted later.
     Kill,
-    /// The machine loses power, and is on again after a while.
+    /// The machine loses power, and restarts later.
     PowerLoss,
-    /// The process is asked to stop, killed if it takes too long, and started again.
+    /// The process is asked to stop, is killed if that takes too long, and is restarted.
     Restart,
-    /// The wall clock jumps, either way.
+    /// The wall clock jumps forward or back.
     ClockJump,
     /// Syncs take up to a second.
     SlowDisk,
-    /// The process stands still.
+    /// The process is suspended.
     Pause,
-    /// Nothing gets through between the broker and one other host, in one direction or both.
+    /// Traffic between the broker and one other host is blocked, in one or both directions.
     BlockLink,
-    /// Nothing gets through between the broker and all other brokers, in one direction or both. Clients
-    /// reach it.
+    /// Traffic between the broker and all other brokers is blocked, in one or both directions.
+    /// Clients can still reach it.
     Isolate,
-    /// Everything takes up to a second on its way, so that connections overtake each other.
+    /// Network delays of up to a second, which reorder traffic between connections.
     SlowNet,
-    /// All processes are killed at once, and started again one after the other.
+    /// All processes are killed at once, and restarted one at a time.
     KillAll,
-    /// All machines lose power at once, and are on again one after the other.
+    /// All machines lose power at once, and restart one at a time.
     PowerLossAll,
-    /// Some writes or syncs fail: once, or as long as it lasts.
+    /// Writes or syncs fail, either once or for the fault's duration.
     DiskError,
-    /// Some reads fail: once, or as long as it lasts.
+    /// Reads fail, either once or for the fault's duration.
     ReadError,
-    /// No space is left.
+    /// The disk has no free space.
     DiskFull,
-    /// A bit of what the broker has stored is another one from now on.
+    /// One stored bit is flipped permanently.
     BitRot,
-    /// The machine gets an empty disk, once the others say that they can do without the old one.
+    /// The disk is replaced by an empty one, if the cluster reports that this is safe.
     DiskLost,
-    /// Its vote in the quorum is taken away, and given back.
+    /// The broker is removed from the quorum's voters, and added again.
     RemoveVoter,
-    /// Its leaderships go elsewhere, or all that it holds, until that is cancelled.
+    /// The broker is drained of its leaderships or of all replicas, until the drain is cancelled.
     Drain,
-    /// Somebody has the leave to take it out of service; gives it back, or lets it run out.
+    /// The disruption lease is acquired for the broker, then released or left to expire.
     Lease,
-    /// Equal shares are asked for, and perhaps no longer.
+    /// Balancing is started, and possibly stopped again.
     Balance,
-    /// Another broker joins with an empty disk, gets replicas, is emptied, and forgotten.
+    /// A new broker joins with an empty disk, receives replicas, and is drained and unregistered.
     AddBroker,
-    /// The bucket is away, slow, or does not say whether it has done what it was asked.
+    /// The bucket is unavailable, is slow, or loses responses.
     Bucket,
 }
 
@@ -127,8 +128,8 @@ impl FaultKind {
         }
     }
 
-    /// The kinds that a system of so many brokers meets. One alone has nobody to be cut off from, or to be
-    /// healed by.
+    /// Returns the kinds that apply to a cluster of this size. A single broker cannot be isolated
+    /// or repaired from a replica.
     pub fn applicable(brokers: usize) -> impl Iterator<Item = Self> {
         Self::ALL.into_iter().filter(move |kind| brokers > 1 || !kind.needs_multiple_brokers())
     }
@@ -141,7 +142,7 @@ impl FaultKind {
             || self == Self::Isolate
     }
 
-    /// Whether it is a thing that people do to a cluster: the system carries it out and undoes it.
+    /// Whether this is an administrative operation, which the system performs and reverts.
     fn is_maintenance(self) -> bool {
         matches!(
             self,
@@ -149,29 +150,29 @@ impl FaultKind {
         )
     }
 
-    /// Whether it strikes all brokers at once.
+    /// Whether the fault affects all brokers at once.
     fn affects_all_brokers(self) -> bool {
         matches!(self, Self::KillAll | Self::PowerLossAll)
     }
 
-    /// Whether the broker's disk fails: its process may end by itself, and not begin.
+    /// Whether the broker's disk fails, so that its process may exit or refuse to start.
     fn is_disk_fault(self) -> bool {
         matches!(self, Self::DiskError | Self::ReadError | Self::DiskFull)
     }
 
-    /// Whether one machine may lose by it what was not flushed: a failed sync leaves pages that the system takes for
-    /// written.
+    /// Whether one machine may lose unflushed writes. A failed sync does that too, because the OS
+    /// marks the pages as clean.
     fn loses_unflushed_writes(self) -> bool {
         matches!(self, Self::PowerLoss | Self::DiskError)
     }
 
-    /// Whether one machine's broker cannot prove afterwards that it has all that it wrote: so it is when it cannot read
-    /// its disk as it begins.
+    /// Whether the broker cannot prove afterwards that its logs are complete. That includes being
+    /// unable to read its disk at startup.
     fn causes_unclean_restart(self) -> bool {
         self.loses_unflushed_writes() || self == Self::ReadError
     }
 
-    /// Whether the broker has to recover from it.
+    /// Whether the fault restarts the broker.
     pub fn is_restart(self) -> bool {
         let is_single =
             matches!(self, Self::Kill | Self::PowerLoss | Self::Restart | Self::DiskLost);
@@ -179,29 +180,30 @@ impl FaultKind {
     }
 }
 
-/// One piece of bad luck.
+/// One scheduled fault.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Fault {
-    /// What happens.
+    /// The kind of fault.
     pub kind: FaultKind,
-    /// When, after the beginning of the run.
+    /// The start time, relative to the start of the run.
     pub at: Duration,
-    /// How long it lasts.
+    /// How long the fault lasts.
     pub duration: Duration,
-    /// Which host it strikes, as a number to be taken modulo their count.
+    /// The index of the affected host, modulo the number of hosts.
     pub target: usize,
-    /// A number for the kind's own use: how far a clock jumps, which link is cut.
+    /// A random parameter whose meaning depends on the kind, such as the size of a clock jump or
+    /// the link to block.
     pub param: u64,
 }
 
-/// The bad luck of a run, in the order in which it begins. One may strike while another lasts.
+/// The faults of a run. They may overlap.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Schedule {
-    /// In order.
+    /// The faults, ordered by start time.
     pub faults: Vec<Fault>,
 }
 
-/// How often each kind has struck.
+/// How often each kind of fault was injected.
 pub type FaultCounts = BTreeMap<&'static str, u64>;
 
 fn millis(from: u64, to: u64) -> std::ops::Range<Duration> {
@@ -209,10 +211,12 @@ fn millis(from: u64, to: u64) -> std::ops::Range<Duration> {
 }
 
 impl Schedule {
-    /// Draws a schedule for so many brokers: three faults at least, of which the first is one to recover
-    /// from. Some clusters have to be formed although a broker is cut off, some meet one situation alone.
+    /// Generates a schedule of at least three faults, starting with a kill or a power loss. Some
+    /// schedules also isolate a broker while the cluster forms, and some are a fixed scenario
+    /// instead.
     pub fn generate(rng: &mut SeededRng, brokers: usize) -> Self {
-        // The bucket's are drawn last: it concerns few, and all else stays as it is.
+        // Bucket faults are drawn last, so that they do not change the rest of the schedule. They
+        // affect few runs.
         let kinds = FaultKind::applicable(brokers).filter(|kind| *kind != FaultKind::Bucket);
         let kinds: Vec<FaultKind> = kinds.collect();
         let count = 3 + rng.index(5);
@@ -225,12 +229,13 @@ impl Schedule {
                 _ => kinds[rng.index(kinds.len())],
             };
             let start = match faults.last() {
-                // Not before the others have recovered: it is told then that they have not.
+                // Wait for the other brokers to recover, or the safety check would reject the disk
+                // loss.
                 Some(_) if kind == FaultKind::DiskLost => {
                     all_healed_at + rng.duration(&millis(7000, 10_000))
                 }
-                // Bad luck seldom comes alone: recoveries that are interrupted, answers that are lost
-                // on their way while the broker dies.
+                // Overlap faults, to interrupt recoveries and to lose responses while a broker
+                // dies.
                 Some(last) if rng.chance(1, 3) => {
                     let overlap = rng.duration(&millis(0, 3000));
                     last.at + overlap.min(last.duration + Duration::from_millis(200))
@@ -238,7 +243,7 @@ impl Schedule {
                 Some(_) => all_healed_at + rng.duration(&millis(500, 4000)),
                 None => rng.duration(&millis(3000, 6000)),
             };
-            // Often shorter than any timeout, sometimes longer than most.
+            // Usually shorter than any timeout, and sometimes longer than most.
             let duration = match rng.index(4) {
                 0 => rng.duration(&millis(4000, 20_000)),
                 _ => rng.duration(&millis(10, 2000)),
@@ -247,7 +252,7 @@ impl Schedule {
             let (target, param) = (rng.index(1 << 16), rng.next_u64());
             faults.push(Fault { kind, at: start, duration, target, param });
             if kind == FaultKind::Lease {
-                // What the lease is for.
+                // Restart the broker under the lease.
                 let (kind, at) = (FaultKind::Restart, start + Duration::from_millis(500));
                 faults.push(Fault { kind, at, duration: duration / 2, target, param });
             }

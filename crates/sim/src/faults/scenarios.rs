@@ -1,5 +1,5 @@
-//! Bad luck that matters together, and that chance alone seldom brings together: a few schedules are made for
-//! one situation each. None is beyond the budget.
+//! Schedules for combinations of faults that matter but rarely occur at random. All stay within the
+//! fault budget.
 
 use std::time::Duration;
 
@@ -7,16 +7,17 @@ use world::simulated::SeededRng;
 
 use super::{Fault, FaultKind, Schedule, millis};
 
-/// What a schedule is about.
+/// A specific combination of faults.
 #[derive(Clone, Copy)]
 enum Scenario {
-    /// One machine loses power, and the other brokers' processes die at the same time. Its log lacks an end
-    /// that the others have, and it may be back before them: it must not lead.
+    /// One machine loses power while the other brokers are killed. It may return first, but must
+    /// not lead, because its log lacks records that the others have.
     PowerLossWithKillAll,
-    /// Two disks take long to sync, then all machines lose power: what was acknowledged is on enough disks.
+    /// Two disks sync slowly, then all machines lose power. Acknowledged records must be on enough
+    /// disks.
     OutageWithSlowDisks,
-    /// A disk is lost, then perhaps another machine's, both in quiet times; a process dies meanwhile. Nobody
-    /// loses power, so nothing may be lost, whatever it waits for.
+    /// One or two disks are lost in turn while the cluster is healthy, each followed by a kill. No
+    /// machine loses power, so no record may be lost, regardless of durability.
     LostDisks,
 }
 
@@ -24,7 +25,7 @@ const ALL: [Scenario; 3] =
     [Scenario::PowerLossWithKillAll, Scenario::OutageWithSlowDisks, Scenario::LostDisks];
 
 impl Schedule {
-    /// Draws a schedule with a theme, for several brokers.
+    /// Generates the schedule of a random scenario, for several brokers.
     pub(super) fn from_scenario(rng: &mut SeededRng) -> Self {
         let scenario = ALL[rng.index(ALL.len())];
         let start = rng.duration(&millis(3000, 6000));
@@ -60,7 +61,7 @@ impl Schedule {
     }
 }
 
-/// A short one.
+/// Generates a short fault on a random host.
 fn short_fault(rng: &mut SeededRng, kind: FaultKind, at: Duration) -> Fault {
     let duration = rng.duration(&millis(10, 2000));
     Fault { kind, at, duration, target: rng.index(1 << 16), param: rng.next_u64() }

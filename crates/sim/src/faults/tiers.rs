@@ -1,10 +1,14 @@
-//! Bad luck of those who use a bucket. A step of a copy takes milliseconds, and objects are removed only a minute after
-//! the others' faults have begun: chance alone would seldom meet the one, and never the other.
+//! Faults aimed at tiered storage.
 //!
-//! ```text
-//! segment ─► manifest ─► the pointer is asked for ─► files go     …     objects go
-//!        ▲           ▲              ▲               ▲                       ▲
-//! ```
+//! A step of an upload takes milliseconds, and objects are deleted only a minute after the other
+//! faults have started. Random faults would rarely hit the former and never the latter, so they are
+//! timed to each of these points:
+//!
+//! 1. after the segment is uploaded
+//! 2. after the manifest is uploaded
+//! 3. while the manifest pointer is being committed
+//! 4. after the commit, before local segments are deleted
+//! 5. while objects are deleted from the bucket
 
 use std::time::Duration;
 
@@ -13,13 +17,14 @@ use world::simulated::{BucketFaults, HostId, ResponseHold, SeededRng, Simulation
 use super::{Fault, FaultCounts, FaultKind, millis};
 use crate::runner::System;
 
-/// So long a fault waits for its step: a leader copies more often.
+/// How long a fault waits for its upload step. A leader uploads more often than this.
 const STEP_TIMEOUT: Duration = Duration::from_millis(2500);
-/// Who stands still or is cut off for so long leads no more.
+/// A broker that is suspended or isolated for this long loses its leadership.
 const LEADERSHIP_LOSS_TIME: Duration = Duration::from_secs(4);
-/// How long the bucket misbehaves after the clients' end: a grace, in which each leader looks through it.
+/// How long the bucket keeps failing after the clients have stopped: one grace period, in which
+/// each leader scans it.
 const GC_FAULT_DURATION: Duration = Duration::from_secs(60);
-/// A broker is killed within so much of that, or not at all.
+/// How long to wait for a deletion during which to kill a broker.
 const GC_KILL_TIMEOUT: Duration = Duration::from_secs(45);
 
 const CRASH_AFTER_SEGMENT: &str = "crash_after_segment";
@@ -30,8 +35,8 @@ const CRASH_IN_GC: &str = "crash_in_collection";
 const STALL_AFTER_SEGMENT: &str = "stall_after_segment";
 const STALL_AFTER_MANIFEST: &str = "stall_after_manifest";
 
-/// What is counted beside the kinds of faults: the steps that those have met, and what became of requests
-/// ([`Simulation::bucket_mishaps`]).
+/// The events counted in addition to the fault kinds: the upload steps that faults have hit, and
+/// the outcomes of requests ([`Simulation::bucket_fault_counts`]).
 pub const BUCKET_FAULTS: [&str; 11] = [
     CRASH_AFTER_SEGMENT,
     CRASH_AFTER_MANIFEST,
@@ -46,7 +51,7 @@ pub const BUCKET_FAULTS: [&str; 11] = [
     "stale_list",
 ];
 
-/// A little of all that a store does wrong.
+/// Returns a mild mix of all bucket faults.
 pub(super) fn flaky() -> BucketFaults {
     let defaults = BucketFaults::default();
     BucketFaults {
@@ -58,8 +63,8 @@ pub(super) fn flaky() -> BucketFaults {
     }
 }
 
-/// Has two of three faults that end a leadership wait until their host is amid a copy, and counts the step. The host
-/// goes on when what is given is dropped.
+/// Delays two thirds of the faults that end a leadership until their host reaches an upload step,
+/// and counts that step. The host continues when the returned hold is dropped.
 pub(super) async fn wait_for_upload_step(
     simulation: &Simulation,
     fault: &Fault,
@@ -76,7 +81,7 @@ pub(super) async fn wait_for_upload_step(
         _ => return None,
     };
     let mut rng = SeededRng::new(fault.param, &["aim"]);
-    // Those of the first moment are about how a cluster is formed.
+    // Faults at time zero target cluster formation and must not be delayed.
     if fault.at.is_zero() || rng.chance(1, 3) {
         return None;
     }
@@ -88,9 +93,9 @@ pub(super) async fn wait_for_upload_step(
     let hold = simulation.hold_bucket_response(host, matches_step, STEP_TIMEOUT).await?;
     *fault_counts.entry(step).or_default() += 1;
     let delay = match step {
-        // As long as the quorum takes, about.
+        // Roughly the duration of a quorum commit.
         CRASH_IN_COMMIT => millis(1, 20),
-        // Until the leader looks for what may leave its disk.
+        // Up to the leader's next local retention check.
         CRASH_AFTER_COMMIT => millis(20, 1000),
         _ => return Some(hold),
     };
@@ -103,7 +108,8 @@ fn is_put(request: &str, suffix: &str) -> bool {
     request.starts_with("put ") && request.contains(suffix)
 }
 
-/// In half of the runs: the bucket misbehaves while the brokers tidy it up, and one of them is killed amid that.
+/// In half of the runs, makes the bucket flaky during garbage collection, and kills one broker in
+/// the middle of a deletion.
 pub async fn inject_gc_faults(
     simulation: &Simulation,
     system: &impl System,

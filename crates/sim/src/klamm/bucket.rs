@@ -1,6 +1,5 @@
-//! The bucket of a run in which old segments leave the disks. All that clients read is judged as ever, wherever it
-//! lies: at the end they read from the bucket what others have read from disks. Here is looked for what is there and
-//! should not be, and for what should be there and is not.
+//! Tiered storage in a run. Consumed records are checked as usual, whether they come from disk or
+//! from the bucket. This module also looks for orphaned and missing objects.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -13,13 +12,13 @@ use world::{Bucket, World};
 use super::{ClientContext, RETRY_BACKOFF};
 use crate::history::Event;
 
-/// How long brokers leave alone what nothing names.
+/// The grace period before brokers delete an orphan.
 pub(super) const GRACE_MS: &str = "60000";
-/// After so long they have removed it.
+/// The time by which brokers must have deleted all orphans.
 const CLEANUP_TIME: Duration = Duration::from_secs(90);
 
-/// Settings of topics whose old segments leave the disks as soon as may be. So many segments come of a run that some
-/// become one.
+/// Topic settings that move segments to the bucket as early as possible. A run then creates enough
+/// segments for some to be merged.
 pub(super) const TOPIC_SETTINGS: [(&str, &str); 5] = [
     ("remote.storage.enable", "true"),
     ("local.retention.bytes", "1"),
@@ -28,12 +27,12 @@ pub(super) const TOPIC_SETTINGS: [(&str, &str); 5] = [
     ("file.delete.delay.ms", "0"),
 ];
 
-/// Whether there is a bucket in the run of a seed.
+/// Whether the run with this seed uses a bucket.
 pub fn is_used(seed: u64) -> bool {
     seed % 4 == 1
 }
 
-/// Records what is left in the bucket although nothing names it, and what is named and not there.
+/// Records the orphaned and the missing objects of each partition.
 pub(super) async fn audit(
     world: &World,
     ctx: &ClientContext,
@@ -49,7 +48,7 @@ pub(super) async fn audit(
         }
     };
     let mut dirs: BTreeMap<&str, Vec<ObjectName>> = BTreeMap::new();
-    // The others are about the cluster.
+    // The other keys hold cluster-wide data.
     for key in keys.iter().filter(|key| topic_of(key).is_some()) {
         let (dir, name) = key.rsplit_once('/').expect("a topic's objects lie in folders");
         let name = name.parse().expect("brokers write no others there");
@@ -65,7 +64,7 @@ pub(super) async fn audit(
             }
             None => Manifest::default(),
         };
-        // One whose clock was wrong may have made it an hour from now.
+        // A broker whose clock had jumped may have dated an object up to an hour ahead.
         let now_ms = world.clock.wall_ms();
         let is_orphan = |name: &&ObjectName| {
             let is_old = name.id.created_ms() < now_ms - 60_000;
@@ -79,7 +78,8 @@ pub(super) async fn audit(
     }
 }
 
-/// Objects that a manifest names and that are not as they were written, and offsets that it passes over.
+/// Returns the referenced objects that are missing or corrupt, and the offset gaps between
+/// segments.
 async fn find_missing(bucket: &dyn Bucket, dir: &str, manifest: &Manifest) -> Vec<String> {
     let (mut missing, mut end) = (Vec::new(), None);
     while let Some(ManifestEntry::Segment(next)) =

@@ -1,4 +1,5 @@
-//! Groups: members that come, read, commit and go, and an observer who asks for positions.
+//! Classic group clients: members that join, consume, commit and leave, and an observer that
+//! fetches the committed offsets.
 
 use std::rc::Rc;
 use std::time::Duration;
@@ -15,12 +16,12 @@ use super::{
 };
 use crate::history::{CommitId, Event};
 
-/// The longest life of a member, milliseconds.
+/// The maximum lifetime of a member, in milliseconds.
 const MAX_MEMBER_LIFETIME_MS: u64 = 30_000;
-/// Kafka's smallest by default (`group.min.session.timeout.ms`).
+/// Kafka's default minimum (`group.min.session.timeout.ms`).
 const SESSION_TIMEOUT: Duration = Duration::from_secs(6);
 
-/// One member of each group after the other.
+/// Runs a succession of members in each group.
 pub(super) async fn run_members(world: World, ctx: Rc<ClientContext>) {
     for group in GROUPS {
         let (world, ctx) = (world.clone(), Rc::clone(&ctx));
@@ -33,14 +34,15 @@ pub(super) async fn run_members(world: World, ctx: Rc<ClientContext>) {
     }
 }
 
-/// The life of a member.
+/// Runs one member for a random lifetime.
 async fn run_member(world: &World, ctx: &ClientContext, group: &str) {
     let cluster = ctx.cluster(world, Duration::ZERO);
     let options = GroupOptions {
         session_timeout: SESSION_TIMEOUT,
         rebalance_timeout: SESSION_TIMEOUT,
         heartbeat_interval: Duration::from_secs(1),
-        // Commits are asked for below, each once, so that the history tells what became of them.
+        // Commits are sent explicitly and only once, so that the history records the outcome of
+        // each.
         commit_interval: None,
         start: OffsetSpec::Earliest,
         ..GroupOptions::new(group, vec![ORDERS.to_owned()])
@@ -70,9 +72,9 @@ async fn run_member(world: &World, ctx: &ClientContext, group: &str) {
             commit(ctx, &mut member, group).await;
         }
     }
-    // Some say goodbye, others are just gone.
+    // Half of the members leave gracefully; the others just disappear.
     if draw(world, "goodbye", 2) == 0 {
-        // What it does not commit, its successor reads again.
+        // The next member rereads any uncommitted records.
         let _ = member.leave().await;
     }
 }
@@ -90,13 +92,13 @@ async fn commit(ctx: &ClientContext, member: &mut GroupConsumer, group: &str) {
         match &outcome {
             Ok(()) => ctx.record(Event::CommitAcked { commit }),
             Err(error) if is_rejection(error) => ctx.record(Event::CommitRejected { commit }),
-            // It may have been kept, or may be kept yet.
+            // The outcome is unknown: the commit may have taken effect, or may still do so.
             Err(_) => {}
         }
     }
 }
 
-/// Whether an error says that nothing was kept.
+/// Whether an error guarantees that the commit had no effect.
 fn is_rejection(error: &Error) -> bool {
     error.code().is_some_and(|code| {
         matches!(
@@ -109,7 +111,7 @@ fn is_rejection(error: &Error) -> bool {
     })
 }
 
-/// Asks for the positions of all groups, again and again.
+/// Fetches the committed offsets of all groups repeatedly.
 pub(super) async fn poll_offsets(world: World, ctx: Rc<ClientContext>) {
     let admin = Admin::new(ctx.cluster(&world, Duration::ZERO));
     loop {
@@ -122,7 +124,7 @@ pub(super) async fn poll_offsets(world: World, ctx: Rc<ClientContext>) {
     }
 }
 
-/// Asks for the positions of a group once, and records them.
+/// Fetches a group's committed offsets once, and records them.
 pub(super) async fn fetch_offsets(
     admin: &Admin,
     ctx: &ClientContext,

@@ -1,5 +1,5 @@
-//! What people do to a cluster: votes, drains, the disruption lease, equal shares, a broker that comes and goes. At
-//! the end, what is left of it.
+//! Administrative operations: voter changes, drains, the disruption lease, balancing, and adding
+//! and removing a broker. At the end of a run, this module reports any state that they left behind.
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -16,14 +16,15 @@ use super::{ClientContext, Klamm, ORDERS, PORT, RETRY_BACKOFF, VIEWS, moves, par
 use crate::faults::{Fault, FaultKind};
 use crate::runner::{SharedHistory, System};
 
-/// Whose machine it is done from.
+/// The host from which the operations are run.
 pub(super) const OPERATOR: &str = "operator";
-/// How long a vote may take to be taken, and a broker to stop.
+/// The timeout for removing a voter, and for stopping a broker.
 const TIMEOUT: Duration = Duration::from_secs(10);
-/// How long leases, moves and what is being undone may last once nothing fails any more.
+/// How long leases, reassignments and reverted operations may take to finish after all faults have
+/// ended.
 const CONVERGENCE_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// Somebody who operates the cluster.
+/// A simulated administrator of the cluster.
 pub(super) struct Operator {
     system: Klamm,
     simulation: Simulation,
@@ -42,12 +43,12 @@ impl Klamm {
 }
 
 impl Operator {
-    /// Somebody else each time, in case that one does not learn of it.
+    /// Returns a new client, in case the previous one's broker has stale metadata.
     fn admin(&self) -> Admin {
         Admin::new(self.ctx.cluster(&self.world, Duration::ZERO))
     }
 
-    /// Asks until there is an answer.
+    /// Retries `attempt` until it returns a value.
     async fn retry<T>(&self, mut attempt: impl AsyncFnMut(Admin) -> Option<T>) -> T {
         loop {
             if let Some(result) = attempt(self.admin()).await {
@@ -65,21 +66,21 @@ impl Operator {
         self.system.hosts.borrow()[usize::try_from(id).expect("ids begin with 0")]
     }
 
-    /// Whether nothing would be missed with the disk of a broker, and it may go.
+    /// Whether the broker can be stopped and its disk lost, without losing data or the quorum.
     pub(super) async fn can_lose_disk(&self, id: i32) -> bool {
         let Ok(check) = self.admin().restart_check(&[id]).await else { return false };
         let is_unsafe = |kind| matches!(kind, ImpactKind::DataLoss | ImpactKind::Quorum);
         check.is_ok && !check.impacts.iter().any(|impact| is_unsafe(impact.kind))
     }
 
-    /// Whether a broker is in sync everywhere.
+    /// Whether the broker is unfenced and all its replicas are in sync.
     pub(super) async fn is_in_sync(&self, id: i32) -> bool {
         let describe_brokers = self.describe_brokers().await;
         let details = describe_brokers.iter().find(|broker| broker.id == id);
         details.is_some_and(|details| !details.is_fenced && details.in_sync == details.replicas)
     }
 
-    /// Does it, and undoes it; whether it came about.
+    /// Performs the operation, then reverts it. Returns whether it took effect.
     pub(super) async fn execute(&self, id: i32, fault: &Fault) -> bool {
         match fault.kind {
             FaultKind::RemoveVoter => self.remove_voter(id, fault).await,
@@ -92,7 +93,7 @@ impl Operator {
     }
 
     async fn remove_voter(&self, id: i32, fault: &Fault) -> bool {
-        // Without a majority of those that are left, it could not be given back either.
+        // If the remaining voters had no majority, the voter could not be added back.
         if !self.can_lose_disk(id).await {
             return false;
         }
@@ -103,7 +104,7 @@ impl Operator {
         is_removed
     }
 
-    /// Gives a broker its vote, unless it has it.
+    /// Adds a broker as a voter, unless it already is one.
     async fn add_voter(&self, id: i32) {
         let is_voter = |brokers: Vec<BrokerDetails>| {
             brokers.iter().any(|broker| broker.id == id && broker.is_voter)
@@ -122,7 +123,7 @@ impl Operator {
                 }],
                 ..Default::default()
             };
-            // Whether it worked is seen the next time.
+            // The loop condition checks the outcome.
             let _ = self.admin().cluster().send_to_any(&request).await;
             self.simulation.sleep(RETRY_BACKOFF).await;
         }
@@ -148,7 +149,7 @@ impl Operator {
         }
         self.simulation.sleep(fault.duration.mul_f32(0.9)).await;
         if fault.param.is_multiple_of(2) {
-            // It may be over, and the answer may be lost.
+            // The lease may have expired, or the response may be lost. Any error code is final.
             let is_definite = |error: &Error| error.code().is_some();
             self.retry(async |admin| match admin.release_lease(id, OPERATOR).await {
                 Err(error) if !is_definite(&error) => None,
@@ -168,8 +169,8 @@ impl Operator {
         is_started
     }
 
-    /// Another broker comes with an empty disk, gets replicas, perhaps dies and comes back, is emptied, and
-    /// forgotten.
+    /// Adds a broker with an empty disk, gives it a replica, sometimes kills and restarts it, then
+    /// drains and unregisters it.
     async fn add_and_remove_broker(&self, fault: &Fault) -> bool {
         let id = i32::try_from(self.ctx.brokers).expect("there are few");
         let (host, sim) = (self.host(id), &self.simulation);
@@ -207,7 +208,7 @@ impl Operator {
         sim.timeout(TIMEOUT, stopped).await;
         sim.kill(host);
         while let Some(broker) = find_broker(self.describe_brokers().await) {
-            // Whether it worked is seen the next time.
+            // The loop condition checks the outcome.
             let _ = self.admin().unregister_broker(id, Some(broker.epoch)).await;
             sim.sleep(RETRY_BACKOFF).await;
         }
@@ -216,8 +217,9 @@ impl Operator {
         true
     }
 
-    /// What is not as the settings say, once that has had its time. A request that was long on its way may have
-    /// undone what was undone: that is undone here.
+    /// Returns the deviations from the configured state that remain after a timeout. A delayed
+    /// request may have reapplied a reverted operation, so drains and voter removals are reverted
+    /// again first.
     pub(super) async fn leftovers(&self) -> Vec<String> {
         let deadline = self.simulation.elapsed() + CONVERGENCE_TIMEOUT;
         let ids = 0..i32::try_from(self.ctx.brokers).expect("there are few");
@@ -271,7 +273,7 @@ impl Operator {
     }
 }
 
-/// The id of the data directory on a host's disk, if there is one.
+/// Returns the id of the data directory on a host's disk, if there is one.
 fn directory_id(simulation: &Simulation, host: HostId) -> Option<Uuid> {
     let properties = simulation.disk(host).read(Path::new("/data/meta.properties")).ok()?;
     let properties = String::from_utf8(properties).ok()?;

@@ -1,21 +1,21 @@
-//! The system under test: one broker or several, as they ship, and clients that use them as people do.
+//! The system under test: one or more unmodified brokers, and the clients that use them.
 //!
-//! | file | what it does all through the run |
+//! | File | Purpose |
 //! | --- | --- |
-//! | `produce` | writes, idempotent or not, each record once in the run |
-//! | `read` | reads each topic from its beginning; reads all at the end |
-//! | `group` | joins, reads, commits, leaves or dies; asks for positions |
-//! | `transactions` | replaces these three in a run with transactions |
-//! | `rebalance` | replaces them in a run with consumer and streams groups |
-//! | `queues` | replaces them in a run with a share group |
-//! | `recovery` | replaces them, and the schedule of faults, in a run that loses records |
-//! | `moves` | moves replicas and leaders about, where there are several brokers |
-//! | `upkeep` | takes votes, drains, leases, asks for equal shares, lets a broker come and go: what people do |
-//! | `bucket` | at the end, looks for what is in the bucket and should not be, and for what is not and should |
-//! | `replicas` | at the end, waits until all replicas are in sync, and compares their disks |
+//! | `produce` | produces unique records, with and without idempotence |
+//! | `read` | follows each topic from its start, and reads everything at the end |
+//! | `group` | members that join, consume, commit, and leave or die; offset fetches |
+//! | `transactions` | replaces those three in the transaction workload |
+//! | `rebalance` | replaces them in the workload of consumer and streams groups |
+//! | `queues` | replaces them in the share group workload |
+//! | `recovery` | replaces them and the fault schedule in runs that lose records |
+//! | `moves` | reassigns replicas and elects leaders, given several brokers |
+//! | `maintenance` | voter changes, drains, leases, balancing, and adding and removing a broker |
+//! | `bucket` | looks for orphaned and missing objects at the end |
+//! | `replicas` | waits for all replicas to be in sync at the end, and compares their logs |
 //!
-//! `orders` waits for the disk (`klamm.durability=fsync`), `views` does not. Where there are three brokers,
-//! each partition has three replicas, and two must have what is acknowledged.
+//! `orders` uses `klamm.durability=fsync`, and `views` does not. With three brokers, each partition
+//! has three replicas and a minimum ISR of two.
 
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
@@ -51,22 +51,22 @@ mod transactions;
 
 pub use bucket::is_used as has_bucket;
 
-/// What the names of all brokers begin with; their number follows.
+/// The prefix of the brokers' host names, which is followed by the broker id.
 const BROKER_PREFIX: &str = "broker-";
 const PORT: u16 = 9092;
-/// Waits for the disk.
+/// The topic that uses fsync.
 const ORDERS: &str = "orders";
-/// Does not wait for the disk.
+/// The topic that does not use fsync.
 const VIEWS: &str = "views";
-/// Topics with their partitions.
+/// The topics and their partition counts.
 const TOPICS: [(&str, i32); 2] = [(ORDERS, 3), (VIEWS, 2)];
 const GROUPS: [&str; 2] = ["inventory", "notification"];
-/// Shorter than most faults, so that clients ask again while they last.
+/// Shorter than most faults, so that clients retry during a fault.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(3);
-/// What a client waits after an error.
+/// How long a client waits after an error.
 const RETRY_BACKOFF: Duration = Duration::from_millis(100);
 
-/// What the clients of a run do.
+/// The client workload of a run.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, clap::ValueEnum)]
 pub enum Workload {
     /// Plain producers, readers and classic groups.
@@ -82,19 +82,19 @@ pub enum Workload {
     Recovery,
 }
 
-/// A run with real brokers. Make one for each run.
+/// A cluster of real brokers as the system under test. Create one for each run.
 #[derive(Clone)]
 pub struct Klamm {
     brokers: usize,
-    /// The brokers' in the order of their ids; the last is of one that comes and goes, where there are several.
+    /// The brokers' hosts, by id. With several brokers, the last is a spare that joins and leaves.
     hosts: Rc<RefCell<Vec<HostId>>>,
-    /// How each broker is asked to stop.
+    /// The shutdown signal of each broker.
     stop_signals: Rc<RefCell<BTreeMap<HostId, Rc<Notify>>>>,
-    /// Whose disks fail now.
+    /// The hosts whose disks are currently failing.
     failing: Rc<RefCell<BTreeSet<HostId>>>,
-    /// Whose disks have rotted.
+    /// The hosts on which a bit has been flipped.
     corrupted: Rc<RefCell<BTreeSet<HostId>>>,
-    /// Whether the one that comes and goes is there, or on its way.
+    /// Whether the spare broker is in the cluster or joining it.
     is_spare_in_use: Rc<Cell<bool>>,
     /// Whether brokers restore the cluster from the bucket.
     is_restoring: Rc<Cell<bool>>,
@@ -102,7 +102,7 @@ pub struct Klamm {
 }
 
 impl Klamm {
-    /// With so many brokers, all of which are controllers.
+    /// Creates a cluster of `brokers` brokers, all of which are voters.
     pub fn new(brokers: usize) -> Self {
         Self {
             brokers,
@@ -122,7 +122,7 @@ impl Klamm {
         Self { workload, ..self }
     }
 
-    /// The id of the broker of a host.
+    /// Returns the id of the broker on `host`.
     fn id(&self, host: HostId) -> i32 {
         let hosts = self.hosts.borrow();
         let index = hosts.iter().position(|other| *other == host).expect("it was built");
@@ -171,7 +171,7 @@ impl System for Klamm {
     }
 
     fn lossy_topics(&self, power_losses: usize) -> Vec<String> {
-        // One machine may go as long as there are others; two at once may be two too many.
+        // A replicated cluster tolerates one power loss. Two may overlap and lose records.
         let tolerated = usize::from(self.brokers > 1);
         if power_losses > tolerated { vec![VIEWS.to_owned()] } else { Vec::new() }
     }
@@ -193,7 +193,7 @@ impl System for Klamm {
         let (sim, failing) = (simulation.clone(), Rc::clone(&self.failing));
         simulation.start(host, move |world| {
             Box::pin(async move {
-                // As a signal does it, or as a program that has no time.
+                // Choose between a controlled shutdown, as on SIGTERM, and an immediate stop.
                 let is_graceful = draw(&world, "careful", 2) == 0;
                 let bucket = bucket::is_used(sim.seed()).then(|| sim.bucket(host));
                 let running = match broker::Broker::start(world, settings, bucket).await {
@@ -203,7 +203,7 @@ impl System for Klamm {
                         sim.kill(host);
                         return;
                     }
-                    // Whoever listens for panics learns that a broker did not come back.
+                    // The panic recorder reports this as a violation.
                     Err(error) => panic!("the broker does not start: {error}"),
                 };
                 tokio::select! {
@@ -240,7 +240,7 @@ impl System for Klamm {
     }
 
     fn flip_bit(&self, simulation: &Simulation, host: HostId, seed: u64) -> bool {
-        // What is served from memory does not show it.
+        // Records served from the tail cache would hide the corruption.
         if !is_cache_disabled(simulation.seed()) {
             return false;
         }
@@ -251,7 +251,8 @@ impl System for Klamm {
         files.retain(|(path, len)| is_repairable(path) && *len > 0);
 
         let mut rng = SeededRng::new(seed, &["rot"]);
-        // Records get half of the faults, and all later ones on a host: a file and its copy do not both rot.
+        // Half of the flips hit log segments, as do all later ones on a host, so that a file and
+        // its backup copy are never both corrupted.
         if rng.chance(1, 2) || self.corrupted.borrow().contains(&host) {
             files.retain(|(path, _)| path.extension().is_some_and(|kind| kind == "log"));
         }
@@ -362,7 +363,7 @@ impl System for Klamm {
     }
 }
 
-/// Whether the brokers keep nothing in memory of what they have written.
+/// Whether this seed disables the tail cache, so that all reads come from disk.
 fn is_cache_disabled(seed: u64) -> bool {
     seed.is_multiple_of(3)
 }
@@ -399,10 +400,10 @@ fn settings(
         ("group.initial.rebalance.delay.ms", "0"),
         ("offsets.topic.num.partitions", "3"),
         ("auto.create.topics.enable", "false"),
-        // A run is short.
+        // Short timeouts, because a run is short.
         ("klamm.stop.wait.ms", "3000"),
         ("klamm.stop.lease.ms", "5000"),
-        // Segments end by their age: there are not enough bytes in a run.
+        // Roll segments by age, because a run writes too few bytes to fill them.
         ("log.roll.ms", "5000"),
     ]
     .map(|(key, value)| (key.to_owned(), value.to_owned()))
@@ -411,7 +412,7 @@ fn settings(
         let bucket_settings = [
             ("klamm.tier.bucket", "s3://simulate"),
             ("klamm.tier.grace.ms", bucket::GRACE_MS),
-            // How often it is looked what may go from there.
+            // How often brokers check for segments to delete.
             ("log.retention.check.interval.ms", "5000"),
         ];
         settings.extend(bucket_settings.map(|(key, value)| (key.to_owned(), value.to_owned())));
@@ -434,7 +435,7 @@ async fn create_topics(world: World, ctx: Rc<ClientContext>) {
     }
 }
 
-/// What all clients of a run share.
+/// The state shared by all clients of a run.
 struct ClientContext {
     brokers: usize,
     has_bucket: bool,
@@ -461,10 +462,10 @@ impl ClientContext {
         CommitId(self.commits.replace(self.commits.get() + 1))
     }
 
-    /// A client's cluster. Without `retry_for` each question is asked once, so that a history tells
-    /// what became of each.
+    /// Creates a client. With a zero `retry_for`, each request is sent once, so that the history
+    /// records the outcome of every attempt.
     fn cluster(&self, world: &World, retry_for: Duration) -> Cluster {
-        // Not all of them begin with the same broker.
+        // Vary the first bootstrap server between clients.
         let brokers = self.brokers as u64;
         let first = draw(world, "bootstrap", brokers);
         let addresses = (0..brokers)
@@ -478,7 +479,7 @@ impl ClientContext {
         Cluster::new(world.clone(), options)
     }
 
-    /// A topic as all of them are, with replicas on three brokers if there are as many.
+    /// Returns a topic with the standard settings, and three replicas if there are several brokers.
     fn topic(&self, name: &str, partitions: i32) -> NewTopic {
         let durability = if name == VIEWS { "replicated" } else { "fsync" };
         let (replicas, in_sync) = if self.brokers == 1 { (1, "1") } else { (3, "2") };
@@ -494,7 +495,7 @@ impl ClientContext {
         }
     }
 
-    /// A record as a consumer was served it, or why it is none.
+    /// Returns the offset and id of a consumed record. An invalid value is recorded as corruption.
     fn decode_record(&self, record: &client::ConsumedRecord) -> Option<(i64, RecordId)> {
         let parsed = record.value.clone().ok_or("no value".to_owned()).and_then(parse_value);
         match parsed {
@@ -508,7 +509,7 @@ impl ClientContext {
         }
     }
 
-    /// Records what consumers were served.
+    /// Records that a consumer received `records`.
     fn record_reads(&self, records: &[client::ConsumedRecord]) {
         for record in records {
             if let Some((offset, id)) = self.decode_record(record) {
@@ -518,7 +519,7 @@ impl ClientContext {
         }
     }
 
-    /// Records an error if it says that bytes are damaged; true if it did.
+    /// Records `error` if it reports a corrupt batch, and returns whether it does.
     fn record_corruption(&self, error: &Error) -> bool {
         let Error::CorruptBatch { partition, offset, reason } = error else { return false };
         let (topic, index) = partition.rsplit_once('-').expect("a partition has a number");
@@ -541,7 +542,7 @@ fn partitions(name: &str) -> Vec<Partition> {
     topics.flat_map(|(topic, count)| (0..count).map(|index| partition(topic, index))).collect()
 }
 
-/// A number below `bound` from the world's dice.
+/// Draws a number below `bound` from the named random stream.
 fn draw(world: &World, stream: &'static str, bound: u64) -> u64 {
     world.rng.next_u64(stream) % bound
 }
@@ -558,7 +559,7 @@ fn filler(id: RecordId) -> u8 {
     id.sequence.to_le_bytes()[0] ^ 0x5a
 }
 
-/// The value of a record: who it is, and bytes that follow from it.
+/// Encodes a record's value: its id, followed by padding derived from it.
 fn encode_value(id: RecordId) -> Bytes {
     let mut bytes = BytesMut::new();
     bytes.put_u32(id.producer);

@@ -1,4 +1,4 @@
-//! Moves of replicas and leaders, and new partitions: an administrator who is never content.
+//! An administrator client that keeps reassigning replicas, electing leaders and adding partitions.
 
 use std::rc::Rc;
 use std::time::Duration;
@@ -12,19 +12,19 @@ use world::World;
 use super::{ClientContext, ORDERS, RETRY_BACKOFF, VIEWS, draw, draw_millis, partitions};
 use crate::history::Partition;
 
-/// The longest wait between two changes, milliseconds.
+/// The maximum interval between two changes, in milliseconds.
 const MAX_INTERVAL_MS: u64 = 5000;
-/// Grows through the run; nobody writes to it.
+/// A topic that gains partitions during the run and is never written to.
 const GROWING_TOPIC: &str = "plans";
-/// Partitions of it at the end.
+/// The maximum partition count of that topic.
 const MAX_PARTITIONS: u64 = 6;
 
-/// Changes something now and then. What is refused is refused.
+/// Makes random changes at random intervals. Rejected changes are not retried.
 pub(super) async fn shuffle(world: World, ctx: Rc<ClientContext>) {
     shuffle_among(world, ctx, [partitions(ORDERS), partitions(VIEWS)].concat()).await;
 }
 
-/// As [`shuffle`], for the given partitions.
+/// Like [`shuffle`], for the given partitions.
 pub(super) async fn shuffle_among(
     world: World,
     ctx: Rc<ClientContext>,
@@ -54,7 +54,8 @@ pub(super) async fn shuffle_among(
     }
 }
 
-/// Gives a partition these replicas, and the first of them lead, trying until nothing is left to do.
+/// Assigns `replicas` to a partition and elects the first as its leader, retrying until both
+/// succeed.
 pub(super) async fn assign_replicas(
     world: &World,
     ctx: &ClientContext,
@@ -76,12 +77,12 @@ async fn grow(cluster: &Cluster, ctx: &ClientContext, count: u64) {
     let error = admin.create_partitions(GROWING_TOPIC, count, false).await.err();
     let is_missing = |error: Error| error.code() == Some(ErrorCode::UnknownTopicOrPartition);
     if error.is_some_and(is_missing) {
-        // Whether it worked is seen the next time.
+        // A failure is detected and retried on the next call.
         let _ = admin.create_topic(&ctx.topic(GROWING_TOPIC, 1), false).await;
     }
 }
 
-/// Says whether it was taken.
+/// Requests a reassignment. Returns whether it was accepted.
 pub(super) async fn reassign(cluster: &Cluster, target: &Partition, replicas: &[i32]) -> bool {
     let partition = ReassignablePartition {
         partition_index: target.index,
@@ -103,7 +104,7 @@ pub(super) async fn reassign(cluster: &Cluster, target: &Partition, replicas: &[
     response.error_code == 0 && results.all(|result| result.error_code == 0)
 }
 
-/// Has the first replica lead; says whether it does.
+/// Elects the preferred leader. Returns whether it now leads.
 async fn elect(cluster: &Cluster, target: &Partition) -> bool {
     let request = ElectLeadersRequest {
         topic_partitions: Some(vec![TopicPartitions {

@@ -1,4 +1,5 @@
-//! Producers: each writes to all partitions, one lane per partition, and records what it was promised.
+//! Producers. Each writes to all partitions, with one task per partition, and records its
+//! acknowledgements.
 
 use std::rc::Rc;
 use std::time::Duration;
@@ -11,12 +12,13 @@ use world::tasks::spawn_local;
 use super::{ClientContext, RETRY_BACKOFF, TOPICS, draw, draw_millis, encode_value, partitions};
 use crate::history::{Event, Partition, RecordId};
 
-/// The longest wait between two sendings of a lane, milliseconds.
+/// The maximum interval between two sends to a partition, in milliseconds.
 const MAX_INTERVAL_MS: u64 = 500;
 /// Longer than any fault lasts.
 const DELIVERY_TIMEOUT: Duration = Duration::from_secs(120);
 
-/// A producer whose records must be there once, in order, whatever happens.
+/// Runs an idempotent producer, whose records must be stored exactly once and in order under any
+/// fault.
 pub(super) async fn idempotent(world: World, ctx: Rc<ClientContext>) {
     let codecs = [Codec::None, Codec::Gzip, Codec::Snappy, Codec::Lz4, Codec::Zstd];
     let codec = codecs[usize::try_from(draw(&world, "codec", 5)).expect("it is below 5")];
@@ -25,8 +27,8 @@ pub(super) async fn idempotent(world: World, ctx: Rc<ClientContext>) {
     run(world, ctx, options).await;
 }
 
-/// A producer that sends each record once. It wants to hear from the leader only, where there is no
-/// other replica: what one replica alone has acknowledged dies with it.
+/// Runs a producer that never retries. It uses `acks=1` only with a single broker, because
+/// otherwise a leader change could lose acknowledged records.
 pub(super) async fn plain(world: World, ctx: Rc<ClientContext>) {
     let options = ProducerOptions {
         acks: if ctx.brokers == 1 { Acks::Leader } else { Acks::All },
@@ -60,7 +62,7 @@ async fn run(world: World, ctx: Rc<ClientContext>, options: ProducerOptions) {
     }
 }
 
-/// What one producer writes to one partition.
+/// One producer's writes to one partition.
 struct PartitionWriter {
     world: World,
     ctx: Rc<ClientContext>,
@@ -74,17 +76,18 @@ impl PartitionWriter {
         let mut next = RecordId { producer: self.ctx.next_producer(), sequence: 0 };
         loop {
             self.world.clock.sleep(draw_millis(&self.world, "pace", MAX_INTERVAL_MS)).await;
-            // Without idempotence only a batch of its own has a known order.
+            // Without idempotence, order is guaranteed only with one record in flight.
             let count = if self.idempotent { 1 + draw(&self.world, "count", 4) } else { 1 };
             if !self.send(&mut next, count).await {
-                // Nobody knows what becomes of what was given up: from here on it is another producer.
+                // A failed record may still be appended later, so continue under a new producer
+                // number.
                 next = RecordId { producer: self.ctx.next_producer(), sequence: 0 };
                 self.world.clock.sleep(RETRY_BACKOFF).await;
             }
         }
     }
 
-    /// Sends some records, and waits for what becomes of them; false if one was given up.
+    /// Sends `count` records and waits for the results. Returns `false` if any failed.
     async fn send(&self, next: &mut RecordId, count: u64) -> bool {
         let mut deliveries = Vec::new();
         for _ in 0..count {
@@ -106,7 +109,7 @@ impl PartitionWriter {
         for (record, delivery) in deliveries {
             match delivery.wait().await {
                 Ok(delivered) => {
-                    // Without an offset it is there, but nobody says where.
+                    // The record was stored, but its offset is unknown.
                     let Some(offset) = delivered.offset else { continue };
                     let (partition, at) = (self.partition.clone(), self.world.clock.tick());
                     self.ctx.record(Event::Acked { partition, record, offset, at });

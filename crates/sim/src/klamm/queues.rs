@@ -113,7 +113,7 @@ struct Worker<'a> {
     world: &'a World,
     ctx: &'a ClientContext,
     member: ShareConsumer,
-    /// Recorded if the queued acknowledgements are confirmed.
+    /// Events to record once the queued acknowledgements are confirmed.
     unconfirmed: Vec<Event>,
 }
 
@@ -152,7 +152,7 @@ impl<'a> Worker<'a> {
             }
             for job in jobs.iter().map(|(record, _)| job(record)) {
                 let ack = match draw_below("outcome", 40) {
-                    // The first two leave the lock to expire.
+                    // The first two cases let the lock expire.
                     0 => continue,
                     1 => Ack::Renew,
                     2 | 3 => Ack::Release,

@@ -1,5 +1,5 @@
-//! Readers without a group: one that follows each topic, one that asks others for the leader again and
-//! again, and one that reads all at the end.
+//! Consumers without a group: one that follows each topic, one that also keeps rediscovering the
+//! leaders, and one that reads everything at the end.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
@@ -16,26 +16,26 @@ use super::{
 };
 use crate::history::{Event, Partition};
 
-/// How long a single question of the final reading is asked again.
+/// How long each request of the final read is retried.
 const RETRY_TIME: Duration = Duration::from_secs(60);
 
 pub(super) fn options() -> ConsumerOptions {
     ConsumerOptions {
         isolation: Isolation::Uncommitted,
-        // A topic that lost its end is read on from where it ends now.
+        // If a log was truncated, continue from its new end.
         on_out_of_range: Some(OffsetSpec::Latest),
         ..ConsumerOptions::default()
     }
 }
 
-/// Reads each topic from its beginning as it grows.
+/// Consumes each topic from its beginning as it grows.
 pub(super) async fn follow(world: World, ctx: Rc<ClientContext>) {
     for (topic, _) in TOPICS {
         spawn_local(follow_topic(world.clone(), Rc::clone(&ctx), topic, false));
     }
 }
 
-/// The same, but now and then as somebody who has just come and knows no leader.
+/// Like [`follow`], but occasionally switches to a new client with no cached metadata.
 pub(super) async fn follow_with_new_clients(world: World, ctx: Rc<ClientContext>) {
     for (topic, _) in TOPICS {
         spawn_local(follow_topic(world.clone(), Rc::clone(&ctx), topic, true));
@@ -58,7 +58,8 @@ async fn follow_topic(
             cluster = ctx.cluster(&world, Duration::ZERO);
             consumer = Consumer::new(cluster.clone(), options());
         }
-        // Anew, so that no watermark of an earlier answer is taken for this one's.
+        // Reassign, so that the high watermark of an earlier response is not attributed to this
+        // one.
         consumer.assign(positions);
         let requested_at = ctx.history.borrow().now();
         let polled = consumer.poll().await;
@@ -82,7 +83,7 @@ async fn follow_topic(
     }
 }
 
-/// Reads all records of all partitions, and the positions of all groups.
+/// Reads all records of all partitions, and the committed offsets of all groups.
 pub(super) async fn read_all(world: &World, ctx: &ClientContext) {
     let admin = Admin::new(ctx.cluster(world, RETRY_TIME));
     for group in GROUPS {
@@ -94,7 +95,7 @@ pub(super) async fn read_all(world: &World, ctx: &ClientContext) {
         for partition in partitions(topic) {
             while let Err(error) = record_final_log(&admin, ctx, &partition).await {
                 if ctx.record_corruption(&error) {
-                    // It will not get better: what is missing is what the checks find.
+                    // Retrying cannot fix corruption. The checks report the missing records.
                     break;
                 }
                 world.clock.sleep(RETRY_BACKOFF).await;
@@ -103,8 +104,8 @@ pub(super) async fn read_all(world: &World, ctx: &ClientContext) {
     }
 }
 
-/// Reads a partition that no client of the storm reads, such as those of the groups' offsets, for what its
-/// leader finds on the way.
+/// Reads a partition that no client consumes, such as one of `__consumer_offsets`, so that its
+/// leader detects any corruption.
 pub(super) async fn scan(world: &World, ctx: &ClientContext, target: &Partition) {
     let admin = Admin::new(ctx.cluster(world, RETRY_TIME));
     while let Err(error) = for_each_record(&admin, target, |_| {}).await {
@@ -128,7 +129,7 @@ async fn record_final_log(
     Ok(())
 }
 
-/// Reads all that is there now; gives where it begins.
+/// Visits all records up to the current end, and returns the log start offset.
 async fn for_each_record(
     admin: &Admin,
     target: &Partition,
@@ -153,6 +154,6 @@ async fn list_offset(
     let key = BTreeSet::from([target.clone()]);
     let offsets = admin.list_offsets(spec, &key, Isolation::Uncommitted).await?;
     let listed = offsets.get(target).map(|listed| listed.offset);
-    // A topic that is not there is found missing by what is not read of it.
+    // A missing topic reads as empty, and the checks then report its missing records.
     Ok(listed.unwrap_or(0))
 }

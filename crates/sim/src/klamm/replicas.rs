@@ -1,4 +1,4 @@
-//! The replicas at the end: who is in sync, and what lies on each disk.
+//! Records the final state of the replicas: the ISR, and the log on each disk.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -13,13 +13,13 @@ use world::simulated::{HostId, Simulation};
 use super::{ClientContext, RETRY_BACKOFF, TOPICS, moves, partition, read};
 use crate::history::{Event, Partition};
 
-/// How long replicas may take to get in sync once nothing fails any more.
+/// How long replicas may take to get in sync after all faults have ended.
 const IN_SYNC_TIMEOUT: Duration = Duration::from_secs(20);
-/// How long they may take until they hold the same once nobody writes. A group whose last member has died
-/// writes once more when it notices.
+/// How long logs may take to become identical after clients have stopped. A group writes once more
+/// when its last member expires.
 const CONVERGENCE_TIMEOUT: Duration = Duration::from_secs(15);
 
-/// Records who is in sync, and what each disk holds.
+/// Records each partition's ISR and the log of each replica.
 pub(super) async fn compare(
     world: &World,
     ctx: &ClientContext,
@@ -41,7 +41,8 @@ pub(super) async fn compare(
             };
             let mut logs: Vec<(i32, Bytes)> = replicas.iter().map(read_replica).collect();
             if ctx.has_bucket {
-                // Each has let go of as much as it likes. All end at the same record.
+                // Replicas delete local segments independently, so compare only the common suffix.
+                // All end at the same record.
                 let shortest = logs.iter().map(|(_, log)| log.len()).min().unwrap_or(0);
                 logs.iter_mut().for_each(|(_, log)| drop(log.split_to(log.len() - shortest)));
             }
@@ -56,7 +57,8 @@ pub(super) async fn compare(
     }
 }
 
-/// Has one broker lead what it has, and reads all of it from there: what has rotted on its disk is found.
+/// Makes `broker` the leader of all its partitions and reads them, so that corruption on its disk
+/// is detected.
 pub(super) async fn read_from_broker(world: &World, ctx: &ClientContext, broker: i32) {
     for (partition, mut replicas, _) in wait_until_in_sync(world, ctx).await {
         let Some(index) = replicas.iter().position(|id| *id == broker) else { continue };
@@ -73,11 +75,11 @@ pub(super) async fn read_from_broker(world: &World, ctx: &ClientContext, broker:
 
 type ReplicaStates = Vec<(Partition, Vec<i32>, Vec<i32>)>;
 
-/// Asks until all replicas of all partitions are in sync, or the time for that is over.
+/// Polls the metadata until all replicas are in sync or the timeout expires.
 async fn wait_until_in_sync(world: &World, ctx: &ClientContext) -> ReplicaStates {
     let deadline = world.clock.tick() + IN_SYNC_TIMEOUT;
     loop {
-        // Another one each time, in case that one does not learn of it.
+        // Use a new client each time, in case one broker has stale metadata.
         let response = ctx.cluster(world, Duration::ZERO).metadata(None).await;
         if let Ok(metadata) = response {
             let states = replica_states(&metadata);
@@ -99,7 +101,8 @@ fn replica_states(metadata: &ClusterMetadata) -> ReplicaStates {
     by_topic.collect()
 }
 
-/// What a disk holds of a partition; of a compacted one, what it tells in the end, for each broker compacts for itself.
+/// Returns a replica's log bytes. For a compacted partition it returns the latest values instead,
+/// because each broker compacts independently.
 fn read_log(simulation: &Simulation, host: HostId, partition: &Partition) -> Bytes {
     let (disk, dir) = (simulation.disk(host), Path::new("/data").join(partition.to_string()));
     let mut bytes = Vec::new();
@@ -114,7 +117,8 @@ fn read_log(simulation: &Simulation, host: HostId, partition: &Partition) -> Byt
     compacted.unwrap_or_else(|| bytes.into())
 }
 
-/// The log's end and the newest value of each key; `None` if not all can be read.
+/// Encodes the log end offset and the latest value of each key. Returns `None` if the log cannot be
+/// read completely.
 fn latest_values(log: &[u8]) -> Option<Bytes> {
     let (mut end, mut latest) = (0, BTreeMap::new());
     for batch in Batches::new(log) {
@@ -127,7 +131,7 @@ fn latest_values(log: &[u8]) -> Option<Bytes> {
             latest.insert(record.key?.to_vec(), (record.offset, value));
         }
     }
-    // Some have forgotten already that a key was deleted.
+    // Some replicas may have already removed a tombstone.
     latest.retain(|_, (_, value)| value.is_some());
     Some(format!("{end} {latest:?}").into())
 }

@@ -81,7 +81,7 @@ fn output(index: usize) -> TopicPartition {
     TopicPartition::new(PARTITIONS[index].0, PARTITIONS[index].1)
 }
 
-/// Only the offsets of an input matter, so any existing partition can stand for it.
+/// Returns a worker's input partition. Only its offsets matter, so any existing partition will do.
 fn input_of(worker: u32) -> TopicPartition {
     output(worker as usize)
 }
@@ -188,14 +188,15 @@ async fn write(
     Ok(txn)
 }
 
-/// Uses each transactional id once, so that only the brokers can end what it leaves open.
+/// Runs one-off producers. Each transactional id is used once, so only the brokers can end an
+/// abandoned transaction.
 async fn run_one_off_producers(world: World, ctx: Rc<ClientContext>) {
     let producers = Producers::new(&world, &ctx);
     loop {
         world.clock.sleep(draw_millis(&world, "pace", 10_000)).await;
         let number = ctx.next_producer();
         let mut producer = producers.start(&format!("one-off-{number}")).await;
-        // It uses the key of a committed record, which compaction must keep.
+        // The batch uses the key of a committed record, which compaction must keep.
         let records = batch(&world, Txn { number, worker: 0, input: 0 });
         let to = output(number as usize % OUTPUTS);
         if producer.send(&to, &records).await.is_err() || draw(&world, "abandon", 3) == 0 {

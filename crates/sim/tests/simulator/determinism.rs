@@ -1,10 +1,11 @@
-//! A whole broker with its clients is a function of the seed: run twice, it tells the same story.
+//! Checks that a run of real brokers and clients is fully determined by its seed: two runs produce
+//! the same trace.
 
 use sim::klamm::{Klamm, Workload};
 use sim::panics::PanicRecorder;
 use sim::runner::{self, Outcome};
 
-/// Enough for a whole run, so that a difference can be named.
+/// Enough for a whole run, so that the first difference can be reported.
 const MAX_TRACE_LINES: usize = 500_000;
 
 #[test]

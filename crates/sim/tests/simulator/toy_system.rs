@@ -1,5 +1,5 @@
-//! The storm's frame around the smallest system that makes a promise: one host that keeps records in
-//! one file. The right one passes; one that acknowledges before it syncs is caught, by name.
+//! Tests the simulator itself with a minimal system: one host that stores records in one file. The
+//! correct version passes, and one that acknowledges before syncing violates `no_acked_loss`.
 
 #![expect(clippy::unwrap_used, reason = "a test may stop")]
 
@@ -24,7 +24,7 @@ use world::{File, OpenMode, Pool, Stream, World};
 
 const PORT: u16 = 7;
 
-/// Asks for all records, where a record would be.
+/// The request that lists all records, sent in place of a record.
 const LIST: u64 = u64::MAX;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -33,7 +33,7 @@ enum Bug {
     AckBeforeSync,
 }
 
-/// One host with one file, and one client.
+/// A server with one file, and one client.
 struct ToyStore {
     bug: Bug,
 }
@@ -42,7 +42,7 @@ fn partition() -> Partition {
     Partition { topic: "kept".to_owned(), index: 0 }
 }
 
-/// A record on the disk: itself, and itself turned around as a check.
+/// Encodes a record for the disk, followed by its bitwise complement as a checksum.
 fn encode(record: u64) -> [u8; 16] {
     let mut bytes = [0; 16];
     bytes[..8].copy_from_slice(&record.to_le_bytes());
@@ -50,7 +50,7 @@ fn encode(record: u64) -> [u8; 16] {
     bytes
 }
 
-/// Opens the file and drops what is not whole.
+/// Opens the file and truncates it at the first invalid record.
 fn recover(world: &World) -> io::Result<(Arc<dyn File>, Vec<u64>)> {
     let file = world.disk.open(Path::new("/kept"), OpenMode::Create)?;
     world.disk.sync_dir(Path::new("/"))?;
@@ -66,7 +66,7 @@ fn recover(world: &World) -> io::Result<(Arc<dyn File>, Vec<u64>)> {
 }
 
 async fn run_server(world: World, bug: Bug) {
-    // Whoever repairs the disk starts it again.
+    // The simulator restarts the process once the disk is repaired.
     let Ok((file, records)) = recover(&world) else { return };
     let records = Rc::new(RefCell::new(records));
     let mut listener = world.net.listen(([0, 0, 0, 0], PORT).into(), 16).unwrap();
@@ -74,7 +74,7 @@ async fn run_server(world: World, bug: Bug) {
         let stream = poll_fn(|cx| listener.poll_accept(cx)).await.unwrap().open().unwrap();
         let (world, file, records) = (world.clone(), Arc::clone(&file), Rc::clone(&records));
         spawn_local(async move {
-            // A connection that breaks is the client's to make again.
+            // The client reconnects if the connection fails.
             let _ = serve(&world, &file, &records, stream, bug).await;
         });
     }
@@ -135,7 +135,7 @@ async fn append(
     Ok(offset)
 }
 
-/// Sends one record after the other, each until it is acknowledged.
+/// Sends records one at a time, retrying each until it is acknowledged.
 async fn produce(world: World, history: SharedHistory) {
     let mut stream = None;
     for sequence in 0.. {
@@ -187,7 +187,7 @@ impl System for ToyStore {
     }
 
     fn stop(&self, simulation: &Simulation, host: HostId) {
-        // It has nothing to tidy up.
+        // The server has no graceful shutdown.
         simulation.kill(host);
     }
 
@@ -234,8 +234,8 @@ fn run(bug: Bug, seed: u64, panics: &PanicRecorder) -> Outcome {
 fn correct_system_passes_and_most_runs_are_significant() {
     let panics = PanicRecorder::install();
     let mut faults: BTreeMap<&str, u64> = BTreeMap::new();
-    // A fault that hits a host which is down already does not strike: a few seeds have too little in
-    // them to count, as in a campaign.
+    // A fault has no effect on a host that is already down, so a few seeds are not significant, as
+    // in a campaign.
     let mut significant = 0;
     for seed in 0..30 {
         let outcome = run(Bug::None, seed, &panics);
@@ -247,7 +247,7 @@ fn correct_system_passes_and_most_runs_are_significant() {
         }
     }
     assert!(significant >= 25, "{significant} of 30 seeds count");
-    // It has no bucket.
+    // The system has no bucket.
     let kinds = FaultKind::applicable(1).filter(|kind| *kind != FaultKind::Bucket);
     assert_eq!(faults.len(), kinds.count(), "{faults:?}");
 }

@@ -1,15 +1,17 @@
-//! A pass over a compacted log: keys are read, then the segments written anew, one group after the other.
+//! A compaction pass over a local log. It builds the offset map, then rewrites the segments in
+//! groups, each no larger than `segment.bytes`.
 //!
 //! ```text
-//! segments   [ 0 ][ 40 ][ 90 ] [ 200 ]      group by group, each no larger than a segment may be
-//!               │                           what stays ─► 0.log.cleaned, and its indexes, synced
-//!               ▼                           renamed to 0.log.swap: from here on it is done, whatever happens
-//! segment    [ 0          ]    [ 200 ]      the group's files go; once they are gone for ever, 0.log.swap becomes 0.log
+//! before  [ 0 ][ 40 ][ 90 ] [ 200 ]  1. Write 0.log.cleaned and its indexes, and sync them.
+//!               │                    2. Rename it to 0.log.swap. This is the commit point.
+//!               ▼                    3. Delete the group's files, and sync the directory.
+//! after   [ 0             ] [ 200 ]  4. Rename 0.log.swap to 0.log.
 //! ```
 //!
-//! The last batch of a group stays, if only as a header: so the new segment spans all that it replaces, and whoever opens
-//! the folder after a crash knows which files are to go (`recover/folder.rs`). One that came back could bring a key back
-//! whose tombstone is gone.
+//! The last batch of a group is always kept, at least as a header. The new segment therefore spans
+//! all the offsets that it replaces, and recovery can determine which files to delete after a crash
+//! (`recover/listing.rs`). An old segment that reappeared could restore a key whose tombstone has
+//! been removed.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::path::PathBuf;
@@ -29,76 +31,80 @@ use crate::segment::index::{AbortedEntry, IndexView};
 use crate::segment::{Segment, name};
 use crate::swaps::SwapCounter;
 
-/// Why a pass does not go on. What was replaced stays so.
+/// An error that ends a compaction pass. Completed replacements stay in effect.
 #[derive(Debug, thiserror::Error)]
 pub enum CompactError {
-    /// The log is to be cut, closed or removed.
+    /// The log is about to be truncated, closed or deleted.
     #[error("compaction was aborted")]
     Interrupted,
-    /// A batch is damaged, or cannot be read. Its segment stays as it is.
+    /// A batch is corrupt or cannot be read. Its segment is unchanged.
     #[error(transparent)]
     Read(#[from] ReadError),
-    /// What is left of segments cannot be written. They stay as they are.
+    /// The compacted segment cannot be written. The original segments are unchanged.
     #[error("cannot write {path}: {source}")]
     Write {
-        /// The new segment.
+        /// The path of the new segment.
         path: PathBuf,
-        /// The system's answer.
+        /// The I/O error.
         source: io::Error,
     },
-    /// A new segment was taking the place of others, and has taken that of some. Final: the log is out of service
-    /// until it is opened again, which finishes it.
+    /// The swap failed and may be partially applied. Fatal: the log stays offline until it is
+    /// reopened, which completes the swap.
     #[error("cannot swap in the compacted segment {path}: {source}")]
     Swap {
-        /// The new segment.
+        /// The path of the new segment.
         path: PathBuf,
-        /// The system's answer.
+        /// The I/O error.
         source: io::Error,
     },
 }
 
-/// A pass over a log, in steps.
+/// A compaction pass over a log, run in steps.
 pub struct CompactJob {
     pub(crate) rewriter: SegmentRewriter,
     pub(crate) plan: CompactionPlan,
-    /// Oldest first.
+    /// The segments that remain to be compacted, oldest first.
     pub(crate) segments: VecDeque<SourceSegment>,
     pub(crate) aborted: Vec<(PathBuf, IndexView<AbortedEntry>)>,
-    /// The last offset of each producer.
+    /// The last offset of each producer, by producer ID.
     pub(crate) producer_last_offsets: BTreeMap<i64, Offset>,
     pub(crate) epochs: Epochs,
-    /// Once the keys were read: what stays, and up to where that is known.
+    /// The retention filter and the end offset of its offset map, once the map is built.
     pub(crate) state: Option<(CleanerPass, Offset)>,
-    /// From here on tombstones stay.
+    /// The offset from which all tombstones are retained.
     pub(crate) keep_tombstones_from: Offset,
-    /// How many bytes the keys may take.
+    /// The memory limit of the offset map.
     pub(crate) offset_map_bytes_max: usize,
     pub(crate) swaps: SwapCounter,
 }
 
-/// Segments that one has taken the place of.
+/// The result of a step: a compacted segment that has replaced a group of segments.
 pub struct SegmentReplacement {
     pub(crate) segment: Segment,
-    /// Where the last of those that went began.
+    /// The base offset of the last replaced segment.
     pub(crate) last_replaced_base: Offset,
-    /// How many bytes they had, and how many are left.
+    /// The size in bytes before and after compaction.
     pub bytes: (u64, u64),
-    /// Up to where the log is clean, if this was the pass's last step.
+    /// The offset up to which the log is compacted, if this was the last step of the pass.
     pub(crate) cleaned_offset: Option<Offset>,
 }
 
 impl CompactJob {
-    /// No tombstone goes, however old it is: somebody who has yet to copy them may have what they cover.
+    /// Retains all tombstones regardless of age, because a replica that has not fetched them yet
+    /// may still have the values that they delete.
     #[must_use]
     pub fn retaining_tombstones(self) -> Self {
         Self { keep_tombstones_from: 0, ..self }
     }
 
-    /// Reads the keys, the first time, and writes a group of segments anew. Blocks: run it on `Pool::Clean`, and give the result
-    /// to [`crate::PartitionLog::compacted`] before the next step. `None` when the pass is over.
+    /// Rewrites the next group of segments. The first step also builds the offset map. Returns
+    /// `None` when the pass is complete.
+    ///
+    /// Blocks, so run it on `Pool::Clean`. Pass the result to
+    /// [`crate::PartitionLog::apply_compaction`] before the next step.
     ///
     /// # Errors
-    /// As [`CompactError`] says. The next pass begins anew.
+    /// See [`CompactError`]. The next pass starts from the beginning.
     pub fn step(&mut self) -> Result<Option<SegmentReplacement>, CompactError> {
         let (mut cleaner, end_offset) = match self.state.take() {
             Some(state) => state,
@@ -108,7 +114,7 @@ impl CompactJob {
         let base = group[0].base;
         let result = self.write_group(&group, &mut cleaner);
         if result.is_err() {
-            // Room may be what is lacking.
+            // Free the space, because the disk may be full.
             for kind in [name::LOG, name::INDEX, name::TIME_INDEX] {
                 let _ =
                     self.rewriter.disk.remove_file(&self.path_of(base, kind, Some(name::CLEANED)));
@@ -142,14 +148,17 @@ impl CompactJob {
             (mem::take(&mut self.producer_last_offsets), mem::take(&mut self.epochs));
         let SegmentRewriter { config, now_ms, .. } = &self.rewriter;
         let cleaner = CleanerPass::new(offset_map, aborted, producers, epochs, config, *now_ms);
-        // The last segment may reach further: what a tombstone there covers has yet to be found out.
+        // The last segment may extend beyond the offset map. Tombstones there must stay, because
+        // the values that they delete have not been removed yet.
         let cleaner =
             cleaner.with_tombstones_retained_from(self.keep_tombstones_from.min(end_offset));
-        // However long a leader has told of one, until now readers have found here what it covers.
+        // Ignore delete horizons that a leader set in the dirty range. Consumers of this replica
+        // could read the deleted values until this pass.
         Ok((cleaner.with_horizons_ignored_from(self.plan.from), end_offset))
     }
 
-    /// The newest offset of each key of the dirty part, as far as there is room; and up to where that is.
+    /// Maps each key in the dirty range to its latest offset, until the map is full. Returns the
+    /// map and the offset up to which it is complete.
     fn build_offset_map(
         &self,
         aborted: &AbortedTransactions,
@@ -181,7 +190,7 @@ impl CompactJob {
         Ok(aborted.collect())
     }
 
-    /// So many of the oldest segments as fit into one.
+    /// Takes as many of the oldest segments as fit into one segment.
     fn next_group(&mut self) -> Option<Vec<SourceSegment>> {
         let first = self.segments.pop_front()?;
         let (base, mut size) = (first.base, first.size);
@@ -196,7 +205,7 @@ impl CompactJob {
         Some(group)
     }
 
-    /// Writes what is left of the group, and its indexes, beside it.
+    /// Writes the group's retained records and their indexes to `.cleaned` files.
     fn write_group(
         &self,
         group: &[SourceSegment],
@@ -209,7 +218,7 @@ impl CompactJob {
         Ok(new_segment)
     }
 
-    /// Syncs the new segment, and writes its indexes.
+    /// Syncs the new segment, then writes and syncs its indexes.
     fn sync_and_index(&self, new_segment: &mut Segment) -> io::Result<()> {
         if let Some(file) = new_segment.file.take() {
             file.sync_data()?;
@@ -230,7 +239,7 @@ impl CompactJob {
         Ok(())
     }
 
-    /// The new files take the place of the group's.
+    /// Replaces the group's files with the new segment's.
     fn swap(&self, group: &[SourceSegment], new_segment: &Segment) -> io::Result<()> {
         let SegmentRewriter { disk, dir, .. } = &self.rewriter;
         let swap_path = self.path_of(new_segment.base, name::LOG, Some(name::SWAP));
@@ -249,14 +258,15 @@ impl CompactJob {
                 disk.rename(&cleaned_path, &self.path_of(new_segment.base, kind, None))?;
             }
         }
-        // As long as one of the old ones may come back, the new one has to tell that it is to go.
+        // The `.swap` name must persist until the deletions are durable, so that recovery deletes
+        // any old segment that reappears.
         disk.sync_dir(dir)?;
         disk.rename(&swap_path, &self.path_of(new_segment.base, name::LOG, None))?;
         disk.sync_dir(dir)
     }
 
-    /// What was known of producers in the midst of the new segment goes: starts and copies go by what is at its ends. Each
-    /// segment that became part of another would else leave a file for ever.
+    /// Deletes the producer snapshots strictly inside the new segment. Recovery and uploads use
+    /// only those at segment boundaries, and each merged segment would otherwise leak a file.
     fn remove_inner_snapshots(&self, new_segment: &Segment) {
         let SegmentRewriter { disk, dir, .. } = &self.rewriter;
         let is_within = |offset: Offset| new_segment.base < offset && offset < new_segment.end;

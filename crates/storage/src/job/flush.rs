@@ -1,4 +1,5 @@
-//! Flushes: indexes first, then the log, then what depends on both.
+//! Flush jobs. A flush writes the indexes, syncs the segments, and then writes the files that
+//! depend on both.
 
 use std::io::{self, IoSlice};
 use std::path::{Path, PathBuf};
@@ -13,11 +14,11 @@ use crate::segment::index::PendingWrite;
 use crate::segment::mirror;
 use crate::segment::name;
 
-/// Writes indexes and syncs what was appended since the last one.
+/// Writes indexes and syncs the data appended since the previous flush.
 pub struct FlushJob {
     pub(crate) disk: Arc<dyn Disk>,
     pub(crate) dir: PathBuf,
-    /// The folder is new: its metadata must be safe.
+    /// Set if the directory is new, in which case `partition.metadata` must be synced.
     pub(crate) topic_id: Option<TopicId>,
     pub(crate) logs: Vec<(PathBuf, Option<Arc<dyn File>>)>,
     pub(crate) indexes: Vec<IndexWrite>,
@@ -30,7 +31,7 @@ pub struct FlushJob {
     pub(crate) receipt: FlushReceipt,
 }
 
-/// What is added to an index file, and whether it must survive a power loss.
+/// A pending write to an index file, and whether the file must be synced.
 pub(crate) struct IndexWrite {
     pub path: PathBuf,
     pub pending: Option<PendingWrite>,
@@ -38,7 +39,8 @@ pub(crate) struct IndexWrite {
 }
 
 impl IndexWrite {
-    /// Gives the file, unless the index has no entry and therefore none.
+    /// Writes the pending entries and returns the file. An empty index has no file, so it is
+    /// removed instead.
     fn write(&self, disk: &dyn Disk) -> io::Result<Option<Arc<dyn File>>> {
         if self.pending.as_ref().is_some_and(PendingWrite::is_empty) {
             mirror::remove(disk, &self.path)?;
@@ -52,14 +54,14 @@ impl IndexWrite {
     }
 }
 
-/// Proof of a flush.
+/// The offsets and segments that a completed flush covered.
 #[derive(Debug, Default)]
 pub struct FlushReceipt {
     pub(crate) end: Offset,
     pub(crate) segments: Vec<FlushedSegment>,
 }
 
-/// What a flush covered of one segment.
+/// The part of one segment that a flush covered.
 #[derive(Debug)]
 pub(crate) struct FlushedSegment {
     pub base: Offset,
@@ -71,11 +73,11 @@ pub(crate) struct FlushedSegment {
 }
 
 impl FlushJob {
-    /// Blocks. Give the ticket to [`crate::PartitionLog::flushed`].
+    /// Runs the flush. Blocks. Pass the receipt to [`crate::PartitionLog::complete_flush`].
     ///
     /// # Errors
-    /// Final, unless there was no room ([`FlushError::is_full`]): tell [`crate::PartitionLog::fail`], and take the
-    /// log dir out of service.
+    /// An error is fatal unless the disk was full ([`FlushError::is_full`]). The caller must then
+    /// call [`crate::PartitionLog::fail`] and take the log directory offline.
     pub fn run(&mut self) -> Result<FlushReceipt, FlushError> {
         let disk = &*self.disk;
         if let Some(topic_id) = self.topic_id {
@@ -88,7 +90,7 @@ impl FlushJob {
             result.map_err(|error| flush_error(&path, error))?;
         }
         for index in &self.indexes {
-            // The segment may have been removed meanwhile, folder and all.
+            // The segment, or its whole directory, may have been deleted in the meantime.
             let result = index.write(disk).and_then(|file| match file {
                 Some(file) if index.sync => make_sync_error_fatal(file.sync_data()),
                 _ => Ok(()),
@@ -133,11 +135,11 @@ impl FlushJob {
         std::mem::take(&mut self.receipt)
     }
 
-    /// As [`Self::run`] for many logs of the volume that holds `root`, with two syncs of all of it: where
-    /// thousands of logs were written to, a sync for each file takes minutes.
+    /// Like [`Self::run`], but flushes many logs on the volume that holds `root` with at most two
+    /// syncs of the whole volume. With thousands of dirty logs, syncing each file takes minutes.
     ///
     /// # Errors
-    /// As [`Self::run`], for all of them.
+    /// As for [`Self::run`]. An error applies to all jobs.
     pub fn run_all(jobs: &mut [Self], root: &Path) -> Result<Vec<FlushReceipt>, FlushError> {
         let Some(disk) = jobs.first().map(|job| Arc::clone(&job.disk)) else {
             return Ok(Vec::new());
@@ -152,7 +154,7 @@ impl FlushJob {
             }
             result => make_sync_error_fatal(result).map_err(|error| flush_error(root, error))?,
         }
-        // What depends on the logs is seen only now that they are safe.
+        // The segments are durable, so the files that depend on them can become visible.
         for Replacement { temp_path, path } in &replacements {
             ignore_not_found(disk.rename(temp_path, path))
                 .map_err(|error| flush_error(path, error))?;
@@ -164,7 +166,7 @@ impl FlushJob {
         Ok(jobs.iter_mut().map(Self::finish).collect())
     }
 
-    /// Writes everything and syncs nothing; gives the files that are to replace others once it is synced.
+    /// Writes all files without syncing. Returns the temporary files to rename after the sync.
     fn write_unsynced(&self) -> Result<Vec<Replacement>, FlushError> {
         let disk = &*self.disk;
         for index in &self.indexes {
@@ -200,7 +202,7 @@ impl FlushJob {
     }
 }
 
-/// A file that takes the place of another.
+/// A temporary file and the path that it replaces.
 struct Replacement {
     temp_path: PathBuf,
     path: PathBuf,
@@ -216,8 +218,9 @@ fn sync(disk: &dyn Disk, path: &Path, file: Option<&Arc<dyn File>>) -> io::Resul
     }
 }
 
-/// A write that finds no room can be tried again; a sync that found none cannot. The system tells of it once, takes
-/// what it could not write for written, and the next sync succeeds.
+/// Converts a disk-full error from a sync into a fatal error. A write can be retried, but a sync
+/// cannot: the kernel reports the error once and marks the pages clean, so the next sync succeeds
+/// without writing them.
 fn make_sync_error_fatal(result: io::Result<()>) -> io::Result<()> {
     result.map_err(|error| if is_full(&error) { io::Error::other(error) } else { error })
 }
@@ -233,19 +236,20 @@ fn flush_error(path: &Path, source: io::Error) -> FlushError {
     FlushError { path: path.to_owned(), source }
 }
 
-/// Flushes all, writes indexes and a producer snapshot: a log closed so opens without a scan.
+/// Flushes a log completely, with its indexes and a producer snapshot, so that it can be reopened
+/// without a scan.
 pub struct CloseJob {
-    /// An error for a log that had failed.
+    /// The final flush, or an error if the log had already failed.
     pub(crate) flush: Result<FlushJob, FlushError>,
     pub(crate) checkpoint: Checkpoint,
 }
 
 impl CloseJob {
-    /// Blocks. Give the checkpoint to [`crate::LogDir::close`].
+    /// Runs the final flush. Blocks. Pass the checkpoint to [`crate::LogDir::close`].
     ///
     /// # Errors
-    /// As [`FlushJob::run`], or because the log had failed before: then its log dir is not clean, and
-    /// [`crate::LogDir::close`] must not be called.
+    /// Fails like [`FlushJob::run`], or if the log had already failed. The shutdown is then not
+    /// clean, and [`crate::LogDir::close`] must not be called.
     pub fn run(self) -> Result<Checkpoint, FlushError> {
         let mut flush = self.flush?;
         flush.run()?;

@@ -1,13 +1,14 @@
-//! What may block, taken out of a log to be run on a pool. Every job is `Send` and owns what it needs.
+//! Blocking log operations, packaged as jobs for a thread pool. Every job is `Send` and owns its
+//! inputs.
 //!
-//! | job | file | pool |
+//! | Job | Module | Pool |
 //! | --- | --- | --- |
-//! | read batches, find by time, aborted transactions | `read` | Read |
-//! | write indexes, sync; close | `flush` | Flush |
-//! | remove segments or a partition | `remove` | Clean |
-//! | append | `write` | Write |
-//! | send verified batches | `range` | none |
-//! | compact a log | `compact`, `rewrite` | Clean |
+//! | Read batches, search by timestamp, list aborted transactions | `read` | Read |
+//! | Write indexes, sync, close | `flush` | Flush |
+//! | Delete segments or a partition | `remove` | Clean |
+//! | Append | `write` | Write |
+//! | Send verified batches | `range` | None |
+//! | Compact a log | `compact`, `rewrite` | Clean |
 
 mod compact;
 mod flush;

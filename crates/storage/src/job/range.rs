@@ -13,7 +13,7 @@ use super::FileRead;
 use crate::segment::cache::{CachedFile, ReadCache};
 use crate::swaps::SwapSnapshot;
 
-/// The most that one call checks and sends.
+/// The maximum number of bytes that one call checks and sends.
 const SEND_BYTES_MAX: usize = 1 << 20;
 
 /// A copied read stops at the next verified span after about this many bytes.
@@ -83,12 +83,12 @@ impl FileRead {
 }
 
 impl FileRange {
-    /// The bytes that are left to send.
+    /// Returns the number of bytes left to send.
     pub fn remaining(&self) -> usize {
         usize::try_from(self.bytes.end - self.bytes.start).expect("a segment is below 2 GiB")
     }
 
-    /// The offset after the last batch.
+    /// Returns the offset after the last batch.
     pub fn next_offset(&self) -> Offset {
         self.next_offset
     }
@@ -96,7 +96,8 @@ impl FileRange {
     /// Reads and verifies the batches, and returns the bytes that are left to send. Blocks.
     ///
     /// # Errors
-    /// They are corrupt or were truncated. The caller must close the connection.
+    /// Fails if the batches are corrupt or were truncated. The caller must then close the
+    /// connection.
     pub fn read_remaining(self) -> io::Result<Vec<Bytes>> {
         let len = self.fallback.request.max_bytes;
         let mut sent = len - self.remaining();
@@ -115,8 +116,9 @@ impl FileRange {
         Ok(chunks)
     }
 
-    /// Sends a part of the range and returns its length. If the log was truncated, a page evicted or a span dropped, it
-    /// fails with [`io::ErrorKind::Other`], and the caller may try [`Self::read_rest`].
+    /// Sends a part of the range and returns its length. If the log was truncated, a page evicted
+    /// or a span dropped, it fails with [`io::ErrorKind::Other`], and the caller may try
+    /// [`Self::read_remaining`].
     pub fn poll_send(
         &mut self,
         stream: &mut dyn Stream,

@@ -1,4 +1,4 @@
-//! Reads: batches for a fetch, a record by its time, aborted transactions.
+//! Read jobs: fetching batches, looking up offsets by timestamp and listing aborted transactions.
 
 use std::cmp::Reverse;
 use std::path::{Path, PathBuf};
@@ -21,26 +21,28 @@ use crate::segment::search::{TimestampTarget, max_timestamp_record};
 use crate::segment::searchable_max_timestamp;
 use crate::swaps::SwapSnapshot;
 
-/// A read from a segment. Holds no lock; a segment that goes away meanwhile gives [`ReadError::Gone`].
+/// A read from segment files. It holds no lock, and fails with [`ReadError::SegmentChanged`] if a
+/// segment is removed concurrently.
 #[derive(Clone)]
 pub struct FileRead {
     pub(crate) disk: Arc<dyn Disk>,
     pub(crate) buffers: Arc<BufferPool>,
     pub(crate) file_budget: Arc<FileBudget>,
-    /// The segment that should hold the first batch; more if it may not.
+    /// The segment expected to hold the first batch, followed by later segments in case it does
+    /// not.
     pub(crate) parts: Vec<SegmentPart>,
     pub(crate) request: ReadRequest,
     pub(crate) epochs: Epochs,
-    /// Whether batches may have been removed from between others.
+    /// Whether compaction may have left offset gaps between batches.
     pub(crate) has_gaps: bool,
     pub(crate) swap_snapshot: SwapSnapshot,
 }
 
-/// A segment to read from.
+/// One segment of a [`FileRead`].
 #[derive(Clone)]
 pub(crate) struct SegmentPart {
     pub path: PathBuf,
-    /// If it is open already.
+    /// The segment's file, if it is already open.
     pub file: Option<Arc<dyn File>>,
     pub base: Offset,
     pub end: Offset,
@@ -49,12 +51,12 @@ pub(crate) struct SegmentPart {
     pub cache: Arc<ReadCache>,
 }
 
-/// Where in a segment to begin.
+/// The starting point of a read within a segment.
 #[derive(Clone)]
 pub(crate) enum ReadFrom {
-    /// At or before the wanted batch.
+    /// A known position at or before the requested batch.
     Position(BatchPosition),
-    /// As the index file says for this relative offset.
+    /// A position to look up in the index file, for the given relative offset.
     Index(PathBuf, IndexView<OffsetEntry>, i64),
 }
 
@@ -73,10 +75,11 @@ impl FileRead {
         }
     }
 
-    /// Reads if neither index nor data need the disk. Call it on the shard.
+    /// Reads without blocking, if the index entry and the data are in memory. Call it on the shard.
     ///
     /// # Errors
-    /// [`ReadError::WouldBlock`] when they do: then [`FileRead::run`] it on `Pool::Read`.
+    /// Returns [`ReadError::WouldBlock`] if the read needs the disk. Call [`FileRead::run`] on
+    /// `Pool::Read` in that case.
     pub fn try_read(&self) -> Result<Vec<Bytes>, ReadError> {
         if self.parts.first().is_some_and(|part| part.cache.first_batch_exceeds(&self.request)) {
             return Ok(Vec::new());
@@ -96,10 +99,10 @@ impl FileRead {
         Ok(Vec::new())
     }
 
-    /// Reads whole batches, verifying each. Blocks.
+    /// Reads complete batches and verifies each. Blocks.
     ///
     /// # Errors
-    /// As [`ReadError`] says.
+    /// See [`ReadError`].
     pub fn run(self) -> Result<Vec<Bytes>, ReadError> {
         let result = self.read();
         if let Some(part) = self.parts.iter().find(|part| part.file.is_none()) {
@@ -152,39 +155,39 @@ impl FileRead {
     }
 }
 
-/// A record found by its time.
+/// The result of a lookup by timestamp.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct TimestampAndOffset {
     /// The record's offset.
     pub offset: Offset,
     /// The record's timestamp.
     pub timestamp: i64,
-    /// The epoch of the leader that wrote it; -1 if unknown.
+    /// The leader epoch of the record's batch; -1 if unknown.
     pub leader_epoch: i32,
 }
 
 impl TimestampAndOffset {
-    /// The newer one, if there are two; of two that are as new, the one that comes first in the log.
+    /// Returns the result with the larger timestamp. On a tie, the lower offset wins.
     pub fn latest_of(a: Option<Self>, b: Option<Self>) -> Option<Self> {
         a.into_iter().chain(b).max_by_key(|it| (it.timestamp, Reverse(it.offset)))
     }
 }
 
-/// Looks for the record that a [`crate::TimestampQuery`] asks for.
+/// A job that finds the record matching a [`crate::TimestampQuery`].
 pub struct TimestampSearch {
     pub(crate) disk: Arc<dyn Disk>,
     pub(crate) buffers: Arc<BufferPool>,
-    /// Those that end behind `from`.
+    /// The segments that end after `from`.
     pub(crate) segments: Vec<SearchSegment>,
     pub(crate) query: TimestampQuery,
-    /// The first offset that counts.
+    /// The lowest offset to consider.
     pub(crate) from: Offset,
     pub(crate) epochs: Epochs,
     pub(crate) has_gaps: bool,
     pub(crate) swap_snapshot: SwapSnapshot,
 }
 
-/// A segment to search by time.
+/// A segment to search by timestamp.
 pub(crate) struct SearchSegment {
     pub log_path: PathBuf,
     pub offset_index_path: PathBuf,
@@ -198,11 +201,11 @@ pub(crate) struct SearchSegment {
 }
 
 impl TimestampSearch {
-    /// Blocks. `None` when there is no such record. The caller compares the offset with what the asker
-    /// may see (watermark, last stable offset).
+    /// Returns the matching record, if any. Blocks. The caller must check that the client may see
+    /// the offset, against the high watermark or the last stable offset.
     ///
     /// # Errors
-    /// As [`ReadError`] says.
+    /// See [`ReadError`].
     pub fn run(mut self) -> Result<Option<TimestampAndOffset>, ReadError> {
         let result = self.find();
         if let Some(segment) = self.segments.first() {
@@ -232,18 +235,20 @@ impl TimestampSearch {
             if result.is_some() {
                 return Ok(result);
             }
-            // That was a record below the log's start, a marker, which Kafka's indexes name as well, or what a producer
-            // has claimed for a packed batch.
+            // No visible record has this timestamp. It came from a record below the log start
+            // offset, from a transaction marker (which Kafka's indexes include), or from the header
+            // that a producer wrote for a compressed batch.
             let actual_max = self.scan_max_timestamp(&self.segments[index])?;
             self.segments[index].max_timestamp = actual_max.min(max_timestamp - 1);
         }
     }
 
-    /// The first record with this timestamp or a later one.
+    /// Finds the first record whose timestamp is at least `timestamp`.
     fn find_at_or_after(&self, timestamp: i64) -> Result<Option<TimestampAndOffset>, ReadError> {
         let target = TimestampTarget { timestamp, from: self.from };
         for segment in self.segments.iter().filter(|segment| segment.max_timestamp >= timestamp) {
-            // All batches up to the last one with a smaller largest-so-far are too early.
+            // Skip the batches up to the last time index entry with a smaller timestamp, which are
+            // all too early.
             let floor_entry = segment
                 .time_index
                 .floor(&*self.disk, &segment.time_index_path, timestamp.saturating_sub(1))
@@ -257,8 +262,9 @@ impl TimestampSearch {
         Ok(None)
     }
 
-    /// The largest timestamp of a segment's records, from the log's start on: as [`Self::first`] finds them, which
-    /// passes over a batch whose header claims less.
+    /// Returns the largest record timestamp in a segment, ignoring offsets below `self.from`. Each
+    /// timestamp is capped at its batch header's maximum, because [`Self::find_at_or_after`] skips
+    /// batches by their headers.
     fn scan_max_timestamp(&self, segment: &SearchSegment) -> Result<i64, ReadError> {
         let mut max_timestamp = -1;
         self.find_in_segment(segment, None, |batch| {
@@ -273,8 +279,8 @@ impl TimestampSearch {
         Ok(max_timestamp)
     }
 
-    /// Gives the batches of a segment until `each` has found something: from the one on that holds the offset of
-    /// `after`, or the log's start.
+    /// Visits a segment's batches until `visit` returns a value. Starts at the batch that contains
+    /// the offset of `after`, but not before `self.from`.
     fn find_in_segment<T>(
         &self,
         segment: &SearchSegment,
@@ -321,15 +327,15 @@ impl TimestampSearch {
 /// An aborted transaction that overlaps a read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct AbortedTransaction {
-    /// Its producer.
+    /// The transaction's producer ID.
     pub producer_id: i64,
-    /// Its first offset.
+    /// The transaction's first offset.
     pub first_offset: Offset,
-    /// The offset of its marker.
+    /// The offset of the abort marker.
     pub last_offset: Offset,
 }
 
-/// Looks for aborted transactions in a range of offsets.
+/// A job that lists the aborted transactions in an offset range.
 pub struct AbortedSearch {
     pub(crate) disk: Arc<dyn Disk>,
     pub(crate) indexes: Vec<(PathBuf, IndexView<AbortedEntry>)>,
@@ -349,10 +355,10 @@ impl AbortedSearch {
         self.indexes.iter().all(|(_, view)| view.is_in_memory())
     }
 
-    /// Blocks. Ascending by the offset of the marker.
+    /// Returns the transactions in the order of their abort markers. Blocks.
     ///
     /// # Errors
-    /// As [`ReadError`] says.
+    /// See [`ReadError`].
     pub fn run(self) -> Result<Vec<AbortedTransaction>, ReadError> {
         let mut transactions = Vec::new();
         for (path, view) in &self.indexes {
@@ -365,7 +371,8 @@ impl AbortedSearch {
                         last_offset,
                     });
                 }
-                // Everything below this was stable by then: later markers end later transactions.
+                // Once the last stable offset has reached `to`, later markers belong to
+                // transactions that start after the range.
                 entry.last_stable_offset >= self.to
             });
             let read_error = |error: std::io::Error| match error.kind() {

@@ -1,4 +1,4 @@
-//! Removals: segments that the log has let go of, or a whole partition's folder.
+//! Deletion of a log's old segments, or of a whole partition directory.
 
 use std::io;
 use std::path::PathBuf;
@@ -10,45 +10,48 @@ use world::Disk;
 use crate::partition_log::PartitionLog;
 use crate::recover;
 
-/// Removes segments that the log has let go of, or a whole partition's folder.
+/// Deletes the files of segments that the log no longer references, or a whole partition directory.
 #[derive(Clone)]
 pub struct RemoveJob {
     pub(crate) disk: Arc<dyn Disk>,
     pub(crate) dir: PathBuf,
-    /// Base offset and size, oldest first.
+    /// The base offset and size of each segment, oldest first.
     pub(crate) segments: Vec<(Offset, u64)>,
-    /// Where the whole folder goes before it is removed.
+    /// If the whole directory is deleted, the path to rename it to first.
     pub(crate) deleted_dir: Option<PathBuf>,
-    /// A write to the folder that may still be running.
+    /// A write to the directory that may still be running.
     pub(crate) pending_write: Option<super::WriteJob>,
 }
 
-/// What a [`RemoveJob`] removed.
+/// The result of a [`RemoveJob`].
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct RemovedSegments {
-    /// How many segments, if not the folder went.
+    /// The number of deleted segments; 0 if the whole directory was deleted.
     pub segments: usize,
-    /// Their bytes.
+    /// The number of deleted bytes.
     pub bytes: u64,
 }
 
 impl RemoveJob {
-    /// The bytes of what it removes.
+    /// Returns the total size of the segments to delete.
     pub fn bytes(&self) -> u64 {
         self.segments.iter().map(|(_, size)| size).sum()
     }
 
-    /// Without segments that the log has now. One that began anew may have some at the same offsets.
+    /// Excludes the segments that `log` currently has. After a reset, it may have new segments with
+    /// the same base offsets.
     #[must_use]
     pub fn excluding_live_segments(mut self, log: &PartitionLog) -> Self {
         self.segments.retain(|(base, _)| !log.has_segment_at(*base));
         self
     }
 
-    /// Blocks. Run it on `Pool::Clean`. A folder has lost its name then, and is gone unless the system keeps it.
+    /// Deletes the files. Blocks, so run it on `Pool::Clean`. A directory deletion succeeds once
+    /// the rename is durable, even if the contents cannot be removed yet.
     ///
     /// # Errors
-    /// The system's answer. A folder's removal can be run again; what is left otherwise is removed at the next start.
+    /// Fails on an I/O error. A directory deletion can be retried; other leftovers are removed at
+    /// the next startup.
     pub fn run(&self) -> io::Result<RemovedSegments> {
         if let Some(job) = &self.pending_write {
             job.stop();
@@ -77,7 +80,7 @@ impl RemoveJob {
             removed.bytes = self.bytes();
             return Ok(removed);
         }
-        // The names of the segments that stay are safe before the first one goes.
+        // Make the directory entries of the remaining segments durable before deleting any segment.
         disk.sync_dir(&self.dir)?;
         for (base, size) in &self.segments {
             recover::remove_segment(disk, &self.dir, *base)?;
@@ -85,7 +88,7 @@ impl RemoveJob {
             removed.bytes += size;
         }
         let last_base = self.segments.last().map_or(0, |(base, _)| *base);
-        // A snapshot at a segment's base serves a replay from there: those of removed ones serve none.
+        // A snapshot at a segment's base offset is only useful for replaying that segment.
         recover::remove_snapshots(disk, &self.dir, |offset| offset <= last_base)?;
         Ok(removed)
     }

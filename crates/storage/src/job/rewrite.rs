@@ -1,5 +1,4 @@
-//! Batches are read, and what is left of them written anew: what passes over a log have in common, be it on this disk or in a
-//! bucket.
+//! Rewrites segments with only their retained records. Shared by local and remote compaction.
 
 use std::io::{self, IoSlice};
 use std::path::{Path, PathBuf};
@@ -20,12 +19,12 @@ use crate::error::ReadError;
 use crate::segment::scan::{Scan, ScanDepth, ScanEnd};
 use crate::segment::{Segment, name};
 
-/// Written at once.
+/// The buffered size that triggers a write.
 const WRITE_BUFFER_BYTES: usize = 1 << 20;
-/// What a segment may have at most.
+/// The maximum size of a segment.
 const SEGMENT_BYTES_MAX: u64 = i32::MAX as u64;
 
-/// A segment that is to be written anew.
+/// A segment to rewrite.
 pub(crate) struct SourceSegment {
     pub base: Offset,
     pub end: Offset,
@@ -33,23 +32,23 @@ pub(crate) struct SourceSegment {
     pub last_modified_ms: i64,
 }
 
-/// How the names of files end.
+/// The file name extensions of a rewrite.
 #[derive(Clone, Copy)]
 pub(crate) struct FileExtensions {
-    /// Of those that are read.
+    /// The extension of the source segments.
     pub input: &'static str,
-    /// Of those that are written.
+    /// The extension of the new segments.
     pub output: &'static str,
 }
 
-/// Segments in a folder, which are read and written anew. Blocks.
+/// Reads and rewrites the segments in one directory. Its methods block.
 pub(crate) struct SegmentRewriter {
     pub disk: Arc<dyn Disk>,
     pub dir: PathBuf,
     pub extensions: FileExtensions,
     pub config: Arc<LogConfig>,
     pub now_ms: i64,
-    /// Set by the log's owner when the pass is not wanted any more.
+    /// Set by the log's owner to cancel the pass.
     pub is_cancelled: Arc<AtomicBool>,
 }
 
@@ -58,7 +57,8 @@ impl SegmentRewriter {
         name::file(&self.dir, base, extension)
     }
 
-    /// Takes note of the newest offset of each key, from `from` on. Gives the first offset for which there is no room.
+    /// Records the latest offset of each key, starting at `from`. If the map fills up, returns the
+    /// first offset that did not fit.
     pub(crate) fn fill_offset_map(
         &self,
         segment: &SourceSegment,
@@ -84,7 +84,7 @@ impl SegmentRewriter {
             let scanned = scan_keys(batch, |record, key| {
                 let Some(key) = key.filter(|_| record.offset >= from) else { return };
                 if offset_map.is_full() {
-                    // The rest is for the next pass.
+                    // The next pass handles the remaining keys.
                     first_unmapped.get_or_insert(record.offset);
                 } else {
                     offset_map.put(key, record.offset);
@@ -96,15 +96,16 @@ impl SegmentRewriter {
         Ok(first_unmapped)
     }
 
-    /// Writes what is left of a group of segments, as if it were one; without a cleaning that is all. Its file is open,
-    /// and not synced.
+    /// Writes the retained records of `group` into one segment. Without a `cleaner`, all records
+    /// are retained. The returned segment's file is open and not synced.
     pub(crate) fn write_group(
         &self,
         group: &[SourceSegment],
         mut cleaner: Option<&mut CleanerPass>,
     ) -> Result<Segment, CompactError> {
         let first = &group[0];
-        // A follower may have begun a segment, and then have had to begin another.
+        // The group may end with an empty segment, if a follower rolled one and then had to roll
+        // again.
         let last = group.iter().rfind(|segment| segment.size > 0).unwrap_or(first);
         let path = self.path_of(first.base, self.extensions.output);
         let write_error = |source| CompactError::Write { path: path.clone(), source };
@@ -117,7 +118,7 @@ impl SegmentRewriter {
                 let is_last = segment.base == last.base && next_position == segment.size;
                 let cleaner = cleaner.as_deref_mut();
                 let Some(bytes) = self.clean_batch(batch, cleaner, is_last) else { return Ok(()) };
-                // Packed by us, records may take more than they did.
+                // Recompressed records can be larger than the originals.
                 if new_segment.size + bytes.len() as u64 > SEGMENT_BYTES_MAX {
                     return Err(write_error(io::ErrorKind::FileTooLarge.into()));
                 }
@@ -132,7 +133,7 @@ impl SegmentRewriter {
         Ok(new_segment)
     }
 
-    /// What is left of a batch.
+    /// Returns the retained part of a batch, or `None` if the batch is dropped.
     fn clean_batch(
         &self,
         batch: &Batch<'_>,
@@ -169,7 +170,8 @@ Some(unchanged())
         retained
     }
 
-    /// Gives each batch of a segment, verified, and where the next one begins.
+    /// Verifies each batch of a segment, and passes it to `visit` together with the position of the
+    /// next batch.
     fn for_each_batch(
         &self,
         segment: &SourceSegment,
@@ -190,7 +192,8 @@ Some(unchanged())
                 Err(scan_end) => {
                     let problem = match scan_end {
                         ScanEnd::Invalid(problem) => problem,
-                        // No checksum covers where a batch begins, and behind the last one none follows that would tell.
+                        // The checksum does not cover the base offset, and the last batch has no
+                        // successor that would expose a wrong one.
                         ScanEnd::Eof => {
                             format!("ends at offset {}, not {}", scan.next_offset(), segment.end)
                         }
@@ -202,13 +205,13 @@ Some(unchanged())
             let batch = Batch::parse(scan.last_batch()).expect("the scan has verified it");
             visit(&batch, scanned.position + scanned.header.size as u64)?;
         }
-        // What was read once is not read again soon.
+        // The segment will not be read again soon, so drop it from the page cache.
         file.drop_cached(0, segment.size);
         Ok(())
     }
 }
 
-/// Gathers batches into large writes.
+/// Coalesces batches into large writes.
 struct BufferedWriter {
     file: Arc<dyn File>,
     buffer: BytesMut,

@@ -1,7 +1,9 @@
-//! Batches in: each is checked, given offsets and queued; then one write takes all that is queued.
+//! The append path. Each batch is validated, assigned offsets and queued; one write then appends
+//! the whole queue.
 //!
-//! What a check learns (sequences, offsets) holds for the next batch of the same round at once, so a
-//! failed write must take it back: every queued batch knows how.
+//! Queueing a batch immediately updates the sequence numbers and offsets that the next batch is
+//! checked against. A failed write must revert those updates, so every queued batch carries an undo
+//! record.
 
 use std::io::{self, IoSlice};
 use std::sync::Arc;
@@ -24,37 +26,42 @@ use crate::recover;
 use crate::segment::scan::end_marker;
 use crate::segment::{Segment, name};
 
-/// A log with so few batches in a round keeps no room for the next: there may be thousands of them.
+/// A queue of at most this capacity is freed after each write, because there may be thousands of
+/// mostly idle logs.
 const SMALL_QUEUE_CAPACITY: usize = 4;
-/// Smaller batches are copied together, so that they go to disk as one buffer and do not keep alive the
-/// frame in which they came.
+/// Smaller batches are copied into a shared buffer, so that they are written as one slice and do
+/// not keep their request frames alive.
 const COALESCE_BELOW_BYTES: usize = 16 << 10;
-/// The most that is set aside for copies of later rounds.
+/// The most capacity that the shared buffer reserves at once for later batches.
 const COALESCE_RESERVE_MAX: usize = 64 << 10;
 
-/// A batch that was cut out of a request of `request_bytes`, to be given to [`PartitionLog::admit`]. The log keeps it, and
-/// what it is a slice of stays in memory as long: one that is a small part of its request is copied.
+/// Prepares a batch that was sliced from a request of `request_bytes` for [`PartitionLog::admit`].
+/// The log retains the batch, which keeps the whole request in memory, so a batch that is a small
+/// part of its request is copied.
 pub fn detach_from_request(batch: BytesMut, request_bytes: usize) -> BytesMut {
-    // Smaller ones the log copies by itself.
+    // The log itself copies smaller batches.
     let is_small_part = (COALESCE_BELOW_BYTES..request_bytes / 4).contains(&batch.len());
     if is_small_part { BytesMut::from(&batch[..]) } else { batch }
 }
 
-/// A batch that waits for the write.
+/// A batch that is waiting to be written.
 pub(super) struct QueuedBatch {
     pub(super) header: Header,
-    /// The batch, or `None` if it is the next one in the copies.
+    /// The batch, or `None` if it is the next one in `small_batches`.
     pub(super) bytes: Option<Bytes>,
     undo: Option<Undo>,
     completed_txn: Option<CompletedTransaction>,
 }
 
 impl PartitionLog {
-    /// Checks one batch of a producer or coordinator, gives it offsets, and queues it for the next write.
-    /// `bytes` is exactly one batch; it is stamped in place and, if large, kept by reference.
+    /// Validates one batch from a producer or coordinator, assigns its offsets, and queues it for
+    /// the next write.
+    ///
+    /// `bytes` must be exactly one batch. Its header is updated in place, and a large batch is kept
+    /// without copying.
     ///
     /// # Errors
-    /// When the batch may not enter; nothing is queued then.
+    /// Fails if the batch is rejected. Nothing is queued in that case.
     pub fn admit(
         &mut self,
         mut bytes: BytesMut,
@@ -95,32 +102,36 @@ impl PartitionLog {
         })
     }
 
-    /// A producer's batch was refused for now, whatever is in it: it will come again, and none of those that follow it
-    /// may enter before.
+    /// Records that a producer's batch was rejected temporarily, regardless of its content. The
+    /// producer will retry it, and its later batches must not be accepted before that.
     pub fn record_rejected(&mut self, header: &Header, now: Now) {
         self.reserve_producer(header);
         self.producers.on_rejected(header, now.wall_ms);
     }
 
-    /// As [`Self::refused`], of those who came before there was this log, which is empty.
+    /// Initializes the producer state of an empty log with the rejections that were recorded before
+    /// the log existed. See [`Self::record_rejected`].
     pub fn seed_producers(&mut self, producers: Producers) {
         self.producers = producers;
         self.producer_share.enforce_limit(&mut self.producers);
     }
 
-    /// The producer of a batch is about to be known, if it is not.
+    /// Reserves a budget entry for the batch's producer, if the producer is new.
     fn reserve_producer(&mut self, header: &Header) {
         if header.has_producer() && self.producers.get(header.producer_id).is_none() {
             self.producer_share.reserve_one(&mut self.producers);
         }
     }
 
-    /// Queues batches as the leader sent them: one or more, offsets and epochs given. Returns the end
-    /// that the log will have. A cut batch at the end is ignored. All others are copied: the answer in which they came
-    /// holds those of many partitions, and is not to stay in memory for the slowest of them.
+    /// Queues batches fetched from the leader, keeping their offsets and epochs. Returns the log
+    /// end offset after the next write.
+    ///
+    /// A partial batch at the end is ignored. The others are copied, because the fetch response
+    /// holds data for many partitions and should not stay in memory until the slowest of them
+    /// releases it.
     ///
     /// # Errors
-    /// When a batch is damaged or does not continue the log; those before it stay queued.
+    /// Fails if a batch is corrupt or does not continue the log. The batches before it stay queued.
     pub fn admit_replica(&mut self, batches: &[u8], now: Now) -> Result<Offset, AppendError> {
         self.admit_batches(batches, Bytes::copy_from_slice, now)
     }
@@ -155,7 +166,7 @@ impl PartitionLog {
                 return Err(AppendError::NotContiguous { expected, found });
             }
             if found > expected {
-                // The leader's log is compacted, or was.
+                // The leader's log is or was compacted.
                 self.allow_gaps();
             }
             let current = self.queued_epoch();
@@ -173,23 +184,25 @@ impl PartitionLog {
         Ok(self.queued_end())
     }
 
-    /// Whether nothing is here yet, and the log goes on within this batch: records before that were deleted, or are in the
-    /// bucket, and a leader sends the batch whole.
+    /// Whether the log is empty and its end offset is not past this batch. The earlier records of
+    /// the batch were deleted or are in remote storage, but the leader sends the complete batch.
     fn starts_within(&self, header: &Header) -> bool {
         let is_empty = self.queue.is_empty() && self.size_bytes() == 0;
         is_empty && header.last_offset() >= self.state.end()
     }
 
-    /// Bytes queued for the next write.
+    /// Returns the number of bytes queued for the next write.
     pub fn queued_bytes(&self) -> usize {
         self.queue.iter().map(|queued| queued.header.size).sum()
     }
 
-    /// Writes all that is queued, with one call per segment touched. After [`Self::write_job`], it only completes that job.
+    /// Writes all queued batches, with one call per affected segment. After [`Self::write_job`], it
+    /// only completes that job.
     ///
     /// # Errors
-    /// The log ends where [`engine::log::LogState::end`] says; of the round, treat all as failed. A full
-    /// disk leaves it in service, anything else does not.
+    /// After an error, [`engine::log::LogState::end`] is the log end offset, and the caller must
+    /// treat all queued batches as failed. A full disk leaves the log online; any other error takes
+    /// it offline.
     pub fn write(&mut self, now: Now) -> Result<WriteSummary, AppendError> {
         if let Some(staged) = self.staged.take() {
             return self.complete(*staged, now);
@@ -223,7 +236,7 @@ impl PartitionLog {
         }
     }
 
-    /// The log's end once the queue is written.
+    /// Returns the log end offset after the queued batches are written.
     pub fn queued_end(&self) -> Offset {
         self.queue.last().map_or(self.state.end(), |last| last.header.next_offset())
     }
@@ -257,7 +270,8 @@ impl PartitionLog {
         self.queue.push(QueuedBatch { header, bytes, undo, completed_txn });
     }
 
-    /// Copies behind the others. What is set aside doubles with use, so a quiet log holds little.
+    /// Appends a small batch to the shared buffer. The reserved capacity doubles with use, so an
+    /// idle log holds little memory.
     fn coalesce(&mut self, bytes: &[u8]) {
         if self.small_batches.capacity() - self.small_batches.len() < bytes.len() {
             let additional =
@@ -267,7 +281,8 @@ impl PartitionLog {
         self.small_batches.extend_from_slice(bytes);
     }
 
-    /// Writes the batches that fit the active segment, or a new one; returns how many.
+    /// Writes the leading batches that fit into the active segment, or into a new one. Returns
+    /// their number.
     fn write_run(
         &mut self,
         queue: &[QueuedBatch],
@@ -332,8 +347,11 @@ impl PartitionLog {
         }
     }
 
-    /// Where the segment begins whose first batch this is: where the one before it ends, though in a copy of a compacted log
-    /// the batch may come later. A gap before a file is what a loss of power leaves, or what is only in the bucket.
+    /// Returns the base offset for a new segment that starts with the batch `first`.
+    ///
+    /// This is normally the end of the previous segment, even if the batch starts later, as in a
+    /// replica of a compacted log. A gap between segments would look like data that was lost in a
+    /// power failure, or that is only in remote storage.
     fn new_segment_base(&self, first: &Header) -> Offset {
         let end = self.state.end();
         let would_overflow = first.last_offset() - end > i64::from(i32::MAX);
@@ -347,14 +365,14 @@ impl PartitionLog {
         file.write_all_at(&slices, active.size)
     }
 
-    /// The run is in the file: it is part of the log from here on.
+    /// Adds a run of batches to the log's state, after they were written to the file.
     pub(super) fn apply_run(&mut self, run: &[QueuedBatch], buffers: Vec<Bytes>, now: Now) {
         let interval = self.config.index_interval_bytes;
         let base = self.state.end();
         let active = self.segments.back_mut().expect("the caller wrote to it");
         active.last_modified_ms = now.wall_ms;
         if active.size == 0 {
-            // It may have waited for its first record.
+            // The segment may have been created long before its first record.
             active.created_ms = now.wall_ms;
         }
         for queued in run {
@@ -391,8 +409,8 @@ impl PartitionLog {
         assert!(from == self.state.end(), "the buffers held the run");
     }
 
-    /// Begins a segment at `base`. The active one, if any, is sealed, and the producers as they were before
-    /// what is in `queue` are kept for a snapshot.
+    /// Rolls a new segment at `base`. If there is an active segment, it is sealed, and a snapshot
+    /// is taken of the producer state before the batches in `queue`.
     pub(super) fn roll_segment(
         &mut self,
         base: Offset,
@@ -408,7 +426,7 @@ impl PartitionLog {
         Ok(())
     }
 
-    /// A snapshot of the producers without the effects of the batches in `queue`.
+    /// Encodes a producer snapshot without the effects of the batches in `queue`.
     pub(super) fn snapshot_before(&self, queue: &[QueuedBatch]) -> Vec<u8> {
         let mut producers = self.producers.clone();
         for undo in queue.iter().rev().filter_map(|queued| queued.undo.clone()) {
@@ -434,13 +452,13 @@ impl PartitionLog {
         let mut segment = Segment::new(base, now_ms);
         segment.file = Some(file);
         if self.segments.is_empty() {
-            // A deque would make room for four, and most logs have one.
+            // Most logs have one segment, and the deque would allocate four.
             self.segments.reserve_exact(1);
         }
         self.segments.push_back(segment);
     }
 
-    /// Lets go of the last segment if it is empty and the log does not go on at its beginning.
+    /// Deletes the last segment if it is empty and its base offset is not `next_base`.
     pub(super) fn drop_empty_segment(&mut self, next_base: Offset) -> io::Result<()> {
         let is_unused = |last: &Segment| last.size == 0 && last.base != next_base;
         if self.segments.back().is_some_and(is_unused)
@@ -453,7 +471,7 @@ impl PartitionLog {
         Ok(())
     }
 
-    /// The file of a segment that begins at `base`, empty.
+    /// Creates the empty file of a segment with the base offset `base`.
     pub(super) fn create_log_file(&mut self, base: Offset) -> io::Result<Arc<dyn File>> {
         let file = create_empty(&*self.disk, &name::file(&self.dir, base, name::LOG))?;
         self.flush_state.dir_dirty = true;
@@ -473,14 +491,14 @@ impl PartitionLog {
         self.flush_state.epochs_dirty |= !self.epochs.starts().is_empty();
     }
 
-    /// Forgets what is queued for the next write: nobody waits for it any more.
+    /// Discards the queued batches, for which no request is waiting any more.
     pub fn discard_queued(&mut self) {
         self.revert_staged();
         self.discard_unstaged();
     }
 
-    /// As [`Self::forget_queued`], but never blocks: the batches of a write job stay queued. Returns whether there is
-    /// such a job, which [`Self::write`] has to complete.
+    /// As [`Self::discard_queued`], but never blocks: the batches of a write job stay queued.
+    /// Returns whether there is such a job, which [`Self::write`] has to complete.
     pub fn discard_unstaged(&mut self) -> bool {
         let staged_count = self.staged.as_ref().map(|staged| staged.count);
         for queued in self.queue.drain(staged_count.unwrap_or(0)..).rev() {
@@ -492,7 +510,8 @@ impl PartitionLog {
         staged_count.is_some()
     }
 
-    /// Takes back what `queue` did, and cuts off what was written of it.
+    /// Reverts the effects of `queue` on the producer state, and truncates any partially written
+    /// bytes.
     pub(super) fn roll_back(&mut self, queue: &[QueuedBatch], error: &io::Error) -> AppendError {
         for queued in queue.iter().rev() {
             if let Some(undo) = &queued.undo {
@@ -500,7 +519,8 @@ impl PartitionLog {
                 self.producers.on_rejected(&queued.header, self.last_append_ms);
             }
         }
-        // One that was begun behind a gap would be in the way of who has the records in it.
+        // An empty segment that starts after a gap would prevent appending the gap's records, which
+        // another leader may have.
         let mut truncate_result = self.drop_empty_segment(self.state.end());
         let mut path = self.dir.clone();
         if let Some(active) = self.segments.back() {
@@ -520,8 +540,8 @@ impl PartitionLog {
     }
 }
 
-/// The buffers of a run: neighbouring copies as one, large batches each for itself. `copied` loses what
-/// the run takes of it.
+/// Returns the buffers of a run: one for each sequence of small batches, and one for each large
+/// batch. The bytes used are consumed from `small_batches`.
 pub(super) fn collect_buffers(run: &[QueuedBatch], small_batches: &mut Bytes) -> Vec<Bytes> {
     let mut buffers = Vec::new();
     let mut pending = 0;
@@ -542,7 +562,7 @@ pub(super) fn collect_buffers(run: &[QueuedBatch], small_batches: &mut Bytes) ->
     buffers
 }
 
-/// The offset after the last batch in `bytes`.
+/// Returns the offset after the last batch in `bytes`.
 fn end_offset_of(bytes: &[u8]) -> Offset {
     let last = Batches::new(bytes).last().expect("a buffer holds batches");
     last.expect("what is written was checked").header().next_offset()

@@ -1,10 +1,11 @@
-//! Records with a newer one for their key go (`cleanup.policy=compact`).
+//! Scheduling of compaction passes (`cleanup.policy=compact`), and applying their results.
 //!
-//! A pass takes a while, and the log lives on beside it. What it has replaced is taken over step by step; until it is over no
-//! segment is let go of, for its place may be taken by one that holds more.
+//! A pass runs concurrently with appends and reads, and the log applies its replacements step by
+//! step. No segment is deleted during a pass, because the pass may replace it with one that covers
+//! more offsets.
 //!
-//! A pass and a flush must not meet: one would write the indexes of files that the other has replaced. So a pass takes only
-//! segments that a flush is done with.
+//! A pass and a flush must not work on the same segment, or the flush would write indexes for files
+//! that the pass has replaced. A pass therefore takes only segments that are fully flushed.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -20,10 +21,12 @@ use crate::segment::{Segment, name};
 const EXTENSIONS: FileExtensions = FileExtensions { input: name::LOG, output: name::LOG_CLEANED };
 
 impl PartitionLog {
-    /// Plans a pass; `None` if there is not enough to gain, if one is under way, or if a flush or retention has to come first.
-    /// The keys may take so many bytes.
+    /// Plans a compaction pass whose offset map uses at most `offset_map_bytes_max`. Returns `None`
+    /// if too little of the log is dirty, a pass is already running, or a flush or retention must
+    /// run first.
     pub fn compact_job(&mut self, now: Now, offset_map_bytes_max: usize) -> Option<CompactJob> {
-        // Also when there is nothing to do: it counts from when on it was looked at.
+        // Call this even if no pass starts, because the tombstone delay runs from the call that
+        // first sees a remote compaction.
         let keep_tombstones_from = self.keep_tombstones_from(now);
         if self.compaction_cancelled.is_some()
             || self.is_retention_pending
@@ -53,7 +56,7 @@ impl PartitionLog {
         Some(CompactJob {
             rewriter: self.rewriter(EXTENSIONS, is_cancelled, now),
             segments,
-            // A transaction may end behind what is compacted.
+            // Use all indexes, because a transaction's marker may lie after the compacted range.
             aborted: self.aborted_indexes(0),
             producer_last_offsets: self.producers.iter().filter_map(last_offset_of).collect(),
             epochs: self.epochs.clone(),
@@ -65,7 +68,7 @@ impl PartitionLog {
         })
     }
 
-    /// Segments of this log that are written anew.
+    /// Returns a rewriter for this log's directory.
     pub(super) fn rewriter(
         &self,
         extensions: FileExtensions,
@@ -76,7 +79,8 @@ impl PartitionLog {
         SegmentRewriter { disk, dir, extensions, config, now_ms: now.wall_ms, is_cancelled }
     }
 
-    /// Whether this pass may go on: the log was not cut meanwhile, and nobody waits for its files.
+    /// Whether `job` may continue: the log has not been truncated, and no operation is waiting for
+    /// its files.
     pub fn is_compaction_active(&self, job: &CompactJob) -> bool {
         let is_same_job =
             |is_cancelled: &Arc<AtomicBool>| Arc::ptr_eq(is_cancelled, &job.rewriter.is_cancelled);
@@ -84,14 +88,15 @@ impl PartitionLog {
             && !job.rewriter.is_cancelled.load(Ordering::Acquire)
     }
 
-    /// Somebody is about to cut, close or remove the log: a step that is under way ends soon, and none follows.
+    /// Cancels the running pass before the log is truncated, closed or deleted. A step in progress
+    /// ends soon, and no further step runs.
     pub fn interrupt_compaction(&self) {
         if let Some(is_cancelled) = &self.compaction_cancelled {
             is_cancelled.store(true, Ordering::Release);
         }
     }
 
-    /// Takes over what a step has replaced. The log was not cut since the step began.
+    /// Applies the result of a step. The log must not have been truncated since the step started.
     pub fn apply_compaction(&mut self, replacement: SegmentReplacement) {
         let SegmentReplacement {
             segment: mut new_segment, last_replaced_base, cleaned_offset, ..
@@ -99,9 +104,10 @@ impl PartitionLog {
         let from = self.segments.partition_point(|segment| segment.base < new_segment.base);
         let to = self.segments.partition_point(|segment| segment.base <= last_replaced_base);
         assert!(from < to, "no segment is let go of during a pass");
-        // What is left was written no later for that.
+        // Compaction does not change the age of the retained records.
         new_segment.created_ms = self.segments[from].created_ms;
-        // What is in memory is as it came, and which transactions were aborted is not known any more.
+        // The tail cache holds the uncompacted batches, and the index of their aborted transactions
+        // is gone.
         self.tail.evict_before(new_segment.end);
         self.segments.drain(from..to);
         self.segments.insert(from, new_segment);
@@ -111,7 +117,7 @@ impl PartitionLog {
         }
     }
 
-    /// The pass is over, or was given up.
+    /// Records that a pass has completed or was abandoned.
     pub fn finish_compaction(&mut self, job: &CompactJob) {
         if self
             .compaction_cancelled
@@ -122,7 +128,8 @@ impl PartitionLog {
         }
     }
 
-    /// The log is cut or emptied: what a pass that is under way knows is no longer true, nor what reads do.
+    /// Cancels the running pass and invalidates pending reads, because the log is being truncated
+    /// or reset.
     pub(super) fn abort_compaction(&mut self) {
         self.interrupt_compaction();
         self.compaction_cancelled = None;

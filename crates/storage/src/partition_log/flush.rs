@@ -1,4 +1,4 @@
-//! What makes written bytes safe, and the end of a log's use.
+//! Flushing and closing a log.
 
 use std::io;
 use std::sync::Arc;
@@ -12,11 +12,12 @@ use crate::job::{CloseJob, FlushJob, FlushReceipt, FlushedSegment, IndexWrite};
 use crate::segment::index::CACHED_ENTRIES_MAX;
 use crate::segment::name;
 
-/// The leader epochs of a log that is no larger are not written until it is closed: a start reads them from its batches. Where
-/// thousands of partitions begin at once, each file more is felt.
+/// Up to this size, a log writes its leader epoch checkpoint only on close, and recovery reads the
+/// epochs from its batches. When thousands of partitions start at once, every extra file is costly.
 const EPOCH_SCAN_BYTES_MAX: u64 = 64 << 10;
 
-/// A producer snapshot is due after so many bytes even without a roll, so that a restart replays no more.
+/// A producer snapshot is taken after this many bytes even without a roll, which bounds the replay
+/// at startup.
 const SNAPSHOT_EVERY_BYTES: u64 = 64 << 20;
 /// New index entries of the active segment wait until there are this many. Recovery rebuilds the missing ones.
 const DEFERRED_ENTRIES_MAX: usize = 128;
@@ -24,8 +25,8 @@ const DEFERRED_ENTRIES_MAX: usize = 128;
 const CACHED_BYTES_MIN: u64 = 4 << 20;
 
 impl PartitionLog {
-    /// What makes all that was written so far survive a power loss; `None` if it does, or if a job is
-    /// out already. Run it on `Pool::Flush`.
+    /// Returns a job that makes all written data durable, to run on `Pool::Flush`. Returns `None`
+    /// if nothing is dirty, a flush or truncation is running, or the log is offline.
     pub fn flush_job(&mut self) -> Option<FlushJob> {
         let is_clean = !self.has_unsynced();
         if is_clean || self.is_truncating || self.flush_state.in_flight || self.failure.is_some() {
@@ -37,7 +38,7 @@ impl PartitionLog {
         Some(self.make_flush_job(false))
     }
 
-    /// Takes note of a flush; returns [`PartitionLog::flushed_offset`].
+    /// Applies the result of a flush, and returns the new [`PartitionLog::flushed_offset`].
     pub fn complete_flush(&mut self, receipt: FlushReceipt) -> Offset {
         (self.flush_state.in_flight, self.flush_state.snapshot_in_flight) = (false, None);
         let active = self.segments.back().map(|active| active.base);
@@ -61,8 +62,8 @@ impl PartitionLog {
         self.recovery_point
     }
 
-    /// Ends the log's use, once no flush is in flight. Run the job on `Pool::Flush`. What is queued and not
-    /// written is forgotten.
+    /// Closes the log and returns the final flush, to run on `Pool::Flush`. No other flush may be
+    /// running. Queued batches that were not written are discarded.
     pub fn close(mut self) -> CloseJob {
         self.discard_queued();
         let failure = self.failure.take();
@@ -96,16 +97,18 @@ impl PartitionLog {
             || self.segments.back().is_some_and(crate::segment::Segment::is_dirty)
     }
 
-    /// Whether the epochs' file is due.
+    /// Whether the next flush must write the leader epoch checkpoint.
     fn needs_epoch_checkpoint(&self) -> bool {
         let is_small = self.segments.len() == 1 && self.size_bytes() <= EPOCH_SCAN_BYTES_MAX;
-        // With batches missing, or in the bucket, one does not see any more where an epoch began.
+        // If batches were compacted away or are only in remote storage, a scan cannot find the
+        // start of each epoch.
         let has_all_batches = !self.has_gaps() && self.local_start() == self.state.start();
         let can_wait = is_small && has_all_batches && !self.flush_state.has_epochs_file;
         self.flush_state.epochs_dirty && !self.segments.is_empty() && !can_wait
     }
 
-    /// The producer snapshots up to this offset are on disk. That of a segment's end is written by the flush that comes after.
+    /// Returns the offset up to which all producer snapshots are on disk. The snapshot at a
+    /// segment's end is written by the first flush after the roll.
     pub(super) fn snapshotted_offset(&self) -> Offset {
         let first_pending = self.flush_state.pending_snapshots.first().map(|(offset, _)| *offset);
         self.flush_state
@@ -121,7 +124,8 @@ impl PartitionLog {
         self.flush_state.bytes_since_snapshot = 0;
     }
 
-    /// The file prefixes to drop from the page cache, which leaves it to the replicas that serve reads.
+    /// Returns the file prefixes to drop from the page cache, which leaves it to the replicas that
+    /// serve reads.
     fn evictions(&mut self) -> Vec<(Arc<dyn File>, u64)> {
         if self.has_readers || self.config.compact {
             return Vec::new();
@@ -196,8 +200,8 @@ impl PartitionLog {
             disk: self.disk.clone(),
             topic_id: flush_state.parent_dirty.then_some(self.topic_id),
             sync_parent: std::mem::take(&mut flush_state.parent_dirty),
-            // The name of an index that may be lost may be lost as well, and each sync of the folder costs one more commit
-            // of the file system's journal.
+            // An unsynced index does not need a durable directory entry either, and each directory
+            // sync costs another commit of the file system's journal.
             sync_dir: std::mem::take(&mut flush_state.dir_dirty)
                 || indexes.iter().any(|index| index.sync),
             dir: self.dir.clone(),

@@ -1,17 +1,15 @@
-//! One partition's log: the single writer's view.
+//! A partition's log, owned by a single writer. [`crate::LogDir::load`] opens one.
 //!
-//! | what | file |
+//! | Topic | Module |
 //! | --- | --- |
-//! | batches in: checked, queued, written | `append` |
-//! | writes on another thread | `staged` |
-//! | batches out: from memory, or as a job | `read` |
-//! | what makes written bytes safe; the end of a log's use | `flush` |
-//! | the end goes back (a follower that diverged) | `truncate`, `truncate_job` |
-//! | records with a newer one for their key go | `compact` |
-//! | the start goes forward (retention, DeleteRecords); deletion | `remove` |
-//! | old segments go to a bucket; a log begins behind them | `tier` |
-//!
-//! Opening one is [`crate::LogDir::load`].
+//! | Validating, queueing and writing batches | `append` |
+//! | Writes on another thread | `staged` |
+//! | Reads, from memory or as a job | `read` |
+//! | Flushing and closing | `flush` |
+//! | Truncation of a diverged follower | `truncate`, `truncate_job` |
+//! | Compaction | `compact` |
+//! | Retention, DeleteRecords and partition deletion | `remove` |
+//! | Uploads, and resetting to the remote end offset | `tier` |
 
 use std::collections::VecDeque;
 use std::path::{Path, PathBuf};
@@ -49,10 +47,10 @@ pub use append::detach_from_request;
 pub use tier::ResetState;
 pub use truncate_job::{TruncateJob, TruncateOutcome, Truncation};
 
-/// Bytes of recent records that a log keeps in memory unless its owner says otherwise.
+/// The default capacity of a log's tail cache, in bytes.
 pub const TAIL_CAP_DEFAULT: usize = 1 << 20;
 
-/// A partition's log. `Send`, but not shared: its owner alone calls it.
+/// A partition's log. It is `Send` but not shared: only its owner calls it.
 pub struct PartitionLog {
     disk: Arc<dyn Disk>,
     buffers: Arc<BufferPool>,
@@ -65,13 +63,13 @@ pub struct PartitionLog {
     state: LogState,
     epochs: Epochs,
     producers: Producers,
-    /// What of them may be remembered.
+    /// This log's share of the memory budget for producer state.
     producer_share: ProducerShare,
-    /// Ascending; the last one is active. Empty until the first append.
+    /// The segments in offset order; the last one is active. Empty until the first append.
     segments: VecDeque<Segment>,
     tail: TailCache,
     queue: Vec<QueuedBatch>,
-    /// Small batches of the queue, one after the other.
+    /// The concatenated bytes of the small batches in the queue.
     small_batches: BytesMut,
     /// The first batches of the queue, while a job writes them.
     staged: Option<Box<staged::Staged>>,
@@ -83,49 +81,50 @@ pub struct PartitionLog {
     flush_state: FlushState,
     recovery_point: Offset,
     failure: Option<String>,
-    /// The wall clock when the log last heard it.
+    /// The wall-clock time of the last append, or of loading the log.
     last_append_ms: i64,
-    /// Up to here each key has one record. `None` if nothing can be missing between others: the log never was a
-    /// compacted one, nor copied from one.
+    /// The offset below which the log is compacted to one record per key. `None` if the log cannot
+    /// have offset gaps, because it was never compacted or replicated from a compacted log.
     cleaned_offset: Option<Offset>,
-    /// The pass over the log that is under way, told by this that it is not wanted any more.
+    /// The cancellation flag of the running compaction pass, if there is one.
     compaction_cancelled: Option<Arc<AtomicBool>>,
-    /// Retention has found something to let go of, and waits for a pass to end.
+    /// Whether retention has segments to delete and is waiting for a compaction pass to end.
     is_retention_pending: bool,
     swaps: SwapCounter,
-    /// Up to here it is in the bucket.
+    /// The offset below which the log is in remote storage.
     remote_end: Offset,
-    /// [`engine::tier::Tier::cleaned`].
+    /// The offset up to which remote storage is compacted
+    /// ([`engine::tier::ManifestPointer::cleaned_offset`]).
     remote_cleaned_offset: Offset,
     tombstone_bound: tier::TombstoneBound,
     /// See [`Self::compact_before_copy`].
     compact_before_copy_to: Option<Offset>,
 }
 
-/// What the next flush has to do besides syncing segments.
+/// The state of flushing, and the next flush's work apart from syncing segments.
 #[derive(Clone, Default)]
 struct FlushState {
-    /// The folder is new: its parent must be synced.
+    /// Whether the directory is new, so that its parent must be synced.
     parent_dirty: bool,
-    /// Files were created, renamed or removed in the folder.
+    /// Whether files were created, renamed or removed in the directory.
     dir_dirty: bool,
-    /// The epochs' file is not as it should be, or there is none.
+    /// Whether the leader epoch checkpoint is stale or missing.
     epochs_dirty: bool,
-    /// There is one: it has to be right.
+    /// Whether a leader epoch checkpoint exists. If so, it must be kept up to date.
     has_epochs_file: bool,
-    /// Taken at a roll, to be written: offset and content.
+    /// The offset and content of each producer snapshot that was taken but not written yet.
     pending_snapshots: Vec<(Offset, Vec<u8>)>,
-    /// A job is out.
+    /// Whether a flush job is running.
     in_flight: bool,
-    /// The offset of the first producer snapshot that this job writes.
+    /// The offset of the first producer snapshot that the running job writes.
     snapshot_in_flight: Option<Offset>,
-    /// The log's end when the last producer snapshot was taken.
+    /// The log end offset when the last producer snapshot was taken.
     last_snapshot_offset: Offset,
-    /// Bytes appended since.
+    /// The number of bytes appended since the last producer snapshot.
     bytes_since_snapshot: u64,
 }
 
-/// What opening a log found out; see [`PartitionLog::assemble`].
+/// The recovered state of a log; the input of [`PartitionLog::new`].
 pub(crate) struct LoadedLog {
     pub dir: PathBuf,
     pub partition: TopicPartition,
@@ -138,72 +137,77 @@ pub(crate) struct LoadedLog {
     pub recovery_point: Offset,
     pub cleaned_offset: Option<Offset>,
     pub last_snapshot_offset: Offset,
-    /// Producer snapshots that the folder lacks: offset and content, ascending.
+    /// The offset and content of each producer snapshot that is missing from the directory, in
+    /// offset order.
     pub missing_snapshots: Vec<(Offset, Vec<u8>)>,
-    /// The epochs on disk are not those in memory.
+    /// Whether the leader epochs in memory differ from those on disk.
     pub epochs_changed: bool,
     pub has_epochs_file: bool,
-    /// Nobody knows whether the names of files and folder were synced.
+    /// Whether the directory entries of the files and of the directory itself may not be synced.
     pub dir_dirty: bool,
     pub now_ms: i64,
 }
 
-/// What became of a batch. It is in the log only after the next [`PartitionLog::write`] succeeded.
+/// The result of admitting a batch. The batch is in the log only after the next
+/// [`PartitionLog::write`] succeeds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct AppendInfo {
-    /// Offset of its first record.
+    /// The offset of the first record.
     pub base_offset: Offset,
-    /// Offset of its last record.
+    /// The offset of the last record.
     pub last_offset: Offset,
-    /// The broker's time, with `LogAppendTime`; else `None` (-1 in the response).
+    /// The broker's timestamp with `LogAppendTime`; otherwise `None`, which is -1 in the response.
     pub append_time_ms: Option<i64>,
-    /// It had been appended before, with these offsets: nothing was queued. Acknowledge after the next
-    /// write all the same, as the first copy may be in that round.
+    /// Whether the batch was already appended at these offsets, so nothing was queued. The caller
+    /// must still wait for the next write before acknowledging, because the original may be part of
+    /// that write.
     pub is_duplicate: bool,
 }
 
-/// What a write did.
+/// The result of [`PartitionLog::write`].
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct WriteSummary {
-    /// The log's end after it.
+    /// The log end offset after the write.
     pub end: Offset,
-    /// Bytes written.
+    /// The number of bytes written.
     pub bytes: usize,
-    /// Segments begun.
+    /// The number of new segments.
     pub rolled: usize,
 }
 
-/// What to read.
+/// The parameters of a read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ReadRequest {
-    /// From this offset; the batch that holds it is given whole.
+    /// The first offset to read. The batch that contains it is returned in full.
     pub from: Offset,
-    /// No batch that starts here or later: watermark, last stable offset or end, as the reader may see.
+    /// Batches that start at or after this offset are excluded. Depending on the reader, it is the
+    /// high watermark, the last stable offset or the log end offset.
     pub limit: Offset,
-    /// At most so many bytes, in whole batches.
+    /// The size limit. Only complete batches are returned.
     pub max_bytes: usize,
-    /// One batch is given even if it is larger than `max_bytes` (KIP-74).
+    /// Whether to return the first batch even if it exceeds `max_bytes` (KIP-74).
     pub at_least_one: bool,
 }
 
-/// Where the answer is.
+/// The location of the requested batches.
 pub enum ReadSource {
-    /// Here: whole batches, maybe none.
+    /// Zero or more complete batches, already in memory.
     Memory(Vec<Bytes>),
-    /// On disk.
+    /// A job that reads the batches from disk.
     File(FileRead),
-    /// In the bucket: it lies before [`PartitionLog::local_start`].
+    /// The offset is below [`PartitionLog::local_start`], so the batches are in remote storage.
     Remote,
 }
 
-/// What ListOffsets and ListTimestamps ask a search for. (Earliest and latest are [`LogState`]'s.)
+/// A lookup for ListOffsets or ListTimestamps. The earliest and latest offsets come from
+/// [`LogState`] instead.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum TimestampQuery {
-    /// The first record with this timestamp or a later one.
+    /// The first record whose timestamp is at least the given one.
     AtOrAfter(i64),
-    /// The record with the largest timestamp, the first such (-3, KIP-734).
+    /// The first record with the largest timestamp (-3, KIP-734).
     Max,
-    /// The first record at this offset or behind it.
+    /// The first record at or after the given offset.
     From(Offset),
 }
 
@@ -216,7 +220,7 @@ impl PartitionLog {
         mut producer_share: ProducerShare,
         mut loaded: LoadedLog,
     ) -> Self {
-        // Who is forgotten soon anyway takes the place of nobody else.
+        // Expire producers first, so that expired ones do not displace live ones from the budget.
         loaded.producers.expire(loaded.config.producer_id_expiration_ms, loaded.now_ms);
         producer_share.enforce_limit(&mut loaded.producers);
         Self {
@@ -263,27 +267,27 @@ impl PartitionLog {
         }
     }
 
-    /// Whose log it is.
+    /// Returns the log's partition.
     pub fn partition(&self) -> &TopicPartition {
         &self.partition
     }
 
-    /// The topic's id.
+    /// Returns the topic ID.
     pub fn topic_id(&self) -> TopicId {
         self.topic_id
     }
 
-    /// Its folder, which exists from the first append on.
+    /// Returns the log's directory, which the first append creates.
     pub fn path(&self) -> &Path {
         &self.dir
     }
 
-    /// The settings in force.
+    /// Returns the current configuration.
     pub fn config(&self) -> &LogConfig {
         &self.config
     }
 
-    /// Changes the settings, from the next append or plan on.
+    /// Replaces the configuration. It takes effect with the next append or planned job.
     pub fn set_config(&mut self, config: Arc<LogConfig>) {
         if config.compact {
             self.allow_gaps();
@@ -294,7 +298,8 @@ impl PartitionLog {
         self.config = config;
     }
 
-    /// Whether batches may be missing between others. That outlives the setting which allowed for it.
+    /// Whether the log may have offset gaps between batches. This stays true after compaction is
+    /// disabled.
     fn has_gaps(&self) -> bool {
         self.cleaned_offset.is_some()
     }
@@ -303,12 +308,13 @@ impl PartitionLog {
         self.cleaned_offset.get_or_insert(self.state.start());
     }
 
-    /// Start, end, high watermark.
+    /// Returns the log start offset, the log end offset and the high watermark.
     pub fn state(&self) -> &LogState {
         &self.state
     }
 
-    /// The first offset that a transaction still holds back, at most the high watermark.
+    /// Returns the first offset of the oldest unstable transaction, or the high watermark if that
+    /// is lower.
     pub fn last_stable_offset(&self) -> Offset {
         let high_watermark = self.state.high_watermark();
         self.producers
@@ -316,33 +322,33 @@ impl PartitionLog {
             .map_or(high_watermark, |first| first.clamp(self.state.start(), high_watermark))
     }
 
-    /// Everything below survives a power loss.
+    /// Returns the offset below which all records survive a power loss.
     pub fn flushed_offset(&self) -> Offset {
         self.recovery_point
     }
 
-    /// Bytes on disk, all segments.
+    /// Returns the total size of the local segments.
     pub fn size_bytes(&self) -> u64 {
         self.segments.iter().map(|segment| segment.size).sum()
     }
 
-    /// Whether a segment begins at `base`.
+    /// Whether a segment has the base offset `base`, including one that a write job is creating.
     pub fn has_segment_at(&self, base: Offset) -> bool {
         self.segments.iter().any(|segment| segment.base == base)
             || self.staged.as_ref().is_some_and(|it| it.new_base == Some(base))
     }
 
-    /// How many segments there are.
+    /// Returns the number of local segments.
     pub fn segment_count(&self) -> usize {
         self.segments.len()
     }
 
-    /// Why the log is out of service, if it is.
+    /// Returns the reason why the log is offline, if it is.
     pub fn failure(&self) -> Option<&str> {
         self.failure.as_deref()
     }
 
-    /// Takes the log out of service: appends fail from now on.
+    /// Takes the log offline, so that all further appends fail.
     pub fn fail(&mut self, reason: &str) {
         if self.failure.is_none() {
             tracing::error!(partition = %self.partition, why = reason, "log is offline");
@@ -350,7 +356,7 @@ impl PartitionLog {
         }
     }
 
-    /// Moves the high watermark forward, at most to the end; says whether it moved.
+    /// Advances the high watermark, at most to the log end offset. Returns whether it moved.
     pub fn advance_high_watermark(&mut self, to: Offset) -> bool {
         let moved = self.state.commit(to);
         if moved {
@@ -360,13 +366,13 @@ impl PartitionLog {
         moved
     }
 
-    /// How many bytes of recent records are kept in memory.
+    /// Returns the size of the tail cache.
     pub fn tail_bytes(&self) -> usize {
         self.tail.bytes()
     }
 
-    /// Lets go of the oldest records in memory until at most `keep` bytes are left; returns what was
-    /// freed. The next appends add to the tail, up to its cap.
+    /// Evicts the oldest batches from the tail cache until at most `max_bytes` remain, and returns
+    /// the number of bytes freed. Later appends refill the cache up to its capacity.
     pub fn trim_tail(&mut self, max_bytes: usize) -> usize {
         if max_bytes == 0 && self.queue.is_empty() {
             self.small_batches = BytesMut::new();
@@ -374,7 +380,7 @@ impl PartitionLog {
         self.tail.trim(max_bytes)
     }
 
-    /// The tail's own bound: appends trim it to this. 0 keeps nothing.
+    /// Sets the capacity to which appends trim the tail cache. 0 disables the cache.
     pub fn set_tail_cap(&mut self, cap: usize) {
         self.tail.set_cap(cap);
     }
@@ -384,24 +390,24 @@ impl PartitionLog {
         self.has_readers = has_readers;
     }
 
-    /// Closes the files of an idle log; they are opened again when needed.
+    /// Closes the files of an idle log. They are reopened on demand.
     pub fn release_files(&mut self) {
         for segment in &mut self.segments {
-            // A file with unflushed bytes stays: a write error that the kernel has to tell is told to
-            // those who hold it open.
+            // Keep a file with unflushed bytes open: the kernel reliably reports writeback errors
+            // only to descriptors that stay open.
             if !segment.is_dirty() {
                 segment.file = None;
             }
         }
     }
 
-    /// Open files, for the owner's bound.
+    /// Returns the number of open files, which the owner uses to enforce its limit.
     pub fn open_files(&self) -> usize {
         self.segments.iter().filter(|segment| segment.file.is_some()).count()
             + usize::from(self.staged.is_some())
     }
 
-    /// What the checkpoint files are to say of this log.
+    /// Returns this log's current entries for the checkpoint files.
     pub fn checkpoint(&self) -> Checkpoint {
         Checkpoint {
             partition: self.partition.clone(),
@@ -412,32 +418,34 @@ impl PartitionLog {
         }
     }
 
-    /// The leader epochs.
+    /// Returns the leader epochs.
     pub fn epochs(&self) -> &Epochs {
         &self.epochs
     }
 
-    /// A new leader begins here, though it has not written yet.
+    /// Records the start offset of a new leader epoch, before its leader has written anything.
     pub fn assign_epoch(&mut self, epoch: LeaderEpoch, start: Offset) {
         self.flush_state.epochs_dirty |= self.epochs.assign(epoch, start);
     }
 
-    /// The epoch of the newest record. A newer one may have begun, whose leader has written nothing.
+    /// Returns the leader epoch of the last record. A later epoch may have started without any
+    /// records.
     pub fn latest_epoch(&self) -> Option<LeaderEpoch> {
         self.epochs.epoch_of(self.state.end() - 1)
     }
 
-    /// Where the largest epoch that is at most `epoch` ends (OffsetForLeaderEpoch); `None` is (-1, -1).
+    /// Returns the largest epoch that is at most `epoch`, and its end offset, for
+    /// OffsetForLeaderEpoch. `None` corresponds to (-1, -1).
     pub fn end_offset_for_epoch(&self, epoch: LeaderEpoch) -> Option<(LeaderEpoch, Offset)> {
         self.epochs.end_offset_for(epoch, self.state.end())
     }
 
-    /// The idempotent producers.
+    /// Returns the state of the idempotent producers.
     pub fn producers(&self) -> &Producers {
         &self.producers
     }
 
-    /// Forgets producers that were silent for too long, and those that are too many by now.
+    /// Removes the producers that have expired or that exceed the memory budget.
     pub fn expire_producers(&mut self, now: Now) {
         self.producers.expire(self.config.producer_id_expiration_ms, now.wall_ms);
         self.producer_share.enforce_limit(&mut self.producers);

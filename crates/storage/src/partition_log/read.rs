@@ -1,4 +1,4 @@
-//! Batches out: from memory if they are there, else as a job that knows where to look.
+//! The read path: serves batches from the tail cache, or plans a job that reads them from disk.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -12,14 +12,15 @@ use crate::segment::fetch::BatchPosition;
 use crate::segment::index::{AbortedEntry, IndexView};
 use crate::segment::{Segment, name};
 
-/// Segments that one read may have to look into: more than one only where compaction left a gap.
+/// The maximum number of segments per read. More than one is needed only if compaction left a gap.
 const SEGMENTS_MAX: usize = 4;
 
 impl PartitionLog {
-    /// Finds what a fetch wants. Never blocks (opens the active segment's file if it was released).
+    /// Locates the batches for a fetch. Never blocks.
     ///
     /// # Errors
-    /// [`ReadError::OutOfRange`] when `from` is below the start or beyond the end.
+    /// Returns [`ReadError::OutOfRange`] if `from` is below the log start offset or above the log
+    /// end offset.
     pub fn read(&mut self, request: ReadRequest) -> Result<ReadSource, ReadError> {
         let (start, end) = (self.state.start(), self.state.end());
         if request.from < start || request.from > end {
@@ -36,7 +37,8 @@ impl PartitionLog {
             return Ok(ReadSource::Remote);
         }
         if request.max_bytes == 0 && !request.at_least_one {
-            // Others have taken the room, or nothing was asked for: that is no reason to go to the disk.
+            // Skip the disk if other partitions have used up the response's byte budget, or the
+            // client requested no bytes.
             return Ok(ReadSource::Memory(Vec::new()));
         }
         self.tail.was_missed = true;
@@ -74,7 +76,7 @@ impl PartitionLog {
         self.tail.record_consumer_read();
     }
 
-    /// Finds a record by time, or the time of one, among those that are here.
+    /// Returns a job that runs `query` on the local segments.
     pub fn search_timestamp(&self, query: TimestampQuery) -> TimestampSearch {
         let from = match query {
             TimestampQuery::From(offset) => offset.max(self.state.start()),
@@ -98,7 +100,8 @@ impl PartitionLog {
         }
     }
 
-    /// Aborted transactions that a read of `from..to` must name; `None` if the log knows of none.
+    /// Returns a job that lists the aborted transactions overlapping `from..to`, or `None` if there
+    /// cannot be any.
     pub fn search_aborted(&self, from: Offset, to: Offset) -> Option<AbortedSearch> {
         if from >= to {
             return None;
@@ -113,7 +116,8 @@ impl PartitionLog {
         (!indexes.is_empty()).then(|| AbortedSearch { disk: self.disk.clone(), indexes, from, to })
     }
 
-    /// Where to look for aborted transactions that end in this segment or behind it.
+    /// Returns the non-empty transaction indexes of the segment at index `first` and all later
+    /// segments.
     pub(super) fn aborted_indexes(&self, first: usize) -> Vec<(PathBuf, IndexView<AbortedEntry>)> {
         let with_aborted =
             self.segments.range(first..).filter(|segment| segment.txn_index.len() > 0);
@@ -125,7 +129,8 @@ impl PartitionLog {
             .collect()
     }
 
-    /// Number of the segment that holds `offset`, or the gap before which it lies.
+    /// Returns the index of the last segment whose base offset is at most `offset`, or 0 if there
+    /// is none.
     pub(super) fn segment_index_of(&self, offset: Offset) -> usize {
         self.segments.partition_point(|segment| segment.base <= offset).saturating_sub(1)
     }

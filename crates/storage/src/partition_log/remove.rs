@@ -1,4 +1,4 @@
-//! The start goes forward: retention, DeleteRecords, and the end of a partition.
+//! Retention, DeleteRecords and partition deletion.
 
 use engine::log::retain::{self, SegmentInfo};
 use engine::{Now, Offset};
@@ -8,8 +8,11 @@ use crate::job::RemoveJob;
 use crate::segment::{Segment, name};
 
 impl PartitionLog {
-    /// Plans retention and lets go of segments that are due; the start moves. `None` if none is. Run the
-    /// job on `Pool::Clean`, after the checkpoints were written. Flush the log if it [`Self::owes_snapshots`] then.
+    /// Applies retention: removes expired segments from the log and advances the log start offset.
+    /// Returns `None` if there are no files to delete.
+    ///
+    /// Run the job on `Pool::Clean` after writing the checkpoints. If
+    /// [`Self::has_pending_snapshots`] holds afterwards, flush the log.
     pub fn apply_retention(&mut self, now: Now) -> Option<RemoveJob> {
         if self.is_truncating {
             return None;
@@ -18,18 +21,19 @@ impl PartitionLog {
         let (summaries, remote_end) = (self.segment_summaries(), self.remote_end);
         let plan = retain::plan(&summaries, &self.state, remote_end, &self.config, now.wall_ms)?;
         if self.compaction_cancelled.is_some() {
-            // Where records expire more often than a pass takes, none would come to its end if it gave way. None begins until
-            // this was asked again.
+            // Wait for the pass instead of cancelling it, or compaction would never finish on a log
+            // with frequent expiry. No new pass starts until this method is called again.
             self.is_retention_pending = true;
             return None;
         }
-        // If all are due, an empty one keeps the log's end.
+        // If all segments have expired, roll an empty one to preserve the log end offset.
         if plan.segments == self.segments.len() && !self.try_roll(now) {
             return None;
         }
         self.state.advance_start(plan.start);
-        // What is in the bucket is still in the log. After a start nothing tells who wrote it but the snapshot where the next
-        // segment begins: without that, a batch that is sent again would be taken for new.
+        // An uploaded segment is still part of the log, so delete it only once the producer
+        // snapshot at the next segment's base is on disk. After a restart, only that snapshot
+        // describes its producers; without it, a retried batch would be appended twice.
         let (start, snapshotted) = (self.state.start(), self.snapshotted_offset());
         let expired = self.segments.iter().zip(self.segments.iter().skip(1)).take(plan.segments);
         self.delete_oldest_segments(
@@ -39,7 +43,8 @@ impl PartitionLog {
         )
     }
 
-    /// Whether every segment has expired. [`Self::retain`] would then block to create an empty one.
+    /// Whether every segment has expired. [`Self::apply_retention`] would then block to create an
+    /// empty one.
     pub fn all_segments_expired(&self, now: Now) -> bool {
         retain::plan(
             &self.segment_summaries(),
@@ -51,15 +56,16 @@ impl PartitionLog {
         .is_some_and(|plan| plan.segments == self.segments.len())
     }
 
-    /// Moves the start forward (DeleteRecords, or the leader's start), at most to the high watermark, and
-    /// lets go of segments below it. Write the checkpoints before you acknowledge it.
+    /// Advances the log start offset, at most to the high watermark, and removes the segments below
+    /// it. Used for DeleteRecords and to follow the leader's start offset. The caller must write
+    /// the checkpoints before acknowledging.
     pub fn advance_start(&mut self, to: Offset) -> Option<RemoveJob> {
         if self.is_truncating || !self.state.advance_start(to) {
             return None;
         }
         self.flush_state.epochs_dirty |= self.epochs.truncate_start(self.state.start());
         if self.compaction_cancelled.is_some() {
-            // Retention lets go of them later.
+            // Retention deletes the segments later.
             return None;
         }
         let start = self.state.start();
@@ -69,8 +75,8 @@ impl PartitionLog {
         self.delete_oldest_segments(count)
     }
 
-    /// Makes the folder unreachable under its name, and removes it. `unique` tells it from an earlier
-    /// deletion of the same name.
+    /// Returns a job that renames the log's directory and then deletes it. `unique` distinguishes
+    /// the new name from that of an earlier deletion of the same partition.
     pub fn delete(self, unique: u128) -> RemoveJob {
         self.interrupt_compaction();
         let pending_write = self.staged.map(|staged| staged.job);
@@ -91,7 +97,8 @@ impl PartitionLog {
         self.segments.iter().map(Segment::summary).collect()
     }
 
-    /// Begins a segment behind all that was written; says whether that worked. If not, it is tried again.
+    /// Rolls a new segment at the log end offset, and returns whether that succeeded. Callers retry
+    /// later after a failure.
     pub(super) fn try_roll(&mut self, now: Now) -> bool {
         if self.staged.is_some() || self.is_truncating {
             return false;
@@ -106,7 +113,8 @@ impl PartitionLog {
         result.is_ok()
     }
 
-    /// Lets go of the oldest `count` segments.
+    /// Removes the oldest `count` segments from the log, and returns a job that deletes their
+    /// files.
     fn delete_oldest_segments(&mut self, count: usize) -> Option<RemoveJob> {
         self.flush_state.epochs_dirty |= self.epochs.truncate_start(self.state.start());
         if count == 0 {
@@ -114,9 +122,10 @@ impl PartitionLog {
         }
         let removed: Vec<(Offset, u64)> =
             self.segments.drain(..count).map(|segment| (segment.base, segment.size)).collect();
-        // What is left of them in the bucket is read there, by followers too.
+        // Reads of these offsets go to remote storage from here on, including those of followers.
         self.tail.evict_before(self.local_start());
-        // A flush in flight may hold their files: it syncs what nobody needs, and does no harm.
+        // A running flush may still hold their files. It then syncs deleted data, which is
+        // harmless.
         self.flush_state.dir_dirty = true;
         Some(RemoveJob {
             disk: self.disk.clone(),

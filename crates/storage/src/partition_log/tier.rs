@@ -1,8 +1,9 @@
-//! Old segments are in a bucket: what is left here, what goes there next, and a log that begins behind them.
+//! The local side of tiered storage: planning uploads, bounding tombstone removal, and resetting a
+//! log to the remote end offset.
 //!
 //! ```text
-//! start             local start         copied                          end
-//!   │ in the bucket alone │ in both places │ here alone                  │
+//! log start       local start           remote end          log end
+//!     │ remote only    │ remote and local    │ local only      │
 //! ```
 
 use std::io;
@@ -23,30 +24,36 @@ use crate::recover;
 use crate::segment::{Segment, name};
 use crate::tier::{CopyJob, RemoteCompaction, StateFiles};
 
-/// A log of which all that there is lies in the bucket.
+/// The state of a log after a reset. It has no local records, and `start..end` is in remote
+/// storage.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ResetState {
-    /// Where the log starts, unless it is known here to start later.
+    /// The log start offset, unless the local log start offset is higher.
     pub start: Offset,
-    /// Where it goes on here. All below is committed, and in the bucket.
+    /// The offset at which the local log continues. All records below it are committed and in
+    /// remote storage.
     pub end: Offset,
-    /// Which leader wrote what, up to there.
+    /// The leader epochs up to `end`.
     pub epochs: Epochs,
-    /// Who had written up to there.
+    /// The producer state at `end`.
     pub producers: Producers,
 }
 
-/// Up to where tombstones may leave this disk: what they cover has gone from the bucket. Whoever has read it there just
-/// before is on the way to them, and has as much time as readers of any other log.
+/// The offset below which local compaction may drop tombstones, because remote storage no longer
+/// has the values that they delete.
+///
+/// The bound trails remote compaction by `delete.retention.ms`. A consumer that read a value just
+/// before its removal then has as long to reach the tombstone as on any other log.
 #[derive(Default)]
 pub(super) struct TombstoneBound {
     offset: Offset,
-    /// Where it is next, and from which monotonic time on.
+    /// The next bound, and the monotonic time at which it takes effect.
     pending: Option<(Offset, Duration)>,
 }
 
 impl TombstoneBound {
-    /// The bucket is known to be clean up to `cleaned`.
+    /// Records that remote storage is compacted up to `remote_cleaned`, and returns the current
+    /// bound.
     fn update(&mut self, remote_cleaned: Offset, delay: Duration, now: Now) -> Offset {
         if remote_cleaned > self.offset && self.pending.is_none() {
             self.pending = Some((remote_cleaned, now.after(delay)));
@@ -56,27 +63,28 @@ impl TombstoneBound {
         {
             self.offset = offset;
         }
-        // A quorum that was recovered may know less than before.
+        // The offset can go back after a quorum recovery.
         self.offset = self.offset.min(remote_cleaned);
         self.offset
     }
 }
 
 impl PartitionLog {
-    /// The quorum says what is in the bucket: of that, as much stays here as the settings want. Should it know less than
-    /// before, or nothing, for it was recovered, what it does not know is copied again.
+    /// Applies the quorum's record of the remote data, which makes that range subject to local
+    /// retention. If a quorum recovery has moved the remote end offset back or cleared it, the
+    /// forgotten range is uploaded again.
     pub fn set_remote_state(&mut self, tier: Option<&ManifestPointer>) {
         (self.remote_end, self.remote_cleaned_offset) =
             tier.map_or((0, 0), |tier| (tier.end, tier.cleaned_offset));
     }
 
-    /// Whether some of the log is in the bucket, or may get there.
+    /// Whether tiering is enabled or a part of the log is in remote storage.
     pub(super) fn is_tiered(&self) -> bool {
         self.config.tiering.is_some() || self.state.start() < self.remote_end
     }
 
-    /// Tombstones stay here from this offset on: the bucket may have what they cover, or be about to have it, or had it a
-    /// moment ago.
+    /// Returns the offset from which local compaction must retain tombstones. Remote storage may
+    /// have the values that they delete, may be about to receive them, or had them recently.
     pub(super) fn keep_tombstones_from(&mut self, now: Now) -> Offset {
         if !self.is_tiered() {
             return Offset::MAX;
@@ -85,7 +93,9 @@ impl PartitionLog {
         self.tombstone_bound.update(self.remote_cleaned_offset, delay, now)
     }
 
-    /// Begins a pass over what is in the bucket ([`engine::tier::Manifest::compaction`]). The keys may take so many bytes.
+    /// Starts a compaction pass over the remote segments
+    /// ([`engine::tier::Manifest::plan_compaction`]). Its offset map uses at most
+    /// `offset_map_bytes_max`.
     pub fn start_remote_compaction(
         &self,
         plan: CompactionPlan,
@@ -97,8 +107,9 @@ impl PartitionLog {
         RemoteCompaction::new(rewriter, plan, offset_map_bytes_max)
     }
 
-    /// Begins another segment if the active one holds a record that was written `age_ms` ago or earlier, so that it can be
-    /// copied, or compacted. Flush the log then.
+    /// Rolls the active segment if it holds a record that was written at least `age_ms` ago, so
+    /// that it can be uploaded or compacted. Returns whether it rolled; the caller must then flush
+    /// the log.
     pub fn roll_if_older(&mut self, age_ms: i64, now: Now) -> bool {
         self.is_roll_due(age_ms, now) && self.failure.is_none() && self.try_roll(now)
     }
@@ -106,24 +117,26 @@ impl PartitionLog {
     /// Whether the active segment holds a record that was written at least `age_ms` ago.
     pub fn is_roll_due(&self, age_ms: i64, now: Now) -> bool {
         self.segments.back().is_some_and(|active| {
-            // One from the future does not wait until then: a clock was ahead, and nobody knows how old it is.
+            // A segment created in the future is due immediately: the clock was ahead, so its real
+            // age is unknown.
             let not_due = active.created_ms..active.created_ms.saturating_add(age_ms);
             active.size > 0 && !not_due.contains(&now.wall_ms)
         })
     }
 
-    /// The first offset that is here. What lies before it, from the log's start on, is in the bucket.
+    /// Returns the first offset on local disk. Offsets between the log start offset and this one
+    /// are in remote storage.
     pub fn local_start(&self) -> Offset {
         let first = self.segments.front().map_or(self.state.end(), |first| first.base);
         first.max(self.state.start())
     }
 
-    /// Bytes of segments of which nothing is in the bucket.
+    /// Returns the total size of the segments that have no part in remote storage.
     pub fn local_only_bytes(&self) -> u64 {
         self.local_only_segments().map(|segment| segment.size).sum()
     }
 
-    /// How many these segments are.
+    /// Returns the number of segments that have no part in remote storage.
     pub fn local_only_segment_count(&self) -> usize {
         self.local_only_segments().count()
     }
@@ -132,43 +145,46 @@ impl PartitionLog {
         self.segments.iter().filter(|segment| segment.base >= self.remote_end)
     }
 
-    /// When the oldest record was written that is not in the bucket, by the wall clock, as far as is known.
+    /// Returns the approximate wall-clock time at which the oldest record that is not in remote
+    /// storage was written.
     pub fn oldest_local_only_ms(&self) -> Option<i64> {
         let mut local_only =
             self.segments.iter().filter(|it| it.end > self.remote_end && it.size > 0);
         local_only.next().map(|segment| {
-            // A pass may have made one of what is there and what is not.
+            // Compaction may have merged uploaded and newer records into one segment.
             let is_fully_local = segment.base >= self.remote_end;
             if is_fully_local { segment.created_ms } else { segment.summary().newest_ms }
         })
     }
 
-    /// Offsets that are neither here nor in the bucket, if there should be such: a quorum that was recovered may have forgotten
-    /// what is there.
+    /// Returns the offsets that are neither local nor known to be in remote storage, if any. A
+    /// quorum recovery can lose track of uploaded data.
     pub fn missing_range(&self) -> Option<Range<Offset>> {
         let (from, to) = (self.remote_end.max(self.state.start()), self.local_start());
         (from < to).then_some(from..to)
     }
 
-    /// Whether segments wait for a flush to note what was known of producers at their ends: before that they are not copied, and do
-    /// not leave this disk for the bucket.
+    /// Whether producer snapshots are waiting for a flush. Until its snapshot is written, a segment
+    /// is neither uploaded nor deleted by local retention.
     pub fn has_pending_snapshots(&self) -> bool {
         !self.flush_state.pending_snapshots.is_empty()
     }
 
-    /// Whether there is something to be copied now.
+    /// Whether a segment is due for upload.
     pub fn is_copy_due(&self, now: Now) -> bool {
         self.next_copy(now).is_some()
     }
 
-    /// Plans the next copy; `None` if nothing is due. Should the log replace the segment before the copy has begun, let go of
-    /// it, or begin anew, the job fails, or the quorum refuses what comes of it.
+    /// Plans the next upload, or returns `None` if none is due. If the log replaces or deletes the
+    /// segment, or is reset, before the upload starts, either the job fails or the quorum rejects
+    /// its result.
     pub fn copy_job(&self, now: Now) -> Option<CopyJob> {
         let next = self.next_copy(now)?;
         Some(self.copy_range(next.segment, next.from..self.segments[next.segment].end))
     }
 
-    /// Plans another copy of offsets that are in the bucket; `None` unless this disk still has all of them.
+    /// Plans another upload of offsets that are already in remote storage. Returns `None` unless
+    /// all of them are still local.
     pub fn recopy_job(&self, offsets: Range<Offset>) -> Option<CopyJob> {
         let is_local =
             self.segments.front()?.base <= offsets.start && offsets.end <= self.state.end();
@@ -189,10 +205,12 @@ impl PartitionLog {
             .with_state_files(files, self.swaps.snapshot())
     }
 
-    /// Holds back copies until the old part of the log is compacted. Call it regularly, before planning copies.
+    /// Holds back uploads until the old part of the log is compacted. Call it regularly, before
+    /// planning uploads.
     ///
-    /// Before tiering was enabled, another replica may have dropped a value together with its tombstone. If this replica
-    /// uploaded the value and that one uploaded the rest, the deleted key would return.
+    /// Before tiering was enabled, another replica may have dropped a value together with its
+    /// tombstone. If this replica uploaded the value and that one uploaded the rest, the deleted
+    /// key would return.
     pub fn compact_before_copy(&mut self, is_needed: bool, now: Now) {
         if !is_needed {
             self.compact_before_copy_to = None;
@@ -217,7 +235,7 @@ impl PartitionLog {
         }
     }
 
-    /// The offset up to which the log must be compacted before the next copy.
+    /// Returns the offset up to which the log must be compacted before the next upload.
     pub(super) fn required_compaction(&self) -> Option<Offset> {
         let target = self.compact_before_copy_to?.min(self.state.end());
         // Within one segment, a value and its tombstone are uploaded together.
@@ -239,20 +257,23 @@ impl PartitionLog {
         Some(NextUpload { segment: first + next.segment, ..next })
     }
 
-    /// Empties the log; it goes on behind what is in the bucket. Blocks. The checkpoint files say
-    /// [`Self::checkpoint_before_start_at`] of the new start. Write them again before appending.
+    /// Discards the local log and continues at the remote end offset. Blocks.
+    ///
+    /// The caller must first write [`Self::checkpoint_before_start_at`] for the new start offset,
+    /// and must write the checkpoints again before appending.
     ///
     /// # Errors
-    /// The log is out of service then.
+    /// An error takes the log offline.
     pub fn reset_to_remote_end(&mut self, reset: ResetState) -> Result<(), AppendError> {
         self.prepare_truncation();
         self.remote_end = self.remote_end.max(reset.end);
-        // What was deleted stays so, though the quorum may not have heard of it yet.
+        // Deleted records must stay deleted, even if the quorum does not have the new start offset
+        // yet.
         let start = reset.start.max(self.state.start()).min(reset.end);
         self.reset(ResetState { start, ..reset }).map_err(|error| self.fail_truncation(&error))
     }
 
-    /// Replaces all that is here by an empty segment, whose name keeps where the log goes on.
+    /// Replaces all segments with an empty one, whose file name preserves the log end offset.
     pub(super) fn reset(&mut self, reset: ResetState) -> io::Result<()> {
         let ResetState { start, end, mut epochs, producers } = reset;
         self.swaps.begin_truncation();
@@ -267,7 +288,8 @@ impl PartitionLog {
         } else {
             self.create_dir()?;
         }
-        // Nothing that follows tells them again.
+        // Write the producer state and the epochs immediately, because recovery cannot rebuild them
+        // from later batches.
         if !producers.is_empty() {
             let path = name::file(&self.dir, end, name::SNAPSHOT);
             self.disk.write_atomic(&path, &snapshot::encode(&producers))?;

@@ -1,9 +1,11 @@
-//! The end goes back: a follower drops what its leader does not have.
+//! Log truncation, with which a follower removes the records that its leader does not have.
 //!
-//! Blocks, once per leader change. Not while a flush is in flight: it would write down what is cut. The
-//! checkpoints let go of what is cut first ([`PartitionLog::checkpoint_before_cut`]): a recovery point beyond
-//! the end would make damage of a log that was killed after its cut, or of a torn tail. The index files are
-//! cut again before anything is added to them.
+//! Truncation blocks, and happens once per leader change. It must not overlap with a flush, which
+//! would persist state for the truncated records.
+//!
+//! The checkpoints must be lowered first ([`PartitionLog::checkpoint_before_truncation`]). With a
+//! recovery point beyond the log end offset, a crash after the truncation or a torn tail would look
+//! like corruption. Index files are truncated lazily, before their next write.
 
 use std::io;
 use std::path::Path;
@@ -21,11 +23,11 @@ use crate::segment::scan::{Scan, ScanDepth};
 use crate::segment::{Segment, name};
 
 impl PartitionLog {
-    /// What the checkpoint files are to say before [`Self::truncate_to`]: true of the log before it, after it,
-    /// wherever a kill ends it, and when more is appended.
+    /// Returns the checkpoint to write before [`Self::truncate_to`]. It is valid before the
+    /// truncation, after it, after a crash at any point in between, and after further appends.
     pub fn checkpoint_before_truncation(&self, to: Offset) -> Checkpoint {
         let current = self.checkpoint();
-        // The end comes to lie anywhere in the last segment that stays: `to` may be within a batch.
+        // `to` may lie inside a batch, so the log can end anywhere in the last retained segment.
         let last_kept = self.segments.iter().rfind(|segment| segment.base < to);
         Checkpoint {
             recovery_point: current
@@ -37,18 +39,19 @@ impl PartitionLog {
         }
     }
 
-    /// What the checkpoint files are to say before [`Self::truncate_fully_and_start_at`]: true of the log
-    /// before it, after it, and wherever a kill ends it.
+    /// Returns the checkpoint to write before [`Self::truncate_fully_and_start_at`]. It is valid
+    /// before the truncation, after it, and after a crash at any point in between.
     pub fn checkpoint_before_start_at(&self, start: Offset) -> Checkpoint {
         let start = start.min(self.state.start());
         Checkpoint { log_start: start, ..self.checkpoint_before_truncation(start) }
     }
 
-    /// Cuts the log back so that it ends at `to`, or before it if `to` lies within a batch; returns the
-    /// end. Blocks. The checkpoint files say [`Self::checkpoint_before_cut`] of `to`.
+    /// Truncates the log to `to`, or to the start of the batch that contains `to`, and returns the
+    /// new log end offset. Blocks. The caller must first write
+    /// [`Self::checkpoint_before_truncation`] for `to`.
     ///
     /// # Errors
-    /// The log is out of service then.
+    /// An error takes the log offline.
     pub fn truncate_to(&mut self, to: Offset) -> Result<Offset, AppendError> {
         self.prepare_truncation();
         if to >= self.state.end() {
@@ -60,7 +63,7 @@ impl PartitionLog {
             return Ok(start);
         }
         let result = match to < self.local_start() {
-            // What lies before it is in the bucket.
+            // All remaining records are in remote storage.
             true => {
                 let (start, epochs) = (self.state.start(), self.epochs.clone());
                 self.reset(ResetState { start, end: to, epochs, ..ResetState::default() })
@@ -73,12 +76,14 @@ impl PartitionLog {
         }
     }
 
-    /// Empties the log; the next record gets `start`. Blocks. The checkpoint files say
-    /// [`Self::checkpoint_before_start_at`]. Write them again before appending: next to older segments that
-    /// are yet to be removed, the new one would be taken for a gap.
+    /// Deletes all records, and continues the log at `start`. Blocks.
+    ///
+    /// The caller must first write [`Self::checkpoint_before_start_at`], and must write the
+    /// checkpoints again before appending. Otherwise, if older segments are still awaiting
+    /// deletion, recovery would see a gap before the new segment.
     ///
     /// # Errors
-    /// The log is out of service then.
+    /// An error takes the log offline.
     pub fn truncate_fully_and_start_at(&mut self, start: Offset) -> Result<(), AppendError> {
         self.prepare_truncation();
         match self.reset_to(start) {
@@ -117,12 +122,13 @@ impl PartitionLog {
             truncated.record_batch(&scanned.header, interval);
         }
         if truncated.end < self.state.start() {
-            // The start lies within the batch that goes.
+            // The log start offset lies inside the batch that is removed.
             return self.reset_to(self.state.start());
         }
         file.set_len(truncated.size)?;
         file.sync_data()?;
-        // A removed segment that a power loss brings back would be taken for what follows.
+        // Make the deletions durable. A segment that reappeared after a power loss would be read as
+        // a continuation of the log.
         self.disk.sync_dir(&self.dir)?;
         truncated.file = Some(file);
         truncated.last_modified_ms = segment.last_modified_ms;
@@ -157,7 +163,7 @@ impl PartitionLog {
         let mut snapshots = recover::list_snapshots(&*self.disk, &self.dir)?;
         recover::prune_snapshots(&*self.disk, &self.dir, &mut snapshots, &self.segments)?;
         self.flush_state.last_snapshot_offset = snapshots.last().copied().unwrap_or(0);
-        // Nobody comes to be known by a cut.
+        // Truncation cannot add producers, so an empty state needs no reload.
         if !self.producers.is_empty() {
             let loaded = recover::load_producers(
                 &*self.disk,
@@ -174,7 +180,8 @@ impl PartitionLog {
         Ok(())
     }
 
-    /// Must precede a producer snapshot, because recovery trusts the index entries below it.
+    /// Writes and syncs pending transaction index entries. This must precede a producer snapshot,
+    /// because recovery trusts the index entries below it.
     fn sync_transaction_indexes(&self) -> io::Result<()> {
         for segment in &self.segments {
             let Some(pending) = segment.txn_index.pending_write() else { continue };
@@ -187,14 +194,15 @@ impl PartitionLog {
         Ok(())
     }
 
-    /// The next record gets `start`, and nothing is before it.
+    /// Resets the log to an empty one that starts at `start`.
     fn reset_to(&mut self, start: Offset) -> io::Result<()> {
         self.reset(ResetState { start, end: start, ..ResetState::default() })
     }
 }
 
-/// A segment as it was before the last batch came that its index names and that ends before `to`: only what follows has to be
-/// walked. Without such a batch, or if the index is not right, it is as it was before the first.
+/// Returns the segment's state just before the last indexed batch that ends before `to`, so that
+/// only the rest needs scanning. Returns an empty segment if there is no such batch or the index is
+/// invalid.
 fn rewind_to_index_entry(
     disk: &dyn Disk,
     dir: &Path,

@@ -1,7 +1,8 @@
 //! Truncation on another thread (ADR 0021).
 //!
-//! The job truncates the files through a copy of the log. Until the owner adopts the result, the original keeps its
-//! offsets and starts no other work. The owner must not append to it, read from it or remove its files meanwhile.
+//! The job truncates the files through a copy of the log. Until the owner adopts the result, the
+//! original keeps its offsets and starts no other work. The owner must not append to it, read from
+//! it or remove its files meanwhile.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -15,13 +16,13 @@ use crate::error::AppendError;
 use crate::producer_budget::ProducerShare;
 use crate::tail_cache::TailCache;
 
-/// What a truncation leaves of a log.
+/// The kind and target of a truncation.
 pub enum Truncation {
     /// See [`PartitionLog::truncate_to`].
     To(Offset),
     /// See [`PartitionLog::truncate_fully_and_start_at`].
     StartAt(Offset),
-    /// See [`PartitionLog::begin_behind`].
+    /// See [`PartitionLog::reset_to_remote_end`].
     ResetToRemoteEnd(ResetState),
 }
 
@@ -32,20 +33,20 @@ pub struct TruncateJob {
     stray_dir: Option<PathBuf>,
 }
 
-/// The result of a [`TruncateJob`], for [`PartitionLog::truncated`].
+/// The result of a [`TruncateJob`], for [`PartitionLog::complete_truncation`].
 pub struct TruncateOutcome {
     log: Box<PartitionLog>,
     result: Result<(), AppendError>,
 }
 
 impl TruncateJob {
-    /// Keeps the affected segments in the directory `aside`, for a truncation that removes committed records.
+    /// Keeps the affected segments in `stray_dir`, for a truncation that removes committed records.
     #[must_use]
     pub fn with_stray_dir(self, stray_dir: PathBuf) -> Self {
         Self { stray_dir: Some(stray_dir), ..self }
     }
 
-    /// Blocks.
+    /// Runs the truncation. Blocks.
     pub fn run(self) -> TruncateOutcome {
         let Self { mut log, truncation, stray_dir } = self;
         let from = if let Truncation::To(offset) = truncation { offset } else { 0 };
@@ -70,7 +71,7 @@ impl PartitionLog {
         assert!(!self.is_truncating, "one truncation runs at a time");
         self.prepare_truncation();
         self.abort_compaction();
-        // Reads and uploads that are in flight must not take a shortened file for a corrupt one.
+        // Reads and uploads that are in flight must not mistake a shortened file for a corrupt one.
         self.swaps.begin();
         self.is_truncating = true;
         if let Truncation::ResetToRemoteEnd(reset) = &truncation {
@@ -107,10 +108,10 @@ impl PartitionLog {
         self.is_truncating
     }
 
-    /// Completes a truncation.
+    /// Applies the result of a truncation job.
     ///
     /// # Errors
-    /// The job failed, and the log is offline.
+    /// Returns the job's error, in which case the log is offline.
     pub fn complete_truncation(&mut self, outcome: TruncateOutcome) -> Result<(), AppendError> {
         let TruncateOutcome { log, result } = outcome;
         self.is_truncating = false;

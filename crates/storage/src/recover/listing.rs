@@ -1,4 +1,4 @@
-//! What is in a partition's folder, and what interrupted work left there.
+//! Lists a partition directory, and cleans up after interrupted operations.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::io;
@@ -11,20 +11,21 @@ use world::{Disk, OpenMode};
 use crate::segment::scan::{Scan, ScanDepth};
 use crate::segment::{Segment, name};
 
-/// A folder's files, sorted out.
+/// The files of a partition directory, by type.
 pub(super) struct DirListing {
-    /// Base offset and length of each segment, ascending.
+    /// The base offset and file size of each segment, in offset order.
     pub logs: Vec<(Offset, u64)>,
-    /// Index files that are there.
+    /// The base offset and extension of each index file.
     pub indexes: BTreeSet<(Offset, &'static str)>,
-    /// Offsets of producer snapshots, ascending.
+    /// The offsets of the producer snapshots, in ascending order.
     pub snapshots: Vec<Offset>,
-    /// Whether it has the file [`name::HAS_ABORTS`].
+    /// Whether the file [`name::HAS_ABORTS`] exists.
     pub has_aborts: bool,
 }
 
 impl DirListing {
-    /// Lists the folder and removes leftovers, whose names go to `removed`. Blocks.
+    /// Lists the directory, completes interrupted swaps and deletes leftover files, whose names are
+    /// added to `removed`. Blocks.
     pub(super) fn list(disk: &dyn Disk, dir: &Path, removed: &mut Vec<String>) -> io::Result<Self> {
         let mut listing = Self {
             logs: Vec::new(),
@@ -74,8 +75,9 @@ impl DirListing {
         Ok(listing)
     }
 
-    /// Removes segments that lie wholly below the log's start: a removal that was interrupted, or whose
-    /// names a power loss brought back, maybe with gaps between them. Blocks.
+    /// Deletes the segments that lie entirely below the log start offset. They remain after an
+    /// interrupted deletion or reappear after a power loss, possibly with gaps between them.
+    /// Blocks.
     pub(super) fn remove_below(
         &mut self,
         disk: &dyn Disk,
@@ -92,8 +94,8 @@ impl DirListing {
     }
 }
 
-/// A segment `X.log.swap` is complete: it replaces the segments whose offsets it spans. Says whether
-/// there was one.
+/// Completes interrupted swaps, and returns whether there were any. An `X.log.swap` file is
+/// complete, and replaces the segments whose offsets it spans.
 fn finish_swaps(disk: &dyn Disk, dir: &Path, entries: &[DirEntry]) -> io::Result<bool> {
     let swaps = entries.iter().filter_map(|entry| {
         let (base, kind) = name::parse(&entry.name)?;
@@ -117,7 +119,8 @@ fn finish_swaps(disk: &dyn Disk, dir: &Path, entries: &[DirEntry]) -> io::Result
                     remove_segment(disk, dir, replaced)?;
                 }
             }
-            // As long as one of them may come back, this one has to tell that it is to go.
+            // The `.swap` name must persist until the deletions are durable, so that the next
+            // recovery deletes any old segment that reappears.
             disk.sync_dir(dir)?;
         }
         disk.rename(&path, &name::file(dir, base, kind))?;
@@ -125,8 +128,8 @@ fn finish_swaps(disk: &dyn Disk, dir: &Path, entries: &[DirEntry]) -> io::Result
     Ok(found_swap)
 }
 
-/// Removes a segment's files, the log first under another name, so that an interruption leaves leftovers
-/// and never a log without its indexes. Blocks.
+/// Deletes a segment's files. The log file is renamed first, so that an interruption leaves only
+/// leftover files and never a log without its indexes. Blocks.
 pub(crate) fn remove_segment(disk: &dyn Disk, dir: &Path, base: Offset) -> io::Result<()> {
     let log = name::file(dir, base, name::LOG);
     let deleted_path = name::file(dir, base, &format!("{}.{}", name::LOG, name::DELETED));
@@ -137,7 +140,7 @@ pub(crate) fn remove_segment(disk: &dyn Disk, dir: &Path, base: Offset) -> io::R
     ignore_not_found(disk.remove_file(&deleted_path))
 }
 
-/// The offsets of the producer snapshots in a folder, ascending. Blocks.
+/// Returns the offsets of the producer snapshots in a directory, in ascending order. Blocks.
 pub(crate) fn list_snapshots(disk: &dyn Disk, dir: &Path) -> io::Result<Vec<Offset>> {
     let entries = match disk.read_dir(dir) {
         Ok(entries) => entries,
@@ -155,10 +158,13 @@ pub(crate) fn list_snapshots(disk: &dyn Disk, dir: &Path) -> io::Result<Vec<Offs
     Ok(offsets)
 }
 
-/// Removes the producer snapshots that lie beyond the segments, or before them: what a producer wrote
-/// between such a snapshot and the first segment is not known, and to go on without it would refuse the
-/// producer's next batch or take it for an older one. Those in the midst of a closed segment go as well, but for the
-/// newest, from which a start goes on: clean stops leave some, and earlier versions left all. Blocks.
+/// Deletes the producer snapshots that are unusable or redundant. Blocks.
+///
+/// - Snapshots outside the segments' offset range are unusable. The batches between such a snapshot
+///   and the first segment are unknown, so a producer's next batch would be rejected or mistaken
+///   for an older one.
+/// - Snapshots strictly inside a closed segment are redundant, except for the newest, from which
+///   recovery replays. Clean shutdowns leave some of these, and earlier versions left all of them.
 pub(crate) fn prune_snapshots(
     disk: &dyn Disk,
     dir: &Path,
@@ -184,7 +190,7 @@ pub(crate) fn prune_snapshots(
     Ok(())
 }
 
-/// Removes the producer snapshots whose offset `is_stale`. Blocks.
+/// Deletes the producer snapshots whose offsets satisfy `is_stale`. Blocks.
 pub(crate) fn remove_snapshots(
     disk: &dyn Disk,
     dir: &Path,

@@ -1,22 +1,25 @@
-//! Opening a partition's folder, as a clean stop, a crash or Kafka left it.
+//! Log recovery: opens a partition directory after a clean shutdown or a crash, or one written by
+//! Kafka.
 //!
-//! Everything below the recovery point was flushed: it is believed, and if it turns out to be damaged, the
-//! folder is quarantined, for cutting it off would lose what was acknowledged. Everything above may be
-//! torn: it is verified batch by batch, and cut at the first that is not whole.
+//! Data below the recovery point was flushed and is trusted. If it turns out to be corrupt, the
+//! directory is quarantined, because truncating it would lose acknowledged records. Data above the
+//! recovery point may be torn: each batch is verified, and the log is truncated at the first
+//! invalid one.
 //!
 //! ```text
-//! segment 0        segment 4711                       segment 9000
-//! [..............] [.........|.......................] [.......####]
-//!  its last index   recovery  verified, index rebuilt            cut
-//!  entry on         point
+//! segment 0         segment 4711                          segment 9000
+//! [..............]  [..........|.......................]  [.......####]
+//!  scanned from      recovery   verified and reindexed            truncated
+//!  its last index    point
+//!  entry
 //! ```
 //!
-//! | what | file |
+//! | Topic | Module |
 //! | --- | --- |
-//! | one segment: its tail walked, its indexes checked or rebuilt | `segment` |
-//! | what is in the folder; leftovers | `folder` |
-//! | the producers: a snapshot and a replay | `producers` |
-//! | the transaction indexes | `aborted` |
+//! | Scanning one segment, and checking or rebuilding its indexes | `segment` |
+//! | Listing the directory and removing leftover files | `listing` |
+//! | Producer state, from a snapshot and a replay | `producers` |
+//! | Transaction indexes | `aborted` |
 
 use std::collections::VecDeque;
 use std::io;
@@ -44,7 +47,7 @@ pub(crate) use producers::load_producers;
 
 use listing::DirListing;
 
-/// What is known before the folder is looked at.
+/// The inputs of recovery that are known before the directory is read.
 pub(crate) struct LoadParams<'a> {
     pub disk: &'a dyn Disk,
     pub dir: PathBuf,
@@ -53,27 +56,30 @@ pub(crate) struct LoadParams<'a> {
     pub config: Arc<LogConfig>,
     pub recovery_point: Option<Offset>,
     pub log_start: Offset,
-    /// The checkpoints say where the log starts.
+    /// Whether `log_start` comes from a checkpoint.
     pub is_start_known: bool,
     pub high_watermark: Offset,
     pub cleaned_offset: Option<Offset>,
-    /// What is in the bucket, and need not be here.
+    /// The quorum's record of the remote data, which may be missing locally.
     pub tier: Option<ManifestPointer>,
     pub was_clean: bool,
-    /// No power was lost since: what was written is there, synced or not.
+    /// Whether the machine has stayed up since the logs were last opened, so that even unsynced
+    /// writes are intact.
     pub is_same_boot: bool,
     pub now_ms: i64,
 }
 
 impl LoadParams<'_> {
-    /// Where the log ended when it was last flushed, if some of it is missed when it ends before: what lies below its start is
-    /// not. A cut lowers the recovery point beforehand, so that holds after a clean stop as well.
+    /// Returns the offset that the log must reach: the recovery point, unless that is not above the
+    /// log start offset. Truncation lowers the recovery point beforehand, so this also holds after
+    /// a clean shutdown.
     fn required_end(&self) -> Option<Offset> {
         self.recovery_point.filter(|recovery_point| *recovery_point > self.log_start)
     }
 
-    /// The start offset is checkpointed before segments are deleted, so a missing file never advances it: the other
-    /// replicas would delete their copies too.
+    /// Fails if the log's first segments are missing. The start offset is checkpointed before
+    /// segments are deleted, so a missing file must never advance it: the other replicas would
+    /// delete their copies too.
     fn check_first_segment(&self, first: Offset) -> Result<(), OpenError> {
         let may_start_later =
             self.tier.is_some() || self.config.tiering.is_some() || self.cleaned_offset.is_some();
@@ -87,13 +93,13 @@ impl LoadParams<'_> {
         Err(OpenError::MissingStart { path: self.dir.clone(), start: self.log_start, first })
     }
 
-    /// Whether all below is in the bucket.
+    /// Whether all records below `offset` are in remote storage.
     fn is_remote_below(&self, offset: Offset) -> bool {
         self.tier.is_some_and(|tier| offset <= tier.end)
     }
 }
 
-/// A log without files that starts at `start`.
+/// Returns the state of a log that has no files and starts at `start`.
 pub(crate) fn empty(
     dir: PathBuf,
     partition: TopicPartition,
@@ -121,7 +127,7 @@ pub(crate) fn empty(
     }
 }
 
-/// Opens a folder. Blocks.
+/// Recovers the log in a partition directory. Blocks.
 pub(crate) fn open(mut params: LoadParams<'_>) -> Result<(LoadedLog, RecoveryReport), OpenError> {
     let mut report = RecoveryReport::default();
     let io_error = |path: &Path, source: io::Error| OpenError::Io { path: path.to_owned(), source };
@@ -142,7 +148,8 @@ pub(crate) fn open(mut params: LoadParams<'_>) -> Result<(LoadedLog, RecoveryRep
         }
         prune_snapshots(params.disk, &params.dir, &mut listing.snapshots, &VecDeque::new())
             .map_err(|source| io_error(&params.dir, source))?;
-        // It tells of records that are gone, and has to be right about those that come.
+        // A leftover epoch checkpoint describes deleted records, so it must be rewritten for new
+        // ones.
         let has_epochs_file = params.disk.exists(&params.dir.join(name::EPOCHS));
         let LoadParams { dir, partition, topic_id, config, log_start, high_watermark, .. } = params;
         report.missing_offsets = (high_watermark - log_start).max(0);
@@ -158,7 +165,8 @@ pub(crate) fn open(mut params: LoadParams<'_>) -> Result<(LoadedLog, RecoveryRep
     let mut end = segments.back().map_or(params.log_start, |last| last.end);
     let first = segments.front().map_or(params.log_start, |first| first.base);
     if end < params.log_start {
-        // What was below the start is lost, and nothing above it ever was on disk: begin again there.
+        // The log ends below its start offset, so no retained record ever reached the disk. Restart
+        // with an empty log at the start offset.
         for segment in segments.drain(..) {
             remove_segment(params.disk, &params.dir, segment.base)
                 .map_err(|source| io_error(&params.dir, source))?;
@@ -167,7 +175,8 @@ pub(crate) fn open(mut params: LoadParams<'_>) -> Result<(LoadedLog, RecoveryRep
         end = params.log_start;
     }
     report.missing_offsets = (params.high_watermark - end).max(0);
-    // Between its start and what is here, it is in the bucket, though a quorum that was recovered may not know that.
+    // On a tiered topic, the offsets before the first local segment are in remote storage, even if
+    // a recovered quorum has lost track of them.
     let is_tiered = params.tier.is_some() || params.config.tiering.is_some();
     let has_remote_prefix = match params.tier {
         Some(tier) if first <= tier.end => true,
@@ -194,7 +203,8 @@ pub(crate) fn open(mut params: LoadParams<'_>) -> Result<(LoadedLog, RecoveryRep
         state,
         epochs,
         producers,
-        // Not raised to the start: what lies below it may be torn, and is in the same file.
+        // Do not raise this to the log start offset: data below the start may be torn, and shares a
+        // file with later records.
         recovery_point: flushed_offset.min(end),
         cleaned_offset: params.cleaned_offset.map(|cleaned_offset| cleaned_offset.min(end)),
         last_snapshot_offset: loaded
@@ -204,7 +214,8 @@ pub(crate) fn open(mut params: LoadParams<'_>) -> Result<(LoadedLog, RecoveryRep
         missing_snapshots: loaded.missing_snapshots,
         epochs_changed,
         has_epochs_file,
-        // One without records may have been made a moment before the end: nothing else tells that its name is on disk.
+        // An empty last segment may have been created just before the crash, and nothing shows that
+        // its directory entry was synced.
         dir_dirty: !params.was_clean
             && segments.back().is_some_and(|last| flushed_offset < end || last.base == last.end),
         now_ms: params.now_ms,
@@ -217,11 +228,11 @@ pub(crate) fn open(mut params: LoadParams<'_>) -> Result<(LoadedLog, RecoveryRep
     Ok((loaded_log, report))
 }
 
-/// The walk over a folder's segments, oldest first.
+/// Loads the segments of a directory, oldest first.
 struct SegmentLoader<'a> {
     params: &'a LoadParams<'a>,
     listing: &'a DirListing,
-    /// Everything below was flushed; all of it after a clean stop.
+    /// The offset below which all data was flushed; `Offset::MAX` after a clean shutdown.
     flushed_offset: Offset,
     segments: VecDeque<Segment>,
     epochs: Epochs,
@@ -262,13 +273,15 @@ impl<'a> SegmentLoader<'a> {
             report.rebuilt_indexes.append(&mut opened.rebuilt_indexes);
             report.verified_bytes += opened.verified_bytes;
             let end = opened.segment.end;
-            // Beyond the recovery point the walk meets every batch, and the file may be older than they are.
+            // Above the recovery point, the scan sees every batch, and the epoch checkpoint may be
+            // out of date.
             let mut scanned_to = self.flushed_offset.max(*base);
             for (epoch, offsets) in &opened.epochs {
                 self.epochs_changed |= self.epochs.remove_in_gap(scanned_to..offsets.start, *epoch);
                 scanned_to = scanned_to.max(offsets.end);
-                // An epoch begins where the file says, not where the walk has met it first. A batch below the recovery point
-                // that says to be older than the file tells has rotted: the file is written before that point moves.
+                // The checkpoint determines where an epoch starts, rather than the first batch that
+                // the scan sees. It is written before the recovery point advances, so a batch below
+                // that point with an older epoch than the checkpoint's is corrupt.
                 let is_corrupt = checkpointed_epochs
                     .epoch_of(offsets.start)
                     .is_some_and(|checkpointed_epochs| *epoch < checkpointed_epochs);
@@ -292,12 +305,14 @@ impl<'a> SegmentLoader<'a> {
             self.segments.push_back(opened.segment);
             let Some(problem) = problem else { continue };
             if next_base.is_some_and(|next_base| self.params.is_remote_below(next_base)) {
-                // A removal that was interrupted, or damage: the bucket has it, and all that lies before.
+                // The cause is an interrupted deletion or corruption. Remote storage has this
+                // segment and all earlier ones.
                 self.discard_loaded_segments(report).map_err(|source| self.io_error(source))?;
                 continue;
             }
             let path = name::file(&self.params.dir, *base, name::LOG);
-            // Nobody misses what lies below the log's start.
+            // Corruption is fatal only if it affects flushed offsets at or above the log start
+            // offset.
             if end.max(self.params.log_start) < self.flushed_offset {
                 let recovery_point = self.params.recovery_point.unwrap_or(end);
                 return Err(OpenError::Quarantined {
@@ -320,7 +335,7 @@ impl<'a> SegmentLoader<'a> {
         Ok(())
     }
 
-    /// The segments so far go: the log begins here behind them.
+    /// Deletes the segments loaded so far, so that the local log starts with the next one.
     fn discard_loaded_segments(&mut self, report: &mut RecoveryReport) -> io::Result<()> {
         for segment in self.segments.drain(..) {
             remove_segment(self.params.disk, &self.params.dir, segment.base)?;
@@ -329,14 +344,15 @@ impl<'a> SegmentLoader<'a> {
         Ok(())
     }
 
-    /// Older copies of compacted logs have gaps between their files, and so have Kafka's. Where nothing was flushed yet, a loss of
-    /// power makes them as well.
+    /// Whether an offset gap before the segment at `base` is legitimate. Compacted logs written by
+    /// Kafka or by older replicas have gaps between segments. In unflushed data, however, a gap can
+    /// also result from a power loss.
     fn may_have_gap_before(&self, base: Offset) -> bool {
         self.params.cleaned_offset.is_some()
             && (self.params.is_same_boot || base <= self.flushed_offset)
     }
 
-    /// The last segment pushed ends where it is whole; those after it go.
+    /// Deletes `later_segments`, and truncates the last loaded segment to its valid size.
     fn truncate_tail(&mut self, later_segments: &[(Offset, u64)]) -> io::Result<()> {
         let (disk, dir) = (self.params.disk, &self.params.dir);
         for (base, _) in later_segments.iter().rev() {
@@ -349,7 +365,7 @@ impl<'a> SegmentLoader<'a> {
         disk.sync_dir(dir)
     }
 
-    /// If the epochs' file is not there, or damaged, none is known.
+    /// Reads the leader epoch checkpoint. If it is missing or corrupt, the epochs start out empty.
     fn read_epochs(&mut self) {
         let Ok(bytes) = self.params.disk.read(&self.params.dir.join(name::EPOCHS)) else {
             return;

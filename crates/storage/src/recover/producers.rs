@@ -1,4 +1,5 @@
-//! The producers of a log: the newest usable snapshot, and a replay of what came after it.
+//! Rebuilds a log's producer state from the newest valid snapshot and a replay of the later
+//! batches.
 
 use std::collections::VecDeque;
 use std::io;
@@ -14,26 +15,27 @@ use crate::segment::lookup::IndexLookup;
 use crate::segment::scan::{Scan, ScanDepth};
 use crate::segment::{Segment, name};
 
-/// A snapshot holds the last batch of each producer; to know again the four before it, so much of the
-/// log before the snapshot is looked at. Five batches of the largest usual size fit.
+/// The number of bytes scanned before a snapshot. A snapshot holds only the last batch of each
+/// producer, and duplicate detection needs the four before it too. This fits five batches of the
+/// largest usual size.
 const HISTORY_BYTES: u64 = 8 << 20;
-/// And so many segments, where they are tiny.
+/// The maximum number of segments in that scan, which matters if they are tiny.
 const HISTORY_SEGMENTS_MAX: usize = 8;
 
-/// What [`load_producers`] found.
+/// The result of [`load_producers`].
 pub(crate) struct LoadedProducers {
     pub producers: Producers,
-    /// The snapshot's offset, or where the replay began without one.
+    /// The offset of the loaded snapshot, or the first segment's base offset if there was none.
     pub replay_start: Offset,
-    /// Snapshots for the segments that begin beyond it, which a kill has kept from being written, or which are damaged: offset
-    /// and content, ascending.
+    /// The offset and content of a snapshot for each segment that starts after `replay_start`, in
+    /// offset order. The originals are corrupt, or a crash prevented them from being written.
     pub missing_snapshots: Vec<(Offset, Vec<u8>)>,
     /// The aborts that the replay found, in log order.
     pub aborted: Vec<AbortedEntry>,
 }
 
-/// Loads the newest snapshot of `snapshots` that can be read, and replays what the segments hold beyond
-/// it. A snapshot that is damaged is passed over. Blocks.
+/// Loads the newest valid snapshot in `snapshots`, skipping corrupt ones, and replays the batches
+/// after it. Blocks.
 pub(crate) fn load_producers(
     disk: &dyn Disk,
     dir: &Path,
@@ -86,7 +88,8 @@ fn replay(
         let position = position_of(disk, dir, segment, relative)?;
         for_each_header(disk, dir, segment, position, |header, marker| {
             if header.base_offset >= loaded.replay_start {
-                // When they came nobody knows: who copies old records writes old timestamps.
+                // Use the current time. The append time is unknown, and a producer that mirrors old
+                // records writes old timestamps.
                 let applied = loaded.producers.apply(header, marker, now_ms);
                 let completed_txn = applied.and_then(|(_, completed_txn)| completed_txn);
                 loaded
@@ -98,7 +101,8 @@ fn replay(
     Ok(())
 }
 
-/// Looks at the batches just below the snapshot, in as many segments as [`HISTORY_BYTES`] span.
+/// Restores the producers' recent batches from about [`HISTORY_BYTES`] of the log before the
+/// snapshot.
 fn load_recent_batches(
     disk: &dyn Disk,
     dir: &Path,
@@ -156,7 +160,7 @@ pub(super) fn for_each_header(
     Ok(())
 }
 
-/// Where to begin in order to find `relative`.
+/// Returns the file position from which to scan for the relative offset `relative`.
 fn position_of(disk: &dyn Disk, dir: &Path, segment: &Segment, relative: i64) -> io::Result<u64> {
     if relative <= 0 {
         return Ok(0);
@@ -169,7 +173,7 @@ fn position_of(disk: &dyn Disk, dir: &Path, segment: &Segment, relative: i64) ->
     Ok(entry.map_or(0, |entry| u64::from(entry.position)))
 }
 
-/// The last indexed position that is at most `position`.
+/// Returns the last indexed position that is at most `position`.
 fn indexed_position_before(
     disk: &dyn Disk,
     dir: &Path,

@@ -1,8 +1,8 @@
-//! Opening one segment: how much of its indexes can be believed, and what its tail holds.
+//! Recovers one segment: determines how much of its indexes can be trusted, and scans the rest.
 //!
-//! The last index entry that can be believed names a place from which the rest is walked: after a clean
-//! stop a few kilobytes, after a crash what lies beyond the recovery point, and all of it when there is no
-//! such entry.
+//! The scan starts at the last trusted index entry. It covers a few kilobytes after a clean
+//! shutdown, the data above the recovery point after a crash, and the whole segment if no entry is
+//! trusted.
 
 use std::io;
 use std::ops::Range;
@@ -20,26 +20,27 @@ use crate::segment::lookup::{IndexLookup, check_entry};
 use crate::segment::scan::{Scan, ScanDepth, ScanEnd};
 use crate::segment::{Segment, name};
 
-/// What opening a segment found.
+/// The result of opening a segment.
 pub(super) struct OpenedSegment {
     pub segment: Segment,
-    /// Epochs of the batches walked, and which offsets those have. Between two compaction may have left a gap, in which the
-    /// later one begins.
+    /// The leader epochs of the scanned batches, and their offset ranges. Compaction may have left
+    /// a gap between two ranges, in which the later epoch starts.
     pub epochs: Vec<(LeaderEpoch, Range<Offset>)>,
     pub verified_bytes: u64,
     pub rebuilt_indexes: Vec<(PathBuf, String)>,
-    /// Why the segment ends before its file does.
+    /// The reason why the valid data ends before the end of the file.
     pub problem: Option<String>,
 }
 
-/// The believable beginning of both indexes.
+/// The trusted prefixes of the offset index and the time index.
 #[derive(Default)]
 struct TrustedIndexes {
     offset_count: usize,
     time_count: usize,
     last_offset_entry: Option<OffsetEntry>,
     last_time_entry: Option<TimeEntry>,
-    /// Entries or bytes come after those in either file, or one is missing: write them anew from there.
+    /// Whether either file has more bytes or is missing, so that both must be rewritten after the
+    /// prefix.
     needs_truncation: bool,
 }
 
@@ -49,7 +50,8 @@ impl TrustedIndexes {
     }
 }
 
-/// Opens the segment `(base, len)`. What is below `safe` was flushed. Blocks.
+/// Opens the segment with the base offset `base` and the file size `len`. Data below
+/// `flushed_offset` was flushed. Blocks.
 pub(super) fn open(
     params: &LoadParams<'_>,
     listing: &DirListing,
@@ -65,16 +67,17 @@ pub(super) fn open(
         && !params.is_same_boot
         && next_base.is_none_or(|next| next > flushed_offset)
     {
-        // After a failed sync memory may show what never was on the disk, and a sync of it succeeds.
+        // After a failed sync, the page cache may hold data that never reached the disk, although
+        // later syncs succeed. Evict it to read from the disk.
         file.drop_cached(0, len);
     }
-    // The indexes of a segment are synced by the first flush after it was sealed: one that went beyond its
-    // end. One that reached just its end may have been the last before.
+    // A segment's indexes are synced by the first flush after it was sealed. Only a flush beyond
+    // the segment's end proves this; one that reached exactly its end may have preceded the roll.
     let is_synced =
         params.was_clean || next_base.is_some_and(|next_base| next_base < flushed_offset);
     let may_trust = len > 0 && base < flushed_offset && (is_synced || params.is_same_boot);
     let mut trusted = if !may_trust {
-        // Nothing to believe, or everything is looked at anyway.
+        // The indexes cannot be trusted, or the whole segment is scanned anyway.
         TrustedIndexes::none()
     } else {
         match check_indexes(params, listing, (base, len), flushed_offset, &*file)
@@ -88,15 +91,15 @@ pub(super) fn open(
         }
     };
     let has_file = |kind| listing.indexes.contains(&(base, kind));
-    // Where there is no file there is nothing to cut off.
+    // Without index files, there is nothing to truncate.
     trusted.needs_truncation &= has_file(name::INDEX) || has_file(name::TIME_INDEX);
     let offsets = base..next_base.unwrap_or(Offset::MAX);
     let mut opened =
         scan_tail(params, &*file, (offsets, len), &trusted, flushed_offset).map_err(io_error)?;
-    // An index without entries has no file: nothing is missing.
+    // An empty index has no file, so it does not count as missing.
     let rebuild_reason = rebuild_reason.filter(|_| opened.segment.offset_index.len() > 0);
     opened.segment.indexes_synced = is_synced && rebuild_reason.is_none();
-    // A sealed segment's last time entry may be for batches that the walk has just seen: not again.
+    // Add a sealed segment's final time index entry, unless the scan has just added it.
     if next_base.is_some() {
         opened.segment.update_time_index();
     }
@@ -107,7 +110,8 @@ pub(super) fn open(
     Ok(opened)
 }
 
-/// How much of the index files can be believed: `Err` says why nothing can.
+/// Returns the trusted prefixes of the index files, or the reason why they cannot be trusted at
+/// all.
 fn check_indexes(
     params: &LoadParams<'_>,
     listing: &DirListing,
@@ -117,7 +121,7 @@ fn check_indexes(
 ) -> io::Result<Result<TrustedIndexes, String>> {
     for kind in [name::INDEX, name::TIME_INDEX] {
         if !listing.indexes.contains(&(base, kind)) {
-            // Whether there should be one shows in the walk.
+            // The scan shows whether the segment needs an index.
             return Ok(Err(format!("there is no .{kind}")));
         }
     }
@@ -126,8 +130,8 @@ fn check_indexes(
     let time_file = params.disk.open(&path(name::TIME_INDEX), OpenMode::Read)?;
     let (offset_len, time_len) = (offset_file.len()?, time_file.len()?);
     let entry_count = |len: u64, entry: usize| usize::try_from(len).unwrap_or(0) / entry;
-    // Kafka sets space aside in the active segment's index: zeros after the last entry are none. Nor are
-    // entries believed for what was not flushed.
+    // Exclude the zeros that Kafka preallocates in the active segment's index, and the entries for
+    // unflushed data.
     let offset_count = partition_point(entry_count(offset_len, OffsetEntry::LEN), |entry_index| {
         let entry: OffsetEntry = read_entry(&*offset_file, entry_index)?;
         Ok(entry.position > 0 && base + i64::from(entry.offset) < flushed_offset)
@@ -175,7 +179,8 @@ fn check_indexes(
     }))
 }
 
-/// The first number below `count` for which `holds` does not; it holds for all before it.
+/// Returns the first index below `count` for which `predicate` is false, or `count`. The predicate
+/// must hold for a prefix of the indices.
 fn partition_point(
     count: usize,
     predicate: impl Fn(usize) -> io::Result<bool>,
@@ -192,7 +197,8 @@ fn partition_point(
     Ok(low)
 }
 
-/// Walks from the last believed entry to the end, rebuilding the indexes on the way.
+/// Scans from the last trusted entry to the end of the file, and rebuilds the indexes for that
+/// part.
 fn scan_tail(
     params: &LoadParams<'_>,
     file: &dyn File,
@@ -228,7 +234,8 @@ fn scan_tail(
                     opened.problem = Some(format!("offset {relative} of the segment is too large"));
                     break;
                 }
-                // A batch around the recovery point is that within which the log starts: it came later.
+                // A batch can straddle the recovery point only if the log starts inside it. It was
+                // written later, so it counts as unflushed.
                 if scan.next_offset() > flushed_offset {
                     opened.verified_bytes += scanned.header.size as u64;
                 } else {
@@ -254,7 +261,8 @@ fn scan_tail(
     if segment.max_timestamp_and_offset.0 < 0 {
         segment.last_modified_ms = modified_ms;
     }
-    // It was there before this process: by its age it is sealed, and missed in the bucket. A clock may have been ahead.
+    // Estimate the creation time, which determines when the segment rolls and how long it has
+    // waited for upload. Cap it at the current time, because the clock may have been ahead.
     let first_write_ms = segment.first_timestamp.unwrap_or(modified_ms).min(modified_ms);
     segment.created_ms = first_write_ms.min(params.now_ms);
     Ok(opened)

@@ -1,7 +1,8 @@
-//! What this process knows about a segment from recent writes and reads (ADR 0021).
+//! Caches information about a segment from recent writes and reads (ADR 0021).
 //!
-//! A span is a run of batches that was written or verified. Spans allow zero-copy sends, and give a sequential reader
-//! its position without an index lookup. The cache also keeps the file open for readers.
+//! A span is a run of batches that was written or verified. Spans allow zero-copy sends, and give a
+//! sequential reader its position without an index lookup. The cache also keeps the file open for
+//! readers.
 
 use std::ops::Range;
 use std::sync::atomic::{AtomicUsize, Ordering};

@@ -1,11 +1,11 @@
-//! Reads the batches that a fetch wants from a segment's file, verifying each.
+//! Reads and verifies the batches for a fetch, from a local or remote segment.
 //!
-//! A batch's checksum does not cover its offset and its epoch. What else is known of them is compared: that
-//! offsets follow on one another, what the index says, and where leaders' epochs begin.
+//! A batch's checksum covers neither its base offset nor its leader epoch. These are checked
+//! against the neighbouring batches, the index and the known leader epochs instead.
 //!
-//! The file is read in pieces of at most one buffer, each beginning with a batch: a piece is still in the
-//! processor's cache when its checksums are verified, and its memory is used again after it was sent. What was loaded from
-//! a bucket is in memory already, and goes out from there.
+//! A file is read in chunks of at most one buffer, each starting at a batch boundary. A chunk is
+//! then still in the CPU cache when its checksums are verified, and its buffer is reused after it
+//! is sent. Remote data is already in memory, and is sent from there.
 
 use std::io;
 use std::path::Path;
@@ -23,60 +23,62 @@ use crate::partition_log::ReadRequest;
 use crate::segment::index::OffsetEntry;
 use crate::tier::ReadRemote;
 
-/// Bytes of a file that are read at once, at most.
+/// The maximum size of one file read, unless a single batch is larger.
 pub(crate) const BUFFER_BYTES: usize = 1 << 20;
 
-/// Read beyond what was asked for, since the index names a place somewhat before the wanted batch.
+/// Extra bytes to read, because the index points somewhat before the requested batch.
 const READ_AHEAD_BYTES: usize = 8 << 10;
 
-/// A smaller part of what lies in memory is copied: whoever reads slowly must not hold much for it.
+/// Smaller slices of borrowed memory are copied, so that a slow consumer does not pin a large
+/// buffer.
 const SHARE_MIN_BYTES: usize = 512 << 10;
 
 /// Reads up to `buffer.len()` bytes at a position.
 pub(crate) type ReadAt<'a> = dyn Fn(&mut [u8], u64) -> io::Result<usize> + 'a;
 
-/// Where the bytes of a segment are.
+/// The storage that holds a segment's bytes.
 #[derive(Clone, Copy)]
 pub(crate) enum Backend<'a> {
     File(&'a ReadAt<'a>),
-    /// An object, with its index.
+    /// A remote object, and its offset index.
     Remote(&'a ReadRemote<'a>, &'a [OffsetEntry]),
 }
 
-/// A segment's file, and how to read it.
+/// Reads and verifies the batches of one segment.
 pub(crate) struct SegmentReader<'a> {
     pub(crate) backend: Backend<'a>,
     pub(crate) path: &'a Path,
-    /// How many bytes of the file are batches.
+    /// The total size of the batches in the file.
     pub(crate) size: u64,
-    /// The offset with which the file begins.
+    /// The segment's base offset.
     pub(crate) base: Offset,
-    /// The offset behind its last batch.
+    /// The offset after the segment's last batch.
     pub(crate) end_offset: Offset,
-    /// Whether no batch was removed from between others.
+    /// Whether the batches have no offset gaps between them.
     pub(crate) is_dense: bool,
-    /// Which leader wrote what.
+    /// The leader epochs to check the batches against.
     pub(crate) epochs: &'a Epochs,
     pub(crate) buffers: &'a Arc<BufferPool>,
-    /// Learns which batches were verified.
+    /// The cache in which to record verified batches.
     pub(crate) cache: Option<&'a ReadCache>,
 }
 
-/// Where a batch begins in a file.
+/// The position of a batch in a segment's file.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct BatchPosition {
     pub(crate) position: u64,
-    /// Its first offset, if that is known. In a compacted log, this is a lower bound.
+    /// The batch's first offset, if known. In a compacted log, this is a lower bound.
     pub(crate) first_offset: Option<Offset>,
-    /// Its last offset, if that is known.
+    /// The batch's last offset, if known.
     pub(crate) last_offset: Option<Offset>,
 }
 
 impl BatchPosition {
-    /// The file's first batch.
+    /// The position of the first batch.
     pub(crate) const START: Self = Self { position: 0, first_offset: None, last_offset: None };
 
-    /// As an index of the segment that begins with `base` says.
+    /// Converts an index entry of the segment with the base offset `base`. `None` means the first
+    /// batch.
     pub(crate) fn from_index_entry(entry: Option<OffsetEntry>, base: Offset) -> Self {
         entry.map_or(Self::START, |entry| Self {
             position: u64::from(entry.position),
@@ -86,11 +88,11 @@ impl BatchPosition {
     }
 }
 
-/// What is known of the next batch before it is read.
+/// The constraints on the next batch's offsets.
 struct ExpectedOffsets {
-    /// Its first offset is this or a later one.
+    /// The lower bound of the batch's base offset.
     min_offset: Offset,
-    /// Whether it is this one, if nothing was removed.
+    /// Whether the base offset must equal `min_offset`, in a segment without gaps.
     is_exact: bool,
     last_offset: Option<Offset>,
 }
@@ -104,14 +106,14 @@ impl ExpectedOffsets {
 /// A part of the file, in memory.
 struct Chunk {
     bytes: Bytes,
-    /// Where in the file it begins.
+    /// The file position of the first byte.
     position: u64,
-    /// Whether its memory is somebody else's.
+    /// Whether the bytes belong to the cache of remote data.
     is_borrowed: bool,
 }
 
 impl Chunk {
-    /// The bytes from `position` on, if at least `len` of them are here.
+    /// Returns the bytes from `position` on, if the chunk has at least `len` of them.
     fn get(&self, position: u64, len: usize) -> Option<&[u8]> {
         let bytes = &self.bytes[self.index(position)..];
         (bytes.len() >= len).then_some(bytes)
@@ -130,9 +132,12 @@ impl Chunk {
 }
 
 impl SegmentReader<'_> {
-    /// The whole batches that the request wants, from `place` on, in pieces that follow each other in
-    /// the file; `None` when it has none of them, and the next file may. The first wanted lies at `place`, or behind it.
-    /// Where a batch is damaged, those before it are given; the next read begins at it, and fails.
+    /// Returns the complete batches that match `request`, as consecutive chunks of the file. The
+    /// first matching batch must be at or after `start`. Returns `None` if this segment has no such
+    /// batch, in which case the next segment may.
+    ///
+    /// If a batch is corrupt, the batches before it are returned. The next read starts at the
+    /// corrupt batch and fails.
     pub(crate) fn fetch(
         &self,
         start: BatchPosition,
@@ -149,9 +154,10 @@ impl SegmentReader<'_> {
         };
         let preferred_bytes = request.max_bytes.saturating_add(READ_AHEAD_BYTES);
         let mut chunk = self.load(cursor, HEADER_LEN, preferred_bytes.min(BUFFER_BYTES))?;
-        // Where a batch was passed over that seemed to lie before what is wanted.
+        // The position of the last batch that was skipped because its offsets seemed to precede the
+        // request.
         let mut last_skipped = position;
-        // What is wanted of the piece.
+        // The file range to return from the current chunk.
         let mut selected = cursor..cursor;
         while cursor < self.size {
             let remaining = request.max_bytes.saturating_sub(selected_bytes);
@@ -178,7 +184,8 @@ impl SegmentReader<'_> {
             }
             let is_before = selected_bytes == 0 && header.last_offset() < request.from;
             if is_before && self.is_dense {
-                // If it only seems to lie before, the next one does not continue it.
+                // Skip the batch unverified. If its offsets are corrupt, the next batch fails the
+                // continuity check.
                 expected = ExpectedOffsets::after(&header);
                 last_skipped = cursor;
                 cursor = next;
@@ -223,8 +230,8 @@ impl SegmentReader<'_> {
         Ok(Some(chunks))
     }
 
-    /// Loads on from `at`: `needed` bytes, or as many as are `left` if that is more. `None` when that
-    /// would take the disk and there is something to give already.
+    /// Loads `needed` bytes at `position`, or up to `remaining` if that is more. Returns `None` if
+    /// that would block and there are already batches to return.
     fn load_more(
         &self,
         position: u64,
@@ -241,8 +248,8 @@ impl SegmentReader<'_> {
         }
     }
 
-    /// Reads from `at` on: the bytes that are needed, if the segment does not end before, and more up to those `wished`
-    /// for, or as many as are in memory.
+    /// Loads at least `needed` bytes at `position`, unless the segment ends first. From a file, it
+    /// reads up to `preferred` bytes; from a remote object, as many as are in memory.
     fn load(&self, position: u64, needed: usize, preferred: usize) -> Result<Chunk, ReadError> {
         let remaining = usize::try_from(self.size.saturating_sub(position)).unwrap_or(usize::MAX);
         let needed = needed.min(remaining);
@@ -267,7 +274,7 @@ impl SegmentReader<'_> {
         Ok(Chunk { bytes: bytes?, position, is_borrowed: false })
     }
 
-    /// Reads `len` bytes from `at` on into one buffer.
+    /// Reads `len` bytes at `position` into one buffer.
     fn read_into_buffer(
         &self,
         position: u64,
@@ -315,15 +322,16 @@ impl SegmentReader<'_> {
         Ok(header)
     }
 
-    /// Where the batch at `at` ends at the latest. A length is verified only when all of the batch is here: for one that
-    /// has rotted, the rest of an object would be loaded, and room be made for it in memory.
+    /// Returns an upper bound for the end of the batch at `position`. The length field can be
+    /// verified only once the whole batch is loaded, so a corrupt length could otherwise cause the
+    /// rest of a remote object to be downloaded into memory.
     fn max_batch_end(&self, position: u64) -> u64 {
         let Backend::Remote(_, index) = self.backend else { return self.size };
         let next = index.get(index.partition_point(|entry| u64::from(entry.position) <= position));
         next.map_or(self.size, |entry| self.size.min(entry.position.into()))
     }
 
-    /// The batch behind this one has later offsets: else one of both is not what was written.
+    /// Checks that the next batch starts after this one ends. Otherwise, one of the two is corrupt.
     fn check_order(
         &self,
         position: u64,

@@ -1,16 +1,18 @@
-//! The sparse indexes of a segment, in Kafka's formats, and what of them is in memory.
+//! The sparse indexes of a segment, in Kafka's formats, and their in-memory entries.
 //!
 //! ```text
-//! .index      relative offset u32, position u32     a batch's last offset and where the batch begins
-//! .timeindex  timestamp i64, relative offset u32    largest so far, and the last offset of its batch
-//! .txnindex   version i16 = 0, producer id, first, last, last stable offset: i64 each
+//! .index      relative offset u32, position u32   a batch's last offset and its file position
+//! .timeindex  timestamp i64, relative offset u32  the maximum so far and its batch's last offset
+//! .txnindex   version i16 = 0, then an i64 each: producer ID, first, last and last stable offset
 //! ```
 //!
-//! The files are a cache of the log: they are written behind it, by the flush, and built again when they
-//! are missing or wrong. An index has no file before its first entry: most partitions of a large cluster are
-//! small, and making files is what takes the time when thousands of them begin. In memory are the entries that
-//! are not written yet and, of the active segment, as many more as [`HOT_ENTRIES_MAX`] allows; a look-up below
-//! them is a matter for the read pool.
+//! The files are derived from the log: a flush writes them after the batches, and recovery rebuilds
+//! them if they are missing or invalid. An index has no file until its first entry, because most
+//! partitions of a large cluster are small, and file creation dominates when thousands of them
+//! start.
+//!
+//! Memory holds the entries that are not written yet and, for the active segment, up to
+//! [`CACHED_ENTRIES_MAX`] recent ones. Lookups below those run in the read pool.
 
 use std::collections::VecDeque;
 use std::io;
@@ -22,19 +24,20 @@ use world::{Disk, File, OpenMode};
 
 use super::mirror;
 
-/// Entries of one index that stay in memory once they are on disk: 64 MiB of log at Kafka's interval.
+/// The number of entries per index that stay in memory after they are written. This covers 64 MiB
+/// of log at Kafka's default index interval.
 pub(crate) const CACHED_ENTRIES_MAX: usize = 16_384;
 
-/// An entry of fixed size.
+/// A fixed-size index entry.
 pub(crate) trait Entry: Copy {
-    /// Bytes on disk.
+    /// The encoded size in bytes.
     const LEN: usize;
-    /// Ascends strictly.
+    /// Returns the lookup key, which is strictly increasing within an index.
     fn key(&self) -> i64;
     fn encode(&self, out: &mut Vec<u8>);
-    /// `bytes` has [`Entry::LEN`].
+    /// Decodes an entry from [`Entry::LEN`] bytes.
     fn decode(bytes: &[u8]) -> Self;
-    /// Whether it is as space that was set aside.
+    /// Whether the entry is all zeros, like preallocated space.
     fn is_zero(&self) -> bool {
         let mut bytes = Vec::with_capacity(Self::LEN);
         self.encode(&mut bytes);
@@ -42,14 +45,14 @@ pub(crate) trait Entry: Copy {
     }
 }
 
-/// A batch's last offset (relative to the segment) and where the batch begins.
+/// A batch's last offset, relative to the segment's base offset, and the batch's file position.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct OffsetEntry {
     pub offset: u32,
     pub position: u32,
 }
 
-/// The largest timestamp so far, and the last offset (relative) of the batch that brought it.
+/// The largest timestamp so far, and the relative last offset of the batch that has it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct TimeEntry {
     pub timestamp: i64,
@@ -145,35 +148,36 @@ fn array_at<const N: usize>(bytes: &[u8], from: usize) -> [u8; N] {
     *bytes[from..].first_chunk::<N>().expect("an entry has all its bytes")
 }
 
-/// The entries of one index: a prefix on disk, a suffix in memory, with an overlap.
+/// The entries of one index: a prefix on disk and a suffix in memory, which may overlap.
 #[derive(Clone, Debug)]
 pub(crate) struct Index<T> {
-    /// Number of the first entry in memory.
+    /// The number of entries before the first cached one.
     first_cached: usize,
     cached: VecDeque<T>,
-    /// Entries in the file.
+    /// The number of valid entries in the file.
     written: usize,
-    /// The file may hold more than `written` entries: cut it before the next write.
+    /// Whether the file may hold more than `written` entries, and must be truncated before the next
+    /// write.
     needs_truncation: bool,
 }
 
 impl<T: Entry> Index<T> {
-    /// An index without entries. A file that was left behind at its name goes.
+    /// Creates an empty index. The next flush discards any stale file at its path.
     pub(crate) fn replacing_file() -> Self {
         Self::on_disk(0, true)
     }
 
-    /// An index without entries, and without a file.
+    /// Creates an empty index that is known to have no file.
     pub(crate) fn empty() -> Self {
         Self::on_disk(0, false)
     }
 
-    /// An index whose file holds `written` good entries, and maybe more bytes after them.
+    /// Creates an index whose file starts with `written` valid entries.
     pub(crate) fn on_disk(written: usize, needs_truncation: bool) -> Self {
         Self { first_cached: written, cached: VecDeque::new(), written, needs_truncation }
     }
 
-    /// How many entries there are.
+    /// Returns the total number of entries.
     pub(crate) fn len(&self) -> usize {
         self.first_cached + self.cached.len()
     }
@@ -182,7 +186,7 @@ impl<T: Entry> Index<T> {
         self.cached.push_back(entry);
     }
 
-    /// Whether the file has all entries, and nothing else.
+    /// Whether the file holds exactly the index's entries.
     pub(crate) fn is_written(&self) -> bool {
         self.written >= self.len() && !self.needs_truncation
     }
@@ -193,7 +197,7 @@ impl<T: Entry> Index<T> {
         has_file && !self.needs_truncation && self.len() - self.written < count
     }
 
-    /// The entries that the file lacks, where they go, and whether it must be cut there first.
+    /// Returns the write that brings the file up to date, or `None` if none is needed.
     pub(crate) fn pending_write(&self) -> Option<PendingWrite> {
         if self.is_written() {
             return None;
@@ -210,7 +214,8 @@ impl<T: Entry> Index<T> {
         })
     }
 
-    /// The file holds `written` entries now; lets go of what need not be in memory.
+    /// Records that the file holds `written` entries, and evicts written entries until at most
+    /// `max_cached` remain in memory.
     pub(crate) fn mark_written(&mut self, written: usize, max_cached: usize) {
         assert!(written <= self.len(), "only entries that there are can be written");
         self.written = self.written.max(written);
@@ -238,8 +243,8 @@ impl<T: Entry> Index<T> {
         self.written = self.written.min(len);
     }
 
-    /// The last entry with a key of at most `key`, if memory can tell: `None` means "ask the file", and
-    /// `Some(None)` "there is none".
+    /// Returns the last entry whose key is at most `key`, without I/O. `None` means that the file
+    /// must be searched, and `Some(None)` that there is no such entry.
     pub(crate) fn floor_in_memory(&self, key: i64) -> Option<Option<T>> {
         let after = self.cached.partition_point(|entry| entry.key() <= key);
         match after.checked_sub(1) {
@@ -249,21 +254,21 @@ impl<T: Entry> Index<T> {
         }
     }
 
-    /// A copy for a job that only needs the entries with a key of at least `key`.
+    /// Returns a view for a job that only needs the entries with a key of at least `key`.
     pub(crate) fn view_from(&self, key: i64) -> IndexView<T> {
         let skipped = self.cached.partition_point(|entry| entry.key() < key);
         let file_entries = if skipped > 0 { 0 } else { self.first_cached.min(self.written) };
         IndexView { file_entries, cached: self.cached.range(skipped..).copied().collect() }
     }
 
-    /// A copy for a job.
+    /// Returns a view for a job, with a copy of the cached entries if `with_cached` is set.
     pub(crate) fn view(&self, with_cached: bool) -> IndexView<T> {
         let cached = if with_cached { self.cached.iter().copied().collect() } else { Vec::new() };
         IndexView { file_entries: self.first_cached.min(self.written), cached }
     }
 }
 
-/// What a flush writes of one index.
+/// The bytes that a flush must write to one index file.
 #[derive(Debug)]
 pub(crate) struct PendingWrite {
     pub position: u64,
@@ -272,12 +277,12 @@ pub(crate) struct PendingWrite {
 }
 
 impl PendingWrite {
-    /// Whether nothing stays of the file.
+    /// Whether the file would be empty after the write.
     pub(crate) fn is_empty(&self) -> bool {
         self.position == 0 && self.bytes.is_empty()
     }
 
-    /// Blocks.
+    /// Applies the write to `file`. Blocks.
     pub(crate) fn write(&self, file: &dyn File) -> io::Result<()> {
         if self.truncate_first {
             file.set_len(self.position)?;
@@ -286,7 +291,7 @@ impl PendingWrite {
     }
 }
 
-/// An index as a job sees it: so many entries of the file, then those in memory.
+/// A job's view of an index: the first `file_entries` entries of the file, followed by `cached`.
 #[derive(Clone, Debug)]
 pub(crate) struct IndexView<T> {
     file_entries: usize,
@@ -294,7 +299,7 @@ pub(crate) struct IndexView<T> {
 }
 
 impl<T: Entry> IndexView<T> {
-    /// The last entry with a key of at most `key`. Blocks.
+    /// Returns the last entry whose key is at most `key`. Blocks.
     pub(crate) fn floor(&self, disk: &dyn Disk, path: &Path, key: i64) -> io::Result<Option<T>> {
         if let Some(found) = floor(&self.cached, key) {
             return Ok(Some(found));
@@ -308,7 +313,7 @@ impl<T: Entry> IndexView<T> {
         while low < high {
             let middle = low + (high - low) / 2;
             let entry: Option<T> = match read_entry(&*file, middle) {
-                // In a truncated file, the entries before the cut still help.
+                // The remaining entries of a truncated file are still usable.
                 Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => None,
                 result => Some(result?),
             };
@@ -357,7 +362,7 @@ impl<T: Entry> IndexView<T> {
         Ok(self.cached.iter().copied().filter(|entry| entry.key() >= key).any(is_last))
     }
 
-    /// All entries. Blocks.
+    /// Returns all entries. Blocks.
     pub(crate) fn read_entries(&self, disk: &dyn Disk, path: &Path) -> io::Result<Vec<T>> {
         let mut entries = Vec::with_capacity(self.file_entries + self.cached.len());
         if self.file_entries > 0 {
@@ -371,20 +376,20 @@ impl<T: Entry> IndexView<T> {
     }
 }
 
-/// The last entry with a key of at most `key`.
+/// Returns the last entry whose key is at most `key`.
 pub(crate) fn floor<T: Entry>(entries: &[T], key: i64) -> Option<T> {
     let after = entries.partition_point(|entry| entry.key() <= key);
     after.checked_sub(1).map(|index| entries[index])
 }
 
-/// Reads entry number `index`.
+/// Reads the entry at `index`.
 pub(crate) fn read_entry<T: Entry>(file: &dyn File, index: usize) -> io::Result<T> {
     let mut bytes = [0; 34];
     file.read_exact_at(&mut bytes[..T::LEN], (index * T::LEN) as u64)?;
     Ok(T::decode(&bytes[..T::LEN]))
 }
 
-/// Reads a whole index file for inspection: its entries, and how many bytes are left over.
+/// Reads a whole index file for inspection. Returns its entries and the number of trailing bytes.
 pub(crate) fn read_index_file<T: Entry>(
     disk: &dyn Disk,
     path: &Path,

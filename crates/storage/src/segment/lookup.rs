@@ -22,7 +22,7 @@ pub(crate) struct IndexLookup<'a> {
 }
 
 impl IndexLookup<'_> {
-    /// The last entry at or below a relative offset that points to the batch it names.
+    /// Returns the last entry at or below a relative offset that points to the batch it names.
     pub(crate) fn floor(&self, mut relative: i64) -> io::Result<Option<OffsetEntry>> {
         while let Some(entry) = self.entries.floor(self.disk, self.index_path, relative)? {
             if check_entry(self.log, self.base, self.size, entry)?.is_ok() {
@@ -39,7 +39,7 @@ impl IndexLookup<'_> {
         Ok(header.is_some_and(|header| header.max_timestamp == entry.timestamp))
     }
 
-    /// Whether `newest` can be the last time index entry up to the batch of `last`.
+    /// Whether `time_entry` can be the last time index entry up to the batch of `offset_entry`.
     pub(crate) fn is_valid_last_time_entry(
         &self,
         time_entry: Option<TimeEntry>,
@@ -68,7 +68,8 @@ impl IndexLookup<'_> {
     }
 }
 
-/// Whether the batch that `entry` names is there.
+/// Checks that `entry` points to a batch with the entry's offset. The inner error describes a
+/// mismatch.
 pub(crate) fn check_entry(
     log: &dyn File,
     base: Offset,

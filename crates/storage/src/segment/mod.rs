@@ -1,15 +1,15 @@
-//! One segment: a run of batches in a file, and its indexes.
+//! A log segment: a file of record batches, and its indexes.
 //!
-//! | what | file |
+//! | Topic | Module |
 //! | --- | --- |
-//! | names of files and folders | `name` |
-//! | the sparse indexes | `index` |
-//! | index lookups, checked against the log | `lookup` |
-//! | walking the batches of a file | `scan` |
-//! | reading batches for a fetch | `fetch` |
-//! | recently verified batches | `cache` |
-//! | the copy of the transaction index | `mirror` |
-//! | finding a record by its time | `search` |
+//! | File and directory names | `name` |
+//! | The sparse indexes | `index` |
+//! | Index lookups, checked against the log | `lookup` |
+//! | Sequential scans | `scan` |
+//! | Reading batches for a fetch | `fetch` |
+//! | Recently verified batches | `cache` |
+//! | The copy of the transaction index | `mirror` |
+//! | Lookups by timestamp | `search` |
 
 use std::io;
 use std::path::Path;
@@ -34,38 +34,39 @@ pub(crate) mod search;
 
 use index::{AbortedEntry, Index, OffsetEntry, TimeEntry};
 
-/// The largest timestamp of a batch that a search may find: compaction leaves headers without records, and nobody reads
-/// the markers of transactions.
+/// Returns the largest timestamp that a search can find in a batch. This is -1 for the empty
+/// batches that compaction leaves, and for transaction markers, which consumers do not see.
 pub(crate) fn searchable_max_timestamp(header: &Header) -> i64 {
     if header.record_count > 0 && !header.is_control() { header.max_timestamp } else { -1 }
 }
 
-/// A segment, as its owner sees it.
+/// The in-memory state of a segment.
 #[derive(Clone)]
 pub(crate) struct Segment {
-    /// Offset in its name.
+    /// The base offset, as in the file name.
     pub base: Offset,
-    /// The offset after its last batch.
+    /// The offset after the last batch.
     pub end: Offset,
-    /// Bytes of whole batches.
+    /// The total size of the complete batches.
     pub size: u64,
-    /// Bytes that survive a power loss.
+    /// The number of bytes that are durable.
     pub flushed_size: u64,
-    /// Largest timestamp, and the last offset of the batch that brought it; -1 if there is none.
+    /// The largest timestamp, or -1 if there is none, and the last offset of the batch that has it.
     pub max_timestamp_and_offset: (i64, Offset),
-    /// Max timestamp of the first batch, if not -1.
+    /// The max timestamp of the first batch, unless it is -1.
     pub first_timestamp: Option<i64>,
     pub created_ms: i64,
-    /// Wall clock of the last write.
+    /// The wall-clock time of the last write.
     pub last_modified_ms: i64,
     pub offset_index: Index<OffsetEntry>,
     pub time_index: Index<TimeEntry>,
     pub txn_index: Index<AbortedEntry>,
-    /// Timestamp of the last entry in `times`; -1 if there is none.
+    /// The timestamp of the last entry in `time_index`; -1 if there is none.
     pub last_indexed_timestamp: i64,
-    /// Bytes since the last entry in `offsets`.
+    /// The number of bytes appended since the last entry in `offset_index`.
     pub bytes_since_index_entry: u64,
-    /// The index files survive a power loss. Those of the active segment need not: they are built again.
+    /// Whether the index files are durable. Those of the active segment need not be, because
+    /// recovery rebuilds them.
     pub indexes_synced: bool,
     pub file: Option<Arc<dyn File>>,
     pub cache: Arc<cache::ReadCache>,
@@ -74,7 +75,7 @@ pub(crate) struct Segment {
 }
 
 impl Segment {
-    /// A segment without bytes.
+    /// Creates an empty segment.
     pub(crate) fn new(base: Offset, created_ms: i64) -> Self {
         Self {
             base,
@@ -97,8 +98,8 @@ impl Segment {
         }
     }
 
-    /// From the batch on that the last entry of `offsets` names, what is in the file is yet to be taken. `newest` is the last
-    /// entry of `times`.
+    /// Restores the state just before the batch that `offset_entry` points to, so that a scan can
+    /// record that batch and the later ones. The arguments are the last entries of the two indexes.
     pub(crate) fn resume_at(&mut self, offset_entry: OffsetEntry, time_entry: Option<TimeEntry>) {
         self.size = u64::from(offset_entry.position);
         if let Some(time_entry) = time_entry {
@@ -108,7 +109,7 @@ impl Segment {
         }
     }
 
-    /// The batch with this header lies at the end of the file now.
+    /// Updates the segment's state and indexes for a batch at the end of its file.
     pub(crate) fn record_batch(&mut self, header: &Header, index_interval: u32) {
         assert!(header.base_offset >= self.end, "offsets ascend within a segment");
         self.indexes_synced = false;
@@ -132,8 +133,9 @@ impl Segment {
         self.end = header.next_offset();
     }
 
-    /// Adds the largest timestamp to the time index if it is news: with each offset entry, and when the
-    /// segment is sealed or closed. One without offset entries is walked whole whenever it is opened, and needs none.
+    /// Adds the largest timestamp to the time index if it has grown. Called with each offset index
+    /// entry, and when the segment is sealed or closed. A segment without offset index entries
+    /// needs no time index, because opening it scans it completely.
     pub(crate) fn update_time_index(&mut self) {
         let (timestamp, offset) = self.max_timestamp_and_offset;
         if timestamp > self.last_indexed_timestamp && self.offset_index.len() > 0 {
@@ -150,7 +152,7 @@ impl Segment {
         self.flushed_size < self.size
     }
 
-    /// Whether no flush, in flight or to come, has anything to do with its files.
+    /// Whether no running or future flush will touch the segment's files.
     pub(crate) fn is_fully_flushed(&self) -> bool {
         let indexes_written = self.offset_index.is_written()
             && self.time_index.is_written()
@@ -158,7 +160,8 @@ impl Segment {
         self.indexes_synced && indexes_written && !self.is_dirty()
     }
 
-    /// All of it is on disk for ever, and none of it need be in memory.
+    /// Marks the segment and its offset and time indexes as durable, and drops those entries from
+    /// memory.
     pub(crate) fn mark_fully_flushed(&mut self) {
         self.flushed_size = self.size;
         self.offset_index.mark_written(self.offset_index.len(), 0);
@@ -166,7 +169,7 @@ impl Segment {
         self.indexes_synced = true;
     }
 
-    /// The file, opened if it was released.
+    /// Returns the segment's file, reopening it if necessary.
     pub(crate) fn open(&mut self, disk: &dyn Disk, dir: &Path) -> io::Result<Arc<dyn File>> {
         if let Some(file) = &self.file {
             return Ok(file.clone());
@@ -176,7 +179,7 @@ impl Segment {
         Ok(file)
     }
 
-    /// For [`engine::log::roll`], as if `ahead` more bytes had been written.
+    /// Returns the input for [`engine::log::roll`], as if `pending_bytes` more had been written.
     pub(crate) fn roll_params(&self, pending_bytes: u64, index_interval: u32) -> ActiveSegment {
         let pending_entries =
             usize::try_from(pending_bytes / u64::from(index_interval.max(1))).unwrap_or(usize::MAX);
@@ -190,7 +193,7 @@ impl Segment {
         }
     }
 
-    /// For a pass over a compacted log.
+    /// Returns the description of this segment for a rewrite.
     pub(crate) fn rewrite_source(&self) -> SourceSegment {
         SourceSegment {
             base: self.base,
@@ -200,7 +203,7 @@ impl Segment {
         }
     }
 
-    /// For [`engine::log::retain`].
+    /// Returns the input for [`engine::log::retain`].
     pub(crate) fn summary(&self) -> SegmentInfo {
         SegmentInfo {
             base: self.base,

@@ -1,59 +1,59 @@
-//! What files and folders are called: Kafka's names, since Kafka's tools read them.
+//! The names of files and directories. They match Kafka's, so that Kafka's tools can read them.
 
 use std::path::{Path, PathBuf};
 
 use engine::{Offset, TopicId, TopicPartition};
 
-/// Record batches.
+/// The extension of a segment's record batches.
 pub(crate) const LOG: &str = "log";
-/// Offset → position.
+/// The extension of the offset index, which maps offsets to file positions.
 pub(crate) const INDEX: &str = "index";
-/// Timestamp → offset.
+/// The extension of the time index, which maps timestamps to offsets.
 pub(crate) const TIME_INDEX: &str = "timeindex";
-/// Aborted transactions.
+/// The extension of the index of aborted transactions.
 pub(crate) const TXN_INDEX: &str = "txnindex";
 pub(crate) const TXN_COPY: &str = "txncopy";
 /// An empty file that shows that a log has had transaction indexes, so that their deletion is noticed.
 pub(crate) const HAS_ABORTS: &str = "has-aborts";
-/// Producers below an offset.
+/// The extension of a snapshot of the producer state below an offset.
 pub(crate) const SNAPSHOT: &str = "snapshot";
-/// Suffix of a segment's file that is about to be removed.
+/// The suffix of a segment file that is about to be deleted.
 pub(crate) const DELETED: &str = "deleted";
-/// Suffix of what is left of compacted segments, while it is written.
+/// The suffix of compaction output that is still being written.
 pub(crate) const CLEANED: &str = "cleaned";
-/// Batches that are left, while they are written.
+/// The extension of a compacted segment that is still being written.
 pub(crate) const LOG_CLEANED: &str = "log.cleaned";
-/// Suffix of a segment that is complete and about to replace others.
+/// The suffix of a complete segment that is about to replace others.
 pub(crate) const SWAP: &str = "swap";
-/// Suffix of a partition's folder that is about to be removed.
+/// The suffix of a partition directory that is about to be deleted.
 pub(crate) const DELETED_DIR: &str = "-delete";
-/// The topic's id.
+/// The file that holds the topic ID.
 pub(crate) const PARTITION_METADATA: &str = "partition.metadata";
-/// The leader epochs.
+/// The file that holds the leader epochs.
 pub(crate) const EPOCHS: &str = "leader-epoch-checkpoint";
 
-/// `dir/00000000000000000042.kind`.
+/// Returns the path of a segment's file, such as `dir/00000000000000000042.log`.
 pub(crate) fn file(dir: &Path, base: Offset, extension: &str) -> PathBuf {
     dir.join(format!("{base:020}.{extension}"))
 }
 
-/// What the folder of a partition is called when it is out of the way: as the partition, as far as there is room, and then
-/// `rest`.
+/// Returns the name for a renamed partition directory: the partition's name, shortened if
+/// necessary, followed by `suffix`.
 pub(crate) fn dir_with_suffix(partition: &TopicPartition, suffix: &str) -> String {
-    /// The longest name that file systems take: some partitions have one of that length.
+    /// The longest file name that file systems accept. A partition's name alone can reach it.
     const NAME_MAX: usize = 255;
     let name = partition.to_string();
     format!("{}{suffix}", name.get(..NAME_MAX - suffix.len()).unwrap_or(&name))
 }
 
-/// Splits `00000000000000000042.log` into offset and kind.
+/// Splits a name such as `00000000000000000042.log` into its offset and extension.
 pub(crate) fn parse(name: &str) -> Option<(Offset, &str)> {
     let (digits, extension) = name.split_once('.')?;
     let is_number = digits.len() == 20 && digits.bytes().all(|byte| byte.is_ascii_digit());
     is_number.then_some((digits.parse().ok()?, extension))
 }
 
-/// `topic-3`, as the folder of a partition is called.
+/// Parses the name of a partition directory, such as `topic-3`.
 pub(crate) fn parse_dir(name: &str) -> Option<TopicPartition> {
     let (topic, partition) = name.rsplit_once('-')?;
     let is_legal = |byte: u8| byte.is_ascii_alphanumeric() || b"._-".contains(&byte);
@@ -62,12 +62,12 @@ pub(crate) fn parse_dir(name: &str) -> Option<TopicPartition> {
     (is_topic && is_number).then_some(TopicPartition::new(topic, partition.parse().ok()?))
 }
 
-/// The content of `partition.metadata`.
+/// Returns the content of `partition.metadata`.
 pub(crate) fn metadata_text(topic_id: TopicId) -> String {
     format!("version: 0\ntopic_id: {topic_id}")
 }
 
-/// The topic id in a `partition.metadata`.
+/// Parses the topic ID from the content of `partition.metadata`.
 pub(crate) fn parse_metadata(text: &str) -> Option<TopicId> {
     let mut lines = text.lines();
     if lines.next()?.trim() != "version: 0" {

@@ -1,4 +1,4 @@
-//! Walks the batches of a segment's file, reading ahead, trusting nothing.
+//! A sequential scan of a segment's file, which reads ahead and validates each batch.
 
 use std::io;
 use std::ops::Range;
@@ -7,58 +7,59 @@ use engine::Offset;
 use wire::record::{Batch, BatchError, EndMarker, HEADER_LEN, Header, Limits};
 use world::File;
 
-/// Read at once when whole batches are wanted.
+/// The read size when complete batches are needed.
 const BATCH_READ_BYTES: usize = 256 << 10;
-/// Read at once when headers are wanted: a few small batches.
+/// The read size when only headers are needed. It covers a few small batches.
 const HEADER_READ_BYTES: usize = 4 << 10;
 
-/// How closely batches are looked at.
+/// How thoroughly a scan checks batches.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum ScanDepth {
-    /// Headers only (and markers of control batches).
+    /// Parses only headers, and the markers in control batches.
     Headers,
-    /// Checksums as well.
+    /// Also verifies checksums.
     Checksums,
 }
 
-/// A batch that was walked over.
+/// A batch returned by a scan.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct ScannedBatch {
     pub position: u64,
     pub header: Header,
-    /// What a control batch holds.
+    /// The transaction marker, if this is a control batch.
     pub marker: Option<EndMarker>,
 }
 
-/// Why a walk ended.
+/// The reason why a scan ended.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum ScanEnd {
-    /// At the end of the file.
+    /// The scan reached its end position.
     Eof,
-    /// At bytes that are no batch: what is wrong with them.
+    /// The next bytes are not a valid batch, for the given reason.
     Invalid(String),
 }
 
-/// A walk over a file, from `position` to `end`.
+/// A scan of a file from `position` to `end`.
 pub(crate) struct Scan<'a> {
     file: &'a dyn File,
     position: u64,
     end: u64,
-    /// Batches that end behind this offset are verified.
+    /// Checksums are verified for the batches that end after this offset.
     verify_above: Offset,
     window: Vec<u8>,
     window_position: u64,
     next_offset: Offset,
-    /// Behind the last offset that belongs here.
+    /// The exclusive upper bound of valid offsets.
     end_offset: Offset,
-    /// Whether each batch begins where the one before it ends.
+    /// Whether each batch must start at the offset where the previous one ends.
     is_dense: bool,
-    /// Where the last batch begins, and its bytes.
+    /// The position and size of the last scanned batch.
     last_batch: (u64, usize),
 }
 
 impl<'a> Scan<'a> {
-    /// No checksum covers the offset of a batch: one outside `offsets` does not belong here and counts as damage.
+    /// Creates a scan. The checksum does not cover a batch's base offset, so a batch outside
+    /// `offsets` is treated as corrupt.
     pub(crate) fn new(
         file: &'a dyn File,
         position: u64,
@@ -87,34 +88,36 @@ impl<'a> Scan<'a> {
         }
     }
 
-    /// Nothing was ever removed from between the batches: a gap counts as damage as well.
+    /// Sets whether offset gaps are treated as corruption, which is correct for a log that was
+    /// never compacted.
     pub(crate) fn dense(self, is_dense: bool) -> Self {
         Self { is_dense, ..self }
     }
 
-    /// Checksums as well, of the batches that end behind `safe`.
+    /// Verifies the checksums of the batches that end after the given offset.
     pub(crate) fn verifying_above(self, verify_above: Offset) -> Self {
         Self { verify_above, ..self }
     }
 
-    /// Where the next batch begins.
+    /// Returns the position of the next batch.
     pub(crate) fn position(&self) -> u64 {
         self.position
     }
 
-    /// The offset after the last batch seen.
+    /// Returns the offset after the last scanned batch.
     pub(crate) fn next_offset(&self) -> Offset {
         self.next_offset
     }
 
-    /// The last batch seen, if all of it was looked at ([`Depth::Checksums`]).
+    /// Returns the bytes of the last scanned batch. Only valid if the scan read all of it
+    /// ([`ScanDepth::Checksums`]).
     pub(crate) fn last_batch(&self) -> &[u8] {
         let (position, size) = self.last_batch;
         let from = usize::try_from(position - self.window_position).expect("a window is in memory");
         &self.window[from..from + size]
     }
 
-    /// The next batch, or why there is none.
+    /// Returns the next batch, or the reason why there is none.
     pub(crate) fn step(&mut self) -> io::Result<Result<ScannedBatch, ScanEnd>> {
         if self.position >= self.end {
             return Ok(Err(ScanEnd::Eof));
@@ -158,7 +161,8 @@ impl<'a> Scan<'a> {
 
     fn check_offsets(&self, header: &Header) -> Result<(), String> {
         let (found, expected, end) = (header.base_offset, self.next_offset, self.end_offset);
-        // Whoever begins in the middle does not know where the batch before it ends.
+        // A scan that starts in the middle of the file does not know the expected offset of its
+        // first batch.
         let must_be_contiguous = self.is_dense && (self.position == 0 || self.last_batch.1 > 0);
         if must_be_contiguous && found != expected {
             return Err(format!("batch has offset {found}, expected {expected}"));
@@ -173,7 +177,7 @@ impl<'a> Scan<'a> {
         Ok(())
     }
 
-    /// The next `len` bytes, which lie before the end.
+    /// Returns the next `len` bytes, which must lie before the end of the scan.
     fn peek(&mut self, len: usize) -> io::Result<&[u8]> {
         let from = self
             .position
@@ -197,7 +201,7 @@ impl<'a> Scan<'a> {
     }
 }
 
-/// The marker in a control batch.
+/// Returns the transaction marker in a control batch.
 pub(crate) fn end_marker(batch: &Batch<'_>) -> Option<EndMarker> {
     if !batch.header().is_control() {
         return None;

@@ -1,4 +1,4 @@
-//! Looks for a record by its time.
+//! Lookups of records by timestamp.
 
 use engine::Offset;
 use wire::record::scan::scan;
@@ -10,10 +10,11 @@ use crate::partition_log::ReadRequest;
 use crate::segment::fetch::{BatchPosition, SegmentReader};
 use crate::segment::searchable_max_timestamp;
 
-/// Batches read at once while searching.
+/// The number of bytes read at once during a search.
 const SEARCH_BYTES: usize = 64 << 10;
 
-/// The first record that is so late, and at this offset or behind it.
+/// The target of a search: the first record at or after `from` whose timestamp is at least
+/// `timestamp`.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct TimestampTarget {
     pub(crate) timestamp: i64,
@@ -21,7 +22,7 @@ pub(crate) struct TimestampTarget {
 }
 
 impl TimestampTarget {
-    /// Looks for it in a batch.
+    /// Returns the first matching record in `batch`.
     pub(crate) fn find(self, batch: &Batch<'_>) -> Option<TimestampAndOffset> {
         let header = batch.header();
         if header.max_timestamp < self.timestamp || header.is_control() {
@@ -37,7 +38,7 @@ impl TimestampTarget {
     }
 }
 
-/// The newest record of a batch, at `from` or behind it.
+/// Returns the record of `batch` with the largest timestamp, at or after `from`.
 pub(crate) fn max_timestamp_record(batch: &Batch<'_>, from: Offset) -> Option<TimestampAndOffset> {
     let header = batch.header();
     if searchable_max_timestamp(header) < 0 || header.next_offset() <= from {
@@ -53,7 +54,8 @@ pub(crate) fn max_timestamp_record(batch: &Batch<'_>, from: Offset) -> Option<Ti
     if scanned.is_ok() { latest } else { Some(from_header(header, from)) }
 }
 
-/// Its checksum is right: what we cannot unpack was sent so, and nothing is known of but the batch.
+/// Returns the result for a batch that cannot be decoded. Its checksum is valid, so the producer
+/// sent it that way, and only its header is usable.
 fn from_header(header: &Header, from: Offset) -> TimestampAndOffset {
     timestamp_and_offset(header, header.base_offset.max(from), header.max_timestamp)
 }
@@ -63,8 +65,8 @@ fn timestamp_and_offset(header: &Header, offset: Offset, timestamp: i64) -> Time
 }
 
 impl SegmentReader<'_> {
-    /// Gives the batches from the one on that holds `from`, until `each` has found something. `place` says where a batch
-    /// begins that holds an offset, or one somewhat before it.
+    /// Visits the batches from the one that contains `from`, until `visit` returns a value.
+    /// `locate` returns a position at or somewhat before the batch that contains an offset.
     pub(crate) fn find_batch<T>(
         &self,
         from: Offset,

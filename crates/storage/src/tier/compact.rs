@@ -1,16 +1,17 @@
-//! A pass over what is in the bucket of a log. Nothing there can be changed, so segments come to this disk, and what is
-//! left of them goes back, as other objects.
+//! Compaction of a log's remote segments. Objects are immutable, so segments are downloaded,
+//! rewritten locally and uploaded as new objects.
 //!
 //! ```text
-//! bucket   [ 0 ][ 40 ][ 90 ]      learn: the keys of each segment that is dirty, one after the other
-//!            │    │               write: group by group
+//! bucket   [ 0 ][ 40 ][ 90 ]      add_keys: map the keys of each dirty segment
+//!            │    │               rewrite_group: rewrite one group at a time
 //!          0.fetched.tmp  ─►  0.copy.tmp  ─►  CopyJob
 //! ```
 //!
-//! Of a log that is not compacted all is left: small segments become one.
+//! For a topic without compaction, a pass retains every record and only merges small segments.
 //!
-//! What is on disks is compacted apart from this, by each replica as it suits. The two have one thing in common: a tombstone goes
-//! from a disk only after what it covers has gone from the bucket ([`engine::tier::Tier::cleaned`]).
+//! Each replica compacts its local log independently, with one constraint: it drops a tombstone
+//! only after the deleted values are gone from remote storage
+//! ([`engine::tier::ManifestPointer::cleaned_offset`]).
 
 use std::io::{self, IoSlice};
 use std::sync::Arc;
@@ -25,25 +26,27 @@ use super::{CopyJob, RemoteSegmentReader};
 use crate::job::{CompactError, FileExtensions, SegmentRewriter, SourceSegment};
 use crate::segment::index::AbortedEntry;
 
-/// These files are of use to one step only. What a crash leaves of them goes with the next start.
+/// The extensions of the temporary files of one step. The next startup deletes any that a crash
+/// leaves.
 pub(crate) const EXTENSIONS: FileExtensions =
     FileExtensions { input: "fetched.tmp", output: "copy.tmp" };
 
-/// A pass, in steps. Whoever knows the bucket brings segments here ([`Self::take`]) and the copies there.
+/// A compaction pass over remote segments, run in steps. The caller downloads the segments
+/// ([`Self::write_download`]) and uploads the results.
 pub struct RemoteCompaction {
     rewriter: SegmentRewriter,
     plan: CompactionPlan,
-    /// How many bytes the keys may take.
+    /// The memory limit of the offset map.
     offset_map_bytes_max: usize,
     phase: Phase,
 }
 
 enum Phase {
-    /// Keys are read.
+    /// Building the offset map.
     Mapping { offset_map: Option<OffsetMap>, aborted: Vec<AbortedRange> },
-    /// All that is to be known is.
+    /// Rewriting segments with the completed offset map.
     Writing(CleanerPass),
-    /// No record goes.
+    /// Merging segments without removing records.
     Merging,
 }
 
@@ -60,15 +63,15 @@ impl RemoteCompaction {
         Self { rewriter, plan, offset_map_bytes_max, phase }
     }
 
-    /// What the pass is about.
+    /// Returns the plan of this pass.
     pub fn plan(&self) -> CompactionPlan {
         self.plan
     }
 
-    /// Bytes of a segment's object, from a position on. Blocks.
+    /// Writes downloaded bytes of a segment to its temporary file at `position`. Blocks.
     ///
     /// # Errors
-    /// When there is no room.
+    /// Fails if the file cannot be written, for example because the disk is full.
     pub fn write_download(
         &self,
         segment: &RemoteSegment,
@@ -86,19 +89,19 @@ impl RemoteCompaction {
         write().map_err(|source| CompactError::Write { path: path.clone(), source })
     }
 
-    /// Takes note of the keys of a segment that is here. If there is no room for all, the pass is about what lies before the first
-    /// one that is not known. Says whether there was room. Blocks.
+    /// Adds the keys of a downloaded segment to the offset map, and returns whether all of them
+    /// fit. If not, the pass ends before the first offset that did not fit. Blocks.
     ///
     /// # Errors
-    /// As [`CompactError`] says.
+    /// See [`CompactError`].
     ///
     /// # Panics
-    /// After the first [`Self::write`], or when no record is to go.
+    /// Panics after the first [`Self::rewrite_group`], or if the pass only merges segments.
     pub fn add_keys(&mut self, segment: &RemoteSegmentReader) -> Result<bool, CompactError> {
         let Phase::Mapping { offset_map, aborted } = &mut self.phase else {
             panic!("keys are learned before anything is written")
         };
-        // Not before: it takes a while to get so much memory.
+        // Allocate the map only in this blocking call, because a large allocation is slow.
         let offset_map =
             offset_map.get_or_insert_with(|| self.plan.new_offset_map(self.offset_map_bytes_max));
         let segment_aborts: Vec<AbortedRange> = segment.all_aborted().collect();
@@ -114,13 +117,14 @@ impl RemoteCompaction {
         Ok(first_unmapped.is_none())
     }
 
-    /// Writes what is left of a group of segments that are here. `epochs` are those of the manifest. Blocks.
+    /// Rewrites a group of downloaded segments into one, and returns the job that uploads it.
+    /// `epochs` come from the manifest. Blocks.
     ///
     /// # Errors
-    /// As [`CompactError`] says.
+    /// See [`CompactError`].
     ///
     /// # Panics
-    /// When the group is empty.
+    /// Panics if the group is empty.
     pub fn rewrite_group(
         &mut self,
         group: &[Arc<RemoteSegmentReader>],
@@ -130,17 +134,20 @@ impl RemoteCompaction {
         if let Phase::Mapping { offset_map, aborted } = &mut self.phase {
             let offset_map = offset_map.take().unwrap_or_else(|| OffsetMap::new(0, 0));
             let aborted = std::mem::take(aborted).into_iter().collect();
-            // Who had written what is noted of each segment: no header has to stay for that.
+            // Each remote segment stores the producer state, so no batch header has to be kept for
+            // a producer.
             let SegmentRewriter { config, now_ms, .. } = &self.rewriter;
             let cleaner =
                 CleanerPass::new(offset_map, aborted, [].into(), epochs.clone(), config, *now_ms);
-            // The last segment may reach further: what a tombstone there covers has yet to be found out.
+            // The last segment may extend beyond the offset map. Tombstones there must stay,
+            // because the values that they delete have not been removed yet.
             let cleaner = cleaner.with_tombstones_retained_from(self.plan.to);
-            // However old one is, until now readers have found here what it covers.
+            // Ignore existing delete horizons in the dirty range. Consumers could read the deleted
+            // values from remote storage until this pass.
             self.phase = Phase::Writing(cleaner.with_horizons_ignored_from(self.plan.from));
         }
         let (cleaner, aborted) = match &mut self.phase {
-            // What was aborted is gone.
+            // Compaction removes the aborted records, so the new segment lists none.
             Phase::Writing(cleaner) => (Some(cleaner), Vec::new()),
             Phase::Merging => (None, aborted_in(group)),
             Phase::Mapping { .. } => unreachable!("it has just ended"),
@@ -154,7 +161,7 @@ impl RemoteCompaction {
         Ok(job.with_state(last.producer_snapshot(), aborted))
     }
 
-    /// Removes what a step had here, of segments that begin at these offsets. Blocks.
+    /// Deletes the temporary files of the segments with these base offsets. Blocks.
     pub fn remove_temp_files(&self, bases: impl IntoIterator<Item = Offset>) {
         for base in bases {
             for path in [EXTENSIONS.input, EXTENSIONS.output]
@@ -166,8 +173,9 @@ impl RemoteCompaction {
     }
 }
 
-/// The aborted transactions with records in these segments. One that spans several is noted of each, by a later leader
-/// perhaps without its beginning.
+/// Returns the aborted transactions that have records in these segments. A transaction that spans
+/// several segments is listed in each. A later leader may not have known its start, so the earliest
+/// first offset is kept.
 fn aborted_in(group: &[Arc<RemoteSegmentReader>]) -> Vec<AbortedEntry> {
     let mut entries = group.iter().flat_map(|it| it.aborted_entries()).copied().collect::<Vec<_>>();
     entries.sort_unstable_by_key(|it| (it.last_offset, it.first_offset));

@@ -1,8 +1,10 @@
-//! Reads a segment for the bucket. What is given away was verified, batch by batch, and compared with what is known of
-//! it: what has rotted on this disk must not take the place of the copies on others.
+//! Reads a segment for upload to remote storage.
 //!
-//! The log lives on meanwhile, and may put other files in the place of those that are read. So all are opened before the
-//! first part is given.
+//! Each batch's checksum, offset and leader epoch are verified, so that local corruption cannot
+//! replace the good copies on other replicas.
+//!
+//! The log may replace its files during the upload, so the segment, its transaction indexes and its
+//! producer snapshot are opened before the first part is returned.
 
 use std::collections::VecDeque;
 use std::path::{Path, PathBuf};
@@ -25,52 +27,53 @@ use crate::segment::name;
 use crate::segment::scan::{Scan, ScanDepth, ScanEnd};
 use crate::swaps::{SwapCounter, SwapSnapshot};
 
-/// One entry of the indexes per so many bytes: more than on disk, as larger parts are read.
+/// The number of bytes per index entry. It is larger than for local segments, because remote reads
+/// are larger.
 const INDEX_INTERVAL: u32 = 64 << 10;
-/// Room beside a part: for a batch as large as topics take by default.
+/// The spare buffer capacity beyond a part: one batch of the default maximum size.
 const OVERSHOOT_MAX: usize = (1 << 20) + 12;
 
-/// Gives the object of a segment, part by part, and then what a manifest says of it.
+/// Produces a segment's object in parts, and then its manifest entry.
 pub struct CopyJob {
     disk: Arc<dyn Disk>,
     path: PathBuf,
-    /// Once it is open.
+    /// The segment's file, once it is open.
     file: Option<Arc<dyn File>>,
-    /// Bytes of the file that are batches.
+    /// The total size of the batches in the file.
     size: u64,
-    /// Where in the file the next batch begins, and its first offset or one before.
+    /// The file position of the next batch, and a lower bound of its base offset.
     cursor: (u64, Offset),
-    /// Where the segment ends.
+    /// The end offset of the current local segment.
     segment_end: Offset,
-    /// Where the copy ends.
+    /// The end offset of the uploaded segment.
     copy_end: Offset,
-    /// The further segments that it reads.
+    /// The local segments to read after the current one.
     following: VecDeque<SourceSegment>,
     epochs: Epochs,
-    /// What else is to be read, until it was.
+    /// The transaction indexes and producer snapshot, until they have been read.
     state_files: Option<StateFiles>,
-    /// Whether the files are still those that are meant.
+    /// Detects that the log has replaced its files.
     swap_snapshot: SwapSnapshot,
-    /// The segment as it is in the bucket. It begins where the last one there ended.
+    /// The state of the uploaded segment, which starts where the previous remote segment ends.
     remote_segment: Segment,
     indexes: RemoteSegmentIndexes,
-    /// Verified, and not given yet.
+    /// Verified bytes that have not been returned yet.
     buffer: Vec<u8>,
     crc: Crc32c,
-    /// How long the notes are, once they were made.
+    /// The size of the encoded indexes, once they are built.
     indexes_bytes: Option<u32>,
 }
 
-/// Files in which a log says what the batches of a segment do not.
+/// The files that hold the transaction and producer state for a segment.
 pub(crate) struct StateFiles {
-    /// Where aborted transactions may be found, from this segment on.
+    /// The transaction indexes of this and all later segments.
     pub txn_indexes: Vec<(PathBuf, IndexView<AbortedEntry>)>,
-    /// What was known of producers at the end.
+    /// The producer snapshot at the end offset.
     pub snapshot: PathBuf,
 }
 
 impl CopyJob {
-    /// Copies a segment from an offset on.
+    /// Creates a job that copies `segment`, starting at the offset `from`.
     pub(crate) fn new(
         disk: Arc<dyn Disk>,
         path: PathBuf,
@@ -100,12 +103,13 @@ impl CopyJob {
         }
     }
 
-    /// Copies up to `until`, continuing in the `following` segments.
+    /// Copies up to `copy_end`, continuing in the `following` segments.
     pub(crate) fn up_to(self, copy_end: Offset, following: VecDeque<SourceSegment>) -> Self {
         Self { copy_end, following, ..self }
     }
 
-    /// It is one of a log, which goes on with its files.
+    /// Sets the state files and the swap snapshot, for a segment of a live log that may replace its
+    /// files.
     pub(crate) fn with_state_files(
         self,
         state_files: StateFiles,
@@ -114,37 +118,38 @@ impl CopyJob {
         Self { state_files: Some(state_files), swap_snapshot, ..self }
     }
 
-    /// Who had written up to its end is known, as in a snapshot, and what was aborted of its records.
+    /// Sets the encoded producer snapshot at the segment's end, and the segment's aborted
+    /// transactions.
     pub(crate) fn with_state(mut self, producers: &[u8], aborted: Vec<AbortedEntry>) -> Self {
         self.indexes.producers = producers.to_vec();
         self.indexes.txn_index = aborted;
         self
     }
 
-    /// The first offset that is copied.
+    /// Returns the first offset to copy.
     pub fn base(&self) -> Offset {
         self.remote_segment.base
     }
 
-    /// Bytes of the segment on disk: the object is about as large.
+    /// Returns the size of the local segment, which approximates the size of the object.
     pub fn bytes(&self) -> u64 {
         self.size
     }
 
-    /// The next `len` bytes of the object, or what is left of them; `None` when all was given. Blocks: run it on
-    /// `Pool::Files`. Holds as much, and one batch.
+    /// Returns the next `len` bytes of the object, fewer for the last part, or `None` at the end.
+    /// Buffers at most `len` bytes plus one batch. Blocks, so run it on `Pool::Files`.
     ///
     /// # Errors
-    /// As [`ReadError`] says. What was given is void then.
+    /// See [`ReadError`]. The caller must then discard the earlier parts.
     ///
     /// # Panics
-    /// When `len` is 0.
+    /// Panics if `len` is 0.
     pub fn next_part(&mut self, len: usize) -> Result<Option<Bytes>, ReadError> {
         assert!(len > 0, "a part has bytes");
         while self.buffer.len() < len && self.indexes_bytes.is_none() {
             let result = self.fill_buffer(len);
             if result.is_err() {
-                // A log that was cut is not damaged.
+                // Do not report a concurrent truncation as corruption.
                 self.swap_snapshot.check(&self.path)?;
             }
             result?;
@@ -158,10 +163,10 @@ impl CopyJob {
         Ok(Some(part.into()))
     }
 
-    /// What the manifest says of the segment: `epoch` leads, `id` is the object's.
+    /// Returns the segment's manifest entry, given the current leader epoch and the object's ID.
     ///
     /// # Panics
-    /// Before all parts were given.
+    /// Panics unless all parts have been returned.
     pub fn manifest_entry(&self, epoch: LeaderEpoch, id: ObjectId) -> RemoteSegment {
         let indexes_bytes = self.indexes_bytes.filter(|_| self.buffer.is_empty());
         RemoteSegment {
@@ -176,7 +181,7 @@ impl CopyJob {
         }
     }
 
-    /// Opens the segment's file, and reads all others, if that was not done yet.
+    /// Opens the segment's file and reads the state files, unless that is already done.
     fn open(&mut self) -> Result<Arc<dyn File>, ReadError> {
         let file = match &self.file {
             Some(file) => Arc::clone(file),
@@ -196,12 +201,13 @@ impl CopyJob {
         Ok(file)
     }
 
-    /// Reads on until `len` bytes are ready, or all.
+    /// Reads until the buffer holds `len` bytes or the current segment ends.
     fn fill_buffer(&mut self, len: usize) -> Result<(), ReadError> {
         let file = self.open()?;
         let remaining = usize::try_from(self.size - self.cursor.0).unwrap_or(usize::MAX);
-        // The last batch reaches beyond a part, and notes follow the last one: if it had to grow for that, all of it would
-        // be in memory twice.
+        // Reserve extra capacity for the batch that crosses the end of the part, and for the
+        // indexes after the last batch. Growing the buffer later would briefly double its memory
+        // use.
         let overshoot = OVERSHOOT_MAX.min(remaining / 64 + 1024);
         let capacity = len
             .saturating_add(OVERSHOOT_MAX)
@@ -249,7 +255,7 @@ impl CopyJob {
         Ok(())
     }
 
-    /// A batch's checksum covers neither its offset nor its epoch.
+    /// Checks a batch's base offset and leader epoch, which its checksum does not cover.
     fn check_header(&self, batch_position: u64, header: &Header) -> Result<(), ReadError> {
         let from = header.base_offset;
         if from < self.remote_segment.end {
@@ -265,7 +271,7 @@ impl CopyJob {
         }
     }
 
-    /// All batches are ready: the notes follow.
+    /// Appends the indexes after the last batch.
     fn append_indexes(&mut self) -> Result<(), ReadError> {
         // Compaction may have removed the batch with which the object has to end.
         if self.remote_segment.end != self.copy_end {
@@ -303,7 +309,8 @@ impl CopyJob {
         Ok(())
     }
 
-    /// The aborted transactions with records in here. All of them have ended: else this would not be copied yet.
+    /// Reads the aborted transactions that have records in the copied range. All of them have
+    /// ended, because only stable data is uploaded.
     fn read_aborted(
         &self,
         indexes: &[(PathBuf, IndexView<AbortedEntry>)],
@@ -316,7 +323,7 @@ impl CopyJob {
                 entry.first_offset < self.copy_end && entry.last_offset >= self.remote_segment.base
             };
             aborted.extend(entries.iter().filter(overlaps));
-            // Later markers end later transactions.
+            // Later markers belong to transactions that start after the copied range.
             if entries.last().is_some_and(|last| last.last_stable_offset >= self.copy_end) {
                 break;
             }
@@ -324,7 +331,7 @@ impl CopyJob {
         Ok(aborted)
     }
 
-    /// Without a good snapshot nobody is known, as after its loss on disk.
+    /// Reads the producer snapshot. If it is missing or corrupt, the object has no producer state.
     fn read_snapshot(&self, path: &Path) -> Vec<u8> {
         let bytes = self.disk.read(path).unwrap_or_default();
         if snapshot::decode(&bytes, 0).is_ok() { bytes } else { Vec::new() }

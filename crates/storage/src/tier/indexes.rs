@@ -1,14 +1,15 @@
-//! What is noted of a segment in the bucket, behind its batches.
+//! The indexes and producer state of a remote segment, which follow its batches in the object.
 //!
 //! ```text
-//! version i16 = 1 │ crc u32, CRC-32C of the rest │ is dense u8
-//! then four times a length u32 and so many bytes, in the formats of the files on disk:
+//! version i16 = 1 │ crc u32, CRC-32C of the rest │ is_dense u8
+//! four sections, each a u32 length followed by bytes in the format of the local file:
 //! .index │ .timeindex │ .txnindex │ .snapshot
 //! ```
 //!
-//! The indexes are made of the batches as they are copied, not of the files on disk: those are a cache, and may be wrong.
-//! Their positions are those of the object. The aborted transactions are all that have records in the segment, wherever
-//! they ended; the producers are those behind its last record.
+//! The offset and time indexes are built from the batches during the upload, because the local
+//! index files may be wrong. Their positions refer to the object. The transaction index lists every
+//! aborted transaction with records in the segment, wherever its marker is. The snapshot holds the
+//! producer state after the last record.
 
 use engine::log::{Producers, snapshot};
 use wire::record::batch::crc32c;
@@ -18,15 +19,15 @@ use crate::segment::index::{AbortedEntry, Entry, OffsetEntry, TimeEntry};
 const VERSION: i16 = 1;
 const HEADER_LEN: usize = 6;
 
-/// The notes of one segment.
+/// The indexes and producer state of one remote segment.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct RemoteSegmentIndexes {
-    /// Whether each offset has its record.
+    /// Whether the batches have no offset gaps between them.
     pub is_dense: bool,
     pub offset_index: Vec<OffsetEntry>,
     pub time_index: Vec<TimeEntry>,
     pub txn_index: Vec<AbortedEntry>,
-    /// Empty if they are not known.
+    /// The encoded producer snapshot; empty if the state is unknown.
     pub producers: Vec<u8>,
 }
 
@@ -44,7 +45,7 @@ impl RemoteSegmentIndexes {
         out
     }
 
-    /// Reads notes; `Err` says what is wrong with them.
+    /// Decodes the indexes. The error describes why they are invalid.
     pub(crate) fn decode(bytes: &[u8]) -> Result<Self, String> {
         let truncated = || "the remote segment index is truncated".to_owned();
         let (version, rest) = bytes.split_first_chunk().ok_or_else(truncated)?;
@@ -78,8 +79,9 @@ impl RemoteSegmentIndexes {
         })
     }
 
-    /// Who had written when the segment ended, as far as that is known. Only what is stable is copied: a transaction that was
-    /// open there has ended since, and its end may have been lost.
+    /// Returns the producer state at the end of the segment, if known. Open transactions are marked
+    /// as ended: only stable data is uploaded, so they have ended since, and their markers may have
+    /// been lost.
     pub(crate) fn producers(&self, now_ms: i64) -> Producers {
         let mut producers = snapshot::decode(&self.producers, now_ms).unwrap_or_default();
         producers.end_transactions();
@@ -126,7 +128,7 @@ mod tests {
             assert!(RemoteSegmentIndexes::decode(&corrupt).is_err(), "byte {position}");
             assert!(RemoteSegmentIndexes::decode(&bytes[..position]).is_err(), "cut at {position}");
         }
-        // A length that is not there allocates nothing.
+        // A length that exceeds the input must not cause an allocation.
         let mut forged = vec![0, 1, 0, 0, 0, 0, 1, 0xff, 0xff, 0xff, 0xff];
         let crc = crc32c(&forged[HEADER_LEN..]);
         forged[2..HEADER_LEN].copy_from_slice(&crc.to_be_bytes());

@@ -1,4 +1,4 @@
-//! Finds out from a segment's object what a manifest has said of it, when that manifest is lost.
+//! Rebuilds a remote segment's manifest entry from its object, after the manifest was lost.
 
 use bytes::{Buf, BytesMut};
 use engine::log::Epochs;
@@ -9,20 +9,20 @@ use wire::record::{Batch, Header};
 use super::indexes::RemoteSegmentIndexes;
 use crate::segment::searchable_max_timestamp;
 
-/// The most that is held at once: a batch, or the notes. What has more is damaged.
+/// The buffer limit for one batch or the indexes. An object that needs more is corrupt.
 const BUFFER_BYTES_MAX: usize = 160 << 20;
 
-/// What the parts of an object have shown so far.
+/// Derives a manifest entry from the consecutive parts of an object.
 pub struct SegmentInspector {
     entry: RemoteSegment,
     epochs: Epochs,
-    /// No whole batch yet, or the notes.
+    /// Unparsed bytes: an incomplete batch, or the indexes.
     buffer: BytesMut,
     crc: Crc32c,
 }
 
 impl SegmentInspector {
-    /// Begins with the object of this name, of a log with these epochs.
+    /// Starts inspecting the object `name`, which belongs to a log with these leader epochs.
     pub fn new(name: &ObjectName, epochs: Epochs) -> Self {
         let ObjectName { base, epoch, id, .. } = *name;
         let (end, newest_ms, log_bytes, indexes_bytes, crc) = (base, -1, 0, 0, 0);
@@ -39,7 +39,7 @@ impl SegmentInspector {
         Self { entry, epochs, buffer: BytesMut::new(), crc: Crc32c::default() }
     }
 
-    /// Takes the next part; says whether the object may still be a whole segment.
+    /// Consumes the next part, and returns whether the object may still be a valid segment.
     pub fn feed(&mut self, part: &[u8]) -> bool {
         self.crc.update(part);
         self.buffer.extend_from_slice(part);
@@ -58,17 +58,17 @@ impl SegmentInspector {
         self.buffer.len() <= BUFFER_BYTES_MAX
     }
 
-    /// What a manifest says of the segment, if all parts were taken and it is whole.
+    /// Returns the manifest entry, or `None` unless the consumed parts form a complete segment.
     pub fn finish(self) -> Option<RemoteSegment> {
         let Self { entry, buffer, crc, .. } = self;
         let is_complete = entry.base < entry.end && RemoteSegmentIndexes::decode(&buffer).is_ok();
         let indexes_bytes = u32::try_from(buffer.len()).ok().filter(|_| is_complete)?;
-        // Without a record that has a time, it counts when the segment was copied.
+        // If no record has a timestamp, use the time of the upload.
         let newest_ms = if entry.newest_ms >= 0 { entry.newest_ms } else { entry.id.created_ms() };
         Some(RemoteSegment { newest_ms, index_bytes: indexes_bytes, crc: crc.get(), ..entry })
     }
 
-    /// A batch's checksum covers neither its offset nor its epoch.
+    /// Checks a batch's base offset and leader epoch, which its checksum does not cover.
     fn is_valid_next(&self, header: &Header) -> bool {
         let epoch = self.epochs.epoch_of(header.base_offset);
         header.base_offset >= self.entry.end

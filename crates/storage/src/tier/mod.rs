@@ -1,18 +1,18 @@
-//! Segments on their way to a bucket, and back.
+//! The format of remote segments, and the disk work for uploading, reading and compacting them.
 //!
 //! ```text
-//! object   [ batches as on disk, from the first to the last ][ notes ]
+//! object   [ batches, exactly as on disk ][ indexes ]
 //! ```
 //!
-//! | what | file |
+//! | Topic | Module |
 //! | --- | --- |
-//! | a segment is read, verified and noted | `copy` |
-//! | compacted logs: segments come back, and what is left of them goes there again | `compact` |
-//! | what is noted: indexes, aborted transactions, producers | `notes` |
-//! | what a lost manifest has said of a segment | `inspect` |
-//! | batches are read from an object of which parts are here | `read` |
+//! | Reading, verifying and indexing a segment for upload | `copy` |
+//! | Compacting downloaded segments for another upload | `compact` |
+//! | The indexes, aborted transactions and producer state in an object | `indexes` |
+//! | Rebuilding a segment's entry in a lost manifest | `inspect` |
+//! | Reading batches from a partially downloaded object | `read` |
 //!
-//! What is absent: the bucket. Whoever knows it gives the parts and asks for them.
+//! This module never accesses the object store. The caller transfers the bytes.
 
 mod compact;
 mod copy;

@@ -1,7 +1,8 @@
-//! Reads batches of a segment that is in the bucket.
+//! Reads batches from a remote segment.
 //!
-//! Nothing here waits: what was fetched of the object is given by a closure, and where that has nothing the answer is
-//! [`ReadError::WouldBlock`]. Whoever asks gets that part of the object, and asks again.
+//! Nothing in this module blocks. A closure supplies the downloaded bytes of the object. If it
+//! lacks the required range, the read fails with [`ReadError::WouldBlock`], and the caller
+//! downloads that range and retries.
 
 use std::io;
 use std::path::PathBuf;
@@ -23,19 +24,20 @@ use crate::segment::fetch::{Backend, BatchPosition, SegmentReader};
 use crate::segment::index::{AbortedEntry, OffsetEntry, TimeEntry, floor};
 use crate::segment::search::{TimestampTarget, max_timestamp_record};
 
-/// Gives bytes of an object from a position on: as many as are there at once, at least one; else
-/// [`io::ErrorKind::WouldBlock`]. So many bytes are needed: they have to be there at the same time, a batch at most.
+/// Returns the available contiguous bytes of an object from a position on, at least one, or
+/// [`io::ErrorKind::WouldBlock`]. The second argument is the number of bytes that must be in memory
+/// at the same time, at most one batch.
 pub type ReadRemote<'a> = dyn Fn(u64, usize) -> io::Result<Bytes> + 'a;
 
-/// How far one look for the newest record goes.
+/// The number of bytes that one step of the search for the largest timestamp reads.
 const SCAN_STEP_BYTES: usize = 1 << 20;
 
-/// A segment in the bucket, and what is noted of it.
+/// A remote segment with its decoded indexes.
 pub struct RemoteSegmentReader {
     metadata: RemoteSegment,
     indexes: RemoteSegmentIndexes,
     epochs: Epochs,
-    /// What it is called, for people.
+    /// The object's name, for error messages.
     path: PathBuf,
     buffers: Arc<BufferPool>,
 }
@@ -47,7 +49,8 @@ impl RemoteSegmentReader {
         epochs: &Epochs,
         buffers: Arc<BufferPool>,
     ) -> Result<Self, ReadError> {
-        // A log may have had thousands of leaders, and as many of its segments may be in memory.
+        // Keep only this segment's epochs. A log can have thousands of epochs, and as many segments
+        // in memory.
         let epochs = epochs.within(metadata.base..metadata.end);
         let path = PathBuf::from(metadata.name().to_string());
         match RemoteSegmentIndexes::decode(indexes) {
@@ -56,12 +59,12 @@ impl RemoteSegmentReader {
         }
     }
 
-    /// What the manifest says of it.
+    /// Returns the segment's manifest entry.
     pub fn metadata(&self) -> &RemoteSegment {
         &self.metadata
     }
 
-    /// Bytes of memory that the notes take, about.
+    /// Returns the approximate memory use of the indexes, in bytes.
     pub fn indexes_bytes(&self) -> usize {
         let indexes = &self.indexes;
         size_of_val(&*indexes.offset_index)
@@ -70,11 +73,11 @@ impl RemoteSegmentReader {
             + indexes.producers.len()
     }
 
-    /// Whole batches, each verified, as [`crate::FileRead`] gives them; `None` if the segment has nothing at the wanted offset or
-    /// behind it, and the next one may.
+    /// Returns complete, verified batches, like [`crate::FileRead`]. Returns `None` if the segment
+    /// has no batch at or after the requested offset, in which case the next segment may.
     ///
     /// # Errors
-    /// As [`ReadError`] says.
+    /// See [`ReadError`].
     pub fn fetch(
         &self,
         request: &ReadRequest,
@@ -83,10 +86,10 @@ impl RemoteSegmentReader {
         self.reader(read).fetch(self.locate(request.from), request)
     }
 
-    /// The first record with this timestamp or a later one, at `from` or behind it.
+    /// Returns the first record at or after `from` whose timestamp is at least `timestamp`.
     ///
     /// # Errors
-    /// As [`ReadError`] says.
+    /// See [`ReadError`].
     pub fn search(
         &self,
         timestamp: i64,
@@ -102,12 +105,16 @@ impl RemoteSegmentReader {
             .find_batch(start, locate, |batch| TimestampTarget { timestamp, from }.find(batch))
     }
 
-    /// The newest record at `from` or behind it, as far as one look goes, and where to look on; `None` once it is
-    /// known. The first look, without `at`, goes to where the newest of all is noted to be, which may lie before
-    /// `from`.
+    /// Runs one step of the search for the record with the largest timestamp at or after `from`.
+    /// Returns the best record of this step and the offset at which to resume, which is `None` once
+    /// the search is complete.
+    ///
+    /// The first step has no `resume_at`, and reads where the time index places the segment's
+    /// largest timestamp. That record may lie before `from`, in which case later steps scan from
+    /// `from` on.
     ///
     /// # Errors
-    /// As [`ReadError`] says.
+    /// See [`ReadError`].
     pub fn scan_max_timestamp(
         &self,
         resume_at: Option<Offset>,
@@ -135,7 +142,7 @@ impl RemoteSegmentReader {
         Ok((latest, (!is_max && next < self.metadata.end).then_some(next)))
     }
 
-    /// Aborted transactions that a read of `from..to` must name, as far as it is within this segment.
+    /// Returns this segment's aborted transactions that overlap `from..to`.
     pub fn aborted(&self, from: Offset, to: Offset) -> Vec<AbortedTransaction> {
         let overlaps = |entry: &&AbortedEntry| entry.last_offset >= from && entry.first_offset < to;
         let entries = self.indexes.txn_index.iter().filter(overlaps);
@@ -147,7 +154,7 @@ impl RemoteSegmentReader {
         entries.map(to_transaction).collect()
     }
 
-    /// All transactions with records in here that were aborted.
+    /// Returns all aborted transactions that have records in this segment.
     pub(crate) fn all_aborted(&self) -> impl Iterator<Item = AbortedRange> {
         self.aborted_entries().iter().map(|entry| AbortedRange {
             producer_id: entry.producer_id,
@@ -156,17 +163,17 @@ impl RemoteSegmentReader {
         })
     }
 
-    /// [`Self::all_aborted`], as on disk.
+    /// Returns [`Self::all_aborted`] as index entries.
     pub(crate) fn aborted_entries(&self) -> &[AbortedEntry] {
         &self.indexes.txn_index
     }
 
-    /// [`Self::producers`], as on disk.
+    /// Returns [`Self::producers`] as an encoded snapshot.
     pub(crate) fn producer_snapshot(&self) -> &[u8] {
         &self.indexes.producers
     }
 
-    /// Who had written when the segment ended, as far as that is known.
+    /// Returns the producer state at the end of the segment, if known.
     pub fn producers(&self, now_ms: i64) -> Producers {
         self.indexes.producers(now_ms)
     }

@@ -1,4 +1,4 @@
-//! A bucket in memory, for one partition.
+//! An in-memory object store for one partition.
 
 use std::cell::Cell;
 use std::io;
@@ -14,7 +14,7 @@ use wire::record::batch::crc32c;
 use super::keys::OFFSET_MAP_BYTES;
 use super::{LogFixture, now, records_of};
 
-/// What was copied, and the manifest that names it.
+/// The uploaded objects and the manifest that lists them.
 #[derive(Default)]
 pub struct MemoryBucket {
     pub manifest: Manifest,
@@ -70,7 +70,7 @@ impl MemoryBucket {
         }
     }
 
-    /// Copies all that is due, and has it committed.
+    /// Uploads and commits every segment that is due.
     pub fn upload_all(&mut self, fixture: &mut LogFixture, part_size: usize) {
         while let Some(job) = fixture.log.copy_job(now()) {
             self.upload(fixture, job, part_size).unwrap();
@@ -78,13 +78,15 @@ impl MemoryBucket {
         }
     }
 
-    /// Compacts what is there, if it is worth it, and has it committed.
+    /// Compacts the remote segments and commits the result, if a pass is due. Returns whether it
+    /// ran.
     pub fn compact(&mut self, fixture: &mut LogFixture, now: Now) -> bool {
         let plan = self.manifest.plan_compaction(&fixture.config, now.wall_ms);
         plan.is_some_and(|plan| self.run_pass(fixture, plan, now))
     }
 
-    /// Has small segments become one, if it is worth it, and has that committed.
+    /// Merges small remote segments and commits the result, if a merge is due. Returns whether it
+    /// ran.
     pub fn merge(&mut self, fixture: &mut LogFixture) -> bool {
         let plan = self.manifest.plan_merge(&fixture.config);
         plan.is_some_and(|plan| self.run_pass(fixture, plan, now()))
@@ -154,7 +156,7 @@ impl MemoryBucket {
     }
 }
 
-/// Asks until all chunks are there that it takes.
+/// Retries `operation`, loading each missing chunk of `log` on demand, until it succeeds.
 pub fn with_chunks<T>(
     log: &[u8],
     chunk_size: usize,
@@ -181,7 +183,7 @@ pub fn with_chunks<T>(
     }
 }
 
-/// Whole batches from `from` on, wherever they are.
+/// Reads complete batches from `from` on, from either tier.
 pub fn read(fixture: &mut LogFixture, bucket: &MemoryBucket, from: Offset) -> Vec<Bytes> {
     let limit = fixture.log.state().end();
     let request = ReadRequest { from, limit, max_bytes: 300, at_least_one: true };
@@ -196,7 +198,7 @@ pub fn read(fixture: &mut LogFixture, bucket: &MemoryBucket, from: Offset) -> Ve
     }
 }
 
-/// All records from `from` on, wherever they are.
+/// Reads all records from `from` on, from both tiers.
 pub fn read_all(
     fixture: &mut LogFixture,
     bucket: &MemoryBucket,

@@ -1,4 +1,4 @@
-//! Records that are told apart by their keys, each of which is a letter.
+//! Compaction helpers for records with single-letter keys.
 
 use std::collections::BTreeMap;
 
@@ -11,7 +11,8 @@ use super::{LogFixture, NOW_MS};
 
 pub const OFFSET_MAP_BYTES: usize = 1 << 20;
 
-/// Appends a record for each of these keys; one in upper case has a value.
+/// Appends a batch with one record per letter. Upper case writes a value, and lower case a
+/// tombstone.
 pub fn append(fixture: &mut LogFixture, keys: &str, codec: Codec) {
     fixture.append(&records(keys, codec));
 }
@@ -30,27 +31,27 @@ pub fn start_compaction(fixture: &mut LogFixture, now: Now) -> Option<CompactJob
     start_compaction_with(fixture, now, OFFSET_MAP_BYTES)
 }
 
-/// As [`begin`], with so much memory for keys.
+/// Like [`start_compaction`], with the given memory limit for the offset map.
 pub fn start_compaction_with(
     fixture: &mut LogFixture,
     now: Now,
     offset_map_bytes: usize,
 ) -> Option<CompactJob> {
     fixture.flush();
-    // It may have to wait for indexes.
+    // The pass may need another flush to write the indexes.
     fixture.log.compact_job(now, offset_map_bytes).or_else(|| {
         fixture.flush();
         fixture.log.compact_job(now, offset_map_bytes)
     })
 }
 
-/// Carries a pass out, up to a step, if there is something to gain.
+/// Runs at most `steps` steps of a compaction pass, if one is due.
 pub fn compact(fixture: &mut LogFixture, now: Now, steps: usize) {
     let Some(job) = start_compaction(fixture, now) else { return };
     run_steps(fixture, job, steps);
 }
 
-/// Carries a pass out that has begun, up to a step.
+/// Runs at most `steps` steps of `job`, and ends the pass.
 pub fn run_steps(fixture: &mut LogFixture, mut job: CompactJob, steps: usize) {
     for _ in 0..steps {
         let Some(replacement) = job.step().unwrap() else { break };
@@ -59,7 +60,8 @@ pub fn run_steps(fixture: &mut LogFixture, mut job: CompactJob, steps: usize) {
     fixture.log.finish_compaction(&job);
 }
 
-/// Adds offsets and keys, in upper case where there is a value. Says where the last batch ends.
+/// Adds each record's offset and key to `entries`, in upper case unless it is a tombstone. Returns
+/// the offset after the last batch.
 pub fn collect_keys(chunks: &[Bytes], entries: &mut Vec<(Offset, char)>) -> Option<Offset> {
     let mut end = None;
     for batch in chunks.iter().flat_map(|chunk| Batches::new(chunk)).map(Result::unwrap) {
@@ -75,7 +77,7 @@ pub fn collect_keys(chunks: &[Bytes], entries: &mut Vec<(Offset, char)>) -> Opti
     end
 }
 
-/// Key by key, the newest offset.
+/// Returns the latest offset of each key.
 pub fn latest_offsets(entries: &[(Offset, char)]) -> BTreeMap<char, Offset> {
     entries.iter().map(|(offset, key)| (key.to_ascii_lowercase(), *offset)).collect()
 }

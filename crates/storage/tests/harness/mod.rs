@@ -1,4 +1,4 @@
-//! A log dir with one partition, and a model of what must be in it.
+//! A test fixture with a log directory and one partition.
 
 #![allow(
     dead_code,
@@ -36,7 +36,8 @@ pub fn now() -> Now {
     Now { wall_ms: NOW_MS, tick: Duration::ZERO }
 }
 
-/// Small segments and a dense index, so that little data shows all.
+/// Returns a configuration with small segments and a dense index, so that little data exercises
+/// every path.
 pub fn small_config() -> LogConfig {
     LogConfig {
         segment_bytes: 2048,
@@ -53,7 +54,7 @@ pub struct LogFixture {
     pub dir: LogDir,
     pub log: PartitionLog,
     pub epoch: i32,
-    /// What the quorum says of the bucket.
+    /// The quorum's record of the remote data.
     pub tier: Option<ManifestPointer>,
     _temp: Option<tempfile::TempDir>,
 }
@@ -97,7 +98,7 @@ impl LogFixture {
         self.log.admit(builder.finish(), Origin::Client, LeaderEpoch(self.epoch), now())
     }
 
-    /// Admits and writes; the watermark follows.
+    /// Admits and writes a batch, and advances the high watermark past it.
     pub fn append(&mut self, builder: &BatchBuilder) -> AppendInfo {
         let info = self.admit(builder).unwrap();
         self.log.write(now()).unwrap();
@@ -125,14 +126,14 @@ impl LogFixture {
         self.dir.write_checkpoints(&[self.log.checkpoint()]).unwrap();
     }
 
-    /// The process is gone without a word; the machine stays up.
+    /// Simulates a process kill without a reboot, and reopens the log.
     pub fn kill(self) -> Result<(Self, RecoveryReport), OpenError> {
         let Self { disk, root, config, dir, log, epoch, tier, _temp } = self;
         drop((dir, log));
         Self::reopen(disk, root, config, (epoch, tier), _temp)
     }
 
-    /// The process is gone; the next one finds `disk`.
+    /// Simulates a process kill, and reopens the log on `disk`.
     pub fn restart_on(self, disk: Arc<dyn Disk>) -> Result<(Self, RecoveryReport), OpenError> {
         let Self { root, config, dir, log, epoch, tier, _temp, .. } = self;
         drop((dir, log));
@@ -159,7 +160,7 @@ impl LogFixture {
         Ok((Self { disk, root, config, dir, log, epoch, tier, _temp: temp }, report))
     }
 
-    /// Copies what the leader has, as a follower does.
+    /// Replicates the leader's log, as a follower does.
     pub fn replicate_from(&mut self, leader: &mut Self) {
         while self.log.state().end() < leader.log.state().end() {
             for chunk in leader.read(self.log.state().end(), 300).unwrap() {
@@ -170,7 +171,8 @@ impl LogFixture {
         }
     }
 
-    /// Changes the offset of a segment's last batch, which no checksum covers. Gives the batch's position.
+    /// Changes the base offset of a segment's last batch, which the checksum does not cover.
+    /// Returns the batch's position.
     pub fn corrupt_last_offset(&self, path: &Path, corrupt: impl Fn(Offset) -> Offset) -> u64 {
         let bytes = self.disk.read(path).unwrap();
         let batches = Batches::new(&bytes).map(|batch| batch.unwrap());
@@ -186,7 +188,8 @@ impl LogFixture {
         let limit = self.log.state().end();
         let request = ReadRequest { from, limit, max_bytes, at_least_one: true };
         let chunks = self.run_read(request)?;
-        // Who has something from another partition already gets the same, or nothing.
+        // Without `at_least_one`, the read must return the same records if they fit, and otherwise
+        // none.
         let within_limit = self.run_read(ReadRequest { at_least_one: false, ..request })?;
         let len = |chunks: &[Bytes]| chunks.iter().map(Bytes::len).sum::<usize>();
         let fits = len(&chunks) <= max_bytes;
@@ -205,7 +208,7 @@ impl LogFixture {
         })
     }
 
-    /// Offsets and values of all records from `from` on.
+    /// Returns the offsets and values of all records from `from` on.
     pub fn records(&mut self, from: Offset) -> Vec<(Offset, String)> {
         let mut records = Vec::new();
         let mut next_offset = from;

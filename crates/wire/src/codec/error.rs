@@ -1,85 +1,85 @@
-//! Why bytes are not a message, and why a message cannot be written at a version.
+//! Decoding and encoding errors.
 
-/// Why bytes are not the message that was expected.
+/// An error in decoding a message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum DecodeError {
-    /// The bytes end before the value does.
+    /// The input ends in the middle of a value.
     #[error("{needed} bytes expected, {remaining} left")]
     UnexpectedEnd {
-        /// Bytes that the value takes at least.
+        /// The minimum size of the value in bytes.
         needed: usize,
-        /// Bytes that are left.
+        /// The number of bytes remaining.
         remaining: usize,
     },
-    /// The message ends before the bytes do.
+    /// Bytes remain after the end of the message.
     #[error("{0} unexpected bytes at the end of the message")]
     TrailingBytes(usize),
-    /// A length that no value has.
+    /// A length is invalid.
     #[error("invalid length: {0}")]
     InvalidLength(i64),
-    /// More elements, tags or bytes than allowed.
+    /// The number of elements, tags or bytes exceeds its limit.
     #[error("{found} is above the limit of {limit}")]
     TooMany {
-        /// What the bytes claim.
+        /// The number declared in the input.
         found: usize,
-        /// What is allowed.
+        /// The maximum allowed.
         limit: usize,
     },
-    /// Null where the version allows none.
+    /// A field is null but is not nullable in this version.
     #[error("null where a value is required")]
     UnexpectedNull,
-    /// A variable-length number that does not fit its type.
+    /// A varint does not fit its type.
     #[error("varint overflow")]
     VarintOverflow,
-    /// A string that is not UTF-8.
+    /// A string is not valid UTF-8.
     #[error("string is not UTF-8")]
     InvalidUtf8,
-    /// The message has no such version.
+    /// The message does not support the version.
     #[error("{message} has no version {version}")]
     UnsupportedVersion {
         /// The message's name.
         message: &'static str,
-        /// The version that was asked for.
+        /// The requested version.
         version: i16,
     },
 }
 
-/// Why a message cannot be written at a version.
+/// An error in encoding a message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum EncodeError {
-    /// A field that this version lacks holds something that may not be dropped silently.
+    /// A field that is not in this version has a value and is not ignorable.
     #[error("{field} is set, but version {version} has no such field")]
     FieldNotInVersion {
         /// `Struct.field`.
         field: &'static str,
-        /// The version that was asked for.
+        /// The requested version.
         version: i16,
     },
-    /// Null in a field that may not be null at this version.
+    /// A field is null but is not nullable in this version.
     #[error("{field} must not be null at version {version}")]
     NullNotInVersion {
         /// `Struct.field`.
         field: &'static str,
-        /// The version that was asked for.
+        /// The requested version.
         version: i16,
     },
-    /// Unknown tagged fields are set, but the version is from before tagged fields.
+    /// Unknown tagged fields are set, but the version is not flexible.
     #[error("{message} holds tagged fields, which version {version} cannot carry")]
     TagsNotInVersion {
         /// The struct's name.
         message: &'static str,
-        /// The version that was asked for.
+        /// The requested version.
         version: i16,
     },
-    /// A string, array, or frame longer than its length field can say.
+    /// A string, array or frame is too long for its length field.
     #[error("length {0} exceeds the maximum for its field")]
     TooLong(usize),
-    /// The message has no such version.
+    /// The message does not support the version.
     #[error("{message} has no version {version}")]
     UnsupportedVersion {
         /// The message's name.
         message: &'static str,
-        /// The version that was asked for.
+        /// The requested version.
         version: i16,
     },
 }

@@ -1,15 +1,16 @@
-//! Primitive values of Kafka's protocol: the only code that touches bytes for the generated messages.
+//! Primitive types of the Kafka protocol. The generated messages read and write bytes only through
+//! this module.
 //!
-//! | on the wire | in Rust | file |
+//! | Wire type | Rust type | File |
 //! | --- | --- | --- |
 //! | fixed and variable-length numbers | `i8` … `i64`, `u16`, `f64` | `reader.rs`, `writer.rs` |
-//! | string | [`Str`], a checked slice of the frame | `text.rs` |
+//! | string | [`Str`], a validated slice of the frame | `text.rs` |
 //! | bytes | [`bytes::Bytes`], a slice of the frame | |
-//! | records | [`Records`], one or many slices | `records.rs` |
-//! | tagged fields that we do not know | [`TaggedFields`] | `tagged.rs` |
+//! | records | [`Records`], one or more slices | `records.rs` |
+//! | unknown tagged fields | [`TaggedFields`] | `tagged.rs` |
 //!
-//! Input is never trusted: every length is checked against the bytes that are left before anything is
-//! allocated. What a length may be at most stands in [`MAX_ELEMENTS`], [`MAX_TAGS`] and [`MAX_STRING`].
+//! Input is untrusted: every length is checked against the remaining bytes before anything is
+//! allocated. Lengths are also limited by [`MAX_ELEMENTS`], [`MAX_TAGS`] and [`MAX_STRING`].
 
 mod error;
 pub(crate) mod prelude;
@@ -26,16 +27,16 @@ pub use tagged::{TaggedField, TaggedFields};
 pub use text::Str;
 pub use writer::{Segments, Writer};
 
-/// The most elements an array may have (as Kafka 4.4 refuses more).
+/// Maximum number of elements in an array, as in Kafka 4.4.
 pub const MAX_ELEMENTS: usize = 1_000_000;
 
-/// The most tagged fields one struct may have (as Kafka 4.4 refuses more).
+/// Maximum number of tagged fields in a struct, as in Kafka 4.4.
 pub const MAX_TAGS: usize = 10_000;
 
-/// The longest string in bytes, in every encoding.
+/// Maximum length of a string in bytes, in both encodings.
 pub const MAX_STRING: usize = i16::MAX as usize;
 
-/// Fails unless a field that the version lacks holds its default.
+/// Checks that a field that is not in `version` has its default value.
 pub(crate) fn absent(
     is_default: bool,
     field: &'static str,
@@ -44,7 +45,7 @@ pub(crate) fn absent(
     if is_default { Ok(()) } else { Err(EncodeError::FieldNotInVersion { field, version }) }
 }
 
-/// The value of a field that may not be null at this version.
+/// Unwraps a field that is not nullable in `version`.
 pub(crate) fn required<'a, T>(
     value: Option<&'a T>,
     field: &'static str,

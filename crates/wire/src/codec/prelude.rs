@@ -1,4 +1,4 @@
-//! What generated code uses, and nothing else does.
+//! Imports for the generated code only.
 
 pub(crate) use bytes::Bytes;
 

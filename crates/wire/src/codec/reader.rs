@@ -1,38 +1,38 @@
-//! Reads primitive values off a frame, each bounded by the bytes that are left.
+//! Bounds-checked reading of primitive values from a frame.
 
 use bytes::{Buf, Bytes};
 
 use super::{DecodeError, MAX_ELEMENTS, MAX_STRING, MAX_TAGS, Records, Str, TaggedFields};
 use crate::Uuid;
 
-/// What an array's first allocation may take in bytes; it grows as elements really arrive.
+/// Maximum size in bytes of an array's initial allocation. The array grows as elements are decoded.
 const PREALLOCATE_MAX: usize = 64 * 1024;
 
-/// A position in a frame. Strings, bytes and records are handed out as slices of the frame.
+/// A cursor over a frame. Strings, bytes and records are returned as slices of the frame.
 ///
-/// `flexible` chooses between the encodings of a length: fixed (before KIP-482) and compact.
+/// The `flexible` parameters select the length encoding: fixed-width, or compact (KIP-482).
 #[derive(Debug)]
 pub struct Reader {
     rest: Bytes,
 }
 
 impl Reader {
-    /// Reads from the start of `bytes`.
+    /// Creates a reader at the start of `bytes`.
     pub fn new(bytes: Bytes) -> Self {
         Self { rest: bytes }
     }
 
-    /// Bytes that are left.
+    /// Returns the number of unread bytes.
     pub fn remaining(&self) -> usize {
         self.rest.len()
     }
 
-    /// Takes all that is left.
+    /// Takes all unread bytes.
     pub fn take_rest(&mut self) -> Bytes {
         std::mem::take(&mut self.rest)
     }
 
-    /// Fails if bytes are left.
+    /// Fails if unread bytes remain.
     pub fn finish(&self) -> Result<(), DecodeError> {
         match self.rest.len() {
             0 => Ok(()),
@@ -55,54 +55,54 @@ impl Reader {
         Ok(self.rest.split_to(len))
     }
 
-    /// Reads a byte; anything but 0 is true.
+    /// Reads a BOOLEAN; any non-zero byte is true.
     pub fn bool(&mut self) -> Result<bool, DecodeError> {
         Ok(self.i8()? != 0)
     }
 
-    /// Reads one byte.
+    /// Reads an INT8.
     pub fn i8(&mut self) -> Result<i8, DecodeError> {
         self.ensure_remaining(1)?;
         Ok(self.rest.get_i8())
     }
 
-    /// Reads two bytes.
+    /// Reads an INT16.
     pub fn i16(&mut self) -> Result<i16, DecodeError> {
         self.ensure_remaining(2)?;
         Ok(self.rest.get_i16())
     }
 
-    /// Reads two bytes, unsigned.
+    /// Reads a UINT16.
     pub fn u16(&mut self) -> Result<u16, DecodeError> {
         self.ensure_remaining(2)?;
         Ok(self.rest.get_u16())
     }
 
-    /// Reads four bytes.
+    /// Reads an INT32.
     pub fn i32(&mut self) -> Result<i32, DecodeError> {
         self.ensure_remaining(4)?;
         Ok(self.rest.get_i32())
     }
 
-    /// Reads four bytes, unsigned.
+    /// Reads a UINT32.
     pub fn u32(&mut self) -> Result<u32, DecodeError> {
         self.ensure_remaining(4)?;
         Ok(self.rest.get_u32())
     }
 
-    /// Reads eight bytes.
+    /// Reads an INT64.
     pub fn i64(&mut self) -> Result<i64, DecodeError> {
         self.ensure_remaining(8)?;
         Ok(self.rest.get_i64())
     }
 
-    /// Reads eight bytes as a floating-point number.
+    /// Reads a FLOAT64.
     pub fn f64(&mut self) -> Result<f64, DecodeError> {
         self.ensure_remaining(8)?;
         Ok(self.rest.get_f64())
     }
 
-    /// Reads sixteen bytes.
+    /// Reads a UUID.
     pub fn uuid(&mut self) -> Result<Uuid, DecodeError> {
         self.ensure_remaining(16)?;
         let mut id = [0; 16];
@@ -110,7 +110,7 @@ impl Reader {
         Ok(Uuid(id))
     }
 
-    /// Reads an unsigned variable-length number: at most 5 bytes and 32 bits.
+    /// Reads an unsigned varint of at most 5 bytes and 32 bits.
     pub fn uvarint(&mut self) -> Result<u32, DecodeError> {
         let mut value = 0u32;
         for index in 0..5 {
@@ -127,13 +127,13 @@ impl Reader {
         Err(DecodeError::VarintOverflow)
     }
 
-    /// Reads a zigzag variable-length number: at most 5 bytes.
+    /// Reads a zigzag-encoded varint of at most 5 bytes.
     pub fn varint(&mut self) -> Result<i32, DecodeError> {
         let raw = self.uvarint()?;
         Ok((raw >> 1).cast_signed() ^ -(raw & 1).cast_signed())
     }
 
-    /// Reads a zigzag variable-length number: at most 10 bytes.
+    /// Reads a zigzag-encoded varlong of at most 10 bytes.
     pub fn varlong(&mut self) -> Result<i64, DecodeError> {
         let mut raw = 0u64;
         for index in 0..10 {
@@ -150,12 +150,12 @@ impl Reader {
         Err(DecodeError::VarintOverflow)
     }
 
-    /// Reads a compact length: 0 is null, else one more than the length.
+    /// Reads a compact length, which is stored as length + 1, or as 0 for null.
     fn compact_len(&mut self) -> Result<Option<usize>, DecodeError> {
         Ok((self.uvarint()? as usize).checked_sub(1))
     }
 
-    /// Reads a length of four bytes; -1 is null.
+    /// Reads an INT32 length; -1 means null.
     fn fixed_len(&mut self) -> Result<Option<usize>, DecodeError> {
         match self.i32()? {
             -1 => Ok(None),
@@ -169,7 +169,7 @@ impl Reader {
         if flexible { self.compact_len() } else { self.fixed_len() }
     }
 
-    /// Reads a string that may be null.
+    /// Reads a nullable string.
     pub fn str_opt(&mut self, flexible: bool) -> Result<Option<Str>, DecodeError> {
         let len = if flexible {
             self.compact_len()?
@@ -186,7 +186,7 @@ impl Reader {
             return Err(DecodeError::TooMany { found: len, limit: MAX_STRING });
         }
         let text = Str::from_utf8_lossy(&self.take(len)?);
-        // What takes the place of a byte is longer.
+        // Replacement characters are longer than the invalid bytes, so check the limit again.
         match text.as_bytes().len() {
             decoded_len if decoded_len > MAX_STRING => Err(DecodeError::InvalidUtf8),
             _ => Ok(Some(text)),
@@ -198,7 +198,7 @@ impl Reader {
         self.str_opt(flexible)?.ok_or(DecodeError::UnexpectedNull)
     }
 
-    /// Reads bytes that may be null.
+    /// Reads nullable bytes.
     pub fn bytes_opt(&mut self, flexible: bool) -> Result<Option<Bytes>, DecodeError> {
         match self.len(flexible)? {
             None => Ok(None),
@@ -211,7 +211,7 @@ impl Reader {
         self.bytes_opt(flexible)?.ok_or(DecodeError::UnexpectedNull)
     }
 
-    /// Reads records that may be null. Their content is not looked at.
+    /// Reads nullable records without parsing them.
     pub fn records_opt(&mut self, flexible: bool) -> Result<Option<Records>, DecodeError> {
         Ok(self.bytes_opt(flexible)?.map(Records::from))
     }
@@ -221,18 +221,18 @@ impl Reader {
         self.bytes(flexible).map(Records::from)
     }
 
-    /// Reads whether a struct that may be null is there.
+    /// Reads the presence marker of a nullable struct.
     pub fn present(&mut self) -> Result<bool, DecodeError> {
         Ok(self.i8()? >= 0)
     }
 
-    /// Reads whether a struct that may be null is there, in a tagged field.
+    /// Reads the presence marker of a nullable struct in a tagged field.
     pub fn tag_present(&mut self) -> Result<bool, DecodeError> {
         Ok(self.uvarint()? != 0)
     }
 
-    /// Reads the number of elements of an array that may be null, each of which takes at least
-    /// `element_min` bytes.
+    /// Reads the length of a nullable array whose elements take at least `element_min_bytes` bytes
+    /// each.
     pub fn count_opt(
         &mut self,
         flexible: bool,
@@ -246,7 +246,7 @@ impl Reader {
         Ok(Some(count))
     }
 
-    /// Reads an array that may be null.
+    /// Reads a nullable array.
     pub fn array_opt<T>(
         &mut self,
         flexible: bool,
@@ -271,7 +271,7 @@ impl Reader {
         self.array_opt(flexible, element_min, element)?.ok_or(DecodeError::UnexpectedNull)
     }
 
-    /// Reads how many tagged fields follow.
+    /// Reads the number of tagged fields.
     pub fn tag_count(&mut self) -> Result<usize, DecodeError> {
         let count = self.uvarint()? as usize;
         if count > MAX_TAGS {
@@ -281,7 +281,8 @@ impl Reader {
         Ok(count)
     }
 
-    /// Reads the tagged fields of a struct that knows none. There are none before flexible versions.
+    /// Reads the tagged fields of a struct that defines none. Reads nothing in non-flexible
+    /// versions.
     pub fn tags(&mut self, flexible: bool) -> Result<TaggedFields, DecodeError> {
         let mut unknown = TaggedFields::EMPTY;
         if flexible {
@@ -293,7 +294,7 @@ impl Reader {
         Ok(unknown)
     }
 
-    /// Reads a tagged field: its tag, and a reader over its content.
+    /// Reads a tagged field and returns its tag and a reader over its content.
     pub fn tag(&mut self) -> Result<(u32, Self), DecodeError> {
         let tag = self.uvarint()?;
         let len = self.uvarint()? as usize;

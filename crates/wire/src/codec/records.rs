@@ -1,11 +1,11 @@
-//! Record batches inside a message, kept as the slices they already are.
+//! The records field of a message, stored as slices without copying.
 
 use bytes::{Bytes, BytesMut};
 
-/// Record batches as they stand on the wire, in one slice or many.
+/// Encoded record batches, in one or more slices.
 ///
-/// A Fetch answers with batches that lie apart in memory: they are sent one after the other without
-/// being copied together.
+/// The batches of a Fetch response are not contiguous in memory. They are sent in sequence without
+/// being copied into one buffer.
 #[derive(Clone, Debug, Default)]
 pub struct Records {
     first: Bytes,
@@ -15,16 +15,17 @@ pub struct Records {
 }
 
 impl Records {
-    /// No records.
+    /// An empty set of records.
     pub const EMPTY: Self = Self { first: Bytes::new(), rest: Vec::new(), external: 0 };
 
-    /// Stands for `len` bytes that the sender supplies from a file. They count in the encoded lengths, and an empty
-    /// segment marks their place. The other methods see no bytes.
+    /// Creates a placeholder for `len` bytes that the sender supplies from a file. They count
+    /// towards the encoded lengths, and an empty segment marks their position. The other methods
+    /// treat the placeholder as empty.
     pub fn external(len: usize) -> Self {
         Self { first: Bytes::new(), rest: Vec::new(), external: len }
     }
 
-    /// Length in bytes.
+    /// Returns the length in bytes.
     pub fn len(&self) -> usize {
         self.chunks().map(Bytes::len).sum()
     }
@@ -34,12 +35,12 @@ impl Records {
         self.chunks().all(Bytes::is_empty)
     }
 
-    /// The slices, in order.
+    /// Returns the slices in order.
     pub fn chunks(&self) -> impl Iterator<Item = &Bytes> {
         std::iter::once(&self.first).chain(&self.rest)
     }
 
-    /// Adds a slice at the end.
+    /// Appends a slice.
     pub fn push(&mut self, chunk: Bytes) {
         if self.first.is_empty() && self.rest.is_empty() {
             self.first = chunk;
@@ -48,7 +49,7 @@ impl Records {
         }
     }
 
-    /// All of it in one slice; copies only if there are many.
+    /// Converts the records into one slice, copying only if there are several.
     pub fn into_bytes(self) -> Bytes {
         if self.rest.is_empty() {
             return self.first;
@@ -77,7 +78,7 @@ impl FromIterator<Bytes> for Records {
     }
 }
 
-/// Equal if the bytes are, however they are cut.
+/// Compares the bytes, regardless of chunk boundaries.
 impl PartialEq for Records {
     fn eq(&self, other: &Self) -> bool {
         let bytes = self.chunks().flat_map(|chunk| chunk.iter());

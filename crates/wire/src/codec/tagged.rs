@@ -1,43 +1,43 @@
-//! Tagged fields that this build does not know (KIP-482), kept so that they survive being passed on.
+//! Unknown tagged fields (KIP-482), preserved so that they survive when a message is forwarded.
 
 use bytes::Bytes;
 
-/// One tagged field, not decoded.
+/// An undecoded tagged field.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TaggedField {
-    /// Which field it is.
+    /// The field's tag.
     pub tag: u32,
-    /// Its content.
+    /// The field's content.
     pub bytes: Bytes,
 }
 
-/// Tagged fields that are not part of the message as this build knows it. Takes one word, and no
-/// allocation, when there are none.
+/// The tagged fields of a struct that this build does not know. When empty, takes one word and no
+/// allocation.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-// The outer box makes a struct that almost never has such fields two words smaller.
+// The box saves two words in every struct, and these fields are rarely present.
 #[expect(clippy::box_collection, reason = "one word in each of many structs instead of three")]
 pub struct TaggedFields(Option<Box<Vec<TaggedField>>>);
 
 impl TaggedFields {
-    /// No fields.
+    /// An empty set of fields.
     pub const EMPTY: Self = Self(None);
 
-    /// The fields, in the order in which they came.
+    /// Returns the fields in the order in which they were added.
     pub fn as_slice(&self) -> &[TaggedField] {
         self.0.as_ref().map_or(&[], |fields| fields.as_slice())
     }
 
-    /// How many there are.
+    /// Returns the number of fields.
     pub fn len(&self) -> usize {
         self.as_slice().len()
     }
 
-    /// Whether there are none.
+    /// Whether there are no fields.
     pub fn is_empty(&self) -> bool {
         self.0.is_none()
     }
 
-    /// Adds a field at the end.
+    /// Appends a field.
     pub fn push(&mut self, tag: u32, bytes: Bytes) {
         self.0.get_or_insert_default().push(TaggedField { tag, bytes });
     }

@@ -1,4 +1,4 @@
-//! Text as a slice of the frame it came in.
+//! A string type that shares the buffer of its frame.
 
 use std::borrow::Borrow;
 use std::fmt;
@@ -8,22 +8,23 @@ use bytes::Bytes;
 
 use super::DecodeError;
 
-/// UTF-8 text that is cheap to clone: a slice of the frame it came in, or of a constant.
+/// A UTF-8 string that is cheap to clone: a slice of a frame or of a constant.
 ///
-/// A slice keeps its whole frame in memory. What outlives the request takes [`Str::detached`].
+/// A slice keeps its whole frame in memory. Use [`Str::detached`] for strings that outlive the
+/// request.
 #[derive(Clone, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Str(Bytes);
 
 impl Str {
-    /// The empty text.
+    /// The empty string.
     pub const EMPTY: Self = Self(Bytes::new());
 
-    /// A constant text.
+    /// Wraps a string constant.
     pub const fn from_static(text: &'static str) -> Self {
         Self(Bytes::from_static(text.as_bytes()))
     }
 
-    /// Takes bytes if they are UTF-8.
+    /// Wraps `bytes`, or fails if they are not valid UTF-8.
     pub fn from_utf8(bytes: Bytes) -> Result<Self, DecodeError> {
         match std::str::from_utf8(&bytes) {
             Ok(_) => Ok(Self(bytes)),
@@ -31,27 +32,28 @@ impl Str {
         }
     }
 
-    /// Takes text that people gave, in whatever encoding: what is not UTF-8 in it is replaced, as by Kafka.
+    /// Converts user-supplied bytes in any encoding. Invalid UTF-8 sequences are replaced, as in
+    /// Kafka.
     pub fn from_utf8_lossy(bytes: &Bytes) -> Self {
         let text = Self::from_utf8(bytes.clone());
         text.unwrap_or_else(|_| String::from_utf8_lossy(bytes).into_owned().into())
     }
 
-    /// The text.
+    /// Returns the string slice.
     pub fn as_str(&self) -> &str {
         #[expect(unsafe_code, reason = "checking UTF-8 again at each use would cost the hot path")]
-        // SAFETY: the field is private, immutable, and every constructor takes UTF-8 only.
+        // SAFETY: the field is private and immutable, and every constructor ensures valid UTF-8.
         unsafe {
             std::str::from_utf8_unchecked(&self.0)
         }
     }
 
-    /// The bytes of the text.
+    /// Returns the underlying bytes.
     pub fn as_bytes(&self) -> &Bytes {
         &self.0
     }
 
-    /// A copy of its own, which keeps no frame alive.
+    /// Returns a copy that does not keep the frame in memory.
     #[must_use]
     pub fn detached(&self) -> Self {
         Self(Bytes::copy_from_slice(&self.0))

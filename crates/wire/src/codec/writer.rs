@@ -1,23 +1,24 @@
-//! Writes primitive values into segments: small ones are gathered, large byte strings go by reference.
+//! Writes primitive values into segments. Small values are buffered together, and large byte
+//! strings are referenced without copying.
 
 use bytes::{BufMut, Bytes, BytesMut};
 
 use super::{EncodeError, MAX_STRING, Records, TaggedField, TaggedFields};
 use crate::Uuid;
 
-/// From this length on, bytes become a segment of their own instead of being copied.
+/// Minimum length at which bytes become a separate segment instead of being copied.
 const BY_REFERENCE_MIN: usize = 1024;
 
-/// Gathers a message as segments.
+/// An encoder that builds a message as a list of segments.
 ///
-/// `flexible` chooses between the encodings of a length: fixed (before KIP-482) and compact.
+/// The `flexible` parameters select the length encoding: fixed-width, or compact (KIP-482).
 #[derive(Debug, Default)]
 pub struct Writer {
-    /// What is complete, in order. A part that is ours can still be patched.
+    /// The completed parts, in order. Owned parts can still be patched.
     parts: Vec<Part>,
-    /// Where small values go.
+    /// The buffer for small values.
     tail: BytesMut,
-    /// Bytes in `parts`.
+    /// Total size of `parts` in bytes.
     parts_len: usize,
 }
 
@@ -27,7 +28,7 @@ enum Part {
     Shared(Bytes),
 }
 
-/// A finished message: what to hand to `writev`.
+/// An encoded message, as buffers for `writev`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Segments {
     parts: Vec<Bytes>,
@@ -35,7 +36,7 @@ pub struct Segments {
 }
 
 impl Segments {
-    /// Length in bytes of all segments.
+    /// Returns the total length in bytes.
     pub fn len(&self) -> usize {
         self.len
     }
@@ -45,12 +46,12 @@ impl Segments {
         self.len == 0
     }
 
-    /// The segments, in order. An empty one stands for [`Records::external`].
+    /// Returns the segments in order. An empty segment is a placeholder for [`Records::external`].
     pub fn as_slice(&self) -> &[Bytes] {
         &self.parts
     }
 
-    /// All of it in one slice; copies only if there are many.
+    /// Converts the message into one slice, copying only if there are several segments.
     pub fn into_bytes(self) -> Bytes {
         self.parts.into_iter().collect::<Records>().into_bytes()
     }
@@ -66,22 +67,22 @@ impl IntoIterator for Segments {
 }
 
 impl Writer {
-    /// An empty message.
+    /// Creates an empty writer.
     pub fn new() -> Self {
         Self::default()
     }
 
-    /// Bytes written so far.
+    /// Returns the number of bytes written.
     pub fn len(&self) -> usize {
         self.parts_len + self.tail.len()
     }
 
-    /// Whether nothing was written so far.
+    /// Whether nothing has been written.
     pub fn is_empty(&self) -> bool {
         self.len() == 0
     }
 
-    /// What was written.
+    /// Returns the written segments.
     pub fn finish(mut self) -> Segments {
         self.flush_tail();
         let parts = self.parts.into_iter().map(|part| match part {
@@ -91,10 +92,11 @@ impl Writer {
         Segments { parts: parts.collect(), len: self.parts_len }
     }
 
-    /// What was written after a placeholder of four bytes, which becomes the length of the rest.
+    /// Fills the four-byte placeholder at the start with the length of the rest, and returns the
+    /// segments.
     ///
     /// # Panics
-    /// When the first value written was not the placeholder (`i32`).
+    /// If the first value written was not the `i32` placeholder.
     pub fn finish_frame(mut self) -> Result<Segments, EncodeError> {
         let len = self.len();
         let body_len = len.checked_sub(4).expect("a frame begins with a placeholder of four bytes");
@@ -108,12 +110,12 @@ impl Writer {
         Ok(self.finish())
     }
 
-    /// What was written, in one slice.
+    /// Returns the written bytes as one slice.
     pub fn into_bytes(self) -> Bytes {
         self.finish().into_bytes()
     }
 
-    /// Completes the part that is being gathered.
+    /// Moves the buffered bytes into a completed part.
     fn flush_tail(&mut self) {
         if !self.tail.is_empty() {
             self.parts_len += self.tail.len();
@@ -121,7 +123,7 @@ impl Writer {
         }
     }
 
-    /// Writes bytes without their length: a large slice by reference.
+    /// Writes bytes without a length prefix. A large slice is referenced instead of copied.
     pub fn raw(&mut self, bytes: &Bytes) {
         if bytes.len() < BY_REFERENCE_MIN {
             self.tail.extend_from_slice(bytes);
@@ -132,57 +134,57 @@ impl Writer {
         }
     }
 
-    /// Writes bytes without their length, copying them.
+    /// Copies bytes without a length prefix.
     pub fn slice(&mut self, bytes: &[u8]) {
         self.tail.extend_from_slice(bytes);
     }
 
-    /// Writes a byte: 1 for true.
+    /// Writes a BOOLEAN; true is 1.
     pub fn bool(&mut self, value: bool) {
         self.tail.put_u8(u8::from(value));
     }
 
-    /// Writes one byte.
+    /// Writes an INT8.
     pub fn i8(&mut self, value: i8) {
         self.tail.put_i8(value);
     }
 
-    /// Writes two bytes.
+    /// Writes an INT16.
     pub fn i16(&mut self, value: i16) {
         self.tail.put_i16(value);
     }
 
-    /// Writes two bytes, unsigned.
+    /// Writes a UINT16.
     pub fn u16(&mut self, value: u16) {
         self.tail.put_u16(value);
     }
 
-    /// Writes four bytes.
+    /// Writes an INT32.
     pub fn i32(&mut self, value: i32) {
         self.tail.put_i32(value);
     }
 
-    /// Writes four bytes, unsigned.
+    /// Writes a UINT32.
     pub fn u32(&mut self, value: u32) {
         self.tail.put_u32(value);
     }
 
-    /// Writes eight bytes.
+    /// Writes an INT64.
     pub fn i64(&mut self, value: i64) {
         self.tail.put_i64(value);
     }
 
-    /// Writes eight bytes as a floating-point number.
+    /// Writes a FLOAT64.
     pub fn f64(&mut self, value: f64) {
         self.tail.put_f64(value);
     }
 
-    /// Writes sixteen bytes.
+    /// Writes a UUID.
     pub fn uuid(&mut self, value: Uuid) {
         self.tail.put_slice(&value.0);
     }
 
-    /// Writes an unsigned variable-length number, 1 to 5 bytes.
+    /// Writes an unsigned varint of 1 to 5 bytes.
     pub fn uvarint(&mut self, mut value: u32) {
         while value >= 0x80 {
             self.tail.put_u8(value.to_le_bytes()[0] | 0x80);
@@ -191,12 +193,12 @@ impl Writer {
         self.tail.put_u8(value.to_le_bytes()[0]);
     }
 
-    /// Writes a zigzag variable-length number, 1 to 5 bytes.
+    /// Writes a zigzag-encoded varint of 1 to 5 bytes.
     pub fn varint(&mut self, value: i32) {
         self.uvarint(((value << 1) ^ (value >> 31)).cast_unsigned());
     }
 
-    /// Writes a zigzag variable-length number, 1 to 10 bytes.
+    /// Writes a zigzag-encoded varlong of 1 to 10 bytes.
     pub fn varlong(&mut self, value: i64) {
         let mut raw = ((value << 1) ^ (value >> 63)).cast_unsigned();
         while raw >= 0x80 {
@@ -212,7 +214,7 @@ impl Writer {
         Ok(())
     }
 
-    /// Writes the length of bytes or an array.
+    /// Writes the length prefix of bytes or an array.
     pub fn count(&mut self, flexible: bool, len: usize) -> Result<(), EncodeError> {
         if flexible {
             return self.compact_len(len);
@@ -221,7 +223,7 @@ impl Writer {
         Ok(())
     }
 
-    /// Writes the null of bytes or an array.
+    /// Writes null bytes or a null array.
     pub fn null(&mut self, flexible: bool) {
         if flexible { self.uvarint(0) } else { self.i32(-1) }
     }
@@ -239,7 +241,7 @@ impl Writer {
         Ok(())
     }
 
-    /// Writes a string that may be null.
+    /// Writes a nullable string.
     pub fn str_opt(
         &mut self,
         flexible: bool,
@@ -260,7 +262,7 @@ impl Writer {
         Ok(())
     }
 
-    /// Writes bytes that may be null.
+    /// Writes nullable bytes.
     pub fn bytes_opt(&mut self, flexible: bool, value: Option<&Bytes>) -> Result<(), EncodeError> {
         match value {
             Some(value) => self.bytes(flexible, value)?,
@@ -283,7 +285,7 @@ impl Writer {
         Ok(())
     }
 
-    /// Writes records that may be null.
+    /// Writes nullable records.
     pub fn records_opt(
         &mut self,
         flexible: bool,
@@ -310,7 +312,7 @@ impl Writer {
         Ok(())
     }
 
-    /// Writes an array that may be null.
+    /// Writes a nullable array.
     pub fn array_opt<T>(
         &mut self,
         flexible: bool,
@@ -338,7 +340,7 @@ impl Writer {
         Ok(())
     }
 
-    /// Writes an array of numbers that may be null.
+    /// Writes a nullable array of numbers.
     pub fn plain_opt<T: Copy>(
         &mut self,
         flexible: bool,
@@ -352,18 +354,18 @@ impl Writer {
         Ok(())
     }
 
-    /// Writes whether a struct that may be null follows.
+    /// Writes the presence marker of a nullable struct.
     pub fn present(&mut self, present: bool) {
         self.i8(if present { 1 } else { -1 });
     }
 
-    /// Writes whether a struct that may be null follows, in a tagged field.
+    /// Writes the presence marker of a nullable struct in a tagged field.
     pub fn tag_present(&mut self, present: bool) {
         self.uvarint(u32::from(present));
     }
 
-    /// Writes the tagged fields of a struct that knows none; fails if there are some at a version that
-    /// cannot carry them.
+    /// Writes the tagged fields of a struct that defines none. Fails if `unknown` has fields and
+    /// the version is not flexible.
     pub fn tags(
         &mut self,
         flexible: bool,
@@ -382,14 +384,15 @@ impl Writer {
         }
     }
 
-    /// Writes how many tagged fields follow: `known` ones, and those of `unknown`.
+    /// Writes the number of tagged fields: `known` plus those in `unknown`.
     pub fn tag_count(&mut self, known: usize, unknown: &TaggedFields) -> Result<(), EncodeError> {
         let count = known + unknown.len();
         self.uvarint(u32::try_from(count).map_err(|_| EncodeError::TooLong(count))?);
         Ok(())
     }
 
-    /// Writes a tagged field, after those of `unknown` whose tag is smaller. They are taken off it.
+    /// Writes a tagged field. Fields of `unknown` with smaller tags are written first and removed
+    /// from the slice.
     pub fn tag(
         &mut self,
         unknown: &mut &[TaggedField],
@@ -407,7 +410,7 @@ impl Writer {
         self.write_tagged_field(tag, &inner.into_bytes())
     }
 
-    /// Writes the tagged fields that are left of `unknown`.
+    /// Writes the remaining unknown tagged fields.
     pub fn tags_rest(&mut self, unknown: &[TaggedField]) -> Result<(), EncodeError> {
         for field in unknown {
             self.write_tagged_field(field.tag, &field.bytes)?;

@@ -1,12 +1,13 @@
-//! The header of a record batch (v2, KIP-98), read and stamped where it lies.
+//! Parsing and in-place updates of the record batch header (v2, KIP-98).
 //!
 //! ```text
-//!  0  base offset            i64   stamped by the leader, outside the checksum
+//!  0  base offset            i64   set by the leader, not covered by the checksum
 //!  8  length                 i32   bytes that follow this field
-//! 12  partition leader epoch i32   stamped by the leader, outside the checksum
+//! 12  partition leader epoch i32   set by the leader, not covered by the checksum
 //! 16  magic                  i8    2
 //! 17  crc                    u32   CRC-32C of all bytes from 21 on
-//! 21  attributes             i16   codec 0-2, timestamp type 3, transactional 4, control 5, horizon 6
+//! 21  attributes             i16   codec 0-2, timestamp type 3, transactional 4, control 5,
+//!                                  delete horizon 6
 //! 23  last offset delta      i32
 //! 27  base timestamp         i64
 //! 35  max timestamp          i64
@@ -17,7 +18,7 @@
 //! 61  records
 //! ```
 //!
-//! What is absent: whether a batch *may* enter a log. That is `engine::log::admit`.
+//! Whether a batch may be appended to a log is decided by `engine::log::admit`.
 
 use std::io::Read;
 
@@ -29,11 +30,11 @@ use super::decoder::Decoder;
 use super::encoder::Encoder;
 use super::records::Records;
 
-/// Bytes of a batch's header, from the base offset to the record count.
+/// Size of a batch header, from the base offset through the record count.
 pub const HEADER_LEN: usize = 61;
-/// Bytes before those that the length field counts.
+/// Size of the base offset and length fields, which the length does not include.
 pub const LENGTH_PREFIX: usize = 12;
-/// The largest batch that this crate walks: Kafka's positions in a file are 31 bits.
+/// Maximum size of a batch. File positions in Kafka have 31 bits.
 pub const BATCH_LEN_MAX: usize = i32::MAX as usize;
 
 const CRC_COVERAGE_START: usize = 21;
@@ -44,51 +45,51 @@ const CONTROL_BIT: i16 = 1 << 5;
 pub(super) const DELETE_HORIZON_BIT: i16 = 1 << 6;
 const KNOWN_BITS: i16 = 0b0111_1111;
 
-/// Whose clock a batch's timestamps come from.
+/// The source of a batch's timestamps.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum TimestampType {
-    /// The producer's, per record.
+    /// Set by the producer for each record.
     #[default]
     CreateTime,
-    /// The broker's, one per batch: the header's max timestamp.
+    /// Set by the broker for the whole batch, in the header's max timestamp.
     LogAppendTime,
 }
 
-/// What is wrong with a batch's frame.
+/// An error in a batch's length, magic byte or checksum.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum BatchError {
-    /// Fewer bytes are left than the header or the length field asks for.
+    /// The input is shorter than the header or than the length field requires.
     #[error("batch is truncated: needs {needed} bytes, has {available}")]
     Truncated {
-        /// Bytes that a whole batch would take.
+        /// The number of bytes required.
         needed: usize,
-        /// Bytes that there are.
+        /// The number of bytes available.
         available: usize,
     },
-    /// The length field cannot be true.
+    /// The length field is out of bounds.
     #[error("batch length {0} is out of bounds")]
     Length(i32),
-    /// Not format v2.
+    /// The record format is not v2.
     #[error("record format v{0} is not supported, only v2 is")]
     Magic(i8),
-    /// The bytes are not those that were sent.
+    /// The checksum does not match.
     #[error("batch checksum is {computed:08x}, its header says {stored:08x}")]
     Crc {
-        /// What the header says.
+        /// The checksum in the header.
         stored: u32,
-        /// What the bytes give.
+        /// The checksum computed from the bytes.
         computed: u32,
     },
 }
 
-/// The fields of a header, decoded.
+/// A decoded batch header.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Header {
     /// Offset of the first record.
     pub base_offset: i64,
-    /// Bytes of the whole batch, length prefix included.
+    /// Size of the whole batch in bytes, including the length prefix.
     pub size: usize,
-    /// Epoch of the leader that appended it; -1 from a client.
+    /// Epoch of the leader that appended the batch; -1 in a batch from a client.
     pub leader_epoch: i32,
     /// CRC-32C as stored.
     pub crc: u32,
@@ -96,26 +97,27 @@ pub struct Header {
     pub attributes: i16,
     /// Last offset minus base offset.
     pub last_offset_delta: i32,
-    /// Timestamp of the first record (or the delete horizon), milliseconds.
+    /// Timestamp of the first record, or the delete horizon, in milliseconds.
     pub base_timestamp: i64,
-    /// Largest timestamp, milliseconds; the append time with [`TimestampType::LogAppendTime`].
+    /// Largest timestamp in milliseconds, or the append time with [`TimestampType::LogAppendTime`].
     pub max_timestamp: i64,
-    /// Idempotent producer, or -1.
+    /// Producer ID, or -1 if the producer is not idempotent.
     pub producer_id: i64,
-    /// Its epoch, or -1.
+    /// Producer epoch, or -1.
     pub producer_epoch: i16,
     /// Sequence number of the first record, or -1.
     pub base_sequence: i32,
-    /// How many records follow.
+    /// Number of records in the batch.
     pub record_count: i32,
 }
 
 impl Header {
-    /// Decodes the header at the start of `bytes`, checking magic and the bounds of the length field, but
-    /// not that all of the batch is there.
+    /// Decodes the header at the start of `bytes`. Checks the magic byte and the bounds of the
+    /// length field, but not that the whole batch is present.
     ///
     /// # Errors
-    /// When fewer than [`HEADER_LEN`] bytes are there, the length is out of bounds, or magic is not 2.
+    /// If there are fewer than [`HEADER_LEN`] bytes, the length is out of bounds, or magic is
+    /// not 2.
     pub fn parse(bytes: &[u8]) -> Result<Self, BatchError> {
         let Some(header_bytes) = bytes.first_chunk::<HEADER_LEN>() else {
             return Err(BatchError::Truncated { needed: HEADER_LEN, available: bytes.len() });
@@ -146,17 +148,17 @@ impl Header {
         })
     }
 
-    /// Offset of the last record. Saturates on hostile input.
+    /// Returns the offset of the last record. Saturates on overflow.
     pub fn last_offset(&self) -> i64 {
         self.base_offset.saturating_add(i64::from(self.last_offset_delta))
     }
 
-    /// The offset after the last record. Saturates on hostile input.
+    /// Returns the offset after the last record. Saturates on overflow.
     pub fn next_offset(&self) -> i64 {
         self.last_offset().saturating_add(1)
     }
 
-    /// Sequence number of the last record, wrapped at 2^31; -1 without a sequence.
+    /// Returns the sequence number of the last record, wrapping at 2^31, or -1 if there is none.
     pub fn last_sequence(&self) -> i32 {
         if self.base_sequence < 0 {
             return -1;
@@ -165,15 +167,15 @@ impl Header {
         i32::try_from(sum % (i64::from(i32::MAX) + 1)).expect("a remainder of 2^31 fits")
     }
 
-    /// How the records are packed.
+    /// Returns the compression codec.
     ///
     /// # Errors
-    /// When the three bits name no codec.
+    /// If the codec bits are not a known codec.
     pub fn codec(&self) -> Result<Codec, CompressError> {
         Codec::from_bits(self.attributes)
     }
 
-    /// Whose clock the timestamps come from.
+    /// Returns the timestamp type.
     pub fn timestamp_type(&self) -> TimestampType {
         if self.attributes & TIMESTAMP_TYPE_BIT == 0 {
             TimestampType::CreateTime
@@ -187,28 +189,29 @@ impl Header {
         self.attributes & TRANSACTIONAL_BIT != 0
     }
 
-    /// Whether the batch holds a marker and no user records.
+    /// Whether this is a control batch, which contains no user records.
     pub fn is_control(&self) -> bool {
         self.attributes & CONTROL_BIT != 0
     }
 
-    /// When compaction may drop the batch's tombstones (KIP-534), if set; milliseconds.
+    /// Returns the time in milliseconds after which compaction may remove the batch's tombstones
+    /// (KIP-534), if set.
     pub fn delete_horizon_ms(&self) -> Option<i64> {
         (self.attributes & DELETE_HORIZON_BIT != 0).then_some(self.base_timestamp)
     }
 
-    /// Whether an idempotent producer sent it.
+    /// Whether the batch has a producer ID.
     pub fn has_producer(&self) -> bool {
         self.producer_id >= 0
     }
 
-    /// Attribute bits that have no meaning in format v2.
+    /// Returns the set attribute bits that format v2 does not define.
     pub fn unknown_bits(&self) -> i16 {
         self.attributes & !KNOWN_BITS
     }
 }
 
-/// One whole batch, borrowed.
+/// A borrowed, complete batch.
 #[derive(Clone, Copy, Debug)]
 pub struct Batch<'a> {
     header: Header,
@@ -216,10 +219,11 @@ pub struct Batch<'a> {
 }
 
 impl<'a> Batch<'a> {
-    /// The batch at the start of `bytes`, which may hold more after it. The checksum is not verified.
+    /// Parses the batch at the start of `bytes`, ignoring any bytes after it. Does not verify the
+    /// checksum.
     ///
     /// # Errors
-    /// As [`Header::parse`], and when the batch is cut.
+    /// If [`Header::parse`] fails or the batch is truncated.
     pub fn parse(bytes: &'a [u8]) -> Result<Self, BatchError> {
         let header = Header::parse(bytes)?;
         match bytes.get(..header.size) {
@@ -228,24 +232,25 @@ impl<'a> Batch<'a> {
         }
     }
 
-    /// The decoded header.
+    /// Returns the decoded header.
     pub fn header(&self) -> &Header {
         &self.header
     }
 
-    /// The same batch, whose records are read with the producer's timestamps whatever the header says.
+    /// Makes the records report the producer's timestamps, regardless of the timestamp type in the
+    /// header.
     #[must_use]
     pub fn with_create_time(mut self) -> Self {
         self.header.attributes &= !TIMESTAMP_TYPE_BIT;
         self
     }
 
-    /// All bytes of the batch.
+    /// Returns the encoded batch.
     pub fn bytes(&self) -> &'a [u8] {
         self.bytes
     }
 
-    /// The records, packed as the header's codec says.
+    /// Returns the encoded records, compressed with the header's codec.
     pub fn payload(&self) -> &'a [u8] {
         &self.bytes[HEADER_LEN..]
     }
@@ -253,7 +258,7 @@ impl<'a> Batch<'a> {
     /// Verifies the checksum.
     ///
     /// # Errors
-    /// [`BatchError::Crc`] when it does not match.
+    /// [`BatchError::Crc`] if it does not match.
     pub fn verify(&self) -> Result<(), BatchError> {
         let computed = crc(self.bytes);
         if computed == self.header.crc {
@@ -262,24 +267,24 @@ impl<'a> Batch<'a> {
         Err(BatchError::Crc { stored: self.header.crc, computed })
     }
 
-    /// Unpacks the records, within `limits`.
+    /// Decompresses the records.
     ///
     /// # Errors
-    /// When the codec is unknown, its bytes are damaged, or they unpack to more than `limits` allow.
+    /// If the codec is unknown, the payload is corrupt, or the output exceeds `limits`.
     pub fn records(&self, limits: Limits) -> Result<Records<'a>, CompressError> {
         let codec = self.header.codec()?;
         Ok(Records::new(self.header, decompress(codec, self.payload(), limits)?))
     }
 }
 
-/// The batches in a buffer, one after the other; ends after the first error.
+/// An iterator over the batches in a buffer. Ends after the first error.
 #[derive(Clone, Debug)]
 pub struct Batches<'a> {
     rest: &'a [u8],
 }
 
 impl<'a> Batches<'a> {
-    /// Walks `bytes`.
+    /// Creates an iterator over `bytes`.
     pub fn new(bytes: &'a [u8]) -> Self {
         Self { rest: bytes }
     }
@@ -301,22 +306,22 @@ impl<'a> Iterator for Batches<'a> {
     }
 }
 
-/// CRC-32C over what a batch's checksum covers.
+/// Computes the CRC-32C of a batch, from the attributes to the end.
 ///
 /// # Panics
-/// When `batch` is shorter than a header.
+/// If `batch` is shorter than a header.
 pub fn crc(batch: &[u8]) -> u32 {
     assert!(batch.len() >= HEADER_LEN, "a batch has a header");
     crc32c(&batch[CRC_COVERAGE_START..])
 }
 
-/// CRC-32C (Castagnoli), as Kafka uses it for batches and producer snapshots.
+/// Computes CRC-32C (Castagnoli), which Kafka uses for batches and producer snapshots.
 pub fn crc32c(bytes: &[u8]) -> u32 {
     u32::try_from(checksum(CrcAlgorithm::Crc32Iscsi, bytes))
         .expect("a 32-bit checksum fits 32 bits")
 }
 
-/// [`crc32c`] of what comes piece by piece.
+/// An incremental [`crc32c`] computation.
 pub struct Crc32c(Digest);
 
 impl Default for Crc32c {
@@ -326,31 +331,32 @@ impl Default for Crc32c {
 }
 
 impl Crc32c {
-    /// The next bytes.
+    /// Adds `bytes` to the checksum.
     pub fn update(&mut self, bytes: &[u8]) {
         self.0.update(bytes);
     }
 
-    /// The checksum of all bytes so far.
+    /// Returns the checksum of the bytes added so far.
     pub fn get(&self) -> u32 {
         u32::try_from(self.0.finalize()).expect("a 32-bit checksum fits 32 bits")
     }
 }
 
-/// Writes base offset and leader epoch, which the checksum does not cover.
+/// Sets the base offset and leader epoch, which the checksum does not cover.
 ///
 /// # Panics
-/// When `batch` is shorter than a header.
+/// If `batch` is shorter than a header.
 pub fn set_offset_and_epoch(batch: &mut [u8], base_offset: i64, leader_epoch: i32) {
     assert!(batch.len() >= HEADER_LEN, "a batch has a header");
     batch[0..8].copy_from_slice(&base_offset.to_be_bytes());
     batch[12..16].copy_from_slice(&leader_epoch.to_be_bytes());
 }
 
-/// Makes `max_timestamp` and its type the batch's, and hashes again. `batch` is exactly one batch.
+/// Sets the max timestamp and timestamp type, and recomputes the checksum. `batch` must be exactly
+/// one batch.
 ///
 /// # Panics
-/// When `batch` is shorter than a header.
+/// If `batch` is shorter than a header.
 pub fn set_max_timestamp(batch: &mut [u8], kind: TimestampType, max_timestamp: i64) {
     assert!(batch.len() >= HEADER_LEN, "a batch has a header");
     let attributes = i16::from_be_bytes([batch[21], batch[22]]);
@@ -363,10 +369,10 @@ pub fn set_max_timestamp(batch: &mut [u8], kind: TimestampType, max_timestamp: i
     update_crc(batch);
 }
 
-/// Recompresses the records, which decompress to `plain_len` bytes, in a streaming pass.
+/// Recompresses the records, which decompress to `uncompressed_len` bytes, in a streaming pass.
 ///
 /// # Errors
-/// When they cannot be decompressed, or the result exceeds `limits`.
+/// If they cannot be decompressed, or the result exceeds `limits`.
 pub fn recompress(
     batch: &Batch<'_>,
     uncompressed_len: usize,
@@ -398,13 +404,13 @@ pub fn recompress(
     Ok(out)
 }
 
-/// Writes the checksum of the bytes as they are.
+/// Recomputes the checksum and stores it in the header.
 pub(super) fn update_crc(batch: &mut [u8]) {
     let crc = crc(batch);
     batch[17..21].copy_from_slice(&crc.to_be_bytes());
 }
 
-/// The attribute bits for a batch.
+/// Builds the attribute bits of a batch.
 pub(super) fn attributes(
     codec: Codec,
     kind: TimestampType,

@@ -1,4 +1,4 @@
-//! Makes a batch from records: for clients, for internal topics, for tests.
+//! Builds record batches, for clients, internal topics and tests.
 
 use bytes::{BufMut, Bytes, BytesMut};
 
@@ -7,21 +7,21 @@ use super::compress::{self, Codec};
 use super::control::EndMarker;
 use super::records::{write_varint, write_varlong};
 
-/// A record to be put into a batch.
+/// A record to add to a batch.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct NewRecord {
     /// Milliseconds since the epoch.
     pub timestamp: i64,
-    /// Key; `None` is null.
+    /// The key; `None` means null.
     pub key: Option<Bytes>,
-    /// Value; `None` is null.
+    /// The value; `None` means null.
     pub value: Option<Bytes>,
-    /// Names and values.
+    /// Header keys and values.
     pub headers: Vec<(Bytes, Option<Bytes>)>,
 }
 
 impl NewRecord {
-    /// A record with a key and a value.
+    /// Creates a record without headers.
     pub fn new(key: impl Into<Bytes>, value: impl Into<Bytes>, timestamp: i64) -> Self {
         Self { timestamp, key: Some(key.into()), value: Some(value.into()), headers: Vec::new() }
     }
@@ -30,21 +30,21 @@ impl NewRecord {
 /// Collects records into one batch. Set the public fields before [`BatchBuilder::finish`].
 #[derive(Clone, Debug)]
 pub struct BatchBuilder {
-    /// How the records are packed.
+    /// The compression codec.
     pub codec: Codec,
-    /// Offset of the first record; 0 from a client.
+    /// Offset of the first record; clients use 0.
     pub base_offset: i64,
-    /// -1 from a client.
+    /// The partition leader epoch; clients use -1.
     pub leader_epoch: i32,
-    /// Idempotent producer, or -1.
+    /// Producer ID, or -1 if the producer is not idempotent.
     pub producer_id: i64,
-    /// Its epoch, or -1.
+    /// Producer epoch, or -1.
     pub producer_epoch: i16,
-    /// Sequence of the first record, or -1.
+    /// Sequence number of the first record, or -1.
     pub base_sequence: i32,
-    /// Part of a transaction.
+    /// Whether the batch is part of a transaction.
     pub transactional: bool,
-    /// Whose clock; clients say `CreateTime`.
+    /// The timestamp type; clients use `CreateTime`.
     pub timestamp_type: TimestampType,
     control: bool,
     base_timestamp: i64,
@@ -62,7 +62,7 @@ impl Default for BatchBuilder {
 }
 
 impl BatchBuilder {
-    /// An empty batch without a producer.
+    /// Creates an empty batch without a producer ID.
     pub fn new(codec: Codec) -> Self {
         Self {
             codec,
@@ -83,7 +83,7 @@ impl BatchBuilder {
         }
     }
 
-    /// Makes it the batch of an idempotent producer.
+    /// Sets the ID, epoch and base sequence of an idempotent producer.
     #[must_use]
     pub fn producer(mut self, id: i64, epoch: i16, base_sequence: i32) -> Self {
         self.producer_id = id;
@@ -92,13 +92,13 @@ impl BatchBuilder {
         self
     }
 
-    /// Adds a record behind the last one.
+    /// Appends a record.
     pub fn push(&mut self, record: &NewRecord) -> &mut Self {
         let headers = record.headers.iter().map(|(key, value)| (&key[..], value.as_deref()));
         self.push_parts(record.timestamp, record.key.as_deref(), record.value.as_deref(), headers)
     }
 
-    /// As [`BatchBuilder::push`], from borrowed parts.
+    /// Like [`BatchBuilder::push`], but takes borrowed fields.
     pub fn push_parts<'h>(
         &mut self,
         timestamp: i64,
@@ -118,21 +118,21 @@ impl BatchBuilder {
         self
     }
 
-    /// How many records were pushed.
+    /// Returns the number of records added.
     pub fn count(&self) -> i32 {
         self.count
     }
 
-    /// Bytes of the batch if it were finished now and not packed.
+    /// Returns the current size of the batch without compression.
     pub fn uncompressed_size(&self) -> usize {
         HEADER_LEN + self.records.len()
     }
 
-    /// Packs, hashes, and hands over the batch. A batch without records is legal to read (compaction
-    /// leaves such) but no broker takes it from a client.
+    /// Compresses the records, computes the checksum and returns the batch. An empty batch is valid
+    /// in a log, where compaction can leave one, but brokers reject it from clients.
     ///
     /// # Panics
-    /// When the batch exceeds 2 GiB.
+    /// If the batch exceeds 2 GiB.
     pub fn finish(&self) -> BytesMut {
         let compressed = compress::compress(self.codec, &self.records)
             .expect("packing into memory does not fail");
@@ -161,7 +161,7 @@ impl BatchBuilder {
         out
     }
 
-    /// The control batch that ends the transaction of a producer.
+    /// Builds the control batch that ends a producer's transaction.
     pub fn end_marker(
         producer_id: i64,
         producer_epoch: i16,
@@ -176,7 +176,7 @@ impl BatchBuilder {
     }
 }
 
-/// Writes a record, given its differences to the batch's first timestamp and offset.
+/// Writes a record, given its deltas from the batch's base timestamp and base offset.
 pub(super) fn write_record<'h>(
     out: &mut Vec<u8>,
     scratch: &mut Vec<u8>,

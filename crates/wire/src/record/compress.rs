@@ -1,7 +1,8 @@
-//! The four codecs of Kafka's record batches, each bounded in what it unpacks to.
+//! The four compression codecs of record batches, with limits on the decompressed size.
 //!
-//! Snappy comes in two dresses: raw (librdkafka, Go) and the Java library's stream (a 16-byte head, then
-//! length-prefixed blocks). Both are read; the stream is written, since every client reads it.
+//! Snappy has two formats: raw (librdkafka, Go clients) and snappy-java's stream format (a 16-byte
+//! header, then length-prefixed blocks). Both are read. The stream format is written, because every
+//! client can read it.
 
 use std::borrow::Cow;
 use std::io::Read;
@@ -9,15 +10,15 @@ use std::io::Read;
 use super::decoder::{self, Decoder};
 use super::encoder::Encoder;
 
-/// How a batch's records are packed.
+/// The compression codec of a batch.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Codec {
-    /// Not packed.
+    /// No compression.
     #[default]
     None,
     /// RFC 1952, one or more members.
     Gzip,
-    /// Snappy, raw or in the Java stream's framing.
+    /// Snappy, raw or in snappy-java's stream format.
     Snappy,
     /// The LZ4 frame format.
     Lz4,
@@ -25,13 +26,13 @@ pub enum Codec {
     Zstd,
 }
 
-/// A codec, and how hard it tries.
+/// A codec and its compression level.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct CompressionConfig {
-    /// How records are packed.
+    /// The compression codec.
     pub codec: Codec,
-    /// The codec's own scale: 1 to 9 for gzip, up to 22 for zstd. `None` is its usual level; the others
-    /// have one only.
+    /// The level: 1 to 9 for gzip, up to 22 for zstd, or `None` for the default. The other codecs
+    /// ignore it.
     pub level: Option<i32>,
 }
 
@@ -41,10 +42,10 @@ impl From<Codec> for CompressionConfig {
     }
 }
 
-/// What packed bytes may unpack to.
+/// Limits on the output of a codec.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Limits {
-    /// At most this many bytes.
+    /// Maximum output size in bytes.
     pub output_max: usize,
 }
 
@@ -55,26 +56,26 @@ impl Default for Limits {
     }
 }
 
-/// Why bytes could not be unpacked or packed.
+/// A compression or decompression error.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum CompressError {
-    /// The attribute bits name no codec.
+    /// The attribute bits are not a known codec.
     #[error("compression codec {0} does not exist")]
     UnknownCodec(i16),
-    /// They are not what the codec writes.
+    /// The data is not valid for the codec.
     #[error("invalid {codec} data: {detail}")]
     Corrupt {
         /// The codec.
         codec: Codec,
-        /// What the decoder says.
+        /// The codec's error message.
         detail: String,
     },
-    /// They unpack to more than allowed.
+    /// The output exceeds the size limit.
     #[error("records with compression {codec} exceed the limit of {limit} bytes")]
     TooLarge {
         /// The codec.
         codec: Codec,
-        /// How many were allowed.
+        /// The limit in bytes.
         limit: usize,
     },
 }
@@ -83,7 +84,7 @@ impl Codec {
     /// Reads the codec from attribute bits 0 to 2.
     ///
     /// # Errors
-    /// When they are 5, 6 or 7.
+    /// If their value is 5, 6 or 7.
     pub fn from_bits(attributes: i16) -> Result<Self, CompressError> {
         match attributes & 0b111 {
             0 => Ok(Self::None),
@@ -95,12 +96,12 @@ impl Codec {
         }
     }
 
-    /// The attribute bits.
+    /// Returns the codec's attribute bits.
     pub fn bits(self) -> i16 {
         self as i16
     }
 
-    /// The name in Kafka's settings.
+    /// Returns the codec's name in Kafka's configuration.
     pub fn name(self) -> &'static str {
         match self {
             Self::None => "none",
@@ -121,18 +122,19 @@ impl std::fmt::Display for Codec {
 /// The start of snappy-java's stream format.
 pub(super) const SNAPPY_MAGIC: [u8; 8] = *b"\x82SNAPPY\0";
 
-/// Checks the parts of a codec's framing on which consumers are stricter than its specification.
+/// Checks the framing rules that consumers enforce beyond the codec's specification.
 ///
 /// # Errors
-/// When the Java client could not read the payload.
+/// If the Java client could not read the payload.
 pub fn check_framing(codec: Codec, payload: &[u8]) -> Result<(), CompressError> {
     decoder::check_framing(codec, payload).map_err(|error| corrupt(codec, error))
 }
 
-/// Decompresses a whole payload into memory. For records from clients, the broker uses [`super::scan`] instead.
+/// Decompresses a whole payload into memory. For records from clients, the broker uses
+/// [`super::scan`] instead.
 ///
 /// # Errors
-/// When the bytes are damaged or unpack to more than allowed.
+/// If the payload is corrupt or the output exceeds `limits`.
 pub fn decompress(
     codec: Codec,
     compressed: &[u8],
@@ -142,7 +144,7 @@ pub fn decompress(
         return Ok(Cow::Borrowed(compressed));
     }
     let limit = limits.output_max;
-    // Usual records fit without growing the buffer.
+    // Typical records fit without growing the buffer.
     let mut uncompressed = Vec::with_capacity(compressed.len().saturating_mul(4).min(limit));
     Decoder::new(codec, compressed)
         .and_then(|decoder| {
@@ -155,10 +157,10 @@ pub fn decompress(
     Ok(Cow::Owned(uncompressed))
 }
 
-/// Packs `plain` so that every client reads it.
+/// Compresses `uncompressed` in a format that every client can read.
 ///
 /// # Errors
-/// When the encoder fails, which it does for want of memory only.
+/// If the encoder fails, which happens only when it runs out of memory.
 pub fn compress(
     config: impl Into<CompressionConfig>,
     uncompressed: &[u8],

@@ -1,17 +1,18 @@
-//! Control records: the markers that end a transaction (KIP-98), and the quorum's.
+//! Control records: transaction markers (KIP-98) and the quorum's control records.
 //!
-//! Key: version `i16`, type `i16`. Value of an end marker: version `i16`, coordinator epoch `i32`.
+//! The key is an `i16` version and an `i16` type. The value of a transaction marker is an `i16`
+//! version and an `i32` coordinator epoch.
 
 use super::records::Record;
 
-/// What a control record says.
+/// The type of a control record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ControlType {
     /// The producer's transaction was aborted.
     Abort,
     /// The producer's transaction was committed.
     Commit,
-    /// Another type: the quorum's (leader change, snapshot header and footer, …).
+    /// Any other type, such as the quorum's leader change, snapshot header or snapshot footer.
     Other(i16),
 }
 
@@ -20,12 +21,12 @@ pub enum ControlType {
 pub struct EndMarker {
     /// Commit or abort.
     pub kind: ControlType,
-    /// Epoch of the coordinator that wrote it.
+    /// Epoch of the coordinator that wrote the marker.
     pub coordinator_epoch: i32,
 }
 
 impl ControlType {
-    /// Reads the type from a control record's key; `None` when the key is no control key.
+    /// Parses the type from a control record's key. Returns `None` if the key is too short.
     pub fn from_key(key: &[u8]) -> Option<Self> {
         let [_, _, high, low, ..] = *key else { return None };
         Some(match i16::from_be_bytes([high, low]) {
@@ -35,7 +36,7 @@ impl ControlType {
         })
     }
 
-    /// The key of a control record of this type.
+    /// Encodes the key of a control record of this type.
     pub fn key(self) -> [u8; 4] {
         let number: i16 = match self {
             Self::Abort => 0,
@@ -48,7 +49,7 @@ impl ControlType {
 }
 
 impl EndMarker {
-    /// Reads the marker from a control record; `None` when it is another control record or damaged.
+    /// Parses a transaction marker. Returns `None` for other control records and malformed ones.
     pub fn from_record(record: &Record<'_>) -> Option<Self> {
         let kind = ControlType::from_key(record.key?)?;
         if matches!(kind, ControlType::Other(_)) {
@@ -58,7 +59,7 @@ impl EndMarker {
         Some(Self { kind, coordinator_epoch: i32::from_be_bytes([a, b, c, d]) })
     }
 
-    /// The value of the marker's record.
+    /// Encodes the value of the marker's record.
     pub fn value(self) -> [u8; 6] {
         let [a, b, c, d] = self.coordinator_epoch.to_be_bytes();
         [0, 0, a, b, c, d]

@@ -1,4 +1,5 @@
-//! A batch with fewer records, as compaction writes it (KIP-534): offsets and sequences stay what they were.
+//! Removes records from a batch, as compaction does (KIP-534). Offsets and sequence numbers are
+//! preserved.
 
 use bytes::BytesMut;
 
@@ -8,11 +9,14 @@ use super::encoder::Encoder;
 use super::records::{write_varint, write_varlong};
 use super::scan::{FieldReader, RecordSummary, ScanError, scan, scan_keys};
 
-/// The batch with the records that stay, or nothing if none does. If one of them is a tombstone, the batch says `horizon_ms`
-/// afterwards, from when on that may go; without it, what it has said before.
+/// Rebuilds the batch with the records for which `retain` returns true, or returns `None` if there
+/// are none.
+///
+/// If a retained record is a tombstone and `new_delete_horizon_ms` is set, it becomes the batch's
+/// delete horizon. Otherwise the existing horizon is kept.
 ///
 /// # Errors
-/// When the records cannot be read.
+/// If the records cannot be read.
 pub fn retain_records(
     batch: &Batch<'_>,
 
@@ -35,12 +39,12 @@ pub fn retain_records(
     rewrite_records(batch, &retained, horizon_ms).map(Some)
 }
 
-/// The batch's header alone, without a record.
+/// Returns an empty batch that keeps the header of `batch`.
 pub fn without_records(batch: &Batch<'_>) -> BytesMut {
     assemble_batch(batch, None, (batch.header().max_timestamp, 0), &[])
 }
 
-/// An empty batch that stands for `count` offsets whose records are gone.
+/// Builds an empty batch that covers `count` offsets whose records were removed.
 pub fn gap_batch(base_offset: i64, count: i32, leader_epoch: i32) -> [u8; HEADER_LEN] {
     // Timestamps, producer and sequence are -1.
     let mut out = [0xff; HEADER_LEN];
@@ -54,17 +58,17 @@ pub fn gap_batch(base_offset: i64, count: i32, leader_epoch: i32) -> [u8; HEADER
     out
 }
 
-/// The batch with all its records, which says from now on when it may go.
+/// Rebuilds the batch with all its records and a delete horizon.
 ///
 /// # Errors
-/// When the records cannot be read.
+/// If the records cannot be read.
 pub fn with_delete_horizon(batch: &Batch<'_>, horizon_ms: i64) -> Result<BytesMut, ScanError> {
     let mut retained = Vec::new();
     scan(batch, |_| retained.push(true))?;
     rewrite_records(batch, &retained, Some(horizon_ms))
 }
 
-/// Streams the records for which `kept` is true into a new batch.
+/// Streams the records for which `retained` is true into a new batch.
 fn rewrite_records(
     batch: &Batch<'_>,
     retained: &[bool],
@@ -119,7 +123,7 @@ fn assemble_batch(
     let length = i32::try_from(size - LENGTH_PREFIX).expect("it is no larger than it was");
     let Header { attributes, base_timestamp, .. } = *batch.header();
     let attributes = attributes | if horizon_ms.is_some() { batch::DELETE_HORIZON_BIT } else { 0 };
-    // Nothing is not packed: clients would try to unpack it.
+    // An empty batch has no codec, because clients would try to decompress its empty payload.
     let attributes = if count == 0 { attributes & !batch::CODEC_BITS } else { attributes };
     let mut out = BytesMut::with_capacity(size);
     out.extend_from_slice(&batch.bytes()[..HEADER_LEN]);

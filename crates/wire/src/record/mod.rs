@@ -1,16 +1,17 @@
-//! Record batches: the bytes that producers send, brokers store and consumers read, all the same.
+//! Record batches, which have the same format when produced, stored and fetched.
 //!
-//! | bytes | file |
+//! | Subject | Module |
 //! | --- | --- |
-//! | the 61-byte batch header (v2), its checksum, stamping in place | [`batch`] |
-//! | the records behind it: varint fields, headers | [`item`] |
-//! | gzip, snappy, lz4, zstd, each bounded | [`compress`] |
-//! | validating records without holding them in memory | [`scan`] |
-//! | making a batch | [`build`] |
-//! | transaction markers | [`control`] |
-//! | a batch with fewer records | [`thin`] |
+//! | The 61-byte v2 batch header, its checksum and in-place updates | [`batch`] |
+//! | Records: varint fields and headers | [`records`] |
+//! | gzip, snappy, lz4 and zstd, with output limits | [`compress`] |
+//! | Validating records without holding them in memory | [`scan`] |
+//! | Building a batch | [`build`] |
+//! | Transaction markers | [`control`] |
+//! | Removing records from a batch | [`filter`] |
 //!
-//! Nothing here panics on bytes from outside, and nothing allocates more than its stated bound.
+//! These modules never panic on untrusted input, and never allocate more than their documented
+//! limits.
 
 pub mod batch;
 pub mod build;

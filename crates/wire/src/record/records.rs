@@ -1,4 +1,4 @@
-//! Records within a batch: varint fields, nullable key and value, headers.
+//! Encoding of the records within a batch: varint fields, a nullable key and value, and headers.
 //!
 //! ```text
 //! length varint | attributes i8 | timestamp delta varlong | offset delta varint
@@ -9,88 +9,88 @@ use std::borrow::Cow;
 
 use super::batch::{Header, TimestampType};
 
-/// The smallest record: a length byte and six one-byte fields.
+/// Minimum size of a record: a one-byte length and six one-byte fields.
 pub const RECORD_LEN_MIN: usize = 7;
 
-/// What is wrong with a record.
+/// An error in parsing a record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum RecordError {
-    /// A field reaches past the record, or the record past the batch.
+    /// A field extends past the record, or the record extends past the batch.
     #[error("record {index} is truncated")]
     Truncated {
-        /// Which record, from 0.
+        /// The record's index in the batch.
         index: u32,
     },
-    /// A varint has too many bytes, or a length is impossible.
+    /// A varint is too long, or a length is invalid.
     #[error("record {index} has an invalid length or count")]
     Length {
-        /// Which record, from 0.
+        /// The record's index in the batch.
         index: u32,
     },
     /// The offset is not above the previous record's, or is beyond the batch.
     #[error("record {index} has an invalid offset delta: {delta}")]
     Offset {
-        /// Which record, from 0.
+        /// The record's index in the batch.
         index: u32,
-        /// Its offset delta.
+        /// The record's offset delta.
         delta: i32,
     },
     /// The key is too large to compact.
     #[error("record {index} has a key of more than {} bytes", super::scan::KEY_BYTES_MAX)]
     Key {
-        /// Which record, from 0.
+        /// The record's index in the batch.
         index: u32,
     },
-    /// Bytes are left after the last field of a record, or after the last record.
+    /// Bytes remain after the last field of a record, or after the last record.
     #[error("record {index} has {extra} bytes too many")]
     TrailingBytes {
-        /// Which record, from 0.
+        /// The record's index in the batch.
         index: u32,
-        /// How many.
+        /// The number of trailing bytes.
         extra: usize,
     },
 }
 
-/// One record, borrowed from its batch's unpacked bytes.
+/// A record that borrows from its batch's decompressed bytes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Record<'a> {
-    /// Offset: the batch's base offset plus the record's delta.
+    /// The batch's base offset plus the record's offset delta.
     pub offset: i64,
-    /// The record's delta to the base offset.
+    /// The offset relative to the batch's base offset.
     pub offset_delta: i32,
-    /// Milliseconds; the batch's max timestamp with `LogAppendTime`.
+    /// The timestamp in milliseconds. With `LogAppendTime`, this is the batch's max timestamp.
     pub timestamp: i64,
-    /// Key; `None` is null.
+    /// The key; `None` means null.
     pub key: Option<&'a [u8]>,
-    /// Value; `None` is null (a tombstone in a compacted topic).
+    /// The value; `None` means null, which is a tombstone in a compacted topic.
     pub value: Option<&'a [u8]>,
     header_count: u32,
     headers: &'a [u8],
 }
 
-/// One header of a record.
+/// A record header.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct RecordHeader<'a> {
-    /// Name; UTF-8 by convention.
+    /// The header key, UTF-8 by convention.
     pub key: &'a [u8],
-    /// Value; `None` is null.
+    /// The header value; `None` means null.
     pub value: Option<&'a [u8]>,
 }
 
 impl<'a> Record<'a> {
-    /// How many headers the record has.
+    /// Returns the number of headers.
     pub fn header_count(&self) -> u32 {
         self.header_count
     }
 
-    /// The record's headers.
+    /// Iterates over the headers.
     pub fn headers(&self) -> impl Iterator<Item = RecordHeader<'a>> + use<'a> {
         let mut rest = self.headers;
         (0..self.header_count).map_while(move |_| read_header(&mut rest))
     }
 }
 
-/// The unpacked records of one batch. [`Records::iter`] walks them, as often as needed.
+/// The decompressed records of one batch. [`Records::iter`] can be called repeatedly.
 #[derive(Clone, Debug)]
 pub struct Records<'a> {
     header: Header,
@@ -102,12 +102,12 @@ impl<'a> Records<'a> {
         Self { header, bytes }
     }
 
-    /// The unpacked bytes.
+    /// Returns the decompressed bytes.
     pub fn bytes(&self) -> &[u8] {
         &self.bytes
     }
 
-    /// Walks the records; ends after the first error, and after the count that the header names.
+    /// Iterates over the records. Ends after the first error, or after the header's record count.
     pub fn iter(&self) -> RecordIter<'_> {
         RecordIter { header: self.header, rest: &self.bytes, index: 0 }
     }
@@ -122,7 +122,7 @@ impl<'a> IntoIterator for &'a Records<'_> {
     }
 }
 
-/// Walks the records of a batch.
+/// An iterator over the records of a batch.
 #[derive(Clone, Debug)]
 pub struct RecordIter<'a> {
     header: Header,
@@ -131,7 +131,7 @@ pub struct RecordIter<'a> {
 }
 
 impl<'a> RecordIter<'a> {
-    /// Walks the unpacked `bytes` of the batch with this header.
+    /// Creates an iterator over the decompressed `bytes` of the batch with this header.
     pub fn new(header: &Header, bytes: &'a [u8]) -> Self {
         Self { header: *header, rest: bytes, index: 0 }
     }
@@ -174,7 +174,7 @@ fn read_record<'a>(
     let header_count = u32::try_from(header_count).map_err(|_| RecordError::Length { index })?;
     let headers = body;
     for _ in 0..header_count {
-        // Each turn takes at least two bytes or fails, so the count is bounded by the bytes.
+        // Each iteration consumes at least two bytes or fails, so the input size bounds the loop.
         read_header(&mut body).ok_or(truncated)?;
     }
     if !body.is_empty() {

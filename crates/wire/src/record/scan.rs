@@ -11,7 +11,7 @@ use super::records::RecordError;
 pub const KEY_BYTES_MAX: usize = 64 << 20;
 const BUFFER_BYTES: usize = 64 << 10;
 
-/// Why the records of a batch cannot be read.
+/// An error in reading the records of a batch.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ScanError {
     /// The payload cannot be decompressed.
@@ -22,34 +22,35 @@ pub enum ScanError {
     Record(#[from] RecordError),
 }
 
-/// A valid record without its contents.
+/// The metadata of a valid record, without its contents.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct RecordSummary {
-    /// Bytes of the record, without its length prefix.
+    /// Size of the record in bytes, without its length prefix.
     pub size: usize,
     /// The batch's base offset plus the record's delta.
     pub offset: i64,
-    /// Milliseconds, as a consumer sees them.
+    /// The timestamp in milliseconds, as consumers see it.
     pub timestamp: i64,
-    /// Bytes of the key; `None` if it is null.
+    /// Size of the key in bytes; `None` if the key is null.
     pub key_len: Option<usize>,
     /// Whether the value is null.
     pub is_tombstone: bool,
 }
 
-/// What a complete scan learned about the payload.
+/// Properties of a payload, determined by a complete scan.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Payload {
-    /// Bytes after decompression.
+    /// Decompressed size in bytes.
     pub len: usize,
-    /// It has several gzip members. Kafka accepts that, but librdkafka reads only the first.
+    /// Whether the payload has several gzip members. Kafka accepts that, but librdkafka reads only
+    /// the first.
     pub is_concatenated: bool,
 }
 
-/// Calls `each` for every record, in order.
+/// Calls `visit` for every record, in order.
 ///
 /// # Errors
-/// At the first malformed record, or if the payload does not hold exactly the records that the header counts.
+/// At the first malformed record, or if the number of records differs from the header's count.
 pub fn scan(
     batch: &Batch<'_>,
     mut visit: impl FnMut(&RecordSummary),
@@ -57,10 +58,11 @@ pub fn scan(
     scan_batch(batch, false, BATCH_LEN_MAX, &mut |summary, _| visit(summary))
 }
 
-/// As [`scan`], but decompresses at most about `bytes_max`.
+/// Like [`scan`], but decompresses at most about `bytes_max` bytes.
 ///
 /// # Errors
-/// As [`scan`], and [`CompressError::TooLarge`] at the first record that ends beyond `bytes_max`.
+/// The errors of [`scan`], and [`CompressError::TooLarge`] at the first record that ends beyond
+/// `bytes_max`.
 pub fn scan_within(
     batch: &Batch<'_>,
     bytes_max: usize,
@@ -69,10 +71,10 @@ pub fn scan_within(
     scan_batch(batch, false, bytes_max.min(BATCH_LEN_MAX), &mut |summary, _| visit(summary))
 }
 
-/// As [`scan`], with each record's key.
+/// Like [`scan`], but also passes each record's key.
 ///
 /// # Errors
-/// As [`scan`], and for a key larger than [`KEY_BYTES_MAX`].
+/// The errors of [`scan`], or if a key is larger than [`KEY_BYTES_MAX`].
 pub fn scan_keys(
     batch: &Batch<'_>,
     mut visit: impl FnMut(&RecordSummary, Option<&[u8]>),
@@ -82,10 +84,10 @@ pub fn scan_keys(
     })
 }
 
-/// As [`scan`], for a payload that is already decompressed.
+/// Like [`scan`], for a payload that is already decompressed.
 ///
 /// # Errors
-/// A record is malformed.
+/// If a record is malformed.
 pub fn scan_decompressed(
     header: &Header,
     payload: &[u8],
@@ -120,7 +122,7 @@ fn scan_batch(
 pub(super) struct FieldReader<R> {
     input: R,
     codec: Codec,
-    /// The current record, for errors.
+    /// Index of the current record, for error messages.
     index: u32,
     position: usize,
     record_end: usize,
@@ -195,7 +197,7 @@ impl<R: BufRead> FieldReader<R> {
         Ok((size, timestamp))
     }
 
-    /// Unread bytes of the current record.
+    /// Returns the number of unread bytes in the current record.
     pub(super) fn remaining(&self) -> usize {
         self.record_end - self.position
     }
@@ -260,7 +262,7 @@ impl<R: BufRead> FieldReader<R> {
         Ok(self.zigzag(32)? as i32)
     }
 
-    /// A zigzag-encoded integer of at most `bits` bits.
+    /// Reads a zigzag-encoded integer of at most `bits` bits.
     #[inline]
     fn zigzag(&mut self, bits: u32) -> Result<i64, ScanError> {
         let (mut raw, mut shift) = (0u64, 0);

@@ -1,4 +1,4 @@
-//! Batches as wire bytes: what is built reads back, what is broken is named, and nothing panics.
+//! Tests of the batch format: round trips, errors for corrupt input, and absence of panics.
 
 use bytes::{Bytes, BytesMut};
 use proptest::prelude::*;
@@ -114,7 +114,7 @@ proptest! {
             prop_assert_eq!(summary.timestamp, record.timestamp);
             prop_assert_eq!(summary.key_len.is_some(), record.key.is_some());
         }
-        // One byte says how long a short record is, two a longer one.
+        // The length prefix is a zigzag varint, so its size depends on the record's size.
         let prefix = |size: usize| 1 + usize::from(size > 63) + usize::from(size > 8191);
         let total: usize = summaries.iter().map(|item| item.size + prefix(item.size)).sum();
         prop_assert_eq!(total, batch.payload().len());

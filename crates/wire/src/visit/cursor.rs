@@ -1,4 +1,4 @@
-//! A position in a borrowed frame, with the same bounds as [`crate::Reader`].
+//! A cursor over a borrowed frame, with the same limits as [`crate::Reader`].
 
 use std::ops::Range;
 
@@ -6,7 +6,7 @@ use super::TopicRef;
 use crate::codec::{MAX_ELEMENTS, MAX_STRING, MAX_TAGS};
 use crate::{DecodeError, Uuid};
 
-/// Where a visitor stands. Cheap to copy, so that a place can be kept and gone back to.
+/// A read position in a frame. Cheap to copy, so a visitor can save a position and return to it.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Cursor<'a> {
     frame: &'a [u8],
@@ -19,7 +19,7 @@ impl<'a> Cursor<'a> {
         Self { frame, position: position.min(frame.len()), flexible }
     }
 
-    /// The range of the next `len` bytes, which are passed over.
+    /// Skips the next `len` bytes and returns their range.
     fn range(&mut self, len: usize) -> Result<Range<usize>, DecodeError> {
         let remaining = self.frame.len() - self.position;
         if len > remaining {
@@ -83,7 +83,7 @@ impl<'a> Cursor<'a> {
         }
     }
 
-    /// The number of elements of an array, each of which takes at least `element_min` bytes.
+    /// Reads the length of an array whose elements take at least `element_min_bytes` bytes each.
     pub(super) fn count(&mut self, element_min: usize) -> Result<usize, DecodeError> {
         let count = self.len()?.ok_or(DecodeError::UnexpectedNull)?;
         if count > MAX_ELEMENTS {
@@ -96,7 +96,7 @@ impl<'a> Cursor<'a> {
         Ok(count)
     }
 
-    /// A string that may be null.
+    /// Reads a nullable string.
     pub(super) fn str_opt(&mut self) -> Result<Option<&'a str>, DecodeError> {
         let len = if self.flexible {
             (self.uvarint()? as usize).checked_sub(1)
@@ -117,12 +117,12 @@ impl<'a> Cursor<'a> {
         text.map(Some).map_err(|_| DecodeError::InvalidUtf8)
     }
 
-    /// A string.
+    /// Reads a string.
     pub(super) fn str(&mut self) -> Result<&'a str, DecodeError> {
         self.str_opt()?.ok_or(DecodeError::UnexpectedNull)
     }
 
-    /// Where bytes that may be null lie in the frame.
+    /// Skips nullable bytes and returns their range in the frame.
     pub(super) fn bytes_opt(&mut self) -> Result<Option<Range<usize>>, DecodeError> {
         match self.len()? {
             None => Ok(None),
@@ -130,13 +130,13 @@ impl<'a> Cursor<'a> {
         }
     }
 
-    /// A topic: by id from version 13 on.
+    /// Reads a topic name, or a topic ID from version 13.
     pub(super) fn topic(&mut self, version: i16) -> Result<TopicRef<'a>, DecodeError> {
         if version >= 13 { self.uuid().map(TopicRef::Id) } else { self.str().map(TopicRef::Name) }
     }
 
-    /// The tagged fields of a struct, each given to `field` with a cursor over its content. Must be
-    /// called at the end of every struct; does nothing before flexible versions.
+    /// Reads a struct's tagged fields, calling `field` with a cursor over the content of each. Must
+    /// be called at the end of every struct. Does nothing in non-flexible versions.
     pub(super) fn tags(
         &mut self,
         mut field: impl FnMut(u32, &mut Self) -> Result<TagOutcome, DecodeError>,
@@ -160,12 +160,12 @@ impl<'a> Cursor<'a> {
         Ok(())
     }
 
-    /// Passes over tagged fields of which none is known.
+    /// Skips all tagged fields of a struct.
     pub(super) fn skip_tags(&mut self) -> Result<(), DecodeError> {
         self.tags(|_, _| Ok(TagOutcome::Skipped))
     }
 
-    /// Fails if bytes are left.
+    /// Fails if unread bytes remain.
     pub(super) fn finish(&self) -> Result<(), DecodeError> {
         match self.frame.len() - self.position {
             0 => Ok(()),
@@ -174,7 +174,7 @@ impl<'a> Cursor<'a> {
     }
 }
 
-/// Whether a tagged field was read or left alone.
+/// Whether a tagged field was parsed or skipped.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum TagOutcome {
     Parsed,

@@ -1,34 +1,35 @@
-//! Walks a Fetch request without materialising it.
+//! Parses a Fetch request in place, without allocating.
 
 use super::TopicRef;
 use super::cursor::{Cursor, TagOutcome};
 use crate::{ApiKey, DecodeError, Uuid};
 
-/// The fewest bytes of a topic: what a count is checked against.
+/// Minimum encoded size of a topic, used to validate array lengths.
 const TOPIC_BYTES_MIN: usize = 3;
 
-/// A Fetch request, versions 4 to 18, checked and ready to be walked.
+/// A validated Fetch request, versions 4 to 18.
 #[derive(Clone, Copy, Debug)]
 pub struct Fetch<'a> {
-    /// The cluster that the client means; null if it does not say.
+    /// The cluster ID that the client expects, if specified.
     pub cluster_id: Option<&'a str>,
-    /// The follower that asks, or -1 for a consumer.
+    /// The follower's broker ID, or -1 for a consumer.
     pub replica_id: i32,
-    /// The follower's epoch; -1 if it does not say.
+    /// The follower's broker epoch, or -1 if not specified.
     pub replica_epoch: i64,
     /// How long to wait for `min_bytes`, in milliseconds.
     pub max_wait_ms: i32,
-    /// Bytes to wait for.
+    /// The minimum number of bytes to wait for.
     pub min_bytes: i32,
-    /// Bytes to answer with at most; one batch may exceed it.
+    /// The maximum response size in bytes. A single batch may exceed it.
     pub max_bytes: i32,
-    /// 0: everything, 1: committed transactions only.
+    /// The isolation level: 0 for `read_uncommitted`, 1 for `read_committed`.
     pub isolation_level: i8,
     /// The fetch session; 0 for none (KIP-227).
     pub session_id: i32,
-    /// The session's epoch; -1 for none, 0 to open one.
+    /// The session epoch: -1 for no session, 0 to create one.
     pub session_epoch: i32,
-    /// Where the consumer is, to read from a close replica (KIP-392); empty if it does not say.
+    /// The consumer's rack, for fetching from the closest replica (KIP-392); empty if not
+    /// specified.
     pub rack_id: &'a str,
     version: i16,
     topics: Cursor<'a>,
@@ -37,40 +38,40 @@ pub struct Fetch<'a> {
     forgotten_count: usize,
 }
 
-/// What is asked of one partition.
+/// One partition of a Fetch request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct FetchPartition<'a> {
     /// The topic.
     pub topic: TopicRef<'a>,
-    /// The partition.
+    /// The partition index.
     pub index: i32,
-    /// The leader epoch that the client knows; -1 if none.
+    /// The leader epoch known to the client; -1 if none.
     pub current_leader_epoch: i32,
     /// The offset to read from.
     pub fetch_offset: i64,
     /// The epoch of the follower's last record; -1 if none (KIP-595).
     pub last_fetched_epoch: i32,
-    /// The follower's first offset; -1 from a consumer.
+    /// The follower's log start offset; -1 from a consumer.
     pub log_start_offset: i64,
-    /// Bytes to answer with at most for this partition.
+    /// The maximum bytes to return for this partition.
     pub max_bytes: i32,
-    /// The follower's directory.
+    /// The ID of the follower's log directory.
     pub replica_directory_id: Uuid,
-    /// The high watermark that the follower knows; `i64::MAX` if it does not say (KIP-1166).
+    /// The high watermark known to the follower; `i64::MAX` if not specified (KIP-1166).
     pub high_watermark: i64,
 }
 
-/// A partition that the session is to forget.
+/// A partition to remove from the fetch session.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ForgottenPartition<'a> {
     /// The topic.
     pub topic: TopicRef<'a>,
-    /// The partition.
+    /// The partition index.
     pub index: i32,
 }
 
 impl<'a> Fetch<'a> {
-    /// Reads the body that starts at `at` in `frame`; what follows it is let be, as by Kafka.
+    /// Parses the body at `body_start` in `frame`. Trailing bytes are ignored, as in Kafka.
     pub fn parse(frame: &'a [u8], body_start: usize, version: i16) -> Result<Self, DecodeError> {
         if !ApiKey::Fetch.versions().contains(&version) {
             let message = "FetchRequest";
@@ -103,7 +104,7 @@ impl<'a> Fetch<'a> {
         Ok(fetch)
     }
 
-    /// Checks the partitions, and reads what stands behind them.
+    /// Validates the partitions and reads the fields that follow them.
     fn parse_rest(&mut self) -> Result<(), DecodeError> {
         let mut topics = self.partition_iter(self.topics, self.topic_count);
         while topics.try_next(read_partition)?.is_some() {}
@@ -137,7 +138,8 @@ impl<'a> Fetch<'a> {
         PartitionIter { cursor, version: self.version, topics_left, topic: None }
     }
 
-    /// The partitions asked for, in the order of the frame. In a session, only what changed.
+    /// Iterates over the requested partitions in wire order. An incremental fetch lists only
+    /// changed partitions.
     pub fn partitions(&self) -> impl Iterator<Item = FetchPartition<'a>> + use<'a> {
         let mut iter = self.partition_iter(self.topics, self.topic_count);
         std::iter::from_fn(move || {
@@ -145,7 +147,7 @@ impl<'a> Fetch<'a> {
         })
     }
 
-    /// The partitions that the session is to forget.
+    /// Iterates over the partitions to remove from the fetch session.
     pub fn forgotten(&self) -> impl Iterator<Item = ForgottenPartition<'a>> + use<'a> {
         let mut iter = self.partition_iter(self.forgotten, self.forgotten_count);
         std::iter::from_fn(move || {
@@ -154,7 +156,7 @@ impl<'a> Fetch<'a> {
     }
 }
 
-/// Reads a partition to fetch.
+/// Reads a requested partition.
 fn read_partition<'a>(
     c: &mut Cursor<'a>,
     topic: TopicRef<'a>,
@@ -182,7 +184,7 @@ fn read_partition<'a>(
     Ok(partition)
 }
 
-/// Reads a partition to forget, which is a number.
+/// Reads a forgotten partition, which is encoded as only its index.
 fn read_forgotten_partition<'a>(
     c: &mut Cursor<'a>,
     topic: TopicRef<'a>,
@@ -191,16 +193,16 @@ fn read_forgotten_partition<'a>(
     Ok(ForgottenPartition { topic, index: c.i32()? })
 }
 
-/// Topics that hold partitions: the shape of both lists.
+/// An iterator over the partitions of a topic list, either requested or forgotten.
 struct PartitionIter<'a> {
     cursor: Cursor<'a>,
     version: i16,
     topics_left: usize,
-    /// The topic being walked, and how many of its partitions are left.
+    /// The current topic and its number of remaining partitions.
     topic: Option<(TopicRef<'a>, usize)>,
 }
 
-/// Reads one partition of a list.
+/// A function that reads one partition of a list.
 type ReadPartition<'a, T> = fn(&mut Cursor<'a>, TopicRef<'a>, i16) -> Result<T, DecodeError>;
 
 impl<'a> PartitionIter<'a> {

@@ -1,11 +1,12 @@
-//! The hot path: Produce and Fetch requests walked in place, nothing allocated.
+//! Allocation-free parsers for the hot path: Produce and Fetch requests.
 //!
-//! What is absent: every other message, which the generated decoders handle, and responses, whose
-//! records the [`crate::Writer`] takes by reference.
+//! Other messages use the generated decoders. Responses need no special handling, because
+//! [`crate::Writer`] references their records without copying.
 //!
-//! A visitor checks the whole body once, so that a broken request is refused before any part of it is
-//! acted upon; walking its partitions afterwards cannot fail. It borrows the frame, and names records
-//! by their range in it, so that the broker can split the frame's buffer per batch without copying.
+//! A visitor validates the whole body first, so a malformed request is rejected before any part of
+//! it is processed, and iterating over its partitions cannot fail. It borrows the frame and returns
+//! records as byte ranges, so that the broker can split the frame's buffer per batch without
+//! copying.
 
 mod cursor;
 pub mod fetch;
@@ -16,11 +17,11 @@ pub use produce::Produce;
 
 use crate::Uuid;
 
-/// A topic as a request names it.
+/// A reference to a topic in a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum TopicRef<'a> {
-    /// By name (Produce and Fetch until version 12).
+    /// By name (Produce and Fetch up to version 12).
     Name(&'a str),
-    /// By id (since version 13).
+    /// By ID (from version 13).
     Id(Uuid),
 }

@@ -1,4 +1,4 @@
-//! Walks a Produce request without materialising it.
+//! Parses a Produce request in place, without allocating.
 
 use std::ops::Range;
 
@@ -6,36 +6,36 @@ use super::TopicRef;
 use super::cursor::Cursor;
 use crate::{ApiKey, DecodeError};
 
-/// The fewest bytes of a topic or partition: what a count is checked against.
+/// Minimum encoded size of a topic or partition, used to validate array lengths.
 const ELEMENT_BYTES_MIN: usize = 3;
 
-/// A Produce request, versions 3 to 13, checked and ready to be walked.
+/// A validated Produce request, versions 3 to 13.
 #[derive(Clone, Copy, Debug)]
 pub struct Produce<'a> {
-    /// Who writes in a transaction; null outside of one.
+    /// The transactional ID, or `None` if the producer is not transactional.
     pub transactional_id: Option<&'a str>,
-    /// 0: do not answer, 1: the leader has it, -1: every replica in sync has it.
+    /// The required acknowledgements: 0 for no response, 1 for the leader, -1 for the whole ISR.
     pub acks: i16,
-    /// How long the client waits, in milliseconds.
+    /// The request timeout in milliseconds.
     pub timeout_ms: i32,
     version: i16,
     topics: Cursor<'a>,
     topic_count: usize,
 }
 
-/// What one partition is to append.
+/// One partition of a Produce request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ProducePartition<'a> {
     /// The topic.
     pub topic: TopicRef<'a>,
-    /// The partition.
+    /// The partition index.
     pub index: i32,
-    /// Where its batches lie in the frame; null if there are none.
+    /// The byte range of the partition's batches in the frame; `None` if the records are null.
     pub records: Option<Range<usize>>,
 }
 
 impl<'a> Produce<'a> {
-    /// Reads the body that starts at `at` in `frame`; what follows it is let be, as by Kafka.
+    /// Parses the body at `body_start` in `frame`. Trailing bytes are ignored, as in Kafka.
     pub fn parse(frame: &'a [u8], body_start: usize, version: i16) -> Result<Self, DecodeError> {
         if !ApiKey::Produce.versions().contains(&version) {
             let message = "ProduceRequest";
@@ -61,7 +61,7 @@ impl<'a> Produce<'a> {
         }
     }
 
-    /// The partitions, in the order of the frame.
+    /// Iterates over the partitions in wire order.
     pub fn partitions(&self) -> impl Iterator<Item = ProducePartition<'a>> + use<'a> {
         let mut iter = self.partition_iter();
         std::iter::from_fn(move || iter.try_next().expect("parse has walked the whole body"))
@@ -72,7 +72,7 @@ struct PartitionIter<'a> {
     cursor: Cursor<'a>,
     version: i16,
     topics_left: usize,
-    /// The topic being walked, and how many of its partitions are left.
+    /// The current topic and its number of remaining partitions.
     topic: Option<(TopicRef<'a>, usize)>,
 }
 

@@ -1,17 +1,18 @@
-//! The kernel's two clocks. Sleeping is tokio's, so it must happen inside a shard.
+//! The system's wall clock and monotonic clock. Sleeping uses tokio's timers, so it must happen on
+//! a shard.
 
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use crate::clock::{Clock, LocalFuture};
 
-/// The kernel's clocks; monotonic time counts from the creation of this value.
+/// The system clocks. Monotonic time counts from the creation of this value.
 #[derive(Debug)]
 pub struct RealClock {
     start: Instant,
 }
 
 impl RealClock {
-    /// A clock whose monotonic time is zero now.
+    /// Creates a clock whose monotonic time starts at zero.
     #[expect(clippy::disallowed_methods, reason = "this is the clock that everybody else asks")]
     pub fn new() -> Self {
         Self { start: Instant::now() }
@@ -39,7 +40,7 @@ impl Clock for RealClock {
     }
 
     fn sleep_until(&self, tick: Duration) -> LocalFuture<()> {
-        // Beyond what an instant can hold means never; 100 years is long enough.
+        // A deadline that overflows `Instant` means never, which 100 years approximates.
         let deadline = self
             .start
             .checked_add(tick)

@@ -1,5 +1,5 @@
-//! The file system, through positional calls. Errors pass through as the kernel gave them, with the
-//! path added where it was ours to name.
+//! The real file system, accessed with positional I/O. Errors keep the kernel's error kind, and
+//! name the path where it is known.
 
 use std::fs::{self, OpenOptions};
 use std::io::{self, IoSlice, Read, Write};
@@ -16,7 +16,7 @@ use crate::disk::{DirEntry, Disk, File, LockGuard, OpenMode, Space, TooManyFiles
 
 use super::platform;
 
-/// The most buffers that one `pwritev` takes.
+/// The maximum number of buffers per `pwritev` call.
 const IOV_MAX: usize = 1024;
 
 /// The machine's file system.
@@ -26,13 +26,13 @@ pub struct RealDisk {
 }
 
 impl RealDisk {
-    /// The file system of a machine whose kernel names its boot in `boot_id_path`.
+    /// Creates a disk that reads the kernel's boot ID from `boot_id_path`.
     pub fn new(boot_id_path: PathBuf) -> Self {
         Self { boot_id_path }
     }
 }
 
-/// Adds the path to an error, keeping its kind.
+/// Returns a function that adds `path` to an error and keeps its kind.
 fn with_path(path: &Path) -> impl FnOnce(io::Error) -> io::Error {
     move |error| {
         let message = format!("{}: {error}", path.display());
@@ -109,7 +109,7 @@ impl Disk for RealDisk {
             let entry = entry.map_err(with_path(path))?;
             let metadata = match entry.metadata() {
                 Ok(metadata) => metadata,
-                // Removed while we were listing.
+                // The entry was removed during the listing.
                 Err(error) if error.kind() == io::ErrorKind::NotFound => continue,
                 Err(error) => return Err(with_path(&entry.path())(error)),
             };
@@ -170,8 +170,8 @@ impl Disk for RealDisk {
             let message = format!("{}: locked by {owner}", path.display());
             return Err(io::Error::new(io::ErrorKind::WouldBlock, message));
         }
-        // The number helps the next one who finds the lock taken; the lock holds without it, also on
-        // a full disk.
+        // The process ID only improves the error of the next process that tries to lock. The lock
+        // works without it, for example on a full disk.
         let _ = file.set_len(0).and_then(|()| writeln!(file, "{}", std::process::id()));
         Ok(Box::new(RealLock { _file: file }))
     }
@@ -186,7 +186,7 @@ impl Disk for RealDisk {
     }
 }
 
-/// Closing the file releases the lock, also when the process dies.
+/// A held file lock. Closing the file releases it, including when the process dies.
 struct RealLock {
     _file: fs::File,
 }
@@ -197,7 +197,7 @@ struct RealFile(DeferredClose);
 
 impl File for RealFile {
     fn write_all_at(&self, buffers: &[IoSlice<'_>], mut offset: u64) -> io::Result<()> {
-        // The first buffer not written whole, and how much of it was.
+        // The first buffer that is not completely written, and how many of its bytes are.
         let mut next = 0;
         let mut consumed = 0;
         while next < buffers.len() {
@@ -207,7 +207,8 @@ impl File for RealFile {
                 continue;
             }
             let written = if consumed > 0 {
-                // The rest of a buffer that was cut: rare, so one call of its own is fine.
+                // Write the rest of a partially written buffer. This is rare, so a separate call is
+                // acceptable.
                 rustix::io::retry_on_intr(|| {
                     rustix::io::pwrite(&*self.0, &buffers[next][consumed..], offset)
                 })
@@ -375,7 +376,7 @@ mod tests {
             assert!(error.to_string().starts_with("/data/0.index: "), "{error}");
         }
         assert!(!is_full(&error_for(Errno::IO)));
-        // A sync that found no room is final. One that found no descriptor has not begun.
+        // A sync that ran out of space is fatal. One that could not get a descriptor never started.
         assert!(is_full(&io::Error::other(error_for(Errno::MFILE))));
         assert!(!is_full(&io::Error::other(error_for(Errno::NOSPC))));
     }

@@ -1,4 +1,4 @@
-//! The calls that only Linux has. `portable.rs` holds the same functions for other systems.
+//! Linux-specific system calls. `portable.rs` has the same functions for other systems.
 
 use std::fs::{File, read_dir, read_to_string};
 use std::io::{self, IoSliceMut};
@@ -12,14 +12,15 @@ use rustix::io::{Errno, ReadWriteFlags};
 
 use crate::tasks::ResourceUsage;
 
-/// Reads what the page cache holds at `offset`; `WouldBlock` if it holds nothing there.
+/// Reads from the page cache at `offset`. Fails with `WouldBlock` if the data is not cached.
 pub(super) fn read_cached(file: &File, buffer: &mut [u8], offset: u64) -> io::Result<usize> {
     let mut buffers = [IoSliceMut::new(buffer)];
     loop {
         match rustix::io::preadv2(file, &mut buffers, offset, ReadWriteFlags::NOWAIT) {
             Ok(read) => return Ok(read),
             Err(Errno::INTR) => {}
-            // A file system without RWF_NOWAIT, or a kernel without preadv2: the caller asks the pool.
+            // This includes file systems without `RWF_NOWAIT` and kernels without `preadv2`. The
+            // caller falls back to the read pool.
             Err(Errno::AGAIN | Errno::OPNOTSUPP | Errno::NOSYS | Errno::INVAL) => {
                 return Err(io::ErrorKind::WouldBlock.into());
             }
@@ -28,7 +29,7 @@ pub(super) fn read_cached(file: &File, buffer: &mut [u8], offset: u64) -> io::Re
     }
 }
 
-/// Reserves blocks for the first `len` bytes and leaves the length alone.
+/// Allocates blocks for the first `len` bytes without changing the length.
 pub(super) fn preallocate(file: &File, len: u64) -> io::Result<()> {
     match rustix::io::retry_on_intr(|| {
         rustix::fs::fallocate(file, FallocateFlags::KEEP_SIZE, 0, len)
@@ -38,7 +39,7 @@ pub(super) fn preallocate(file: &File, len: u64) -> io::Result<()> {
     }
 }
 
-/// Swaps two names; `Unsupported` on file systems that cannot.
+/// Atomically swaps two paths. Fails with `Unsupported` if the file system cannot.
 pub(super) fn exchange(from: &Path, to: &Path) -> io::Result<()> {
     match rustix::fs::renameat_with(CWD, from, CWD, to, RenameFlags::EXCHANGE) {
         Err(Errno::INVAL | Errno::NOSYS | Errno::OPNOTSUPP) => {
@@ -48,18 +49,18 @@ pub(super) fn exchange(from: &Path, to: &Path) -> io::Result<()> {
     }
 }
 
-/// Gives an open file one more name.
+/// Creates a hard link to an open file.
 pub(super) fn link(descriptor: i32, path: &Path) -> io::Result<()> {
     let from = format!("/proc/self/fd/{descriptor}");
     Ok(rustix::fs::linkat(CWD, from, CWD, path, AtFlags::SYMLINK_FOLLOW)?)
 }
 
-/// Makes all that was written to the file system of `file` survive a power loss.
+/// Makes all writes to the file system that holds `file` durable.
 pub(super) fn sync_volume(file: &File) -> io::Result<()> {
     Ok(rustix::fs::syncfs(file)?)
 }
 
-/// Kinds of file systems, as `statfs` numbers them, that keep their data on another machine.
+/// The `statfs` magic numbers of network file systems.
 const NETWORK_FS_TYPES: [u32; 9] = [
     0x6969,      // NFS
     0x517B,      // SMB
@@ -72,24 +73,25 @@ const NETWORK_FS_TYPES: [u32; 9] = [
     0x4750_4653, // GPFS
 ];
 
-/// Whether the volume that holds `path` lies on another machine, as far as the kernel can tell (FUSE does not).
+/// Whether `path` is on a network file system. Remote FUSE mounts are not detected.
 pub(super) fn is_remote(path: &Path) -> bool {
     let fs_type =
         rustix::fs::statfs(path).ok().and_then(|volume| u32::try_from(volume.f_type).ok());
     fs_type.is_some_and(|fs_type| NETWORK_FS_TYPES.contains(&fs_type))
 }
 
-/// Tells the page cache that a range will not be wanted again.
+/// Advises the kernel to drop a range from the page cache.
 pub(super) fn drop_cached(file: &File, offset: u64, len: u64) {
     if let Some(len) = NonZeroU64::new(len) {
-        // A hint: whether it was taken changes nothing that we could act on.
+        // This is only a hint, so errors are ignored.
         let _ = rustix::fs::fadvise(file, offset, Some(len), Advice::DontNeed);
     }
 }
 
-/// What this process takes of the machine; `None` without `/proc`.
+/// Returns the resource usage of this process, or `None` without `/proc`.
 pub(super) fn usage() -> Option<ResourceUsage> {
-    /// In these ticks the kernel tells CPU time, whatever it counts in itself.
+    /// The unit of CPU time in `/proc` (`USER_HZ`), which is independent of the kernel's own tick
+    /// rate.
     const TICK_MS: u64 = 10;
     let number_after = |file: &str, name: &str| -> Option<u64> {
         let text = read_to_string(file).ok()?;
@@ -97,7 +99,8 @@ pub(super) fn usage() -> Option<ResourceUsage> {
         rest.split_whitespace().next()?.parse().ok()
     };
     let stat = read_to_string("/proc/self/stat").ok()?;
-    // The program's name stands in parentheses, and may hold anything. Behind it, these are the 12th and the 13th.
+    // The command name is in parentheses and may contain any character. `utime` and `stime` are the
+    // 12th and 13th fields after it.
     let (_, fields) = stat.rsplit_once(')')?;
     let ticks = fields.split_whitespace().skip(11).take(2).map(str::parse::<u64>);
     let ticks = ticks.sum::<Result<u64, _>>().ok()?;
@@ -105,22 +108,23 @@ pub(super) fn usage() -> Option<ResourceUsage> {
         resident_bytes: number_after("/proc/self/status", "VmRSS:")? << 10,
         cpu: Duration::from_millis(ticks * TICK_MS),
         open_files: open_files().ok()?,
-        // It may be `unlimited`.
+        // The limit may be `unlimited`.
         open_files_max: number_after("/proc/self/limits", "Max open files").unwrap_or(u64::MAX),
     })
 }
 
-/// Since Linux 6.2 it is the size of their folder; to list ten thousand would take longer than all the rest of a scrape.
+/// Returns the number of open descriptors. Since Linux 6.2, it is the size of `/proc/self/fd`.
+/// Listing ten thousand entries would take longer than the rest of a metrics scrape.
 fn open_files() -> io::Result<u64> {
     const FD_DIR: &str = "/proc/self/fd";
     Ok(match rustix::fs::stat(FD_DIR)?.st_size {
-        // But for the folder itself.
+        // Exclude the descriptor of the listing itself.
         0 => (read_dir(FD_DIR)?.count() as u64).saturating_sub(1),
         count => count.unsigned_abs(),
     })
 }
 
-/// Fills `bytes` from the kernel's generator.
+/// Fills `bytes` from the kernel's random number generator.
 pub(super) fn fill_random(mut bytes: &mut [u8]) -> io::Result<()> {
     while !bytes.is_empty() {
         let filled = rustix::io::retry_on_intr(|| {
@@ -131,14 +135,15 @@ pub(super) fn fill_random(mut bytes: &mut [u8]) -> io::Result<()> {
     Ok(())
 }
 
-/// Whether every page of a range is cached. Needs `cachestat` (Linux 6.5); without it the answer is `false`.
+/// Whether every page of a range is cached. Needs `cachestat` (Linux 6.5), and returns `false`
+/// without it.
 pub(super) fn is_resident(file: &File, offset: u64, len: u64) -> bool {
     // The kernel can skip pages of a large folio if the call is rescheduled.
     (0..4).any(|_| counts_all_pages(file, offset, len))
 }
 
 fn counts_all_pages(file: &File, offset: u64, len: u64) -> bool {
-    /// The same on x86-64 and AArch64.
+    /// The system call number, which is the same on x86-64 and AArch64.
     const SYS_CACHESTAT: libc::c_long = 451;
     let range = [offset, len];
     // Pages that are cached, dirty, under writeback, evicted and recently evicted.
@@ -181,12 +186,12 @@ mod tests {
         let before = usage().unwrap();
         assert!((1u64 << 16..1 << 40).contains(&before.resident_bytes), "{before:?}");
         assert!((1..=before.open_files_max).contains(&before.open_files), "{before:?}");
-        // Other tests open and close a few meanwhile.
+        // Other tests open and close a few files concurrently.
         let files: Vec<File> = (0..500).map(|_| File::open("/dev/null").unwrap()).collect();
         let deviation =
             usage().unwrap().open_files.abs_diff(before.open_files + files.len() as u64);
         assert!(deviation < 250, "{before:?}, {:?}", usage());
-        // To look takes time as well.
+        // Reading the usage consumes CPU time itself.
         assert!((0..100_000).any(|_| usage().unwrap().cpu > before.cpu), "{before:?}");
     }
 }

@@ -1,7 +1,7 @@
-//! The real twins: the kernel's clock, files, sockets, randomness and threads.
+//! The real implementations: the kernel's clock, files, sockets, random numbers and threads.
 //!
-//! Nothing here decides anything; each file turns one trait into system calls. Calls that only Linux
-//! has are in `linux.rs`, beside `portable.rs` with the same functions for every other Unix.
+//! Each module maps one trait to system calls, without any policy. Linux-specific calls are in
+//! `linux.rs`, and `portable.rs` provides the same functions for other Unix systems.
 
 use std::num::NonZeroUsize;
 use std::path::PathBuf;
@@ -33,12 +33,13 @@ pub use net::RealNet;
 pub use rng::RealRng;
 pub use tasks::{POOL_QUEUE_MAX, POOL_THREADS_MAX, RealTasks};
 
-/// What a real world is made from. [`Default`] suits a machine that does nothing else.
+/// The options of a real world. [`Default`] suits a dedicated machine.
 #[derive(Clone, Debug)]
 pub struct RealOptions {
-    /// How many shards [`crate::Tasks::cores`] answers; the machine's (cgroup's) cores if `None`.
+    /// The value of [`crate::Tasks::cores`]. If `None`, the number of cores available to the
+    /// process or its cgroup.
     pub cores: Option<usize>,
-    /// Where the kernel names the current boot.
+    /// The file in which the kernel exposes the boot ID.
     pub boot_id_path: PathBuf,
 }
 
@@ -49,7 +50,7 @@ impl Default for RealOptions {
 }
 
 impl World {
-    /// The real world. Its monotonic clock starts now.
+    /// Creates the real world. Its monotonic clock starts at zero.
     pub fn real(options: RealOptions) -> Self {
         raise_open_file_limit();
         let cores = options
@@ -65,14 +66,16 @@ impl World {
     }
 }
 
-/// Lets this process have as many files open as the system allows it. Shells and containers begin with a thousand, for the
-/// sake of old programs, and each connection takes one, as does each partition that is written to.
+/// Raises the soft limit on open files to the hard limit. Shells and containers default to about a
+/// thousand for compatibility with old programs, but every connection and every active partition
+/// needs a descriptor.
 fn raise_open_file_limit() {
-    /// macOS names no maximum, and takes no more.
+    /// The limit to request if there is no hard limit. macOS reports none, but rejects higher
+    /// values.
     const FALLBACK_LIMIT: u64 = 10_240;
     let limit = getrlimit(Resource::Nofile);
     let current = limit.maximum.or(limit.current.map(|soft_limit| soft_limit.max(FALLBACK_LIMIT)));
-    // If it is refused, all stays as it was.
+    // On failure, the current limit stays in effect.
     let _ = setrlimit(Resource::Nofile, Rlimit { current, ..limit });
 }
 

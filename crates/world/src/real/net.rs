@@ -1,5 +1,5 @@
-//! TCP. An accepted connection leaves the reactor of the shard that accepted it at once, and joins
-//! that of the shard that opens it.
+//! TCP networking. An accepted connection is deregistered from the accepting shard's reactor
+//! immediately, and registered with the shard that opens it.
 
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, TcpListener, TcpStream, ToSocketAddrs};
@@ -21,7 +21,7 @@ use crate::net::{Incoming, Listener, Net, Stream};
 pub struct RealNet(());
 
 impl RealNet {
-    /// The machine's network.
+    /// Creates the network interface.
     pub fn new() -> Self {
         Self::default()
     }
@@ -57,7 +57,8 @@ impl Net for RealNet {
     }
 }
 
-/// A bound, listening, non-blocking socket. `0.0.0.0` is every address of this machine, those of IPv6 as well if it has any.
+/// Returns a bound, listening, non-blocking socket. `0.0.0.0` binds all addresses, including IPv6
+/// ones if available.
 fn bind(address: SocketAddr, backlog: i32) -> io::Result<TcpListener> {
     if address.ip() == Ipv4Addr::UNSPECIFIED
         && let Ok(dual_stack) = bind_to((Ipv6Addr::UNSPECIFIED, address.port()).into(), backlog)
@@ -73,7 +74,7 @@ fn bind_to(address: SocketAddr, backlog: i32) -> io::Result<TcpListener> {
     if address.is_ipv6() {
         sockopt::set_ipv6_v6only(&socket, false)?;
     }
-    // A restart must not wait for the connections of the previous run to leave TIME_WAIT.
+    // A restart must not wait for the previous process's connections to leave `TIME_WAIT`.
     sockopt::set_socket_reuseaddr(&socket, true)?;
     rustix::net::bind(&socket, &address)?;
     rustix::net::listen(&socket, backlog)?;
@@ -82,7 +83,7 @@ fn bind_to(address: SocketAddr, backlog: i32) -> io::Result<TcpListener> {
     Ok(listener)
 }
 
-/// Who comes by IPv4 to a socket for both looks as if he had an address of IPv6.
+/// Converts an IPv4-mapped IPv6 address, as reported by a dual-stack socket, back to IPv4.
 fn canonical(mut address: SocketAddr) -> SocketAddr {
     address.set_ip(address.ip().to_canonical());
     address
@@ -93,16 +94,17 @@ const SOCKET_FLAGS: SocketFlags = SocketFlags::CLOEXEC;
 #[cfg(not(target_os = "linux"))]
 const SOCKET_FLAGS: SocketFlags = SocketFlags::empty();
 
-/// A listening socket joins the reactor of the shard that first polls it, so that it can be bound
-/// before there are shards.
+/// A listening socket, which is registered with the reactor of the first shard that polls it. It
+/// can therefore be bound before any shard exists.
 enum Registration {
-    /// Not polled yet. `None` only after joining failed.
+    /// Not polled yet. `None` only if the registration failed.
     Unregistered(Option<TcpListener>),
     Registered(tokio::net::TcpListener),
 }
 
 impl Registration {
-    /// The registered socket; joins the calling shard's reactor if this is the first poll.
+    /// Returns the registered socket, registering it with the calling shard's reactor on the first
+    /// call.
     fn register(&mut self) -> io::Result<&mut tokio::net::TcpListener> {
         if let Self::Unregistered(socket) = self {
             let socket = socket.take().ok_or(io::ErrorKind::NotConnected)?;
@@ -134,7 +136,8 @@ impl Listener for RealListener {
                     let peer = canonical(peer);
                     return Poll::Ready(Ok(Box::new(RealIncoming { peer, stream })));
                 }
-                // It went away before we got to it: not the listener's failure.
+                // The client disconnected before the accept, which is not a failure of the
+                // listener.
                 Err(error) if error.kind() == io::ErrorKind::ConnectionAborted => {}
                 Err(error) => return Poll::Ready(Err(error)),
             }
@@ -166,7 +169,7 @@ struct RealStream {
 
 impl RealStream {
     fn new(socket: tokio::net::TcpStream) -> io::Result<Self> {
-        // A reply is written whole: waiting to fill a packet only delays it.
+        // Responses are written in full, so Nagle's algorithm would only delay them.
         socket.set_nodelay(true)?;
         let (peer, local) = (canonical(socket.peer_addr()?), canonical(socket.local_addr()?));
         Ok(Self { peer, local, socket })
@@ -225,7 +228,7 @@ impl Stream for RealStream {
     }
 
     fn set_reset_on_close(&self, reset: bool) {
-        // If that cannot be set, it ends in the other way.
+        // If the option cannot be set, the connection keeps its previous close behaviour.
         let _ = sockopt::set_socket_linger(&self.socket, reset.then_some(Duration::ZERO));
     }
 }
@@ -288,7 +291,7 @@ mod tests {
             (0..5).map_while(connect).count()
         };
         assert_eq!(queued_connections(16), 5);
-        // Linux lets one more in than it is told to.
+        // Linux queues one connection more than the backlog.
         assert!((1..=2).contains(&queued_connections(1)));
     }
 
@@ -321,7 +324,7 @@ mod tests {
             stream.move_to_current_shard().unwrap();
             assert_eq!(stream.read_u8().await.unwrap(), 7);
         });
-        // Linux doubles them.
+        // Linux doubles the requested sizes.
         assert!(
             (10_000..=20_000).contains(&sockopt::socket_send_buffer_size(&stream.socket).unwrap())
         );

@@ -1,4 +1,4 @@
-//! What stands in for `linux.rs` on other Unix systems: correct everywhere, fast nowhere.
+//! Portable, unoptimized fallbacks for the functions in `linux.rs`, for other Unix systems.
 
 use std::fs::File;
 use std::io::{self, Read};
@@ -8,52 +8,53 @@ use std::path::Path;
 
 use crate::tasks::ResourceUsage;
 
-/// Reads at `offset`. There is no way to ask only the page cache, and a laptop's disk is quick.
+/// Reads at `offset`, blocking if necessary. There is no portable way to read only from the page
+/// cache, and a laptop's disk is fast.
 pub(super) fn read_cached(file: &File, buffer: &mut [u8], offset: u64) -> io::Result<usize> {
     file.read_at(buffer, offset)
 }
 
-/// Reserving is a hint, which is not taken here.
+/// Does nothing, because preallocation is only a hint.
 #[expect(clippy::unnecessary_wraps, reason = "the twin on Linux can fail")]
 pub(super) fn preallocate(_file: &File, _len: u64) -> io::Result<()> {
     Ok(())
 }
 
-/// There is no call for it.
+/// Fails, because there is no portable way to swap two paths.
 pub(super) fn exchange(_from: &Path, _to: &Path) -> io::Result<()> {
     Err(io::ErrorKind::Unsupported.into())
 }
 
-/// There is no call for it.
+/// Fails, because there is no portable way to link a descriptor.
 pub(super) fn link(_descriptor: i32, _path: &Path) -> io::Result<()> {
     Err(io::ErrorKind::Unsupported.into())
 }
 
-/// There is no call for it.
+/// Fails, because there is no portable way to sync a volume.
 pub(super) fn sync_volume(_file: &File) -> io::Result<()> {
     Err(io::ErrorKind::Unsupported.into())
 }
 
-/// It cannot be told.
+/// Returns `false`, because network file systems cannot be detected.
 pub(super) fn is_remote(_path: &Path) -> bool {
     false
 }
 
-/// Forgetting is a hint, which is not taken here.
+/// Does nothing, because dropping cached pages is only a hint.
 pub(super) fn drop_cached(_file: &File, _offset: u64, _len: u64) {}
 
-/// There is no call for all of it.
+/// Returns `None`, because no portable call reports all of the values.
 pub(super) fn usage() -> Option<ResourceUsage> {
     None
 }
 
-/// Fills `bytes` from the kernel's generator.
+/// Fills `bytes` from the kernel's random number generator.
 #[expect(clippy::disallowed_methods, reason = "a device, not a file of ours")]
 pub(super) fn fill_random(bytes: &mut [u8]) -> io::Result<()> {
     File::open("/dev/urandom")?.read_exact(bytes)
 }
 
-/// Unknown, so every read is verified.
+/// Returns `false` because residency is unknown, so every read is verified.
 pub(super) fn is_resident(_file: &File, _offset: u64, _len: u64) -> bool {
     false
 }
@@ -67,7 +68,7 @@ pub(super) fn send_file(
     Err(io::ErrorKind::Unsupported.into())
 }
 
-/// The priority belongs to the whole process here.
+/// Does nothing, because the priority applies to the whole process on these systems.
 pub(super) fn lower_thread_priority() {}
 
 #[cfg(test)]

@@ -1,15 +1,15 @@
-//! The kernel's randomness: one stream is as independent as many.
+//! Random numbers from the kernel, which need no separate streams.
 
 use crate::rng::Rng;
 
 use super::platform;
 
-/// The kernel's random numbers, whatever the concern.
+/// The kernel's random number generator. It ignores stream names.
 #[derive(Debug, Default)]
 pub struct RealRng(());
 
 impl RealRng {
-    /// The kernel's dice.
+    /// Creates the generator.
     pub fn new() -> Self {
         Self::default()
     }
@@ -17,7 +17,8 @@ impl RealRng {
 
 impl Rng for RealRng {
     fn fill(&self, _stream: &'static str, bytes: &mut [u8]) {
-        // Ids and tokens drawn from anything weaker could collide or be guessed: stop instead.
+        // Panic instead of falling back: IDs and tokens from a weaker source could collide or be
+        // guessed.
         platform::fill_random(bytes).expect("the kernel always has randomness once it has booted");
     }
 }

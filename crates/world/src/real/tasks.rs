@@ -1,5 +1,5 @@
-//! Threads: one per shard, and a few per pool. A pool starts its threads when it first has work, so
-//! an idle process has none.
+//! Real threads: one per shard, and a few per pool. A pool starts its threads on demand, so an idle
+//! process has none.
 
 use std::any::Any;
 use std::collections::VecDeque;
@@ -14,19 +14,19 @@ use crate::tasks::{Pool, ResourceUsage, ShardHandle, Tasks};
 /// Threads of one pool, on a machine with up to this many cores.
 pub const POOL_THREADS_MAX: usize = 4;
 
-/// Work that may wait in one pool. Beyond it the submitter does the work itself: that slows down who
-/// asks for too much, and loses nothing.
+/// The capacity of a pool's queue. When it is full, the submitter runs the work itself, which
+/// applies backpressure without dropping work.
 pub const POOL_QUEUE_MAX: usize = 16 * 1024;
 
-/// The machine's threads. Dropping it finishes the pools' queued work and ends their threads; shards
-/// end when their main future does.
+/// The real shard and pool threads. Dropping it completes the pools' queued work and joins their
+/// threads. Shards end when their main futures do.
 pub struct RealTasks {
     cores: usize,
     pools: [ThreadPool; 7],
 }
 
 impl RealTasks {
-    /// Threads for a machine with `cores` cores (at least one).
+    /// Creates the pools for a machine with `cores` cores, counted as at least one.
     pub fn new(cores: usize) -> Self {
         let threads = cores.max(POOL_THREADS_MAX);
         let pools = [
@@ -57,10 +57,11 @@ impl Tasks for RealTasks {
         let run = move || {
             let result = catch_unwind(AssertUnwindSafe(|| run_shard(main)));
             let result = result.unwrap_or_else(|panic| Err(panic_message(panic.as_ref())));
-            // The handle may have been dropped: then nobody waits for the shard.
+            // The handle may have been dropped.
             let _ = exit_tx.send(result);
         };
-        // If the thread cannot be started, `tell` is dropped with `run`, and the handle says so.
+        // If the thread cannot be started, `exit_tx` is dropped with `run`, and the handle reports
+        // an error.
         if let Err(error) = thread::Builder::new().name(name).spawn(run) {
             tracing::error!("cannot start a shard thread: {error}");
         }
@@ -85,11 +86,11 @@ impl Tasks for RealTasks {
     }
 }
 
-/// Runs a shard's main future, and what it spawned, on the calling thread.
+/// Runs a shard's main future and the tasks that it spawns on the calling thread.
 fn run_shard(main: Box<dyn FnOnce() -> LocalFuture<()> + Send>) -> Result<(), String> {
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
-        // Only name resolution uses tokio's own blocking threads.
+        // Only name resolution uses tokio's blocking threads.
         .max_blocking_threads(1)
         .build()
         .map_err(|error| format!("cannot start a shard's reactor: {error}"))?;
@@ -108,7 +109,7 @@ fn panic_message(panic: &(dyn Any + Send)) -> String {
 
 type Work = Box<dyn FnOnce() + Send>;
 
-/// The threads of one pool and the work that waits for them.
+/// The threads and queue of one pool.
 struct ThreadPool {
     name: &'static str,
     shared: Arc<Shared>,
@@ -131,7 +132,8 @@ struct Queue {
     closed: bool,
 }
 
-/// No code of ours panics while it holds one of these locks, so a poisoned one is still sound.
+/// Locks `mutex`, ignoring poisoning. No code in this module panics while it holds one of these
+/// locks.
 fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
@@ -154,7 +156,8 @@ impl ThreadPool {
             return work();
         }
         queue.pending.push_back(work);
-        // Not just `idle == 0`: an idle thread that was told to wake may not have counted itself out.
+        // `idle == 0` is not enough, because a thread that was notified may still be counted as
+        // idle.
         if queue.pending.len() > queue.idle && queue.threads < self.threads_max {
             queue.threads += 1;
             drop(queue);
@@ -181,7 +184,7 @@ impl ThreadPool {
                 let mut queue = locked(&self.shared.queue);
                 queue.threads -= 1;
                 if queue.threads == 0 {
-                    // Nobody else would ever do it.
+                    // The pool has no threads, so run the queued work on this one.
                     let pending: Vec<Work> = queue.pending.drain(..).collect();
                     drop(queue);
                     pending.into_iter().for_each(|work| work());
@@ -192,13 +195,13 @@ impl ThreadPool {
 }
 
 impl Shared {
-    /// A pool thread's life.
+    /// Runs queued work until the pool is closed.
     fn run_worker(&self) {
         let mut queue = locked(&self.queue);
         loop {
             if let Some(work) = queue.pending.pop_front() {
                 drop(queue);
-                // Who waits for the result learns of the panic by its dropped sender.
+                // The caller learns of a panic when the result's sender is dropped.
                 let _ = catch_unwind(AssertUnwindSafe(work));
                 queue = locked(&self.queue);
             } else if queue.closed {
@@ -218,9 +221,9 @@ impl Drop for ThreadPool {
         self.shared.changed.notify_all();
         let threads = std::mem::take(&mut *locked(&self.threads));
         for thread in threads {
-            // The last owner of a world may be a piece of its own work.
+            // A pool thread may drop the last reference to the world, and cannot join itself.
             if thread.thread().id() != thread::current().id() {
-                // A pool thread catches every panic, so this cannot be an error.
+                // Pool threads catch all panics, so this cannot fail.
                 let _ = thread.join();
             }
         }
@@ -262,7 +265,7 @@ mod tests {
         let gate = Arc::new(Mutex::new(gate));
         for _ in 0..POOL_THREADS_MAX {
             let gate = Arc::clone(&gate);
-            // Each ends when `open` is dropped.
+            // Each job blocks until `gate_tx` is dropped.
             tasks.run(Pool::Files, Box::new(move || assert!(locked(&gate).recv().is_err())));
         }
         let (thread_id_tx, thread_id_rx) = mpsc::channel();

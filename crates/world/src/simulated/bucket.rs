@@ -1,6 +1,8 @@
-//! One bucket for all hosts. It can be slow, refuse, do what was asked and say that it failed, do it only after
-//! it has said so, and list what was there a moment ago. And it can hold a process up behind a request, so that
-//! something happens to it at just that step.
+//! The simulated object store, shared by all hosts.
+//!
+//! It can be slow, reject a request, apply a request but report a failure, apply it only after
+//! reporting the failure, and return stale listings. It can also hold back a response, so that a
+//! test can inject a fault at exactly that step.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::Range;
@@ -17,21 +19,22 @@ use super::clock::true_wall_ms;
 use super::host::{HostId, Process, locked};
 use super::random::{SeededRng, digest};
 
-/// After this time nothing happens any more that was asked for before, and every list shows what has.
+/// The time after which every earlier request has taken effect and appears in all listings.
 const CONSISTENCY_DELAY_MAX: Duration = Duration::from_secs(30);
 
-/// How the bucket misbehaves. Chances are out of 1,000 requests.
+/// The faults of the simulated bucket. Probabilities are per 1,000 requests.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct BucketFaults {
-    /// How long a request takes.
+    /// The latency of a request.
     pub latency: Range<Duration>,
-    /// Nothing happens, and the answer is [`BucketError::Unavailable`].
+    /// The request has no effect, and fails with [`BucketError::Unavailable`].
     pub refused: u64,
-    /// It happens, and the answer is [`BucketError::Unavailable`].
+    /// The request takes effect, but fails with [`BucketError::Unavailable`].
     pub response_lost: u64,
-    /// The answer is [`BucketError::Unavailable`], and it happens within half a minute after that.
+    /// The request fails with [`BucketError::Unavailable`], and takes effect within the next 30
+    /// seconds.
     pub delayed_write: u64,
-    /// A list does not show the latest change below its prefix, unless that is half a minute old.
+    /// A listing omits the latest change under its prefix, if that is less than 30 seconds old.
     pub stale_list: u64,
 }
 
@@ -42,36 +45,36 @@ impl Default for BucketFaults {
     }
 }
 
-/// A process that the bucket has done something for. It hears of that when this is dropped.
+/// Holds back the response to a request that has taken effect. Dropping it delivers the response.
 #[derive(Debug)]
 pub struct ResponseHold(#[allow(dead_code, reason = "its end is what counts")] oneshot::Sender<()>);
 
-/// Somebody waits for a request of a host.
+/// A test that is waiting for a matching request from a host.
 struct Breakpoint {
     host: HostId,
     matches: fn(&str) -> bool,
     hit_tx: oneshot::Sender<ResponseHold>,
 }
 
-/// The objects, and what the storm does to their readers.
+/// The objects and the fault configuration.
 pub(super) struct Store {
     state: Mutex<StoreState>,
 }
 
 struct StoreState {
     objects: BTreeMap<String, Object>,
-    /// The time of the request that is being done.
+    /// The time of the current request.
     now: Duration,
-    /// Keys that were changed lately, the oldest first: when, and whether they were there before.
+    /// Recent changes, oldest first: the time, the key, and whether the object existed before.
     changes: VecDeque<(Duration, String, bool)>,
     etag_counter: u64,
-    /// What is written in parts, by number.
+    /// The multipart uploads in progress, by ID.
     uploads: BTreeMap<u64, PendingUpload>,
     upload_counter: u64,
-    /// What happens late, by when; the second number keeps apart what happens at once.
+    /// The delayed operations, by due time and a random tie-breaker.
     delayed: BTreeMap<(Duration, u64), DelayedOperation>,
     faults: BucketFaults,
-    /// How often each of them has struck.
+    /// The number of times that each fault was injected.
     fault_counts: BTreeMap<&'static str, u64>,
     breakpoint: Option<Breakpoint>,
     rng: SeededRng,
@@ -122,7 +125,7 @@ impl Store {
         hit_rx
     }
 
-    /// Completes when a host may hear that a request was done.
+    /// If the request matches the breakpoint, waits until the test releases its response.
     async fn wait_at_breakpoint(&self, host: HostId, description: &str) {
         let matches = |breakpoint: &mut Breakpoint| {
             breakpoint.host == host && (breakpoint.matches)(description)
@@ -132,14 +135,16 @@ impl Store {
             return;
         };
         let (release_tx, release_rx) = oneshot::channel();
-        // If nobody waits any more, it is dropped at once.
+        // If the test has stopped waiting, the hold is dropped and the response is released
+        // immediately.
         drop(hit_tx.send(ResponseHold(release_tx)));
         let _ = release_rx.await;
     }
 }
 
 impl StoreState {
-    /// Does what was to happen late and is due. Nobody can tell whether it has been done before.
+    /// Applies the delayed operations that are due. Applying them lazily, before the next request,
+    /// is not observable.
     fn apply_delayed(&mut self, now: Duration) {
         while let Some(next) = self.delayed.first_entry()
             && next.key().0 <= now
@@ -181,11 +186,11 @@ pub(super) struct SimulatedBucket {
     pub(super) store: Arc<Store>,
 }
 
-/// What becomes of a request.
+/// The simulated outcome of a request.
 enum RequestOutcome {
     Refused,
     ResponseLost,
-    /// How long after the answer it happens.
+    /// The request takes effect this long after its failure response.
     Delayed(Duration),
     Success,
 }
@@ -215,7 +220,8 @@ impl StoreState {
 }
 
 impl SimulatedBucket {
-    /// Does `operation` after a while, unless it is refused; tells its result, unless that is lost.
+    /// Runs `operation` after the simulated latency and returns its result, subject to the
+    /// configured faults.
     fn request<T: 'static>(
         &self,
         description: String,
@@ -372,7 +378,7 @@ struct SimulatedUpload {
     progress: Arc<Mutex<UploadState>>,
 }
 
-/// What the writer knows to be there.
+/// The parts that the writer knows were uploaded.
 #[derive(Clone, Copy, Default)]
 struct UploadState {
     upload: Option<u64>,
@@ -413,7 +419,8 @@ impl Upload for SimulatedUpload {
         let (key, len) = (self.key.clone(), bytes + last_part.len());
         self.bucket.request(description, move |state| {
             let Some(PendingUpload { parts, .. }) = state.uploads.remove(&upload) else {
-                // It was given up, or all of it is there since a try whose answer was lost.
+                // The upload was aborted, or completed by an earlier attempt whose response was
+                // lost.
                 return match state.objects.get(&key) {
                     Some(object) if object.bytes.len() == len => Ok(()),
                     Some(_) | None => Err(BucketError::NotFound(key)),

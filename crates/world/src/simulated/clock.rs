@@ -1,4 +1,5 @@
-//! Virtual time. The wall clock of a host is off by what the simulation says, and jumps when it says.
+//! The simulated clock. Time is virtual, and the simulation controls the skew and jumps of each
+//! host's wall clock.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
@@ -8,18 +9,18 @@ use crate::clock::{Clock, LocalFuture};
 
 use super::host::{Process, SimulationCore};
 
-/// What wall clocks that are right show when the simulation begins: 2026-01-01, midnight UTC.
+/// The true wall-clock time at the start of a simulation: 2026-01-01, midnight UTC.
 const EPOCH_MS: i64 = 1_767_225_600_000;
 
 pub(super) struct SimulatedClock {
     pub(super) process: Arc<Process>,
-    /// Virtual time at which the process started: the zero of its monotonic clock.
+    /// The virtual time at which the process started, which is the zero of its monotonic clock.
     pub(super) started_at: Duration,
-    /// How far the host's wall clock is ahead, in milliseconds. Outlives the process.
+    /// The number of milliseconds by which the host's wall clock is ahead. It outlives the process.
     pub(super) skew_ms: Arc<AtomicI64>,
 }
 
-/// What wall clocks that are right show now.
+/// Returns the current wall-clock time without any skew.
 pub(super) fn true_wall_ms(core: &SimulationCore) -> i64 {
     let elapsed = i64::try_from(core.elapsed().as_millis()).unwrap_or(i64::MAX);
     EPOCH_MS.saturating_add(elapsed)

@@ -1,37 +1,39 @@
-//! A file's bytes on a disk that tears: each remembers, per 512-byte sector written since its last sync, what the
-//! sector held at that sync. A power loss puts any subset of them back, and leaves any length between. What could not
-//! be synced is given up: it is in memory, and never on the medium.
+//! The content of a simulated file, with torn writes.
+//!
+//! For each 512-byte sector written since the last sync, the file remembers the synced content. A
+//! power loss restores any subset of those sectors, and leaves any length between the synced and
+//! the current one. The data of a failed sync stays in the page cache but never reaches the disk.
 
 use std::collections::BTreeMap;
 use std::io;
 
 use super::random::SeededRng;
 
-/// What a disk writes whole.
+/// The unit that the disk writes atomically.
 pub(super) const SECTOR_BYTES: usize = 512;
 
-/// A file's bytes.
+/// The content of a file.
 #[derive(Clone, Debug, Default)]
 pub(super) struct FileContent {
     pub(super) bytes: Vec<u8>,
-    /// What sectors changed since the last sync held then.
+    /// The content at the last sync of each sector that has changed since.
     synced_sectors: BTreeMap<usize, [u8; SECTOR_BYTES]>,
     synced_len: usize,
-    /// What is really in sectors that could not be synced. The system has given up on them and takes them for
-    /// synced; it shows what was written as long as it has it in memory.
+    /// The content on disk of each sector whose sync failed. As on Linux, such a sector counts as
+    /// clean, and reads return the written data for as long as it stays cached.
     failed_sectors: BTreeMap<usize, [u8; SECTOR_BYTES]>,
-    /// Up to here it has blocks, if that is beyond its end.
+    /// The preallocated length, which may exceed the file's length.
     pub(super) reserved: u64,
 }
 
-/// How much of what was not synced a power loss keeps.
+/// The unsynced changes that survive a power loss.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Survival {
     AllLost,
     AllKept,
-    /// In the order of writing, up to some point.
+    /// The given number of leading changes.
     Prefix(usize),
-    /// Each with a coin.
+    /// Each change with a probability of one half.
     RandomSubset,
 }
 
@@ -56,12 +58,12 @@ impl Survival {
 }
 
 impl FileContent {
-    /// Bytes of the volume.
+    /// Returns the number of bytes that the file occupies on the volume.
     pub(super) fn allocated_bytes(&self) -> u64 {
         self.reserved.max(self.bytes.len() as u64)
     }
 
-    /// Remembers what the sectors that hold `from..to` held at the last sync.
+    /// Saves the synced content of the sectors that cover `from..to`, before they change.
     fn save_synced_sectors(&mut self, from: usize, to: usize) {
         for sector in from / SECTOR_BYTES..to.div_ceil(SECTOR_BYTES) {
             let start = sector * SECTOR_BYTES;
@@ -70,14 +72,14 @@ impl FileContent {
                 continue;
             }
             if start >= self.synced_len {
-                // It was beyond the end: zeros, if ever it comes back.
+                // The sector was beyond the synced length, so it reverts to zeros.
                 self.synced_sectors.entry(sector).or_insert([0; SECTOR_BYTES]);
                 continue;
             }
             let bytes = &self.bytes;
             self.synced_sectors.entry(sector).or_insert_with(|| {
                 let mut old = [0; SECTOR_BYTES];
-                // Not remembered yet, so unchanged, so still there whole.
+                // The sector has no saved copy, so it is unchanged since the last sync.
                 let end = bytes.len().min(start + SECTOR_BYTES);
                 old[..end - start].copy_from_slice(&bytes[start..end]);
                 old
@@ -106,7 +108,8 @@ impl FileContent {
         self.synced_len = self.bytes.len();
     }
 
-    /// What is not waiting to be synced goes from memory, from sector to sector.
+    /// Evicts the clean sectors that cover `from..=to` from the page cache, which reveals the
+    /// effect of failed syncs.
     pub(super) fn drop_cached(&mut self, from: usize, to: usize) {
         let sectors = from / SECTOR_BYTES..=to / SECTOR_BYTES;
         let mut failed_sectors = std::mem::take(&mut self.failed_sectors);
@@ -135,7 +138,8 @@ impl FileContent {
             Survival::Prefix(_) | Survival::RandomSubset => match rng.index(3) {
                 0 => self.synced_len,
                 1 => self.bytes.len(),
-                // File systems write back whole sectors, but a length need not end at one.
+                // File systems write back whole sectors, but the length need not be a multiple of
+                // the sector size.
                 _ => min_len + rng.index(max_len - min_len + 1),
             },
         };
@@ -154,7 +158,7 @@ impl FileContent {
         self.synced_len = len;
     }
 
-    /// Flips bits of a byte, on the medium as well.
+    /// Flips the bits in `mask` of one byte, both in memory and on disk.
     pub(super) fn corrupt(&mut self, position: usize, mask: u8) -> io::Result<()> {
         *self.bytes.get_mut(position).ok_or(io::ErrorKind::InvalidInput)? ^= mask;
         if let Some(sector) = self.synced_sectors.get_mut(&(position / SECTOR_BYTES)) {

@@ -1,4 +1,4 @@
-//! A host's disk as its process reaches it, and as the storm breaks it.
+//! A host's simulated disk: the process's view of it, and the controls for fault injection.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, IoSlice};
@@ -12,10 +12,10 @@ use super::host::{Process, SimulationCore, locked};
 use super::random::{SeededRng, digest};
 use super::volume::{Inode, Volume};
 
-/// One in so many reads is not in memory, for [`File::read_at_nowait`].
+/// One in this many calls of [`File::read_at_nowait`] misses the page cache.
 const CACHE_MISS_ONE_IN: u64 = 8;
 
-/// What stays on a host when its process ends.
+/// A host's disk state, which outlives its processes.
 pub(super) struct Drive {
     state: Mutex<DriveState>,
 }
@@ -24,22 +24,22 @@ struct DriveState {
     volume: Volume,
     rng: SeededRng,
     faults: Faults,
-    /// Which run of the process holds which lock.
+    /// The process run that holds each file lock.
     locks: BTreeMap<Inode, u64>,
-    /// When files were written to, by a clock that is right.
+    /// The modification time of each file, without clock skew.
     modified_ms: BTreeMap<Inode, i64>,
     /// Bytes that were corrupted on the medium. Only an evicted page shows that, so they are not resident.
     evicted: BTreeSet<(Inode, u64)>,
     boot_count: u64,
 }
 
-/// How many of the next operations of a kind fail.
+/// The number of upcoming operations of each kind that fail.
 #[derive(Clone, Copy, Debug, Default)]
 struct Faults {
     writes: u32,
     reads: u32,
     syncs: u32,
-    /// Syncs that find no room.
+    /// Syncs that fail because the disk is full.
     full_syncs: u32,
 }
 
@@ -58,7 +58,7 @@ impl Drive {
         }
     }
 
-    /// The process is gone: its locks are free, and files without a name are too.
+    /// Releases the locks of a process that has ended, and frees its unlinked files.
     pub(super) fn process_ended(&self) {
         let mut state = locked(&self.state);
         state.locks.clear();
@@ -91,7 +91,7 @@ pub(super) struct SimulatedDisk {
 }
 
 impl SimulatedDisk {
-    /// Does `operation` on the disk, unless the process is dead, and records how it went.
+    /// Runs `operation` and records its outcome in the trace. Fails if the process is dead.
     fn traced<T>(
         &self,
         description: std::fmt::Arguments<'_>,
@@ -354,14 +354,14 @@ impl File for SimulatedFile {
     }
 
     fn drop_cached(&self, offset: u64, len: u64) {
-        // A hint: nobody is told.
+        // This is only a hint, so errors are ignored.
         let _ = self.traced(format_args!("forget {offset} +{len}"), |state| {
             state.volume.drop_cached(self.inode, offset, len)
         });
     }
 }
 
-/// Breaks a host's disk.
+/// Injects faults into a host's disk, and inspects its files.
 #[derive(Clone)]
 pub struct DiskControl {
     pub(super) core: Arc<SimulationCore>,
@@ -375,12 +375,12 @@ impl DiskControl {
         change(&mut locked(&self.drive.state));
     }
 
-    /// Makes the volume `bytes` large; smaller than what is on it means that it is full.
+    /// Sets the capacity of the volume. A value below the current usage makes it full.
     pub fn set_capacity(&self, bytes: u64) {
         self.inject(format_args!("capacity {bytes}"), |state| state.volume.set_capacity(bytes));
     }
 
-    /// Fails the next `count` writes, each after an arbitrary part was written.
+    /// Fails the next `count` writes, each after writing a random prefix.
     pub fn fail_writes(&self, count: u32) {
         self.inject(format_args!("fail {count} writes"), |state| state.faults.writes = count);
     }
@@ -390,18 +390,18 @@ impl DiskControl {
         self.inject(format_args!("fail {count} reads"), |state| state.faults.reads = count);
     }
 
-    /// Fails the next `count` syncs, of files or folders.
+    /// Fails the next `count` syncs of files or directories.
     pub fn fail_syncs(&self, count: u32) {
         self.inject(format_args!("fail {count} syncs"), |state| state.faults.syncs = count);
     }
 
-    /// Has the next `count` syncs of files find no room, as where the volume allocates late: on another machine, with a
-    /// quota, thinly provisioned.
+    /// Fails the next `count` file syncs with a disk-full error. This happens on volumes that
+    /// allocate late, such as network, quota-limited or thinly provisioned ones.
     pub fn fail_syncs_with_disk_full(&self, count: u32) {
         self.inject(format_args!("fill {count} syncs"), |state| state.faults.full_syncs = count);
     }
 
-    /// Puts an empty disk of the same size in its place. No process may run.
+    /// Replaces the disk with an empty one of the same size. The host must have no running process.
     pub fn replace(&self) {
         self.inject(format_args!("another disk"), |state| {
             assert!(state.locks.is_empty(), "the disk of a process is not replaced");
@@ -411,10 +411,10 @@ impl DiskControl {
         });
     }
 
-    /// Flips bit `bit` of the byte at `offset` of a file, for good.
+    /// Permanently flips bit `bit` of the byte at `offset` in a file.
     ///
     /// # Errors
-    /// When there is no such byte.
+    /// Fails if the file or the byte does not exist.
     pub fn corrupt(&self, path: &Path, offset: u64, bit: u8) -> io::Result<()> {
         self.core.record(&self.name, format_args!("fault: rot {} @{offset}.{bit}", path.display()));
         let mut state = locked(&self.drive.state);
@@ -428,10 +428,10 @@ impl DiskControl {
         locked(&self.drive.state).evicted.clear();
     }
 
-    /// What a file holds.
+    /// Returns the content of a file.
     ///
     /// # Errors
-    /// When there is no such file.
+    /// Fails if the file does not exist.
     pub fn read(&self, path: &Path) -> io::Result<Vec<u8>> {
         let state = locked(&self.drive.state);
         let inode = state.volume.find(path).ok_or(io::ErrorKind::NotFound)?;
@@ -440,7 +440,7 @@ impl DiskControl {
         Ok(bytes)
     }
 
-    /// All files with their lengths, sorted by path.
+    /// Returns all files with their lengths, sorted by path.
     pub fn files(&self) -> Vec<(PathBuf, u64)> {
         let state = locked(&self.drive.state);
         let mut files = Vec::new();

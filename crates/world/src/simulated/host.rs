@@ -1,4 +1,4 @@
-//! A machine and its one process: what both the twins and the [`super::Simulation`] know about them.
+//! Host and process state, shared by the simulated implementations and the [`super::Simulation`].
 
 use std::net::{IpAddr, Ipv4Addr};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -10,7 +10,7 @@ use tokio::time::Instant;
 use super::random::SeededRng;
 use super::trace::Trace;
 
-/// Names a host of a simulation.
+/// Identifies a host in a simulation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct HostId(pub(super) u8);
 
@@ -19,18 +19,19 @@ impl HostId {
         usize::from(self.0)
     }
 
-    /// The host's address: 10.0.0.1 for the first.
+    /// Returns the host's address. The first host has 10.0.0.1.
     pub fn address(self) -> IpAddr {
         IpAddr::V4(Ipv4Addr::new(10, 0, 0, self.0 + 1))
     }
 }
 
-/// Takes a lock that only one thread ever wants; poisoned by a panic that the run reports anyway.
+/// Locks a mutex that only one thread uses. Poisoning is ignored, because the run reports the panic
+/// anyway.
 pub(super) fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-/// What all parts of a simulation share.
+/// The seed, virtual time and trace that all parts of a simulation share.
 pub(super) struct SimulationCore {
     pub(super) seed: u64,
     start: Mutex<Option<Instant>>,
@@ -42,22 +43,22 @@ impl SimulationCore {
         Self { seed, start: Mutex::default(), trace: Mutex::new(Trace::new(lines_max)) }
     }
 
-    /// Starts virtual time; it stands still before.
+    /// Starts virtual time, which is zero until then.
     pub(super) fn begin(&self) {
         *locked(&self.start) = Some(Instant::now());
     }
 
-    /// Stops virtual time for good.
+    /// Stops virtual time permanently.
     pub(super) fn end(&self) {
         *locked(&self.start) = None;
     }
 
-    /// Virtual time since the simulation began.
+    /// Returns the virtual time since the simulation started.
     pub(super) fn elapsed(&self) -> Duration {
         locked(&self.start).map_or(Duration::ZERO, |start| Instant::now().duration_since(start))
     }
 
-    /// The instant at which [`Core::elapsed`] is `elapsed`.
+    /// Returns the instant at which [`SimulationCore::elapsed`] equals `elapsed`.
     pub(super) fn instant(&self, elapsed: Duration) -> Instant {
         let start = locked(&self.start).expect("time is waited for only while the simulation runs");
         start.checked_add(elapsed).unwrap_or_else(|| start + Duration::from_secs(1 << 32))
@@ -73,12 +74,12 @@ impl SimulationCore {
     }
 }
 
-/// One run of a host's process. When it is dead nothing that it still holds has any effect.
+/// One run of a host's process. Once it is dead, the handles that it still holds have no effect.
 pub(super) struct Process {
     pub(super) core: Arc<SimulationCore>,
     pub(super) host: HostId,
     pub(super) name: Arc<str>,
-    /// Counts the host's processes, so that each has other dice.
+    /// The number of this run on its host, which gives each run different random numbers.
     pub(super) run_id: u64,
     alive: AtomicBool,
 }
@@ -101,12 +102,12 @@ impl Process {
         self.alive.store(false, Ordering::Relaxed);
     }
 
-    /// Records an observable action of this process.
+    /// Records an observable action of this process in the trace.
     pub(super) fn record(&self, event: std::fmt::Arguments<'_>) {
         self.core.record(&self.name, event);
     }
 
-    /// The stream of numbers called `concern` of this process.
+    /// Returns this process's random stream with the given name.
     pub(super) fn random(&self, stream: &str) -> SeededRng {
         SeededRng::new(self.core.seed, &[&self.name, &self.run_id.to_string(), stream])
     }

@@ -1,21 +1,23 @@
-//! The simulated twins: one [`Simulation`] is a small universe that runs in one thread from one seed.
+//! The simulated implementations. A [`Simulation`] runs a set of hosts on one thread from one seed.
 //!
-//! It has hosts, each with a disk that loses what was not synced, a clock that jumps, dice of its own
-//! and a process that can be killed, paused or lose power; a network between them that delays and cuts;
-//! and one bucket. Time is tokio's paused clock: it moves only when nobody has anything to do. Whatever
-//! is observable is hashed into a [`Trace`]: the same seed gives the same trace, and if it does not, the
-//! code under test asked somebody outside the door.
+//! Each host has a disk that loses unsynced writes, a clock that can jump, its own random numbers,
+//! and a process that can be killed, paused or lose power. The hosts share one bucket and a network
+//! with delays and partitions. Time is tokio's paused clock, which advances only when all tasks are
+//! idle.
+//!
+//! Every observable event is hashed into a [`Trace`]. The same seed must produce the same trace; if
+//! it does not, the code under test has bypassed [`crate::World`].
 //!
 //! ```text
-//! storm ── Simulation ──┬─ host "broker-1" ── process (World, its tasks) ── kill, power_loss, pause
-//!   (faults, checks)    │        └─ volume, wall clock, boot id: outlive the process
-//!                       ├─ net: streams, listeners, cut links
-//!                       ├─ bucket
-//!                       └─ trace
+//! driver ── Simulation ──┬─ host "broker-1" ── process (World, tasks) ── kill, power_loss, pause
+//! (faults, checks)       │        └─ volume, wall clock, boot ID: outlive the process
+//!                        ├─ network: streams, listeners, partitions
+//!                        ├─ bucket
+//!                        └─ trace
 //! ```
 //!
-//! What it is not: a scheduler. Tasks run in tokio's order, which is a function of the seed because
-//! nothing else decides when they wake.
+//! The simulation has no scheduler of its own. Tasks run in tokio's order, which depends only on
+//! the seed because nothing else wakes them.
 
 mod bucket;
 mod clock;

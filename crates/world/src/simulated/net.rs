@@ -1,4 +1,5 @@
-//! The network as a process reaches it: streams, listeners and connects over [`super::wires`].
+//! A process's view of the simulated network: streams, listeners and connection attempts on top of
+//! [`super::network`].
 
 use std::io;
 use std::net::{IpAddr, SocketAddr};
@@ -18,7 +19,7 @@ use super::host::{HostId, Process};
 use super::network::{ConnectResult, Endpoint, Network, ReadError};
 use super::random::digest;
 
-/// Connection attempts, one second apart, before a kernel gives up.
+/// The number of connection attempts, one second apart, before a connect times out.
 const CONNECT_ATTEMPTS: u32 = 127;
 
 pub(super) struct SimulatedNet {
@@ -128,7 +129,7 @@ impl Listener for SimulatedListener {
 
 impl Drop for SimulatedListener {
     fn drop(&mut self) {
-        // A dead process has lost its listeners already, and its successor may have the port.
+        // A dead process has already lost its listeners, and its successor may be using the port.
         if self.process.is_alive() {
             self.network.unlisten(
                 self.process.host,
@@ -155,9 +156,9 @@ struct SimulatedStream {
     process: Arc<Process>,
     network: Arc<Network>,
     endpoint: Endpoint,
-    /// Both its ends, for the trace: there is a line for each read and write.
+    /// Both addresses, formatted once because the trace has a line for every read and write.
     name: String,
-    /// Until the next bytes arrive.
+    /// The timer for the arrival of the next bytes.
     arrival: Option<Pin<Box<Sleep>>>,
 }
 
@@ -275,7 +276,7 @@ impl AsyncWrite for SimulatedStream {
 
 impl Drop for SimulatedStream {
     fn drop(&mut self) {
-        // The kernel closed a dead process's sockets already, or its machine is gone.
+        // The sockets of a dead process were already closed by the kill, or lost with the power.
         if self.process.is_alive() {
             self.network.close(self.endpoint.send, self.process.core.elapsed());
         }

@@ -1,12 +1,12 @@
-//! The network as a value: hosts, who listens, which links are cut, and the bytes on their way.
+//! The state of the simulated network: hosts, listeners, blocked links and bytes in flight.
 //!
-//! A connection is two pipes, one per direction. A pipe delivers in order, each piece after a delay
-//! that is drawn for it; while its link is cut nothing arrives, and what was sent arrives after the
-//! link is healed. It holds a bounded number of bytes: who writes more waits.
+//! A connection is two pipes, one per direction. A pipe delivers packets in order, each after a
+//! random delay. While its link is blocked, nothing arrives, and delivery resumes when the link is
+//! healed. A pipe holds a bounded number of bytes, beyond which the writer waits.
 //!
-//! How a connection ends: a clean close arrives after the bytes before it. A killed process's sockets
-//! are closed or reset by its kernel. A machine without power says nothing: its peer finds out by its
-//! own timeout, or when it writes after the machine is back.
+//! A clean close arrives after the bytes that precede it. The sockets of a killed process are
+//! closed or reset. A host that loses power sends nothing, so its peer finds out through its own
+//! timeout, or when it writes after the host is back.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::io;
@@ -22,18 +22,19 @@ use tokio::io::ReadBuf;
 use super::host::{HostId, locked};
 use super::random::SeededRng;
 
-/// Bytes on their way in one direction: a send and a receive buffer together.
+/// The maximum number of bytes in flight in one direction, which models the send and receive
+/// buffers together.
 const PIPE_BYTES_MAX: usize = 256 * 1024;
 
-/// Connections that wait to be accepted on one port; more are refused.
+/// The maximum number of connections waiting to be accepted on one port. Further ones are refused.
 const BACKLOG_MAX: usize = 256;
 
-/// How the network misbehaves, beside its cuts.
+/// The network faults other than blocked links.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct NetFaults {
-    /// How long a piece is on its way; drawn for each, in order within a connection.
+    /// The range from which each packet's delay is drawn. Packets of one connection stay in order.
     pub delay: Range<Duration>,
-    /// A write takes only part of what it was given, so many times out of 1,000.
+    /// The probability per 1,000 writes that only a part of the bytes is accepted.
     pub short_write: u64,
 }
 
@@ -43,7 +44,8 @@ impl Default for NetFaults {
     }
 }
 
-/// One direction of a connection. The other direction's number differs in the last bit.
+/// Identifies one direction of a connection. The ID of the other direction differs in the lowest
+/// bit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct PipeId(u64);
 
@@ -53,7 +55,7 @@ impl PipeId {
     }
 }
 
-/// One end of a new connection.
+/// One end of a connection.
 pub(super) struct Endpoint {
     pub(super) send: PipeId,
     pub(super) receive: PipeId,
@@ -61,19 +63,19 @@ pub(super) struct Endpoint {
     pub(super) local: SocketAddr,
 }
 
-/// What comes back when a host asks another for a connection.
+/// The result of a connection attempt.
 pub(super) enum ConnectResult {
     Connected(Endpoint),
     Refused,
-    /// The link is cut or the machine is off.
+    /// The link is blocked or the host has no power.
     NoResponse,
 }
 
-/// Why nothing was read.
+/// The reason why a read returned no bytes.
 pub(super) enum ReadError {
-    /// Something arrives then.
+    /// The next bytes, close or reset arrive at this time.
     NotUntil(Duration),
-    /// The connection is no more.
+    /// The connection is broken.
     Broken(io::ErrorKind),
 }
 
@@ -82,17 +84,17 @@ struct Pipe {
     to: HostId,
     packets: VecDeque<(Duration, Bytes)>,
     bytes: usize,
-    /// When the last piece arrives: what follows does not overtake it.
+    /// The arrival time of the last packet. Later packets do not overtake it.
     last_arrival: Duration,
-    /// When the end arrives, once nothing more is sent.
+    /// The time at which the end of the stream arrives, once the writer has shut down.
     eof_at: Option<Duration>,
-    /// When the reader finds the connection reset.
+    /// The time at which the reader sees a connection reset.
     reset_at: Option<Duration>,
-    /// Nobody reads any more: what is written vanishes, and is answered by a reset.
+    /// Whether the reader has closed. Further writes are discarded and trigger a reset.
     reader_closed: bool,
-    /// The writer has closed, or died.
+    /// Whether the writer has closed or died.
     writer_closed: bool,
-    /// The receiving machine lost power with this connection open.
+    /// Whether the receiving host lost power while this connection was open.
     receiver_lost_power: bool,
     reader: Option<Waker>,
     writer: Option<Waker>,
@@ -186,25 +188,25 @@ impl Network {
         }
     }
 
-    /// Whether anything gets from one host to another.
+    /// Whether traffic from one host to another is blocked.
     pub(super) fn is_blocked(&self, from: HostId, to: HostId) -> bool {
         locked(&self.state).blocked_links.contains(&(from, to))
     }
 
-    /// The host's process is gone, its kernel is not: it closes the sockets.
+    /// Closes the sockets of a killed process, as its kernel would.
     pub(super) fn process_killed(&self, host: HostId, now: Duration) {
         let state = &mut *locked(&self.state);
         state.hosts[host.index()].listening.clear();
         let outgoing: Vec<PipeId> = state.pipes_from(host);
         for id in outgoing {
-            // A kernel resets where bytes were left unread, and closes where none were.
+            // The kernel resets a socket that has unread bytes, and closes the others normally.
             let has_unread_bytes =
                 state.pipes.get(&id.reverse()).is_some_and(|reverse_pipe| reverse_pipe.bytes > 0);
             state.close_endpoint(id, now, has_unread_bytes);
         }
     }
 
-    /// The host is without power: its peers hear nothing any more.
+    /// Records that the host has lost power. Its peers receive no close or reset.
     pub(super) fn power_lost(&self, host: HostId) {
         let state = &mut *locked(&self.state);
         let host_state = &mut state.hosts[host.index()];
@@ -219,7 +221,7 @@ impl Network {
         }
     }
 
-    /// The host has power again: bytes that were sent to its former self are answered by a reset.
+    /// Records that the host has power again. Bytes sent on its old connections trigger a reset.
     pub(super) fn power_restored(&self, host: HostId, now: Duration) {
         let state = &mut *locked(&self.state);
         state.hosts[host.index()].powered = true;
@@ -302,7 +304,7 @@ impl Network {
         ConnectResult::Connected(Endpoint { send, receive, peer: server, local: client })
     }
 
-    // Bytes.
+    // Data transfer.
 
     pub(super) fn read(
         &self,
@@ -386,12 +388,12 @@ impl Network {
         Poll::Ready(Ok(written))
     }
 
-    /// Nothing more is sent on this pipe.
+    /// Shuts down the sending side of a pipe.
     pub(super) fn shutdown(&self, id: PipeId, now: Duration) {
         locked(&self.state).shutdown(id, now);
     }
 
-    /// The end that sends on this pipe, and reads the other direction, is dropped.
+    /// Closes the endpoint that sends on this pipe and reads the reverse one.
     pub(super) fn close(&self, send: PipeId, now: Duration) {
         let state = &mut *locked(&self.state);
         let has_unread_bytes =
@@ -443,7 +445,7 @@ impl State {
         wake(&mut pipe.reader);
     }
 
-    /// Lets the reader of `id` find a reset, and its writer stop.
+    /// Delivers a reset to the reader of `id`, and wakes that endpoint's blocked writes.
     fn reset(&mut self, id: PipeId, now: Duration) {
         let delay = self.delay();
         if let Some(pipe) = self.pipes.get_mut(&id) {
@@ -455,7 +457,8 @@ impl State {
         }
     }
 
-    /// The end that sends on `send` goes away; the other end finds a close, or a reset.
+    /// Closes the endpoint that sends on `send`. The peer sees a reset if `reset` is set, and
+    /// otherwise a clean close.
     fn close_endpoint(&mut self, send: PipeId, now: Duration, reset: bool) {
         let Some(pipe) = self.pipes.get_mut(&send) else { return };
         if pipe.writer_closed {
@@ -476,7 +479,7 @@ impl State {
         self.remove_if_closed(send);
     }
 
-    /// Drops a connection that neither end has any more.
+    /// Removes a connection once both endpoints are closed.
     fn remove_if_closed(&mut self, id: PipeId) {
         let is_closed = |pipe: Option<&Pipe>| pipe.is_none_or(|pipe| pipe.writer_closed);
         if is_closed(self.pipes.get(&id)) && is_closed(self.pipes.get(&id.reverse())) {

@@ -1,14 +1,14 @@
-//! Numbers from a seed. Not for secrets.
+//! Seeded pseudo-random numbers. Not cryptographically secure.
 
 use std::ops::Range;
 use std::time::Duration;
 
-/// A stream of numbers that is a function of a seed and of names (SplitMix64).
+/// A SplitMix64 stream that is determined by a seed and a list of names.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SeededRng(u64);
 
 impl SeededRng {
-    /// The stream called `names` under `seed`. Streams with other names are independent of it.
+    /// Creates the stream for `seed` and `names`. Streams with different names are independent.
     pub fn new(seed: u64, names: &[&str]) -> Self {
         let mut state = mix(seed ^ 0x9e37_79b9_7f4a_7c15);
         for name in names {
@@ -17,26 +17,26 @@ impl SeededRng {
         Self(state)
     }
 
-    /// The next number.
+    /// Returns the next number.
     pub fn next_u64(&mut self) -> u64 {
         self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
         mix(self.0)
     }
 
-    /// A number in `range`, which must not be empty.
+    /// Returns a number in `range`, which must not be empty.
     pub fn in_range(&mut self, range: Range<u64>) -> u64 {
         let span = range.end.checked_sub(range.start).expect("a range runs upwards");
         assert!(span > 0, "a range holds a number");
-        // The bias is below 2^-32 for every span that a simulation uses.
+        // The modulo bias is below 2^-32 for every span that a simulation uses.
         range.start + self.next_u64() % span
     }
 
-    /// An index below `len`, which must not be 0.
+    /// Returns an index below `len`, which must not be 0.
     pub fn index(&mut self, len: usize) -> usize {
         usize::try_from(self.in_range(0..len as u64)).expect("below a usize")
     }
 
-    /// A duration in `range`, to the microsecond.
+    /// Returns a duration in `range`, with microsecond resolution.
     pub fn duration(&mut self, range: &Range<Duration>) -> Duration {
         let micros = |d: Duration| u64::try_from(d.as_micros()).unwrap_or(u64::MAX);
         if range.is_empty() {
@@ -45,12 +45,12 @@ impl SeededRng {
         Duration::from_micros(self.in_range(micros(range.start)..micros(range.end).max(1)))
     }
 
-    /// True `numerator` times out of `denominator`.
+    /// Returns `true` with the probability `numerator / denominator`.
     pub fn chance(&mut self, numerator: u64, denominator: u64) -> bool {
         self.in_range(0..denominator) < numerator
     }
 
-    /// Fills `bytes`.
+    /// Fills `bytes` with random data.
     pub fn fill(&mut self, bytes: &mut [u8]) {
         for chunk in bytes.chunks_mut(8) {
             chunk.copy_from_slice(&self.next_u64().to_le_bytes()[..chunk.len()]);
@@ -58,14 +58,14 @@ impl SeededRng {
     }
 }
 
-/// Spreads every bit of `x` over all bits.
+/// Mixes the bits of `x` with the SplitMix64 finalizer.
 fn mix(mut x: u64) -> u64 {
     x = (x ^ (x >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
     x = (x ^ (x >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
     x ^ (x >> 31)
 }
 
-/// A hash of `bytes` that is the same on every run and machine.
+/// Returns a hash of `bytes` that is the same on every run and machine.
 pub(super) fn digest(bytes: &[u8]) -> u64 {
     let mut state = 0xcbf2_9ce4_8422_2325 ^ bytes.len() as u64;
     for chunk in bytes.chunks(8) {

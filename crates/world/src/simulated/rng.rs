@@ -1,4 +1,4 @@
-//! Chance from the seed: one stream per concern, apart for each run of each process.
+//! Seeded random numbers, with an independent stream for each name and each run of each process.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};

@@ -1,4 +1,4 @@
-//! The universe from the storm's side: start hosts, break them, let time pass.
+//! The simulation driver's interface: starting hosts, injecting faults and advancing time.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -28,28 +28,28 @@ use super::rng::SimulatedRng;
 use super::tasks::{PoolLatency, SimulatedTasks};
 use super::trace::Trace;
 
-/// The most hosts of one simulation.
+/// The maximum number of hosts in a simulation.
 const HOSTS_MAX: usize = 64;
 
-/// What a simulation is made from.
+/// The options of a simulation.
 #[derive(Clone, Debug)]
 pub struct SimulationOptions {
-    /// All chance comes from it.
+    /// The seed of all randomness.
     pub seed: u64,
-    /// How many lines of the trace are kept as text.
+    /// The number of trace lines to keep as text.
     pub trace_lines_max: usize,
-    /// Bytes on each host's disk.
+    /// The capacity of each host's disk.
     pub disk_bytes: u64,
 }
 
 impl SimulationOptions {
-    /// A simulation from `seed`, without text, with 1 GiB disks.
+    /// Returns options with `seed`, no trace text and 1 GiB disks.
     pub fn new(seed: u64) -> Self {
         Self { seed, trace_lines_max: 0, disk_bytes: 1 << 30 }
     }
 }
 
-/// A small universe. Cheap to clone; it stays on its thread.
+/// A set of simulated hosts with their network and bucket. Cheap to clone, and not `Send`.
 #[derive(Clone)]
 pub struct Simulation {
     inner: Rc<Inner>,
@@ -69,7 +69,7 @@ struct Host {
     skew_ms: Arc<AtomicI64>,
     latency: Arc<Mutex<PoolLatency>>,
     run_count: u64,
-    /// The running process, if there is one.
+    /// The current process and its start time, if there is one.
     process: Option<(Arc<Process>, Duration)>,
     running: Option<Rc<RefCell<ProcessTasks>>>,
 }
@@ -78,13 +78,13 @@ struct Host {
 #[derive(Default)]
 struct ProcessTasks {
     tasks: Option<LocalSet>,
-    /// Virtual time until which the process does nothing.
+    /// The virtual time until which the process is paused.
     paused_until: Duration,
     waker: Option<Waker>,
 }
 
 impl Simulation {
-    /// A universe without hosts, in which no time passes before [`Simulation::run`].
+    /// Creates a simulation without hosts. No time passes before [`Simulation::run`].
     pub fn new(options: SimulationOptions) -> Self {
         let core = Arc::new(SimulationCore::new(options.seed, options.trace_lines_max));
         let network = Arc::new(Network::new(options.seed));
@@ -93,8 +93,8 @@ impl Simulation {
         Self { inner: Rc::new(Inner { options, core, network, store, hosts }) }
     }
 
-    /// Runs `main`, the storm itself, on a runtime whose time is virtual, to its end. Then all that
-    /// still runs is killed.
+    /// Runs the driver `main` to completion in virtual time, and then kills all remaining
+    /// processes.
     pub fn run<T>(&self, main: impl Future<Output = T>) -> T {
         let runtime = tokio::runtime::Builder::new_current_thread()
             .enable_time()
@@ -113,27 +113,27 @@ impl Simulation {
         outcome
     }
 
-    /// The seed that all of it comes from.
+    /// Returns the seed.
     pub fn seed(&self) -> u64 {
         self.inner.options.seed
     }
 
-    /// Numbers for the storm's own use, in a stream called `concern`.
+    /// Returns the driver's own random stream with the given name.
     pub fn random(&self, stream: &str) -> SeededRng {
         SeededRng::new(self.seed(), &["storm", stream])
     }
 
-    /// Virtual time since the start.
+    /// Returns the virtual time since the start.
     pub fn elapsed(&self) -> Duration {
         self.inner.core.elapsed()
     }
 
-    /// Lets virtual time pass.
+    /// Sleeps in virtual time.
     pub async fn sleep(&self, duration: Duration) {
         tokio::time::sleep_until(self.inner.core.instant(self.elapsed() + duration)).await;
     }
 
-    /// Runs `future` for at most `time`.
+    /// Runs `future` for at most `duration` of virtual time. Returns `None` on timeout.
     pub async fn timeout<T>(
         &self,
         duration: Duration,
@@ -143,19 +143,19 @@ impl Simulation {
         tokio::time::timeout_at(deadline, future).await.ok()
     }
 
-    /// Adds a line of the storm's own to the trace.
+    /// Adds an event of the driver to the trace.
     pub fn record(&self, event: std::fmt::Arguments<'_>) {
         self.inner.core.record("storm", event);
     }
 
-    /// What happened so far.
+    /// Returns the trace so far.
     pub fn trace(&self) -> Trace {
         self.inner.core.trace()
     }
 
     // Hosts.
 
-    /// A machine called `name`, with power and an empty disk, and no process.
+    /// Adds a powered host with an empty disk and no process.
     pub fn add_host(&self, name: &str) -> HostId {
         let mut hosts = self.inner.hosts.borrow_mut();
         assert!(hosts.len() < HOSTS_MAX, "a simulation has at most {HOSTS_MAX} hosts");
@@ -175,7 +175,7 @@ impl Simulation {
         id
     }
 
-    /// All hosts, in the order in which they were added.
+    /// Returns all hosts, in the order in which they were added.
     pub fn hosts(&self) -> Vec<HostId> {
         let hosts = u8::try_from(self.inner.hosts.borrow().len()).expect("below the maximum");
         (0..hosts).map(HostId).collect()
@@ -185,12 +185,12 @@ impl Simulation {
         f(&mut self.inner.hosts.borrow_mut()[host.index()])
     }
 
-    /// The host's name.
+    /// Returns the host's name.
     pub fn name(&self, host: HostId) -> Arc<str> {
         self.with_host(host, |host| Arc::clone(&host.name))
     }
 
-    /// The world of the host's running process; begins one if there is none.
+    /// Returns the world of the host's current process, creating a process if there is none.
     pub fn world(&self, host: HostId) -> World {
         let (process, started_at) = self.process(host);
         let world = |state: &mut Host| World {
@@ -213,7 +213,7 @@ impl Simulation {
         self.with_host(host, world)
     }
 
-    /// The bucket, as the host's running process reaches it.
+    /// Returns the bucket as seen by the host's current process.
     pub fn bucket(&self, host: HostId) -> Arc<dyn Bucket> {
         let (process, _) = self.process(host);
         Arc::new(SimulatedBucket { process, store: Arc::clone(&self.inner.store) })
@@ -234,11 +234,11 @@ impl Simulation {
         })
     }
 
-    /// Starts the host's process with the future that `main` makes; all tasks that it starts belong to
-    /// it. The process ends when none is left, or when it is killed.
+    /// Starts the host's process with the future that `main` returns. All tasks that it spawns
+    /// belong to the process, which ends when none is left or when it is killed.
     ///
     /// # Panics
-    /// When one is running already, or outside [`Simulation::run`].
+    /// Panics if a process is already running, or outside [`Simulation::run`].
     pub fn start(&self, host: HostId, main: impl FnOnce(World) -> LocalFuture<()>) {
         assert!(!self.is_running(host), "a host has one process");
         let world = self.world(host);
@@ -257,18 +257,18 @@ impl Simulation {
         });
     }
 
-    /// Whether the host has a process.
+    /// Whether the host has a running process.
     pub fn is_running(&self, host: HostId) -> bool {
         self.with_host(host, |host| host.running.is_some())
     }
 
-    /// Ends the process and drops its tasks; false if there is none.
+    /// Ends the process and drops its tasks. Returns `false` if there is no process.
     fn stop_process(&self, host: HostId, cause: &str) -> bool {
         let Some((process, _)) = self.with_host(host, |host| host.process.take()) else {
             return false;
         };
         process.record(format_args!("process {} {cause}", process.run_id));
-        // From here on nothing that the tasks do while they are dropped has any effect.
+        // Mark the process as dead first, so that the destructors of its tasks have no effect.
         process.mark_dead();
         if let Some(running) = self.with_host(host, |host| host.running.take()) {
             let ProcessTasks { tasks, waker, .. } = running.take();
@@ -280,7 +280,8 @@ impl Simulation {
         true
     }
 
-    /// As [`Simulation::end`], and the kernel tidies up after it.
+    /// Like [`Simulation::stop_process`], but also releases the process's sockets, locks and
+    /// unlinked files, as the kernel does.
     fn exit_process(&self, host: HostId, cause: &str) {
         if self.stop_process(host, cause) {
             self.inner.network.process_killed(host, self.elapsed());
@@ -288,14 +289,14 @@ impl Simulation {
         }
     }
 
-    /// Kills the host's process (`kill -9`): what it wrote stays, synced or not. A process may kill
-    /// itself; then the calling task goes on until it next waits, without any effect.
+    /// Kills the host's process (`kill -9`). Its writes are kept, whether synced or not. If a
+    /// process kills itself, the calling task continues without effect until it next yields.
     pub fn kill(&self, host: HostId) {
         self.exit_process(host, "is killed");
     }
 
-    /// Takes the host's power away: the process dies, and what was not synced is kept, lost or torn.
-    /// The power is back when a process is started again.
+    /// Cuts the host's power. The process dies, and unsynced writes are kept, lost or torn. The
+    /// power returns when a new process starts.
     pub fn power_loss(&self, host: HostId) {
         self.inner.core.record(&self.name(host), format_args!("fault: power loss"));
         self.stop_process(host, "loses power");
@@ -303,7 +304,8 @@ impl Simulation {
         self.with_host(host, |host| host.drive.lose_power());
     }
 
-    /// Stops the host's process for a while (`SIGSTOP`): its tasks do nothing, its sockets stay open.
+    /// Pauses the host's process for `duration` (`SIGSTOP`). Its tasks do not run, and its sockets
+    /// stay open.
     pub fn pause(&self, host: HostId, duration: Duration) {
         self.inner.core.record(&self.name(host), format_args!("fault: pause {duration:?}"));
         let deadline = self.elapsed() + duration;
@@ -315,13 +317,13 @@ impl Simulation {
         });
     }
 
-    /// Moves the host's wall clock.
+    /// Moves the host's wall clock by `delta_ms`.
     pub fn jump_clock(&self, host: HostId, delta_ms: i64) {
         self.inner.core.record(&self.name(host), format_args!("fault: clock jumps {delta_ms} ms"));
         self.with_host(host, |host| host.skew_ms.fetch_add(delta_ms, Ordering::Relaxed));
     }
 
-    /// Breaks the host's disk.
+    /// Returns the fault controls of the host's disk.
     pub fn disk(&self, host: HostId) -> DiskControl {
         self.with_host(host, |host| DiskControl {
             core: Arc::clone(&self.inner.core),
@@ -330,7 +332,7 @@ impl Simulation {
         })
     }
 
-    /// Changes how long the host's blocking work takes.
+    /// Sets the latency of the host's blocking work.
     pub fn set_pool_latency(&self, host: HostId, latency: PoolLatency) {
         self.inner.core.record(&self.name(host), format_args!("fault: {latency:?}"));
         self.with_host(host, |host| *locked(&host.latency) = latency);
@@ -338,14 +340,15 @@ impl Simulation {
 
     // Network and bucket.
 
-    /// Lets nothing get from one host to another. What is on its way arrives after the healing.
+    /// Blocks all traffic from one host to another, in that direction only. Bytes in flight arrive
+    /// after the link is healed.
     pub fn block_link(&self, from: HostId, to: HostId) {
         let to_name = self.name(to);
         self.inner.core.record(&self.name(from), format_args!("fault: cut to {to_name}"));
         self.inner.network.block_link(from, to);
     }
 
-    /// Undoes [`Simulation::cut`].
+    /// Reverts [`Simulation::block_link`].
     pub fn heal(&self, from: HostId, to: HostId) {
         if self.inner.network.is_blocked(from, to) {
             let to_name = self.name(to);
@@ -354,7 +357,7 @@ impl Simulation {
         }
     }
 
-    /// Undoes all cuts.
+    /// Heals all blocked links.
     pub fn heal_all(&self) {
         for from in self.hosts() {
             for to in self.hosts() {
@@ -363,25 +366,27 @@ impl Simulation {
         }
     }
 
-    /// Changes how the network misbehaves.
+    /// Sets the network faults.
     pub fn set_net_faults(&self, faults: NetFaults) {
         self.record(format_args!("fault: {faults:?}"));
         self.inner.network.set_faults(faults);
     }
 
-    /// Changes how the bucket misbehaves.
+    /// Sets the bucket faults.
     pub fn set_bucket_faults(&self, faults: BucketFaults) {
         self.record(format_args!("fault: {faults:?}"));
         self.inner.store.set_faults(faults);
     }
 
-    /// How often it has, by what went wrong: `request_refused`, `answer_lost`, `late_success`, `stale_list`.
+    /// Returns how often each bucket fault was injected: `request_refused`, `response_lost`,
+    /// `late_success` and `stale_list`.
     pub fn bucket_fault_counts(&self) -> BTreeMap<&'static str, u64> {
         self.inner.store.fault_counts()
     }
 
-    /// Waits at most `time` until the bucket has done for a host what `is_it` knows by its line in the trace, such as
-    /// `delete KEY`. One can wait at a time.
+    /// Waits at most `duration` for a successful request from `host` whose trace line, such as
+    /// `delete KEY`, satisfies `matches`, and holds back its response. Only one caller can wait at
+    /// a time.
     pub async fn hold_bucket_response(
         &self,
         host: HostId,
@@ -392,7 +397,7 @@ impl Simulation {
     }
 }
 
-/// Polls a process's tasks, except while it is paused, until they are done or it is dead.
+/// Polls a process's tasks, except while it is paused, until they complete or the process dies.
 struct ProcessRunner {
     process: Arc<Process>,
     running: Rc<RefCell<ProcessTasks>>,
@@ -417,7 +422,7 @@ impl Future for ProcessRunner {
                 return Poll::Pending;
             }
         }
-        // Not borrowed while they run, so that a process can end itself.
+        // Take the tasks out of the `RefCell` while they run, so that a process can kill itself.
         let Some(mut tasks) = this.running.borrow_mut().tasks.take() else {
             return Poll::Ready(());
         };

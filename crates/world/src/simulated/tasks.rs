@@ -1,5 +1,5 @@
-//! Work in virtual time: shards are local tasks of the host's process, and a pool takes time before it
-//! does what it was asked.
+//! Simulated tasks. Shards are local tasks of the host's process, and pool work runs after a
+//! virtual delay.
 
 use std::ops::Range;
 use std::panic::AssertUnwindSafe;
@@ -14,14 +14,14 @@ use crate::tasks::{Pool, ShardHandle, Tasks, spawn_local};
 use super::host::{Process, locked};
 use super::random::SeededRng;
 
-/// How long a piece of work waits before it is done; drawn for each.
+/// The ranges from which the delay of each pool job is drawn.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PoolLatency {
-    /// Of [`Pool::Flush`].
+    /// The delay of [`Pool::Flush`].
     pub flush: Range<Duration>,
-    /// Of [`Pool::Read`], [`Pool::Write`], [`Pool::Schemas`] and [`Pool::Codecs`].
+    /// The delay of [`Pool::Read`], [`Pool::Write`], [`Pool::Schemas`] and [`Pool::Codecs`].
     pub read: Range<Duration>,
-    /// Of [`Pool::Files`] and [`Pool::Clean`].
+    /// The delay of [`Pool::Files`] and [`Pool::Clean`].
     pub files: Range<Duration>,
 }
 
@@ -61,7 +61,7 @@ impl Tasks for SimulatedTasks {
         spawn_local(async move {
             let result = AssertUnwindSafe(async move { main().await }).catch_unwind().await;
             process.record(format_args!("shard {name} ends"));
-            // The handle may have been dropped: then nobody waits for the shard.
+            // The handle may have been dropped.
             let _ = exit_tx.send(result.map_err(|_| "panicked".to_owned()));
         });
         handle

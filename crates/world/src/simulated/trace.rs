@@ -1,11 +1,12 @@
-//! What happened, as one running hash, and as text when somebody wants to read it.
+//! The event trace of a simulation, as a running hash and optionally as text.
 
 use std::fmt::{self, Write};
 use std::time::Duration;
 
 use super::random::digest;
 
-/// All that was observable in a run: every disk and net operation, fault and note, with its time.
+/// The observable events of a run, each with its time: disk and network operations, faults and
+/// driver messages.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Trace {
     hash: u64,
@@ -16,7 +17,7 @@ pub struct Trace {
 }
 
 impl Trace {
-    /// A trace that keeps its first `lines_max` lines as text.
+    /// Creates a trace that keeps its first `lines_max` lines as text.
     pub(super) fn new(lines_max: usize) -> Self {
         Self { lines_max, ..Self::default() }
     }
@@ -34,23 +35,23 @@ impl Trace {
         }
     }
 
-    /// The hash of all events so far, in order.
+    /// Returns the order-dependent hash of all events so far.
     pub fn hash(&self) -> u64 {
         self.hash
     }
 
-    /// How many events there were.
+    /// Returns the number of events.
     pub fn events(&self) -> u64 {
         self.events
     }
 
-    /// The events as text, as many as were asked for.
+    /// Returns the events that were kept as text.
     pub fn lines(&self) -> &[String] {
         &self.lines
     }
 
-    /// Where two traces part: the number of the first different event and both its lines, as far as
-    /// they were kept.
+    /// Returns the index of the first differing event and its line in each trace, as far as the
+    /// lines were kept. Returns `None` if the traces are equal.
     pub fn first_difference<'a>(&'a self, other: &'a Self) -> Option<(usize, &'a str, &'a str)> {
         if self.hash == other.hash && self.events == other.events {
             return None;

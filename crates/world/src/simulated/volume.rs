@@ -1,10 +1,11 @@
-//! A disk as a value: what a running process sees, and what a power loss would leave of it.
+//! An in-memory file system: the state that a running process sees, and the state that a power loss
+//! would leave.
 //!
-//! Content is the matter of `content`.
-//! Names: each creation, removal and rename is one operation that waits until a folder it touches is
-//! synced. A power loss keeps any subset of those that still wait.
+//! The `content` module handles file content. Each creation, removal or rename of a directory entry
+//! is one atomic change, which stays pending until a directory that it touches is synced. A power
+//! loss keeps any subset of the pending changes.
 //!
-//! Nothing here knows of processes, faults or time.
+//! This module is independent of processes, fault injection and time.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -14,20 +15,20 @@ use std::path::{Component, Path};
 use super::content::{FileContent, Survival};
 use super::random::SeededRng;
 
-/// The folder `/`.
+/// The root directory.
 const ROOT: Inode = Inode(0);
 
-/// A file longer than this is a bug in the code under test.
+/// The maximum file length. Exceeding it indicates a bug in the code under test.
 const FILE_LEN_MAX: u64 = 1 << 28;
 
-/// Names a file or folder, whatever it is called.
+/// Identifies a file or directory independently of its name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Inode(u64);
 
-/// (folder, name) → file or folder.
+/// Maps a parent directory and a name to a file or directory.
 type DirEntries = BTreeMap<(Inode, String), Inode>;
 
-/// One change of names, which a crash keeps whole or not at all.
+/// A change of directory entries, which a crash keeps completely or not at all.
 type EntryChange = Vec<((Inode, String), Option<Inode>)>;
 
 #[derive(Clone, Debug)]
@@ -36,7 +37,7 @@ enum Node {
     Dir,
 }
 
-/// A disk.
+/// A simulated file system.
 #[derive(Clone, Debug)]
 pub(super) struct Volume {
     nodes: BTreeMap<Inode, Node>,
@@ -53,7 +54,7 @@ fn not_found(path: &Path) -> io::Error {
 }
 
 impl Volume {
-    /// An empty disk of `capacity` bytes.
+    /// Creates an empty volume of `capacity` bytes.
     pub(super) fn new(capacity: u64) -> Self {
         Self {
             nodes: BTreeMap::from([(ROOT, Node::Dir)]),
@@ -66,9 +67,9 @@ impl Volume {
         }
     }
 
-    // Names.
+    // Directory entries.
 
-    /// What `path` names.
+    /// Resolves `path` to an inode.
     pub(super) fn find(&self, path: &Path) -> Option<Inode> {
         let mut inode = ROOT;
         for component in path.components() {
@@ -111,7 +112,7 @@ impl Volume {
         inode
     }
 
-    /// Opens a file, creating it if `create`.
+    /// Opens a file, creating it if `create` is set. With `exclusive`, the file must not exist.
     pub(super) fn open(&mut self, path: &Path, create: bool, exclusive: bool) -> io::Result<Inode> {
         match self.find(path) {
             Some(_) if exclusive => Err(io::ErrorKind::AlreadyExists.into()),
@@ -209,7 +210,7 @@ impl Volume {
         Ok(())
     }
 
-    /// The names in a folder, sorted.
+    /// Returns the entries of a directory, sorted by name.
     pub(super) fn children(&self, dir: Inode) -> Vec<(String, Inode)> {
         let from = (dir, String::new());
         let to = (Inode(dir.0 + 1), String::new());
@@ -217,7 +218,7 @@ impl Volume {
         self.entries.range(range).map(|((_, name), inode)| (name.clone(), *inode)).collect()
     }
 
-    /// Makes the waiting changes that touch a folder safe.
+    /// Makes the pending changes that touch a directory durable.
     pub(super) fn sync_dir(&mut self, path: &Path) -> io::Result<()> {
         let dir = self.find(path).ok_or_else(|| not_found(path))?;
         let pending = std::mem::take(&mut self.unsynced_changes);
@@ -242,7 +243,7 @@ impl Volume {
         }
     }
 
-    // Content.
+    // File content.
 
     fn content(&self, inode: Inode) -> io::Result<&FileContent> {
         match self.nodes.get(&inode) {
@@ -273,7 +274,7 @@ impl Volume {
         Ok(read)
     }
 
-    /// Writes as much as there is space for; `StorageFull` if that was not all.
+    /// Writes as many bytes as fit, and fails with `StorageFull` if some did not.
     pub(super) fn write(&mut self, inode: Inode, bytes: &[u8], offset: u64) -> io::Result<()> {
         let allocated = self.content(inode)?.allocated_bytes();
         let len_max = allocated.saturating_add(self.available()).min(FILE_LEN_MAX);
@@ -301,7 +302,7 @@ impl Volume {
         Ok(())
     }
 
-    /// Gets blocks up to `len`, all or none.
+    /// Allocates blocks up to `len`, either all or none.
     pub(super) fn preallocate(&mut self, inode: Inode, len: u64) -> io::Result<()> {
         let additional = len.saturating_sub(self.content(inode)?.allocated_bytes());
         if additional > self.available() {
@@ -318,13 +319,13 @@ impl Volume {
         Ok(())
     }
 
-    /// A sync of the file has failed.
+    /// Applies the effect of a failed sync of one file.
     pub(super) fn fail_sync(&mut self, inode: Inode) -> io::Result<()> {
         self.content_mut(inode)?.fail_sync();
         Ok(())
     }
 
-    /// A sync of everything has failed.
+    /// Applies the effect of a failed sync of the whole volume.
     pub(super) fn fail_volume_sync(&mut self) {
         for node in self.nodes.values_mut() {
             if let Node::File(content) = node {
@@ -333,7 +334,7 @@ impl Volume {
         }
     }
 
-    /// What is not waiting to be synced goes from memory: reads find what is on the medium.
+    /// Evicts the clean pages of a range, so that reads return the content on disk.
     pub(super) fn drop_cached(&mut self, inode: Inode, offset: u64, len: u64) -> io::Result<()> {
         let to_usize = |offset| usize::try_from(offset).map_err(io::Error::other);
         let (from, to) = (to_usize(offset)?, to_usize(offset.saturating_add(len))?);
@@ -341,13 +342,13 @@ impl Volume {
         Ok(())
     }
 
-    /// Flips one bit, on the medium as well: a later power loss does not repair it.
+    /// Flips one bit both in memory and on disk, so that a later power loss does not repair it.
     pub(super) fn corrupt(&mut self, inode: Inode, offset: u64, bit: u8) -> io::Result<()> {
         let position = usize::try_from(offset).map_err(io::Error::other)?;
         self.content_mut(inode)?.corrupt(position, 1 << (bit % 8))
     }
 
-    // The whole.
+    // Capacity and power loss.
 
     pub(super) fn set_capacity(&mut self, capacity: u64) {
         self.capacity = capacity;
@@ -361,7 +362,7 @@ impl Volume {
         self.capacity.saturating_sub(self.used)
     }
 
-    /// Takes the power away: what was not synced is kept, lost or torn, as `random` has it.
+    /// Simulates a power loss, in which unsynced changes are randomly kept, lost or torn.
     pub(super) fn lose_power(&mut self, rng: &mut SeededRng) {
         let pending = std::mem::take(&mut self.unsynced_changes);
         let survival = Survival::draw(rng, pending.len());
@@ -380,7 +381,7 @@ impl Volume {
         self.used = self.compute_usage();
     }
 
-    /// Drops files that have no name any more, now that no process holds them open.
+    /// Frees the unlinked files, once no process can hold them open.
     pub(super) fn free_unlinked(&mut self) {
         let pending = self.unsynced_changes.iter().flatten().filter_map(|(_, inode)| *inode);
         let mut reachable: Vec<Inode> = pending.chain([ROOT]).collect();
@@ -426,7 +427,7 @@ mod tests {
         SeededRng::new(seed, &["volume"])
     }
 
-    /// What is left of one file after each of many power losses.
+    /// Returns the content of a file after each of 200 differently seeded power losses.
     fn after_power_losses(volume: &Volume, path: &str) -> Vec<Option<Vec<u8>>> {
         let after = |seed| {
             let mut volume = volume.clone();

@@ -157,7 +157,7 @@ fn start_broker(suite: &Suite, kafka: Option<&Kafka>, klamm: &Path, dir: &Path) 
     })
 }
 
-/// Runs each test in a process of its own, so that one that crashes ends no other.
+/// Runs each test in its own process, so that a crash does not affect other tests.
 fn run_all(
     suite: &Suite,
     tests: Vec<String>,

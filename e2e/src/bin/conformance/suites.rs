@@ -1,4 +1,4 @@
-//! How each suite is obtained, run and read.
+//! Builds and runs each client's test suite, and parses its results.
 
 use std::fs::{self, Permissions};
 use std::os::unix::fs::PermissionsExt;
@@ -152,7 +152,7 @@ impl Suite {
         command
     }
 
-    /// The results in a test's output. A Go test with subtests counts as those.
+    /// Parses the results in a test's output. A Go test with subtests is counted as its subtests.
     pub(crate) fn outcomes(&self, test: &str, output: &str) -> Vec<(String, Outcome)> {
         let rows = output.lines().filter_map(|line| match self {
             Self::KafkaGo(_) => {

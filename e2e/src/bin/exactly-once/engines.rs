@@ -42,7 +42,7 @@ fn feed(bootstrap: &str, topic: &str, round: u64) -> Result<()> {
     produce(bootstrap, topic, ids.map(|id| format!("c{}:{}", id % CUSTOMERS, order(id))))
 }
 
-/// For sinks that promise at-least-once delivery.
+/// Removes duplicates, for sinks that promise only at-least-once delivery.
 fn distinct(lines: Vec<String>) -> Vec<String> {
     BTreeSet::from_iter(lines).into_iter().collect()
 }

@@ -1,4 +1,5 @@
-//! What the scenarios share: brokers, workers, input and output through kcat, and the schedule of kills.
+//! Shared by the scenarios: brokers, workers, input and output through kcat, and the schedule of
+//! kills.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -17,7 +18,7 @@ pub(crate) const POLL_INTERVAL: Duration = Duration::from_secs(2);
 /// [`Worker::run_with_kills`] feeds the input in this many rounds.
 pub(crate) const ROUNDS: u64 = 31;
 
-/// Three brokers, with these topics.
+/// Starts three brokers and creates `topics`.
 pub(crate) fn start_cluster(topics: &[&str], settings: &[&str]) -> Result<Cluster> {
     let common = [
         "default.replication.factor=3",

@@ -1,4 +1,5 @@
-//! Share groups with Java workers. Jobs run at least once, and none returns after a confirmed accept.
+//! Share groups with Java workers. Jobs run at least once, and none is redelivered after a
+//! confirmed accept.
 
 use std::collections::BTreeSet;
 use std::process::Command;
@@ -48,7 +49,7 @@ pub(crate) fn example() -> Result<()> {
     worker.expect(&malformed, || distinct("dlq.workers"))
 }
 
-/// A line of `Jobs.java`.
+/// An output line of `Jobs.java`.
 struct Report {
     is_confirmation: bool,
     nanos: u64,
@@ -70,7 +71,7 @@ impl Report {
 #[derive(Clone, Default)]
 struct Job {
     runs: u32,
-    /// The start of the latest poll that returned it.
+    /// The start of the latest poll that returned the job.
     polled_at: u64,
     confirmed_at: Option<u64>,
     is_dead_letter: bool,

@@ -1,4 +1,4 @@
-//! What the API server accepts and refuses, and how a Cluster reports it.
+//! Resources that the API server accepts or rejects, and how a Cluster reports a rejection.
 
 use std::time::Duration;
 
@@ -91,7 +91,7 @@ fn ordinary_yaml(ctx: &mut TestContext<'_>) -> Result<()> {
     ctx.apply(&heartbeat("config: {preallocate: false, min.cleanable.dirty.ratio: 0.25}"))?;
     wait_for_event(ctx, "beat", "still in effect: retention.ms;")?;
     ensure!(has_retention()?, "Merge has reset a setting");
-    // The same reason with a new text.
+    // This event has the same reason, but a new message.
     ctx.apply(&heartbeat("config: {min.cleanable.dirty.ratio: 0.25}"))?;
     wait_for_event(ctx, "beat", "still in effect: retention.ms, preallocate;")?;
     ctx.apply(&heartbeat("configPolicy: Strict"))?;

@@ -1,4 +1,4 @@
-//! Clusters come up, and say so.
+//! Scenarios in which new Clusters become ready.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -13,9 +13,9 @@ use crate::event::Event;
 use crate::library::{Library, Timeouts};
 use crate::order::Order;
 
-/// How many orders each client sends.
+/// The number of orders that each client sends.
 const ORDERS: u64 = 120;
-/// How long a client may take for them.
+/// The timeout for a client to send or read them.
 const CLIENT_TIMEOUT: Duration = Duration::from_secs(45);
 
 pub(super) const ALL: &[Scenario] = &[
@@ -49,7 +49,7 @@ fn single_broker(ctx: &mut TestContext<'_>) -> Result<()> {
     Ok(())
 }
 
-/// A client sends orders and reads them.
+/// Produces and consumes orders with a client library.
 fn check_client(ctx: &TestContext<'_>, library: Library) -> Result<()> {
     let program = library.build()?.with_prefix(ctx.env().prefix())?;
     let (bootstrap, topic) = (ctx.bootstrap("demo")?, library.name());

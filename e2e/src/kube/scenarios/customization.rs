@@ -67,7 +67,8 @@ fn passthrough(ctx: &mut TestContext<'_>) -> Result<()> {
     through_proxy(ctx, "tlsroutes", "/spec/hostnames/0", "/spec/rules/0/backendRefs/0/name")
 }
 
-/// Does a controller's job: configures HAProxy from the routes. Then writes and reads through it.
+/// Configures HAProxy from the routes, as an ingress controller would. Then produces and consumes
+/// through it.
 fn through_proxy(ctx: &TestContext<'_>, kind: &str, host: &str, service: &str) -> Result<()> {
     let routes = ctx.env().json(&["-n", ctx.namespace(), "get", kind])?;
     let mut config =

@@ -1,4 +1,4 @@
-//! Volumes of a size that counts: each a file system of its own, that a person grows.
+//! Volume expansion, on volumes that are separate file systems with an enforced size.
 
 use std::time::Duration;
 
@@ -21,16 +21,17 @@ pub(super) const ALL: &[Scenario] = &[Scenario {
 
 const KIND: &str = "cluster.klamm.io";
 const SHORT_TIMEOUT: Duration = Duration::from_secs(30);
-/// How long a client may wait for an acknowledgement.
+/// The longest allowed gap in acknowledgements.
 const PAUSE_MAX: Duration = Duration::from_secs(2);
 const GIB: i64 = 1 << 30;
 
-/// What the volume on a node is called. Those of a run before are still there, with what is on them.
+/// Returns the name of a node's volume. It is unique per run, because volumes of earlier runs keep
+/// their data.
 fn volume_name(ctx: &TestContext<'_>, node: usize) -> String {
     format!("{}-{}-n{node}", ctx.namespace(), std::process::id())
 }
 
-/// A disk of the node, and the volume that is on it; gives the name of both.
+/// Creates a disk on the node and a PersistentVolume for it, and returns their shared name.
 pub(super) fn create_volume(ctx: &TestContext<'_>, node: usize) -> Result<String> {
     let name = volume_name(ctx, node);
     set_disk_size(ctx, node, &name, 1)?;
@@ -52,7 +53,7 @@ fn set_disk_size(ctx: &TestContext<'_>, node: usize, name: &str, gib: usize) -> 
     ctx.env().run_testbed(&["node", &node, "disk", name, &size]).map(drop)
 }
 
-/// What the brokers may store, if all were told the same.
+/// Returns the brokers' storage limit, if all have the same one.
 fn storage_limit(ctx: &TestContext<'_>) -> Result<Option<i64>> {
     let limits: Vec<Option<i64>> =
         brokers(ctx)?.iter().map(|it| it["storageLimitBytes"].as_i64()).collect();
@@ -90,7 +91,7 @@ fn expand_volumes(ctx: &mut TestContext<'_>) -> Result<()> {
     workload.finish_within(ctx, PAUSE_MAX)
 }
 
-/// What a storage driver does: it grows the file system, and says so.
+/// Acts as a storage driver: grows the file systems and updates the reported capacity.
 fn resize(ctx: &TestContext<'_>) -> Result<()> {
     let capacity = json!({ "storage": "2Gi" });
     for node in 0..3 {

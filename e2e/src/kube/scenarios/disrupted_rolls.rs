@@ -1,5 +1,5 @@
-//! Rolls that are disturbed: by brokers that are slow, paused or killed, by people who take pods away, and by operators
-//! that end.
+//! Rolling restarts that are disrupted by slow, paused or killed brokers, by pod deletions, and by
+//! operator crashes.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -118,7 +118,8 @@ fn paused_broker(ctx: &mut TestContext<'_>) -> Result<()> {
     workload.finish_within(ctx, UNRESPONSIVE_PAUSE_MAX)
 }
 
-/// Begins a roll. Gives the pods of before once the first is gone, and the name of one of the other two, in turn.
+/// Starts a roll and waits until the first pod is replaced. Returns the original pods and one of
+/// the other two, alternating between rolls.
 fn begin_roll(ctx: &TestContext<'_>, roll: usize) -> Result<(Vec<(String, String)>, String)> {
     let before = ctx.pod_uids("demo")?;
     change_static_config(ctx, 4_000_000 + roll)?;
@@ -131,7 +132,8 @@ fn begin_roll(ctx: &TestContext<'_>, roll: usize) -> Result<(Vec<(String, String
     Ok((before, other))
 }
 
-/// The kill comes just before the operator would go on to the second broker: were two away, it would be its fault.
+/// Kills a broker just before the operator would restart the second one. If two brokers were then
+/// down, the operator would be at fault.
 fn killed_broker(ctx: &mut TestContext<'_>) -> Result<()> {
     workload::prepare(ctx, 3)?;
     let workload = Workload::start(ctx)?;
@@ -150,14 +152,15 @@ fn killed_broker(ctx: &mut TestContext<'_>) -> Result<()> {
     workload.finish_within(ctx, PAUSE_MAX)
 }
 
-/// Two of three are away, which no operator can prevent: nothing is acknowledged until a kubelet has started one.
+/// Takes two of three brokers down, which the operator cannot prevent. Nothing is acknowledged
+/// until a kubelet has restarted one.
 fn second_broker_killed(ctx: &mut TestContext<'_>) -> Result<()> {
     workload::prepare(ctx, 3)?;
     let workload = Workload::start(ctx)?;
     for roll in 0..ROLLS {
         let (before, victim) = begin_roll(ctx, roll)?;
         ctx.signal(&victim, "KILL")?;
-        // `until_rolled` would take two that are away for the operator's fault.
+        // Wait here, because the shared wait for a roll fails if two brokers are down.
         wait_until("all are restarted", ROLL_TIMEOUT, || {
             let current = ctx.pod_uids("demo")?;
             let is_new = current.len() == 3 && current.iter().all(|pod| !before.contains(pod));
@@ -168,40 +171,42 @@ fn second_broker_killed(ctx: &mut TestContext<'_>) -> Result<()> {
     workload.finish_within(ctx, UNRESPONSIVE_PAUSE_MAX)
 }
 
-/// Where a roll is, as it shows while the operator is stopped. Picking a broker, looking at the others and asking the quorum
-/// leave no trace, so that they are one step to the operator that comes next ([`while_held_up`] keeps it at the last two); and a
-/// broker hands over by itself while it ends.
+/// The step of a roll, as observed while the operator is paused.
+///
+/// Picking a broker, checking the others and querying the quorum leave no trace, so a successor
+/// sees them as one step. [`kill_operator_while_blocked`] covers the last two. A terminating broker
+/// transfers its leaderships by itself.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum RollStep {
-    /// Nobody was restarted, and the lease is not taken.
+    /// No broker was restarted, and the lease is free.
     NotStarted,
-    /// The lease is taken, and the pod untouched.
+    /// The lease is acquired, and the pod is unchanged.
     LeaseAcquired,
-    /// The pod was told to go.
+    /// The pod is being deleted.
     PodTerminating,
-    /// It is being made anew.
+    /// The pod is being recreated.
     PodStarting,
-    /// It is there, and the lease not given back.
+    /// The new pod is ready, and the lease is still held.
     PodReady,
-    /// The lease was given back, and not taken for the next.
+    /// The lease is released, and not yet acquired for the next broker.
     LeaseReleased,
 }
 
 const STEPS: usize = 6;
-/// How often the operator is killed at each step.
+/// The number of times that the operator is killed at each step.
 const KILLS: usize = 5;
-/// How long it runs between two looks: about as long as a step takes it.
+/// How long the operator runs between observations, which is about the duration of a step.
 const RUN_SLICE: Duration = Duration::from_millis(3);
-/// The same while it waits for a broker.
+/// How long the operator runs between observations while it waits for a broker.
 const WAIT_SLICE: Duration = Duration::from_millis(300);
 
-/// The pods by name, each with its uid, and what is looked at.
+/// The current step of the roll, and the name and UID of each pod.
 struct Observation {
     step: Option<RollStep>,
     uids: Vec<(String, String)>,
 }
 
-/// Looks at pods and lease; no step if all are restarted.
+/// Derives the step from the pods and the lease. There is none once all brokers are restarted.
 fn observe(ctx: &TestContext<'_>, before: &[(String, String)]) -> Result<Observation> {
     let pods = ctx.pods("demo")?;
     ensure!(pods.iter().filter(|pod| is_ready(pod)).count() >= 2, "two are away: {pods:?}");
@@ -231,10 +236,11 @@ fn observe(ctx: &TestContext<'_>, before: &[(String, String)]) -> Result<Observa
     Ok(Observation { step, uids })
 }
 
-/// Under which name the operator has the disruption lease.
+/// The name under which the operator holds the disruption lease.
 const OPERATOR_HOLDER: &str = "klamm-operator";
 
-/// The operator runs in slices. Between them is looked where the roll is; at each step it is killed so often.
+/// Runs the operator in short slices, observes the roll between them, and kills the operator
+/// `KILLS` times at each step.
 fn kill_operator_at_each_step(ctx: &mut TestContext<'_>) -> Result<()> {
     workload::prepare(ctx, 3)?;
     let workload = Workload::start(ctx)?;
@@ -256,7 +262,7 @@ fn kill_operator_at_each_step(ctx: &mut TestContext<'_>) -> Result<()> {
             );
             let holder = ctx.lease_holder()?;
             let Ok(operator) = ctx.pid(OPERATOR_NAMESPACE, &holder) else {
-                // Another one is about to take over.
+                // A new operator is about to take over.
                 sleep(WAIT_SLICE);
                 continue;
             };
@@ -291,16 +297,18 @@ fn kill_operator_at_each_step(ctx: &mut TestContext<'_>) -> Result<()> {
     workload.finish_within(ctx, PAUSE_MAX)
 }
 
-/// The steps before the lease is taken are over in a moment, unless something holds the roll up.
+/// Covers the steps before the lease is acquired, which last only while the roll is blocked.
 fn kill_operator_while_blocked(ctx: &mut TestContext<'_>) -> Result<()> {
     workload::prepare(ctx, 3)?;
     let workload = Workload::start(ctx)?;
-    // Of the pod alone, which is not outdated by that: its broker is just away.
+    // Change only the pod's image, so that its broker is down but the pod does not count as
+    // outdated.
     let set_image =
         |image: &str| ctx.kubectl(&["set", "image", "pod/demo-1", &format!("*={image}")]);
     let image = ctx.get("pod", "demo-1")?["spec"]["containers"][0]["image"].clone();
     set_image("klamm:none")?;
-    // It has taken the lease to stop, and does not give it back: the roll waits for that to end, then for the broker.
+    // The broker acquired the lease to stop and does not release it. The roll waits for the lease
+    // to expire, and then for the broker.
     let is_waiting = || {
         let pending = ctx.condition_with_message(KIND, "demo", "RestartPending")?;
         Ok(["broker-1 holds the disruption lease", "node 1 is not back yet"]
@@ -308,7 +316,7 @@ fn kill_operator_while_blocked(ctx: &mut TestContext<'_>) -> Result<()> {
             .any(|it| pending.contains(it)))
     };
     check_blocked_roll(ctx, is_waiting, || set_image(image.as_str().unwrap_or_default()))?;
-    // One that is fenced is where it is to be: it is the quorum that cannot do without another.
+    // A fenced broker is down on purpose, so here the quorum's check blocks the next restart.
     let fence = |annotation: &str| ctx.kubectl(&["annotate", KIND, "demo", annotation]);
     fence("klamm.io/fence=1")?;
     ctx.wait_for_ready(KIND, "demo", "True Fenced", ROLL_TIMEOUT)?;
@@ -317,14 +325,14 @@ fn kill_operator_while_blocked(ctx: &mut TestContext<'_>) -> Result<()> {
     workload.finish_within(ctx, PAUSE_MAX)
 }
 
-/// Asks for a restart of broker 2 while 1 is away, and kills the operator that `says_why` it waits, again and again. The
-/// restart follows `mend`, and happens once.
+/// Requests a restart of broker 2 while broker 1 is down, and repeatedly kills the operator once
+/// `reports_blocked` holds. The restart must happen exactly once, after `unblock`.
 fn check_blocked_roll(
     ctx: &TestContext<'_>,
     reports_blocked: impl Fn() -> Result<bool>,
     unblock: impl FnOnce() -> Result<String>,
 ) -> Result<()> {
-    /// How long an operator that has taken over is given to do what it should not.
+    /// How long a new operator is watched for a premature restart.
     const OBSERVATION_TIME: Duration = Duration::from_secs(3);
     let uid = || ctx.get("pod", "demo-2").map(|it| it["metadata"]["uid"].clone());
     wait_until("broker 1 is away", SHORT_TIMEOUT, || {
@@ -351,12 +359,12 @@ fn check_blocked_roll(
     Ok(())
 }
 
-/// How many brokers the quorum counts on.
+/// Returns the number of brokers that the quorum reports as up.
 fn live_brokers(ctx: &TestContext<'_>) -> Result<usize> {
     Ok(brokers(ctx)?.iter().filter(|it| it["state"] == "up").count())
 }
 
-/// What an operator with a fault would do.
+/// Deletes two pods at once, as a faulty operator would.
 fn delete_two_pods(ctx: &mut TestContext<'_>) -> Result<()> {
     workload::prepare(ctx, 3)?;
     let workload = Workload::start(ctx)?;
@@ -364,7 +372,7 @@ fn delete_two_pods(ctx: &mut TestContext<'_>) -> Result<()> {
         let before = ctx.pod_uids("demo")?;
         ctx.kubectl(&["delete", "pod", "demo-0", "demo-1", "--wait=false"])?;
         wait_until("both are there again", ROLL_TIMEOUT, || {
-            // Whoever is asked may be the one that goes.
+            // The queried broker may be the one that is stopping.
             let live = live_brokers(ctx).unwrap_or(2);
             ensure!(live >= 2, "only {live} serve");
             let current = ctx.pod_uids("demo")?;
@@ -388,7 +396,7 @@ fn slow_broker(ctx: &mut TestContext<'_>) -> Result<()> {
     workload.finish_within(ctx, PAUSE_MAX)
 }
 
-/// Lets a broker run for half of the time only, in pieces, while `work` is done.
+/// Runs `work` while a broker is paused for half of the time, in short cycles.
 fn while_slowed<T>(
     ctx: &TestContext<'_>,
     pod: &str,
@@ -399,14 +407,14 @@ fn while_slowed<T>(
     std::thread::scope(|scope| {
         scope.spawn(|| {
             while !stop_flag.load(Ordering::Relaxed) {
-                // After its restart it is another process.
+                // The process ID changes when the broker restarts.
                 let Ok(pid) = ctx.pid(ctx.namespace(), pod) else {
                     sleep(HALF_CYCLE);
                     continue;
                 };
                 while !stop_flag.load(Ordering::Relaxed) && send_signal(pid, "STOP").is_ok() {
                     sleep(HALF_CYCLE);
-                    // It may have been killed meanwhile.
+                    // The process may have been killed in the meantime.
                     let _ = send_signal(pid, "CONT");
                     sleep(HALF_CYCLE);
                 }
@@ -433,7 +441,8 @@ fn eviction_during_roll(ctx: &mut TestContext<'_>) -> Result<()> {
         wait_until("the first is away", ROLL_TIMEOUT, || {
             Ok((ready_pods(ctx)?.len() < 3).then_some(()))
         })?;
-        // The budget refuses it while somebody is away, and lets it through between two.
+        // The PodDisruptionBudget rejects the eviction while a broker is down, and allows it
+        // between restarts.
         wait_until("the eviction is let through", ROLL_TIMEOUT, || {
             let result = ctx
                 .env()

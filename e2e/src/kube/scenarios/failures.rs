@@ -1,4 +1,4 @@
-//! Processes, pods, volumes, machines and networks are lost while clients never pause.
+//! Failures of processes, pods, volumes, nodes and networks under a continuous workload.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -91,12 +91,13 @@ pub(super) const ALL: &[Scenario] = &[
 const KIND: &str = "cluster.klamm.io";
 const READY_TIMEOUT: Duration = Duration::from_secs(90);
 const SHORT_TIMEOUT: Duration = Duration::from_secs(30);
-/// How long a client may wait when a process ends, and when a machine is silent.
+/// The longest allowed gap in acknowledgements after a process dies. The next constant applies when
+/// a node stops responding.
 const CRASH_PAUSE_MAX: Duration = Duration::from_secs(5);
 const UNRESPONSIVE_PAUSE_MAX: Duration = Duration::from_secs(10);
 
-/// Kills the brokers of these pods at once, and gives how long it takes until each has another process. Till then all may
-/// look whole: others only notice a little later.
+/// Kills the brokers of these pods at once, and returns the time until each has a new process.
+/// Until then the cluster may still look healthy, because the other brokers notice with a delay.
 pub(super) fn kill(ctx: &TestContext<'_>, pods: &[&str]) -> Result<Duration> {
     let pids = pods.iter().map(|pod| ctx.pid(ctx.namespace(), pod));
     let (pids, started_at) = (pids.collect::<Result<Vec<_>>>()?, Instant::now());
@@ -105,7 +106,7 @@ pub(super) fn kill(ctx: &TestContext<'_>, pods: &[&str]) -> Result<Duration> {
     Ok(started_at.elapsed())
 }
 
-/// Waits until a pod has another process than `before`.
+/// Waits until a pod has a process other than `before`.
 pub(super) fn wait_for_new_process(ctx: &TestContext<'_>, pod: &str, before: u32) -> Result<()> {
     wait_until(&format!("the broker of {pod} is started again"), READY_TIMEOUT, || {
         Ok(ctx.pid(ctx.namespace(), pod).ok().filter(|current| *current != before).map(drop))
@@ -157,7 +158,7 @@ fn delete_volume(ctx: &mut TestContext<'_>) -> Result<()> {
     workload.finish_within(ctx, CRASH_PAUSE_MAX)
 }
 
-/// Deletes a broker's pod and its volume, and waits until it has another one.
+/// Deletes a broker's pod and volume, and waits for a new volume.
 pub(super) fn lose_disk(ctx: &TestContext<'_>, pod: &str) -> Result<()> {
     let claim = format!("data-{pod}");
     let uid = || ctx.get("pvc", &claim).map(|it| it["metadata"]["uid"].clone());
@@ -167,7 +168,7 @@ pub(super) fn lose_disk(ctx: &TestContext<'_>, pod: &str) -> Result<()> {
         .map(drop)
 }
 
-/// The node of each pod, by its number.
+/// Returns the node number of each broker pod.
 pub(super) fn pod_nodes(ctx: &TestContext<'_>) -> Result<BTreeMap<String, String>> {
     let pods = ctx.pods("demo")?;
     let pod_node = |pod: &Value| {
@@ -178,8 +179,8 @@ pub(super) fn pod_nodes(ctx: &TestContext<'_>) -> Result<BTreeMap<String, String
     Ok(pods.iter().filter_map(pod_node).collect())
 }
 
-/// One that the operator does not run on: it would be awaited as well. Nor the first: the control plane and the clients are
-/// in its network.
+/// Picks a broker pod and its node to fail. It avoids the operator's node, whose recovery would add
+/// a delay, and the first node, whose network the control plane and the clients use.
 pub(super) fn pick_victim(ctx: &TestContext<'_>) -> Result<(String, String)> {
     let holder = ctx.lease_holder()?;
     let operator = ctx.env().json(&["-n", OPERATOR_NAMESPACE, "get", "pod", &holder])?;
@@ -203,14 +204,14 @@ fn node_power_loss(ctx: &mut TestContext<'_>) -> Result<()> {
     Ok(())
 }
 
-/// With a volume that every machine reaches.
+/// Fails a node whose broker has a volume that every node can mount.
 fn check_broker_moves(ctx: &mut TestContext<'_>) -> Result<()> {
     workload::prepare(ctx, 3)?;
     let workload = Workload::start(ctx)?;
     let (pod, node_number) = pick_victim(ctx)?;
     let node = format!("n{node_number}");
     ctx.env().run_testbed(&["node", &node_number, "cut"])?;
-    // Kubernetes gives the pod up, and then the time that it has to go.
+    // Kubernetes first evicts the pod, and then its grace period must pass.
     let result = wait_until("people are told", READY_TIMEOUT * 2, || {
         Ok((ctx.condition(KIND, "demo", "Stalled")? == "True NodeLost").then_some(()))
     });
@@ -234,8 +235,8 @@ fn check_broker_moves(ctx: &mut TestContext<'_>) -> Result<()> {
     workload.finish_within(ctx, UNRESPONSIVE_PAUSE_MAX)
 }
 
-/// With a volume that is a part of the machine: nobody says anything, and its broker gets another one after a while.
-/// Gives the broker's pod.
+/// Fails a node whose broker has a node-local volume. Without any taint, the broker gets a new
+/// volume after a timeout. Returns the broker's pod.
 fn check_volume_replaced(ctx: &TestContext<'_>) -> Result<String> {
     let local = "size: 1Gi, storageClassName: local-path}, disruption: {nodeLossTimeout: 40s";
     let cluster_yaml = cluster("demo", 3).replace("size: 1Gi", local);
@@ -286,7 +287,7 @@ fn partition_node(ctx: &mut TestContext<'_>) -> Result<()> {
     let (pod, node_number) = pick_victim(ctx)?;
     let before = ctx.get("pod", &pod)?["metadata"]["uid"].clone();
     ctx.env().run_testbed(&["node", &node_number, "partition"])?;
-    // Long enough for Kubernetes to give its pods up; nobody says that the machine is off.
+    // Wait until Kubernetes evicts the node's pods. The node is not marked as out of service.
     std::thread::sleep(Duration::from_secs(60));
     let current = ctx.get("pod", &pod).map(|it| it["metadata"]["uid"].clone());
     ctx.env().run_testbed(&["node", &node_number, "heal"])?;
@@ -312,7 +313,7 @@ fn api_server_outage(ctx: &mut TestContext<'_>) -> Result<()> {
     let after = ctx.pod_uids("demo")?;
     ensure!(before == after, "pods were made anew: {before:?}, {after:?}");
     ensure!(operator()? == first, "the operator was started again");
-    // Else it has not been through what was to be tried.
+    // Otherwise the scenario did not exercise an expired watch.
     let log = ctx.env().kubectl(&["-n", OPERATOR_NAMESPACE, "logs", &ctx.lease_holder()?])?;
     ensure!(log.contains("too old resource version"), "no watch was answered with 410 Gone");
     workload.finish_within(ctx, Duration::from_secs(2))

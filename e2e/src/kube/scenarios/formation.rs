@@ -1,4 +1,4 @@
-//! Volumes are lost, and Clusters deleted and applied again: there is never a second, empty cluster.
+//! Checks that lost volumes and reapplied Clusters never form a second, empty cluster.
 
 use std::time::{Duration, Instant};
 
@@ -29,12 +29,13 @@ pub(super) const ALL: &[Scenario] = &[
 
 const KIND: &str = "cluster.klamm.io";
 const READY_TIMEOUT: Duration = Duration::from_secs(60);
-/// How long brokers may take to end, whose Cluster is deleted: their names go first, so that they cannot ask one another
-/// whether they may, and wait for as long as they would for one that is down.
+/// The timeout for the brokers of a deleted Cluster to exit. Their DNS names are removed first, so
+/// they cannot ask each other for permission, and wait as long as they would for a broker that is
+/// down.
 const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(70);
-/// How long a new volume may take to be made, and its broker to be in sync.
+/// The timeout for a new volume to be provisioned and its broker to be in sync.
 const RECOVERY_TIMEOUT: Duration = Duration::from_secs(120);
-/// How long it is watched that nothing forms.
+/// How long to verify that no new cluster forms.
 const OBSERVATION_TIME: Duration = Duration::from_secs(20);
 const RECORD: &str = "written before\n";
 
@@ -99,7 +100,7 @@ fn cluster_id(ctx: &TestContext<'_>) -> Result<String> {
     Ok(id.to_owned())
 }
 
-/// Deletes the Cluster, which leaves its volumes, and applies it once more.
+/// Deletes the Cluster, which keeps its volumes, and applies it again.
 fn delete_and_reapply(ctx: &mut TestContext<'_>) -> Result<()> {
     let started_at = Instant::now();
     ctx.kubectl(&["delete", KIND, "demo", "--timeout=60s"])?;
@@ -111,7 +112,7 @@ fn delete_and_reapply(ctx: &mut TestContext<'_>) -> Result<()> {
     ctx.wait_for_ready(KIND, "demo", "True", READY_TIMEOUT).map(drop)
 }
 
-/// The cluster is the one that was formed, and has what was written.
+/// Checks that the cluster has its original ID and data.
 fn check_same_cluster(ctx: &TestContext<'_>, original_id: &str) -> Result<()> {
     let current_id = cluster_id(ctx)?;
     ensure!(current_id == original_id, "the cluster was {original_id} and is {current_id}");
@@ -120,7 +121,7 @@ fn check_same_cluster(ctx: &TestContext<'_>, original_id: &str) -> Result<()> {
     Ok(())
 }
 
-/// So many brokers hold the topic's partitions in sync.
+/// Checks that every partition of the topic has `count` in-sync replicas.
 fn check_in_sync(ctx: &TestContext<'_>, count: usize) -> Result<()> {
     let output = klamm(ctx, &["topic", "describe", "orders", "-o", "json"])?;
     let topic: serde_json::Value = serde_json::from_str(&output)?;
@@ -130,7 +131,7 @@ fn check_in_sync(ctx: &TestContext<'_>, count: usize) -> Result<()> {
     Ok(())
 }
 
-/// Deletes brokers' volumes with their pods, at once; other volumes come, and they are empty.
+/// Deletes the volumes and pods of these brokers at once, and waits for new, empty volumes.
 fn wipe(ctx: &TestContext<'_>, ordinals: &[u8]) -> Result<()> {
     let uid = |ordinal: &u8| {
         let claim = ctx.get("pvc", &format!("data-demo-{ordinal}"))?;
@@ -147,7 +148,7 @@ fn wipe(ctx: &TestContext<'_>, ordinals: &[u8]) -> Result<()> {
         if pods.is_empty() {
             return Ok(Some(()));
         }
-        // A pod that was made before the old claim was gone waits for that one, for ever.
+        // A pod created before the old claim was deleted would wait for that claim forever.
         let pods: Vec<&str> = pods.iter().map(String::as_str).collect();
         let _ = ctx.kubectl(&[&["delete", "--force", "--grace-period=0"], &pods[..]].concat());
         std::thread::sleep(Duration::from_secs(1));
@@ -155,7 +156,7 @@ fn wipe(ctx: &TestContext<'_>, ordinals: &[u8]) -> Result<()> {
     })
 }
 
-/// It goes on to be said that the quorum is lost, and nothing is served.
+/// Checks that the Cluster keeps reporting a lost quorum and accepts no changes.
 fn check_quorum_stays_lost(ctx: &TestContext<'_>, original_id: &str) -> Result<()> {
     std::thread::sleep(OBSERVATION_TIME);
     let (ready, stalled) =

@@ -1,4 +1,5 @@
-//! Consumer groups: offsets moved once per token, whoever reads meanwhile, and a lag that is true.
+//! ConsumerGroup scenarios: offset resets that apply once per token, with or without members, and
+//! lag reporting.
 
 use std::time::Duration;
 
@@ -53,11 +54,11 @@ const TOPIC: &str = "orders";
 const PARTITIONS: u64 = 3;
 const RECORDS: u64 = 30;
 const SHORT_TIMEOUT: Duration = Duration::from_secs(15);
-/// A client finds its group, its members and its offsets.
+/// The timeout for a client to join its group and consume.
 const MEMBER_TIMEOUT: Duration = Duration::from_secs(40);
 const TIMEOUTS: Timeouts = Timeouts { session_ms: 10_000, heartbeat_ms: 500 };
 
-/// A ConsumerGroup, with what stands behind its Cluster.
+/// Returns the YAML of a ConsumerGroup, with `extra_fields` after its `clusterRef`.
 fn group(extra_fields: &str) -> String {
     format!(
         "---\napiVersion: klamm.io/v1alpha1\nkind: ConsumerGroup\nmetadata: {{name: {GROUP}}}\nspec: {{clusterRef: \
@@ -65,12 +66,12 @@ fn group(extra_fields: &str) -> String {
     )
 }
 
-/// The same, with a reset.
+/// Returns the YAML of a ConsumerGroup with a reset.
 fn reset(token: &str, fields: &str) -> String {
     group(&format!(", reset: {{token: {token}, {fields}}}"))
 }
 
-/// A Cluster with a topic, and in each partition as many records as in the others.
+/// Creates a Cluster and a topic with the same number of records in each partition.
 fn set_up(ctx: &TestContext<'_>) -> Result<()> {
     let fast_retention = "config: {log.retention.check.interval.ms: \"1000\", ";
     ctx.apply(
@@ -94,18 +95,18 @@ fn produce(ctx: &TestContext<'_>) -> Result<()> {
     Ok(())
 }
 
-/// Reads to the end as a member that then leaves; says how many records that were.
+/// Consumes to the end as a group member, leaves, and returns the number of records.
 fn consume(ctx: &TestContext<'_>) -> Result<u64> {
     let read = klamm(ctx, &["consume", TOPIC, "--group", GROUP, "--exit-at-end"])?;
     Ok(u64::try_from(read.lines().count())?)
 }
 
-/// What the status says of the last reset.
+/// Returns `status.lastReset`.
 fn last_reset(ctx: &TestContext<'_>) -> Result<Value> {
     Ok(ctx.get(KIND, GROUP)?["status"]["lastReset"].clone())
 }
 
-/// Waits until the reset of `token` is in `phase`; gives what the status says of it.
+/// Waits until the reset with `token` is in `phase`, and returns its status.
 fn wait_for_reset(
     ctx: &TestContext<'_>,
     token: &str,
@@ -142,7 +143,7 @@ fn reset_empty_group(ctx: &mut TestContext<'_>) -> Result<()> {
         ("back", "shiftBy: -2", 2 * PARTITIONS),
         ("offset", "offset: 4", total - 4 * PARTITIONS),
         ("long-ago", "timestamp: \"2001-01-01T00:00:00Z\"", total),
-        // Behind the last record: there is nothing as late.
+        // No record is that recent, so this resets to the end.
         ("latest-again", "ago: 0s", 0),
         ("undo", "snapshot: latest-again", total),
     ] {
@@ -164,12 +165,12 @@ fn reset_empty_group(ctx: &mut TestContext<'_>) -> Result<()> {
     Ok(())
 }
 
-/// The group's lag, as the brokers have it.
+/// Returns the group's lag as the brokers report it.
 fn broker_lag(ctx: &TestContext<'_>) -> Result<u64> {
     let output = klamm(ctx, &["group", "describe", GROUP, "-o", "json"])?;
     let output: Value = serde_json::from_str(&output).context("klamm group describe")?;
     let offsets = output["offsets"].as_array().cloned().unwrap_or_default();
-    // Of a partition without a committed offset nothing is behind.
+    // A partition without a committed offset would report no lag.
     ensure!(offsets.len() as u64 == PARTITIONS, "offsets of {} partitions", offsets.len());
     Ok(offsets.iter().filter_map(|it| it["lag"].as_u64()).sum())
 }
@@ -195,7 +196,8 @@ fn reset_active_group(ctx: &mut TestContext<'_>) -> Result<()> {
     Ok(())
 }
 
-/// Moves a group whose member is at work to the beginning; it reads all again, and commits nothing old.
+/// Resets an active group to the beginning. Its member must reread everything and commit no stale
+/// offset.
 fn reset_with_fencing(ctx: &mut TestContext<'_>, library: Library) -> Result<()> {
     let program = library.build()?.with_prefix(ctx.env().prefix())?;
     let mut member = program.consume(&ctx.bootstrap("demo")?, TOPIC, GROUP, TIMEOUTS)?;
@@ -219,7 +221,8 @@ fn reset_with_fencing(ctx: &mut TestContext<'_>, library: Library) -> Result<()>
         let is_done = ["Complete", "Overwritten"].contains(&phase.as_str());
         Ok((last["token"] == *token && is_done).then_some(()))
     })?;
-    // kafka-go may commit an old position when it joins anew: that has to be seen (D13), and is done once more.
+    // kafka-go may commit a stale offset when it rejoins. The operator must detect that, and the
+    // test then repeats the reset.
     if phase == "Overwritten" {
         ensure!(library == Library::KafkaGo, "an old position was committed over the target");
         ctx.record("kafka-go_overwrote", 1.0);
@@ -242,7 +245,7 @@ fn reset_with_fencing(ctx: &mut TestContext<'_>, library: Library) -> Result<()>
     })
 }
 
-/// Waits until a member has all partitions.
+/// Waits until a member is assigned all partitions.
 fn wait_for_full_assignment(member: &Process) -> Result<()> {
     wait_until("the member has all partitions", MEMBER_TIMEOUT, || {
         let is_full = |event: &Event| matches!(event, Event::Assigned { partitions } if partitions.len() as u64 == PARTITIONS);
@@ -250,7 +253,7 @@ fn wait_for_full_assignment(member: &Process) -> Result<()> {
     })
 }
 
-/// How many records the topic has.
+/// Returns the number of records in the topic.
 fn record_count(ctx: &TestContext<'_>) -> Result<u64> {
     let read = klamm(ctx, &["consume", TOPIC, "--exit-at-end"])?;
     Ok(u64::try_from(read.lines().count())?)
@@ -258,11 +261,12 @@ fn record_count(ctx: &TestContext<'_>) -> Result<u64> {
 
 fn reset_exactly_once(ctx: &mut TestContext<'_>) -> Result<()> {
     let result = check_reset_once(ctx);
-    // One, as it was, whatever became of this.
+    // Restore the single operator, even after a failure.
     ctx.scale_operator(1).and(result)
 }
 
-/// From where a reset moved each partition. Where to, only who has done it tells.
+/// Returns each partition's offset before a reset. Only the operator that ran the reset reports the
+/// target offsets.
 fn previous_offsets(reset: &Value) -> Vec<(String, String, String)> {
     let moves = reset["plan"].as_array().cloned().unwrap_or_default();
     let text = |it: &Value, key: &str| it[key].to_string();
@@ -279,7 +283,7 @@ fn check_reset_once(ctx: &TestContext<'_>) -> Result<()> {
     ctx.kill_operator()?;
     wait_for_reset(ctx, "again", "Complete", Duration::from_secs(60))?;
     ensure!(consume(ctx)? == RECORDS, "the reset moved nothing");
-    // The same again, by another operator, and by two.
+    // Apply the same token again, with a new operator and a second replica.
     ctx.scale_operator(2)?;
     ctx.apply(&reset_yaml)?;
     ctx.kubectl(&["annotate", KIND, GROUP, "touched=yes"])?;
@@ -288,7 +292,7 @@ fn check_reset_once(ctx: &TestContext<'_>) -> Result<()> {
     ensure!(consume(ctx)? == 0, "the token moved the group once more");
     let completed = last_reset(ctx)?;
     ensure!(completed["token"] == "again" && completed["phase"] == "Complete", "{completed}");
-    // Whoever loses the status finds in the coordinator's journal what was done.
+    // If the status is lost, the operator restores it from the coordinator's journal.
     let clear_status =
         ["--subresource=status", "--type=merge", "-p", "{\"status\":{\"lastReset\":null}}"];
     ctx.kubectl(&[&["patch", KIND, GROUP], &clear_status[..]].concat())?;
@@ -310,10 +314,10 @@ fn report_lag(ctx: &mut TestContext<'_>) -> Result<()> {
     wait_for_lag(ctx, 0)?;
     produce(ctx)?;
     wait_for_lag(ctx, RECORDS)?;
-    // What is deleted cannot be read any more: it does not count, and nothing is below zero.
+    // Deleted records do not count as lag, and the lag is never negative.
     klamm(ctx, &["topic", "alter", TOPIC, "--config", "retention.ms=1"])?;
     wait_for_lag(ctx, 0)?;
-    // A group that never committed has no lag, and says of how many partitions.
+    // A group that never committed is reported as not found.
     let fresh = group(", groupId: fresh").replace(GROUP, "fresh");
     ctx.apply(&fresh)?;
     ctx.wait_for_ready(KIND, "fresh", "True GroupNotFound", SHORT_TIMEOUT)?;

@@ -1,4 +1,4 @@
-//! The CRDs and the charts, as people install them.
+//! Installation of the CRDs and the charts.
 
 use std::path::Path;
 use std::time::Duration;
@@ -56,7 +56,7 @@ fn charts(ctx: &mut TestContext<'_>) -> Result<()> {
     for kind in ["PodMonitor", "PrometheusRule", "ConfigMap"] {
         ensure!(monitored.contains(&format!("\nkind: {kind}\n")), "no {kind} for monitoring");
     }
-    // Series say of which release an operator is, and the rule asks for those of this one.
+    // Series are labelled with the operator's release, and the rule selects this release.
     for part in
         ["podTargetLabels: [klamm.io/cluster, app.kubernetes.io/instance]", "instance=\"klamm\"}"]
     {
@@ -88,8 +88,8 @@ fn charts(ctx: &mut TestContext<'_>) -> Result<()> {
     check_plain_manifests(env, &chart)
 }
 
-/// The name of the lease that the chart gives with these settings: the operator, its check and its last job are told the one
-/// that their two Roles allow.
+/// Returns the lease name that the chart renders with these settings. The operator, its check and
+/// its cleanup job must all use the lease that their two Roles allow.
 fn lease_name(env: &Environment, chart: &[&str]) -> Result<String> {
     let rendered = env.helm(&[&["template", "klamm"][..], chart].concat())?;
     let mut names = Vec::new();
@@ -102,8 +102,8 @@ fn lease_name(env: &Environment, chart: &[&str]) -> Result<String> {
     Ok(names[0].to_owned())
 }
 
-/// The manifests of the operator for those who do without Helm are what the chart gives, and no rule of theirs has a
-/// wildcard. `KLAMM_UPDATE=1` writes them anew.
+/// Checks that the manifests for use without Helm match the chart, and that no rule has a wildcard.
+/// `KLAMM_UPDATE=1` regenerates them.
 fn check_plain_manifests(env: &Environment, chart: &str) -> Result<()> {
     let template = ["template", "klamm-operator", chart, "--namespace", OPERATOR_NAMESPACE];
     let rendered = env.helm(&[&template[..], &["--no-hooks", "--skip-tests"]].concat())?;

@@ -1,4 +1,4 @@
-//! How clients outside of Kubernetes reach brokers, and where those stand.
+//! External listeners and broker racks.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -53,7 +53,7 @@ fn cluster(replicas: u8, extra_fields: &str) -> String {
     super::cluster("demo", replicas).replace("spec: {", &format!("spec: {{{extra_fields}, "))
 }
 
-/// Where clients of a listener begin, by the Cluster's status.
+/// Returns a listener's bootstrap address from the Cluster's status.
 fn bootstrap(ctx: &TestContext<'_>, listener: &str) -> Result<String> {
     let object = ctx.get(KIND, "demo")?;
     let listeners = object["status"]["listeners"].as_array().cloned().unwrap_or_default();
@@ -112,7 +112,8 @@ fn node_address_types(ctx: &mut TestContext<'_>) -> Result<()> {
     Ok(())
 }
 
-/// Brokers read at their start what they tell clients.
+/// Makes a listener external. This needs a roll, because brokers read their advertised addresses at
+/// startup.
 fn expose_listener(ctx: &mut TestContext<'_>) -> Result<()> {
     let cluster_yaml = |type_: &str| {
         let listener = format!("{{name: far, port: 9094, type: {type_}}}");
@@ -127,7 +128,7 @@ fn expose_listener(ctx: &mut TestContext<'_>) -> Result<()> {
     check_external_clients(ctx)
 }
 
-/// Writes and reads through the listener `far` of three brokers.
+/// Produces and consumes through the listener `listener` of three brokers.
 fn check_external_clients(ctx: &TestContext<'_>) -> Result<()> {
     let external = bootstrap(ctx, "far")?;
     ensure!(external.split(',').count() == 3, "an address for each broker: {external}");
@@ -136,7 +137,7 @@ fn check_external_clients(ctx: &TestContext<'_>) -> Result<()> {
     let input: String = (0..60).map(|n| format!("{n}\n")).collect();
     let file = tempfile::NamedTempFile::new()?;
     std::fs::write(file.path(), &input)?;
-    // Records go to the leaders of all partitions, on all brokers.
+    // The records go to all partitions, and therefore to all brokers.
     klamm(&["produce", "tried", "--file", &file.path().display().to_string()])?;
     let read = klamm(&["consume", "tried", "--exit-at-end"])?;
     ensure!(read.lines().count() == 60, "{read:?}");
@@ -150,7 +151,7 @@ fn load_balancers(ctx: &mut TestContext<'_>) -> Result<()> {
     ctx.wait_for_ready(KIND, "demo", "False Creating", READY_TIMEOUT)?;
     let conditions = ctx.get(KIND, "demo")?["status"]["conditions"].to_string();
     ensure!(conditions.contains("to assign an address to listener cloud"), "{conditions}");
-    // Whoever makes load balancers writes this.
+    // Act as the load balancer controller.
     for (service, ip) in [("demo-cloud", "192.0.2.1"), ("demo-cloud-0", "192.0.2.2")] {
         let object = ctx.get("service", service)?;
         let annotation = &object["metadata"]["annotations"]["example.com/made-by"];

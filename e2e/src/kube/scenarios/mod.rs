@@ -1,4 +1,4 @@
-//! What is promised on Kubernetes, by number.
+//! The numbered Kubernetes scenarios and their shared helpers.
 
 use std::time::{Duration, Instant};
 
@@ -35,16 +35,17 @@ mod tiers;
 mod topics;
 mod upgrades;
 
-/// How long it may take until brokers have all that they hold.
+/// The timeout for all replicas to be in sync.
 const HEALTHY_TIMEOUT: Duration = Duration::from_secs(180);
 
 /// The scenarios that need Kubernetes to copy a node's zone to its pods.
 pub const WITH_RACKS: [u32; 2] = [44, 52];
 
-/// Builds what these scenarios need and that takes longer than they may.
+/// Builds the dependencies of these scenarios in advance, because that would exceed their time
+/// limits.
 ///
 /// # Errors
-/// When it cannot be built.
+/// If a build fails.
 pub fn prepare(selected: &[&Scenario]) -> Result<()> {
     let is_any_of = |group: &[Scenario]| {
         selected.iter().any(|it| group.iter().any(|scenario| scenario.number == it.number))
@@ -67,7 +68,7 @@ pub fn prepare(selected: &[&Scenario]) -> Result<()> {
     Ok(())
 }
 
-/// All of them.
+/// Returns all scenarios, sorted by number.
 pub fn all() -> Vec<&'static Scenario> {
     let groups: [&'static [Scenario]; 23] = [
         install::ALL,
@@ -115,7 +116,7 @@ pub fn parts(count: usize) -> Vec<Vec<&'static Scenario>> {
     parts
 }
 
-/// A Cluster of so many brokers.
+/// Returns the YAML of a Cluster.
 pub(super) fn cluster(name: &str, replicas: u8) -> String {
     format!(
         "apiVersion: klamm.io/v1alpha1\nkind: Cluster\nmetadata: {{name: {name}}}\nspec: {{replicas: {replicas}, \
@@ -128,7 +129,7 @@ fn cluster_with(replicas: u8, fields: &str) -> String {
     cluster("demo", replicas).replace("spec: {", &format!("spec: {{{fields}, "))
 }
 
-/// A Topic of the Cluster `demo`.
+/// Returns the YAML of a Topic of the Cluster `demo`.
 pub(super) fn topic(name: &str, spec: &str) -> String {
     resource("Topic", name, spec)
 }
@@ -141,13 +142,13 @@ fn resource(kind: &str, name: &str, spec: &str) -> String {
     )
 }
 
-/// The brokers of the Cluster `demo`, as its quorum describes them.
+/// Returns the brokers of the Cluster `demo`, as its quorum describes them.
 fn brokers(ctx: &TestContext<'_>) -> Result<Vec<Value>> {
     let output = klamm_internal(ctx, &["cluster", "brokers", "-o", "json"])?;
     serde_json::from_str(&output).with_context(|| output.clone())
 }
 
-/// The pod of the Cluster `demo` whose broker is the active controller.
+/// Returns the pod of the active controller of the Cluster `demo`.
 fn active_controller(ctx: &TestContext<'_>) -> Result<String> {
     let brokers_json = brokers(ctx)?;
     let active =
@@ -155,7 +156,7 @@ fn active_controller(ctx: &TestContext<'_>) -> Result<String> {
     Ok(format!("demo-{}", active["id"]))
 }
 
-/// Waits until the Cluster `demo` has so many brokers, and all serve and have what they hold.
+/// Waits until the Cluster `demo` has `count` brokers, all up and in sync.
 fn wait_until_healthy(ctx: &TestContext<'_>, count: usize) -> Result<Duration> {
     let started_at = Instant::now();
     wait_until("all brokers are in sync", HEALTHY_TIMEOUT, || {
@@ -166,20 +167,20 @@ fn wait_until_healthy(ctx: &TestContext<'_>, count: usize) -> Result<Duration> {
     Ok(started_at.elapsed())
 }
 
-/// Whether the quorum says that there are so many brokers, and that each serves and has all its replicas in sync.
+/// Whether the quorum reports `count` brokers, all up and in sync.
 fn are_in_sync(ctx: &TestContext<'_>, count: usize) -> bool {
     let brokers = brokers(ctx).unwrap_or_default();
     let is_healthy = |it: &Value| it["state"] == "up" && it["inSyncPercent"] == 100;
     brokers.len() == count && brokers.iter().all(is_healthy)
 }
 
-/// What `klamm` says, asked of the Cluster `demo`.
+/// Runs `klamm` against the Cluster `demo` and returns its output.
 fn klamm(ctx: &TestContext<'_>, arguments: &[&str]) -> Result<String> {
     let bootstrap = ctx.bootstrap("demo")?;
     run(ctx.klamm()?.args(arguments).args(["-b", &bootstrap]))
 }
 
-/// The same of what only an internal listener answers.
+/// Like `klamm`, for commands that need the internal listener.
 fn klamm_internal(ctx: &TestContext<'_>, arguments: &[&str]) -> Result<String> {
     let internal = ctx.addresses("demo", 9090)?;
     let settings = tempfile::NamedTempFile::new()?;

@@ -1,4 +1,5 @@
-//! What a person does to a single broker with `kubectl klamm`, and how an upgrade ends, while clients never pause.
+//! Operations on single brokers with `kubectl klamm`, and upgrade finalization, under a continuous
+//! workload.
 
 use std::time::Duration;
 
@@ -57,7 +58,7 @@ fn replace_disk(ctx: &mut TestContext<'_>) -> Result<()> {
     let session = KubectlSession::new(ctx)?;
     let claim = || ctx.get("pvc", "data-demo-1").map(|it| it["metadata"]["uid"].clone());
     let before = claim()?;
-    // One broker has each of these alone.
+    // Each of these partitions has a single replica.
     ctx.apply(&topic("alone", "partitions: 6, replicas: 1"))?;
     ctx.wait_for_ready("topic.klamm.io", "alone", "True", SHORT_TIMEOUT)?;
     let error = session.run("kubectl klamm replace 1").err().context("it was done")?;
@@ -96,7 +97,7 @@ fn remove_first_broker(ctx: &mut TestContext<'_>) -> Result<()> {
     workload.finish_within(ctx, PAUSE_MAX)
 }
 
-/// Waits until these brokers are there and no others, and all of them vote.
+/// Waits until exactly these brokers exist, and checks that all are voters.
 fn wait_for_brokers(ctx: &TestContext<'_>, ids: &[i64]) -> Result<()> {
     wait_until(&format!("{ids:?} are left"), LONG_TIMEOUT, || {
         let current: Vec<i64> =
@@ -109,7 +110,8 @@ fn wait_for_brokers(ctx: &TestContext<'_>, ids: &[i64]) -> Result<()> {
     Ok(())
 }
 
-/// The finalized level, as a new version finds it: a newer one is to be had.
+/// Returns the finalized feature level. The scenario lowers it to imitate the state after an
+/// upgrade.
 fn finalized_level(ctx: &TestContext<'_>) -> Result<i64> {
     let output = klamm_internal(ctx, &["cluster", "features", "-o", "json"])?;
     let features: Value = serde_json::from_str(&output).with_context(|| output.clone())?;
@@ -125,7 +127,7 @@ fn finalize_after_soak(ctx: &mut TestContext<'_>) -> Result<()> {
     let workload = Workload::start(ctx)?;
     let newest = finalized_level(ctx)?;
     wait_until("there is something to be final", SHORT_TIMEOUT, || {
-        // Not while replicas are moved for equal shares: that needs the level.
+        // Retry, because the downgrade is rejected while a rebalance needs the higher level.
         Ok(klamm_internal(ctx, &["cluster", "finalize", "--level", "1", "--downgrade"]).ok())
     })?;
     wait_until("people are told", SHORT_TIMEOUT, || {
@@ -156,7 +158,7 @@ fn fence_broker(ctx: &mut TestContext<'_>) -> Result<()> {
     ensure!(pod["status"]["phase"] == "Running", "{}", pod["status"]);
     let doctor = "/usr/bin/klamm doctor log /data/klamm/journal-0 --problems";
     session.run(&format!("kubectl exec demo-1 -- {doctor}"))?;
-    // The others are needed now.
+    // With one broker fenced, no other may be restarted.
     let before = ctx.pod_uids("demo")?;
     session.run("kubectl klamm restart 2")?;
     wait_until("the restart is held up", SHORT_TIMEOUT, || {

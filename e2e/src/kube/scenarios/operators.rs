@@ -1,4 +1,5 @@
-//! The operator itself: it dies, is paused, has few rights, is removed, comes back; and what goes without it.
+//! Scenarios for the operator itself: crashes, pauses, restricted permissions, removal and
+//! reinstallation, and deletions without it.
 
 use std::time::{Duration, Instant};
 
@@ -63,16 +64,16 @@ pub(super) const ALL: &[Scenario] = &[
     },
 ];
 
-/// A release of the operator that is not called like its chart.
+/// An operator release whose name differs from its chart's.
 const OTHER_RELEASE: &str = "events";
 const READY_TIMEOUT: Duration = Duration::from_secs(30);
 const SHORT_TIMEOUT: Duration = Duration::from_secs(10);
-/// How long another operator may wait before it takes over.
+/// The timeout for another operator to become the leader.
 const FAILOVER_TIMEOUT: Duration = Duration::from_secs(20);
-/// How long a namespace may take to go.
+/// The timeout for deleting a namespace.
 const DELETE_TIMEOUT_FLAG: &str = "--timeout=60s";
 
-/// Three brokers and a topic, and both are ready.
+/// Creates three brokers and a topic, and waits until they are ready.
 fn set_up(ctx: &TestContext<'_>) -> Result<()> {
     ctx.apply(&(cluster("demo", 3) + &topic("orders", "partitions: 3, replicas: 3")))?;
     ctx.wait_for_ready("cluster.klamm.io", "demo", "True", READY_TIMEOUT)?;
@@ -83,7 +84,7 @@ fn set_up(ctx: &TestContext<'_>) -> Result<()> {
 fn namespace_deletion(ctx: &mut TestContext<'_>) -> Result<()> {
     let env = ctx.env();
     let result = check_namespace_deletion(ctx);
-    // Others need an operator, whatever became of this.
+    // Reinstall the operator for later scenarios, even after a failure.
     env.install_operator(&[]).and(result)
 }
 
@@ -105,13 +106,13 @@ fn check_namespace_deletion(ctx: &mut TestContext<'_>) -> Result<()> {
         let uninstall =
             ["-n", OPERATOR_NAMESPACE, "delete", "deployment", OPERATOR_RELEASE, "--timeout=30s"];
         env.kubectl(&uninstall)?;
-        // What is documented for that.
+        // The documented way to release the finalizers.
         let release = ["operator", "--release", "--namespace", OPERATOR_NAMESPACE];
         run(env.command(crate::server::klamm_binary()?).args(release)).map(drop)
     })
 }
 
-/// Waits until somebody else than `before` holds the lease; says who.
+/// Waits until a pod other than `before` holds the lease, and returns its name.
 fn next_holder(ctx: &TestContext<'_>, before: &str) -> Result<String> {
     wait_until("another operator takes over", FAILOVER_TIMEOUT, || {
         let current = ctx.lease_holder()?;
@@ -119,7 +120,7 @@ fn next_holder(ctx: &TestContext<'_>, before: &str) -> Result<String> {
     })
 }
 
-/// What an operator says of its writes, but for those of the lease.
+/// Returns an operator's metrics of API writes, excluding lease renewals.
 fn write_counters(ctx: &TestContext<'_>, pod: &str) -> Result<String> {
     let path = format!("/api/v1/namespaces/{OPERATOR_NAMESPACE}/pods/{pod}:9644/proxy/metrics");
     let metrics = ctx.env().kubectl(&["get", "--raw", &path])?;
@@ -133,7 +134,7 @@ fn write_counters(ctx: &TestContext<'_>, pod: &str) -> Result<String> {
 
 fn leader_failover(ctx: &mut TestContext<'_>) -> Result<()> {
     set_up(ctx)?;
-    // A kubelet that asks whether it lives would end the one that is paused, before it wakes.
+    // The liveness probe would restart the paused operator before it resumes.
     let no_liveness_probe = "{\"spec\":{\"template\":{\"spec\":{\"containers\":[{\"name\":\"operator\",\"livenessProbe\":null}]}}}}";
     let deployment = format!("deployment/{OPERATOR_RELEASE}");
     ctx.env().kubectl(&[
@@ -145,7 +146,7 @@ fn leader_failover(ctx: &mut TestContext<'_>) -> Result<()> {
         no_liveness_probe,
     ])?;
     let result = check_leader_failover(ctx);
-    // One, as it was, whatever became of this.
+    // Restore the single operator, even after a failure.
     ctx.scale_operator(1)?;
     ctx.env().install_operator(&[]).and(result)
 }
@@ -155,7 +156,8 @@ fn check_leader_failover(ctx: &mut TestContext<'_>) -> Result<()> {
     let first = wait_until("somebody holds the lease", FAILOVER_TIMEOUT, || {
         Ok(Some(ctx.lease_holder()?).filter(|it| !it.is_empty()))
     })?;
-    // It gives nothing back; its pod goes too, else it would come back as the same.
+    // A killed operator does not release the lease. Delete its pod too, or it would restart with
+    // the same identity.
     signal(ctx, &first, "KILL")?;
     let kill = ["-n", OPERATOR_NAMESPACE, "delete", "pod", &first, "--force", "--grace-period=0"];
     ctx.env().kubectl(&kill)?;
@@ -196,7 +198,7 @@ fn namespaced_rbac(ctx: &mut TestContext<'_>) -> Result<()> {
     let watch_setting = format!("watchNamespaces={{{}}}", ctx.namespace());
     env.install_operator(&["--set", &watch_setting])?;
     let result = check_namespaced_rbac(ctx);
-    // Others need the operator of all namespaces, whatever became of this.
+    // Restore the cluster-wide operator for later scenarios, even after a failure.
     env.install_operator(&[]).and(result)
 }
 
@@ -269,7 +271,7 @@ fn installation_methods(ctx: &mut TestContext<'_>) -> Result<()> {
     let env = ctx.env();
     env.uninstall_operator()?;
     let result = check_installation_methods(ctx, &before);
-    // As others expect it, whatever became of this.
+    // Restore the usual release for later scenarios, even after a failure.
     let uninstall = [
         "uninstall",
         OTHER_RELEASE,

@@ -59,7 +59,7 @@ fn without_klamm(
     remove_crds(&session)?;
     let result = test(ctx, &session);
     if result.is_err() {
-        // Whatever is left would make the following scenarios fail too.
+        // Leftover resources would make the following scenarios fail too.
         let _ = run_section(&session, UNINSTALL, "Installed with Helm");
         let _ = run_section(&session, UNINSTALL, "Installed with kubectl or the demo");
     }
@@ -126,7 +126,7 @@ fn samples(ctx: &TestContext<'_>, session: &KubectlSession<'_>) -> Result<()> {
         std::fs::read_dir(Path::new(env!("CARGO_MANIFEST_DIR")).join("../manifests/samples"))?
     {
         let path = entry?.path();
-        // The demo has applied this one alone.
+        // The demo has already applied this sample on its own.
         if path.ends_with("orders.yaml") {
             continue;
         }
@@ -138,7 +138,8 @@ fn samples(ctx: &TestContext<'_>, session: &KubectlSession<'_>) -> Result<()> {
     Ok(())
 }
 
-/// Deleting the whole install is refused for the CRDs, and must not remove the policies that refuse it.
+/// Checks that deleting the whole installation is rejected for the CRDs, and leaves the policies
+/// that protect them.
 fn rejected_removal(ctx: &TestContext<'_>, session: &KubectlSession<'_>) -> Result<()> {
     ctx.patch("cluster.klamm.io", "demo", &serde_json::json!({ "deletionProtection": true }))?;
     for attempt in 1..=2 {

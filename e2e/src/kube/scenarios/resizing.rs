@@ -1,4 +1,5 @@
-//! More brokers, fewer, none; more replicas and fewer; while clients never pause.
+//! Changes of the broker count, replication factor and volume size, and hibernation, mostly under a
+//! continuous workload.
 
 use std::time::{Duration, Instant};
 
@@ -88,19 +89,20 @@ pub(super) const ALL: &[Scenario] = &[
 const KIND: &str = "cluster.klamm.io";
 const READY_TIMEOUT: Duration = Duration::from_secs(60);
 const SHORT_TIMEOUT: Duration = Duration::from_secs(20);
-/// How long it may take until replicas are where they are to be.
+/// The timeout for reassignments to finish.
 const REASSIGN_TIMEOUT: Duration = Duration::from_secs(180);
-/// How long a client may wait for an acknowledgement.
+/// The longest allowed gap in acknowledgements.
 const PAUSE_MAX: Duration = Duration::from_secs(2);
 
-/// A topic that takes a while to be moved: so many bytes are in each partition, and a broker copies so many per second.
+/// A topic that takes a while to move. Each partition has `BALLAST_BYTES`, and a broker copies
+/// `THROTTLE` bytes per second.
 const BALLAST: &str = "ballast";
 const BALLAST_BYTES: usize = 2 << 20;
 const THROTTLE: usize = 512 << 10;
-/// How many of its replicas each of two new brokers is to get at least.
+/// The minimum number of ballast replicas that each of the two new brokers must get.
 const NEW_REPLICAS_MIN: usize = 5;
 
-/// As [`witness::prepare`], and with [`BALLAST`].
+/// Like [`workload::prepare`], and also fills [`BALLAST`].
 fn prepare_with_ballast(ctx: &TestContext<'_>, brokers: u8) -> Result<()> {
     const PARTITIONS: usize = 12;
     let rate = format!("config: {{follower.replication.throttled.rate: \"{THROTTLE}\", ");
@@ -117,7 +119,7 @@ fn prepare_with_ballast(ctx: &TestContext<'_>, brokers: u8) -> Result<()> {
     Ok(())
 }
 
-/// Who is in sync, of each partition of a topic.
+/// Returns the ISR of each partition of a topic.
 fn isrs(ctx: &TestContext<'_>, topic: &str) -> Result<Vec<Vec<Value>>> {
     let output = klamm(ctx, &["topic", "describe", topic, "-o", "json"])?;
     let object: Value = serde_json::from_str(&output)?;
@@ -130,13 +132,13 @@ fn set_broker_count(ctx: &TestContext<'_>, replicas: u8) -> Result<()> {
     ctx.kubectl(&["patch", KIND, "demo", "--type=merge", "-p", &patch]).map(drop)
 }
 
-/// Each broker's id with its replicas.
+/// Returns each broker's ID and replica count.
 pub(super) fn replica_counts(ctx: &TestContext<'_>) -> Result<Vec<(i64, i64)>> {
     let id_and_count = |it: &Value| Some((it["id"].as_i64()?, it["replicas"].as_i64()?));
     Ok(brokers(ctx)?.iter().filter_map(id_and_count).collect())
 }
 
-/// Waits until the Cluster is at rest with so many pods.
+/// Waits until the Cluster is available and reconciled with `pods` pods.
 pub(super) fn wait_until_stable(ctx: &TestContext<'_>, pods: usize) -> Result<Duration> {
     let started_at = Instant::now();
     wait_until(&format!("{pods} brokers are at rest"), REASSIGN_TIMEOUT, || {
@@ -176,7 +178,7 @@ fn scale_up(ctx: &mut TestContext<'_>) -> Result<()> {
     wait_until("the new brokers have their share", REASSIGN_TIMEOUT, || {
         let all = isrs(ctx, BALLAST).unwrap_or_default();
         let counts = [3, 4].map(|id| all.iter().filter(|it| it.contains(&id.into())).count());
-        // A throttle holds on average: what comes first is a whole answer.
+        // A throttle holds only on average, because the first fetch response is sent in full.
         for count in counts.into_iter().filter(|count| *count >= NEW_REPLICAS_MIN) {
             fastest =
                 fastest.max((count * BALLAST_BYTES) as f64 / started_at.elapsed().as_secs_f64());
@@ -216,7 +218,8 @@ fn scale_down(ctx: &mut TestContext<'_>) -> Result<()> {
     workload.finish_within(ctx, PAUSE_MAX)
 }
 
-/// Waits until the first three brokers have all, and nothing is left of the others; gives how long these took to go.
+/// Waits until only the first three brokers and their volumes remain. Returns how long the
+/// scale-down took.
 fn wait_for_three_brokers(ctx: &TestContext<'_>) -> Result<Duration> {
     let elapsed = wait_until_stable(ctx, 3)?;
     let ids: Vec<i64> = replica_counts(ctx)?.into_iter().map(|(id, _)| id).collect();
@@ -238,7 +241,8 @@ fn cancel_scale_down(ctx: &mut TestContext<'_>) -> Result<()> {
     workload.finish_within(ctx, PAUSE_MAX)
 }
 
-/// Declares five brokers again once the last ones have begun to leave: the pods of `before` all stay.
+/// Scales back to five brokers once the last ones have started to drain. All pods of `before` must
+/// remain.
 fn cancel(ctx: &TestContext<'_>, before: &[(String, String)]) -> Result<()> {
     wait_until("they have given some replicas away", REASSIGN_TIMEOUT, || {
         let counts: Vec<i64> =
@@ -258,7 +262,8 @@ fn cancel(ctx: &TestContext<'_>, before: &[(String, String)]) -> Result<()> {
         Ok((counts.len() == 5 && is_even).then_some(()))
     })
     .with_context(|| format!("{:?}", replica_counts(ctx)))?;
-    // Replicas that are on their way are there twice, and no topic has more for that.
+    // Replicas that are being moved exist twice, which must not count as a higher replication
+    // factor.
     let events = ctx.events("demo")?;
     ensure!(!events.iter().any(|it| it.starts_with("ScaleDownRefused")), "{events:#?}");
     wait_until_stable(ctx, 5)?;
@@ -272,7 +277,7 @@ fn reject_scale_down(ctx: &mut TestContext<'_>) -> Result<()> {
     let (before, counts) = (ctx.pod_uids("demo")?, replica_counts(ctx)?);
     set_broker_count(ctx, 2)?;
     wait_until_rejected(ctx)?;
-    // That nothing happens cannot be waited for: an operator that went on would have begun by then.
+    // There is no event to wait for. An operator that wrongly proceeded would have started by then.
     std::thread::sleep(Duration::from_secs(10));
     ensure!(
         ctx.pod_uids("demo")? == before && replica_counts(ctx)? == counts,
@@ -289,7 +294,7 @@ fn wait_until_rejected(ctx: &TestContext<'_>) -> Result<()> {
     })
 }
 
-/// A broker that left and whose volume was kept begins anew on it.
+/// Removes a broker while retaining its volume, and adds it again on that volume.
 fn reuse_retained_volume(ctx: &mut TestContext<'_>) -> Result<()> {
     workload::prepare(ctx, 4)?;
     let retain = "{\"spec\":{\"storage\":{\"onScaleDown\":\"Retain\"}}}";
@@ -307,7 +312,7 @@ fn reuse_retained_volume(ctx: &mut TestContext<'_>) -> Result<()> {
     workload.finish_within(ctx, PAUSE_MAX)
 }
 
-/// Who votes on the metadata.
+/// Returns the IDs of the quorum's voters.
 pub(super) fn voters(ctx: &TestContext<'_>) -> Result<Vec<i64>> {
     let voter = |it: &Value| it["id"].as_i64().filter(|_| it["voter"] == true);
     Ok(brokers(ctx)?.iter().filter_map(voter).collect())
@@ -333,7 +338,7 @@ fn remove_voter_pool(ctx: &mut TestContext<'_>) -> Result<()> {
     workload.finish_within(ctx, PAUSE_MAX)
 }
 
-/// What each volume claim asks for.
+/// Returns the requested size of each volume claim.
 fn requested_sizes(ctx: &TestContext<'_>) -> Result<Vec<String>> {
     let claims = ctx.env().json(&["-n", ctx.namespace(), "get", "pvc"])?;
     let size =
@@ -353,11 +358,11 @@ fn resize_volumes(ctx: &mut TestContext<'_>) -> Result<()> {
     wait_until("each claim asks for more", SHORT_TIMEOUT, || {
         Ok((requested_sizes(ctx)? == ["2Gi"; 3]).then_some(()))
     })?;
-    // Something else that grows volumes has done so.
+    // Imitate another tool that expands volumes.
     let grown = "{\"spec\":{\"resources\":{\"requests\":{\"storage\":\"3Gi\"}}}}";
     ctx.kubectl(&["patch", "pvc", "data-demo-1", "-p", grown])?;
     ensure!(size("1Gi").is_err(), "it was let shrink");
-    // Time for the operator to take the larger claim back, or to restart somebody: it must do neither.
+    // Give the operator time to shrink the larger claim or restart a broker. It must do neither.
     std::thread::sleep(Duration::from_secs(10));
     let current = requested_sizes(ctx)?;
     ensure!(current == ["2Gi", "3Gi", "2Gi"], "{current:?}");

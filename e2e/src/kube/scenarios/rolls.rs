@@ -1,4 +1,4 @@
-//! Brokers are restarted because something was changed, while clients never pause.
+//! Rolling restarts after spec changes, under a continuous workload.
 
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
@@ -38,17 +38,18 @@ pub(super) const ALL: &[Scenario] = &[
 ];
 
 const READY_TIMEOUT: Duration = Duration::from_secs(60);
-/// How long three brokers may take to be restarted.
+/// The timeout for restarting three brokers.
 pub(super) const ROLL_TIMEOUT: Duration = Duration::from_secs(180);
-/// How long a client may wait for an acknowledgement.
+/// The longest allowed gap in acknowledgements.
 pub(super) const PAUSE_MAX: Duration = Duration::from_secs(2);
-/// The same while a process is paused or killed, or the operator is: what a silence costs.
+/// The longest allowed gap while a broker or the operator is paused or killed, which includes
+/// failure detection.
 pub(super) const UNRESPONSIVE_PAUSE_MAX: Duration = Duration::from_secs(10);
-/// How often all brokers are restarted in a row.
+/// The number of consecutive rolls.
 pub(super) const ROLLS: usize = 10;
 const SHORT_TIMEOUT: Duration = Duration::from_secs(20);
 
-/// Declares a setting that brokers read at their start only.
+/// Changes a setting that brokers read only at startup.
 pub(super) fn change_static_config(ctx: &TestContext<'_>, value: usize) -> Result<()> {
     let patch = format!(
         "{{\"spec\":{{\"config\":{{\"metadata.log.max.record.bytes.between.snapshots\":\"{value}\"}}}}}}"
@@ -56,7 +57,8 @@ pub(super) fn change_static_config(ctx: &TestContext<'_>, value: usize) -> Resul
     ctx.kubectl(&["patch", "cluster.klamm.io", "demo", "--type=merge", "-p", &patch]).map(drop)
 }
 
-/// Waits until each pod is another one than before and all is at rest; at no look two are away.
+/// Waits until every pod is replaced and reconciliation is done. Fails if fewer than two pods are
+/// ready at any poll.
 pub(super) fn wait_until_rolled(
     ctx: &TestContext<'_>,
     before: &[(String, String)],
@@ -80,7 +82,7 @@ pub(super) fn wait_until_rolled(
     Ok(started_at.elapsed())
 }
 
-/// The names of the brokers' pods that are ready and stay.
+/// Returns the names of the ready broker pods.
 pub(super) fn ready_pods(ctx: &TestContext<'_>) -> Result<BTreeSet<String>> {
     let all = ctx.pods("demo")?;
     let ready = all.iter().filter(|pod| is_ready(pod));

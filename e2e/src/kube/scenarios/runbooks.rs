@@ -1,4 +1,4 @@
-//! The pages of `docs/operations`, done as they are written.
+//! Runs the commands of the pages in `docs/operations` as they are written.
 
 use std::path::Path;
 use std::process::Command;
@@ -23,7 +23,7 @@ pub(super) const ALL: &[Scenario] = &[Scenario {
 
 const READY_TIMEOUT: Duration = Duration::from_secs(90);
 
-/// A person at a terminal: a kubeconfig whose namespace is the stage's, and kubectl's plugin.
+/// A user's shell, with the kubectl plugin and a kubeconfig that selects the scenario's namespace.
 pub(super) struct KubectlSession<'a> {
     stage: &'a TestContext<'a>,
     home: tempfile::TempDir,
@@ -44,7 +44,7 @@ impl<'a> KubectlSession<'a> {
         Ok(session)
     }
 
-    /// What a script says.
+    /// Runs a script and returns its output.
     pub(super) fn run(&self, script: &str) -> Result<String> {
         run(&mut self.command(script))
     }
@@ -61,7 +61,7 @@ impl<'a> KubectlSession<'a> {
         command
     }
 
-    /// Carries out the commands of a page, with these words in place of others.
+    /// Runs the commands of a page, after applying `replacements`.
     pub(super) fn run_page(&self, page: &str, replacements: &[(&str, &str)]) -> Result<()> {
         for script in commands(page, replacements)? {
             self.run(&script).with_context(|| format!("{page}: {script}"))?;
@@ -70,7 +70,7 @@ impl<'a> KubectlSession<'a> {
     }
 }
 
-/// The blocks of commands on a page, with these words in place of others.
+/// Returns the command blocks of a page, after applying `replacements`.
 pub(super) fn commands(page: &str, replacements: &[(&str, &str)]) -> Result<Vec<String>> {
     let text = read(&format!("docs/operations/{page}"))?;
     blocks(page, &replacements.iter().fold(text, |text, (from, to)| text.replace(from, to)))
@@ -101,7 +101,8 @@ fn run_runbooks(stage: &mut TestContext<'_>) -> Result<()> {
     workload::prepare(stage, 3)?;
     let file = tempfile::NamedTempFile::new()?;
     std::fs::write(file.path(), "still here\n")?;
-    // To the partition that is looked at on a disk: one without records has no folder.
+    // Write to the partition that is later inspected on disk, because an empty partition has no
+    // directory.
     klamm(stage, &["produce", TOPIC, "-p", "0", "--file", &file.path().display().to_string()])?;
     {
         let stage = &*stage;

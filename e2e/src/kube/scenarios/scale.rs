@@ -1,4 +1,4 @@
-//! Many resources at once.
+//! Scale tests with many resources.
 
 use std::time::{Duration, Instant};
 
@@ -40,19 +40,20 @@ pub(super) const ALL: &[Scenario] = &[
 ];
 
 const CONCURRENCY: usize = 32;
-/// How long a thousand topics may take.
+/// The time limit for a thousand topics to become ready.
 const READY_LIMIT: Duration = Duration::from_secs(20);
-/// How much of a machine's memory the operator may ever have taken.
+/// The limit for the operator's peak memory.
 const MEMORY_MAX: u64 = 64 << 20;
-/// The same with ten thousand topics: half of what the chart gives it.
+/// The limit with ten thousand topics, which is half of the chart's memory limit.
 const MEMORY_MAX_10K_TOPICS: u64 = 256 << 20;
-/// After which time a thousand are given up; the figure is more telling than a wait that ends at the limit.
+/// The timeout per thousand topics. It exceeds the time limit, so that a slow run still yields a
+/// measurement.
 const WAIT_TIMEOUT: Duration = Duration::from_secs(120);
-/// How long an operator with nothing to do is watched.
+/// How long the idle operator is observed.
 const IDLE_PERIOD: Duration = Duration::from_secs(60);
-/// How much of it that may work: a twentieth.
+/// The CPU time allowed in that period, which is 5%.
 const IDLE_CPU_SECONDS_MAX: f64 = 3.0;
-/// Before, it looks once more at what has changed last.
+/// The wait before that period, in which the operator reconciles the last changes once more.
 const FINAL_RECONCILE_TIME: Duration = Duration::from_secs(20);
 const CLUSTERS: usize = 100;
 const REQUESTS: &str = "klamm_operator_api_requests_total";
@@ -75,7 +76,8 @@ fn ten_thousand_topics(ctx: &mut TestContext<'_>) -> Result<()> {
     check_peak_memory(ctx, MEMORY_MAX_10K_TOPICS)
 }
 
-/// Being quiet, it has not stopped to listen: a topic that somebody deletes with a client comes back.
+/// Checks that the idle operator still watches the brokers: a topic deleted with a client is
+/// recreated.
 fn check_topic_recreated(ctx: &mut TestContext<'_>, name: &str) -> Result<()> {
     let id = || anyhow::Ok(ctx.get("topic.klamm.io", name)?["status"]["topicId"].take());
     let (before, started_at) = (id()?, Instant::now());
@@ -108,7 +110,7 @@ fn hundred_clusters(ctx: &mut TestContext<'_>) -> Result<()> {
         Ok(is_complete.then_some(()))
     })?;
     let applied = started_at.elapsed();
-    // Kubernetes makes some twenty a second, and the operator tells of each.
+    // Kubernetes creates about twenty pods per second, and the operator reports each in the status.
     let mut before = 0;
     wait_until_every(
         Duration::from_secs(20),
@@ -130,7 +132,8 @@ fn hundred_clusters(ctx: &mut TestContext<'_>) -> Result<()> {
     })
 }
 
-/// Declares a Cluster, and so many thousands of topics; gives how long it takes until these are ready.
+/// Creates a Cluster and `thousands` thousand Topics, and returns the time until the Topics are
+/// ready.
 fn create_topics(ctx: &mut TestContext<'_>, thousands: u32) -> Result<Duration> {
     ctx.apply(&cluster("demo", 3))?;
     ctx.wait_for_ready("cluster.klamm.io", "demo", "True", Duration::from_secs(60))?;
@@ -164,7 +167,8 @@ fn create_topics(ctx: &mut TestContext<'_>, thousands: u32) -> Result<Duration> 
     Ok(elapsed)
 }
 
-/// Has another operator take over, whose memory and counts are this scenario's alone; gives its pod.
+/// Replaces the operator, so that its memory use and counters reflect only this scenario. Returns
+/// the new pod.
 fn fresh_operator(ctx: &TestContext<'_>) -> Result<String> {
     let before = ctx.lease_holder()?;
     ctx.kill_operator()?;
@@ -172,7 +176,8 @@ fn fresh_operator(ctx: &TestContext<'_>) -> Result<String> {
     ctx.lease_holder()
 }
 
-/// Tells how many requests the operator has made, and what it does in the next minute, in which it may write nothing.
+/// Records the operator's request count and its activity during the next minute, in which it must
+/// not write.
 fn check_idle(ctx: &mut TestContext<'_>, holder: &str) -> Result<()> {
     let counters = || {
         let metric = |series| ctx.metric(OPERATOR_NAMESPACE, holder, series);
@@ -216,7 +221,7 @@ fn check_peak_memory(ctx: &mut TestContext<'_>, bytes: u64) -> Result<()> {
     Ok(())
 }
 
-/// Where the API server has the stage's resources of a kind.
+/// Returns the API path of a kind in the scenario's namespace.
 fn path(ctx: &TestContext<'_>, kind: &str) -> String {
     format!("/apis/klamm.io/v1alpha1/namespaces/{}/{kind}", ctx.namespace())
 }
@@ -230,7 +235,7 @@ fn create(ctx: &TestContext<'_>, kind: &str, resources: &[String]) -> Result<()>
     for_each_concurrently(resources, |it| api.create(path, it))
 }
 
-/// Makes a request for each, [`AT_ONCE`] at a time.
+/// Calls `send` for each item, [`CONCURRENCY`] at a time.
 fn for_each_concurrently<T: Sync>(all: &[T], send: impl Fn(&T) -> Result<()> + Sync) -> Result<()> {
     std::thread::scope(|scope| {
         let threads: Vec<_> = all
@@ -241,7 +246,8 @@ fn for_each_concurrently<T: Sync>(all: &[T], send: impl Fn(&T) -> Result<()> + S
     })
 }
 
-/// So many would not go in the time that a namespace has.
+/// Deletes all resources of a kind, because so many would exceed the timeout for deleting the
+/// namespace.
 fn delete_all(ctx: &mut TestContext<'_>, kind: &str) -> Result<()> {
     let (started_at, api, path) = (Instant::now(), ctx.api(), path(ctx, kind));
     for_each_concurrently(&items(ctx, &path)?, |resource| {
@@ -255,7 +261,7 @@ fn delete_all(ctx: &mut TestContext<'_>, kind: &str) -> Result<()> {
     Ok(())
 }
 
-/// How many resources of a kind have this in a field of their condition `Ready`.
+/// Counts the resources of a kind whose `Ready` condition has `expected` in `field`.
 fn count_by_ready(ctx: &TestContext<'_>, kind: &str, field: &str, expected: &str) -> Result<usize> {
     let all = items(ctx, &path(ctx, kind))?;
     Ok(all.iter().filter(|it| condition(it, "Ready")[field] == expected).count())

@@ -1,4 +1,4 @@
-//! An hour in which all that happens to a cluster in its life happens to one.
+//! A one-hour soak test that cycles through the events of a cluster's lifecycle.
 
 use std::time::{Duration, Instant};
 
@@ -22,20 +22,20 @@ pub(super) const ALL: &[Scenario] = &[Scenario {
     run: soak,
 }];
 
-/// For how long, in minutes; something shorter tries the scenario itself.
+/// The environment variable with the duration in minutes. A short run tests the scenario itself.
 const MINUTES_ENV: &str = "KLAMM_SOAK_MINUTES";
 const SHORT_TIMEOUT: Duration = Duration::from_secs(30);
-/// How long a client may wait when a process ends.
+/// The longest allowed gap in acknowledgements when a process dies.
 const PAUSE_MAX: Duration = Duration::from_secs(5);
 const RECORDS: usize = 30;
 const GROUP: &str = "night-watch";
-/// What was written last stays in memory, up to a bound (64 MiB) that the clients reach only towards the end: with a lower
-/// one, more memory in the end than in the beginning is a leak.
+/// A small tail cache. The workload would reach the default limit of 64 MiB only near the end; with
+/// this one, any memory growth is a leak.
 const SMALL_CACHE: &str = "config: {klamm.tail.cache.bytes: \"4194304\", ";
-/// How much more memory a process may take in the end than in the beginning.
+/// The allowed ratio of a process's final memory use to its initial use.
 const MEMORY_GROWTH_MAX: f64 = 1.25;
 
-/// What the brokers and the operator take, in bytes: the largest of the brokers counts.
+/// The resident memory of the largest broker and of the operator, in bytes.
 #[derive(Clone, Copy)]
 struct Memory {
     broker: f64,
@@ -52,7 +52,7 @@ fn soak(ctx: &mut TestContext<'_>) -> Result<()> {
     let file = tempfile::NamedTempFile::new()?;
     std::fs::write(file.path(), "an order\n".repeat(RECORDS))?;
     klamm(ctx, &["produce", "orders", "--file", &file.path().display().to_string()])?;
-    // There is no reset of a group that never was.
+    // Create the group, because only an existing group can be reset.
     check_consumed(ctx, RECORDS)?;
     let workload = Workload::start(ctx)?;
     let started_at = Instant::now();
@@ -62,7 +62,7 @@ fn soak(ctx: &mut TestContext<'_>) -> Result<()> {
         let event = run_round(ctx, round).with_context(|| format!("round {round}"))?;
         wait_until_healthy(ctx, count).with_context(|| format!("after round {round}: {event}"))?;
         samples.push(measure(ctx)?);
-        // Now, while the logs that explain it are there.
+        // Check now, while the logs that explain a pause still exist.
         let pause = workload.longest_pause();
         println!("    round {round}: {event}; the longest pause so far was {pause:?}");
         ensure!(pause <= PAUSE_MAX, "round {round}: {event}, and a partition paused for {pause:?}");
@@ -81,7 +81,7 @@ fn soak(ctx: &mut TestContext<'_>) -> Result<()> {
     workload.finish_within(ctx, PAUSE_MAX)
 }
 
-/// One thing after the other; says which.
+/// Runs the event for this round and returns its description.
 fn run_round(ctx: &TestContext<'_>, round: usize) -> Result<&'static str> {
     let scale = |replicas: u8| {
         let patch = format!("{{\"spec\":{{\"replicas\":{replicas}}}}}");
@@ -124,7 +124,7 @@ fn run_round(ctx: &TestContext<'_>, round: usize) -> Result<&'static str> {
     })
 }
 
-/// Has a group read all once more.
+/// Resets the group and checks that it rereads everything once.
 fn reset(ctx: &TestContext<'_>, round: usize) -> Result<()> {
     ctx.apply(&format!(
         "apiVersion: klamm.io/v1alpha1\nkind: ConsumerGroup\nmetadata: {{name: {GROUP}}}\nspec: {{clusterRef: {{name: \
@@ -139,7 +139,7 @@ fn reset(ctx: &TestContext<'_>, round: usize) -> Result<()> {
     check_consumed(ctx, 0)
 }
 
-/// The group reads what is left for it: so many records.
+/// Checks that the group consumes exactly `expected` records.
 fn check_consumed(ctx: &TestContext<'_>, expected: usize) -> Result<()> {
     let read =
         klamm(ctx, &["consume", "orders", "--group", GROUP, "--exit-at-end"])?.lines().count();

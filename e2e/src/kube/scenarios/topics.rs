@@ -1,4 +1,5 @@
-//! Topics: created, grown, refused, put right, adopted, contested, deleted by policy.
+//! Topic scenarios: creation, added partitions, rejected changes, drift correction, adoption,
+//! conflicts and deletion policies.
 
 use std::time::{Duration, Instant};
 
@@ -53,7 +54,7 @@ pub(super) const ALL: &[Scenario] = &[
 
 const KIND: &str = "topic.klamm.io";
 const SHORT_TIMEOUT: Duration = Duration::from_secs(10);
-/// How long what somebody else changed may stay so.
+/// The timeout for correcting an external change.
 const DRIFT_TIMEOUT: Duration = Duration::from_secs(5);
 
 fn set_up(ctx: &TestContext<'_>, extra_yaml: &str) -> Result<()> {
@@ -62,7 +63,7 @@ fn set_up(ctx: &TestContext<'_>, extra_yaml: &str) -> Result<()> {
     Ok(())
 }
 
-/// What `klamm topic describe` says of a topic, as JSON; nothing if there is none.
+/// Returns the JSON of `klamm topic describe`, or `None` if the topic does not exist.
 fn describe(ctx: &TestContext<'_>, name: &str) -> Result<Option<serde_json::Value>> {
     let bootstrap = ctx.bootstrap("demo")?;
     let output =
@@ -175,7 +176,7 @@ fn deletion_policy(ctx: &mut TestContext<'_>) -> Result<()> {
     Ok(())
 }
 
-/// Whose brokers do not answer at present is not let go: its policy says that its topic is to be deleted.
+/// Checks that a Topic with the delete policy keeps its finalizer while the brokers do not respond.
 fn check_deletion_waits(ctx: &TestContext<'_>) -> Result<()> {
     ctx.signal("demo-0", "STOP")?;
     let result = (|| {

@@ -25,13 +25,13 @@ pub(super) const ALL: &[Scenario] = &[Scenario {
     run: |ctx| from_release(ctx, LATEST_RELEASE, upgrade),
 }];
 
-/// It predates security.
+/// The first release, which predates security.
 pub(super) const FIRST_RELEASE: &str = "40eba7d";
 pub(super) const LATEST_RELEASE: &str = "a4001cd8";
 const KIND: &str = "cluster.klamm.io";
 const USERS: [&str; 2] = ["with-password", "with-certificate"];
 const SHORT_TIMEOUT: Duration = Duration::from_secs(30);
-/// How long an operator that is new may take to find something to change.
+/// The time that a new operator gets to make any changes.
 const RECONCILE_TIME: Duration = Duration::from_secs(20);
 
 /// The folder with the image and the charts of a release, which is built once.
@@ -67,7 +67,7 @@ fn documented_steps() -> Result<[String; 4]> {
     steps.try_into().map_err(|steps| anyhow!("the page has other steps: {steps:#?}"))
 }
 
-/// Installs this version's operator, and gives the image that it offers to the brokers.
+/// Installs this version's operator, and returns the broker image that it offers.
 pub(super) fn upgrade_operator(ctx: &TestContext<'_>) -> Result<String> {
     let [operator, ..] = documented_steps()?;
     KubectlSession::new(ctx)?.run(&operator)?;

@@ -1,6 +1,6 @@
-//! A set of small numbers, one bit each.
+//! A set of small integers, with one bit each.
 
-/// The set.
+/// A growable bit set.
 #[derive(Default)]
 pub(super) struct BitSet {
     words: Vec<u64>,
@@ -8,7 +8,7 @@ pub(super) struct BitSet {
 }
 
 impl BitSet {
-    /// Adds a number; whether it was new.
+    /// Inserts a number and returns whether it was new.
     pub(super) fn insert(&mut self, number: u64) -> bool {
         let (word, bit) = word_and_mask(number);
         if self.words.len() <= word {
@@ -20,12 +20,12 @@ impl BitSet {
         is_new
     }
 
-    /// How many there are.
+    /// Returns the number of elements.
     pub(super) fn count(&self) -> u64 {
         self.count
     }
 
-    /// Those that `other` has not.
+    /// Returns the elements that are not in `other`.
     pub(super) fn difference<'a>(&'a self, other: &'a Self) -> impl Iterator<Item = u64> + 'a {
         let other = other.words.iter().copied().chain(std::iter::repeat(0));
         let remaining = self.words.iter().zip(other).map(|(word_bits, other)| word_bits & !other);

@@ -1,24 +1,24 @@
-//! A group's history: where each member began when it was given a partition, and what was committed.
+//! The history of a group: where each member started after an assignment, and what was committed.
 //!
-//! Members are processes; their lines are put into the order of their moments before they are judged.
+//! Members are separate processes, so their events are sorted by time before they are checked.
 
 use std::collections::BTreeMap;
 
 use super::Violation;
 use crate::history::HistoryEvent;
 
-/// What members did.
+/// The reads and commits of all members.
 #[derive(Default)]
 pub(super) struct GroupHistory {
     operations: Vec<(i64, usize, Operation)>,
-    /// The offset after the last that was read of each partition.
+    /// The offset after the last record read from each partition.
     positions: BTreeMap<i32, i64>,
-    /// When a member was given the partition that it has, and where it is there.
+    /// The time of each current assignment, by member and partition.
     assigned_at: BTreeMap<(usize, i32), i64>,
 }
 
 enum Operation {
-    /// Read from one offset up to another, given the partition at a moment.
+    /// A read of the offsets `first..next`, under the assignment made at `assigned_at`.
     Read {
         partition: i32,
         first: i64,
@@ -74,10 +74,10 @@ impl GroupHistory {
     pub(super) fn finish(mut self) -> Vec<(Violation, String)> {
         self.operations.sort_by_key(|(at, ..)| *at);
         let mut violations = Vec::new();
-        // By partition: when it was committed, and the largest offset then.
+        // By partition: the time of each commit, and the largest committed offset up to then.
         let mut committed: BTreeMap<i32, Vec<(i64, i64)>> = BTreeMap::new();
         let mut position: BTreeMap<i32, i64> = BTreeMap::new();
-        // By member and partition: since when, and the offset that comes next.
+        // By member and partition: the time of the assignment, and the next expected offset.
         let mut assignments: BTreeMap<(usize, i32), (i64, i64)> = BTreeMap::new();
         for (at, member, operation) in self.operations {
             match operation {

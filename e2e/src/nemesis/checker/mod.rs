@@ -1,8 +1,11 @@
-//! Judges a history while it is made, after Jepsen's workload for Kafka: what was acknowledged is read
-//! once, where it was acknowledged, in the order in which it was sent; what was refused is not read; who
-//! reads goes on where they stopped; what was committed stays committed.
+//! An online history checker, modelled on Jepsen's Kafka workload. It checks that:
 //!
-//! Eight bytes and two bits per record; each line is looked at once.
+//! - an acknowledged record is read once, at its acknowledged offset and in send order;
+//! - a rejected record is never read;
+//! - a reader continues where it stopped;
+//! - a committed offset stays committed.
+//!
+//! It uses eight bytes and two bits per record, and processes each event once.
 
 mod bits;
 mod members;
@@ -17,97 +20,97 @@ use crate::history::{HistoryEvent, Value};
 use members::GroupHistory;
 use partition::PartitionHistory;
 
-/// How many breaches of a kind are told.
+/// The number of examples kept per kind of violation.
 const EXAMPLES_MAX: usize = 5;
 
-/// What must not be.
+/// A kind of violation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Violation {
-    /// Acknowledged or read, and not there in the end.
+    /// A record was acknowledged or read, but is missing at the end.
     Lost,
-    /// There twice.
+    /// A record is stored twice.
     Duplicated,
-    /// Two values at one offset.
+    /// Two values were seen at one offset.
     Inconsistent,
-    /// Behind a later record of its producer.
+    /// A record is stored after a later record of its producer.
     Reordered,
-    /// Nobody sent it, or not to this partition.
+    /// A record was never sent, or was sent to another partition.
     Invented,
-    /// It had to be refused, and was acknowledged or read.
+    /// A record that had to be rejected was acknowledged or read.
     Aborted,
-    /// A poll gave what the same reader had read.
+    /// A poll returned records that the same reader had already read.
     PollBack,
-    /// A poll left out what the reader had not read.
+    /// A poll skipped records that the reader had not read.
     PollSkip,
-    /// A group went on before what it had committed.
+    /// A group resumed before its committed offset.
     CommitBack,
-    /// It did not go on after all was healed.
+    /// The cluster made no progress after all faults were healed.
     Stuck,
-    /// A broker ended by itself.
+    /// A broker exited unexpectedly.
     Died,
 }
 
-/// Who says a line.
+/// The client that logged an event.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum ClientId {
-    /// The producer of this number.
+    /// The producer with this number.
     Producer(u8),
-    /// The producer of this number, all of whose records must be refused.
+    /// The producer with this number, whose records must all be rejected.
     OversizedProducer(u8),
-    /// A reader of all partitions, from their beginning.
+    /// A reader of all partitions from the beginning.
     Reader(usize),
-    /// The reader of everything in the end.
+    /// The reader that reads everything back at the end.
     FinalReader,
     /// A member of the group.
     Member(usize),
 }
 
-/// What was counted, and what is wrong.
+/// The checker's counts and violations.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CheckReport {
     /// Records that were acknowledged.
     pub acked: u64,
-    /// Records that the client gave up on, or never heard of.
+    /// Records that were sent but never acknowledged.
     pub unknown: u64,
-    /// Records that were refused, as they must be.
+    /// Records that were correctly rejected.
     #[serde(default)]
     #[serde(rename = "refused")]
     pub rejected: u64,
-    /// Records that are there in the end.
+    /// Records in the log at the end.
     #[serde(rename = "there")]
     pub stored: u64,
-    /// Records that readers and members read.
+    /// Records consumed by readers and members.
     pub read: u64,
-    /// Commits that were taken.
+    /// Accepted offset commits.
     pub commits: u64,
-    /// How often each breach was found.
+    /// The number of violations of each kind.
     #[serde(rename = "breaches")]
     pub violations: BTreeMap<Violation, u64>,
-    /// The first of each kind, told.
+    /// Descriptions of the first violations of each kind.
     #[serde(rename = "told")]
     pub examples: Vec<String>,
 }
 
-/// The judge.
+/// The history checker.
 #[derive(Default)]
 pub struct Checker {
     partitions: BTreeMap<i32, PartitionHistory>,
     members: GroupHistory,
-    /// The producers whose records must be refused.
+    /// The producers whose records must be rejected.
     oversized_producers: BTreeSet<u8>,
     report: CheckReport,
 }
 
 impl Checker {
-    /// Who is going to speak: what must be refused is known before anybody reads.
+    /// Registers a client, so that the oversized producers are known before any read.
     pub fn register(&mut self, client: ClientId) {
         if let ClientId::OversizedProducer(producer) = client {
             self.oversized_producers.insert(producer);
         }
     }
 
-    /// Looks at a line.
+    /// Processes a client event.
     pub fn observe(&mut self, client: ClientId, event: &HistoryEvent) {
         if let HistoryEvent::Read { partition, records, .. } = event {
             let is_oversized =
@@ -175,7 +178,7 @@ impl Checker {
         }
     }
 
-    /// Something that only the run itself can see.
+    /// Records a violation, including those that only the harness can observe.
     pub fn report_violation(&mut self, violation: Violation, detail: impl fmt::Display) {
         let count = self.report.violations.entry(violation).or_default();
         *count += 1;
@@ -184,22 +187,22 @@ impl Checker {
         }
     }
 
-    /// How many records were acknowledged so far.
+    /// Returns the number of acknowledged records so far.
     pub fn acked(&self) -> u64 {
         self.report.acked
     }
 
-    /// Whether something is wrong already.
+    /// Whether a violation has been found.
     pub fn has_violations(&self) -> bool {
         !self.report.violations.is_empty()
     }
 
-    /// How far the group has read each partition.
+    /// Returns how far the group has read each partition.
     pub fn group_positions(&self) -> BTreeMap<i32, i64> {
         self.members.positions()
     }
 
-    /// The end of the history. All that was there must have been read by the last reader.
+    /// Runs the final checks. The final reader must have read every partition to its end.
     pub fn finish(mut self) -> CheckReport {
         for (index, partition) in std::mem::take(&mut self.partitions) {
             let summary = partition.end();

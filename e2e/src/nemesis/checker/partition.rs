@@ -1,4 +1,4 @@
-//! One partition's history: who said what is at which offset, and who has read how far.
+//! The history of one partition: the value seen at each offset, and each reader's position.
 
 use std::collections::BTreeMap;
 
@@ -6,36 +6,36 @@ use super::bits::BitSet;
 use super::{ClientId, Violation};
 use crate::history::Value;
 
-/// What was said about a partition.
+/// The observations about one partition.
 pub(super) struct PartitionHistory {
     index: i32,
-    /// What is at each offset, plus one; 0 is not known.
+    /// The value at each offset plus one, or 0 if unknown.
     values: Vec<u64>,
     producers: BTreeMap<u8, ProducerHistory>,
     /// The offset that each reader must read next.
     readers: BTreeMap<ClientId, i64>,
-    /// Where the partition ends, if the last reader asked.
+    /// The end offset, once the final reader has reported it.
     end: Option<i64>,
 }
 
-/// What one producer sent here.
+/// The records of one producer in this partition.
 #[derive(Default)]
 struct ProducerHistory {
     acked: BitSet,
     stored: BitSet,
-    /// The number after the largest that is there.
+    /// One more than the largest stored sequence number.
     next: u64,
-    /// The number after the last that was sent, if the producer told.
+    /// One more than the last sequence number sent, if the producer reported it.
     sent: Option<u64>,
 }
 
-/// What a partition's history came to.
+/// The final result for a partition.
 pub(super) struct PartitionSummary {
-    /// Records that are there.
+    /// The number of stored records.
     pub(super) stored: u64,
-    /// Records that were sent and not acknowledged.
+    /// The number of records that were sent but not acknowledged.
     pub(super) unknown: u64,
-    /// What is wrong.
+    /// The violations found.
     pub(super) violations: Vec<(Violation, String)>,
 }
 
@@ -47,7 +47,7 @@ impl PartitionHistory {
         Self { index, values, producers, readers, end: None }
     }
 
-    /// A record was acknowledged at `offset`.
+    /// Records an acknowledgement at `offset`.
     pub(super) fn on_ack(&mut self, value: Value, offset: i64) -> Violations {
         let history = self.producers.entry(value.producer()).or_default();
         let is_new = history.acked.insert(value.number());
@@ -59,17 +59,17 @@ impl PartitionHistory {
         violations
     }
 
-    /// A producer tells how many it sent.
+    /// Records how many records a producer sent.
     pub(super) fn on_sent(&mut self, producer: u8, next: u64) {
         self.producers.entry(producer).or_default().sent = Some(next);
     }
 
-    /// The last reader asked where the partition ends.
+    /// Records the end offset that the final reader saw.
     pub(super) fn set_end_offset(&mut self, offset: i64) {
         self.end = Some(offset);
     }
 
-    /// A reader read these, after what it read before.
+    /// Records a reader's next records, which must continue from its position.
     pub(super) fn on_read(&mut self, reader: ClientId, records: &[(i64, Value)]) -> Violations {
         let mut violations = self.check_consistency(records);
         let next = self.readers.entry(reader).or_default();
@@ -96,7 +96,7 @@ impl PartitionHistory {
         violations
     }
 
-    /// What is said to be at offsets must be what was said before.
+    /// Checks that each offset has the same value as in earlier observations.
     pub(super) fn check_consistency(&mut self, records: &[(i64, Value)]) -> Violations {
         let mut violations = Vec::new();
         for (offset, value) in records {
@@ -105,7 +105,7 @@ impl PartitionHistory {
                 violations
                     .push((Violation::Invented, format!("partition {index}, {offset}: {value:?}")));
             }
-            // A client that knows of a duplicate may not know where the record is.
+            // A client may not know the offset of a record that was acknowledged as a duplicate.
             let Ok(slot) = usize::try_from(*offset) else { continue };
             if self.values.len() <= slot {
                 self.values.resize(slot + 1, 0);
@@ -128,11 +128,11 @@ impl PartitionHistory {
         let mut violations = Vec::new();
         let position = self.readers.get(&ClientId::FinalReader).copied().unwrap_or(0);
         if self.end.is_none_or(|end| position < end) {
-            // Nobody knows what is there.
+            // The log was not read completely, so its content is unknown.
             violations.push((Violation::Stuck, format!("read to {position} of {:?}", self.end)));
             return PartitionSummary { stored: 0, unknown: 0, violations };
         }
-        // Acknowledged or read beyond the end: it was there, and is not.
+        // A record that was acknowledged or read beyond the final end is lost.
         let beyond = usize::try_from(position).unwrap_or(0);
         for (offset, value) in self.values.iter().enumerate().skip(beyond) {
             if *value != 0 {

@@ -1,4 +1,4 @@
-//! Each breach in a history that has it, and a history that has none.
+//! Checks that each kind of violation is detected, and that a valid history has none.
 
 use super::*;
 
@@ -29,7 +29,7 @@ fn committed(member: usize, at: i64, offset: i64) -> (ClientId, HistoryEvent) {
     (ClientId::Member(member), HistoryEvent::Committed { at, partition: 0, offset })
 }
 
-/// The last reader has read to the end, unless the history says where that is.
+/// Checks a history. Unless it states an end offset, the log ends where the final reader stopped.
 fn check(history: &[(ClientId, HistoryEvent)]) -> CheckReport {
     let mut checker = Checker::default();
     let last = history.iter().filter(|(client, _)| *client == ClientId::FinalReader);

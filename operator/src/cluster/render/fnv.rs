@@ -1,8 +1,8 @@
-//! A hash that is the same in every version of every library. Pure.
+//! A hash function whose output is stable across compiler and library versions. Pure.
 
 use std::fmt;
 
-/// FNV-1a, 64 bits.
+/// The 64-bit FNV-1a hash.
 pub(super) struct Fnv(u64);
 
 impl Default for Fnv {

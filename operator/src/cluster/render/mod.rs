@@ -1,26 +1,27 @@
-//! What Kubernetes shall hold for a Cluster, as objects. Pure: the same Cluster and [`Known`] give the same bytes, so
-//! that a look at nothing new writes nothing.
+//! Renders the desired Kubernetes objects of a Cluster. Pure: the same Cluster and [`RenderInputs`]
+//! give the same bytes, so a reconcile without changes writes nothing.
 //!
-//! ```text
-//! Cluster ─┬─ nodes.rs         which nodes: id, pod, roles, who votes at first
-//!          ├─ settings.rs      each node's properties file                → ConfigMap NAME-brokers
-//!          ├─ stateful_set.rs  one per pool: pods and their volumes       → StatefulSet NAME[-POOL]
-//!          ├─ services.rs      how pods and clients are reached           → Services, ConfigMap NAME-connection
-//!          └─ policies.rs      who may disturb and who may connect        → PodDisruptionBudget, NetworkPolicy
-//! ```
+//! | Module | Renders |
+//! | --- | --- |
+//! | `nodes.rs` | The list of nodes: ID, pod, roles and initial voters |
+//! | `settings.rs` | Each node's properties file |
+//! | `stateful_set.rs` | One StatefulSet per pool |
+//! | `services.rs` | Services and the connection ConfigMap |
+//! | `policies.rs` | The PodDisruptionBudget and the NetworkPolicy |
 //!
-//! | object | name | what for |
+//! | Object | Name | Purpose |
 //! | --- | --- | --- |
-//! | Service, headless | `NAME-brokers` | a name in DNS for each pod, ready or not |
-//! | Service | `NAME-bootstrap` | where clients begin |
-//! | Service | `NAME-LISTENER`, `NAME-LISTENER-ID` | the same for listeners outside, and each broker's |
-//! | ConfigMap | `NAME-brokers` | POD.properties for each pod |
-//! | ConfigMap | `NAME-connection` | what an application needs: `bootstrap.servers` |
-//! | StatefulSet | `NAME`, or `NAME-POOL` | the pods and their volumes |
-//! | PodDisruptionBudget, NetworkPolicy | `NAME` | one eviction at a time; brokers' own ports are the brokers' |
+//! | Headless Service | `NAME-brokers` | A DNS name for each pod, ready or not |
+//! | Service | `NAME-bootstrap` | The bootstrap address |
+//! | Service | `NAME-LISTENER`, `NAME-LISTENER-ID` | External bootstrap and broker addresses |
+//! | ConfigMap | `NAME-brokers` | `POD.properties` for each pod |
+//! | ConfigMap | `NAME-connection` | Client settings, such as `bootstrap.servers` |
+//! | StatefulSet | `NAME` or `NAME-POOL` | The pods and their volumes |
+//! | PodDisruptionBudget | `NAME` | Allows one eviction at a time |
+//! | NetworkPolicy | `NAME` | Restricts the internal port to brokers and the operator |
 //!
-//! Volumes are not owned by the Cluster: they outlive it (`storage.onDelete`). Their labels say of which cluster they
-//! are, by its id, and whether it was formed (design decision 11).
+//! Volumes have no owner reference, so they outlive the Cluster (`storage.onDelete`). Their labels
+//! record the cluster ID and whether the cluster was formed (`docs/internals/operator.md`).
 
 use std::collections::BTreeMap;
 use std::rc::Rc;
@@ -51,33 +52,38 @@ pub use settings::{
 #[cfg(test)]
 mod tests;
 
-/// Longest name of a Cluster: what is made of it has to be a name in DNS, and a label.
+/// The maximum length of a Cluster's name. Names derived from it must be valid DNS labels and label
+/// values.
 pub const MAX_NAME_LEN: usize = crds::admission::CLUSTER_NAME_MAX;
-/// Which Cluster an object belongs to.
+/// The label that names an object's Cluster.
 pub const CLUSTER_LABEL: &str = "klamm.io/cluster";
-/// Which pool.
+/// The label that names an object's node pool.
 pub const POOL_LABEL: &str = "klamm.io/pool";
-/// The id of the cluster whose data a volume holds.
+/// The label with the ID of the cluster whose data a volume holds.
 pub const CLUSTER_ID_LABEL: &str = "klamm.io/cluster-id";
-/// Whether that cluster was formed: then nothing empty forms another one.
+/// The label that marks a volume's cluster as formed, so that empty brokers do not form a second
+/// one.
 pub const FORMED_LABEL: &str = "klamm.io/formed";
-/// On a StatefulSet whose image a person has declared. Who takes that back gets the operator's own.
+/// On a StatefulSet: the image set in `spec.image`. If the user removes that field, the operator's
+/// default image applies.
 pub const DECLARED_IMAGE_ANNOTATION: &str = "klamm.io/declared-image";
-/// What brokers were started with, as a hash: who differs needs a restart.
+/// On pods: a hash of the static broker configuration. A pod with a different hash needs a restart.
 pub const SETTINGS_ANNOTATION: &str = "klamm.io/settings";
-/// On a pod: somebody wants it restarted, whatever it runs with. The pod that follows has none.
+/// On a pod: requests a restart even if the pod is up to date. Its replacement does not have the
+/// annotation.
 pub const RESTART_ANNOTATION: &str = "klamm.io/restart";
-/// On a Cluster: the id of a broker that is kept stopped.
+/// On a Cluster: the ID of a broker to keep stopped.
 pub const FENCE_ANNOTATION: &str = "klamm.io/fence";
-/// In a broker's file, with `true`: its process does nothing but to answer probes. `klamm broker` reads it; it is no
-/// setting of the broker, which is not there then.
+/// A key in a broker's properties file. If `true`, the process only responds to probes.
+/// `klamm broker` reads it itself; it is not a broker setting, because no broker is started.
 pub const FENCED: &str = "klamm.fenced";
-/// On the StatefulSet of a pool: the pool as it was declared. One that is declared no more keeps its nodes until they have
-/// left.
+/// On a pool's StatefulSet: the pool's spec, so that a pool removed from the Cluster keeps its
+/// nodes until they are drained.
 pub const POOL_ANNOTATION: &str = "klamm.io/pool";
-/// On a StatefulSet that hibernates: how many nodes it had.
+/// On a hibernated StatefulSet: its number of replicas before hibernation.
 pub const HIBERNATED_ANNOTATION: &str = "klamm.io/asleep";
-/// What an object was made from, as a hash: one that differs is made anew, also where a field went.
+/// A hash of the rendered object. An object whose hash differs is applied again, which also covers
+/// removed fields.
 pub const RENDERED_ANNOTATION: &str = "klamm.io/rendered";
 /// On a StatefulSet: the operator's image pull Secrets when the Cluster was created, separated by commas.
 pub const PULL_SECRETS_ANNOTATION: &str = "klamm.io/pull-secrets";
@@ -85,38 +91,39 @@ pub const PULL_SECRETS_ANNOTATION: &str = "klamm.io/pull-secrets";
 pub const LISTENER_LABEL: &str = "klamm.io/listener";
 /// On pods whose internal listener is configured with TLS.
 pub const INTERNAL_TLS_ANNOTATION: &str = "klamm.io/internal-tls";
-/// The environment variable of a pod that holds its node's address.
+/// The environment variable with the address of the pod's Kubernetes node.
 const NODE_ADDRESS: &str = "NODE_ADDRESS";
-/// The port among brokers, and of who operates them.
+/// The port for inter-broker and administrative traffic.
 pub const INTERNAL_PORT: u16 = 9090;
-/// The port for `kubectl klamm forward`, on each pod's loopback.
+/// The port for `kubectl klamm forward`, bound to each pod's loopback interface.
 pub const FORWARD_PORT: u16 = 9091;
-/// The port of probes and metrics.
+/// The port for probes and metrics.
 pub const HTTP_PORT: u16 = 9644;
 
-/// What rendering needs besides the Cluster.
+/// The inputs to rendering besides the Cluster.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct RenderInputs {
-    /// The cluster's id: that of the volumes that are there, else one for ever of this resource.
+    /// The cluster ID: from the existing volumes, or else a fixed one for this resource.
     pub cluster_id: String,
-    /// Whether it was formed.
+    /// Whether the cluster's quorum has been formed.
     pub is_formed: bool,
-    /// The image of brokers whose Cluster names none.
+    /// The image to use if the Cluster does not set one.
     pub image: String,
-    /// Where a broker is reached from outside through a listener: host and port. The host of a node is the pod's to
-    /// know.
+    /// The external host and port, by listener name and broker ID. The host is `None` if it is the
+    /// address of the Kubernetes node, which only the pod knows.
     pub external_addresses: BTreeMap<(String, i32), (Option<String>, u16)>,
-    /// The volume claim templates of StatefulSets that are there already, by name: they never change.
+    /// The volume claim templates of existing StatefulSets, by name. They are immutable.
     pub claim_templates: BTreeMap<String, Value>,
-    /// How large the volume of each pod is, of those that are there.
+    /// The capacity of each existing volume, by pod name.
     pub capacities: BTreeMap<String, Quantity>,
-    /// What stands in the way of pods for now: then there are Services and policies only.
+    /// The reason why pods cannot be created yet. If set, only Services and policies are rendered.
     pub blocked: Option<String>,
-    /// The namespace of the operator, whose pods may connect as brokers do.
+    /// The operator's namespace. Operator pods may connect to the internal port.
     pub operator_namespace: String,
-    /// Whether this is OpenShift, which chooses under which user and group pods run.
+    /// Whether this is OpenShift, which assigns the user and group IDs of pods.
     pub is_openshift: bool,
-    /// Whether one or two brokers are to be left, and there were no more before: others only change places with them.
+    /// Whether the cluster had and will have at most two brokers. Additional pods exist only
+    /// temporarily, to replace them.
     pub is_small_cluster: bool,
     /// The client listeners in the current pod template.
     pub deployed_listeners: Vec<String>,
@@ -126,8 +133,9 @@ pub struct RenderInputs {
     pub tls: Option<Rc<BrokerTls>>,
 }
 
-/// What Kubernetes shall hold for `cluster`, in the order in which it is written. What needs an address that is not
-/// known yet ([`Known::outside`]) is left out, and said: brokers would tell clients the wrong one.
+/// Renders the objects of `cluster`, in the order in which they are applied. Objects that need an
+/// external address which is not known yet ([`RenderInputs::external_addresses`]) are omitted and
+/// reported, because brokers would advertise a wrong address.
 pub fn render(cluster: &Cluster, inputs: &RenderInputs) -> Rendered {
     let ctx = RenderContext { cluster, inputs, nodes: nodes(&cluster.spec) };
     let mut objects = services::render(&ctx);
@@ -155,8 +163,8 @@ pub fn render(cluster: &Cluster, inputs: &RenderInputs) -> Rendered {
     Rendered { objects, pending_listeners, is_complete }
 }
 
-/// Notes on an object what it was made from. The claims of a StatefulSet never change, but for what the API server
-/// writes into them.
+/// Annotates an object with a hash of its content. The hash excludes `volumeClaimTemplates`, which
+/// are immutable except for fields that the API server adds.
 fn annotate_hash(object: &mut Value) {
     let mut hashed = object.clone();
     if let Some(spec) = hashed["spec"].as_object_mut() {
@@ -170,18 +178,18 @@ fn annotate_hash(object: &mut Value) {
     );
 }
 
-/// What [`render`] came to.
+/// The result of [`render`].
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Rendered {
-    /// The objects, each with `apiVersion`, `kind`, name, namespace, labels and owner.
+    /// The objects, each with `apiVersion`, `kind`, name, namespace, labels and owner reference.
     pub objects: Vec<Value>,
-    /// Listeners whose address outside is not known yet, for people.
+    /// The names of listeners whose external addresses are not known yet.
     pub pending_listeners: Vec<String>,
-    /// Whether nothing was left out.
+    /// Whether the StatefulSets and the brokers' ConfigMap were rendered too.
     pub is_complete: bool,
 }
 
-/// A Cluster that is being rendered.
+/// The Cluster that is being rendered, with its inputs and nodes.
 struct RenderContext<'a> {
     cluster: &'a Cluster,
     inputs: &'a RenderInputs,
@@ -201,17 +209,17 @@ impl RenderContext<'_> {
         self.cluster.metadata.namespace.as_deref().unwrap_or("default")
     }
 
-    /// The name of something of the Cluster.
+    /// Returns the Cluster's name with `suffix` appended.
     fn name(&self, suffix: &str) -> String {
         format!("{}-{suffix}", self.cluster_name())
     }
 
-    /// The labels by which its pods are found; they never change.
+    /// Returns the immutable selector labels of the Cluster's pods.
     fn selector(&self) -> Value {
         json!({ CLUSTER_LABEL: self.cluster_name(), "app.kubernetes.io/component": "broker" })
     }
 
-    /// The labels of everything.
+    /// Returns the labels that all of the Cluster's objects carry.
     fn labels(&self) -> Value {
         json!({
             "app.kubernetes.io/name": "klamm",
@@ -222,7 +230,8 @@ impl RenderContext<'_> {
         })
     }
 
-    /// An object of the Cluster, which goes with it.
+    /// Builds an object with an owner reference to the Cluster, so that it is garbage collected
+    /// with it.
     fn object(&self, api_version: &str, kind: &str, name: &str, body: Value) -> Value {
         let mut object = json!({
             "apiVersion": api_version,
@@ -246,7 +255,7 @@ impl RenderContext<'_> {
     }
 }
 
-/// Puts `from` into `into`, object by object.
+/// Merges `from` into `into`, recursing into JSON objects.
 fn merge(into: &mut Value, from: Value) {
     match (into, from) {
         (Value::Object(into), Value::Object(from)) => {

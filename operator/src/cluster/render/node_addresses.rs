@@ -5,12 +5,12 @@ use serde_json::{Value, json};
 
 use super::overrides::append;
 
-/// On a pod: the wanted address types by listener, as JSON.
+/// Pod annotation with the requested address types by listener, as JSON.
 pub(crate) const ADDRESS_TYPES_ANNOTATION: &str = "klamm.io/node-address-types";
 const VOLUME: &str = "klamm-node";
 const MOUNT_PATH: &str = "/etc/klamm-node";
 
-/// On a pod: the address that the operator found for a listener.
+/// Returns the key of the pod annotation in which the operator records a listener's address.
 pub(crate) fn address_annotation(listener: &str) -> String {
     format!("klamm.io/node-address.{listener}")
 }

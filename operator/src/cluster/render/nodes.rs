@@ -1,32 +1,32 @@
-//! Which nodes a Cluster has. Pure.
+//! Derives a Cluster's nodes from its spec. Pure.
 
 use std::ops::Range;
 
 use crds::ClusterSpec;
 use crds::cluster::{NodePool, PoolRoles};
 
-/// From so many nodes on that may vote, three do at first.
+/// The number of eligible nodes from which a cluster starts with three voters.
 const MIN_NODES_FOR_THREE_VOTERS: usize = 3;
-/// From so many on, five.
+/// The number of eligible nodes from which a cluster starts with five voters.
 const MIN_NODES_FOR_FIVE_VOTERS: usize = 9;
 
-/// One node.
+/// A broker or controller node.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Node {
-    /// Its id in Kafka's words.
+    /// The Kafka node ID.
     pub id: i32,
-    /// Its place in its StatefulSet.
+    /// The ordinal of the node's pod in its StatefulSet.
     pub ordinal: i32,
-    /// Its pool; `None` without pools.
+    /// The node's pool; `None` if the Cluster has no pools.
     pub pool: Option<String>,
-    /// What it is.
+    /// The node's process roles.
     pub roles: PoolRoles,
-    /// Whether a new cluster begins with its vote.
+    /// Whether the node is an initial voter of a new cluster.
     pub is_voter: bool,
 }
 
 impl Node {
-    /// The name of its StatefulSet.
+    /// Returns the name of the node's StatefulSet.
     pub fn stateful_set(&self, cluster: &str) -> String {
         match &self.pool {
             None => cluster.to_owned(),
@@ -34,29 +34,30 @@ impl Node {
         }
     }
 
-    /// The name of its pod.
+    /// Returns the name of the node's pod.
     pub fn pod(&self, cluster: &str) -> String {
         format!("{}-{}", self.stateful_set(cluster), self.ordinal)
     }
 
-    /// Whether it holds partitions.
+    /// Whether the node has the broker role, and so hosts partitions.
     pub fn is_broker(&self) -> bool {
         self.roles != PoolRoles::Controller
     }
 }
 
-/// The pod that the node `id` of `cluster` has, or had when more were declared.
+/// Returns the pod name of node `id` in `cluster`, even if the node has been removed from the spec.
 pub fn pod_name(cluster: &str, spec: &ClusterSpec, id: i32) -> Option<String> {
     if spec.node_pools.is_empty() {
         return Some(format!("{cluster}-{id}"));
     }
-    // Pools lie so far apart that the nearest one below is the one.
+    // The pools' ID ranges do not overlap, so the node is in the pool with the nearest lower
+    // `firstId`.
     let candidates = spec.node_pools.iter().filter(|pool| pool.first_id <= id);
     let pool = candidates.max_by_key(|pool| pool.first_id)?;
     Some(format!("{cluster}-{}-{}", pool.name, id - pool.first_id))
 }
 
-/// The nodes that `spec` declares, by id.
+/// Returns the nodes that `spec` declares, sorted by ID.
 pub fn nodes(spec: &ClusterSpec) -> Vec<Node> {
     let pool_nodes = |pool: Option<&NodePool>, ordinals: Range<i32>| -> Vec<Node> {
         let first = pool.map_or(0, |it| it.first_id);
@@ -77,10 +78,10 @@ pub fn nodes(spec: &ClusterSpec) -> Vec<Node> {
     nodes
 }
 
-/// Says who of `nodes` votes if there are no others.
+/// Chooses the voters among `nodes`, as if they were the whole cluster.
 pub fn assign_voters(nodes: &mut [Node]) {
     nodes.iter_mut().for_each(|node| node.is_voter = false);
-    // Controllers of their own vote before brokers do.
+    // Prefer dedicated controllers to combined nodes.
     let mut eligible: Vec<&mut Node> =
         nodes.iter_mut().filter(|node| node.roles != PoolRoles::Broker).collect();
     eligible.sort_by_key(|node| (node.roles != PoolRoles::Controller, node.id));

@@ -8,7 +8,8 @@ use super::{NODE_ADDRESS, merge};
 
 const LOG_FILTER: &str = "KLAMM_LOG";
 
-/// A field that the template omits leaves the pod byte for byte as it is, so that it restarts no broker.
+/// Applies the template to a pod spec. Omitted fields leave the spec byte for byte unchanged, so
+/// they cause no broker restart.
 pub(super) fn apply(pod: &mut Value, template: &Template) {
     append(pod, "volumes", &template.volumes);
     append(pod, "containers", &template.sidecars);
@@ -44,7 +45,7 @@ pub(super) fn append(object: &mut Value, key: &str, items: &[Value]) {
     }
 }
 
-/// Why a template cannot be combined with the generated pod, if so.
+/// Returns the reason why a template cannot be combined with the generated pod, if any.
 pub(crate) fn template_conflict(spec: &ClusterSpec) -> Option<String> {
     let bucket_account = spec
         .tiered_storage

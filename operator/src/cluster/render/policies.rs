@@ -1,4 +1,4 @@
-//! Who may disturb brokers, and who may connect to them. Pure.
+//! Renders the PodDisruptionBudget and the NetworkPolicy. Pure.
 
 use crds::registry::REGISTRY_PORT;
 use serde_json::{Value, json};
@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 use super::settings::listeners;
 use super::{HTTP_PORT, INTERNAL_PORT, RenderContext};
 
-/// The label by which Kubernetes tells a namespace's name.
+/// The label in which Kubernetes records a namespace's name.
 const NAMESPACE_LABEL: &str = "kubernetes.io/metadata.name";
 
 pub(super) fn render(ctx: &RenderContext<'_>) -> Vec<Value> {

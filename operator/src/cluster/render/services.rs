@@ -1,4 +1,4 @@
-//! How pods and clients are reached. Pure.
+//! Renders the Services and the connection ConfigMap. Pure.
 
 use std::collections::BTreeMap;
 
@@ -39,7 +39,7 @@ pub(super) fn render(ctx: &RenderContext<'_>) -> Vec<Value> {
     objects
 }
 
-/// The listeners that lead outside and whose addresses are not known yet.
+/// Returns the external listeners whose addresses are not known yet.
 pub(super) fn missing_addresses(ctx: &RenderContext<'_>) -> Vec<String> {
     let has_address = |listener: &Listener, id: i32| {
         ctx.inputs.external_addresses.contains_key(&(listener.name.clone(), id))
@@ -52,13 +52,13 @@ pub(super) fn missing_addresses(ctx: &RenderContext<'_>) -> Vec<String> {
         .collect()
 }
 
-/// Where clients inside begin.
+/// Returns the bootstrap address for clients inside the Kubernetes cluster.
 pub(super) fn bootstrap(ctx: &RenderContext<'_>, listener: &Listener) -> String {
     format!("{}.{}.svc:{}", ctx.name("bootstrap"), ctx.namespace(), listener.port)
 }
 
-/// What applications put into their client's configuration, one key for each listener and the first one's as
-/// `bootstrap.servers`.
+/// Returns the client settings for the connection ConfigMap: one key per internal listener, and the
+/// first of them also as `bootstrap.servers`.
 fn connection_data(ctx: &RenderContext<'_>, listeners: &[Listener]) -> BTreeMap<String, String> {
     let mut data = BTreeMap::new();
     for listener in listeners.iter().filter(|it| it.type_ == ListenerType::Internal) {
@@ -81,8 +81,9 @@ fn connection_data(ctx: &RenderContext<'_>, listeners: &[Listener]) -> BTreeMap<
     data
 }
 
-/// Gives each pod a name, before it is ready too: brokers form a cluster by these names. By its annotations a
-/// Prometheus without an operator finds them; on the pods they would restart brokers that were made without.
+/// Renders the headless Service, which gives each pod a DNS name even before it is ready, because
+/// brokers form the quorum by these names. Its annotations let Prometheus discover brokers without
+/// the Prometheus Operator. Adding them to the pods instead would restart existing brokers.
 fn headless(ctx: &RenderContext<'_>, listeners: &[&Listener]) -> Value {
     let mut ports =
         vec![port("internal", i32::from(INTERNAL_PORT)), port("http", i32::from(HTTP_PORT))];

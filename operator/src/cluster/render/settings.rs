@@ -1,4 +1,4 @@
-//! The properties file of each node. Pure.
+//! Renders the properties file of each node. Pure.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -16,36 +16,39 @@ use super::{
 };
 use crate::security::settings::{Layout, broker_settings};
 
-/// Where a pod's volume is mounted; the data lie one below, beside what a file system puts at its root.
+/// The mount path of a pod's volume. The logs are in a subdirectory, apart from entries that the
+/// file system creates at its root.
 pub(super) const DATA_DIR: &str = "/data";
-/// Where a pod finds the Secret with the keys of the bucket, and who may vouch for it.
+/// The mount paths of the Secret with the bucket's credentials and, below, of its CA certificate.
 pub(super) const BUCKET_CREDENTIALS_DIR: &str = "/etc/klamm-bucket/keys";
 pub(super) const BUCKET_CA_DIR: &str = "/etc/klamm-bucket/ca";
-/// Where a pod finds its certificates.
+/// The mount paths of a pod's certificates.
 pub(super) const LAYOUT: Layout<'static> = Layout {
     broker_secret: "/etc/klamm-tls",
     referenced_secrets: "/etc/klamm-secrets",
     loopback_listeners: &["FORWARD"],
 };
-/// What clients that come through `kubectl klamm forward` are told: a port on their own machine for each broker.
+/// The base of the ports advertised for `kubectl klamm forward`. Each broker gets its own port on
+/// the client's machine.
 pub(super) const FORWARD_BASE_PORT: i32 = 9092;
-/// Kafka's defaults are for one broker; what nobody says otherwise survives the loss of one of three.
+/// Defaults that tolerate the loss of one of three brokers. Kafka's defaults assume a single
+/// broker.
 const REPLICATION_DEFAULTS: &[(&str, &str)] =
     &[("default.replication.factor", "3"), ("min.insync.replicas", "2")];
 
-/// The listeners of a Cluster that names none.
+/// Returns the client listeners, or the default ones if the Cluster declares none.
 pub(super) fn listeners(ctx: &RenderContext<'_>) -> Vec<Listener> {
     ctx.cluster.spec.client_listeners()
 }
 
-/// What a pod of the Cluster is called in DNS.
+/// Returns the DNS name of a node's pod.
 pub(super) fn host(ctx: &RenderContext<'_>, node: &Node) -> String {
     let (pod, service) = (node.pod(ctx.cluster_name()), ctx.name("brokers"));
     format!("{pod}.{service}.{}.svc", ctx.namespace())
 }
 
-/// The row of a setting that all brokers take up while they run. What can be changed for single ones only is in their
-/// files: told to all, they refuse it.
+/// Returns the definition of `key` if it is a cluster-wide dynamic setting. Per-broker dynamic
+/// settings go into the files, because brokers reject them as cluster defaults.
 fn dynamic_setting(key: &str) -> Option<&'static Setting> {
     // Older brokers refuse throttle rates as cluster defaults, and moving them out of the file would restart brokers.
     if key.ends_with(".replication.throttled.rate") {
@@ -54,8 +57,9 @@ fn dynamic_setting(key: &str) -> Option<&'static Setting> {
     config::rows::broker::find(key).ok().filter(|setting| setting.update == UpdateMode::ClusterWide)
 }
 
-/// The declared settings that brokers take up while they run, spelt as they tell them. They are part of the cluster's
-/// metadata and in no broker's file, where what is declared no more would hold until the next restart.
+/// Returns the declared cluster-wide dynamic settings, in the canonical form that brokers report.
+/// They are stored in the cluster metadata and not in the files, where a removed setting would stay
+/// in effect until the next restart.
 pub fn dynamic_config(cluster: &Cluster) -> BTreeMap<String, String> {
     let canonical = |(key, value): (&String, &String)| {
         Some((key.clone(), dynamic_setting(key)?.canonical(value)))
@@ -63,14 +67,14 @@ pub fn dynamic_config(cluster: &Cluster) -> BTreeMap<String, String> {
     cluster.spec.config.iter().filter_map(canonical).collect()
 }
 
-/// The id of the broker that is to be kept stopped, if one is. One only: another that goes down by itself before it can
-/// be missed would stay down as well.
+/// Returns the ID of the broker to keep stopped, if any. Only one is supported: a second one that
+/// crashed before it was safe to stop would stay down too.
 pub fn fenced_broker(cluster: &Cluster) -> Option<i32> {
     cluster.metadata.annotations.as_ref()?.get(FENCE_ANNOTATION)?.trim().parse().ok()
 }
 
-/// What brokers say of their bucket, in a person's terms: with the fields and objects from which their settings and
-/// files are made.
+/// Rewrites a broker's message about the bucket to name Cluster fields and Kubernetes objects,
+/// instead of the settings and files derived from them.
 pub fn translate_bucket_message(cluster: &Cluster, message: &str) -> String {
     let storage = cluster.spec.tiered_storage.as_ref();
     let credentials = storage.and_then(|it| it.credentials.as_ref()?.secret_name.as_ref());
@@ -98,26 +102,26 @@ pub fn translate_bucket_message(cluster: &Cluster, message: &str) -> String {
         .fold(message.to_owned(), |message, (from, to)| message.replace(from, to))
 }
 
-/// Whether these are enough brokers to survive the loss of one.
+/// Whether `nodes` include enough brokers to tolerate the loss of one.
 pub fn supports_replication(nodes: &[Node]) -> bool {
     nodes.iter().filter(|node| node.is_broker()).count() >= 3
 }
 
-/// Whether brokers were enough when these files of theirs were made. What somebody declares of that is in no file:
-/// brokers take it up while they run.
+/// Whether this ConfigMap was rendered with the replication defaults. A user's own
+/// `min.insync.replicas` is dynamic, so it never appears in the files.
 pub fn has_replication_defaults(files: &Value) -> bool {
     let mut files = files["data"].as_object().into_iter().flatten();
     let has_min_isr = |file: &str| file.contains("\nmin.insync.replicas=");
     files.any(|(_, file)| file.as_str().is_some_and(has_min_isr))
 }
 
-/// The properties files, by `POD.properties`.
+/// Returns the properties files, keyed by `POD.properties`.
 pub(super) fn properties_files(ctx: &RenderContext<'_>) -> Value {
     let file = |node: &Node| {
         let mut text = "# Made by Klamm from the Cluster; changes are undone.\n".to_owned();
         for (key, value) in node_settings(ctx, node) {
             let value = value.replace('\\', "\\\\").replace('\n', "\\n").replace('\r', "\\r");
-            // Writing to a text does not fail.
+            // Writing to a `String` cannot fail.
             let _ = writeln!(text, "{key}={value}");
         }
         (format!("{}.properties", node.pod(ctx.cluster_name())), json!(text))
@@ -125,7 +129,8 @@ pub(super) fn properties_files(ctx: &RenderContext<'_>) -> Value {
     Value::Object(ctx.nodes.iter().map(file).collect())
 }
 
-/// What needs a restart if it changes: what is the same for all nodes, but for what is read once only.
+/// Hashes the settings whose change requires a restart: those common to all nodes, except the ones
+/// that are read only once.
 pub(super) fn config_hash(ctx: &RenderContext<'_>) -> String {
     let mut hash = Fnv::default();
     for (key, value) in common_settings(ctx) {
@@ -215,7 +220,7 @@ fn node_settings(ctx: &RenderContext<'_>, node: &Node) -> BTreeMap<String, Strin
     settings
 }
 
-/// What clients of `listener` are told of this broker.
+/// Returns the host and port that this broker advertises for `listener`.
 fn advertised_address(ctx: &RenderContext<'_>, node: &Node, listener: &Listener) -> (String, u16) {
     let port =
         listener.port_of(Some(node.id)).and_then(|it| u16::try_from(it).ok()).unwrap_or_default();
@@ -223,11 +228,11 @@ fn advertised_address(ctx: &RenderContext<'_>, node: &Node, listener: &Listener)
     match listener.type_ {
         ListenerType::Internal => (declared_host.unwrap_or_else(|| host(ctx, node)), port),
         _ => {
-            // `render` does not come here before they are known.
+            // `render` omits a listener until its addresses are known.
             let external =
                 ctx.inputs.external_addresses.get(&(listener.name.clone(), node.id)).cloned();
             let (host, port) = external.unwrap_or_default();
-            // In brackets it may be one of IPv6.
+            // The brackets allow an IPv6 address.
             let variable = super::node_addresses::variable(listener);
             let host = || host.unwrap_or_else(|| format!("[${{env:{variable}}}]"));
             (declared_host.unwrap_or_else(host), port)
@@ -235,14 +240,15 @@ fn advertised_address(ctx: &RenderContext<'_>, node: &Node, listener: &Listener)
     }
 }
 
-/// How large the volume of a node is, or is going to be: what was declared when its StatefulSet was made.
+/// Returns the capacity of a node's volume or, if it does not exist yet, the size in its
+/// StatefulSet's claim template.
 fn capacity(ctx: &RenderContext<'_>, node: &Node) -> Quantity {
     let name = ctx.cluster_name();
     let requested = || {
         let claims = ctx.inputs.claim_templates.get(&node.stateful_set(name))?;
         Some(Quantity(claims[0]["spec"]["resources"]["requests"]["storage"].as_str()?.to_owned()))
     };
-    // What does not read as an amount must not lift the limit.
+    // A value that is not a valid quantity must not remove the storage limit.
     let is_valid = |it: &Quantity| it.bytes().is_ok();
     let actual = ctx.inputs.capacities.get(&node.pod(name)).cloned().filter(is_valid);
     actual
@@ -250,7 +256,7 @@ fn capacity(ctx: &RenderContext<'_>, node: &Node) -> Quantity {
         .unwrap_or_else(|| ctx.cluster.spec.storage_of(node.pool.as_deref()).0.clone())
 }
 
-/// What a broker may store on a volume of so many bytes. It is never all ours: a file system keeps a twentieth for itself.
+/// Returns the storage limit for a volume of `bytes`. The file system reserves 5% for itself.
 pub fn storage_limit(bytes: i64) -> i64 {
     bytes - bytes / 20
 }

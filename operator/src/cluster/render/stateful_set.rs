@@ -1,7 +1,7 @@
-//! The StatefulSets: pods and their volumes. Pure.
+//! Renders the StatefulSets, with their pod and volume claim templates. Pure.
 //!
-//! A StatefulSet only makes pods (design decision 11): it restarts none by itself (`OnDelete`), starts them together,
-//! and keeps volumes whatever happens.
+//! A StatefulSet only creates pods (`docs/internals/operator.md`). It never restarts them
+//! (`OnDelete`), starts them in parallel, and always retains their volumes.
 
 use std::collections::BTreeMap;
 
@@ -20,13 +20,14 @@ use super::{
 };
 use crate::security::{self, settings::referenced_secrets};
 
-/// The user of the image, which is nobody's on any node.
+/// The image's user ID, which belongs to no account on the Kubernetes nodes.
 const USER_ID: i64 = 65_532;
-/// Where a pod finds its properties file.
+/// The mount path of the properties files.
 const CONFIG_DIR: &str = "/etc/klamm";
-/// How long a broker may open its logs before it counts as hung: this many looks, a second apart.
+/// The number of startup probes, one second apart, that may fail while a broker opens its logs.
 const STARTUP_FAILURE_THRESHOLD: i32 = 3600;
-/// What a broker waits for lease and restart check at most, before the end of its grace period.
+/// How many seconds before the end of its grace period a stopping broker gives up waiting for the
+/// lease and the restart check.
 const SHUTDOWN_RESERVE_S: i64 = 20;
 
 pub(super) fn render(ctx: &RenderContext<'_>) -> Vec<Value> {
@@ -174,7 +175,8 @@ fn pod_template(
     pod
 }
 
-/// OpenShift gives each namespace users and groups of its own, and takes no pod that asks for others.
+/// Renders the pod's security context. OpenShift assigns user and group IDs per namespace, and
+/// rejects pods that request others.
 fn security_context(ctx: &RenderContext<'_>) -> Value {
     let mut context = json!({
         "runAsNonRoot": true,
@@ -189,13 +191,14 @@ fn security_context(ctx: &RenderContext<'_>) -> Value {
     context
 }
 
-/// The files of a pod besides its data: its settings, and what it needs to know of the bucket.
+/// Returns the name, mount path and source of each volume besides the data volume: properties
+/// files, bucket credentials and certificates.
 fn config_volumes(ctx: &RenderContext<'_>) -> Vec<(String, String, Value)> {
     let settings = json!({ "configMap": { "name": ctx.name("brokers") } });
     let mut sources = vec![("settings", CONFIG_DIR, settings)];
     if let Some(storage) = &ctx.cluster.spec.tiered_storage {
         let credentials = storage.credentials.as_ref().and_then(|it| it.secret_name.as_ref());
-        // Brokers serve without these, and say what they lack.
+        // These are optional: brokers start without them and report what is missing.
         let credentials =
             credentials.map(|name| json!({ "secret": { "secretName": name, "optional": true } }));
         sources.extend(credentials.map(|it| ("bucket-keys", BUCKET_CREDENTIALS_DIR, it)));
@@ -240,7 +243,7 @@ fn mounts(ctx: &RenderContext<'_>) -> Value {
     [data].into_iter().chain(config_volumes(ctx).into_iter().map(mount)).collect()
 }
 
-/// As many brokers in each rack, where there is room.
+/// Spreads brokers evenly across racks, as far as the scheduler can.
 fn topology_spread(ctx: &RenderContext<'_>, rack: &Rack) -> Value {
     json!({
         "maxSkew": 1,
@@ -250,20 +253,22 @@ fn topology_spread(ctx: &RenderContext<'_>, rack: &Rack) -> Value {
     })
 }
 
-/// What only the pod knows, as variables.
+/// Renders the environment variables for values that only the pod knows.
 fn environment(ctx: &RenderContext<'_>) -> Value {
     let field = |name: &str, path: &str| json!({ "name": name, "valueFrom": { "fieldRef": { "fieldPath": path } } });
     let mut variables =
         vec![field("POD_NAME", "metadata.name"), field(NODE_ADDRESS, "status.hostIP")];
     if let Some(rack) = &ctx.cluster.spec.rack {
-        // `broker.rack`; nothing where Kubernetes does not tell it.
+        // Sets `broker.rack`. It is empty if Kubernetes does not copy the topology label to the
+        // pod.
         let label = format!("metadata.labels['{}']", rack.topology_key.label());
         variables.push(field("KLAMM_BROKER_RACK", &label));
     }
     json!(variables)
 }
 
-/// Two brokers on one node are one failure; better that than none.
+/// Prefers separate Kubernetes nodes, because brokers on one node fail together. This is not
+/// required, so that pods can always be scheduled.
 fn anti_affinity(ctx: &RenderContext<'_>) -> Value {
     json!({
         "podAntiAffinity": {
@@ -337,7 +342,7 @@ fn resources(template: &Template) -> Value {
             }
             resources
         }
-        // No limit on CPU: a throttled leader is a slow partition.
+        // No CPU limit: throttling a leader slows down its partitions.
         None => json!({
             "requests": { "cpu": "250m", "memory": "512Mi" },
             "limits": { "memory": "2Gi" },

@@ -1,4 +1,4 @@
-//! What is rendered: whole, the same twice, and what restarts brokers.
+//! Tests of rendering: snapshots, determinism, and which changes restart brokers.
 
 use crds::cluster::{ListenerType, NodePool, PoolRoles};
 use crds::{Cluster, ClusterSpec};
@@ -43,7 +43,7 @@ fn config_hash(cluster: &Cluster, inputs: &RenderInputs) -> String {
     annotations[SETTINGS_ANNOTATION].as_str().expect("a hash").to_owned()
 }
 
-/// The whole of the smallest Cluster, to be read: `KLAMM_UPDATE=1` writes it anew.
+/// A snapshot of all objects of a minimal Cluster. `KLAMM_UPDATE=1` regenerates it.
 #[test]
 fn minimal_cluster_matches_the_snapshot() {
     let objects = render(&three_brokers(), &default_inputs()).objects;
@@ -52,8 +52,9 @@ fn minimal_cluster_matches_the_snapshot() {
     expect_test::expect_file!["snapshots/three.json"].assert_eq(&(text.join("\n") + "\n"));
 }
 
-/// Or a new operator would restart every broker. The file is what the version that `e2e/previous/commit` names made of the same
-/// Cluster, with the hash of its settings; nothing writes it anew.
+/// Otherwise, an operator upgrade would restart every broker. The file holds the pod template,
+/// including its configuration hash, that the version in `e2e/previous/commit` rendered for the
+/// same Cluster. It is never regenerated.
 #[test]
 fn pod_template_is_identical_to_the_previous_version() {
     let objects = render(&three_brokers(), &default_inputs()).objects;
@@ -83,7 +84,7 @@ fn each_node_has_a_valid_properties_file() {
     }
 }
 
-/// A restart has its reasons: what changes nothing for a broker that runs must not ask for one.
+/// A change that does not affect a running broker must not restart it.
 #[test]
 fn only_static_settings_change_the_config_hash() {
     let before = config_hash(&three_brokers(), &default_inputs());
@@ -110,7 +111,7 @@ fn only_static_settings_change_the_config_hash() {
     );
 }
 
-/// All brokers at once would refuse it, and whatever is to be done after that would wait for ever.
+/// Brokers would reject it as a cluster-wide default, which would block all later steps.
 #[test]
 fn per_broker_dynamic_settings_are_in_the_properties_files() {
     let mut declared = three_brokers();
@@ -119,7 +120,7 @@ fn per_broker_dynamic_settings_are_in_the_properties_files() {
         "log.cleanup.policy": "compact, delete",
     }))
     .expect("settings");
-    // Spelt as brokers tell it, or it would be set anew at each look.
+    // The value must be in canonical form, or every reconcile would set it again.
     let dynamic: Vec<(String, String)> = super::dynamic_config(&declared).into_iter().collect();
     assert_eq!(dynamic, [("log.cleanup.policy".to_owned(), "compact,delete".to_owned())]);
     let objects = render(&declared, &default_inputs()).objects;
@@ -174,7 +175,8 @@ fn pools_have_separate_ids_and_controllers_are_preferred_as_voters() {
     assert_eq!(nodes[3].pod("demo"), "demo-brokers-0");
 }
 
-/// Whoever was taken away at the lower end is nobody's voter, address or Service any more.
+/// Nodes removed from the low end of the range are no longer voters, and have no address or
+/// Service.
 #[test]
 fn ordinals_can_start_above_zero() {
     let mut shifted = three_brokers();
@@ -262,7 +264,7 @@ fn stateful_set_waits_for_external_addresses() {
         let files = &find(&rendered.objects, "ConfigMap", "demo-brokers")["data"];
         let file = files["demo-1.properties"].as_str().expect("a file");
         assert!(file.contains(&format!("FAR://{advertised_host}:30000")), "{file}");
-        // The pod fills in what only it knows.
+        // The pod substitutes its node's address.
         for address in ["10.0.0.7", "fd00::7"] {
             let pod = [("NODE_ADDRESS".to_owned(), address.to_owned())];
             let properties = config::sources::merge(file, pod, &[]).expect("it parses");
@@ -298,7 +300,7 @@ fn services_are_rendered_while_pods_are_blocked() {
     find(&objects, "Service", "demo-bootstrap");
 }
 
-/// A field that goes leaves no trace in what is rendered, but for this.
+/// Only the hash shows that a field was removed from the rendered object.
 #[test]
 fn rendered_hash_changes_with_the_desired_object() {
     let rendered_hash = |cluster: &Cluster, inputs: &RenderInputs| {
@@ -312,7 +314,7 @@ fn rendered_hash_changes_with_the_desired_object() {
         serde_json::from_value(json!({ "nodeSelector": { "disk": "fast" } })).ok();
     assert!(other.spec.template.is_some());
     assert_ne!(rendered_hash(&other, &default_inputs()), before);
-    // What the API server adds to claims is not ours.
+    // Fields that the API server adds to the claim templates do not affect the hash.
     let claims =
         json!([{ "metadata": { "name": "data" }, "spec": { "volumeMode": "Filesystem" } }]);
     let existing =

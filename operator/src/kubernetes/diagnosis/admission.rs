@@ -9,7 +9,7 @@ use crate::kubernetes::subset::milli_value;
 use crate::kubernetes::{Kubernetes, PlatformError, RunningNode, node_addresses, pod_ref, watch};
 
 impl Kubernetes {
-    /// Why the replacement of a node's pod would be rejected, if so.
+    /// Returns the reason why the replacement of a node's pod would be rejected, if any.
     pub(crate) async fn dry_run_pod(
         &self,
         cluster: &Cluster,
@@ -65,7 +65,8 @@ fn replacement(set: &Value, name: &str) -> Value {
     pod
 }
 
-/// Whether an exceeded quota has room once `running` is gone; `None` if the message is about something else.
+/// Whether the replacement fits in an exceeded quota once `running` is deleted. Returns `None` if
+/// the message is not about an exceeded quota.
 fn fits_quota(message: &str, running: &Value) -> Option<bool> {
     let (_, amounts) = message.split_once("exceeded quota: ")?.1.split_once(", requested: ")?;
     let (requested, amounts) = amounts.split_once(", used: ")?;

@@ -2,11 +2,11 @@
 
 use crate::platform::BrokerFailure;
 
-/// How a broker reports why it exits.
+/// The prefix of the log line in which a broker reports its fatal error.
 const ERROR_PREFIX: &str = "error: ";
-/// The broker's data directory, which errors about the volume name.
+/// The broker's data directory, which appears in errors about the volume.
 const DATA_DIR: &str = "/data/klamm";
-/// Parts of errors that neither a setting nor the volume's permissions cause.
+/// Substrings of errors that are caused by neither a setting nor the volume's permissions.
 const NON_CONFIG_ERRORS: [&str; 6] = [
     DATA_DIR,
     "cannot open the logs",

@@ -124,7 +124,8 @@ impl Kubernetes {
             .ok()?;
         let relevant = events.items.iter().filter_map(|event| {
             let field = |key: &str| event.data[key].as_str().unwrap_or_default();
-            // Waiting for a provisioner is repeated beside its errors. Times have whole seconds, so failures win ties.
+            // `ExternalProvisioning` events repeat alongside the provisioner's errors, so they rank
+            // lowest. Timestamps have whole seconds, so warnings win ties.
             let order = (
                 field("reason") != "ExternalProvisioning",
                 field("lastTimestamp"),

@@ -29,12 +29,12 @@ const REPORT_TIMEOUT: Duration = Duration::from_secs(2);
 #[derive(Default)]
 pub(super) struct Security {
     secrets: secrets::Secrets,
-    /// With the uid of the Cluster that each is for.
+    /// The active configuration by Cluster, with the UID of the Cluster that it is for.
     active: RefCell<BTreeMap<Key, (Option<String>, ActiveSecurity)>>,
     ledger_lock: tokio::sync::Mutex<()>,
 }
 
-/// A client, with what it was created from.
+/// An admin client, with the addresses and properties that it was created from.
 pub(super) struct Connection {
     addresses: Vec<String>,
     properties: BTreeMap<String, String>,
@@ -42,13 +42,14 @@ pub(super) struct Connection {
 }
 
 impl Security {
-    /// Forgets what another leader may change.
+    /// Clears the cached state, which another leader may change.
     pub(super) fn reset(&self) {
         self.secrets.clear();
         self.active.borrow_mut().clear();
     }
 
-    /// Pods are never rendered without knowing the stored state: that could turn TLS off.
+    /// Returns the active security configuration. Pods are never rendered without knowing the
+    /// stored state, because that could turn TLS off.
     pub(super) fn active(&self, cluster: &Cluster) -> ActiveSecurity {
         let key = crds::resource::key(Kind::Cluster, &cluster.metadata);
         match self.active.borrow().get(&key) {
@@ -234,7 +235,7 @@ impl SecurityPlatform for Kubernetes {
     }
 }
 
-/// Every name under which clients may reach a listener that uses the generated certificate.
+/// Returns every name under which clients may reach a listener that uses the generated certificate.
 fn listener_names(cluster: &Cluster, key: &Key, cache: &Cache) -> BTreeSet<String> {
     let Key { name, namespace, .. } = key;
     let mut names = BTreeSet::from([format!("{name}-bootstrap")]);

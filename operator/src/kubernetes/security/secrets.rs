@@ -19,10 +19,11 @@ use crate::security::{Owner, Secret};
 const CACHE_TTL: Duration = Duration::from_secs(30);
 /// `KIND/NAME` of the owner. Unlike an owner reference, it survives orphaning and restores.
 const OWNER_ANNOTATION: &str = "klamm.io/owner";
-/// The keys that came from `secretTemplate`, as JSON. Those that leave the template are removed, and others' are kept.
+/// The keys that came from `secretTemplate`, as JSON. Keys that leave the template are removed, and
+/// keys that other clients added are kept.
 const TEMPLATE_ANNOTATION: &str = "klamm.io/template-keys";
 
-/// Namespace and name.
+/// A Secret's namespace and name.
 type NamespacedName = (String, String);
 
 /// Secrets with the time at which they expire from the cache.

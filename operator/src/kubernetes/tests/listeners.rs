@@ -1,4 +1,4 @@
-//! External listeners: fixed addresses, and what happens while one has none.
+//! Tests of external listeners with fixed addresses, and with no address yet.
 
 use axum::http::StatusCode;
 

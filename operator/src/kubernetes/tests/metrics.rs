@@ -1,4 +1,4 @@
-//! What `/metrics` tells after some looks.
+//! Tests of the operator's `/metrics` after some reconciles.
 
 use std::rc::Rc;
 

@@ -1,4 +1,4 @@
-//! What becomes of pods: who is restarted although nobody changed its template, and who is not.
+//! Tests of which pods are restarted or removed, including restarts without a template change.
 
 use axum::http::StatusCode;
 
@@ -12,7 +12,7 @@ fn pod(name: &str, status: &Value) -> Value {
     })
 }
 
-/// Of a pod whose broker runs, or has ended while another container runs.
+/// Returns the status of a pod whose broker is running or terminated, next to a running sidecar.
 fn status(is_running: bool) -> Value {
     let broker = if is_running { json!({ "running": {} }) } else { json!({ "terminated": {} }) };
     json!({ "containerStatuses": [
@@ -21,7 +21,7 @@ fn status(is_running: bool) -> Value {
     ]})
 }
 
-/// The brokers, of three, whose pods are to be restarted by what is written on them.
+/// Returns the IDs of the three brokers whose pods have the restart annotation.
 fn restart_requested(fixture: &Fixture) -> Vec<i32> {
     let is_annotated = |id: &i32| {
         let pod = fixture.server.object(WatchedKind::Pod, &format!("demo-{id}"));
@@ -30,7 +30,7 @@ fn restart_requested(fixture: &Fixture) -> Vec<i32> {
     (0..3).filter(is_annotated).collect()
 }
 
-/// `kubectl set env statefulset/demo`, or a webhook that puts a container beside ours.
+/// As after `kubectl set env statefulset/demo`, or with a webhook that injects a sidecar.
 #[test]
 fn template_changes_by_other_managers_are_kept_and_rolled_out() {
     run(async |mut fixture| {
@@ -64,7 +64,7 @@ fn changes_by_a_mutating_webhook_are_not_reverted() {
     });
 }
 
-/// Brokers read at their start what they tell clients.
+/// Brokers read their advertised listeners only at startup.
 #[test]
 fn broker_is_restarted_when_its_advertised_address_changes() {
     run(async |mut fixture| {
@@ -96,7 +96,8 @@ fn broker_is_restarted_when_its_advertised_address_changes() {
     });
 }
 
-/// Its process looks by itself whether it is to serve again: without it there may be nobody who could let it go.
+/// The process detects unfencing by itself, because without it there may be no quorum to grant a
+/// lease.
 #[test]
 fn fencing_restarts_a_broker_and_unfencing_does_not() {
     run(async |mut fixture| {
@@ -116,7 +117,7 @@ fn fencing_restarts_a_broker_and_unfencing_does_not() {
     });
 }
 
-/// Kubernetes may show a pod the file of before, while it is made.
+/// The kubelet may mount the previous version of the file into a new pod.
 #[test]
 fn fenced_broker_that_is_ready_is_restarted_again() {
     run(async |mut fixture| {
@@ -155,7 +156,7 @@ fn only_the_first_or_last_pod_of_a_stateful_set_can_be_removed() {
     });
 }
 
-/// Pods that nobody declared would come and go.
+/// Filling the gap would create and then remove pods that were never declared.
 #[test]
 fn ordinal_range_with_a_gap_is_rejected_without_disruption() {
     run(async |mut fixture| {
@@ -171,14 +172,15 @@ fn ordinal_range_with_a_gap_is_rejected_without_disruption() {
         let ready = fixture.condition("Ready");
         assert!(ready.starts_with("False InvalidSpec ordinals.start: 4"), "{ready}");
         assert!(ready.ends_with("hint: use 0 to 3"), "{ready}");
-        // Who is there stays until it has left.
+        // The existing pods stay until they are drained.
         fixture.declare(&spec_with(json!({ "ordinals": { "start": 3 } })));
         fixture.settle().await;
         assert_eq!(pods(&fixture), (json!(0), json!(6)));
     });
 }
 
-/// Three are there until one has left: with the settings of three, all would be restarted, and then again.
+/// Three brokers exist until one is removed. Switching to the defaults for three would restart all
+/// of them twice.
 #[test]
 fn ordinal_shift_of_two_brokers_keeps_the_replication_defaults() {
     run(async |mut fixture| {
@@ -200,14 +202,14 @@ fn ordinal_shift_of_two_brokers_keeps_the_replication_defaults() {
         fixture.settle().await;
         let (_, hash_of_three) = replicas_and_hash(&fixture);
         assert_ne!(hash_of_three, hash_of_two);
-        // Until it has left there are three, and they may stay.
+        // Three brokers exist until one is removed, and the scale-down may be cancelled.
         fixture.declare(&declared(1, 2));
         fixture.settle().await;
         assert_eq!(replicas_and_hash(&fixture), (json!(3), hash_of_three));
     });
 }
 
-/// Neither is anything lost with it, nor is there anything to wait for.
+/// Such a volume holds no data, and there is no node to wait for.
 #[test]
 fn unbound_claim_does_not_count_as_a_lost_volume() {
     run(async |mut fixture| {
@@ -233,7 +235,7 @@ fn unbound_claim_does_not_count_as_a_lost_volume() {
     });
 }
 
-/// Kubernetes keeps it as long as the pod is there, also while a container ends and is started again.
+/// Kubernetes keeps the volume as long as the pod exists, even across container restarts.
 #[test]
 fn pod_that_still_mounts_a_deleted_claim_is_not_restarted() {
     run(async |mut fixture| {

@@ -1,4 +1,4 @@
-//! How volumes grow, and which are given up.
+//! Tests of volume expansion, replacement and deletion.
 
 use std::time::Duration;
 
@@ -29,8 +29,8 @@ fn pods_wait_for_terminating_volumes() {
     });
 }
 
-/// As where a Cluster is deleted, which leaves them, and declared anew with pools: its brokers would wait for a quorum whose
-/// disks nobody has.
+/// As after a Cluster is deleted with its volumes retained, and recreated with pools. Its brokers
+/// would wait for a quorum whose disks they do not have.
 #[test]
 fn formed_volumes_that_no_broker_would_mount_block_the_cluster() {
     run(async |mut fixture| {
@@ -43,14 +43,14 @@ fn formed_volumes_that_no_broker_would_mount_block_the_cluster() {
         let ready = fixture.condition("Ready");
         assert!(ready.starts_with("False InvalidSpec 1 volumes hold"), "{ready}");
         assert!(ready.contains("would use them: data-demo-0; hint:"), "{ready}");
-        // As they were.
+        // Restore the original spec.
         fixture.declare(&three_brokers());
         fixture.settle().await;
         assert!(fixture.server.object(WatchedKind::StatefulSet, "demo").is_some());
     });
 }
 
-/// The claim of the first broker, which has a volume and asks for 1Gi.
+/// Returns the first broker's claim, which is bound and requests 1Gi.
 fn claim(metadata: &Value) -> Value {
     let mut claim = json!({
         "apiVersion": "v1", "kind": "PersistentVolumeClaim",
@@ -99,7 +99,7 @@ fn volumes_are_expanded_and_rejected_expansions_are_reported_and_retried() {
             "{condition}"
         );
         assert_eq!(fixture.condition("Stalled"), "");
-        // Somebody allows it.
+        // An administrator allows the expansion.
         fixture.server.forbid(&[]);
         let before = fixture.server.writes();
         fixture.settle().await;
@@ -123,7 +123,7 @@ fn volumes_are_deleted_with_the_cluster_unless_it_is_paused_or_orphans_them() {
         (false, "of-others", true, false),
         (true, "of-others", true, true),
         (false, "orphan", true, true),
-        // Kubernetes has seen to it.
+        // The garbage collector has already removed the owner references.
         (false, "of-others", false, true),
     ] {
         run(async |mut fixture| {
@@ -153,14 +153,14 @@ fn volumes_are_deleted_with_the_cluster_unless_it_is_paused_or_orphans_them() {
     }
 }
 
-/// Nothing else would be done for the Cluster.
+/// A rejected expansion must not block the Cluster's other steps.
 #[test]
 fn webhook_that_denies_expansion_blocks_nothing_else() {
     run(async |mut fixture| {
         fixture.server.put(WatchedKind::Claim, claim(&json!({})));
         fixture.declare(&three_brokers());
         fixture.settle().await;
-        // What the API server makes of a refusal without a code.
+        // The API server returns 400 for a webhook denial without a code.
         fixture.server.reject(StatusCode::BAD_REQUEST, &["persistentvolumeclaims"]);
         fixture.declare(&spec_with(json!({ "storage": { "size": "2Gi" } })));
         fixture.settle().await;
@@ -171,7 +171,7 @@ fn webhook_that_denies_expansion_blocks_nothing_else() {
     });
 }
 
-/// The API server refuses that, and the broker would never be made.
+/// The API server would reject the expansion, and the broker would never be created.
 #[test]
 fn unbound_claim_is_not_expanded() {
     run(async |mut fixture| {
@@ -187,8 +187,8 @@ fn unbound_claim_is_not_expanded() {
     });
 }
 
-/// Whether the first broker, whose pod is stuck, gets another volume if its own can be used only where a machine has this
-/// label.
+/// Whether the volume of the first broker, whose pod is stuck, is replaced if its node affinity
+/// requires `label`.
 async fn is_replaced(fixture: &Fixture, label: &str) -> bool {
     let mut bound = claim(&json!({}));
     bound["spec"]["volumeName"] = json!("local-0");
@@ -207,7 +207,8 @@ async fn is_replaced(fixture: &Fixture, label: &str) -> bool {
     fixture.server.object(WatchedKind::Claim, "data-demo-0").is_none()
 }
 
-/// A machine that is maintained reboots: its pod has waited for long, and the machine is silent for a moment.
+/// A node under maintenance reboots: its pod has been waiting for a long time, but the node is down
+/// only briefly.
 #[test]
 fn volume_is_replaced_only_after_the_node_loss_timeout() {
     run(async |fixture| {

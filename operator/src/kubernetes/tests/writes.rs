@@ -1,4 +1,4 @@
-//! Many writes at once, to an API server that takes its time.
+//! Tests of many concurrent writes to a slow API server.
 
 use std::cell::Cell;
 use std::pin::pin;
@@ -33,7 +33,7 @@ fn queued_writes_are_dropped_if_the_lease_expires() {
         let object = service("demo", None, &json!({}));
         let mut writes = pin!(join_all((0..100).map(|_| writer.set_label(&object, "marked"))));
         let clock = &fixture.kubernetes.world.clock;
-        // Until the first have arrived, and a round more for those that should not.
+        // Wait until the allowed requests have arrived, and one more interval to catch any excess.
         let mut is_last = false;
         while !is_last {
             is_last = received.load(Ordering::Relaxed) >= MAX_IN_FLIGHT;

@@ -1,4 +1,4 @@
-//! Writes the enum of all APIs, and what is known of each.
+//! Emits the `ApiKey` enum and each API's name and version range.
 
 use std::fmt::Write as _;
 
@@ -7,7 +7,7 @@ use anyhow::Context;
 use super::super::spec::{Kind, Spec};
 use super::GENERATED;
 
-/// `generated/api_key.rs`.
+/// Emits `generated/api_key.rs`.
 pub(super) fn api_key(specs: &[Spec]) -> anyhow::Result<String> {
     let mut requests: Vec<&Spec> = specs.iter().filter(|spec| spec.kind == Kind::Request).collect();
     requests.sort_by_key(|spec| spec.key);

@@ -1,5 +1,5 @@
-//! Writes what the wire oracle needs to know of every message: how to run it through our codec and
-//! through `kafka-protocol`, which Java class is its twin, and what its values look like.
+//! Emits the wire oracle's registry. For each message, it lists Klamm's codec, the `kafka-protocol`
+//! type, the Java class and the schema of its values.
 
 use super::super::Files;
 use super::super::layout::Module;
@@ -7,13 +7,13 @@ use super::super::spec::{Field, Kind, Spec, Type};
 use super::super::versions::Versions;
 use super::GENERATED;
 
-/// From this API key on they are ours, which nobody else has.
+/// API keys from this one on are private to Klamm.
 const FIRST_PRIVATE_KEY: i16 = 10_000;
 
-/// Kafka's API keys that `kafka-protocol` lacks: newer ones.
+/// Newer Kafka API keys that `kafka-protocol` does not support.
 const NOT_IN_KAFKA_PROTOCOL: [i16; 4] = [88, 89, 93, 94];
 
-/// What `kafka-protocol` has beside requests and responses.
+/// The messages in `kafka-protocol` other than requests and responses.
 const IN_KAFKA_PROTOCOL: [&str; 10] = [
     "ConsumerProtocolAssignment",
     "ConsumerProtocolSubscription",
@@ -27,7 +27,7 @@ const IN_KAFKA_PROTOCOL: [&str; 10] = [
     "SnapshotHeaderRecord",
 ];
 
-/// The files of `crates/wire-oracle/src/generated`.
+/// Emits the files of `crates/wire-oracle/src/generated`.
 pub(crate) fn oracle(modules: &[Module<'_>]) -> anyhow::Result<Files> {
     let mut schemas = format!(
         "# Shapes of all messages. {GENERATED}\n\

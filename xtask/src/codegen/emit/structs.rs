@@ -1,4 +1,4 @@
-//! Writes one struct: its fields, its defaults, how it is read and written.
+//! Emits a struct: its fields, its `Default` impl, and its read and write methods.
 
 use std::fmt::Write as _;
 
@@ -7,7 +7,7 @@ use super::super::spec::{Field, Spec, Struct, Type};
 use super::super::versions::{Condition, Versions};
 use super::values::{self, FieldContext};
 
-/// All code of one struct.
+/// Emits the code of one struct.
 pub(super) fn emit_struct(spec: &Spec, def: &Struct) -> String {
     let mut out = String::new();
     definition(&mut out, spec, def);
@@ -37,7 +37,7 @@ fn definition(out: &mut String, spec: &Spec, def: &Struct) {
     let _ = writeln!(out, "pub unknown: TaggedFields,\n}}\n");
 }
 
-/// "Versions 7 to 18; null allowed; tag 0; default -1."
+/// Returns a field's doc comment, for example "Versions 7 to 18; may be null; tag 0; default `-1`."
 fn field_text(field: &Field, def: &Struct) -> String {
     let present = field.versions.intersect(def.versions);
     let mut text = match (present.first == def.versions.first, present.last == def.versions.last) {
@@ -77,12 +77,13 @@ fn defaults(out: &mut String, def: &Struct) {
     let _ = writeln!(out, "unknown: TaggedFields::EMPTY,\n}}\n}}\n}}\n");
 }
 
-/// Where the field stands among the others, untagged.
+/// Returns the versions in which the field is not a tagged field.
 fn untagged_versions(field: &Field) -> Versions {
     field.versions.minus(field.tagged)
 }
 
-/// "Lengths are compact" as an expression, and the line that makes the variable it may use.
+/// Returns an expression for whether the version is flexible, and the statement that defines the
+/// variable it uses, if any.
 fn flexibility(spec: &Spec, def: &Struct) -> (&'static str, String) {
     match spec.flexible.condition(def.versions) {
         Condition::Always => ("true", String::new()),
@@ -104,7 +105,7 @@ fn has_word(text: &str, word: &str) -> bool {
     text.split(|c: char| !c.is_alphanumeric() && c != '_').any(|token| token == word)
 }
 
-/// A function with its parameters named `_v` or `v`, as its body needs.
+/// Emits a function whose version parameter is named `v`, or `_v` if the body does not use it.
 fn function(signature: &str, return_type: &str, body: &str) -> String {
     let v = if has_word(body, "v") { "v" } else { "_v" };
     format!("{signature}, {v}: i16) -> {return_type} {{\n{body}}}\n")
@@ -259,7 +260,7 @@ fn write_tags(spec: &Spec, def: &Struct, tagged: &[&Field]) -> String {
     )
 }
 
-/// The fewest bytes that an element of the array `field` takes.
+/// Returns the minimum encoded size of an element of the array `field`.
 fn element_min_bytes(spec: &Spec, field: &Field, versions: Versions) -> usize {
     let Type::Array(element) = &field.ty else { return 0 };
     let versions = versions.intersect(field.versions);

@@ -1,23 +1,23 @@
-//! How one field's value is typed, defaulted, read and written.
+//! Emits a field's type, its default, and the code that reads and writes it.
 
 use super::super::names;
 use super::super::spec::{Field, Type};
 use super::super::versions::{Condition, Versions};
 
-/// What is known where a field's code stands.
+/// The context in which a field's code is emitted.
 #[derive(Clone, Copy)]
 pub(super) struct FieldContext<'a> {
-    /// The struct's name.
+    /// The name of the enclosing struct.
     pub(super) struct_name: &'a str,
-    /// Versions that can get here.
+    /// The versions for which the code can run.
     pub(super) versions: Versions,
-    /// An expression for "lengths are compact".
+    /// An expression for whether the version is flexible, with compact lengths.
     pub(super) flex: &'a str,
     /// Whether this is the content of a tagged field.
     pub(super) in_tag: bool,
 }
 
-/// The Rust type, without the `Option` of a nullable field.
+/// Returns the Rust type, without the `Option` of a nullable field.
 fn plain_type(ty: &Type) -> String {
     match ty {
         Type::Bool => "bool".into(),
@@ -41,13 +41,13 @@ fn is_option(field: &Field) -> bool {
     !field.nullable.is_empty()
 }
 
-/// The field's Rust type.
+/// Returns the field's Rust type.
 pub(super) fn rust_type(field: &Field) -> String {
     let plain = plain_type(&field.ty);
     if is_option(field) { format!("Option<{plain}>") } else { plain }
 }
 
-/// A number as Rust writes it.
+/// Converts a numeric default to a Rust expression.
 fn number(text: &str, ty: &str) -> String {
     let digits = text.strip_prefix("0x");
     let value = digits
@@ -61,7 +61,7 @@ fn number(text: &str, ty: &str) -> String {
     }
 }
 
-/// The default, when it is not the one that Rust's type has anyway.
+/// Returns the field's default, if it differs from the Rust type's `Default`.
 pub(super) fn custom_default(field: &Field) -> Option<String> {
     let text = field.default.as_deref();
     if is_option(field) {
@@ -80,7 +80,7 @@ pub(super) fn custom_default(field: &Field) -> Option<String> {
     (value != "0" && value != "false").then_some(value)
 }
 
-/// The default as an expression.
+/// Returns the field's default as an expression.
 pub(super) fn default(field: &Field) -> String {
     if let Some(custom) = custom_default(field) {
         return custom;
@@ -101,7 +101,7 @@ pub(super) fn default(field: &Field) -> String {
     }
 }
 
-/// An expression for "the field holds its default".
+/// Returns an expression for whether the field has its default value.
 pub(super) fn is_default(field: &Field) -> String {
     let access = format!("self.{}", names::field(&field.name));
     match (&field.ty, custom_default(field)) {
@@ -125,7 +125,7 @@ pub(super) fn is_default(field: &Field) -> String {
     }
 }
 
-/// An expression for "the field holds something else than its default".
+/// Returns an expression for whether the field differs from its default value.
 pub(super) fn is_set(field: &Field) -> String {
     let is_default_expr = is_default(field);
     match is_default_expr.strip_suffix(".is_none()") {
@@ -136,7 +136,7 @@ pub(super) fn is_set(field: &Field) -> String {
     }
 }
 
-/// The method of Reader and Writer that handles a type.
+/// Returns the `Reader` and `Writer` method for a type.
 fn method(ty: &Type) -> &'static str {
     match ty {
         Type::Bool => "bool",
@@ -155,12 +155,12 @@ fn method(ty: &Type) -> &'static str {
     }
 }
 
-/// Whether the encoding of a type has a length.
+/// Whether a type is encoded with a length prefix. Arrays are handled separately.
 fn has_length(ty: &Type) -> bool {
     matches!(ty, Type::Str | Type::Bytes | Type::Records)
 }
 
-/// An expression that reads the field.
+/// Returns an expression that reads the field.
 pub(super) fn read(field: &Field, ctx: FieldContext<'_>, element_min_bytes: usize) -> String {
     let plain = read_plain(&field.ty, ctx, element_min_bytes, false);
     if !is_option(field) {
@@ -205,7 +205,7 @@ fn read_plain(
     }
 }
 
-/// A statement that writes the field.
+/// Returns a statement that writes the field.
 pub(super) fn write(field: &Field, ctx: FieldContext<'_>) -> String {
     let access = format!("self.{}", names::field(&field.name));
     if !is_option(field) {
@@ -232,7 +232,8 @@ pub(super) fn write(field: &Field, ctx: FieldContext<'_>) -> String {
     }
 }
 
-/// `this` is the value (a place), `borrowed` an expression that borrows it.
+/// Emits a write call. `access` is an expression for the value, and `borrowed` one for a reference
+/// to it.
 fn write_plain(
     ty: &Type,
     ctx: FieldContext<'_>,

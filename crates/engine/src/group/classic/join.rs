@@ -1,4 +1,4 @@
-//! JoinGroup: who may come in, and under which id.
+//! JoinGroup: admission of members and assignment of member IDs.
 
 use std::fmt::Write as _;
 use std::sync::Arc;
@@ -11,21 +11,24 @@ use crate::group::protocol::{Group, StepContext};
 use crate::group::records::GroupRecord;
 use crate::group::{GroupConfig, GroupError, GroupState, JoinReply, JoinRequest, Reply, Token};
 
-/// How long a parked join of a member without an id is kept: such a client cannot send heartbeats and
-/// its going away is not seen. Kafka's constant.
+/// How long a new member's JoinGroup may wait. Such a client cannot send heartbeats, so its failure
+/// would otherwise go unnoticed. Kafka uses the same value.
 const NEW_MEMBER_JOIN_TIMEOUT: Duration = Duration::from_secs(300);
 
-/// The longest text of a join: records hold `i16::MAX` bytes, a member id is a text and 37 more.
+/// The maximum length of a string in a JoinGroup. Records hold strings of up to `i16::MAX` bytes,
+/// and a member ID is one of these strings plus 37 bytes.
 const MAX_STRING_BYTES: usize = i16::MAX as usize - 37;
 
-/// A member offers a few protocols, and one of them is stored: together they take at most so many batches.
+/// The maximum size of all of a member's protocols, in batches. Only the selected protocol is
+/// stored.
 const MAX_PROTOCOL_BATCHES: usize = 4;
 
-/// So many batches all members of a group may take together. What one batch cannot hold of them is not stored anyway.
+/// The maximum size of all members of a group, in batches. A group whose record exceeds one batch
+/// cannot be stored anyway.
 const MAX_GROUP_BATCHES: usize = 2 * MAX_PROTOCOL_BATCHES;
 
 impl JoinReply {
-    /// A join that failed.
+    /// Creates an error reply.
     pub(in crate::group) fn error(error: GroupError, member_id: Arc<str>) -> Self {
         Self {
             error: Some(error),
@@ -41,7 +44,7 @@ impl JoinReply {
 }
 
 impl JoinRequest {
-    /// What can be refused before looking at the group.
+    /// Validates the parts of the request that do not depend on the group.
     pub(in crate::group) fn check(&self, config: &GroupConfig) -> Result<(), GroupError> {
         if self.group.is_empty() || self.group.len() > MAX_STRING_BYTES {
             return Err(GroupError::InvalidGroupId);
@@ -61,14 +64,14 @@ impl JoinRequest {
             return Err(GroupError::InvalidRequest);
         }
         if protocols_bytes(&self.protocols) > MAX_PROTOCOL_BATCHES * config.max_batch_bytes {
-            // Kafka's answer to a group that its log cannot hold.
+            // Kafka returns this error for a group that is too large for its log.
             return Err(GroupError::UnknownServerError);
         }
         Ok(())
     }
 
-    /// Why there is no room for what this member brings in addition to what it had brought to `group`, if there is
-    /// none.
+    /// Returns an error if this join would exceed the size limit of `group` or the memory budget.
+    /// An existing member is charged only for its growth.
     pub(in crate::group) fn check_capacity(
         &self,
         group: Option<&Group>,
@@ -82,14 +85,14 @@ impl JoinRequest {
             .and_then(|group| group.members.get(group.target_member_id(self)));
         let additional_bytes = member_bytes.saturating_sub(existing.map_or(0, Member::bytes));
         let group_bytes = group.map_or(0, |group| group.member_bytes()) + additional_bytes;
-        // Whoever is in, and brings no more than before, stays.
+        // An existing member that does not grow is always accepted.
         if additional_bytes > 0 && group_bytes > MAX_GROUP_BATCHES * config.max_batch_bytes {
             return Some(GroupError::GroupMaxSizeReached);
         }
         (additional_bytes > self.available_bytes).then_some(GroupError::CoordinatorNotAvailable)
     }
 
-    /// Protocols by name, the first of each name.
+    /// Returns the protocols without duplicates, keeping the first of each name.
     pub(in crate::group) fn distinct_protocols(&self) -> Vec<(Arc<str>, Bytes)> {
         let mut protocols: Vec<(Arc<str>, Bytes)> = Vec::with_capacity(self.protocols.len());
         let mut seen = std::collections::BTreeSet::new();
@@ -101,7 +104,7 @@ impl JoinRequest {
         protocols
     }
 
-    /// `client id or instance id`, dash, a random UUID.
+    /// Generates a member ID: the instance ID or else the client ID, a dash and a random UUID.
     pub(in crate::group) fn new_member_id(&self) -> Arc<str> {
         let mut id = self.instance_id.as_ref().unwrap_or(&self.client_id).to_string();
         let hex = format!("{:032x}", self.random_id);
@@ -120,7 +123,8 @@ fn millis(ms: i32) -> Duration {
 }
 
 impl ClassicGroup {
-    /// A join. `is_new_group`: the group was made for it and is stored even if nothing else is.
+    /// Handles a JoinGroup. If `is_new_group`, the group was created for this request, and is
+    /// stored even if the join writes no other record.
     pub(in crate::group) fn join(
         &mut self,
         token: Token,
@@ -135,7 +139,7 @@ impl ClassicGroup {
             let removed = self.remove_member(&target_id);
             let was_awaiting_join = removed.is_some_and(|member| member.awaiting_join.is_some());
             assert!(!was_awaiting_join, "a member that waits has its place");
-            // Nobody waits any more for it, nor for who was given this id and is no member yet.
+            // The rebalance no longer waits for this member, even if it was only pending.
             self.maybe_complete_join(step);
             Some(JoinReply::error(GroupError::GroupMaxSizeReached, Arc::from("")))
         } else if !self.supports_protocols(&target_id, &request.protocol_type, &protocols) {
@@ -154,8 +158,10 @@ impl ClassicGroup {
         }
     }
 
-    /// Why protocols that do not fit in are refused. Where members that came from the log may know one of them, all are
-    /// to join again and tell, and the asker comes back after that. Nobody is disturbed twice for those that stay away.
+    /// Returns the error for protocols that the group does not support. If restored members might
+    /// support one of them, starts a rebalance to collect their full lists, and returns a retriable
+    /// error. This happens only in the restored generation, so absent members cannot cause repeated
+    /// rebalances.
     fn reject_protocols(
         &mut self,
         request: &JoinRequest,
@@ -165,7 +171,8 @@ impl ClassicGroup {
         if !self.may_support_protocols(&request.protocol_type, protocols) {
             return GroupError::InconsistentGroupProtocol;
         }
-        // Whose id was not stored takes its place without one. Nobody has to join for that.
+        // A static member whose latest ID was not stored rejoins without an ID, which needs no
+        // rebalance.
         let id = &request.member_id;
         if !id.is_empty()
             && !self.header.pending.contains_key(id)
@@ -179,15 +186,17 @@ impl ClassicGroup {
         GroupError::CoordinatorNotAvailable
     }
 
-    /// The member whose place a join asks for: a static one that comes back without its id takes its own.
+    /// Returns the ID of the member that this join would update or replace. For a static member
+    /// that rejoins without an ID, that is the current ID of its instance.
     fn target_member_id<'a>(&'a self, request: &'a JoinRequest) -> &'a Arc<str> {
         let instance = request.instance_id.as_ref().filter(|_| request.member_id.is_empty());
         let static_member_id = instance.and_then(|instance| self.static_members.get(instance));
         static_member_id.unwrap_or(&request.member_id)
     }
 
-    /// While members gather, those that wait count, so that a group that has become too big sheds the
-    /// last to come back. Otherwise members count.
+    /// Whether the group's size limit allows this member. During the join phase only members that
+    /// have rejoined count, so an oversized group drops the last ones to rejoin. Otherwise all
+    /// members count.
     fn can_accept_member(&self, member_id: &str, config: &GroupConfig) -> bool {
         let member = self.members.get(member_id);
         match self.state {
@@ -202,7 +211,7 @@ impl ClassicGroup {
         }
     }
 
-    /// A join without a member id. Returns an answer, or parks the request.
+    /// Handles a JoinGroup without a member ID. Returns the reply if there is an immediate one.
     fn join_new_member(
         &mut self,
         token: Token,
@@ -237,7 +246,7 @@ impl ClassicGroup {
         Some(JoinReply::error(GroupError::MemberIdRequired, id))
     }
 
-    /// A join with a member id. Returns an answer, or parks the request.
+    /// Handles a JoinGroup with a member ID. Returns the reply if there is an immediate one.
     fn join_existing_member(
         &mut self,
         token: Token,
@@ -248,7 +257,7 @@ impl ClassicGroup {
         let id = &request.member_id;
         if self.header.pending.contains_key(id) {
             if request.instance_id.is_some() {
-                // An id that was given to a dynamic member.
+                // Pending IDs are only assigned to dynamic members.
                 return Some(JoinReply::error(GroupError::UnknownServerError, Arc::clone(id)));
             }
             self.add_member(token, request, id, protocols, step);
@@ -259,13 +268,13 @@ impl ClassicGroup {
         }
         let member = self.members.get_mut(id).expect("it was checked");
         let protocols_unchanged = member.protocols == protocols;
-        // Now it has told all that it knows.
+        // The request has the member's full list of protocols.
         member.is_restored = false;
         let skip_rebalance = match self.state {
             GroupState::PreparingRebalance => false,
-            // It may have missed the answer to its join.
+            // The member may have missed its JoinGroup response.
             GroupState::CompletingRebalance => protocols_unchanged,
-            // A leader that joins again wants to assign again.
+            // A leader rejoins in order to compute a new assignment.
             GroupState::Stable => protocols_unchanged && !self.is_leader(id),
             _ => unreachable!("an empty group has no members"),
         };
@@ -324,8 +333,8 @@ impl ClassicGroup {
         self.set_awaiting_join(id, token, step);
     }
 
-    /// A static member comes back without its id, or another process uses its instance id: the new
-    /// one takes the place, whoever else waits in it is fenced.
+    /// Replaces a static member that rejoins without its ID, or whose instance ID another process
+    /// has taken. The old member's waiting requests fail with `FENCED_INSTANCE_ID`.
     fn replace_static_member(
         &mut self,
         token: Token,
@@ -346,7 +355,7 @@ impl ClassicGroup {
         self.update_member(token, request, new_id, protocols, step);
         match self.state {
             GroupState::PreparingRebalance => self.maybe_complete_join(step),
-            // The leader may be assigning to the old id right now.
+            // The leader may be computing an assignment for the old ID.
             GroupState::CompletingRebalance => self.prepare_rebalance(step),
             GroupState::Stable
                 if self.protocol.as_ref() != Some(&self.select_protocol())
@@ -355,12 +364,14 @@ impl ClassicGroup {
                 self.prepare_rebalance(step);
             }
             GroupState::Stable => {
-                // Its assignment stays: the group is stored with the new id, nobody else notices.
+                // The assignment is unchanged. Store the group with the new ID, without a
+                // rebalance.
                 let mut reply = self.join_reply(new_id);
                 if request.supports_skip_assignment {
                     reply.skip_assignment = self.is_leader(new_id);
                 } else {
-                    // Older clients would assign anew if told that they lead (KIP-814).
+                    // An older client would compute a new assignment if it saw itself as the leader
+                    // (KIP-814).
                     reply.leader = previous_leader.unwrap_or_default();
                     reply.members.clear();
                 }

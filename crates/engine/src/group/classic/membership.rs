@@ -1,4 +1,4 @@
-//! Staying and going: heartbeats, LeaveGroup, sessions that end.
+//! Classic group membership: heartbeats, LeaveGroup and timeouts.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -11,7 +11,7 @@ use crate::group::{
     Reply,
 };
 
-/// What is due in a group.
+/// A timeout that can expire in a group.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Timeout {
     PendingMember(Arc<str>),
@@ -43,7 +43,7 @@ impl ClassicGroup {
         }
     }
 
-    /// A member has shown that it lives.
+    /// Restarts a member's session timeout.
     pub(in crate::group) fn renew_session(&mut self, id: &str, now: Now) {
         let member = self.members.get_mut(id).expect("the caller has looked it up");
         member.deadline = now.after(member.session_timeout);
@@ -64,7 +64,7 @@ impl ClassicGroup {
         }
         let (any_left, member_left) = (
             members.iter().any(|(_, error)| error.is_none()),
-            // Who was only about to join had nothing that others could be given.
+            // A pending member has no assignment, so its departure needs no rebalance.
             self.members.len() < previous_count,
         );
         if any_left {
@@ -86,7 +86,7 @@ impl ClassicGroup {
     ) -> Result<(), GroupError> {
         let instance_id = leaving.instance_id.as_deref();
         if leaving.member_id.is_empty() {
-            // An administrator removes a static member.
+            // An administrator removes a static member by its instance ID.
             let static_member_id =
                 instance_id.and_then(|instance_id| self.static_members.get(instance_id));
             let static_member_id = static_member_id.cloned().ok_or(GroupError::UnknownMemberId)?;
@@ -98,8 +98,8 @@ impl ClassicGroup {
         Ok(())
     }
 
-    /// Removes a member; what it has parked is answered `UNKNOWN_MEMBER_ID`, so that a client that is
-    /// still there joins anew.
+    /// Removes a member. Its waiting requests fail with `UNKNOWN_MEMBER_ID`, so that a client that
+    /// is still running rejoins.
     pub(in crate::group) fn evict_member(&mut self, id: &str, step: &mut StepContext<'_>) {
         let error = GroupError::UnknownMemberId;
         self.reply_to_join(id, JoinReply::error(error, Arc::from("")), step);
@@ -109,7 +109,7 @@ impl ClassicGroup {
         }
     }
 
-    /// Starts the timers of members that came from the log.
+    /// Starts the timers of members that were restored from the log.
     pub(in crate::group) fn start_sessions(&mut self, step: &mut StepContext<'_>) {
         let ids: Vec<_> = self.members.keys().cloned().collect();
         for id in ids {
@@ -120,8 +120,8 @@ impl ClassicGroup {
         }
     }
 
-    /// For so long nobody could be served: all that is due comes so much later. A session that was kept up all the same
-    /// does not become longer than it is.
+    /// Extends all deadlines by `pause`, during which requests could not be served. A session that
+    /// was renewed meanwhile is not extended beyond one full session timeout.
     pub(in crate::group) fn extend_deadlines(&mut self, pause: Duration, now: Now) {
         for member in self.members.values_mut() {
             let extended = member.deadline.saturating_add(pause);
@@ -137,7 +137,7 @@ impl ClassicGroup {
         self.header.wake = self.earliest_deadline();
     }
 
-    /// Does all that is due, in the order of the deadlines, then finds out when to wake next.
+    /// Handles all expired timeouts in deadline order, then computes the next wakeup.
     pub(in crate::group) fn run_expired_timers(&mut self, step: &mut StepContext<'_>) {
         for (_, timeout) in self.expired_timeouts(step.now.tick) {
             match timeout {
@@ -206,14 +206,16 @@ impl ClassicGroup {
         }
     }
 
-    /// Even an initial rebalance ends here: whoever was waited for is gone.
+    /// Completes the join phase if all remaining members have joined. Unlike `maybe_complete_join`,
+    /// this also ends an initial rebalance.
     fn complete_if_all_joined(&mut self, step: &mut StepContext<'_>) {
         if self.state == GroupState::PreparingRebalance && self.all_joined() {
             self.complete_join(step);
         }
     }
 
-    /// Members that joined but never synced hold the others up: they are out.
+    /// Evicts the members that joined but did not sync, because they block the others, and
+    /// rebalances.
     fn on_sync_timeout(&mut self, step: &mut StepContext<'_>) {
         self.sync_deadline = None;
         for id in std::mem::take(&mut self.pending_sync_members) {
@@ -239,7 +241,7 @@ mod tests {
         let delay = Duration::ZERO;
         let config = GroupConfig { initial_rebalance_delay: delay, ..GroupConfig::default() };
         let mut groups = Groups::new(config);
-        // A member that has yet to sync, and an id that somebody has yet to come back with.
+        // One member that has yet to sync, and one pending member.
         for (id, require_member_id) in [(0, false), (1, true)] {
             let request = JoinRequest {
                 group: Arc::from("g"),
@@ -262,7 +264,7 @@ mod tests {
         groups.extend_deadlines(Duration::from_secs(100), time_at(104));
         assert_eq!(groups.tick(time_at(109)), Effects::default());
         assert_eq!(groups.next_deadline(), Some(time_at(110).tick));
-        // Nobody is waited for longer than for a session.
+        // A deadline is never more than one session timeout away.
         groups.extend_deadlines(Duration::from_secs(100), time_at(109));
         assert_eq!(groups.next_deadline(), Some(time_at(119).tick));
     }

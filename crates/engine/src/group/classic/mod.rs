@@ -1,7 +1,7 @@
-//! One group: its members, what it is doing, and what is parked in it.
+//! The state of one group: its members, its phase and its waiting requests.
 //!
-//! The rules of who is in, who leads, which protocol wins and who is who. The moves between states are
-//! in `join`, `rebalance`, `sync` and `membership`.
+//! This file has the rules for membership, leadership, protocol selection and member identity. The
+//! state transitions are in `join`, `rebalance`, `sync` and `membership`.
 
 mod join;
 mod membership;
@@ -25,10 +25,10 @@ use super::{
 };
 use crate::Now;
 
-/// What a member costs beside what it brings, or an id that was given out.
+/// The estimated fixed memory of a member or pending member, excluding its strings and metadata.
 pub(super) const MEMBER_BYTES: usize = 128;
 
-/// A member of a group.
+/// A member of a classic group.
 #[derive(Debug)]
 pub(super) struct Member {
     pub(super) id: Arc<str>,
@@ -37,33 +37,34 @@ pub(super) struct Member {
     pub(super) client_host: Arc<str>,
     pub(super) session_timeout: Duration,
     pub(super) rebalance_timeout: Duration,
-    /// Its favourite first; names differ.
+    /// The supported protocols in order of preference, without duplicate names.
     pub(super) protocols: Vec<(Arc<str>, Bytes)>,
     pub(super) assignment: Bytes,
-    /// Its parked JoinGroup.
+    /// The member's waiting JoinGroup request.
     pub(super) awaiting_join: Option<Token>,
-    /// Its parked SyncGroup.
+    /// The member's waiting SyncGroup request.
     pub(super) awaiting_sync: Option<Token>,
-    /// It has not seen a JoinGroup answer yet, so it cannot send heartbeats.
+    /// Whether the member has yet to receive a JoinGroup response, and so cannot send heartbeats.
     pub(super) is_new: bool,
-    /// It has not joined since it came from the log, which keeps one of the protocols that it knows.
+    /// Whether the member has not rejoined since it was restored from the log. The log stores only
+    /// the selected protocol, so `protocols` may be incomplete.
     pub(super) is_restored: bool,
-    /// Nothing was heard of it since it came from the log.
+    /// Whether the member has sent no request since it was restored from the log.
     pub(super) awaiting_contact: bool,
-    /// When it is taken for dead.
+    /// When the member's session expires.
     pub(super) deadline: Duration,
-    /// Counts members in the order they came: the oldest leads.
+    /// The member's position in join order. The oldest member becomes the leader.
     pub(super) join_order: u64,
 }
 
 impl Member {
-    /// A member that waits for an answer of ours is not expected to send heartbeats, except one that
-    /// never got an answer: its client may be gone.
+    /// Whether the session can expire. A member that is waiting for a response need not send
+    /// heartbeats. A new member is the exception, because its client may have gone.
     pub(super) fn may_expire(&self) -> bool {
         self.is_new || (self.awaiting_join.is_none() && self.awaiting_sync.is_none())
     }
 
-    /// What it takes in memory, about.
+    /// Returns the member's estimated memory.
     pub(super) fn bytes(&self) -> usize {
         let instance_id_bytes = self.instance_id.as_deref().map_or(0, str::len);
         let string_bytes =
@@ -75,24 +76,25 @@ impl Member {
         self.protocols.iter().any(|(name, _)| **name == *protocol)
     }
 
-    /// Its metadata for `protocol`, empty if it does not know it.
+    /// Returns the member's metadata for `protocol`, which is empty if it is unsupported.
     pub(super) fn metadata(&self, protocol: Option<&str>) -> Bytes {
         let entry = self.protocols.iter().find(|(name, _)| Some(&**name) == protocol);
         entry.map(|(_, metadata)| metadata.clone()).unwrap_or_default()
     }
 }
 
-/// How much a member offers.
+/// Returns the total size of the protocols' names and metadata.
 pub(super) fn protocols_bytes(protocols: &[(Arc<str>, Bytes)]) -> usize {
     protocols.iter().map(|(name, metadata)| name.len() + metadata.len()).sum()
 }
 
-/// When the join phase ends by itself.
+/// The timer that ends the join phase.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum JoinTimer {
-    /// The first rebalance of an empty group: extended by `remaining` as long as members come.
+    /// The initial rebalance of an empty group. It is extended, by at most `remaining`, while new
+    /// members keep joining.
     Initial { at: Duration, delay: Duration, remaining: Duration },
-    /// Members of the generation before are waited for.
+    /// A rebalance that waits for the members of the previous generation to rejoin.
     Rejoin { at: Duration },
 }
 
@@ -115,34 +117,34 @@ impl JoinTimer {
 pub(super) struct ClassicGroup {
     pub(super) header: GroupHeader,
     pub(super) state: GroupState,
-    /// The state before; tells an initial rebalance from others.
+    /// Whether the previous state was `Empty`.
     pub(super) is_initial_rebalance: bool,
     /// The generation is still the one that was loaded from the log.
     pub(super) is_restored: bool,
-    /// `None` for a group that only stores offsets.
+    /// `None` for an offsets-only group.
     pub(super) protocol_type: Option<Arc<str>>,
-    /// Chosen when the generation began.
+    /// The protocol that was selected for this generation.
     pub(super) protocol: Option<Arc<str>>,
     pub(super) leader: Option<Arc<str>>,
-    /// Wall clock of the last change of state, if known.
+    /// The wall-clock time of the last state change, if known.
     pub(super) state_since_ms: Option<i64>,
     pub(super) members: BTreeMap<Arc<str>, Member>,
-    /// Instance id to member id.
+    /// Maps instance IDs to member IDs.
     pub(super) static_members: BTreeMap<Arc<str>, Arc<str>>,
     /// Members of this generation that have not synced yet.
     pub(super) pending_sync_members: BTreeSet<Arc<str>>,
-    /// Until when they may.
+    /// The deadline for `pending_sync_members` to sync.
     pub(super) sync_deadline: Option<Duration>,
     pub(super) join_timer: Option<JoinTimer>,
-    /// A member came during the initial rebalance.
+    /// Whether a member joined during the current initial rebalance delay.
     pub(super) new_member_added: bool,
-    /// What the members read; `None` if that cannot be known.
+    /// The topics that the members subscribe to; `None` if unknown.
     pub(super) subscribed_topics: Option<BTreeSet<Arc<str>>>,
     /// Estimated memory of the members.
     member_bytes: usize,
-    /// How many members have a parked join.
+    /// The number of members with a waiting JoinGroup.
     joining: usize,
-    /// How many members know a protocol.
+    /// The number of members that support each protocol.
     protocol_counts: BTreeMap<Arc<str>, usize>,
     next_join_order: u64,
 }
@@ -191,7 +193,7 @@ impl ClassicGroup {
 
     // Members.
 
-    /// Takes a member in. The first one gives the group its protocol type and leads it.
+    /// Adds a member. The first member sets the group's protocol type and becomes the leader.
     pub(super) fn insert_member(&mut self, mut member: Member, protocol_type: &Arc<str>) {
         if self.members.is_empty() {
             self.protocol_type = Some(Arc::clone(protocol_type));
@@ -214,7 +216,8 @@ impl ClassicGroup {
         assert!(previous.is_none(), "a member id names one member");
     }
 
-    /// Takes a member out and returns it with what is parked; another leads if it led.
+    /// Removes a member and returns it, with any waiting requests. If it was the leader, the oldest
+    /// remaining member takes over.
     pub(super) fn remove_member(&mut self, id: &str) -> Option<Member> {
         self.header.remove_pending(id);
         self.pending_sync_members.remove(id);
@@ -232,7 +235,8 @@ impl ClassicGroup {
         Some(member)
     }
 
-    /// Gives a static member another id, because another process joins in its place; all else stays.
+    /// Changes a static member's ID when another process replaces it. Its assignment and leadership
+    /// are kept.
     pub(super) fn replace_member_id(&mut self, old_id: &str, new_id: &Arc<str>) {
         let mut member = self.members.remove(old_id).expect("the instance id names a member");
         assert!(
@@ -265,7 +269,7 @@ impl ClassicGroup {
         self.count_protocols(&new_protocols, true);
     }
 
-    /// Gives each member its part of an assignment; nothing to those that are not named.
+    /// Sets each member's assignment. Members missing from `assignments` get an empty one.
     pub(super) fn assign(&mut self, mut assignments: BTreeMap<Arc<str>, Bytes>) {
         for member in self.members.values_mut() {
             let assignment = assignments.remove(&member.id).unwrap_or_default();
@@ -292,10 +296,13 @@ impl ClassicGroup {
         self.leader.as_deref() == Some(id)
     }
 
-    /// Checks who asks (KIP-345): the instance id must name this member, and the member be known.
-    /// A holder of an instance id that a reset has dropped (its generation is older) is only unknown:
-    /// the error for a fenced instance would end the client. So is whoever comes while nothing was heard
-    /// of a holder that the log names: that another one has taken its place may not have been stored.
+    /// Checks that the member exists and that its instance ID, if any, maps to it (KIP-345).
+    ///
+    /// `FENCED_INSTANCE_ID` is fatal to the client, so a mismatch returns `UNKNOWN_MEMBER_ID`
+    /// instead in two cases:
+    /// - The sender's generation is older than a reset, which removed it.
+    /// - The instance's member was restored from the log and has not made contact. The sender may
+    ///   have replaced it without that being stored.
     pub(super) fn check_member(
         &mut self,
         id: &str,
@@ -331,9 +338,9 @@ impl ClassicGroup {
         self.members.values().map(|member| member.rebalance_timeout).max().unwrap_or_default()
     }
 
-    // Parked requests.
+    // Waiting requests.
 
-    /// How many joins are parked.
+    /// Returns the number of members with a waiting JoinGroup.
     pub(super) fn num_awaiting_join(&self) -> usize {
         self.joining
     }
@@ -342,8 +349,8 @@ impl ClassicGroup {
         self.joining == self.members.len() && self.header.pending.is_empty()
     }
 
-    /// Parks a join. A join of this member that was parked already is told to come again: its client
-    /// has given up on it.
+    /// Makes `token` the member's waiting JoinGroup. An earlier one, which the client has
+    /// abandoned, fails with `REBALANCE_IN_PROGRESS`.
     pub(super) fn set_awaiting_join(&mut self, id: &str, token: Token, step: &mut StepContext<'_>) {
         self.reply_to_join(
             id,
@@ -355,7 +362,7 @@ impl ClassicGroup {
         self.joining += 1;
     }
 
-    /// Answers a member's parked join, if there is one.
+    /// Replies to the member's waiting JoinGroup, if it has one.
     pub(super) fn reply_to_join(&mut self, id: &str, reply: JoinReply, step: &mut StepContext<'_>) {
         let join_token = self.members.get_mut(id).and_then(|member| member.awaiting_join.take());
         if let Some(token) = join_token {
@@ -366,7 +373,8 @@ impl ClassicGroup {
 
     // Protocols.
 
-    /// Whether a member of this type and protocols fits in, at this place.
+    /// Whether a join as `member_id` with this protocol type and these protocols is compatible with
+    /// the group.
     pub(super) fn supports_protocols(
         &self,
         member_id: &str,
@@ -376,7 +384,8 @@ impl ClassicGroup {
         if self.state == GroupState::Empty {
             return !protocol_type.is_empty() && !protocols.is_empty();
         }
-        // The asker knows what it offers, whatever the log has kept of that.
+        // A restored member supports the protocols in its own request, even those that the log did
+        // not store.
         let restored = self.members.get(member_id).filter(|member| member.is_restored);
         let is_common = |name: &str| {
             let newly_supported = restored.is_some_and(|member| !member.supports_protocol(name));
@@ -386,7 +395,8 @@ impl ClassicGroup {
             && protocols.iter().any(|(name, _)| is_common(name))
     }
 
-    /// Whether one of these protocols may be known to all: members that came from the log have yet to tell.
+    /// Whether all members might support one of the protocols. The full lists of restored members
+    /// are not known yet.
     pub(super) fn may_support_protocols(
         &self,
         protocol_type: &str,
@@ -400,7 +410,7 @@ impl ClassicGroup {
             && protocols.iter().any(|(name, _)| may_be_common(name))
     }
 
-    /// How many members know a protocol.
+    /// Returns the number of members that support the protocol.
     fn support_count(&self, protocol: &str) -> usize {
         self.protocol_counts.get(protocol).copied().unwrap_or_default()
     }
@@ -409,8 +419,8 @@ impl ClassicGroup {
         self.support_count(protocol) == self.members.len()
     }
 
-    /// The protocol that most members like best among those that all know. Among equals, the one that
-    /// the oldest member likes better.
+    /// Selects the protocol that most members prefer, among those that all support. The oldest
+    /// member's preference breaks a tie.
     pub(super) fn select_protocol(&self) -> Arc<str> {
         let mut votes: BTreeMap<&Arc<str>, usize> = BTreeMap::new();
         for member in self.members.values() {
@@ -434,7 +444,7 @@ impl ClassicGroup {
         self.protocol_type.as_deref() == Some("consumer")
     }
 
-    /// Reads the members' subscriptions for the chosen protocol.
+    /// Recomputes the subscribed topics from the members' metadata for the selected protocol.
     pub(super) fn refresh_subscriptions(&mut self) {
         self.subscribed_topics = self.read_subscriptions();
     }
@@ -451,9 +461,9 @@ impl ClassicGroup {
         Some(topics)
     }
 
-    // What others see.
+    // Replies, snapshots and descriptions.
 
-    /// The members as the leader gets them, oldest first.
+    /// Returns the member list for the leader's JoinGroup reply, oldest first.
     pub(super) fn joined_members(&self) -> Vec<JoinedMember> {
         let mut members: Vec<_> = self.members.values().collect();
         members.sort_by_key(|member| member.join_order);
@@ -466,7 +476,7 @@ impl ClassicGroup {
         joined.collect()
     }
 
-    /// The answer to a member that is part of the current generation.
+    /// Builds the JoinGroup reply for a member of the current generation.
     pub(super) fn join_reply(&self, id: &Arc<str>) -> JoinReply {
         JoinReply {
             error: None,
@@ -480,7 +490,7 @@ impl ClassicGroup {
         }
     }
 
-    /// The group as it is stored.
+    /// Returns the group's stored form.
     pub(super) fn snapshot(&self) -> GroupSnapshot {
         let mut members: Vec<_> = self.members.values().collect();
         members.sort_by_key(|member| member.join_order);

@@ -66,7 +66,7 @@ impl GroupProtocol for ClassicGroup {
             return Ok(());
         }
         if member.generation < 0 && id.is_empty() && instance_id.is_none() {
-            // Without a membership only an empty group takes offsets.
+            // A non-member may commit only while the group is empty.
             return Err(GroupError::UnknownMemberId);
         }
         self.check_member(id, instance_id, Some(member.generation))?;

@@ -1,11 +1,11 @@
-//! From one generation to the next: members gather, a generation begins.
+//! The classic rebalance: the join phase and the start of the next generation.
 //!
 //! ```text
-//!            a member joins                  all joined, or time is up
+//!            a member joins                  all joined, or timeout
 //!   Empty ───────────────────► Preparing ─────────────────────────────► Completing ──► Stable
 //!     ▲                        Rebalance ◄───────────────────────────── Rebalance        │
-//!     │                          │  ▲        a member joins or goes                      │
-//!     └──── nobody is left ──────┘  └────────────────────────────────────────────────────┘
+//!     │                          │  ▲        a member joins or leaves                    │
+//!     └──── no members left ─────┘  └────────────────────────────────────────────────────┘
 //! ```
 
 use std::sync::Arc;
@@ -16,11 +16,12 @@ use crate::group::protocol::StepContext;
 use crate::group::records::GroupRecord;
 use crate::group::{GroupError, GroupState};
 
-/// The least time until a join phase that nobody joined is looked at again.
+/// The minimum time before a join phase in which no member has rejoined is checked again.
 const MIN_JOIN_RETRY_DELAY: Duration = Duration::from_millis(100);
 
 impl ClassicGroup {
-    /// Begins a rebalance, or ends the join phase of the one under way if all are there.
+    /// Starts a rebalance, or completes the join phase of the current one if all members have
+    /// joined.
     pub(in crate::group) fn rebalance_or_complete(&mut self, step: &mut StepContext<'_>) {
         if self.state == GroupState::PreparingRebalance {
             self.maybe_complete_join(step);
@@ -29,7 +30,8 @@ impl ClassicGroup {
         }
     }
 
-    /// Ends the join phase if all are there; the initial delay is waited out all the same.
+    /// Completes the join phase if all members have joined. An initial rebalance still waits for
+    /// its delay.
     pub(in crate::group) fn maybe_complete_join(&mut self, step: &mut StepContext<'_>) {
         if self.state == GroupState::PreparingRebalance
             && !self.is_initial_rebalance
@@ -66,7 +68,8 @@ impl ClassicGroup {
         self.header.schedule_wakeup(timer.at());
     }
 
-    /// The join timer has fired.
+    /// Handles the join timer: extends the initial delay if a member was added, and otherwise
+    /// completes the join phase.
     pub(in crate::group) fn on_join_timer(&mut self, timer: JoinTimer, step: &mut StepContext<'_>) {
         self.join_timer = None;
         match timer {
@@ -83,7 +86,8 @@ impl ClassicGroup {
         }
     }
 
-    /// Ends the join phase: dynamic members that did not come are out, the next generation begins.
+    /// Completes the join phase: removes the dynamic members that did not rejoin, and starts the
+    /// next generation.
     pub(in crate::group) fn complete_join(&mut self, step: &mut StepContext<'_>) {
         assert_eq!(self.state, GroupState::PreparingRebalance, "only a join phase can end");
         self.join_timer = None;
@@ -97,7 +101,7 @@ impl ClassicGroup {
             self.remove_member(&id);
         }
         if !self.members.is_empty() && !self.elect_joined_leader() {
-            // Only static members that stay away: wait until they come or their sessions end.
+            // Only absent static members remain. Wait until they rejoin or their sessions expire.
             let at = step.now.after(self.rebalance_timeout().max(MIN_JOIN_RETRY_DELAY));
             self.set_join_timer(JoinTimer::Rejoin { at });
             return;
@@ -118,7 +122,8 @@ impl ClassicGroup {
         }
     }
 
-    /// A leader that did not come gives way to the oldest member that did.
+    /// Replaces a leader that did not rejoin with the oldest member that did. Returns `false` if no
+    /// member has rejoined.
     fn elect_joined_leader(&mut self) -> bool {
         let leader = self.leader.as_ref().and_then(|leader| self.members.get(leader));
         if leader.is_some_and(|leader| leader.awaiting_join.is_some()) {
@@ -134,7 +139,7 @@ impl ClassicGroup {
         }
     }
 
-    /// Answers all joins; from now on every member has a rebalance timeout to sync.
+    /// Replies to all waiting JoinGroup requests. Members then have one rebalance timeout to sync.
     fn send_join_replies(&mut self, step: &mut StepContext<'_>) {
         let ids: Vec<_> = self.members.keys().cloned().collect();
         for id in &ids {

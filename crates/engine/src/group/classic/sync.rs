@@ -1,4 +1,4 @@
-//! SyncGroup: the leader hands out the assignment, everybody gets a part.
+//! SyncGroup: the leader submits the assignment, and each member receives its part.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -30,7 +30,7 @@ impl ClassicGroup {
                 self.mark_synced(&id);
                 let member = self.members.get_mut(&id).expect("it was checked");
                 if let Some(stale_token) = member.awaiting_sync.replace(token) {
-                    // Its client has given up on it.
+                    // The client has abandoned its earlier request.
                     step.reply(stale_token, Reply::Sync(Err(GroupError::RebalanceInProgress)));
                 }
                 if self.is_leader(&id) {
@@ -77,7 +77,8 @@ impl ClassicGroup {
         }
     }
 
-    /// The leader's assignment makes the generation stable; a member that it forgot gets nothing.
+    /// Stores the leader's assignment and makes the group stable. A member that the leader omitted
+    /// gets an empty assignment.
     fn apply_assignment(
         &mut self,
         assignments: Vec<(Arc<str>, Bytes)>,
@@ -86,7 +87,8 @@ impl ClassicGroup {
         self.assign(assignments.into_iter().collect());
         let record = GroupRecord::from_group(self);
         if !record.fits(step.config) {
-            // Kafka's answer to a group that its log cannot hold: everybody tries anew.
+            // Kafka returns this error for a group that is too large for its log. All members
+            // rejoin.
             self.fail_pending_syncs(GroupError::UnknownServerError, step);
             self.prepare_rebalance(step);
             return;
@@ -112,7 +114,7 @@ impl ClassicGroup {
         }
     }
 
-    /// Ends all parked syncs with an error; assignments are void.
+    /// Fails all waiting SyncGroup requests and clears the assignments.
     pub(in crate::group) fn fail_pending_syncs(
         &mut self,
         error: GroupError,

@@ -67,7 +67,8 @@ impl Subscriptions {
         result
     }
 
-    /// Balances the members' partition counts, and moves only as many of the `held` partitions as that needs.
+    /// Balances the members' partition counts, and moves only as many of the `assigned` partitions
+    /// as that needs.
     pub(super) fn uniform(&self, mut assigned: Vec<Vec<Slot>>) -> Vec<Vec<Slot>> {
         let mut is_free: Vec<_> =
             self.partitions.iter().map(|it| vec![true; *it as usize]).collect();

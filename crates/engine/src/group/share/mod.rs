@@ -166,7 +166,7 @@ impl Groups {
         self.groups.get(id).and_then(Group::as_share).ok_or_else(|| self.not_a_share_group(id))
     }
 
-    /// Runs an operation. Its result may be sent once `token` is answered.
+    /// Runs an operation. Its result may be sent once the reply for `token` is released.
     pub fn share_step<T>(
         &mut self,
         token: Token,

@@ -1,4 +1,4 @@
-//! Plans: what they reach, what they keep, that they end.
+//! Tests that plans reach their goals, preserve earlier goals and terminate.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -14,7 +14,7 @@ use crate::metadata::{
 
 const GIB: u64 = 1 << 30;
 
-/// Brokers with these racks, with the ids from 1 on; an empty text is none.
+/// Creates brokers with IDs from 1 in these racks. An empty string means no rack.
 fn with_racks(racks: &[&str]) -> Cluster {
     let mut cluster = Cluster::with_brokers(0);
     (1..).zip(racks).for_each(|(id, rack)| join(&mut cluster, id, rack));
@@ -27,7 +27,7 @@ fn join(cluster: &mut Cluster, id: i32, rack: &str) {
     cluster.heartbeat(id);
 }
 
-/// A topic whose partitions have these replicas, `1,2/2,3`.
+/// Creates a topic with an explicit replica assignment, such as `1,2/2,3`.
 fn create_assigned(cluster: &mut Cluster, name: &str, replicas: &str) {
     let ids = |list: &str| list.split(',').map(|id| id.parse().unwrap()).collect();
     let assignments = (0..)
@@ -50,14 +50,14 @@ fn controller(cluster: &Cluster) -> Controller<'_> {
     Controller { image: &cluster.image, settings: &cluster.settings }
 }
 
-/// Sizes of partitions in GiB, by topic in the order of their names.
+/// Assigns sizes in GiB to the partitions, with the topics in name order.
 fn sizes(cluster: &Cluster, gib: &[u64]) -> PartitionSizes {
     let topics = cluster.image.topics();
     let keys = topics.flat_map(|it| (0..).zip(&it.partitions).map(|(index, _)| (it.id, index)));
     keys.zip(gib).map(|(key, gib)| (key, gib * GIB)).collect()
 }
 
-/// Carries the balancer on until nothing is left; says how many replicas were moved.
+/// Runs the balancer to completion, and returns the number of replicas moved.
 fn balance(cluster: &mut Cluster, sizes: &PartitionSizes, max_moves: usize) -> usize {
     let mut moved = 0;
     for _ in 0..10_000 {
@@ -81,7 +81,7 @@ fn usage(cluster: &Cluster, sizes: &PartitionSizes) -> BTreeMap<BrokerId, Broker
     plan.usage.into_iter().map(|(id, (current, _))| (id, current)).collect()
 }
 
-/// How far the brokers are apart.
+/// Returns the difference between the highest and lowest value among the brokers.
 fn spread_of(usage: &BTreeMap<BrokerId, BrokerUsage>, metric: impl Fn(&BrokerUsage) -> u64) -> u64 {
     let (min, max) = (usage.values().map(&metric).min(), usage.values().map(&metric).max());
     max.unwrap_or(0) - min.unwrap_or(0)
@@ -95,7 +95,7 @@ fn preferred(share: &BrokerUsage) -> u64 {
     share.preferred as u64
 }
 
-/// In how many racks the replicas of each partition are.
+/// Returns the number of racks that each partition's replicas span.
 fn racks(image: &Image) -> Vec<usize> {
     let rack = |id: &BrokerId| image.broker(*id).unwrap().rack.clone();
     let rack_count = |it: &Partition| {
@@ -153,7 +153,7 @@ fn large_partitions_are_swapped_with_small_ones() {
     assert_eq!(balance(&mut cluster, &sizes, 2), 2, "one exchange");
     let usage = usage(&cluster, &sizes);
     assert_eq!((spread_of(&usage, count), spread_of(&usage, |it| it.bytes)), (0, 20 * GIB));
-    // What differs by less than is worth a copy stays.
+    // A difference within the tolerance causes no move.
     let mut cluster = Cluster::with_brokers(2);
     create_assigned(&mut cluster, "t", "1/2");
     let small = BTreeMap::from([((cluster.image.topic("t").unwrap().id, 0), BYTES_TOLERANCE)]);
@@ -177,7 +177,7 @@ fn balancing_counts_picks_replicas_that_also_balance_bytes() {
 
 #[test]
 fn preferred_leadership_moves_along_a_chain_of_brokers() {
-    // 1 leads two more than 3, and shares nothing with it.
+    // Broker 1 leads two more partitions than broker 3, and shares none with it.
     let mut cluster = Cluster::with_brokers(4);
     create_assigned(&mut cluster, "t", "1,2/1,2/1,4/4,1/4,3/3,4/2,3/2,3");
     assert_eq!(balance(&mut cluster, &PartitionSizes::new(), 2), 0, "no replica moves for it");
@@ -296,7 +296,7 @@ fn preferred_leaders_are_restored_above_the_imbalance_percentage() {
     assert_eq!(cluster.run(|c| c.restore_preferred_leaders(0)), 0, "it is drained");
     cluster.run(|c| c.drain_broker(BrokerId(1), None)).unwrap();
     assert_eq!(leader_count(&cluster), 10, "the end of a drain returns them as well");
-    // One of ten is not more than a tenth.
+    // One partition in ten does not exceed 10%.
     let first_partition = Some(vec![("t".to_owned(), 0)]);
     cluster.run(|c| c.fence_broker(BrokerId(1), 1, true)).unwrap();
     cluster.run(|c| c.fence_broker(BrokerId(1), 1, false)).unwrap();
@@ -335,14 +335,14 @@ fn ten_thousand_partitions_are_planned_in_milliseconds() {
     if std::env::var_os("CHECK_TIME_LIMITS").is_none() {
         return;
     }
-    // Ten times as long as it takes on a slow machine.
+    // The limits are ten times the duration on a slow machine.
     let timings = format!("balanced {balanced:?}, a round {round:?}, all {all:?}");
     println!("{timings}");
     assert!(balanced.max(round) < Duration::from_millis(500), "{timings}");
     assert!(all < Duration::from_secs(5), "{timings}");
 }
 
-/// Any cluster of up to seven brokers, and partitions wherever chance has put them.
+/// Generates a cluster of up to six brokers with randomly placed partitions.
 fn clusters() -> impl Strategy<Value = (Cluster, PartitionSizes)> {
     let racks = prop::collection::vec(prop::sample::select(vec!["", "a", "b", "c"]), 1..7);
     let partition = || (any::<u64>(), prop::option::of(0..50u64));
@@ -355,7 +355,7 @@ fn clusters() -> impl Strategy<Value = (Cluster, PartitionSizes)> {
         for (n, (count, partitions)) in topics.iter().enumerate() {
             let assignments = partitions.iter().map(|(random_bits, _)| {
                 let mut ids: Vec<i32> = (1..).take(racks.len()).collect();
-                // A permutation by chance.
+                // Shuffle the brokers.
                 for position in (1..ids.len()).rev() {
                     ids.swap(
                         position,
@@ -422,7 +422,8 @@ proptest! {
 
     #[test]
     fn every_step_reduces_the_imbalance((cluster, sizes) in clusters()) {
-        // Racks, counts and bytes as sums of squares: what comes first must not grow, and something shrinks.
+        // Measure racks, counts and bytes as sums of squares. Each step must reduce them in
+        // lexicographic order.
         let plan = controller(&cluster).plan_balance(&sizes, usize::MAX);
         let mut image = cluster.image.clone();
         let rack = |image: &Image, id: BrokerId| image.broker(id).unwrap().rack.clone();

@@ -1,5 +1,5 @@
-//! Who holds what, while it is being planned. Brokers and partitions go by their places in lists: a plan
-//! for ten thousand partitions looks at each of them often.
+//! The replica assignment during planning. Brokers and partitions are addressed by their index in a
+//! vector, because a plan for ten thousand partitions visits each of them many times.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -9,52 +9,53 @@ use super::super::image::{Image, Partition};
 use super::super::partitions::{accepts_leadership, is_active};
 use super::{BrokerUsage, LeaderChange, Move, PlanInput};
 
-/// The place of a broker.
+/// An index into [`Layout::brokers`].
 pub(super) type BrokerIndex = usize;
-/// The place of a partition.
+/// An index into [`Layout::partitions`].
 pub(super) type PartitionIndex = usize;
 
-/// A broker.
+/// A broker in the layout.
 #[derive(Debug)]
 pub(super) struct LayoutBroker {
     id: BrokerId,
-    /// Brokers without a rack share one of their own.
+    /// The rack's index. All brokers without a rack share one.
     rack: usize,
-    /// Whether replicas may go to it.
+    /// Whether replicas may be moved to this broker.
     pub(super) accepts_replicas: bool,
-    /// Whether replicas may leave it: nobody is in sync with what a broker that is away holds.
+    /// Whether replicas may be moved off this broker. It must be active, because the replicas of an
+    /// offline broker are not in sync.
     pub(super) can_move_replicas: bool,
-    /// Whether leaderships are given to it.
+    /// Whether leaderships may be moved to this broker.
     pub(super) may_lead: bool,
-    /// What it holds, by size.
+    /// The broker's replicas, ordered by size.
     pub(super) replicas: BTreeSet<(u64, PartitionIndex)>,
-    /// Bytes of all that.
+    /// The total size of the replicas.
     pub(super) bytes: u64,
-    /// Partitions that it is preferred to lead.
+    /// The number of partitions for which this broker is the preferred leader.
     pub(super) preferred: usize,
 }
 
-/// A partition.
+/// A partition in the layout.
 #[derive(Debug)]
 pub(super) struct LayoutPartition {
     topic_id: TopicId,
     index: i32,
     pub(super) bytes: u64,
-    /// Who holds it, preferred leader first.
+    /// The replicas, preferred leader first.
     pub(super) replicas: Vec<BrokerIndex>,
     leader: Option<BrokerIndex>,
-    /// The order of its replicas is another one than it was.
+    /// Whether planning has changed the replica order.
     is_reordered: bool,
 }
 
-/// Brokers and partitions.
+/// The brokers and partitions being planned.
 #[derive(Debug)]
 pub(super) struct Layout {
     pub(super) brokers: Vec<LayoutBroker>,
     pub(super) partitions: Vec<LayoutPartition>,
 }
 
-/// The replicas that a partition has once its move is done.
+/// Returns the replicas that a partition has once its reassignment completes.
 fn target_replicas(partition: &Partition) -> impl Iterator<Item = BrokerId> {
     partition.replicas.iter().copied().filter(|id| !partition.removing.contains(id))
 }
@@ -102,7 +103,7 @@ impl Layout {
         layout
     }
 
-    /// How many replicas of a partition, but for that of `but`, are in the rack of `seat`.
+    /// Counts the partition's replicas in the rack of `broker`, other than `excluded`.
     fn replicas_in_rack(
         &self,
         partition_index: PartitionIndex,
@@ -119,8 +120,8 @@ impl Layout {
         self.brokers[broker].rack == self.brokers[other].rack
     }
 
-    /// By how much a move spreads a partition more over racks: below zero it is less, `None` if it
-    /// cannot be.
+    /// Returns how much a move improves the partition's rack spread, which is negative if it
+    /// worsens it. Returns `None` if the target already has a replica.
     pub(super) fn spread_gain(
         &self,
         partition_index: PartitionIndex,
@@ -137,7 +138,7 @@ impl Layout {
         Some(in_source_rack.cast_signed() - in_target_rack.cast_signed())
     }
 
-    /// Whether a partition may go from one broker to another.
+    /// Whether the replica can move without reducing the partition's rack spread.
     pub(super) fn can_move(
         &self,
         partition_index: PartitionIndex,
@@ -147,7 +148,7 @@ impl Layout {
         self.spread_gain(partition_index, from, to).is_some_and(|gain| gain >= 0)
     }
 
-    /// Moves a replica; the new one takes the place of the old one in their order.
+    /// Moves a replica. The new one takes the old one's position in the replica order.
     pub(super) fn move_replica(
         &mut self,
         partition_index: PartitionIndex,
@@ -160,7 +161,7 @@ impl Layout {
             replicas.iter().position(|broker| *broker == from).expect("it holds the partition");
         replicas[position] = to;
         if *leader == Some(from) {
-            // Whoever is preferred is elected when it goes.
+            // When the leader's replica is removed, the preferred replica is elected.
             *leader = Some(replicas[0]);
         }
         let (topic_id, index, bytes) = (*topic_id, *index, *bytes);
@@ -179,7 +180,7 @@ impl Layout {
         Move { topic_id, index, from: self.brokers[from].id, to: self.brokers[to].id, bytes }
     }
 
-    /// Has another replica preferred: the two change their places.
+    /// Makes another replica the preferred leader, by swapping it with the first.
     pub(super) fn set_preferred_leader(
         &mut self,
         partition_index: PartitionIndex,
@@ -194,7 +195,7 @@ impl Layout {
         self.brokers[to].preferred += 1;
     }
 
-    /// Partitions that are to be led by another replica, or in another order.
+    /// Returns the partitions that need a new leader or a new replica order.
     pub(super) fn leader_changes(&self) -> Vec<LeaderChange> {
         let may_lead = |it: &&LayoutPartition| self.brokers[it.replicas[0]].may_lead;
         let needs_change =
@@ -220,7 +221,8 @@ impl Layout {
     }
 }
 
-/// All partitions: first all with the first index, so that the first few are of many topics.
+/// Collects all partitions, sorted by index, so that the first few moves are spread over many
+/// topics.
 fn partitions(
     image: &Image,
     size: impl Fn((TopicId, i32)) -> u64,

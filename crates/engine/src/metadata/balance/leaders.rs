@@ -1,12 +1,13 @@
-//! Goal 4: every broker is preferred to lead equally many partitions, and leads them. No replica moves for
-//! it: those of a partition change their order.
+//! Goal 4: every broker is the preferred leader of equally many partitions, and leads them. This
+//! only reorders a partition's replicas, and moves no data.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use super::LeaderChange;
 use super::layout::{BrokerIndex, Layout, PartitionIndex};
 
-/// Plans until no broker could hand on a preference, over others if need be, to one that has fewer by two.
+/// Plans until no broker can transfer a preferred leadership, directly or through other brokers, to
+/// one that has at least two fewer.
 pub(super) fn plan(layout: &mut Layout) -> Vec<LeaderChange> {
     let mut graph = TransferGraph::new(layout);
     while let Some(path) = find_path(layout, &graph) {
@@ -21,7 +22,8 @@ pub(super) fn plan(layout: &mut Layout) -> Vec<LeaderChange> {
     layout.leader_changes()
 }
 
-/// Which partitions are preferred to be led by one broker, and could be by another.
+/// For each pair of brokers, the partitions for which the first is the preferred leader and the
+/// second has a replica.
 struct TransferGraph(BTreeMap<(BrokerIndex, BrokerIndex), BTreeSet<PartitionIndex>>);
 
 impl TransferGraph {
@@ -48,7 +50,8 @@ impl TransferGraph {
     }
 }
 
-/// The shortest way from a broker that is preferred most often to one that is less often by two.
+/// Finds a shortest path from a broker to one with at least two fewer preferred leaderships, trying
+/// the most loaded broker first.
 fn find_path(layout: &Layout, graph: &TransferGraph) -> Option<Vec<BrokerIndex>> {
     let preferred = |broker: BrokerIndex| layout.brokers[broker].preferred;
     let may_lead = |broker: &BrokerIndex| layout.brokers[*broker].may_lead;

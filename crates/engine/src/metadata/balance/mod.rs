@@ -1,27 +1,30 @@
-//! The balancer: moves replicas and preferred leaders until every broker carries its share. A plan.
+//! The balancer: plans moves of replicas and preferred leaders that spread the load evenly over the
+//! brokers.
 //!
 //! ```text
-//! Facts ─► layout ─► spread ─► counts ─► bytes ─► leaders ─► Plan        each goal keeps those before it
-//!                                                   │
-//!         Controller::carry_on_balance ◄── the first few of its steps, decided on the newest state
+//! PlanInput ─► layout ─► racks ─► counts ─► bytes ─► leaders ─► Plan
+//!                                                                │
+//!         Controller::advance_balance ◄── the first few steps, planned on the latest state
 //! ```
 //!
-//! Goals, in their order:
+//! The goals are pursued in this order, and each preserves the earlier ones:
 //!
-//! 1. the replicas of a partition are spread over racks, and never less than they were;
-//! 2. brokers hold equally many replicas, to within one;
-//! 3. brokers hold equally many bytes, to within a tenth of the mean and [`BYTES_APART_MAX`];
-//! 4. brokers are preferred to lead equally many partitions, to within one, and lead them.
+//! 1. A partition's replicas are spread over racks, and never less than before.
+//! 2. Brokers' replica counts differ by at most one.
+//! 3. Brokers' bytes differ by at most a tenth of the mean or [`BYTES_TOLERANCE`], whichever is
+//!    larger.
+//! 4. Brokers' preferred leader counts differ by at most one, and the preferred leaders lead.
 //!
-//! A step is taken only if it comes nearer to its goal, so that every plan ends, and a plan made after it
-//! was carried out is empty. New replicas go to brokers that are up, and neither cordoned nor drained.
+//! A step is taken only if it makes progress toward its goal. Planning therefore terminates, and
+//! planning again after a plan was executed yields nothing. New replicas go only to live brokers
+//! that are neither cordoned nor drained.
 //!
-//! | file | what is there |
+//! | Module | Contents |
 //! | --- | --- |
-//! | `layout` | who holds what, while it is being planned |
-//! | `replicas` | goals 1 to 3 |
-//! | `leaders` | goal 4 |
-//! | `run` | decisions: a plan is asked for, carried on, held up; leaders return |
+//! | `layout` | The replica assignment during planning |
+//! | `replicas` | Goals 1 to 3 |
+//! | `leaders` | Goal 4 |
+//! | `run` | Controller decisions: requesting and advancing a balance, and restoring preferred leaders |
 
 use std::collections::BTreeMap;
 
@@ -39,87 +42,90 @@ use layout::Layout;
 
 pub use run::{BalanceBlocker, BalanceRound};
 
-/// Brokers whose bytes differ by less are even enough: moving more than that costs more than it is worth.
+/// Brokers whose bytes differ by no more than this count as balanced, because moving the difference
+/// would cost more than it gains.
 pub const BYTES_TOLERANCE: u64 = 1 << 30;
 
-/// Bytes of partitions, as far as they are known. Each replica has about as many.
+/// The size in bytes of each partition, where known. All replicas are assumed to have about that
+/// size.
 pub type PartitionSizes = BTreeMap<(TopicId, i32), u64>;
 
-/// What is planned from.
+/// The input of the planner.
 #[derive(Clone, Debug)]
 pub struct PlanInput<'a> {
-    /// The cluster. Moves under way count as done.
+    /// The cluster metadata. Reassignments in progress count as complete.
     pub image: &'a Image,
-    /// Who takes replicas.
+    /// The brokers that can accept replicas.
     pub candidates: Vec<Candidate>,
-    /// How large partitions are.
+    /// The partition sizes.
     pub sizes: &'a PartitionSizes,
 }
 
-/// A replica goes from one broker to another.
+/// A move of one replica between two brokers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Move {
-    /// The topic.
+    /// The topic ID.
     pub topic_id: TopicId,
-    /// The partition's index.
+    /// The partition index.
     pub index: i32,
-    /// Who holds it.
+    /// The source broker.
     pub from: BrokerId,
-    /// Who will.
+    /// The target broker.
     pub to: BrokerId,
-    /// How much is copied, as far as is known.
+    /// The bytes to copy, or 0 if unknown.
     pub bytes: u64,
 }
 
-/// A replica becomes the preferred leader of its partition, and leads.
+/// A change that makes a replica its partition's preferred and actual leader.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LeaderChange {
-    /// The topic.
+    /// The topic ID.
     pub topic_id: TopicId,
-    /// The partition's index.
+    /// The partition index.
     pub index: i32,
-    /// Who leads, once all moves are done.
+    /// The leader before this change, once all moves are complete.
     pub from: BrokerId,
-    /// Its replicas, from then on.
+    /// The new replica order.
     pub replicas: Vec<BrokerId>,
 }
 
-/// What one broker carries.
+/// One broker's part of the cluster's load.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct BrokerUsage {
-    /// Replicas.
+    /// The number of replicas.
     pub replicas: usize,
-    /// Their bytes, as far as they are known.
+    /// The total size of the replicas, where known.
     pub bytes: u64,
-    /// Partitions that it is preferred to lead.
+    /// The number of partitions for which the broker is the preferred leader.
     pub preferred: usize,
 }
 
-/// What to do, in this order.
+/// The steps that balance a cluster, in execution order.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Plan {
-    /// Moves. Those of one entry go together: two brokers exchange replicas.
+    /// The replica moves. The moves of one entry belong together, as when two brokers swap
+    /// replicas.
     pub moves: Vec<Vec<Move>>,
-    /// Leaders, once all moves are done.
+    /// The leader changes, to be made after all moves.
     pub leaders: Vec<LeaderChange>,
-    /// What every registered broker carries now, and when all is done.
+    /// Each registered broker's usage before and after the plan.
     pub usage: BTreeMap<BrokerId, (BrokerUsage, BrokerUsage)>,
 }
 
 impl Plan {
-    /// Whether nothing is to be done.
+    /// Whether the plan has no steps.
     pub fn is_empty(&self) -> bool {
         self.moves.is_empty() && self.leaders.is_empty()
     }
 
-    /// How many replicas move.
+    /// Returns the number of replica moves.
     pub fn move_count(&self) -> usize {
         self.moves.iter().map(Vec::len).sum()
     }
 }
 
-/// Plans until all goals are met as far as they can be, or at most `moves_max` moves. Leaders are planned
-/// only behind the last move.
+/// Plans until all goals are met as far as possible, or until `max_moves` is reached. Leader
+/// changes are planned only if all moves fit.
 pub fn plan(input: &PlanInput<'_>, max_moves: usize) -> Plan {
     let mut layout = Layout::new(input);
     let before = layout.usage();

@@ -1,24 +1,25 @@
-//! Goals 1 to 3: racks, counts, bytes. Each step is the best one for the two brokers that are furthest apart
-//! and have one; it keeps what the goals before it have reached.
+//! Goals 1 to 3: rack spread, replica counts and bytes. Each step is the best one for the most
+//! unbalanced pair of brokers that has one, and preserves the earlier goals.
 
 use std::collections::BTreeSet;
 
 use super::layout::{BrokerIndex, Layout, PartitionIndex};
 use super::{BYTES_TOLERANCE, Move};
 
-/// A replica that may go, from whom and to whom.
+/// A possible move: the partition, the source broker and the target broker.
 type PlannedMove = (PartitionIndex, BrokerIndex, BrokerIndex);
 
-/// How many partitions of about the right size are looked at before another size is tried.
+/// How many replicas of about the ideal size are considered for one move.
 const MAX_CANDIDATES: usize = 8;
 
-/// Plans until nothing comes nearer to its goal, or one more step would be more than `moves_max` moves;
-/// says whether it was that.
+/// Plans until no step makes progress, or the next one would exceed `max_moves`. The flag is `true`
+/// in the latter case.
 pub(super) fn plan(layout: &mut Layout, max_moves: usize) -> (Vec<Vec<Move>>, bool) {
     let mut planned = Vec::new();
     let mut remaining_moves = max_moves;
     let mut blocked = BlockedPairs::default();
-    // Those whose replicas may share a rack for no reason. Nothing but their own moves changes that.
+    // The partitions whose rack spread has yet to be checked. Only a partition's own moves can
+    // change its spread.
     let mut to_check_racks: Vec<PartitionIndex> = (0..layout.partitions.len()).rev().collect();
     loop {
         let next = improve_rack_spread(layout, &mut to_check_racks)
@@ -39,7 +40,7 @@ pub(super) fn plan(layout: &mut Layout, max_moves: usize) -> (Vec<Vec<Move>>, bo
     }
 }
 
-/// Goal 1: two replicas in one rack, and another rack with fewer.
+/// Goal 1: finds a partition with two replicas in one rack, and moves one to a rack with fewer.
 fn improve_rack_spread(
     layout: &Layout,
     to_check_racks: &mut Vec<PartitionIndex>,
@@ -74,8 +75,8 @@ fn targets(layout: &Layout) -> impl Iterator<Item = BrokerIndex> {
     (0..layout.brokers.len()).filter(|broker| layout.brokers[*broker].accepts_replicas)
 }
 
-/// Pairs of who may give and who may take, that which is furthest apart first; `apart` says how far, if it
-/// is too far.
+/// Returns the pairs of source and target brokers, most unbalanced first. `imbalance` returns a
+/// pair's difference if that is too large.
 fn unbalanced_pairs(
     layout: &Layout,
     imbalance: impl Fn(BrokerIndex, BrokerIndex) -> Option<u64>,
@@ -90,7 +91,8 @@ fn unbalanced_pairs(
     pairs.into_iter().map(|(_, from, to)| (from, to))
 }
 
-/// Goal 2. Of what may go, it takes the replica whose size makes bytes even as well.
+/// Goal 2: evens out the replica counts. Among the movable replicas, picks the one whose size also
+/// best balances bytes.
 fn improve_counts(layout: &Layout, blocked: &mut BlockedPairs) -> Option<PlannedMove> {
     let imbalance = |from: BrokerIndex, to: BrokerIndex| {
         let replica_count = |broker: BrokerIndex| layout.brokers[broker].replicas.len();
@@ -114,7 +116,8 @@ fn improve_counts(layout: &Layout, blocked: &mut BlockedPairs) -> Option<Planned
     })
 }
 
-/// Goal 3: a replica goes if its taker has fewer replicas, else two are exchanged.
+/// Goal 3: evens out the bytes. Swaps two replicas or, if the target has fewer replicas, may move
+/// one.
 fn improve_bytes(layout: &Layout) -> Option<Vec<PlannedMove>> {
     let bytes = |broker: BrokerIndex| layout.brokers[broker].bytes;
     let (count, total) =
@@ -126,7 +129,7 @@ fn improve_bytes(layout: &Layout) -> Option<Vec<PlannedMove>> {
     };
     unbalanced_pairs(layout, imbalance).find_map(|(from, to)| {
         let imbalance = bytes(from) - bytes(to);
-        // How far from even the two are after such a step.
+        // How far the two brokers are from equal after a step that moves this many bytes.
         let residual = |moved_bytes: u64| (imbalance / 2).abs_diff(moved_bytes);
         let single = best_single_move(layout, (from, to), imbalance);
         let swap = best_swap(layout, (from, to), imbalance);
@@ -143,7 +146,7 @@ fn improve_bytes(layout: &Layout) -> Option<Vec<PlannedMove>> {
     })
 }
 
-/// The best replica that may go without another in return, and its bytes.
+/// Returns the best move that needs no swap, with the replica's size.
 fn best_single_move(
     layout: &Layout,
     (from, to): (BrokerIndex, BrokerIndex),
@@ -163,7 +166,7 @@ fn best_single_move(
     Some((size(partition), (partition, from, to)))
 }
 
-/// The two replicas whose exchange brings both brokers nearest to each other, and by how many bytes.
+/// Returns the swap that brings the two brokers closest together, with the net bytes moved.
 fn best_swap(
     layout: &Layout,
     (from, to): (BrokerIndex, BrokerIndex),
@@ -193,7 +196,7 @@ fn best_swap(
     })
 }
 
-/// What a broker holds, that which is nearest to a size first.
+/// Iterates over a broker's replicas, closest to `size` first.
 fn replicas_by_size_near(
     layout: &Layout,
     broker: BrokerIndex,
@@ -214,7 +217,8 @@ fn replicas_by_size_near(
     })
 }
 
-/// Pairs of brokers between which nothing can go: not looked at again until that may have changed.
+/// The pairs of brokers between which no replica can move. They are skipped until a move may have
+/// changed that.
 #[derive(Default)]
 struct BlockedPairs(BTreeSet<(BrokerIndex, BrokerIndex)>);
 

@@ -1,8 +1,8 @@
-//! Decisions about balance: it is asked for, or not any more; the next few steps of a plan; preferred leaders
-//! return.
+//! Controller decisions about balancing: requesting or canceling it, starting the next steps of a
+//! plan, and restoring preferred leaders.
 //!
-//! Nothing is begun while something else is under way that moves replicas or takes them out of service:
-//! what the plan counts on must be there when it is needed.
+//! No step starts while another operation moves replicas or takes them out of service, because the
+//! plan relies on those replicas being available.
 
 use std::collections::BTreeMap;
 
@@ -16,57 +16,57 @@ use super::super::partitions::{PartitionChangeBuilder, accepts_leadership, begin
 use super::super::record::Record;
 use super::{LeaderChange, PartitionSizes, Plan, PlanInput, plan};
 
-/// How many partitions one decision gives other leaders.
+/// The maximum number of leader changes in one decision.
 const MAX_LEADER_CHANGES: usize = 1000;
 
-/// Why nothing is begun now.
+/// The reason no balancing step can start now.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum BalanceBlocker {
-    /// Somebody may take a broker out of service.
+    /// The disruption lease is held, so a broker may be taken out of service.
     #[error("{holder} holds the disruption lease for broker {broker}")]
     Lease {
-        /// Who.
+        /// The lease holder.
         holder: String,
-        /// Which broker.
+        /// The leased broker.
         broker: BrokerId,
     },
-    /// A broker gives away what it carries.
+    /// A drain is in progress.
     #[error("broker {0} is being drained")]
     Drain(BrokerId),
-    /// Replicas are being moved.
+    /// Reassignments are in progress.
     #[error("{count} partition(s) are being reassigned, including {first}")]
     Reassigning {
-        /// How many partitions.
+        /// The number of partitions being reassigned.
         count: usize,
-        /// One of them.
+        /// The first such partition.
         first: TopicPartition,
     },
-    /// Replicas are not in sync.
+    /// Some partitions are under-replicated or offline.
     #[error("{count} partition(s) are under-replicated, including {first}")]
     UnderReplicated {
-        /// How many partitions.
+        /// The number of such partitions.
         count: usize,
-        /// One of them.
+        /// The first such partition.
         first: TopicPartition,
     },
 }
 
-/// What came of a step.
+/// The result of one balancing round.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct BalanceRound {
-    /// Why nothing was begun, if that is so.
+    /// The reason the round started nothing, if it was blocked.
     pub blocker: Option<BalanceBlocker>,
-    /// How many partitions got other replicas, or another leader.
+    /// The number of partitions whose reassignment was started or whose leader changed.
     pub started: usize,
 }
 
 impl Controller<'_> {
-    /// What would be done now, with at most `moves_max` moves.
+    /// Plans at most `max_moves` moves for the current state.
     pub fn plan_balance(&self, sizes: &PartitionSizes, max_moves: usize) -> Plan {
         plan(&PlanInput { image: self.image, candidates: self.candidates(), sizes }, max_moves)
     }
 
-    /// Why nothing would be begun now, if that is so.
+    /// Returns the reason no balancing step can start now, if there is one.
     pub fn balance_blocker(&self) -> Option<BalanceBlocker> {
         if let Some(lease) = self.image.lease() {
             let holder = lease.holder.to_string();
@@ -91,7 +91,8 @@ impl Controller<'_> {
         Some(BalanceBlocker::UnderReplicated { count, first })
     }
 
-    /// Has the balancer run until nothing is left to do, whatever its settings say; or no longer.
+    /// Requests that the balancer run until the cluster is balanced, regardless of its settings, or
+    /// cancels that request.
     pub fn request_balance(&self, is_requested: bool) -> Decision<Result<(), LevelTooLow>> {
         if self.image.is_balance_requested() == is_requested {
             return Decision::reply_only(Ok(()));
@@ -102,8 +103,8 @@ impl Controller<'_> {
         Decision { records: vec![Record::Balance { is_requested }], reply: Ok(()) }
     }
 
-    /// The next step: so many moves, and once there are none left, leaders. If nothing is left at all,
-    /// what was asked for is done.
+    /// Starts the next round: up to `max_moves` moves or, if none are left, the leader changes. If
+    /// nothing is left, clears the balance request.
     pub fn advance_balance(
         &self,
         sizes: &PartitionSizes,
@@ -166,10 +167,11 @@ impl Controller<'_> {
         Some((topic, topic.partition(index)?))
     }
 
-    /// Gives brokers back what they are preferred to lead, if that is more than so many percent of it that
-    /// others lead; of so many partitions that it is worth to ask again, if it is not zero.
+    /// Restores leadership to each broker for which other brokers lead more than `percentage`
+    /// percent of its preferred partitions. Returns the number of partitions changed. That number
+    /// is capped, so call again until it is zero.
     ///
-    /// A broker that is about to be disrupted gets nothing back.
+    /// The broker named in the disruption lease is skipped.
     pub fn restore_preferred_leaders(&self, percentage: i32) -> Decision<usize> {
         let loads = broker_loads(self.image);
         let percentage = usize::try_from(percentage).unwrap_or(0);
@@ -206,7 +208,7 @@ impl Controller<'_> {
     }
 }
 
-/// How many partitions are like this, and the first of them.
+/// Returns the number of partitions that match, and the first of them.
 fn count_matching(
     image: &Image,
     predicate: impl Fn(&Partition) -> bool,

@@ -39,7 +39,7 @@ impl Reader<'_> {
         let epoch = self.i64("epoch")?;
         let incarnation = self.uuid("incarnation")?;
         let directory = self.uuid("directory")?;
-        // Two empty texts and a port.
+        // The smallest listener is two empty strings and a port.
         let listeners = self.len(10, "listeners")?;
         let listeners = (0..listeners)
             .map(|_| {
@@ -66,7 +66,7 @@ impl Reader<'_> {
     }
 
     fn features(&mut self) -> Result<Vec<SupportedFeature>, DecodeRecordError> {
-        // An empty name and two levels.
+        // The smallest feature is an empty name and two levels.
         let features = self.len(8, "features")?;
         let features = (0..features).map(|_| {
             Ok(SupportedFeature {

@@ -1,4 +1,4 @@
-//! The bytes of records: there and back, cut, and hostile.
+//! Tests of the record codec: round trips, truncated input and corrupt input.
 
 use proptest::prelude::*;
 

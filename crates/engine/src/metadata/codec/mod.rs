@@ -1,11 +1,11 @@
-//! The bytes of metadata records.
+//! The binary encoding of metadata records.
 //!
 //! ```text
-//! kind u8 │ version u8 │ fields, big-endian; texts and lists prefixed with their length as u32
+//! kind u8 │ version u8 │ fields, big-endian; strings and lists have a u32 length prefix
 //! ```
 //!
-//! A field that a later version adds is read only from that version on. Lengths are checked against the
-//! bytes that are left before anything is allocated.
+//! A field that a later version adds is read only from that version on. Lengths are checked against
+//! the remaining bytes before anything is allocated.
 
 mod brokers;
 mod configs;
@@ -18,42 +18,44 @@ mod security;
 use self::primitives::{Reader, Writer};
 use super::record::Record;
 
-/// Why bytes are not a record.
+/// The reason a metadata record cannot be decoded.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum DecodeRecordError {
-    /// The bytes end inside a field.
+    /// The input ends inside a field.
     #[error("the record is truncated in field {field}")]
     Truncated {
-        /// The field.
+        /// The field's name.
         field: &'static str,
     },
-    /// Bytes are left over.
+    /// There are bytes after the end of the record.
     #[error("{0} unexpected bytes at the end of the record")]
     TrailingBytes(usize),
-    /// Written by a newer build.
+    /// The kind or version is unknown, so a newer build wrote the record.
     #[error(
         "unknown metadata record: kind {kind} version {version}; hint: it was written by a newer \
          version of klamm; upgrade this node"
     )]
     Unknown {
-        /// The kind found.
+        /// The record kind.
         kind: u8,
-        /// The version found.
+        /// The record version.
         version: u8,
     },
-    /// A field holds what it cannot hold.
+    /// A field has an invalid value.
     #[error("invalid value in field {field}")]
     Invalid {
-        /// The field.
+        /// The field's name.
         field: &'static str,
     },
 }
 
-/// The version of every kind but two.
+/// The version of every kind except [`REGISTER_BROKER`] and [`PARTITION`].
 const VERSION: u8 = 0;
-/// The newest of [`REGISTER_BROKER`]: from 1 on with features, from 2 on with what is there for the quorum alone.
+/// The latest version of [`REGISTER_BROKER`]. Version 1 adds supported features, and version 2 the
+/// dedicated controller flag.
 const REGISTER_BROKER_VERSION: u8 = 2;
-/// The newest of [`PARTITION`]. Version 1 adds the last known ELR and truncations, and is written only if there are any.
+/// The latest version of [`PARTITION`]. Version 1 adds the last known ELR and truncations, and is
+/// written only if there are any.
 const PARTITION_VERSION: u8 = 1;
 
 const CLUSTER: u8 = 1;
@@ -79,7 +81,7 @@ const CREDENTIAL: u8 = 20;
 const QUOTA: u8 = 21;
 
 impl Record {
-    /// Appends the record's bytes.
+    /// Appends the encoded record to `out`.
     pub fn encode(&self, out: &mut Vec<u8>) {
         let mut w = Writer { out };
         match self {
@@ -93,7 +95,7 @@ impl Record {
                 w.bytes(&level.to_be_bytes());
             }
             Self::RegisterBroker { id, broker } => {
-                // What older builds can express they can read.
+                // Use version 2 only when it is needed, so that older builds can read the record.
                 let version = REGISTER_BROKER_VERSION - u8::from(!broker.is_controller_only);
                 w.bytes(&[REGISTER_BROKER, version]);
                 w.i32(id.0);
@@ -180,7 +182,7 @@ impl Record {
         }
     }
 
-    /// Reads one record, which takes all of `bytes`.
+    /// Decodes one record, which must span all of `bytes`.
     pub fn decode(bytes: &[u8]) -> Result<Self, DecodeRecordError> {
         let mut r = Reader { remaining: bytes };
         let kind = r.u8("kind")?;

@@ -5,7 +5,7 @@ use super::primitives::{Reader, Writer};
 use crate::ids::{BrokerId, LeaderEpoch};
 use crate::metadata::image::{LogTruncation, Partition};
 
-/// How "no leader" is written.
+/// The encoded leader of a partition that has none.
 const NO_LEADER: i32 = -1;
 
 impl Writer<'_> {

@@ -111,7 +111,8 @@ impl<'a> Reader<'a> {
         self.array(field).map(wire::Uuid)
     }
 
-    /// A length of things of at least `each` bytes, which therefore are all there.
+    /// Reads a list length, and checks that the input has at least `min_element_bytes` for each
+    /// element.
     pub(super) fn len(
         &mut self,
         min_element_bytes: usize,

@@ -1,4 +1,5 @@
-//! Decisions about settings: AlterConfigs (replaces) and IncrementalAlterConfigs (patches).
+//! Controller decisions about settings: AlterConfigs replaces a resource's overrides, and
+//! IncrementalAlterConfigs patches them.
 
 mod authors;
 
@@ -19,50 +20,50 @@ use super::controller::{Controller, Decision};
 use super::features::LevelTooLow;
 use super::record::{Record, Resource};
 
-/// AlterConfigs on one resource: these become all of its overrides.
+/// An AlterConfigs request for one resource, which replaces all of its overrides.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct AlterConfigs {
-    /// Whose.
+    /// The resource to configure.
     pub resource: Resource,
-    /// The overrides.
+    /// The new overrides.
     pub configs: Vec<(String, Option<String>)>,
 }
 
-/// IncrementalAlterConfigs on one resource.
+/// An IncrementalAlterConfigs request for one resource.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct IncrementalAlterConfigs {
-    /// Whose.
+    /// The resource to configure.
     pub resource: Resource,
-    /// The changes.
+    /// The changes to apply.
     pub changes: Vec<ConfigChange>,
 }
 
-/// One change of a setting.
+/// A change to one setting.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ConfigChange {
-    /// The key.
+    /// The setting's name.
     pub key: String,
-    /// What to do.
+    /// The operation to apply.
     pub operation: ConfigOperation,
-    /// The value. Only a deletion has none.
+    /// The value, which every operation except `Delete` requires.
     pub value: Option<String>,
 }
 
-/// What IncrementalAlterConfigs does with a key.
+/// An operation of IncrementalAlterConfigs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ConfigOperation {
-    /// Set the value.
+    /// Sets the value.
     Set,
-    /// Remove the override.
+    /// Removes the override.
     Delete,
-    /// Add elements to a list.
+    /// Adds elements to a list.
     Append,
-    /// Take elements off a list.
+    /// Removes elements from a list.
     Subtract,
 }
 
 impl ConfigOperation {
-    /// Reads Kafka's code.
+    /// Converts Kafka's operation code.
     pub fn from_code(code: i8) -> Option<Self> {
         match code {
             0 => Some(Self::Set),
@@ -74,46 +75,46 @@ impl ConfigOperation {
     }
 }
 
-/// Why the settings of a resource stay as they are.
+/// The reason a resource's settings were not changed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum AlterConfigsError {
-    /// Kafka answers INVALID_REQUEST.
+    /// Maps to `INVALID_REQUEST`.
     #[error("duplicate resource in the request")]
     DuplicateResource,
-    /// Kafka answers INVALID_REQUEST.
+    /// Maps to `INVALID_REQUEST`.
     #[error("duplicate setting in the request: {key}")]
     DuplicateKey {
-        /// The key.
+        /// The setting's name.
         key: String,
     },
-    /// Kafka answers INVALID_REQUEST.
+    /// Maps to `INVALID_REQUEST`.
     #[error("null value for setting {key}; hint: use IncrementalAlterConfigs to delete a setting")]
     NullValue {
-        /// The key.
+        /// The setting's name.
         key: String,
     },
-    /// Kafka answers INVALID_CONFIG.
+    /// Maps to `INVALID_CONFIG`.
     #[error("cannot append to or subtract from {key}: it is not a list")]
     NotAList {
-        /// The key.
+        /// The setting's name.
         key: String,
     },
-    /// Kafka answers UNKNOWN_TOPIC_OR_PARTITION.
+    /// Maps to `UNKNOWN_TOPIC_OR_PARTITION`.
     #[error("topic {topic} does not exist")]
     UnknownTopic {
-        /// The topic.
+        /// The topic name.
         topic: String,
     },
-    /// Kafka answers BROKER_ID_NOT_REGISTERED.
+    /// Maps to `BROKER_ID_NOT_REGISTERED`.
     #[error("broker {id} is not registered")]
     UnknownBroker {
-        /// The broker.
+        /// The broker ID.
         id: BrokerId,
     },
-    /// Kafka answers INVALID_CONFIG.
+    /// Maps to `INVALID_CONFIG`.
     #[error(transparent)]
     Config(#[from] ConfigError),
-    /// Answered with INVALID_CONFIG.
+    /// Maps to `INVALID_CONFIG`.
     #[error(transparent)]
     Subscription(#[from] SubscriptionError),
     /// The type of resource needs a higher metadata level.
@@ -121,15 +122,15 @@ pub enum AlterConfigsError {
     LevelTooLow(#[from] LevelTooLow),
 }
 
-/// One result per resource, in the order of the request; a resource that it names twice appears once.
+/// One result per resource, in request order. A resource that is listed twice appears once.
 pub type AlterConfigsReply = Vec<(Resource, Result<(), AlterConfigsError>)>;
 
-/// The overrides that a resource would have, by key.
+/// A resource's overrides, by setting name.
 type Overrides = Properties;
 
 impl Controller<'_> {
-    /// Replaces all overrides of each resource. With `validate_only` the reply is the same and nothing
-    /// changes.
+    /// Replaces all overrides of each resource. With `validate_only`, returns the same reply
+    /// without records.
     pub fn alter_configs(
         &self,
         requests: Vec<AlterConfigs>,
@@ -140,7 +141,7 @@ impl Controller<'_> {
         self.change_configs(requests, replaced_overrides).unless_validate_only(validate_only)
     }
 
-    /// Changes single overrides of each resource; each resource changes wholly or not at all.
+    /// Changes individual overrides. The changes to each resource are atomic.
     pub fn incremental_alter_configs(
         &self,
         requests: Vec<IncrementalAlterConfigs>,
@@ -152,7 +153,8 @@ impl Controller<'_> {
         self.change_configs(requests, patch).unless_validate_only(validate_only)
     }
 
-    /// Decides about every resource; `next` makes its new overrides from its part of the request.
+    /// Decides each resource's change. `new_overrides` computes its overrides from its part of the
+    /// request.
     fn change_configs<T>(
         &self,
         requests: Vec<(Resource, T)>,
@@ -166,7 +168,7 @@ impl Controller<'_> {
         let mut subscriptions = self.image.subscriptions().count();
         for (resource, request) in requests {
             let result = match occurrences.remove(&resource) {
-                // The second time that it is named.
+                // A repeated resource, which already has its result.
                 None => continue,
                 Some(1) => self.check_exists(&resource).and_then(|()| {
                     let overrides = new_overrides(&resource, request)?;
@@ -202,7 +204,7 @@ impl Controller<'_> {
         }
     }
 
-    /// Checks a resource's overrides as a whole, and with what they inherit.
+    /// Validates a resource's overrides together with the values that they inherit.
     fn check_overrides(
         &self,
         resource: &Resource,
@@ -227,7 +229,7 @@ impl Controller<'_> {
         Ok(())
     }
 
-    /// The overrides of a resource with these changes.
+    /// Returns the resource's overrides with the changes applied.
     fn patched_overrides(
         &self,
         resource: &Resource,
@@ -264,7 +266,7 @@ impl Controller<'_> {
         Ok(overrides)
     }
 
-    /// The elements that a list setting has now, its own or inherited.
+    /// Returns the current elements of a list setting, whether overridden or inherited.
     fn list_elements(
         &self,
         resource: &Resource,
@@ -287,7 +289,7 @@ impl Controller<'_> {
         Ok(list(text.as_deref().unwrap_or_default()).map(str::to_owned).collect())
     }
 
-    /// The records that make a resource's overrides these.
+    /// Returns the records that change the resource's current overrides to `overrides`.
     fn diff_records(&self, resource: &Resource, overrides: &Overrides) -> Vec<Record> {
         let current = self.image.config(resource);
         let record = |key: &str, value: Option<&str>| Record::Config {
@@ -338,7 +340,7 @@ mod tests {
         cluster
     }
 
-    /// One line per result, and the overrides that the resource has afterwards.
+    /// Compares a report with one line per resource: its result and its overrides afterwards.
     fn report(cluster: &Cluster, reply: &AlterConfigsReply, expected: &Expect) {
         let mut lines = Vec::new();
         for (resource, result) in reply {

@@ -11,50 +11,54 @@ use crate::metadata::features::SupportedFeature;
 /// A registered broker.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Broker {
-    /// Grows with every registration of any broker; requests that carry an older one are fenced.
+    /// The broker epoch, which increases with every registration in the cluster. Requests with an
+    /// older epoch are rejected.
     pub epoch: i64,
-    /// Chosen by the process at its start.
+    /// The ID of the broker's process, generated at startup.
     pub incarnation: wire::Uuid,
-    /// Chosen when its log directory was made: another one is another disk, without the old one's logs.
+    /// The ID of the log directory, generated when it was created. A different ID means a different
+    /// disk, without the previous logs.
     pub directory: wire::Uuid,
-    /// Where it is reached, by listener name.
+    /// The advertised listeners.
     pub listeners: Vec<Listener>,
-    /// Where it runs.
+    /// The broker's rack.
     pub rack: Option<Arc<str>>,
-    /// Which levels of which features it can go along with.
+    /// The feature levels that the broker supports.
     pub features: Vec<SupportedFeature>,
-    /// Whether it may neither lead nor be in sync.
+    /// Whether the broker is fenced, and so may neither lead nor be in an ISR.
     pub fenced: bool,
-    /// Whether it is about to stop: it joins no in-sync replicas, and leads only what nobody else can.
+    /// Whether the broker is shutting down. It then joins no ISR, and leads only partitions that no
+    /// other broker can.
     pub in_controlled_shutdown: bool,
-    /// Whether new replicas are placed elsewhere.
+    /// Whether the broker is excluded from new replica assignments.
     pub cordoned: bool,
-    /// Whether it is there for the quorum alone: it holds no replica, and clients do not hear of it.
+    /// Whether the node is a dedicated controller, which has no replicas and is hidden from
+    /// clients.
     pub is_controller_only: bool,
 }
 
 impl Image {
-    /// A broker.
+    /// Returns a broker's registration.
     pub fn broker(&self, id: BrokerId) -> Option<&Arc<Broker>> {
         self.brokers.get(&id)
     }
 
-    /// Whether a broker may begin to lead, and join the in-sync replicas: it is there, and not about to stop.
+    /// Whether a broker may become a leader or join an ISR: it is unfenced and not shutting down.
     pub fn is_active(&self, id: BrokerId) -> bool {
         self.broker(id).is_some_and(|broker| !broker.fenced && !broker.in_controlled_shutdown)
     }
 
-    /// All registered brokers, by id.
+    /// Returns all registered brokers, in ID order.
     pub fn brokers(&self) -> impl Iterator<Item = (BrokerId, &Arc<Broker>)> {
         self.brokers.iter().map(|(id, broker)| (*id, broker))
     }
 
-    /// The brokers that may lead, by id.
+    /// Returns the unfenced brokers other than dedicated controllers, in ID order.
     pub fn live_brokers(&self) -> impl Iterator<Item = (BrokerId, &Arc<Broker>)> {
         self.brokers().filter(|(_, broker)| !broker.fenced && !broker.is_controller_only)
     }
 
-    /// The newest epoch of any broker, also of one that is gone.
+    /// Returns the highest broker epoch ever assigned, including to unregistered brokers.
     pub fn last_broker_epoch(&self) -> i64 {
         self.last_broker_epoch
     }

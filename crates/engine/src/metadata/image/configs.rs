@@ -25,7 +25,7 @@ impl Image {
         }
     }
 
-    /// The overrides of a resource; empty if it has none.
+    /// Returns a resource's overrides, which are empty if it has none.
     pub fn config(&self, resource: &Resource) -> Arc<Properties> {
         self.configs.get(resource).cloned().unwrap_or_default()
     }

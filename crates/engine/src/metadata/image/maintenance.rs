@@ -5,23 +5,24 @@ use std::sync::Arc;
 use super::Image;
 use crate::ids::BrokerId;
 
-/// What a broker is asked to give away.
+/// The kind of drain: what is moved off a broker.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Drain {
-    /// What it leads, until it is restarted. It stays in sync.
+    /// Only leaderships, until the broker restarts. Its replicas stay in sync.
     Leadership,
-    /// What it leads and what it holds, also over restarts.
+    /// Leaderships and replicas. This drain survives restarts.
     All,
 }
 
-/// Leave to take one broker out of service for a while: there is one such lease in the whole cluster.
+/// The disruption lease: temporary permission to take one broker out of service. A cluster has at
+/// most one.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Lease {
-    /// Who may be disrupted.
+    /// The broker that may be disrupted.
     pub broker: BrokerId,
-    /// Who may do so.
+    /// The name of the lease holder.
     pub holder: Arc<str>,
-    /// How long it lasts from its last renewal on, by the active controller's clock.
+    /// The lease duration from its last renewal, measured by the active controller's clock.
     pub ttl_ms: i64,
 }
 
@@ -38,22 +39,22 @@ impl Image {
         }
     }
 
-    /// What a broker gives away, if anything.
+    /// Returns the broker's drain, if it has one.
     pub fn drain(&self, id: BrokerId) -> Option<Drain> {
         self.drains.get(&id).copied()
     }
 
-    /// The brokers that give something away, by id.
+    /// Returns all drains, in broker ID order.
     pub fn drains(&self) -> impl Iterator<Item = (BrokerId, Drain)> {
         self.drains.iter().map(|(id, drain)| (*id, *drain))
     }
 
-    /// The disruption lease, if somebody has it.
+    /// Returns the disruption lease, if it is held.
     pub fn lease(&self) -> Option<&Arc<Lease>> {
         self.lease.as_ref()
     }
 
-    /// Whether the balancer is to run until nothing is left to do.
+    /// Whether the balancer was asked to run until the cluster is balanced.
     pub fn is_balance_requested(&self) -> bool {
         self.is_balance_requested
     }

@@ -1,8 +1,8 @@
-//! The cluster-wide state at one moment, immutable once shared.
+//! An immutable snapshot of the cluster metadata.
 //!
-//! Every part is an `Arc` or a persistent map: a clone costs a few counters, and applying a record to a clone
-//! copies only the part that it changes. That is how one thread builds the next image while all others
-//! read the last one.
+//! Every part is an `Arc` or a persistent map. A clone only increments a few reference counts, and
+//! applying a record to a clone copies only the part that it changes. One thread can therefore
+//! build the next image while all others read the current one.
 
 mod brokers;
 mod configs;
@@ -28,7 +28,7 @@ use super::record::{Record, Resource};
 use crate::ids::{BrokerId, TopicId};
 use crate::security::SecurityImage;
 
-/// The state after some prefix of the metadata log.
+/// The metadata after some prefix of the metadata log.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Image {
     cluster_id: Option<Arc<str>>,
@@ -39,7 +39,7 @@ pub struct Image {
     is_balance_requested: bool,
     topics: OrdMap<Arc<str>, Arc<Topic>>,
     names: OrdMap<TopicId, Arc<str>>,
-    /// Each topic name after its collision key.
+    /// Each topic name, paired with its collision key and ordered by that key.
     similar_names: OrdSet<(Arc<str>, Arc<str>)>,
     pending_remote_deletions: Arc<BTreeSet<TopicId>>,
     configs: OrdMap<Resource, Arc<Properties>>,
@@ -52,7 +52,7 @@ pub struct Image {
 }
 
 impl Image {
-    /// Replays records from nothing.
+    /// Builds an image by applying the records to an empty one.
     pub fn from_records<'a>(records: impl IntoIterator<Item = &'a Record>) -> Self {
         let mut image = Self::default();
         for record in records {
@@ -61,8 +61,8 @@ impl Image {
         image
     }
 
-    /// Applies one record. Total: a record about something that does not exist, or that exists already,
-    /// changes nothing.
+    /// Applies one record. This never fails: a record that refers to something missing, or creates
+    /// something that already exists, is ignored.
     pub fn apply(&mut self, record: &Record) {
         self.footprint = self.footprint.plus(self.footprint_change(record));
         match record {
@@ -133,7 +133,7 @@ impl Image {
         }
     }
 
-    /// The records that rebuild this image, in an order that [`Image::apply`] takes.
+    /// Returns the records that rebuild this image, in an order that [`Image::apply`] accepts.
     pub fn to_records(&self) -> Vec<Record> {
         let mut records = Vec::with_capacity(self.partitions + 2 * self.topics.len() + 16);
         let cluster_id = self.cluster_id.iter().cloned();
@@ -194,32 +194,32 @@ impl Image {
         records
     }
 
-    /// ACLs, credentials and quotas.
+    /// Returns the ACLs, credentials and quotas.
     pub fn security(&self) -> &SecurityImage {
         &self.security
     }
 
-    /// Drops the SCRAM verifiers, from a copy that leaves the cluster.
+    /// Drops the SCRAM verifiers. Call it on a copy that leaves the cluster.
     pub fn remove_credentials(&mut self) {
         self.security.credentials = Arc::default();
     }
 
-    /// The cluster's id, once it has one.
+    /// Returns the cluster ID, once the cluster is bootstrapped.
     pub fn cluster_id(&self) -> Option<&Arc<str>> {
         self.cluster_id.as_ref()
     }
 
-    /// The finalized features and their levels.
+    /// Returns the finalized features and their levels.
     pub fn features(&self) -> impl Iterator<Item = (&str, i16)> {
         self.features.iter().map(|(name, level)| (&**name, *level))
     }
 
-    /// The level at which a feature is finalized, if it is.
+    /// Returns a feature's finalized level, if it has one.
     pub fn feature(&self, name: &str) -> Option<i16> {
         self.features.get(name).copied()
     }
 
-    /// The first producer id that was never given away.
+    /// Returns the first producer ID that has not been allocated.
     pub fn next_producer_id(&self) -> i64 {
         self.next_producer_id
     }

@@ -14,26 +14,29 @@ pub struct LogTruncation {
     pub end_offset: Offset,
 }
 
-/// A partition's place in the cluster.
+/// The replication state of a partition.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Partition {
-    /// Who leads; `None` while no eligible replica is live.
+    /// The leader, or `None` while no eligible replica is live.
     pub leader: Option<BrokerId>,
-    /// Counts leaders (KIP-101).
+    /// The leader epoch (KIP-101).
     pub leader_epoch: LeaderEpoch,
-    /// Counts changes; compared and set by whoever changes the partition (KIP-497).
+    /// The partition epoch, which increases with every change and is used for compare-and-set
+    /// (KIP-497).
     pub partition_epoch: i32,
-    /// Who holds it, preferred leader first.
+    /// The assigned replicas, preferred leader first.
     pub replicas: Vec<BrokerId>,
-    /// Who has all committed records, and counts for the next. Without a leader the last of them stay
-    /// in here though they are fenced. Empty only if their disks were lost, or cannot be read.
+    /// The in-sync replicas, which have all committed records and are needed to commit new ones.
+    /// Without a leader, the last member stays even though it is fenced. The ISR is empty only if
+    /// no log is known to be complete, for example because the disks were lost or are unreadable.
     pub isr: Vec<BrokerId>,
-    /// Who left the in-sync replicas when these became too few to commit anything: they have all
-    /// committed records as well, and may lead (KIP-966).
+    /// The eligible leader replicas (KIP-966). They left the ISR when it fell below the minimum, so
+    /// they also have all committed records and may lead.
     pub elr: Vec<BrokerId>,
-    /// Replicas that were none before the move under way.
+    /// The replicas that the current reassignment adds.
     pub adding: Vec<BrokerId>,
-    /// Replicas that are none after it. One that is in both comes no more: its move was cancelled.
+    /// The replicas that the current reassignment removes. A replica that is also in `adding`
+    /// belongs to a canceled reassignment.
     pub removing: Vec<BrokerId>,
     /// Former ISR or ELR members that restarted after an unclean shutdown, in that order, if nothing was committed
     /// since. They have every committed record that they had flushed (KIP-966).
@@ -48,7 +51,8 @@ impl Partition {
         [&self.isr, &self.elr, &self.last_known_elr].iter().any(|ids| ids.contains(&id))
     }
 
-    /// Identifies the log's current history. Store it with an offset, for [`Self::truncated_since`].
+    /// Returns the epoch of the latest truncation. Store it with an offset, for
+    /// [`Self::truncated_since`].
     pub fn truncation_epoch(&self) -> Option<LeaderEpoch> {
         self.truncations.last().map(|it| it.leader_epoch)
     }
@@ -69,31 +73,33 @@ impl Partition {
         }
     }
 
-    /// Whether it has state that needs the feature level of unclean recovery.
+    /// Whether the partition has state that needs the feature level of unclean recovery.
     pub(in crate::metadata) fn has_recovery_state(&self) -> bool {
         !self.last_known_elr.is_empty() || !self.truncations.is_empty()
     }
 
-    /// Whether its replicas are being moved.
+    /// Whether a reassignment is in progress.
     pub fn is_reassigning(&self) -> bool {
         !self.adding.is_empty() || !self.removing.is_empty()
     }
 
-    /// Whether a broker is to hold it and has not caught up. Where nobody leads nobody counts, for nobody can catch up; nor
-    /// do replicas that are being moved: whoever has them now is still there.
+    /// Whether the broker has an assigned replica that is out of sync. This is false without a
+    /// leader, because no replica can catch up then. It is also false for replicas being added or
+    /// removed, because the other replicas still have the data.
     pub fn is_lagging(&self, id: BrokerId) -> bool {
         let is_moving = self.adding.contains(&id) || self.removing.contains(&id);
         let is_out_of_sync = self.replicas.contains(&id) && !self.isr.contains(&id);
         is_out_of_sync && self.leader.is_some() && !is_moving
     }
 
-    /// How many in-sync replicas may commit, where `min.insync.replicas` is `min`. No more can be in sync than there are;
-    /// those that are yet to come do not count, or a move would stop whoever writes until it has copied all.
+    /// Returns the ISR size needed to commit: `min_insync_replicas`, capped at the replica count.
+    /// Replicas being added are not counted, or a reassignment would block producers until they
+    /// have copied the whole log.
     pub fn effective_min_isr(&self, min_insync_replicas: usize) -> usize {
         min_insync_replicas.min(self.replicas.iter().filter(|id| !self.adding.contains(id)).count())
     }
 
-    /// How many replicas it has at least: before the move under way, or after it.
+    /// Returns the smaller of the replica counts before and after the current reassignment.
     pub fn min_replica_count(&self) -> usize {
         let count_without = |excluded: &[BrokerId]| {
             self.replicas.iter().filter(|id| !excluded.contains(id)).count()
@@ -101,9 +107,10 @@ impl Partition {
         count_without(&self.adding).min(count_without(&self.removing))
     }
 
-    /// Whether replicas are being moved, and those that go may: all that come are in sync, and so many of those that
-    /// stay are in sync and `active` that they can commit; or nobody else has what is committed. Else a committed
-    /// record could be left on fewer disks than it was promised.
+    /// Whether a reassignment is in progress and its old replicas can be removed. All added
+    /// replicas must be in sync. Enough of the remaining replicas must also be in sync and active
+    /// to commit, unless no ISR or ELR member is being removed. Otherwise a committed record could
+    /// end up on fewer disks than was guaranteed.
     pub fn can_complete_reassignment(
         &self,
         min_insync_replicas: usize,

@@ -16,38 +16,41 @@ use crate::tier::ManifestPointer;
 /// A topic.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Topic {
-    /// Its id; a topic that is deleted and created again has another one.
+    /// The topic ID. A recreated topic gets a new one.
     pub id: TopicId,
-    /// Its name.
+    /// The topic name.
     pub name: Arc<str>,
-    /// Its partitions, by index.
+    /// The partitions, by index.
     pub partitions: Vec<Partition>,
-    /// `namespace/name/uid` of the `Topic` resource that declares it.
+    /// `namespace/name/uid` of the `Topic` resource that manages the topic.
     pub owner: Option<Arc<str>>,
-    /// What is in the bucket, by partition; none where nothing ever was.
+    /// The manifest pointer of each partition that has ever had data in the bucket.
     pub manifest_pointers: BTreeMap<i32, ManifestPointer>,
 }
 
 impl Topic {
-    /// A partition by index; `None` for indexes that do not exist, also negative ones.
+    /// Returns a partition, or `None` if the index is negative or out of range.
     pub fn partition(&self, index: i32) -> Option<&Partition> {
         self.partitions.get(usize::try_from(index).ok()?)
     }
 
-    /// How many replicas its partitions have once no more are moved: that of the first one.
+    /// Returns the replication factor: the first partition's replica count once its reassignment
+    /// completes.
     pub fn replication_factor(&self) -> usize {
         self.partitions.first().map_or(0, |Partition { replicas, removing, .. }| {
             replicas.iter().filter(|id| !removing.contains(id)).count()
         })
     }
 
-    /// What acknowledgements of a partition's records wait for; `config` is what the topic obeys.
+    /// Returns the durability that a partition's acknowledgements require. `config` is the topic's
+    /// effective configuration.
     pub fn durability(&self, config: &TopicConfig, partition: &Partition) -> Durability {
         match config.durability {
             Some(durability) => durability,
-            // Kafka's own way to ask for the disk before the acknowledgement.
+            // These are Kafka's settings for flushing before an acknowledgement.
             None if config.flush_messages == 1 || config.flush_ms == 0 => Durability::Fsync,
-            // Before a move, or after it: while it goes on, the others may have nothing yet, or no longer.
+            // A partition counts as unreplicated if it has one replica before or after its
+            // reassignment. The other replicas may have no data yet, or be about to lose it.
             None if is_internal(&self.name) || partition.min_replica_count() == 1 => {
                 Durability::Fsync
             }
@@ -59,9 +62,9 @@ impl Topic {
 /// How one topic differs between two images.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum TopicChange {
-    /// It is new, or something of it has changed; or its settings.
+    /// The topic was created, or its state or settings changed.
     Set(Arc<Topic>),
-    /// It is gone.
+    /// The topic was deleted.
     Removed(Arc<Topic>),
 }
 
@@ -105,34 +108,34 @@ impl Image {
         }
     }
 
-    /// A topic by name.
+    /// Returns a topic by name.
     pub fn topic(&self, name: &str) -> Option<&Arc<Topic>> {
         self.topics.get(name)
     }
 
-    /// The names that differ from this one only in case, periods and underscores.
+    /// Returns the topic names that differ from `name` only in case, periods and underscores.
     pub(crate) fn similar_names(&self, name: &str) -> impl Iterator<Item = &str> {
         let (key, _) = collision_entry(&name.into());
         let entries = self.similar_names.range((Arc::clone(&key), Arc::from(""))..);
         entries.take_while(move |(other, _)| *other == key).map(|(_, name)| &**name)
     }
 
-    /// A topic by id.
+    /// Returns a topic by ID.
     pub fn topic_by_id(&self, id: TopicId) -> Option<&Arc<Topic>> {
         self.topics.get(self.names.get(&id)?)
     }
 
-    /// All topics, by name.
+    /// Returns all topics, in name order.
     pub fn topics(&self) -> impl Iterator<Item = &Arc<Topic>> {
         self.topics.values()
     }
 
-    /// A partition by its topic's name.
+    /// Returns a partition by topic name and index.
     pub fn partition(&self, topic: &str, index: i32) -> Option<&Partition> {
         self.topic(topic)?.partition(index)
     }
 
-    /// The partitions whose replicas are being moved, with their topics and indexes.
+    /// Returns the partitions that are being reassigned, with their topics and indexes.
     pub fn reassignments(&self) -> impl Iterator<Item = (&Arc<Topic>, i32, &Partition)> {
         self.topics().flat_map(|topic| {
             let indexed = (0..).zip(&topic.partitions);
@@ -141,18 +144,18 @@ impl Image {
         })
     }
 
-    /// How many topics there are.
+    /// Returns the number of topics.
     pub fn topic_count(&self) -> usize {
         self.topics.len()
     }
 
-    /// How many partitions there are.
+    /// Returns the number of partitions in the cluster.
     pub fn partition_count(&self) -> usize {
         self.partitions
     }
 
-    /// What is different from an `older` image, topic by topic: the work of a broker that follows. A
-    /// topic that was deleted and created again is removed first.
+    /// Returns the topics that differ from an `older` image, which a broker must then apply. For a
+    /// recreated topic, the removal comes first.
     pub fn changed_topics(&self, older: &Self) -> Vec<TopicChange> {
         let mut changes = Vec::new();
         let mut changed = BTreeMap::new();
@@ -179,8 +182,9 @@ impl Image {
         changes
     }
 
-    /// The indexes of a topic's partitions that are not as an `older` image has them; of all, if its settings have changed.
-    /// A topic may have thousands, and most changes concern one.
+    /// Returns the indexes of the topic's partitions that differ from an `older` image, or all of
+    /// them if the topic's settings changed. A topic may have thousands of partitions, and most
+    /// changes affect one.
     pub fn changed_partitions(&self, topic: &Topic, older: &Self) -> Vec<i32> {
         let old = older.topic_by_id(topic.id).filter(|_| self.has_same_config(topic, older));
         let is_same = |old: &Topic, index: i32| {

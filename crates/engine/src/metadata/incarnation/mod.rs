@@ -1,11 +1,11 @@
-//! The lives of a cluster. Whoever goes on with what was left of one begins another. Only the last one writes to the
-//! bucket, and removes what is there.
+//! Cluster incarnations. A cluster that continues from the surviving state of an earlier one starts
+//! a new incarnation. Only the latest incarnation writes to the bucket and deletes from it.
 //!
-//! | what is left | file |
+//! | Surviving state | Module |
 //! | --- | --- |
-//! | the disk of a voter, though the majority is lost | `recovered` |
-//! | the bucket, though all disks are lost | `restored` |
-//! | the bucket, and maybe its cluster as well: a read-only copy of that has no life | `mirrored` |
+//! | One voter's disk, after the majority is lost | `quorum_recovery` |
+//! | The bucket, after all disks are lost | `restore` |
+//! | The bucket, whose cluster may still be running. A read-only copy has no incarnation. | `read_only_copy` |
 
 mod quorum_recovery;
 mod read_only_copy;
@@ -17,30 +17,32 @@ pub use restore::{RestoreError, RestoreSource, RestoredTopic};
 use super::controller::{Controller, Decision};
 use super::record::Record;
 
-/// A life.
+/// Identifies one incarnation of a cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ClusterIncarnation {
-    /// Counts them, from 1.
+    /// The incarnation number, starting at 1.
     pub number: u64,
-    /// Chosen by chance: two that go on with the same remains have the same number, and do not know of each other.
+    /// A random ID. It distinguishes two clusters that independently continue from the same state,
+    /// and so have the same number.
     pub id: wire::Uuid,
 }
 
 impl ClusterIncarnation {
-    /// What a read-only copy has instead of a life: the bucket is another cluster's ([`Image::is_copy`]).
+    /// The placeholder that a read-only copy stores instead of an incarnation, because another
+    /// cluster owns the bucket ([`Image::is_read_only_copy`]).
     ///
-    /// [`Image::is_copy`]: super::Image::is_copy
+    /// [`Image::is_read_only_copy`]: super::Image::is_read_only_copy
     pub(super) const READ_ONLY_COPY: Self = Self { number: 0, id: wire::Uuid::ZERO };
 
-    /// The one after it.
+    /// Returns the next incarnation.
     fn next(self, id: wire::Uuid) -> Self {
         Self { number: self.number + 1, id }
     }
 }
 
 impl Controller<'_> {
-    /// Begins the first life. Before that the bucket is nobody's: not as long as an earlier cluster is to come back
-    /// from it, and never in a read-only copy.
+    /// Starts the first incarnation, before which the cluster does not own the bucket. Does nothing
+    /// while a restore from the bucket is pending, or in a read-only copy.
     pub fn start_first_incarnation(&self, id: wire::Uuid) -> Decision<()> {
         let should_start = self.image.incarnation().is_none()
             && !self.image.is_read_only_copy()

@@ -1,8 +1,9 @@
-//! What a cluster goes on with whose quorum has lost its majority, and with it decisions that nobody knows.
+//! The metadata changes of a quorum recovery. The lost majority may have made decisions that the
+//! surviving state does not have.
 //!
-//! The majority may have given away epochs and ids that the rest has never heard of, and a broker may still
-//! use one. So whoever goes on skips more of each than anybody can have used, and what was decided under
-//! the lost ones is older than what is decided from here on.
+//! That majority may have issued epochs and IDs that are unknown here and that a broker may still
+//! be using. Recovery therefore skips more of each than can have been used, so that every lost
+//! decision is older than every new one.
 
 use crate::ids::{BrokerId, LeaderEpoch};
 use crate::metadata::brokers::change_broker_record;
@@ -11,21 +12,24 @@ use crate::metadata::image::{Broker, Image, Partition};
 use crate::metadata::partitions::PartitionChangeBuilder;
 use crate::metadata::record::Record;
 
-/// Leader and partition epochs that are skipped: in a thousand recoveries they do not run out.
+/// The number of leader and partition epochs to skip. It leaves space for over a thousand
+/// recoveries.
 const EPOCHS_SKIPPED: i32 = 1 << 20;
-/// Epochs of brokers that are skipped.
+/// The number of broker epochs to skip.
 const BROKER_EPOCHS_SKIPPED: i64 = 1 << 32;
-/// Producer ids that are skipped.
+/// The number of producer IDs to skip.
 pub(super) const PRODUCER_IDS_SKIPPED: i64 = 1 << 40;
 
-/// Whether a cluster has lost decisions between two leader epochs of a partition: it was recovered, or restored.
+/// Whether the gap between two leader epochs of a partition shows that decisions were lost in
+/// between, in a quorum recovery or a restore.
 pub fn is_epoch_skip(earlier: LeaderEpoch, later: LeaderEpoch) -> bool {
     later.0.saturating_sub(earlier.0) >= EPOCHS_SKIPPED
 }
 
 impl Controller<'_> {
-    /// What changes when this state is all that is left, and the disks of the brokers `gone` are not. `id` is chosen by
-    /// chance, for the life that begins ([`Life::id`](super::Life::id)).
+    /// Returns the records that recover the cluster from this state, after the disks of
+    /// `lost_brokers` were lost. `id` is the random ID of the new incarnation
+    /// ([`ClusterIncarnation::id`](super::ClusterIncarnation::id)).
     pub fn quorum_recovery_records(
         &self,
         lost_brokers: &[BrokerId],
@@ -36,7 +40,7 @@ impl Controller<'_> {
             Record::ProducerIds { next: self.image.next_producer_id() + PRODUCER_IDS_SKIPPED },
         ];
         if self.image.lease().is_some() {
-            // Who held it may have been told that it has ended.
+            // The lost majority may have told the holder that the lease has ended.
             records.push(Record::Lease { lease: None });
         }
         if let Some(incarnation) = self.image.incarnation() {
@@ -70,8 +74,8 @@ impl Controller<'_> {
     }
 }
 
-/// A partition without those who are gone. Where nobody else has all committed records they keep their
-/// standing: their disks may still be found.
+/// Removes the lost brokers from a partition's ISR and ELR. If no other replica has all committed
+/// records, they stay eligible, because their disks may still be found.
 fn without_lost_brokers(
     image: &Image,
     partition: &Partition,
@@ -100,7 +104,7 @@ fn await_unclean_recovery(mut partition: Partition, lost_brokers: &[BrokerId]) -
     if partition.replicas.len() == 1 || !partition.isr.iter().any(|id| members.contains(id)) {
         return partition;
     }
-    // The election waits for the last one.
+    // The election waits for the last member, so put the previous leader there.
     members.sort_by_key(|id| partition.leader == Some(*id));
     partition.last_known_elr = members;
     (partition.leader, partition.isr, partition.elr) = (None, Vec::new(), Vec::new());
@@ -133,7 +137,7 @@ mod tests {
             ("2/1,2,3/1,2,3", &[2, 3][..], "-/1,2,3/", &[1][..]),
             ("2/1,2,3/2,1", &[2, 3], "-/1,2,3/", &[1]),
             ("3/2,3,4/2,3,4", &[2, 3], "-/2,3,4/", &[4]),
-            // Nobody else has them: the disks may be found.
+            // No other replica has the records, and the lost disks may still be found.
             ("2/2,3/2,3", &[2, 3], "-/2,3/3/2", &[]),
             ("2/1,2,3/2,3", &[2, 3], "-/1,2,3/3/2", &[]),
             ("1/1,4/1,4", &[2, 3], "-/1,4/", &[4, 1]),
@@ -171,7 +175,8 @@ mod tests {
         }
         assert!(after.next_producer_id() > before.next_producer_id() + 1_000_000_000);
         assert!(after.lease().is_none());
-        // What an earlier life still does in the bucket is over, and a rival of this one is known as such.
+        // The new incarnation fences the previous one in the bucket, and its ID distinguishes a
+        // competing recovery.
         assert_eq!(after.incarnation(), Some(ClusterIncarnation { number: 2, id: INCARNATION_ID }));
         let epoch = cluster.run(|c| c.register_broker(registration(4, 1))).unwrap();
         assert!(epoch > 1_000_000_000);

@@ -1,8 +1,10 @@
-//! A read-only copy: a cluster that shows the topics of another one as they are in its bucket, and leaves the bucket
-//! alone. The other one may live on; the copy follows what that writes of itself there.
+//! A read-only copy: a cluster that serves another cluster's topics from its bucket, without
+//! modifying the bucket. The source cluster may still be running, and the copy follows the metadata
+//! state that it uploads.
 //!
-//! Nobody writes to these topics, so their replicas hold nothing: a leader begins behind what is in the bucket, and
-//! does so again, under another epoch, when there is more. Groups are the copy's own.
+//! These topics accept no writes, so their replicas are empty. A leader starts at the remote end
+//! offset, and does so again in a new epoch whenever that offset advances. Consumer groups are
+//! local to the copy.
 
 use std::sync::Arc;
 
@@ -14,8 +16,8 @@ use crate::metadata::internal::{SCHEMA_REGISTRY, is_internal};
 use crate::metadata::record::{Record, Resource};
 
 impl Controller<'_> {
-    /// Has this cluster show the topics of the one whose state this is, as that has written it last. It is a copy from
-    /// then on, for ever.
+    /// Updates this cluster's topics to match `source`, the state that the other cluster last
+    /// uploaded. The first call permanently makes this cluster a read-only copy.
     pub fn sync_read_only_copy(&self, source: &Image) -> Decision<Result<(), RestoreError>> {
         match self.read_only_copy_records(source) {
             Ok(records) => Decision { records, reply: Ok(()) },
@@ -52,7 +54,7 @@ impl Controller<'_> {
         Ok(records)
     }
 
-    /// What has come to a topic since it was looked at.
+    /// Returns the records that apply a topic's new partitions and manifest pointers.
     fn update_topic(&self, existing: &Topic, topic: &Topic) -> Vec<Record> {
         let (topic_id, pointer_of) =
             (topic.id, |index: i32| topic.manifest_pointers.get(&index).copied());
@@ -61,13 +63,14 @@ impl Controller<'_> {
             let Some(pointer) = pointer_of(index) else { continue };
             let current_pointer = existing.manifest_pointers.get(&index);
             let end = current_pointer.map_or(0, |current_pointer| current_pointer.end);
-            // A store may give an older state than the last time: what readers were shown stays.
+            // The object store may return an older state than last time. Records that consumers
+            // have seen must not disappear.
             if current_pointer == Some(&pointer) || pointer.end < end {
                 continue;
             }
             records.push(Record::ManifestPointer { topic_id, index, pointer });
             if pointer.end > end {
-                // Whoever takes a role looks whether its log lacks something.
+                // A new leader epoch makes the replicas compare their logs with the bucket again.
                 let last_epoch = partition.leader_epoch.max(pointer.epoch);
                 let partition = Partition {
                     leader_epoch: LeaderEpoch(last_epoch.0 + 1),
@@ -80,11 +83,12 @@ impl Controller<'_> {
         records
     }
 
-    /// Gives a topic the settings that it has there.
+    /// Returns the records that give a topic the settings that it has in `source`.
     fn sync_topic_configs(&self, topic: &Topic, source: &Image) -> Vec<Record> {
         let resource = Resource::Topic(Arc::clone(&topic.name));
         let source_configs = source.config(&resource);
-        // With a topic go its settings, also if another one has its name.
+        // Settings are deleted with their topic, so a recreated topic of the same name starts with
+        // none.
         let existing = self.image.topic_by_id(topic.id).map(|_| self.image.config(&resource));
         let existing = existing.unwrap_or_default();
         let removed =
@@ -110,7 +114,7 @@ mod tests {
     };
     use crate::tier::{ManifestPointer, ObjectId};
 
-    /// What there is of a partition of `orders` becomes this.
+    /// Sets the manifest pointer of a partition of `orders`.
     fn set_pointer(source: &mut Image, index: i32, generation: i32, end: i64) -> ManifestPointer {
         let topic_id = source.topic("orders").unwrap().id;
         let (epoch, manifest) = (LeaderEpoch(3), ObjectId(generation.unsigned_abs().into()));

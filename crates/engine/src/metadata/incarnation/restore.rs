@@ -1,7 +1,8 @@
-//! A new cluster goes on with what an earlier one has left in its bucket: topics, settings, and all that was copied. Brokers
-//! are no part of that: partitions are placed anew, on those that are here. One that only shows it is in `mirrored.rs`.
+//! Restores a new cluster from an earlier cluster's bucket: its topics, its settings and all
+//! uploaded data. Brokers are not restored, so the partitions are assigned to this cluster's
+//! brokers. A cluster that only serves the data is handled in `read_only_copy.rs`.
 //!
-//! Nothing has to be brought: a leader that lacks what is in the bucket begins behind it.
+//! No data is downloaded: a leader whose log is behind the bucket starts at the remote end offset.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -20,58 +21,60 @@ use crate::metadata::record::{Record, Resource};
 use crate::metadata::topics::placement_start;
 use crate::tier::ManifestPointer;
 
-/// What an earlier cluster has left in its bucket.
+/// The state that an earlier cluster left in its bucket.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct RestoreSource {
-    /// Its state, as it has written it last.
+    /// The metadata that the cluster last uploaded.
     pub image: Image,
-    /// What is there of its partitions, which may be more than the state knows.
+    /// The newest manifest pointer of each partition, which may be newer than the one in `image`.
     pub manifest_pointers: BTreeMap<(TopicId, i32), ManifestPointer>,
 }
 
-/// A topic that has come back.
+/// A summary of a restored topic.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RestoredTopic {
-    /// Its name.
+    /// The topic name.
     pub name: Arc<str>,
-    /// Which offsets its partitions have, by index; none where nothing was copied: these begin empty.
+    /// Each partition's offset range, by index. It is empty for a partition that was never
+    /// uploaded.
     pub offsets: Vec<Range<Offset>>,
-    /// How many replicas each partition lacks, for want of brokers.
+    /// How many replicas each partition is missing because there are too few brokers.
     pub replicas_missing: usize,
 }
 
-/// Why nothing comes back.
+/// The reason a restore failed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum RestoreError {
-    /// What is in the bucket cannot be noted.
+    /// The metadata level has no records for tiered storage.
     #[error(transparent)]
     LevelTooLow(#[from] LevelTooLow),
-    /// It would take the place of something.
+    /// The cluster is not new, so a restore would overwrite its state.
     #[error("the cluster has or previously had topics; hint: restore into a new cluster")]
     NotNew,
-    /// Nobody could hold anything.
+    /// No broker can accept replicas.
     #[error("no broker is available for new replicas yet")]
     NoBrokers,
-    /// A newer build may have written it.
+    /// A topic has an invalid setting, which a newer build may have written.
     #[error(
         "topic {topic}: {error}; hint: use the version of klamm that wrote this setting, or a \
          newer one"
     )]
     Settings {
-        /// The topic.
+        /// The topic name.
         topic: Arc<str>,
-        /// What this build does not take.
+        /// The validation error.
         error: ConfigError,
     },
 }
 
 impl Controller<'_> {
-    /// Whether this cluster is new, and is to begin with what is in its bucket. Until then it has no topics.
+    /// Whether this cluster is new and configured to start from its bucket. It has no topics until
+    /// then.
     pub fn awaits_restore(&self) -> bool {
         self.settings.broker.tier_restore != Restore::Disabled && self.is_new()
     }
 
-    /// Whether the topics of another cluster can be had here.
+    /// Checks that this cluster can host the topics of another one.
     pub(super) fn check_restorable(&self, previous: &Image) -> Result<(), RestoreError> {
         self.require_level(LEVEL_TIERED_STORAGE)?;
         if self.candidates().is_empty() {
@@ -79,7 +82,7 @@ impl Controller<'_> {
         }
         for topic in previous.topics() {
             let overrides = previous.config(&Resource::Topic(Arc::clone(&topic.name)));
-            // Whoever decides about it later relies on them.
+            // Later decisions assume that stored settings are valid.
             self.settings.topic(&overrides).map_err(|error| {
                 let topic = Arc::clone(&topic.name);
                 RestoreError::Settings { topic, error }
@@ -93,14 +96,16 @@ impl Controller<'_> {
         !was_initialized && self.image.topics().next().is_none()
     }
 
-    /// How many more brokers it takes until each partition of an earlier cluster can have as many replicas as it had.
+    /// Returns how many more brokers are needed to give each partition of an earlier cluster its
+    /// original number of replicas.
     pub fn brokers_missing(&self, previous: &Image) -> usize {
         let required =
             previous.topics().map(|topic| replication_factor_of(topic)).max().unwrap_or(1);
         required.saturating_sub(self.candidates().len())
     }
 
-    /// Makes this new cluster go on with what an earlier one has left, in another `life`, which has the bucket by now.
+    /// Restores an earlier cluster's state into this new one, as `incarnation`, which must already
+    /// own the bucket.
     pub fn restore(
         &self,
         source: &RestoreSource,
@@ -144,7 +149,7 @@ impl Controller<'_> {
             restored.push(summary);
         }
         let is_restored = |record: &Record| match record {
-            // Other brokers have other needs.
+            // Per-broker settings do not apply to the new brokers.
             Record::Config { resource, .. } => !matches!(resource, Resource::Broker(_)),
             Record::PendingRemoteDeletion { .. } | Record::Security(_) => true,
             _ => false,
@@ -154,7 +159,8 @@ impl Controller<'_> {
         Ok((records, restored))
     }
 
-    /// A topic as it was, on other brokers. Who declares it has to say so again.
+    /// Recreates a topic on this cluster's brokers. Its claim is not restored, so its `Topic`
+    /// resource must claim it again.
     pub(super) fn recreate_topic(
         &self,
         topic: &Topic,
@@ -171,7 +177,8 @@ impl Controller<'_> {
         (records, restored)
     }
 
-    /// Its partitions from the index `first` on, under epochs that no leader of theirs has had.
+    /// Recreates a topic's partitions from index `first` on, with epochs above any that their
+    /// earlier leaders used.
     pub(super) fn recreate_partitions(
         &self,
         topic: &Topic,
@@ -189,7 +196,7 @@ impl Controller<'_> {
         {
             let Record::Partition { index, partition, .. } = record else { continue };
             let pointer = pointer_of(index);
-            // The state may not know the last leaders.
+            // The uploaded metadata may be older than the manifest.
             let last_epoch =
                 pointer.map_or(old.leader_epoch, |pointer| pointer.epoch.max(old.leader_epoch));
             let leader_epoch = LeaderEpoch(skip_epochs(last_epoch.0));
@@ -224,7 +231,7 @@ mod tests {
         let topic_id = old.image.topic("orders").unwrap().id;
         let incarnation = |number| ClusterIncarnation { number, id: wire::Uuid([9; 16]) };
         let (epoch, manifest) = (LeaderEpoch(1 << 21), ObjectId(7));
-        // The state does not know of it yet.
+        // This manifest is newer than the uploaded metadata.
         let pointer = ManifestPointer {
             start: 2,
             end: 9,

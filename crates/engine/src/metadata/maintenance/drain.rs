@@ -1,10 +1,11 @@
-//! Taking away what a broker carries: what it leads, or all that it holds. Asked for once, carried on in
-//! steps until nothing is left, also over changes of the controller.
+//! Drains, which move a broker's leaderships or all its replicas to other brokers. A drain is
+//! requested once and then advanced in steps until nothing is left, even across controller
+//! failovers.
 //!
-//! ```text
-//! Leadership   leads nothing that somebody else in sync can lead; stays in sync; ends with its restart
-//! All          the same, and its replicas move to brokers that take some; ends when it is cancelled
-//! ```
+//! | Drain | Effect | Ends |
+//! | --- | --- | --- |
+//! | `Leadership` | The broker stays in sync, and leads only where no other ISR member can | On its restart, or when canceled |
+//! | `All` | Its replicas also move to brokers that accept replicas | When canceled |
 
 use std::collections::BTreeMap;
 
@@ -20,35 +21,35 @@ use super::super::partitions::{
 use super::super::placement::Candidate;
 use super::super::record::Record;
 
-/// Why a broker is not drained.
+/// The reason a drain request was rejected.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum DrainBrokerError {
-    /// There is no such broker.
+    /// The broker is not registered.
     #[error(transparent)]
     Unknown(#[from] UnknownBroker),
-    /// Some brokers may not know yet what a drain is.
+    /// The metadata level is too low, so some brokers may not support drains.
     #[error(transparent)]
     LevelTooLow(#[from] LevelTooLow),
 }
 
-/// What a broker carries.
+/// A broker's replica and leader counts.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct BrokerLoad {
-    /// Partitions that it leads.
+    /// The number of partitions that the broker leads.
     pub leaders: usize,
-    /// Partitions of which it holds a replica.
+    /// The number of replicas on the broker.
     pub replicas: usize,
-    /// Those of them with which it is in sync.
+    /// The number of those replicas that are in sync.
     pub in_sync: usize,
-    /// Those of them with which it has yet to catch up ([`Partition::is_behind`]).
+    /// The number of those replicas that have yet to catch up ([`Partition::is_lagging`]).
     pub lagging: usize,
-    /// Partitions that it is preferred to lead.
+    /// The number of partitions for which the broker is the preferred leader.
     pub preferred: usize,
-    /// Those of them that it leads.
+    /// The number of those partitions that it leads.
     pub preferred_led: usize,
 }
 
-/// What every broker carries that carries anything.
+/// Computes the load of every broker that has replicas.
 pub fn broker_loads(image: &Image) -> BTreeMap<BrokerId, BrokerLoad> {
     let mut loads: BTreeMap<BrokerId, BrokerLoad> = BTreeMap::new();
     for partition in image.topics().flat_map(|topic| &topic.partitions) {
@@ -68,27 +69,27 @@ pub fn broker_loads(image: &Image) -> BTreeMap<BrokerId, BrokerLoad> {
     loads
 }
 
-/// How far a drain is.
+/// The progress of a broker's drain.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DrainProgress {
-    /// What is given away.
+    /// The kind of drain.
     pub drain: Drain,
-    /// Whether nothing of it is left.
+    /// Whether nothing is left to move.
     pub is_done: bool,
-    /// What is in the way, and of how many partitions: one of them is named.
+    /// What blocks the drain, each with the number of affected partitions and the first of them.
     pub blockers: BTreeMap<DrainBlocker, (usize, TopicPartition)>,
 }
 
-/// Why something stays on a broker that is drained.
+/// The reason a leadership or replica cannot be moved off a draining broker.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, thiserror::Error)]
 pub enum DrainBlocker {
-    /// It leads, and nobody else can.
+    /// No other ISR member can take the leadership.
     #[error("no other replica is in sync")]
     NoOtherInSyncReplica,
-    /// It holds a replica, and nobody can take it.
+    /// No other broker can accept the replica.
     #[error("no other broker can accept the replica; add or uncordon a broker")]
     NoTargetBroker,
-    /// It holds a replica that nobody can be given a copy of.
+    /// The partition has no leader that a new replica could copy from.
     #[error("the partition has no leader")]
     NoLeader,
 }
@@ -115,7 +116,7 @@ fn find_blocker(
 }
 
 impl Controller<'_> {
-    /// How far the drain of a broker is; `None` if it is not drained.
+    /// Returns the progress of a broker's drain, or `None` if it has none.
     pub fn drain_progress(&self, id: BrokerId) -> Option<DrainProgress> {
         let drain = self.image.drain(id)?;
         let candidates = self.candidates();
@@ -139,8 +140,9 @@ impl Controller<'_> {
         Some(progress)
     }
 
-    /// Has a broker give away what it leads, at once, or all that it carries; or, with `None`, keep what
-    /// it has left and lead again what it is preferred to lead. Moves under way come to their end.
+    /// Starts a drain, and immediately moves the leaderships that can be moved. With `None`,
+    /// cancels the drain: the broker keeps its remaining replicas and regains its preferred
+    /// leaderships. Reassignments in progress run to completion.
     pub fn drain_broker(
         &self,
         id: BrokerId,
@@ -163,8 +165,9 @@ impl Controller<'_> {
         Decision { records, reply: Ok(()) }
     }
 
-    /// The next step of all drains: leaderships that can be given away by now, and so many moves of
-    /// replicas that at most `moves_max` partitions move at once. No records: nothing can be done now.
+    /// Advances all drains. Moves the leaderships that have become movable, and starts
+    /// reassignments until `max_moves` partitions are moving. Returns no records if nothing can be
+    /// done now.
     pub fn advance_drains(&self, max_moves: usize) -> Decision<()> {
         let mut records = Vec::new();
         if self.image.drains().next().is_none() {
@@ -213,15 +216,15 @@ impl Controller<'_> {
     }
 }
 
-/// Whether replicas are being moved to brokers that are there. A move to one that went away is taken up
-/// again, to another one.
+/// Whether the partition is being reassigned to live brokers and has a leader. If a target broker
+/// has failed, the drain picks another.
 fn is_reassignment_progressing(image: &Image, partition: &Partition) -> bool {
     let mut adding = partition.adding.iter().filter(|id| !partition.removing.contains(id));
     let targets_live = adding.all(|id| is_live(image, *id));
     partition.is_reassigning() && partition.leader.is_some() && targets_live
 }
 
-/// Who takes replicas, and how much everybody has by now.
+/// Chooses brokers for new replicas, and tracks their loads as it does.
 pub(in crate::metadata) struct ReplicaPlacer {
     candidates: Vec<Candidate>,
     loads: BTreeMap<BrokerId, BrokerLoad>,
@@ -232,8 +235,9 @@ impl ReplicaPlacer {
         Self { candidates: controller.candidates(), loads: broker_loads(controller.image) }
     }
 
-    /// Who takes one more replica of a partition that has `replicas`: in another rack than those `beside` it if there is
-    /// one, and who holds the fewest.
+    /// Chooses a broker for one more replica of a partition that is on `replicas`. It prefers the
+    /// rack with the fewest of the `retained` replicas, and then the broker with the fewest
+    /// replicas.
     pub(in crate::metadata) fn choose_broker(
         &mut self,
         image: &Image,
@@ -253,14 +257,13 @@ impl ReplicaPlacer {
         Some(target)
     }
 
-    /// The replicas of a partition, with others in the places of those on brokers that give all away, and
-    /// of those that should have come instead and went away; `None` if there are no such, or nobody to
-    /// take them.
+    /// Returns a target replica list that replaces the fully drained brokers, and the reassignment
+    /// targets that have failed. Returns `None` if there are none, or no broker can replace them.
     fn replace_drained(&mut self, image: &Image, partition: &Partition) -> Option<Vec<BrokerId>> {
         let Partition { adding, removing, .. } = partition;
         let is_drained = |id: &BrokerId| image.drain(*id) == Some(Drain::All);
         if partition.is_reassigning() && !removing.iter().chain(adding).any(is_drained) {
-            // A move that a person asked for.
+            // Leave a reassignment that an administrator requested unchanged.
             return None;
         }
         let must_replace =

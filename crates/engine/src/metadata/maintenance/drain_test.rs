@@ -1,4 +1,4 @@
-//! Drains: what goes at once, what goes step by step, what cannot go.
+//! Tests of drains: immediate leadership moves, stepwise replica moves and blockers.
 
 use std::collections::BTreeSet;
 
@@ -19,7 +19,8 @@ fn progress(cluster: &Cluster, id: i32) -> super::DrainProgress {
     controller.drain_progress(BrokerId(id)).expect("it is drained")
 }
 
-/// Carries drains on until nothing can be done, with at most `moves_max` partitions moving.
+/// Advances drains until no progress is possible, with at most `max_moves` partitions moving at
+/// once.
 fn run_drains(cluster: &mut Cluster, max_moves: usize) {
     let moving = |cluster: &Cluster| {
         cluster.image.reassignments().filter(|(_, _, it)| it.leader.is_some()).count()
@@ -117,7 +118,8 @@ fn replicas_move_to_the_least_loaded_broker_in_another_rack() {
     cluster.set_partition("4/4,5/4,5");
     drain(&mut cluster, 5, Drain::All);
     cluster.run(|c| c.advance_drains(10));
-    // Brokers 1 to 3 share the rack without a name, 6 has one of its own: all are apart from 4.
+    // Brokers 1 to 3 have no rack and broker 6 has its own, so all are in a different rack from
+    // broker 4.
     assert_eq!(cluster.partition_state(), "4/4,1,5/4,5//1/5");
     cluster.set_partition("6/6,5,4/6,5,4");
     cluster.run(|c| c.cordon_broker(BrokerId(1), 1, true)).unwrap();
@@ -167,13 +169,13 @@ fn move_to_a_failed_broker_gets_a_new_target() {
     cluster.run(|c| c.advance_drains(1));
     assert_eq!(cluster.partition_state(), "1/3,2,1/1//3,2/2,1", "there is nobody else");
     assert!(progress(&cluster, 1).blockers.contains_key(&DrainBlocker::NoTargetBroker));
-    // What a person asked for stays as it is.
+    // A reassignment that an administrator requested is left unchanged.
     cluster.set_partition("1/2,1/1//2");
     cluster.run(|c| c.advance_drains(1));
     assert_eq!(cluster.partition_state(), "1/2,1/1//2");
 }
 
-/// Whoever asked for the move did not know that it would never come back.
+/// The reassignment was requested before the broker was known to be permanently gone.
 #[test]
 fn failed_reassignment_target_can_be_drained_and_forgotten() {
     let mut cluster = Cluster::with_brokers(4);
@@ -220,7 +222,7 @@ fn only_a_stopped_broker_without_replicas_can_be_forgotten() {
     cluster.run(|c| c.fence_broker(id, 4, true)).unwrap();
     let has_replicas = ForgetBrokerError::HasReplicas { id, replicas: 3 };
     assert_eq!(forget(&mut cluster, Some(4)), Err(has_replicas));
-    // A broker that is away is emptied as well.
+    // An offline broker can be drained too.
     drain(&mut cluster, 4, Drain::All);
     run_drains(&mut cluster, 2);
     assert!(matches!(forget(&mut cluster, Some(3)), Err(ForgetBrokerError::Unregister(_))));

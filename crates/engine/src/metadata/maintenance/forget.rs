@@ -1,4 +1,5 @@
-//! Decision about a broker that is gone for good, with all the care that UnregisterBroker lacks.
+//! The controller's decision for ForgetBroker, which unregisters a permanently removed broker.
+//! Unlike UnregisterBroker, it requires that the broker has no replicas.
 
 use crate::ids::BrokerId;
 
@@ -6,25 +7,25 @@ use super::super::brokers::UnregisterBrokerError;
 use super::super::controller::{Controller, Decision};
 use super::drain::broker_loads;
 
-/// Why a broker is not forgotten.
+/// The reason ForgetBroker was rejected.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ForgetBrokerError {
-    /// It is not registered, another process than was meant, or running.
+    /// The broker is not registered, has a different epoch, or is running.
     #[error(transparent)]
     Unregister(#[from] UnregisterBrokerError),
-    /// They would have one replica less.
+    /// The broker still has replicas, which their partitions would lose.
     #[error("broker {id} holds {replicas} replicas; hint: drain it first")]
     HasReplicas {
-        /// The broker.
+        /// The broker ID.
         id: BrokerId,
-        /// How many.
+        /// The number of replicas on the broker.
         replicas: usize,
     },
 }
 
 impl Controller<'_> {
-    /// Forgets a broker that does not run and holds nothing. `epoch` is its registration that is meant;
-    /// `None` for the one that there is.
+    /// Unregisters a broker that is stopped and has no replicas. `epoch` is the expected broker
+    /// epoch, or `None` for the current one.
     pub fn forget_broker(
         &self,
         id: BrokerId,

@@ -1,9 +1,10 @@
-//! Decisions about the disruption lease: leave to take one broker out of service. Whoever has it is the
-//! only one, so that two who each checked alone do not take away together what neither would have.
+//! Controller decisions about the disruption lease, the permission to take one broker out of
+//! service. It is exclusive, so that two callers who each passed a restart check cannot together
+//! cause an outage that neither would alone.
 //!
-//! It is a record, so every controller knows it. How long it still runs is counted by the active one, from
-//! the last renewal that it has heard; another one counts anew. So it may last longer than was asked for,
-//! and never shorter.
+//! The lease is a metadata record, so every controller knows it. The active controller times it
+//! from the last renewal that it received, and a new controller restarts the count. A lease can
+//! therefore last longer than requested, but never shorter.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -18,38 +19,38 @@ use super::super::image::{Image, Lease};
 use super::super::record::Record;
 use super::restart_check::{RestartCheck, Voter};
 
-/// The longest name of a holder, in bytes.
+/// The maximum length of a holder's name, in bytes.
 const MAX_HOLDER_BYTES: usize = 255;
-/// How long a lease may be asked for.
+/// The allowed range of lease durations.
 const TTL_RANGE_MS: std::ops::RangeInclusive<i64> = 1000..=86_400_000;
 
-/// Why nobody gets the lease.
+/// The reason the lease was not granted.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum AcquireLeaseError {
-    /// Somebody else has it.
+    /// The lease is held by another holder, or for another broker.
     #[error("{} holds the lease for broker {}", .0.holder, .0.broker)]
     Held(Arc<Lease>),
-    /// The broker cannot be missed now.
+    /// The restart check failed.
     #[error("broker {id} cannot be stopped safely now: {}", check.impact)]
     Unsafe {
-        /// The broker.
+        /// The broker ID.
         id: BrokerId,
-        /// What would follow.
+        /// The result of the restart check.
         check: Box<RestartCheck>,
     },
-    /// There is no such broker.
+    /// The broker is not registered.
     #[error(transparent)]
     UnknownBroker(#[from] UnknownBroker),
-    /// A field of the request.
+    /// A field of the request is invalid.
     #[error("{0}")]
     InvalidRequest(&'static str),
 }
 
-/// The asker does not hold the lease, or not any more.
+/// The caller does not hold the lease, or no longer does.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{}", describe_holder(lease.as_deref()))]
 pub struct NotHeld {
-    /// Who does.
+    /// The current lease, if there is one.
     pub lease: Option<Arc<Lease>>,
 }
 
@@ -61,11 +62,11 @@ fn describe_holder(lease: Option<&Lease>) -> String {
 }
 
 impl Controller<'_> {
-    /// Gives the lease to who asks for it, if nobody else has it and the broker can be missed. Whoever has
-    /// it gets it again. `is_over`: the one that there is has run out.
+    /// Grants the lease if it is free and the restart check passes. The current holder can acquire
+    /// it again. `is_expired` says whether the existing lease has run out.
     ///
     /// # Errors
-    /// When it is held, the broker cannot be missed, or the request is wrong.
+    /// If the lease is held, the broker cannot be stopped safely, or the request is invalid.
     pub fn acquire_lease(
         &self,
         requested: Lease,
@@ -98,7 +99,7 @@ impl Controller<'_> {
             ));
         }
         match self.image.lease().filter(|_| !is_expired) {
-            // By now the broker may be away.
+            // Skip the restart check, because the broker may already be down.
             Some(current) if is_held_by(current, id, &requested.holder) => return Ok(()),
             Some(current) => return Err(AcquireLeaseError::Held(current.clone())),
             None => {}
@@ -110,10 +111,11 @@ impl Controller<'_> {
         Err(AcquireLeaseError::Unsafe { id, check: Box::new(check) })
     }
 
-    /// Lets the lease run anew, from now on.
+    /// Checks that the caller may renew the lease. This writes no record: the active controller
+    /// restarts its [`LeaseClock`].
     ///
     /// # Errors
-    /// When the asker does not hold it any more.
+    /// If the caller no longer holds the lease.
     pub fn renew_lease(
         &self,
         broker: BrokerId,
@@ -127,10 +129,10 @@ impl Controller<'_> {
         })
     }
 
-    /// Gives the lease back.
+    /// Releases the lease.
     ///
     /// # Errors
-    /// When the asker does not hold it.
+    /// If the caller does not hold the lease.
     pub fn release_lease(&self, broker: BrokerId, holder: &str) -> Decision<Result<(), NotHeld>> {
         match self.image.lease() {
             Some(current) if is_held_by(current, broker, holder) => self.clear_lease().map(Ok),
@@ -138,7 +140,7 @@ impl Controller<'_> {
         }
     }
 
-    /// Ends the lease, if there is one: it has run out.
+    /// Clears the lease, if there is one, after it expired or was released.
     pub fn clear_lease(&self) -> Decision<()> {
         let records = self.image.lease().map(|_| Record::Lease { lease: None });
         Decision { records: records.into_iter().collect(), reply: () }
@@ -149,17 +151,17 @@ fn is_held_by(lease: &Lease, broker: BrokerId, holder: &str) -> bool {
     lease.broker == broker && *lease.holder == *holder
 }
 
-/// Counts how long the lease still runs, on the active controller.
+/// Tracks the lease's expiry on the active controller.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct LeaseClock {
-    /// Of this term, and no other.
+    /// The controller term in which `expires_at` is valid.
     term: u64,
     expires_at: Option<Duration>,
 }
 
 impl LeaseClock {
-    /// When the lease ends, by monotonic time, if there is one. One that was not counted in this term
-    /// begins now.
+    /// Returns when the lease expires, in monotonic time, if there is one. A lease that has not
+    /// been timed in this term starts now.
     pub fn expires_at(&mut self, image: &Image, term: u64, now: Now) -> Option<Duration> {
         let expires_at = self.expires_at.filter(|_| self.term == term);
         self.term = term;
@@ -168,12 +170,12 @@ impl LeaseClock {
         self.expires_at
     }
 
-    /// Whether the lease has run out.
+    /// Whether the lease has expired.
     pub fn is_expired(&mut self, image: &Image, term: u64, now: Now) -> bool {
         self.expires_at(image, term, now).is_some_and(|expires_at| expires_at <= now.tick)
     }
 
-    /// It was given or renewed.
+    /// Restarts the timer after the lease was granted or renewed.
     pub fn restart(&mut self, ttl_ms: i64, term: u64, now: Now) {
         *self = Self { term, expires_at: Some(expiry_time(ttl_ms, now)) };
     }

@@ -1,4 +1,4 @@
-//! One lease at a time, for a broker that can be missed, for as long as was asked for.
+//! Tests of the disruption lease: exclusivity, the restart check and expiry.
 
 use std::time::Duration;
 
@@ -34,7 +34,7 @@ fn lease_is_exclusive_and_its_holder_can_acquire_it_again() {
     for (broker, holder) in [(2, "b"), (2, "a"), (1, "b")] {
         assert_eq!(acquire(&mut cluster, lease(broker, holder), false), Err(held.clone()));
     }
-    // Also once the broker is away.
+    // The holder can acquire the lease again even after the broker is down.
     cluster.run(|c| c.fence_broker(BrokerId(1), 1, true)).unwrap();
     let before = cluster.log.len();
     assert_eq!(acquire(&mut cluster, lease(1, "a"), false), Ok(()));
@@ -118,13 +118,13 @@ fn expiry_counts_from_the_last_renewal_and_restarts_on_failover() {
     assert!(
         !clock.is_expired(&image, 1, time_at(7999)) && clock.is_expired(&image, 1, time_at(8000))
     );
-    // Another controller has heard no renewal.
+    // A new controller has seen no renewal, so it restarts the count.
     assert!(!clock.is_expired(&image, 2, time_at(8000)));
     assert!(
         !clock.is_expired(&image, 2, time_at(12_999))
             && clock.is_expired(&image, 2, time_at(13_000))
     );
-    // One that was given back leaves nothing behind.
+    // A released lease does not affect the expiry of the next one.
     assert_eq!(clock.expires_at(&without_lease, 2, time_at(13_000)), None);
     assert_eq!(clock.expires_at(&image, 2, time_at(14_000)), Some(time_at(19_000).tick));
 }

@@ -1,9 +1,9 @@
-//! What whoever operates the cluster asks of it, so that nothing is lost and nobody waits: may this broker
-//! restart, who may disrupt, take away what it carries, forget it.
+//! Controller decisions for broker maintenance without data loss or downtime: restart checks, the
+//! disruption lease, drains and the removal of brokers.
 //!
 //! ```text
-//! restart_check ── is part of ──► lease: acquire, renew, release, expire     one in the whole cluster
-//! drain ── a record ──► Controller::carry_on_drains ── Change, reassignment   a step after the other
+//! restart_check ── is required by ──► lease: acquire, renew, release, expire     one per cluster
+//! drain ── a record ──► Controller::advance_drains ──► leader changes, reassignments   in steps
 //! ```
 
 mod drain;

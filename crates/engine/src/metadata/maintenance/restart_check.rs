@@ -1,7 +1,8 @@
-//! What would follow if brokers were restarted now: an answer, no change.
+//! The restart check, which predicts the impact of restarting brokers now. It changes nothing.
 //!
-//! A restart takes a broker away for a while and leaves its disk. What waiting cannot improve is told
-//! apart, as accepted: a partition with one replica is away whenever that is.
+//! A restart makes a broker unavailable for a while, but keeps its disk. An impact that waiting
+//! cannot avoid is reported separately, as accepted. For example, a partition with one replica is
+//! unavailable during any restart of its broker.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -13,51 +14,52 @@ use super::super::controller::Controller;
 use super::super::image::{Broker, Drain, Partition, Topic};
 use super::super::partitions::{is_active, is_live};
 
-/// Who votes in the quorum, or is to, as its leader knows.
+/// A current or configured voter of the metadata quorum, as known to the quorum leader.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Voter {
-    /// The node.
+    /// The node ID.
     pub id: BrokerId,
-    /// The disk that makes it this voter.
+    /// The directory ID that the vote belongs to.
     pub directory: wire::Uuid,
-    /// Whether it votes; else the settings say that it shall, and it will once its broker is there.
+    /// Whether the node is a voter now. If not, it is configured as one, and joins once its broker
+    /// is running.
     pub is_member: bool,
-    /// Whether it has what is committed, but for what is under way.
+    /// Whether the voter has all committed entries, apart from those in flight.
     pub is_caught_up: bool,
 }
 
 impl Voter {
-    /// Whether the broker that is registered now is this voter: on another disk it has no vote yet.
+    /// Whether the registered broker is this voter. A broker with a new disk has no vote yet.
     pub fn matches(&self, id: BrokerId, broker: &Broker) -> bool {
         self.id == id && self.directory == broker.directory
     }
 }
 
-/// What would follow.
+/// The result of a restart check.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct RestartCheck {
-    /// What waiting may improve.
+    /// The impact that waiting may avoid.
     pub impact: RestartImpact,
-    /// What happens with every restart of such a broker, also when all is well.
+    /// The impact that any restart of these brokers has, even in a healthy cluster.
     pub accepted: RestartImpact,
 }
 
-/// What brokers would take away by being away.
+/// The effect of making some brokers unavailable.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct RestartImpact {
-    /// Nobody else has all committed records of these: without the disks of these brokers they are lost.
-    /// A restart keeps the disks.
+    /// The partitions for which no other replica has all committed records. They would be lost with
+    /// these brokers' disks, but not by a restart.
     pub data_loss: Vec<TopicPartition>,
-    /// Nobody would lead these any more.
+    /// The partitions that would have no leader.
     pub unavailable: Vec<TopicPartition>,
-    /// These would be led, and could not commit any more.
+    /// The partitions that would have a leader but could no longer commit.
     pub under_min_isr: Vec<TopicPartition>,
-    /// The voters would have no majority.
+    /// Whether the quorum would lose its majority.
     pub loses_quorum: bool,
 }
 
 impl fmt::Display for RestartImpact {
-    /// For people: `nobody would lead 3 partitions, as orders-0`.
+    /// Formats a summary such as `there would be no leader for 3 partitions, including orders-0`.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { data_loss, unavailable, under_min_isr, loses_quorum } = self;
         let lists = [
@@ -80,16 +82,17 @@ impl fmt::Display for RestartImpact {
 impl RestartCheck {
     /// Whether the brokers may be restarted now.
     pub fn is_ok(&self) -> bool {
-        // What only a lost disk would take is no reason against a restart: it is the way back of a broker
-        // that is down, and of one that leads it is among the unavailable as well.
+        // `data_loss` does not block a restart, which keeps the disk. A restart is how a broker
+        // that is down comes back, and a partition that the broker leads is listed in `unavailable`
+        // anyway.
         let RestartImpact { unavailable, under_min_isr, loses_quorum, .. } = &self.impact;
         unavailable.is_empty() && under_min_isr.is_empty() && !loses_quorum
     }
 }
 
 impl Controller<'_> {
-    /// What would follow if the brokers `asked` were restarted together. Of the quorum's `voters`, whoever is
-    /// fenced, behind, or has another disk by now, counts as silent.
+    /// Predicts the impact of restarting the given brokers together. A voter counts as unavailable
+    /// if it is fenced, lagging or has a new disk.
     pub fn restart_check(
         &self,
         restarting: &BTreeSet<BrokerId>,
@@ -121,7 +124,8 @@ impl Controller<'_> {
             let broker = self.image.broker(voter.id).filter(|broker| !broker.fenced);
             voter.is_caught_up && broker.is_some_and(|broker| voter.matches(voter.id, broker))
         };
-        // Who is about to vote, with a new disk for one, is not given up; who gives all away leaves for good.
+        // A node that is about to become a voter, for example with a new disk, counts toward the
+        // quorum's size. A fully drained one is leaving permanently, and does not.
         let will_join = |id| is_live(self.image, id) && self.image.drain(id) != Some(Drain::All);
         let is_counted = |voter: &&Voter| voter.is_member || will_join(voter.id);
         let voters: Vec<&Voter> = voters.iter().filter(is_counted).collect();
@@ -144,7 +148,7 @@ impl Controller<'_> {
         check: &mut RestartCheck,
     ) {
         let Partition { leader, replicas, isr, elr, removing, .. } = partition;
-        // Who is about to be moved away stands in for nobody.
+        // A replica that is about to be reassigned away does not count as available.
         let is_completing_reassignment =
             partition.can_complete_reassignment(min_isr, |id| is_active(self.image, id));
         let stays_available = |id: &BrokerId| {

@@ -1,4 +1,5 @@
-//! Tables, and every partition of up to three replicas against what fencing does to it.
+//! Table tests of the restart check, and a comparison with actual fencing for every partition state
+//! of up to three replicas.
 
 use std::collections::BTreeSet;
 
@@ -6,7 +7,7 @@ use crate::ids::BrokerId;
 use crate::metadata::invariants_test::{Cluster, format_partition};
 use crate::metadata::{Drain, Partition, Voter};
 
-/// They vote, with the disks that they are registered with.
+/// Returns these brokers as caught-up voters, with their registered directory IDs.
 pub(in crate::metadata) fn voters(cluster: &Cluster, ids: &[i32]) -> Vec<Voter> {
     let voter = |id: &i32| {
         let id = BrokerId(*id);
@@ -16,8 +17,8 @@ pub(in crate::metadata) fn voters(cluster: &Cluster, ids: &[i32]) -> Vec<Voter> 
     ids.iter().map(voter).collect()
 }
 
-/// What a restart of `asked` would do, in letters: `d`ata loss, `u`navailable, under `m`in ISR, `q`uorum;
-/// then, after a plus, what is accepted. `gone` are fenced.
+/// Returns the impact of a restart as letters: `d` for data loss, `u` for unavailable, `m` for
+/// under minimum ISR and `q` for quorum. The accepted impact follows a plus sign.
 fn check(cluster: &Cluster, restarting: &[i32], voting: &[i32]) -> String {
     check_with(cluster, restarting, &voters(cluster, voting))
 }
@@ -65,7 +66,7 @@ fn replaced_or_lagging_voter_blocks_the_restart_of_another() {
     replaced[0].directory = wire::Uuid([7; 16]);
     let mut lagging = all.clone();
     lagging[0].is_caught_up = false;
-    // Between the two: it was removed, and is not a voter again yet.
+    // During a disk replacement: the node was removed as a voter, and has not been added again yet.
     let mut removed = all;
     removed[0] =
         Voter { directory: wire::Uuid::ZERO, is_member: false, is_caught_up: false, ..removed[0] };
@@ -139,7 +140,8 @@ fn subsets(brokers: i32) -> impl Iterator<Item = Vec<i32>> {
     })
 }
 
-/// Every state of a partition with these replicas that can come about while `gone` are fenced.
+/// Returns every state of a partition with these replicas that is reachable while the given brokers
+/// are fenced.
 fn states(replicas: &[i32], fenced: &[i32], min_isr: usize) -> Vec<String> {
     let within = |set: &Vec<i32>| set.iter().all(|id| replicas.contains(id));
     let live = |id: &i32| !fenced.contains(id);

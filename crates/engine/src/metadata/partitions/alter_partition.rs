@@ -1,9 +1,9 @@
-//! Decisions about in-sync replicas, as leaders propose them (KIP-497, KIP-841, KIP-903).
+//! Controller decisions about the ISR changes that leaders propose (KIP-497, KIP-841, KIP-903).
 //!
-//! Everything is compared before anything is set: the leader's registration, the leader epoch, the
-//! partition epoch, and of every replica proposed the registration under which the leader knew it. So a
-//! request of a leader that was replaced, one that was overtaken by another change, and one that names a
-//! replica which meanwhile started anew with other logs, all change nothing.
+//! A proposal is a compare-and-set on the leader's broker epoch, the leader epoch, the partition
+//! epoch, and the broker epoch of each proposed replica. It therefore has no effect if its leader
+//! was replaced, if another change came first, or if it includes a replica that has since restarted
+//! and may have a different log.
 
 use std::collections::BTreeMap;
 
@@ -15,86 +15,88 @@ use super::super::image::{Partition, Topic};
 use super::super::record::Record;
 use super::change::{PartitionChangeBuilder, is_live};
 
-/// A leader says who is in sync with it.
+/// A leader's proposal for one partition's ISR.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct AlterPartition {
-    /// The topic.
+    /// The topic ID.
     pub topic_id: TopicId,
-    /// The partition's index.
+    /// The partition index.
     pub index: i32,
-    /// The epoch under which the asker leads.
+    /// The leader epoch known to the sender.
     pub leader_epoch: LeaderEpoch,
-    /// The state that the asker knows.
+    /// The partition epoch known to the sender.
     pub partition_epoch: i32,
-    /// Who shall be in sync, each with its broker epoch; -1 is for the asker itself. Nobody: the asker, a
-    /// replica, says that its own log is damaged.
+    /// The proposed ISR, with each member's broker epoch. The sender may use -1 for itself. An
+    /// empty list is a replica's report that its own log is damaged.
     pub isr: Vec<(BrokerId, i64)>,
 }
 
 impl AlterPartition {
-    /// The partition epoch that a replica names whose damaged log cannot even be opened. Other damaged ones can still
-    /// be read for the most part; a controller of an older version takes this one for such a log.
+    /// The partition epoch that a replica sends if its log is too damaged to open. Other damaged
+    /// logs are still mostly readable, and an older controller treats this one like those.
     pub const UNREADABLE: i32 = -1;
-    /// The partition epoch that a starting replica names if its log ends below its own high watermark.
+    /// The partition epoch that a starting replica sends if its log ends below its own high
+    /// watermark.
     pub const SHORTENED: i32 = -2;
 }
 
-/// Why the in-sync replicas stay as they are, or why the asker does not lead them any more.
+/// The reason a proposal was rejected, or was applied with a change of leader.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum AlterPartitionError {
-    /// UNKNOWN_TOPIC_ID.
+    /// Maps to `UNKNOWN_TOPIC_ID`.
     #[error("unknown topic id")]
     UnknownTopicId,
-    /// UNKNOWN_TOPIC_OR_PARTITION.
+    /// Maps to `UNKNOWN_TOPIC_OR_PARTITION`.
     #[error("the partition does not exist")]
     UnknownPartition,
-    /// NOT_CONTROLLER: the asker knows what this controller does not.
+    /// The sender has newer metadata than this controller. Maps to `NOT_CONTROLLER`.
     #[error("the request has a newer leader or partition epoch than this controller")]
     NotController,
-    /// FENCED_LEADER_EPOCH.
+    /// Maps to `FENCED_LEADER_EPOCH`.
     #[error("stale leader epoch: the current epoch is {current}")]
     FencedLeaderEpoch {
-        /// The current one.
+        /// The current leader epoch.
         current: LeaderEpoch,
     },
-    /// INVALID_UPDATE_VERSION.
+    /// Maps to `INVALID_UPDATE_VERSION`.
     #[error("stale partition epoch: the current epoch is {current}")]
     InvalidUpdateVersion {
-        /// The current one.
+        /// The current partition epoch.
         current: i32,
     },
-    /// INVALID_REQUEST.
+    /// Maps to `INVALID_REQUEST`.
     #[error("{0}")]
     InvalidRequest(&'static str),
-    /// INELIGIBLE_REPLICA.
+    /// Maps to `INELIGIBLE_REPLICA`.
     #[error("broker {id} is not eligible for the ISR: it is {reason}")]
     IneligibleReplica {
-        /// The replica.
+        /// The ineligible replica.
         id: BrokerId,
-        /// What it is.
+        /// The state that makes the broker ineligible.
         reason: &'static str,
     },
-    /// NEW_LEADER_ELECTED: the change was made, and somebody else leads: the asker's replica is moved away.
+    /// The change was applied and another broker became leader, because the sender's replica is
+    /// being reassigned away. Maps to `NEW_LEADER_ELECTED`.
     #[error("a new leader was elected")]
     NewLeaderElected,
 }
 
 impl AlterPartitionError {
-    /// Whether the change was made all the same.
+    /// Whether the change was applied despite the error.
     pub fn was_applied(&self) -> bool {
         matches!(self, Self::NewLeaderElected)
     }
 }
 
-/// One result per partition: its state after the change.
+/// One result per partition, with its state after the change.
 pub type AlterPartitionReply = Vec<((TopicId, i32), Result<Partition, AlterPartitionError>)>;
 
 impl Controller<'_> {
-    /// Changes in-sync replicas. A proposal of those that are in sync already is a change too: by the new
-    /// partition epoch, whatever was proposed before and is still under way is void.
+    /// Applies ISR proposals. Proposing the current ISR also increments the partition epoch, which
+    /// invalidates earlier proposals that are still in flight.
     ///
     /// # Errors
-    /// STALE_BROKER_EPOCH: the asker has registered anew.
+    /// `STALE_BROKER_EPOCH` if the sender has registered again since.
     pub fn alter_partitions(
         &self,
         leader: BrokerId,
@@ -158,12 +160,13 @@ impl Controller<'_> {
         Ok(change.build().unwrap_or_else(|| with_next_partition_epoch(partition)))
     }
 
-    /// The asker's log is damaged: as after the crash of a machine it has no standing any more, unless nobody
-    /// else has. A leader gives up in two steps, for the reason that [`super::departures`] tells: here somebody else
-    /// is given the leadership; when it knows of that, which its next request says by the epoch, it gives up the rest.
+    /// Handles a replica's report that its log is damaged. As after a machine crash, it leaves the
+    /// ISR and ELR unless it is their only member. A leader does so in two steps, for the reason
+    /// given in [`super::isr_removal`]. The first request transfers the leadership. The second,
+    /// whose leader epoch shows that the broker knows of the transfer, removes it from the ISR.
     ///
-    /// One that cannot be read tells nobody anything, and is as good as a lost disk: it would lead for ever and serve
-    /// nothing.
+    /// An unreadable log is treated like a lost disk, in one step. It reports no high watermark to
+    /// clients, and would otherwise stay leader forever without serving anything.
     fn handle_damaged_log(
         &self,
         id: BrokerId,
@@ -213,7 +216,7 @@ impl Controller<'_> {
         Ok((topic, partition))
     }
 
-    /// The partition, if the asker knows it as it is.
+    /// Returns the partition if the sender is its leader and has its current epochs.
     fn check_leader_and_epochs(
         &self,
         leader: BrokerId,
@@ -246,7 +249,8 @@ impl Controller<'_> {
         match self.image.broker(id) {
             None => Err("not registered"),
             Some(_) if !is_live(self.image, id) => Err("fenced"),
-            // It does not join any more; who is in sync leaves when it has heard who leads.
+            // A stopping broker cannot join the ISR. If it is already a member, it leaves once it
+            // has applied the leadership change.
             Some(broker) if broker.in_controlled_shutdown && !is_in_sync => Err("shutting down"),
             Some(broker) if broker.epoch != epoch && !(is_leader && epoch == -1) => {
                 Err("registered with a different broker epoch")
@@ -256,7 +260,8 @@ impl Controller<'_> {
     }
 }
 
-/// As it is, and yet another state: what was asked before about the one before is void.
+/// Returns the same state with the next partition epoch, which invalidates requests based on the
+/// previous one.
 fn with_next_partition_epoch(partition: &Partition) -> Partition {
     Partition { partition_epoch: partition.partition_epoch + 1, ..partition.clone() }
 }

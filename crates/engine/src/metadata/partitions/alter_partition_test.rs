@@ -1,11 +1,11 @@
-//! Proposals of in-sync replicas: what is compared before it is set.
+//! Tests of ISR proposals and their compare-and-set checks.
 
 use super::{AlterPartition, AlterPartitionError as E};
 use crate::ids::{BrokerId, LeaderEpoch};
 use crate::metadata::invariants_test::{Cluster, registration};
 use crate::metadata::{ElectionType, Registration};
 
-/// Three brokers; 1 leads, 3 is out of sync.
+/// Creates three brokers, with broker 1 as the leader and broker 3 out of sync.
 fn cluster() -> Cluster {
     let mut cluster = Cluster::with_brokers(3).with_setting("min.insync.replicas", "2");
     cluster.set_partition("1/1,2,3/1,2");
@@ -151,7 +151,7 @@ fn damaged_replica_leaves_isr_and_elr_if_others_remain() {
     ] {
         let mut cluster = Cluster::with_brokers(3).with_setting("min.insync.replicas", "2");
         cluster.set_partition(before);
-        // Whatever other change it does not know.
+        // A damage report is accepted even with a stale partition epoch.
         let damaged = AlterPartition { partition_epoch: 0, ..proposal(&cluster, &[]) };
         let epoch = i64::from(id);
         let reply = cluster.run(|c| c.alter_partitions(BrokerId(id), epoch, vec![damaged]));
@@ -166,7 +166,8 @@ fn damaged_replica_leaves_isr_and_elr_if_others_remain() {
     assert_eq!(reply.unwrap().remove(0).1, Err(expected));
 }
 
-/// Nobody would miss a leader, and a person could choose none.
+/// Otherwise the partition would appear to have a leader, and an administrator could not elect
+/// another.
 #[test]
 fn unreadable_replica_loses_leadership_even_as_the_last_isr_member() {
     for (before, after) in [
@@ -195,7 +196,7 @@ fn damaged_leader_leaves_the_isr_after_learning_of_its_successor() {
     let as_leader = proposal(&cluster, &[]);
     assert_eq!(run(&mut cluster, as_leader.clone()), Ok(()));
     assert_eq!(cluster.partition_state(), "2/1,2,3/1,2,3", "it may tell its watermark still");
-    // The answer is lost, and it asks again.
+    // The response is lost, and the broker retries.
     let current = LeaderEpoch(as_leader.leader_epoch.0 + 1);
     assert_eq!(run(&mut cluster, as_leader), Err(E::FencedLeaderEpoch { current }));
     assert_eq!(cluster.partition_state(), "2/1,2,3/1,2,3");

@@ -1,42 +1,43 @@
-//! One partition from one state to the next: in-sync replicas, eligible leaders, leader, epochs.
+//! Computes a partition's next state: its ISR, ELR, leader and epochs. This corresponds to Kafka's
+//! `PartitionChangeBuilder`.
 //!
 //! ```text
-//! Change::of(partition) ─ leaves, loses, sets … ─► decide ─► the next state, or None if nothing changes
-//!                                                    │
-//!      reassignment done? → somebody keeps the records → who leads → who is eligible → epochs
+//! new(partition) ─ remove_from_isr, set_isr … ─► build ─► the next state, or None if unchanged
+//!                                                  │
+//!    complete a reassignment → elect a leader → keep the last complete replica → ELR → epochs
 //! ```
 //!
-//! Two sets hold every committed record: the in-sync replicas, and those that left them when these became
-//! too few to commit any more (KIP-966). Whoever is in one of them may lead. A set of both never gets
-//! empty by failures: the last one stays, though it is fenced. If it may have lost records too, the logs are compared
-//! ([`super::recovery`]).
+//! Two sets have every committed record: the ISR, and the ELR, whose members left the ISR when it
+//! became too small to commit (KIP-966). A member of either may lead. Failures never leave both
+//! sets empty: the last member stays, even though it is fenced. If that member may have lost
+//! records too, the logs are compared ([`super::recovery`]).
 
 use crate::ids::{BrokerId, LeaderEpoch, Offset};
 
 use super::super::image::{Image, Partition};
 
-/// What shall become of a partition.
+/// A pending change to one partition.
 pub(in crate::metadata) struct PartitionChangeBuilder<'a> {
-    /// The brokers as they will be.
+    /// The metadata with the brokers' states after this decision.
     image: &'a Image,
     current: &'a Partition,
-    /// `min.insync.replicas` of the topic.
+    /// The topic's `min.insync.replicas`.
     min_isr: usize,
     next: Partition,
-    /// Whose log may lack committed records.
+    /// The replica whose log may lack committed records.
     incomplete_replica: Option<BrokerId>,
-    /// Whether that one has none at all.
+    /// Whether that replica has no usable records at all.
     is_log_empty: bool,
     allow_unclean: bool,
     bump_leader_epoch: bool,
     /// The replica that a comparison of the logs chose.
     recovered_leader: Option<BrokerId>,
-    /// Its end offset, if it may lack committed records.
+    /// That replica's end offset, if it may lack committed records.
     truncated_at: Option<Offset>,
 }
 
 impl<'a> PartitionChangeBuilder<'a> {
-    /// Nothing but what follows from the brokers as `image` has them.
+    /// Starts a change that so far has only the consequences of the broker states in `image`.
     pub(in crate::metadata) fn new(
         image: &'a Image,
         current: &'a Partition,
@@ -59,17 +60,18 @@ impl<'a> PartitionChangeBuilder<'a> {
         }
     }
 
-    /// `gone` leaves the in-sync replicas. Those that stay, also one whose Fetch is still under way, learn
-    /// of it by a new leader epoch.
+    /// Removes a replica from the ISR. The leader epoch is bumped, so that the remaining replicas
+    /// learn of it, even one with a Fetch in flight.
     pub(in crate::metadata) fn remove_from_isr(mut self, replica: BrokerId) -> Self {
         self.bump_leader_epoch |= self.next.isr.len() > 1 && self.next.isr.contains(&replica);
         self.next.isr.retain(|id| *id != replica);
         self
     }
 
-    /// The log of `lost` may lack committed records: it has no standing any more, unless nobody else has.
-    /// If it has nothing, for its disk is new or its log cannot be read, and other replicas exist, it has none
-    /// even then: an old log is better than none, and only a person can choose it.
+    /// Records that a replica's log may lack committed records. It leaves the ISR and ELR, unless
+    /// it is their only member. If its log is empty, because its disk is new or unreadable, and the
+    /// partition has other replicas, it leaves even then. A stale log is better than an empty one,
+    /// but only an administrator may elect it.
     pub(in crate::metadata) fn mark_log_incomplete(
         mut self,
         replica: BrokerId,
@@ -93,8 +95,9 @@ impl<'a> PartitionChangeBuilder<'a> {
         self
     }
 
-    /// As [`Self::loses`], for a broker that registers without proof of a complete log. It remains a candidate for a
-    /// recovery. The last ISR member stays in the ISR only if `is_fsync` shows that it lost nothing.
+    /// Like [`Self::mark_log_incomplete`], for a broker that registers without a verified log. It
+    /// remains a candidate for an unclean recovery. The last ISR member stays in the ISR only if
+    /// `is_fsync` shows that it lost nothing.
     pub(in crate::metadata) fn restart_unverified(
         mut self,
         id: BrokerId,
@@ -115,7 +118,8 @@ impl<'a> PartitionChangeBuilder<'a> {
         self
     }
 
-    /// `leader` has the best available log. `truncated_at` is its end offset, if it may lack committed records.
+    /// Elects `leader`, which has the best available log. `truncated_at` is its end offset, if it
+    /// may lack committed records.
     pub(in crate::metadata) fn elect_recovered(
         mut self,
         leader: BrokerId,
@@ -125,8 +129,8 @@ impl<'a> PartitionChangeBuilder<'a> {
         self
     }
 
-    /// `going` leads no more, if somebody else can. It stays in sync until it follows that one
-    /// ([`super::departures`]).
+    /// Moves the leadership from `stopping` to another active ISR member, if there is one. The old
+    /// leader stays in the ISR until it follows the new one ([`super::isr_removal`]).
     pub(in crate::metadata) fn transfer_leadership(mut self, stopping: BrokerId) -> Self {
         if self.next.leader == Some(stopping) {
             let isr = self.next.isr.iter().copied();
@@ -137,7 +141,8 @@ impl<'a> PartitionChangeBuilder<'a> {
         self
     }
 
-    /// `draining` leads no more, if somebody else in sync can begin to. It stays in sync itself.
+    /// Moves the leadership from `draining` to another ISR member that accepts leaderships, if
+    /// there is one. The old leader stays in the ISR.
     pub(in crate::metadata) fn drain_leadership(mut self, draining: BrokerId) -> Self {
         if self.next.leader == Some(draining) {
             let in_sync = self.next.replicas.iter().filter(|id| self.next.isr.contains(id));
@@ -148,7 +153,7 @@ impl<'a> PartitionChangeBuilder<'a> {
         self
     }
 
-    /// `id` leads if it is the preferred leader and can begin to.
+    /// Makes `id` the leader if it is the preferred replica, is in the ISR and accepts leaderships.
     pub(in crate::metadata) fn restore_preferred_leader(mut self, id: BrokerId) -> Self {
         let is_preferred = self.next.replicas.first() == Some(&id);
         if is_preferred && self.next.isr.contains(&id) && accepts_leadership(self.image, id) {
@@ -157,13 +162,14 @@ impl<'a> PartitionChangeBuilder<'a> {
         self
     }
 
-    /// These are in sync, says the leader.
+    /// Sets the ISR that the leader proposed.
     pub(in crate::metadata) fn set_isr(mut self, isr: Vec<BrokerId>) -> Self {
         self.next.isr = isr;
         self
     }
 
-    /// These are its replicas from now on, some of them only until the move ends.
+    /// Sets the replica list, which includes the replicas that a reassignment is adding and
+    /// removing.
     pub(in crate::metadata) fn set_replicas(
         mut self,
         replicas: Vec<BrokerId>,
@@ -174,19 +180,20 @@ impl<'a> PartitionChangeBuilder<'a> {
         self
     }
 
-    /// This in-sync replica leads.
+    /// Sets the leader, which must be in the ISR.
     pub(in crate::metadata) fn set_leader(mut self, leader: BrokerId) -> Self {
         self.next.leader = Some(leader);
         self
     }
 
-    /// If nobody with all committed records can lead, anybody does. Records are lost.
+    /// Allows any live replica to be elected if no ISR or ELR member can lead. Committed records
+    /// may be lost.
     pub(in crate::metadata) fn allow_unclean_election(mut self) -> Self {
         self.allow_unclean = true;
         self
     }
 
-    /// The next state.
+    /// Returns the next state, or `None` if nothing changes.
     pub(in crate::metadata) fn build(mut self) -> Option<Partition> {
         self.maybe_complete_reassignment();
         let was_unclean = self.elect();
@@ -209,13 +216,14 @@ impl<'a> PartitionChangeBuilder<'a> {
         Some(self.next)
     }
 
-    /// Replicas are let go once nobody who goes leads, or is in sync.
+    /// Completes a reassignment once none of the replicas to remove is in the ISR. If one of them
+    /// leads, moves the leadership first.
     fn maybe_complete_reassignment(&mut self) {
         if !self.next.is_reassigning() {
             return;
         }
         let mut projected = self.next.clone();
-        // Who leaves now has what is committed all the same.
+        // Replicas that leave the ISR in this change still have all committed records.
         let is_leaving =
             |id: &BrokerId| !projected.isr.contains(id) && self.incomplete_replica != Some(*id);
         let leaving: Vec<BrokerId> = self.current.isr.iter().copied().filter(is_leaving).collect();
@@ -237,7 +245,7 @@ impl<'a> PartitionChangeBuilder<'a> {
         self.next.adding.clear();
     }
 
-    /// Says whether the leader lacks committed records.
+    /// Elects a leader if one is needed. Returns whether the election was unclean.
     fn elect(&mut self) -> bool {
         let can_keep_leading =
             |leader: &BrokerId| self.next.isr.contains(leader) && is_live(self.image, *leader);
@@ -257,31 +265,34 @@ impl<'a> PartitionChangeBuilder<'a> {
             return from_elr.is_none() && (self.allow_unclean || self.truncated_at.is_some());
         }
         if self.next.isr.is_empty() {
-            // Who has all committed records stays on record until it is back.
+            // Keep a replica that has all committed records in the ISR until it returns.
             let last = self.current.isr.iter().find(|id| self.incomplete_replica != Some(**id));
             self.next.isr = last.or(eligible.first()).copied().into_iter().collect();
         }
         false
     }
 
-    /// Where nobody leads, who has nothing becomes the last replica. If a person has anybody lead, that is the first
-    /// one that is there, and all others cut off what it lacks.
+    /// If there is no leader, moves an empty replica to the end of the replica list. An unclean
+    /// election picks the first live replica, and all others then truncate the records that it
+    /// lacks.
     fn demote_empty_replica(&mut self) {
         let empty =
             self.incomplete_replica.filter(|_| self.is_log_empty && self.next.leader.is_none());
-        // One that is yet to come is passed over as it is, and comes in the order that was asked for.
+        // A replica that is being added is ranked last anyway, and must keep its position in the
+        // requested order.
         if let Some(empty) = empty.filter(|id| !self.next.adding.contains(id)) {
             self.next.replicas.sort_by_key(|id| *id == empty);
         }
     }
 
-    /// Who of these leads: the preferred one that is there, and rather one that does not give its
-    /// leaderships away, or is about to stop, unless that may cost records.
+    /// Chooses the first live candidate in replica order. Brokers that are neither draining nor
+    /// stopping are preferred, except in an unclean election, where that could lose more records.
     fn choose_leader(&self, candidates: &[BrokerId]) -> Option<BrokerId> {
         let live = |id: &BrokerId| candidates.contains(id) && is_live(self.image, *id);
         let mut live: Vec<BrokerId> = self.next.replicas.iter().copied().filter(live).collect();
         if self.allow_unclean {
-            // Nothing but the order tells who has records; who is yet to come may have copied next to none.
+            // Only the order indicates which replicas have records. One that is being added may
+            // have copied almost none.
             live.sort_by_key(|id| self.next.adding.contains(id));
             return live.first().copied();
         }
@@ -291,7 +302,8 @@ impl<'a> PartitionChangeBuilder<'a> {
         first_where(accepts_leadership).or_else(|| first_where(is_active)).or(live.first().copied())
     }
 
-    /// While too few are in sync to commit anything, whoever was in sync keeps all that is committed.
+    /// Updates the ELR. While the ISR is too small to commit, former ISR members keep all committed
+    /// records and so stay eligible.
     fn update_elr(&mut self, was_unclean: bool) {
         let (leader, replicas, isr) = (self.next.leader, &self.next.replicas, &self.next.isr);
         let can_commit = leader.is_some() && isr.len() >= self.next.effective_min_isr(self.min_isr);
@@ -310,17 +322,17 @@ impl<'a> PartitionChangeBuilder<'a> {
     }
 }
 
-/// Whether a broker may go on leading.
+/// Whether a broker is unfenced, and so may remain a leader.
 pub(in crate::metadata) fn is_live(image: &Image, id: BrokerId) -> bool {
     image.broker(id).is_some_and(|broker| !broker.fenced)
 }
 
-/// Whether a broker may begin to lead, and join the in-sync replicas.
+/// Whether a broker may become a leader or join an ISR.
 pub(in crate::metadata) fn is_active(image: &Image, id: BrokerId) -> bool {
     image.is_active(id)
 }
 
-/// Whether a broker is one that leaderships are given to.
+/// Whether a broker is active and not draining, so that leaderships may be moved to it.
 pub(in crate::metadata) fn accepts_leadership(image: &Image, id: BrokerId) -> bool {
     is_active(image, id) && image.drain(id).is_none()
 }

@@ -1,10 +1,13 @@
-//! Tables: a partition as `leader/replicas/isr/elr/adding/removing`, brokers that are there, what happens.
+//! Table tests of partition changes. Each case has a state as
+//! `leader/replicas/isr/elr/adding/removing`, the fenced and stopping brokers, a change and the
+//! expected result.
 
 use super::PartitionChangeBuilder;
 use crate::ids::BrokerId;
 use crate::metadata::invariants_test::{Cluster, format_partition, parse_partition};
 
-/// Brokers 1 to 4, of which `gone` are fenced and `stopping` shut down.
+/// Applies a change in a cluster of brokers 1 to 4, and compares the new state and the leader epoch
+/// increment.
 fn check(
     before: &str,
     (fenced, stopping): (&[i32], &[i32]),
@@ -110,13 +113,13 @@ fn incomplete_log_leaves_both_isr_and_elr() {
 #[test]
 fn empty_replica_is_the_last_choice_in_an_unclean_election() {
     check("1/1,2,3/1", (&[1], &[]), mark_incomplete(1, true), "-/2,3,1/ +1");
-    // Nobody knows yet that the others are lost as well.
+    // The loss of the other disks is not known yet.
     check("-/1,2,3/2", (&[1, 2], &[]), mark_incomplete(1, true), "-/2,3,1/2 +0");
     check("-/2,3,1/2", (&[1, 2], &[]), mark_incomplete(2, true), "-/3,1,2/ +0");
     check("-/3,1,2/", (&[], &[]), allow_unclean, "3/3,1,2/3 +1");
     check("-/3,1,2/", (&[], &[3]), allow_unclean, "3/3,1,2/3 +1");
     check("2/1,2,3/2", (&[1], &[]), mark_incomplete(1, true), "same");
-    // Nor does one come first that is yet to come, whatever is asked for.
+    // A replica that is being added is not preferred either, whatever the requested order.
     check("-/4,2,1/1//4/1", (&[1], &[]), mark_incomplete(1, true), "-/4,2,1///4/1 +0");
     check("-/4,2,1///4/1", (&[1, 4], &[]), mark_incomplete(4, true), "same");
     check("-/4,2,1///4/1", (&[1], &[]), allow_unclean, "2/4,2,1/2//4/1 +1");
@@ -150,12 +153,12 @@ fn reassignment_completes_when_new_replicas_are_in_sync_and_enough_remain() {
     check("1/4,2,1/1,2//4/1", (&[], &[]), set_isr(&[1, 4]), "1/4,2,1/1,4//4/1 +0");
     check("2/4,2,1/1,2//4/1", (&[], &[]), set_isr(&[1, 2, 4]), "2/4,2,1/1,2,4//4/1 +0");
     check("2/4,2,1/1,2//4/1", (&[], &[]), set_isr(&[2, 4]), "2/4,2/2,4 +1");
-    // Nobody who is about to stop counts among those that stay.
+    // A stopping broker does not count toward the remaining ISR.
     check("1/4,2,1/1,2//4/1", (&[], &[2]), set_isr(&[1, 2, 4]), "1/4,2,1/1,2,4//4/1 +0");
-    // What was moved away and came back before it had gone.
+    // Replica 4 belongs to a canceled reassignment, so it is both adding and removing.
     check("4/2,1,4/1,2,4//4/4", (&[], &[]), no_change, "2/2,1,4/1,2,4//4/4 +1");
     check("1/1,2,3/1/2//3", (&[2, 3], &[]), no_change, "1/1,2/1/2 +1");
-    // Who leaves the in-sync replicas now is eligible, and does not go.
+    // A replica that leaves the ISR in this change joins the ELR, so it is not removed yet.
     check("1/2,3,1/1,3///1", (&[1], &[]), remove_from_isr(1), "3/2,3,1/3/1//1 +1");
     check("1/2,3,1/1,3///1", (&[1], &[]), mark_incomplete(1, true), "3/2,3/3 +1");
 }

@@ -1,4 +1,5 @@
-//! Decisions about leaders that people ask for (ElectLeaders), and what follows from changed settings.
+//! Controller decisions about requested leader elections (ElectLeaders), and about the effect of
+//! changed settings on partitions.
 
 use crate::ids::BrokerId;
 
@@ -7,40 +8,41 @@ use super::super::image::{Partition, Topic};
 use super::super::record::Record;
 use super::change::{PartitionChangeBuilder, accepts_leadership};
 
-/// Who may be elected.
+/// The kind of election, which determines the replicas that may be elected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ElectionType {
-    /// The first replica, if it is in sync.
+    /// Elects the first replica, if it is in sync.
     Preferred,
-    /// Where nobody leads, the first live replica: committed records that it lacks are lost. This is the fallback of
-    /// [`Controller::elect_unclean`] for brokers that cannot report their logs.
+    /// Elects the first live replica of a partition without a leader. Committed records that it
+    /// lacks are lost. This is the fallback of [`Controller::elect_unclean`] for brokers that
+    /// cannot report their logs.
     Unclean,
 }
 
-/// Why no leader was elected.
+/// The reason no leader was elected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ElectLeaderError {
-    /// UNKNOWN_TOPIC_OR_PARTITION.
+    /// Maps to `UNKNOWN_TOPIC_OR_PARTITION`.
     #[error("the partition does not exist")]
     UnknownPartition,
-    /// ELECTION_NOT_NEEDED.
+    /// Maps to `ELECTION_NOT_NEEDED`.
     #[error("leader election is not needed")]
     NotNeeded,
-    /// PREFERRED_LEADER_NOT_AVAILABLE.
+    /// Maps to `PREFERRED_LEADER_NOT_AVAILABLE`.
     #[error("the preferred leader {id} is out of sync, offline or drained")]
     PreferredNotAvailable {
         /// The preferred leader.
         id: BrokerId,
     },
-    /// ELIGIBLE_LEADERS_NOT_AVAILABLE.
+    /// Maps to `ELIGIBLE_LEADERS_NOT_AVAILABLE`.
     #[error("no replica of the partition is available")]
     NoneAvailable,
-    /// ELIGIBLE_LEADERS_NOT_AVAILABLE.
+    /// Maps to `ELIGIBLE_LEADERS_NOT_AVAILABLE`.
     #[error(
         "broker {id} is running but has not reported its log; hint: retry, or stop that broker"
     )]
     LogNotReported {
-        /// The broker.
+        /// The broker that has not reported its log.
         id: BrokerId,
     },
 }
@@ -49,7 +51,8 @@ pub enum ElectLeaderError {
 pub type ElectLeadersReply = Vec<((String, i32), Result<(), ElectLeaderError>)>;
 
 impl Controller<'_> {
-    /// Elects leaders of these partitions, or of all, and then names only those that needed it.
+    /// Elects leaders for the given partitions, or for all if `None`. In the latter case, the reply
+    /// omits the partitions that needed no election.
     pub fn elect_leaders(
         &self,
         election: ElectionType,
@@ -90,7 +93,7 @@ impl Controller<'_> {
         topic: &Topic,
         partition: &Partition,
     ) -> Result<Partition, ElectLeaderError> {
-        // Most partitions need none when all are meant.
+        // Built lazily, because most partitions need no election when all are requested.
         let change = || PartitionChangeBuilder::new(self.image, partition, self.min_isr(topic));
         match election {
             ElectionType::Preferred => {
@@ -111,8 +114,8 @@ impl Controller<'_> {
         }
     }
 
-    /// What follows for partitions from settings that have changed: with a smaller `min.insync.replicas`
-    /// the replicas in sync may be enough, and then nobody else is eligible any more.
+    /// Re-evaluates partitions after a change of settings. With a lower `min.insync.replicas`, the
+    /// ISR may be large enough to clear the ELR or to complete a reassignment.
     pub fn reevaluate_partitions(&self) -> Decision<()> {
         let records = self.change_partitions(
             |partition| {

@@ -1,4 +1,4 @@
-//! ElectLeaders, and what follows from settings.
+//! Tests of ElectLeaders, and of the effect of changed settings on partitions.
 
 use super::{ElectLeaderError as E, ElectionType};
 use crate::ids::BrokerId;

@@ -1,13 +1,14 @@
-//! Decisions about who leaves the in-sync replicas while it lives: because it is about to stop, or its replica is moved
-//! away.
+//! Controller decisions about removing live replicas from the ISR, because their broker is shutting
+//! down or they are being reassigned away.
 //!
-//! Whoever goes may have led a moment before, and tell its readers its own watermark until it hears that another leads. So
-//! it stays in sync, and the new watermark waits for it, until it has obeyed metadata in which another leads. It says how far
-//! it is in its heartbeats; who notes since which version a departure is due is the active controller
-//! (`broker/src/controller/pending_isr_removals.rs`).
+//! Such a replica may have been the leader a moment ago, and keeps reporting its own high watermark
+//! to consumers until it learns of the new leader. It therefore stays in the ISR, where it holds
+//! back the new high watermark, until it has applied metadata that has another leader. Its
+//! heartbeats report how far it has applied the metadata. The active controller tracks the version
+//! at which each removal became due (`broker/src/controller/pending_isr_removals.rs`).
 //!
 //! ```text
-//! it leads ─ somebody else is given the leadership ─► it is in sync ─ its heartbeat: that was obeyed ─► it has left
+//! leader ─ leadership moves ─► ISR follower ─ its heartbeat confirms the move ─► out of the ISR
 //! ```
 
 use crate::ids::{BrokerId, LeaderEpoch, TopicId};
@@ -17,21 +18,21 @@ use super::super::image::{Partition, Topic};
 use super::super::record::Record;
 use super::change::{PartitionChangeBuilder, is_active, is_live};
 
-/// A replica that goes once its broker has obeyed that somebody else leads.
+/// A replica that leaves the ISR once its broker confirms that another broker leads.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct PendingIsrRemoval {
-    /// The topic.
+    /// The topic ID.
     pub topic_id: TopicId,
-    /// The partition's index.
+    /// The partition index.
     pub index: i32,
-    /// Who goes.
+    /// The replica to remove.
     pub broker: BrokerId,
-    /// The epoch in which somebody else leads.
+    /// The leader epoch in which another broker leads.
     pub leader_epoch: LeaderEpoch,
 }
 
 impl Controller<'_> {
-    /// All departures that are due.
+    /// Returns all pending ISR removals.
     pub fn pending_isr_removals(&self) -> Vec<PendingIsrRemoval> {
         let mut removals = Vec::new();
         for topic in self.image.topics() {
@@ -46,9 +47,9 @@ impl Controller<'_> {
         removals
     }
 
-    /// Takes these out of the in-sync replicas, where they still are to go and nobody else leads meanwhile. Moves end
-    /// by it: all replicas of a partition that are moved away go at once, for one that went before the others would be in
-    /// sync again before they went.
+    /// Applies confirmed removals that are still due and whose leader epoch has not changed. This
+    /// completes reassignments. All of a partition's reassigned replicas are removed together,
+    /// because one that was removed earlier would rejoin the ISR before the others left.
     pub fn remove_from_isr(&self, removals: &[PendingIsrRemoval]) -> Decision<()> {
         let mut records = Vec::new();
         for partition_removals in
@@ -79,7 +80,7 @@ impl Controller<'_> {
         Decision { records, reply: () }
     }
 
-    /// Who is in sync and goes, although it lives.
+    /// Returns the live followers that are due to leave the ISR.
     fn replicas_to_remove(&self, topic: &Topic, partition: &Partition) -> Vec<BrokerId> {
         let Partition { leader: Some(leader), isr, removing, .. } = partition else {
             return Vec::new();

@@ -1,4 +1,4 @@
-//! Who is let go, when, and what becomes of the partition.
+//! Tests of which live replicas are removed from the ISR, when, and with what result.
 
 use super::PendingIsrRemoval;
 use crate::ids::BrokerId;
@@ -9,7 +9,8 @@ fn pending_removals(cluster: &Cluster) -> Vec<PendingIsrRemoval> {
     Controller { image: &cluster.image, settings: &cluster.settings }.pending_isr_removals()
 }
 
-/// Brokers 1 to 4, of which `stopping` are about to stop: who is due, and what follows if they are let go.
+/// In a cluster of brokers 1 to 4, checks which removals are pending, and the partition's state
+/// after they are applied.
 fn check(before: &str, stopping: &[i32], expected: &[i32], after: &str) {
     let mut cluster = Cluster::with_brokers(4).with_setting("min.insync.replicas", "2");
     cluster.set_partition(before);
@@ -36,9 +37,9 @@ fn reassigned_replica_is_removed_when_enough_remain() {
     check("4/4,2,1/1,4//4/1", &[], &[], "4/4,2,1/1,4//4/1");
     check("2/4,2,1/1,2//4/1", &[], &[], "2/4,2,1/1,2//4/1");
     check("4/4,3,2,1/1,2,3,4//3,4/1,2", &[], &[1, 2], "4/4,3/3,4");
-    // Who leads is not let go: it is given no more than a successor.
+    // A leader is not removed. Its leadership must move first.
     check("1/4,2,1/1,2,4//4/1", &[], &[], "1/4,2,1/1,2,4//4/1");
-    // Who is about to stop does not stay, however long it is still there.
+    // A stopping broker does not count toward the remaining ISR, even while it is still live.
     check("4/4,2,1/1,2,4//4/1", &[2], &[2], "4/4,2,1/1,4//4/1");
     check("4/4,2,1/1,2,4//4/1", &[1], &[1], "4/4,2/2,4");
 }
@@ -66,7 +67,8 @@ fn reassigned_replicas_are_removed_together() {
         cluster.run(|c| c.remove_from_isr(&[*removal]));
         assert_eq!(cluster.partition_state(), "4/4,3,2,1/1,2,3,4//3,4/1,2", "{removal:?}");
     }
-    // One that stops does not wait for the others, and these wait for it no more.
+    // A stopping broker is removed without waiting for the others, which then no longer wait for
+    // it.
     cluster.begin_shutdown(1);
     cluster.run(|c| c.remove_from_isr(&removals[..1]));
     assert_eq!(cluster.partition_state(), "4/4,3,2,1/2,3,4//3,4/1,2");

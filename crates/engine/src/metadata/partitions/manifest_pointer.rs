@@ -1,8 +1,9 @@
-//! Decisions about what of a partition is in the bucket.
+//! Controller decisions about a partition's manifest pointer, and about pending remote deletions.
 //!
-//! A leader copies segments, writes a manifest that names them, and has the pointer to that committed. Only then the
-//! segments count, and only then somebody lets go of their files. So a leader that was replaced meanwhile, and one that
-//! knows an older pointer, must change nothing: what it has written are orphans.
+//! A leader uploads segments, writes a manifest that lists them, and commits the pointer to that
+//! manifest. Only then do the segments count as uploaded, and only then may a replica delete its
+//! local files. A replaced leader, or one with a stale pointer, must therefore change nothing, and
+//! the objects that it wrote become orphans.
 
 use crate::ids::{BrokerId, LeaderEpoch, TopicId};
 use crate::tier::ManifestPointer;
@@ -12,56 +13,56 @@ use super::super::controller::{Controller, Decision};
 use super::super::features::{LEVEL_TIERED_STORAGE, LevelTooLow};
 use super::super::record::Record;
 
-/// A leader says what of its partition is in the bucket.
+/// A leader's request to commit its partition's manifest pointer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct CommitTier {
-    /// The topic.
+    /// The topic ID.
     pub topic_id: TopicId,
-    /// The partition's index.
+    /// The partition index.
     pub index: i32,
-    /// The new pointer. Its epoch is that under which the asker leads, its generation the one after that of the pointer
-    /// that it knows; the first one is 1.
+    /// The new pointer. Its epoch is the sender's leader epoch. Its generation is one more than
+    /// that of the pointer known to the sender, starting at 1.
     pub pointer: ManifestPointer,
 }
 
-/// Why the pointer stays as it is.
+/// The reason a manifest pointer was not committed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum CommitTierError {
-    /// UNSUPPORTED_VERSION.
+    /// Maps to `UNSUPPORTED_VERSION`.
     #[error(transparent)]
     LevelTooLow(#[from] LevelTooLow),
-    /// STALE_BROKER_EPOCH: the asker has registered anew.
+    /// The sender has registered again since. Maps to `STALE_BROKER_EPOCH`.
     #[error(transparent)]
     UnknownBroker(#[from] UnknownBroker),
-    /// UNKNOWN_TOPIC_ID.
+    /// Maps to `UNKNOWN_TOPIC_ID`.
     #[error("unknown topic id")]
     UnknownTopicId,
-    /// UNKNOWN_TOPIC_OR_PARTITION.
+    /// Maps to `UNKNOWN_TOPIC_OR_PARTITION`.
     #[error("the partition does not exist")]
     UnknownPartition,
-    /// NOT_CONTROLLER: the asker knows what this controller does not.
+    /// The sender has newer metadata than this controller. Maps to `NOT_CONTROLLER`.
     #[error("the request has a newer leader epoch or manifest generation than this controller")]
     NotController,
-    /// FENCED_LEADER_EPOCH.
+    /// Maps to `FENCED_LEADER_EPOCH`.
     #[error("stale leader epoch: the current epoch is {current}")]
     FencedLeaderEpoch {
-        /// The current one.
+        /// The current leader epoch.
         current: LeaderEpoch,
     },
-    /// INVALID_UPDATE_VERSION.
+    /// Maps to `INVALID_UPDATE_VERSION`.
     #[error("stale manifest generation: the current generation is {current}")]
     InvalidUpdateVersion {
-        /// The current one.
+        /// The current generation.
         current: i32,
     },
-    /// INVALID_REQUEST.
+    /// Maps to `INVALID_REQUEST`.
     #[error("{0}")]
     InvalidRequest(&'static str),
 }
 
 impl Controller<'_> {
-    /// Changes the pointer to what is in the bucket. What was committed before may be asked for again: the answer may
-    /// have been lost.
+    /// Commits a manifest pointer by compare-and-set. Repeating the latest commit succeeds, because
+    /// its response may have been lost.
     pub fn commit_tier(
         &self,
         leader: BrokerId,
@@ -81,7 +82,7 @@ impl Controller<'_> {
         }
     }
 
-    /// The objects of a deleted topic were removed from the bucket.
+    /// Records that a deleted topic's objects have been removed from the bucket.
     pub fn complete_remote_deletion(&self, topic_id: TopicId) -> Decision<()> {
         let is_pending = self.image.pending_remote_deletions().any(|pending| pending == topic_id);
         let record =
@@ -89,7 +90,7 @@ impl Controller<'_> {
         Decision { records: record.into_iter().collect(), reply: () }
     }
 
-    /// Whether nothing is known of a topic, nor that it has left something in the bucket.
+    /// Whether the topic ID is neither an existing topic nor a pending remote deletion.
     pub fn is_unknown_topic(&self, topic_id: TopicId) -> Decision<bool> {
         let is_pending_deletion =
             self.image.pending_remote_deletions().any(|pending| pending == topic_id);

@@ -1,4 +1,4 @@
-//! Pointers to the bucket: what is compared before they change, and what becomes of them.
+//! Tests of manifest pointers: the compare-and-set checks, topic deletion and downgrades.
 
 use super::{CommitTier, CommitTierError as E};
 use crate::ids::{BrokerId, LeaderEpoch};
@@ -6,7 +6,7 @@ use crate::metadata::invariants_test::{Cluster, registration};
 use crate::metadata::{FeatureUpdate, METADATA_VERSION, TopicRef, UpdateType};
 use crate::tier::{ManifestPointer, ObjectId};
 
-/// Two brokers; 1 leads.
+/// Creates two brokers, with broker 1 as the leader.
 fn cluster() -> Cluster {
     let mut cluster = Cluster::with_brokers(2);
     cluster.set_partition("1/1,2/1,2");
@@ -85,7 +85,8 @@ fn stale_or_invalid_commit_changes_nothing() {
     assert_eq!(current_pointer(&cluster), before);
 }
 
-/// Tombstones have gone from disks since: what they cover must not come back from an older manifest.
+/// Tombstones may have been removed from local disks since, so an older manifest must not bring
+/// back the values that they deleted.
 #[test]
 fn cleaned_offset_never_decreases() {
     let mut cluster = cluster();

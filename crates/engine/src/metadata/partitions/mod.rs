@@ -1,5 +1,5 @@
-//! Decisions about partitions that exist: who leads, who is in sync, who is to hold them, what of them is in the
-//! bucket.
+//! Controller decisions about existing partitions: leaders, ISRs, reassignments and manifest
+//! pointers.
 
 mod alter_partition;
 mod change;

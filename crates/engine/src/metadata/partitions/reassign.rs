@@ -1,14 +1,16 @@
-//! Decisions about moving replicas (KIP-455). A change of the replication factor is such a move.
+//! Controller decisions about partition reassignments (KIP-455), which include changes of the
+//! replication factor.
 //!
 //! ```text
-//! replicas 1 2 3, asked for 2 3 4
-//!     → replicas 2 3 4 1   adding 4   removing 1      until 4 is in sync, and those that stay can commit
-//!                                                     somebody else leads, if 1 does
-//!                                                     1 follows: it leaves the in-sync replicas
+//! replicas 1 2 3, target 2 3 4
+//!     → replicas 2 3 4 1   adding 4   removing 1    until 4 is in sync and the target can commit
+//!                                                   if 1 leads, the leadership moves
+//!                                                   once 1 follows, it leaves the ISR
 //!     → replicas 2 3 4
 //! ```
 //!
-//! A move that is cancelled becomes one to the replicas of before: 4 is then both `adding` and `removing`.
+//! Canceling a reassignment turns it into one back to the original replicas. Replica 4 is then both
+//! `adding` and `removing`.
 
 use std::collections::BTreeSet;
 
@@ -19,47 +21,47 @@ use super::super::image::{Partition, Topic};
 use super::super::record::Record;
 use super::change::PartitionChangeBuilder;
 
-/// Where the replicas of a partition shall go.
+/// A reassignment request for one partition.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Reassignment {
-    /// The topic.
+    /// The topic name.
     pub topic: String,
-    /// The partition's index.
+    /// The partition index.
     pub index: i32,
-    /// Its replicas, preferred leader first; `None` cancels the move under way.
+    /// The target replicas, preferred leader first. `None` cancels the reassignment in progress.
     pub replicas: Option<Vec<i32>>,
 }
 
-/// Why replicas stay where they are.
+/// The reason a reassignment was rejected.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ReassignError {
-    /// UNKNOWN_TOPIC_OR_PARTITION.
+    /// Maps to `UNKNOWN_TOPIC_OR_PARTITION`.
     #[error("the partition does not exist")]
     UnknownPartition,
-    /// INVALID_REQUEST.
+    /// Maps to `INVALID_REQUEST`.
     #[error("duplicate partition in the request")]
     Duplicate,
-    /// NO_REASSIGNMENT_IN_PROGRESS.
+    /// Maps to `NO_REASSIGNMENT_IN_PROGRESS`.
     #[error("no reassignment is in progress for the partition")]
     NotInProgress,
-    /// INVALID_REPLICA_ASSIGNMENT.
+    /// Maps to `INVALID_REPLICA_ASSIGNMENT`.
     #[error("{0}")]
     InvalidAssignment(String),
-    /// INVALID_REPLICATION_FACTOR (KIP-860).
+    /// Maps to `INVALID_REPLICATION_FACTOR` (KIP-860).
     #[error("the request does not allow changing the replication factor from {current} to {found}")]
     ReplicationFactor {
-        /// How many it has.
+        /// The current number of replicas.
         current: usize,
-        /// How many were asked for.
+        /// The requested number of replicas.
         found: usize,
     },
 }
 
-/// One result per partition, in the order of the request.
+/// One result per partition, in request order.
 pub type ReassignReply = Vec<((String, i32), Result<(), ReassignError>)>;
 
 impl Controller<'_> {
-    /// Begins to move replicas, or cancels that.
+    /// Starts or cancels reassignments.
     pub fn alter_reassignments(
         &self,
         requests: Vec<Reassignment>,
@@ -110,13 +112,13 @@ impl Controller<'_> {
     }
 }
 
-/// The replicas from before the move.
+/// Returns the replicas from before the current reassignment.
 fn original_replicas(partition: &Partition) -> Vec<BrokerId> {
     let replicas = partition.replicas.iter().copied();
     replicas.filter(|id| !partition.adding.contains(id)).collect()
 }
 
-/// Begins to move the replicas of a partition.
+/// Adds a reassignment to the `target` replicas to `change`, replacing any that is in progress.
 pub(in crate::metadata) fn begin_reassignment<'a>(
     partition: &Partition,
     target: &[BrokerId],

@@ -1,4 +1,4 @@
-//! Moving replicas: begin, complete, cancel.
+//! Tests of starting, completing and canceling reassignments.
 
 use super::{ReassignError as E, Reassignment};
 use crate::ids::BrokerId;
@@ -10,7 +10,8 @@ fn run(cluster: &mut Cluster, replicas: Option<&[i32]>) -> Result<(), E> {
     cluster.run(|c| c.alter_reassignments(vec![request], true)).remove(0).1
 }
 
-/// Asks for `target`, and then everybody catches up.
+/// Reassigns the partition to `target`, and checks its state before and after all replicas catch
+/// up.
 fn check(before: &str, target: &[i32], started: &str, completed: &str) {
     let mut cluster = Cluster::with_brokers(6).with_setting("min.insync.replicas", "2");
     cluster.set_partition(before);
@@ -34,7 +35,7 @@ fn reassignment_moves_replicas_and_changes_their_number() {
     check("1/1,2,3/1,2,3", &[2, 3], "2/2,3,1/1,2,3///1", "2/2,3/2,3");
     check("1/1,2,3/1,2,3", &[3, 2, 1], "1/3,2,1/1,2,3", "1/3,2,1/1,2,3");
     check("1/1,2,3/1/2", &[1], "1/1/1", "1/1/1");
-    // Too few of those that stay are in sync.
+    // Too few of the remaining replicas are in sync.
     check("1/1,2,3/1,2", &[1, 3], "1/1,3,2/1,2///2", "1/1,3/1,3");
 }
 
@@ -43,7 +44,8 @@ fn second_reassignment_replaces_the_first() {
     let first = "1/4,2,1/1,2//4/1";
     check(first, &[4, 5], "1/4,5,2,1/1,2//4,5/2,1", "4/4,5/4,5");
     check(first, &[1, 2], "1/1,2/1,2", "1/1,2/1,2");
-    // What comes no more is still none of the replicas of before.
+    // A replica that is dropped from the target stays in `adding`, because it is not an original
+    // replica.
     check(first, &[5, 2], "1/5,2,4,1/1,2//5,4/4,1", "5/5,2/5,2");
 }
 
@@ -51,10 +53,11 @@ fn second_reassignment_replaces_the_first() {
 fn canceled_reassignment_restores_the_original_replicas() {
     for (before, cancelled, completed) in [
         ("1/4,2,1/1,2//4/1", "1/2,1/1,2", "1/2,1/2,1"),
-        // Who has come is in sync and may have led: it goes as others do that are moved away.
+        // An added replica that is in sync may have led, so it is removed like any other reassigned
+        // replica.
         ("1/4,5,2,1/1,2,4//4,5/1", "1/2,1,4,5/1,2,4//4,5/4,5", "1/2,1/2,1"),
         ("4/4,5,2,1/1,2,4//4,5/1", "2/2,1,4,5/1,2,4//4,5/4,5", "2/2,1/2,1"),
-        // What is committed is on 1 and on 3, which goes when 2 has it.
+        // The committed records are on replicas 1 and 3, so 3 is removed only once 2 has them.
         ("1/3,4,1,2/1,3//3,4/1,2", "1/1,2,3,4/1,3//3,4/3,4", "1/1,2/1,2"),
     ] {
         let mut cluster = Cluster::with_brokers(5).with_setting("min.insync.replicas", "2");

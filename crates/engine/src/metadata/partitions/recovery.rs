@@ -44,14 +44,15 @@ impl LogSummary {
     }
 }
 
-/// A replica's answer to the controller.
+/// A replica's report of its log to the controller.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LogReport {
     /// The replica's broker.
     pub broker: BrokerId,
-    /// The report is void once the broker registers again.
+    /// The broker epoch. The report becomes invalid once the broker registers again.
     pub broker_epoch: i64,
-    /// The partition's leader epoch, as the replica knew it. In an older one it may still have been fetching.
+    /// The leader epoch known to the replica. If that is stale, the replica may still have been
+    /// fetching.
     pub leader_epoch: LeaderEpoch,
     /// `None` if the log cannot be opened.
     pub log: Option<LogSummary>,
@@ -94,7 +95,8 @@ pub type UncleanElectionReply =
     Vec<((String, i32), Result<Option<RecoveryOutcome>, ElectLeaderError>)>;
 
 impl Controller<'_> {
-    /// The replicas to ask for their logs: the live ones that can answer, if the partition has no leader.
+    /// Returns the replicas to query for their logs: if the partition has no leader, the live ones
+    /// that support the request.
     pub fn replicas_to_compare(&self, partition: &Partition) -> Vec<BrokerId> {
         let replicas = partition.replicas.iter().copied().filter(|_| partition.leader.is_none());
         replicas.filter(|id| is_live(self.image, *id) && self.reports_logs(*id)).collect()
@@ -247,7 +249,8 @@ impl Controller<'_> {
         reports.iter().filter(is_current).map(|it| (it.broker, it.log.as_ref())).collect()
     }
 
-    /// For a downgrade: what each partition would lose, and the record that discards it.
+    /// Lists the recovery state that a downgrade would lose: a description for each partition, and
+    /// the record that discards it.
     pub(in crate::metadata) fn without_recovery_state(&self) -> Vec<(String, Record)> {
         let mut state = Vec::new();
         for topic in self.image.topics() {

@@ -1,4 +1,4 @@
-//! Which log is elected when no live replica is in the ISR or ELR.
+//! Tests which log is elected when no live replica is in the ISR or ELR.
 
 use super::{ElectLeaderError, LogReport, LogReports, LogSummary, RecoveryOutcome};
 use crate::ids::{BrokerId, LeaderEpoch};
@@ -50,7 +50,7 @@ fn recover(cluster: &mut Cluster, logs: &[(i32, LogSummary)], is_expected: bool)
     changes.unclean_elections
 }
 
-/// All three brokers lose power, and `back` start again.
+/// All three brokers lose power, and those in `restarted` start again.
 fn after_power_loss(durability: &str, restarted: &[i32]) -> Cluster {
     let mut cluster = Cluster::with_brokers(3);
     let settings = [("klamm.durability", durability), ("min.insync.replicas", "2")];

@@ -1,4 +1,5 @@
-//! Decisions about all partitions of a large cluster: one that takes longer than the quorum's lease is never made.
+//! Performance tests of decisions that affect all partitions of a large cluster. A decision that
+//! takes longer than the quorum's lease can never be committed.
 
 use std::hint::black_box;
 use std::time::Duration;
@@ -10,7 +11,8 @@ use crate::metadata::{Controller, Heartbeat, HeartbeatReply, Record, Resource};
 
 const PARTITIONS_PER_TOPIC: i32 = 10;
 
-/// Three brokers of which 3 is about to stop, and so many topics: 1 is to lead all partitions, and 2 does.
+/// Creates three brokers and `topics` topics. Broker 3 is stopping, and broker 2 leads all
+/// partitions although broker 1 is preferred.
 fn cluster(topics: u32) -> Cluster {
     let mut cluster = Cluster::with_brokers(3);
     cluster.begin_shutdown(3);
@@ -27,7 +29,7 @@ fn cluster(topics: u32) -> Cluster {
     cluster
 }
 
-/// The shortest of some times: whatever else the machine does only adds to them.
+/// Returns the fastest of three runs, because other load on the machine can only slow them down.
 fn fastest(mut work: impl FnMut()) -> Duration {
     let durations = (0..3).map(|_| {
         #[expect(clippy::disallowed_methods, reason = "it is the speed that is tried")]
@@ -38,7 +40,7 @@ fn fastest(mut work: impl FnMut()) -> Duration {
     durations.min().unwrap()
 }
 
-/// How long each decision about all partitions takes.
+/// Measures each decision that affects all partitions.
 fn decision_times(topics: u32) -> [(&'static str, Duration); 4] {
     let cluster = cluster(topics);
     let controller = Controller { image: &cluster.image, settings: &cluster.settings };
@@ -88,7 +90,7 @@ fn decisions_cover_all_partitions_and_scale_linearly() {
     }
     check_min_isr_is_faster_than_reading_all_settings();
     for ((name, small), (_, large)) in small.into_iter().zip(large) {
-        // Where each partition looked at all others it would be a hundred times.
+        // Quadratic work would take a hundred times as long.
         assert!(large < small * 50, "{name}: {small:?}, then {large:?}");
     }
 }

@@ -1,4 +1,4 @@
-//! CreateTopics.
+//! The controller's decision for CreateTopics.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -20,108 +20,109 @@ use super::{
 /// A topic to create.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct NewTopic {
-    /// Its name.
+    /// The topic name.
     pub name: String,
-    /// How many partitions; -1 takes `num.partitions`.
+    /// The number of partitions, or -1 for `num.partitions`.
     pub partitions: i32,
-    /// How many replicas each; -1 takes `default.replication.factor`.
+    /// The replication factor, or -1 for `default.replication.factor`.
     pub replication_factor: i16,
-    /// Where replicas go, if the client says. The two numbers above are then -1.
+    /// An explicit replica assignment. If there is one, the two numbers above must be -1.
     pub assignments: Vec<Assignment>,
-    /// Its overrides.
+    /// The configuration overrides.
     pub configs: Vec<(String, Option<String>)>,
-    /// Two random numbers: the topic's id.
+    /// Random bits from which the topic ID is derived.
     pub random_bits: [u64; 2],
 }
 
-/// The replicas of one partition, as a client gives them.
+/// A client's replica assignment for one partition.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Assignment {
-    /// The partition.
+    /// The partition index.
     pub partition: i32,
-    /// Its replicas, preferred leader first.
+    /// The replicas, preferred leader first.
     pub brokers: Vec<i32>,
 }
 
-/// A topic as it was, or with `validate_only` would be, created.
+/// A topic that was created or, with `validate_only`, would be.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct CreatedTopic {
-    /// Its id.
+    /// The topic ID.
     pub id: TopicId,
-    /// How many partitions.
+    /// The number of partitions.
     pub partitions: i32,
-    /// How many replicas each.
+    /// The replication factor.
     pub replication_factor: i16,
-    /// All of its settings (v5+, KIP-525).
+    /// All of the topic's settings (from version 5, KIP-525).
     pub configs: Vec<ConfigDescription>,
 }
 
-/// Why a topic is not created.
+/// The reason a topic was not created.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum CreateTopicError {
-    /// INVALID_REQUEST.
+    /// Maps to `INVALID_REQUEST`.
     #[error("duplicate topic in the request")]
     Duplicate,
-    /// INVALID_REQUEST.
+    /// Maps to `INVALID_REQUEST`.
     #[error("{0}")]
     InvalidRequest(&'static str),
-    /// INVALID_TOPIC_EXCEPTION.
+    /// Maps to `INVALID_TOPIC_EXCEPTION`.
     #[error(transparent)]
     Name(#[from] TopicNameError),
-    /// TOPIC_ALREADY_EXISTS.
+    /// Maps to `TOPIC_ALREADY_EXISTS`.
     #[error("topic {name} already exists")]
     AlreadyExists {
-        /// The name.
+        /// The topic name.
         name: String,
     },
-    /// INVALID_PARTITIONS.
+    /// Maps to `INVALID_PARTITIONS`.
     #[error("the number of partitions must be at least 1, or -1 for the default; found {found}")]
     InvalidPartitions {
-        /// The number asked for.
+        /// The requested number of partitions.
         found: i32,
     },
-    /// INVALID_REPLICATION_FACTOR.
+    /// Maps to `INVALID_REPLICATION_FACTOR`.
     #[error(
         "invalid replication factor {found}: {brokers} broker(s) can accept new replicas; hint: \
          use a value from 1 to the number of brokers, or -1 for the default"
     )]
     ReplicationFactor {
-        /// The number asked for.
+        /// The requested replication factor.
         found: i16,
-        /// How many brokers could hold them; none while nobody is there who could lead.
+        /// The number of brokers that can accept replicas, or 0 if none of them is active and could
+        /// lead.
         brokers: usize,
     },
-    /// INVALID_REPLICA_ASSIGNMENT.
+    /// Maps to `INVALID_REPLICA_ASSIGNMENT`.
     #[error("{0}")]
     InvalidAssignment(String),
-    /// POLICY_VIOLATION.
+    /// Maps to `POLICY_VIOLATION`.
     #[error(transparent)]
     TooManyPartitions(#[from] TooManyPartitions),
-    /// INVALID_CONFIG.
+    /// Maps to `INVALID_CONFIG`.
     #[error("null value for topic setting {key}")]
     NullConfig {
-        /// The key.
+        /// The setting's name.
         key: String,
     },
-    /// INVALID_CONFIG.
+    /// Maps to `INVALID_CONFIG`.
     #[error(transparent)]
     Config(#[from] ConfigError),
 }
 
-/// What the topics of one CreateTopics must not repeat.
+/// The partitions, names and IDs that earlier topics of the same request have used.
 struct RequestState {
     budget: PartitionBudget,
-    /// The names in this request, by the form in which it collides.
+    /// The topic names, keyed by their form in metrics.
     metric_names: BTreeMap<String, String>,
-    /// The same by their lower-case form, if the disk ignores case.
+    /// The topic names, keyed by their lowercase form, if the file system ignores case.
     lowercase: Option<BTreeMap<String, String>>,
     ids: BTreeSet<TopicId>,
 }
 
 impl Controller<'_> {
-    /// Decides about all topics of one CreateTopics together. One result per name, in the order of the
-    /// request; a name that it holds twice appears once. With `validate_only` the reply is the same and
-    /// nothing changes.
+    /// Decides all topics of one CreateTopics request together. Returns one result per name, in
+    /// request order, and a name that is listed twice appears once. With `validate_only`, returns
+    /// the same reply without records.
     pub fn create_topics(
         &self,
         topics: Vec<NewTopic>,
@@ -239,8 +240,8 @@ impl Controller<'_> {
         }
     }
 
-    /// A version 4 id from two random numbers. Kafka's clients take an id that begins with `-` for an
-    /// option.
+    /// Derives an unused version 4 UUID from random bits. IDs that start with `-` are skipped,
+    /// because Kafka's tools would parse them as an option.
     fn unused_id(&self, random_bits: [u64; 2], state: &RequestState) -> TopicId {
         let mut bits = (u128::from(random_bits[0]) << 64) | u128::from(random_bits[1]);
         loop {
@@ -254,7 +255,8 @@ impl Controller<'_> {
         }
     }
 
-    /// The replicas of each partition of a new topic, as asked for or planned.
+    /// Returns the replicas of each partition of a new topic, either as requested or by automatic
+    /// placement.
     fn new_replicas(
         &self,
         topic: &NewTopic,
@@ -282,7 +284,7 @@ impl Controller<'_> {
             let (found, brokers) = (replication_factor, candidates.len());
             return Err(CreateTopicError::ReplicationFactor { found, brokers });
         }
-        // Refused before it is planned: a plan takes memory.
+        // Reject this before placement, which allocates memory for each partition.
         if partitions > MAX_PARTITIONS_PER_REQUEST {
             return Err(CreateTopicError::TooManyPartitions(TooManyPartitions {
                 found: partitions,

@@ -1,4 +1,4 @@
-//! CreatePartitions.
+//! The controller's decision for CreatePartitions.
 
 use crate::metadata::controller::{Controller, Decision};
 use crate::metadata::internal::is_internal;
@@ -7,62 +7,63 @@ use crate::metadata::record::Record;
 
 use super::{PartitionBudget, TooManyPartitions, count_occurrences, placement_start};
 
-/// A topic to grow.
+/// A request to add partitions to a topic.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct NewPartitions {
-    /// Its name.
+    /// The topic name.
     pub topic: String,
-    /// How many partitions it shall have in all.
+    /// The new total number of partitions.
     pub count: i32,
-    /// The replicas of each new partition, if the client says.
+    /// An explicit replica assignment for each new partition.
     pub assignments: Option<Vec<Vec<i32>>>,
 }
 
-/// Why a topic does not grow.
+/// The reason no partitions were added.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum CreatePartitionsError {
-    /// INVALID_REQUEST.
+    /// Maps to `INVALID_REQUEST`.
     #[error("duplicate topic in the request")]
     Duplicate,
-    /// UNKNOWN_TOPIC_OR_PARTITION.
+    /// Maps to `UNKNOWN_TOPIC_OR_PARTITION`.
     #[error("topic {name} does not exist")]
     UnknownTopic {
-        /// The name.
+        /// The topic name.
         name: String,
     },
-    /// INVALID_PARTITIONS.
+    /// Maps to `INVALID_PARTITIONS`.
     #[error("cannot add partitions to an internal topic: its keys are mapped by partition count")]
     Internal,
-    /// INVALID_PARTITIONS.
+    /// Maps to `INVALID_PARTITIONS`.
     #[error(
         "the topic has {current} partitions and {found} were requested; the partition count can \
          only be increased"
     )]
     NotIncreased {
-        /// How many it has.
+        /// The current number of partitions.
         current: usize,
-        /// How many were asked for.
+        /// The requested number of partitions.
         found: i32,
     },
-    /// INVALID_REPLICATION_FACTOR.
+    /// Maps to `INVALID_REPLICATION_FACTOR`.
     #[error("cannot reach replication factor {found}: {brokers} broker(s) can accept new replicas")]
     ReplicationFactor {
-        /// How many replicas its partitions have.
+        /// The topic's replication factor.
         found: usize,
-        /// How many brokers could hold them; none while nobody is there who could lead.
+        /// The number of brokers that can accept replicas, or 0 if none of them is active and could
+        /// lead.
         brokers: usize,
     },
-    /// INVALID_REPLICA_ASSIGNMENT.
+    /// Maps to `INVALID_REPLICA_ASSIGNMENT`.
     #[error("{0}")]
     InvalidAssignment(String),
-    /// POLICY_VIOLATION.
+    /// Maps to `POLICY_VIOLATION`.
     #[error(transparent)]
     TooManyPartitions(#[from] TooManyPartitions),
 }
 
 impl Controller<'_> {
-    /// Adds partitions. One result per topic, in the order of the request; a topic that it names twice
-    /// appears once.
+    /// Adds partitions. Returns one result per topic, in request order, and a topic that is listed
+    /// twice appears once.
     pub fn create_partitions(
         &self,
         topics: Vec<NewPartitions>,

@@ -1,4 +1,4 @@
-//! CreateTopics, CreatePartitions, DeleteTopics and claims: tables of good and bad.
+//! Table tests of CreateTopics, CreatePartitions, DeleteTopics and topic claims.
 
 use expect_test::{Expect, expect};
 
@@ -9,7 +9,7 @@ use crate::metadata::{
     Resource, TRANSACTION_STATE, TopicRef, is_internal, new_internal_topic,
 };
 
-/// The topic's partitions as `leader:replicas`, divided by spaces.
+/// Formats the topic's partitions as space-separated `leader:replicas`.
 fn format_assignment(cluster: &Cluster, topic: &str) -> String {
     let topic = cluster.image.topic(topic).expect("the topic exists");
     let partitions = topic.partitions.iter().map(|partition| {
@@ -226,7 +226,7 @@ fn internal_topics_are_durable_and_capped_at_the_broker_count() {
     assert!(!is_internal("order-placed"));
 }
 
-/// Every group would be looked for in another partition, where nobody has committed anything.
+/// Groups would map to different partitions, which do not have their committed offsets.
 #[test]
 fn partitions_cannot_be_added_to_an_internal_topic() {
     let mut cluster = Cluster::with_brokers(1);
@@ -321,7 +321,7 @@ fn partition_count_can_only_increase() {
     );
 }
 
-/// Else none could be created while three brokers are restarted one after the other.
+/// Otherwise no such topic could be created during a rolling restart of three brokers.
 #[test]
 fn topic_gets_all_its_replicas_while_a_broker_is_offline() {
     let mut cluster = Cluster::with_brokers(3);

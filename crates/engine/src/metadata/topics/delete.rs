@@ -1,4 +1,4 @@
-//! DeleteTopics, and the claims of `Topic` resources.
+//! The controller's decisions for DeleteTopics, and for the claims of `Topic` resources.
 
 use std::sync::Arc;
 
@@ -8,51 +8,51 @@ use crate::metadata::record::Record;
 
 use super::{TopicRef, count_occurrences};
 
-/// The outcome for one topic of DeleteTopics.
+/// The result for one topic of a DeleteTopics request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DeletedTopic {
-    /// Its name; unknown if only an unknown id was given.
+    /// The topic name, or `None` if the request had an unknown ID.
     pub name: Option<Arc<str>>,
-    /// Its id; zero if only an unknown name was given.
+    /// The topic ID, or zero if the request had an unknown name.
     pub id: TopicId,
-    /// Whether it is deleted.
+    /// Whether the topic was deleted.
     pub result: Result<(), DeleteTopicError>,
 }
 
-/// Why a topic is not deleted.
+/// The reason a topic was not deleted.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum DeleteTopicError {
-    /// UNKNOWN_TOPIC_OR_PARTITION.
+    /// Maps to `UNKNOWN_TOPIC_OR_PARTITION`.
     #[error("the topic does not exist")]
     UnknownName,
-    /// UNKNOWN_TOPIC_ID.
+    /// Maps to `UNKNOWN_TOPIC_ID`.
     #[error("unknown topic id")]
     UnknownId,
-    /// INVALID_REQUEST.
+    /// Maps to `INVALID_REQUEST`.
     #[error("duplicate topic in the request")]
     Duplicate,
-    /// TOPIC_DELETION_DISABLED.
+    /// Maps to `TOPIC_DELETION_DISABLED`.
     #[error("topic deletion is disabled; hint: set delete.topic.enable=true")]
     Disabled,
 }
 
-/// Why a topic cannot be claimed.
+/// The reason a topic cannot be claimed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ClaimTopicError {
-    /// UNKNOWN_TOPIC_OR_PARTITION.
+    /// Maps to `UNKNOWN_TOPIC_OR_PARTITION`.
     #[error("the topic does not exist")]
     UnknownTopic,
-    /// Somebody else declares it.
+    /// The topic's owner is not the expected one.
     #[error("the topic is managed by {}", owner.as_deref().unwrap_or("nobody"))]
     Claimed {
-        /// The owner that it has now.
+        /// The current owner.
         owner: Option<Arc<str>>,
     },
 }
 
 impl Controller<'_> {
-    /// Deletes topics with their partitions and settings. One result per topic of the request, in its
-    /// order.
+    /// Deletes topics with their partitions and settings. Returns one result per requested topic,
+    /// in request order.
     pub fn delete_topics(&self, topics: Vec<TopicRef>) -> Decision<Vec<DeletedTopic>> {
         let existing = topics.iter().filter_map(|topic| self.find_topic(topic));
         let occurrences = count_occurrences(existing.map(|topic| topic.id));
@@ -87,8 +87,8 @@ impl Controller<'_> {
         decision
     }
 
-    /// Sets, changes or (`owner: None`) releases the claim on a topic. `expected` is the owner that the
-    /// caller has seen; another one means that it lost a race.
+    /// Sets or changes a topic's owner, or releases the claim if `owner` is `None`. `expected` is
+    /// the owner that the caller last saw. A different one means that the caller lost a race.
     pub fn claim_topic(
         &self,
         topic: &TopicRef,

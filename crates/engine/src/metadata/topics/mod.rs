@@ -1,6 +1,6 @@
-//! Decisions about topics: create, grow, delete, claim.
+//! Controller decisions about topics: creation, adding partitions, deletion and claims.
 //!
-//! Here is what they share: limits, replicas, and how a request names a topic.
+//! This file has their shared parts: partition limits, replica placement and topic references.
 
 mod create;
 mod create_partitions;
@@ -21,35 +21,35 @@ pub use create::{Assignment, CreateTopicError, CreatedTopic, NewTopic};
 pub use create_partitions::{CreatePartitionsError, NewPartitions};
 pub use delete::{ClaimTopicError, DeleteTopicError, DeletedTopic};
 
-/// How many partitions one request may create.
+/// The maximum number of partitions that one request may create.
 pub const MAX_PARTITIONS_PER_REQUEST: usize = 10_000;
 
-/// A topic to delete or to claim.
+/// Identifies a topic to delete or claim.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum TopicRef {
     /// By name.
     Name(String),
-    /// By id (KIP-516).
+    /// By ID (KIP-516).
     Id(TopicId),
 }
 
-/// A limit of partitions would be exceeded.
+/// A partition limit would be exceeded.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{found} partitions exceed the limit of {limit}; hint: {hint}")]
 pub struct TooManyPartitions {
-    /// How many there would be.
+    /// The resulting number of partitions.
     pub found: usize,
-    /// How many there may be.
+    /// The limit.
     pub limit: usize,
-    /// What to do.
+    /// Advice for the user.
     pub hint: &'static str,
 }
 
-/// What one CreateTopics or CreatePartitions has used up so far.
+/// Tracks the partition limits during one CreateTopics or CreatePartitions request.
 struct PartitionBudget {
-    /// Partitions of this request.
+    /// The number of partitions that this request has added so far.
     in_request: usize,
-    /// Partitions of the cluster, with those of this request.
+    /// The number of partitions in the cluster, including those of this request.
     in_cluster: usize,
     cluster_limit: usize,
 }
@@ -64,7 +64,7 @@ impl PartitionBudget {
         }
     }
 
-    /// Takes `partitions` more, or says which limit they would exceed.
+    /// Reserves `partitions` more, or returns the limit that they would exceed.
     fn reserve(&mut self, partitions: usize) -> Result<(), TooManyPartitions> {
         let in_request = self.in_request.saturating_add(partitions);
         let in_cluster = self.in_cluster.saturating_add(partitions);
@@ -88,7 +88,7 @@ impl PartitionBudget {
 }
 
 impl Controller<'_> {
-    /// Checks one partition's replicas as a client gave them.
+    /// Validates a client's replica assignment for one partition.
     pub(super) fn validate_assignment(
         &self,
         brokers: &[i32],
@@ -121,16 +121,17 @@ impl Controller<'_> {
         Ok(ids)
     }
 
-    /// The brokers that take new replicas now.
+    /// Returns the active brokers that can accept new replicas.
     pub(super) fn candidates(&self) -> Vec<Candidate> {
         self.assignable_brokers(true).collect()
     }
 
-    /// The brokers that new partitions with so many replicas go to. Where too few are there, as while one of three is
-    /// restarted, as many that are away are taken as well: what those hold is in sync once they are back.
+    /// Returns the brokers for new partitions with this many replicas. If too few are active, as
+    /// while one of three restarts, inactive brokers make up the difference. Their replicas join
+    /// the ISR when they return.
     fn candidates_for(&self, replicas: usize) -> Vec<Candidate> {
         let mut candidates = self.candidates();
-        // Somebody has to lead.
+        // At least one active broker is needed as the leader.
         if !candidates.is_empty() {
             let missing = replicas.saturating_sub(candidates.len());
             candidates.extend(self.assignable_brokers(false).take(missing));
@@ -138,7 +139,7 @@ impl Controller<'_> {
         candidates
     }
 
-    /// The brokers on which replicas may be placed: those that are there, or those that are not.
+    /// Returns either the active or the inactive brokers on which replicas may be placed.
     fn assignable_brokers(&self, active: bool) -> impl Iterator<Item = Candidate> {
         let is_assignable = move |(id, broker): &(BrokerId, &Arc<Broker>)| {
             let is_fully_drained = self.image.drain(*id) == Some(Drain::All);
@@ -149,7 +150,7 @@ impl Controller<'_> {
         brokers.map(|(id, broker)| Candidate { id, rack: broker.rack.clone() })
     }
 
-    /// The records of partitions that begin their lives, from the index `first` on.
+    /// Returns the records that create partitions, starting at index `first`.
     pub(super) fn new_partitions(
         &self,
         topic_id: TopicId,
@@ -188,7 +189,7 @@ impl Controller<'_> {
     }
 }
 
-/// How often each thing appears.
+/// Counts how often each item occurs.
 pub(super) fn count_occurrences<T: Ord>(items: impl Iterator<Item = T>) -> BTreeMap<T, usize> {
     let mut counts = BTreeMap::new();
     for item in items {
@@ -197,7 +198,7 @@ pub(super) fn count_occurrences<T: Ord>(items: impl Iterator<Item = T>) -> BTree
     counts
 }
 
-/// Where a topic's round robin begins.
+/// Derives the start of a topic's round-robin placement from its ID.
 pub(super) fn placement_start(id: TopicId) -> u64 {
     let [.., a, b, c, d] = id.0;
     u64::from(u32::from_be_bytes([a, b, c, d]))

@@ -6,7 +6,7 @@ use super::*;
 
 type Heartbeat = ConsumerGroupHeartbeatRequest;
 
-/// `a` owns all partitions, and `b` has just joined.
+/// Returns a group in which `a` owns all partitions and `b` has just joined.
 fn pair() -> (Coordinator, Heartbeat, Heartbeat) {
     let (mut c, mut a, mut b) = (Coordinator::new(""), member("a"), member("b"));
     assert_eq!(c.heartbeat(&mut a), Ok(vec![0, 1, 2, 3]));

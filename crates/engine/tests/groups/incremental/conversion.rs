@@ -38,7 +38,8 @@ fn join_request(member: &MemberRef, owned: &[i32]) -> JoinRequest {
     }
 }
 
-/// A cooperative classic member joins while it owns `owned`, and syncs. As the leader it assigns `lead` to itself.
+/// Joins and syncs as a cooperative classic member that owns `owned`. As the leader, the member
+/// assigns `self_assigned` to itself.
 fn rejoin(
     c: &mut Coordinator,
     member: &mut MemberRef,

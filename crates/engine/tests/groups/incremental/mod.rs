@@ -34,7 +34,8 @@ fn topic_id(name: &str) -> Uuid {
 }
 
 impl Coordinator {
-    /// Has the topic `t` with four partitions, and assigns without delay unless `more` says otherwise.
+    /// Creates a coordinator with the topic `t` of four partitions. Assignment has no delay unless
+    /// `overrides` sets one.
     fn new(overrides: &str) -> Self {
         let delays = [
             "consumer.assignment.interval",
@@ -140,7 +141,8 @@ impl Coordinator {
         groups.iter().map(|it| format!("{} {} {}", it.kind.name(), it.state, it.members)).collect()
     }
 
-    /// Sends a full heartbeat. The next one acknowledges its result, of which this returns the partitions.
+    /// Sends a full heartbeat and returns the assigned partitions. Updates `member` so that its
+    /// next heartbeat acknowledges them.
     fn heartbeat(
         &mut self,
         member: &mut ConsumerGroupHeartbeatRequest,

@@ -24,7 +24,7 @@ fn stateful() -> Subtopology {
     Subtopology { state_changelog_topics: internal("log"), ..subtopology("0", "t") }
 }
 
-/// The first letter of the id names the member's process.
+/// Returns the joining heartbeat of a stream thread. The first letter of `id` names its process.
 fn thread(id: &str, subtopologies: Vec<Subtopology>) -> Heartbeat {
     Heartbeat {
         group_id: "g".into(),

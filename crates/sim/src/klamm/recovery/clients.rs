@@ -25,7 +25,7 @@ use crate::klamm::{
 pub(super) const CLASSIC_GROUP: &str = "readers";
 pub(super) const SHARE_GROUP: &str = "workers";
 
-/// What the clients have done so far.
+/// The clients' progress so far.
 pub(super) struct Progress {
     pub(super) ctx: ClientContext,
     /// The number of acknowledged batches, by topic.
@@ -94,14 +94,15 @@ pub(super) async fn produce(world: World, progress: Rc<Progress>, topic: &'stati
     }
 }
 
-/// Sometimes takes so long over a poll's records that a truncated log grows past the reader's position.
+/// Simulates processing, and sometimes stalls long enough for a truncated log to grow past the
+/// reader's position.
 async fn process(world: &World, progress: &Progress) {
     let stalls = draw(world, "stall", 6) == 0 && !progress.is_catching_up.get();
     let longest_ms = if stalls { 20_000 } else { 800 };
     world.clock.sleep(draw_millis(world, "work", longest_ms)).await;
 }
 
-/// One member after another, with a client that does not compare leader epochs.
+/// Runs successive members of a classic group, with a client that does not compare leader epochs.
 pub(super) async fn consume_in_group(world: World, progress: Rc<Progress>) {
     loop {
         let cluster = progress.ctx.cluster(&world, Duration::ZERO);
@@ -136,7 +137,7 @@ pub(super) async fn consume_as_worker(world: World, progress: Rc<Progress>) {
     }
 }
 
-/// Polls once and accepts what it gets.
+/// Polls once, and accepts and returns all records.
 pub(super) async fn accept_next(
     worker: &mut ShareConsumer,
     cluster: &Cluster,
@@ -157,7 +158,7 @@ pub(super) async fn accept_next(
     all
 }
 
-/// A consumer that relies on leader epochs alone.
+/// Runs a consumer without a group, which detects truncation only through leader epochs.
 pub(super) async fn consume_without_group(
     world: World,
     progress: Rc<Progress>,

@@ -33,7 +33,7 @@ const TOPICS: [&str; 2] = [ORDERS, VIEWS];
 /// A queue that is idle between its faults.
 const JOBS: &str = "jobs";
 const IDLE_GROUP: &str = "idle";
-/// The broker without a vote.
+/// The broker that is not a voter.
 const SPARE: i32 = 3;
 /// How long the readers get to catch up at the end.
 const CATCH_UP: Duration = Duration::from_secs(150);
@@ -41,7 +41,7 @@ const CATCH_UP: Duration = Duration::from_secs(150);
 struct Run {
     klamm: Klamm,
     simulation: Simulation,
-    /// The administrator's machine.
+    /// The world of the administrator's host.
     world: World,
     progress: Rc<Progress>,
 }

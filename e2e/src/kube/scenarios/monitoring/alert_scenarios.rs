@@ -1,4 +1,4 @@
-//! What the operator's alerts are about happens, and lasts for as long as [`Rules::Hastened`] say.
+//! Causes the condition of each operator alert, for as long as [`Rules::Accelerated`] requires.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -30,7 +30,7 @@ pub(super) fn run(ctx: &mut TestContext<'_>) -> Result<()> {
     trigger_resource_alerts(ctx, &mut alerts)?;
     alerts.wait(ALERT_TIMEOUT)?;
 
-    // It loses all its rights, also that to lead.
+    // Revoke all of the operator's permissions, including those for its lease.
     let env = ctx.env();
     env.kubectl(&["delete", "clusterrolebinding", OPERATOR_RELEASE])?;
     env.kubectl(&[
@@ -44,7 +44,7 @@ pub(super) fn run(ctx: &mut TestContext<'_>) -> Result<()> {
     let result = ctx.kill_operator().and_then(|()| alerts.wait(ALERT_TIMEOUT));
     env.install_operator(&[])?;
     result?;
-    // What always holds is looked at when nothing is under way.
+    // Clean up, because the invariant checks need an idle namespace.
     ctx.kubectl(&["delete", "klg,klt", "--all"])?;
     ctx.kubectl(&["delete", "klc", "--all"]).map(drop)
 }
@@ -62,16 +62,16 @@ fn trigger_resource_alerts(ctx: &TestContext<'_>, alerts: &mut Alerts<'_>) -> Re
     super::orders::declare_group(ctx, "billing", "lag: {critical: 50}")?;
     alerts.expect(&["KlammGroupBehind"], &resource("ConsumerGroup", "billing"));
 
-    // Somebody forgets a broker that is kept stopped, so no other can be restarted.
+    // A broker is left fenced, so no other can be restarted.
     let session = KubectlSession::new(ctx)?;
     session.run("kubectl klamm --cluster demo fence 1 --wait --within 2m")?;
     session.run("kubectl klamm --cluster demo restart 2")?;
     alerts.expect(&["KlammRolloutBlocked", "KlammChangeStuck"], &resource("Cluster", "demo"));
     alerts.expect(&["KlammBrokerMissing", "KlammPartitionsUnderReplicated"], "demo");
-    // By how much is decided meanwhile.
+    // Whether this fires depends on how much metadata is written in the meantime.
     alerts.allow("KlammVoterBehind", "demo");
 
-    // A pod goes, and the namespace may have no new one.
+    // Delete a pod while a quota prevents its replacement.
     ctx.kubectl(&["create", "quota", "no-more", "--hard=pods=0"])?;
     ctx.kubectl(&["delete", "pod", "lost-0"])?;
     alerts.expect(&["KlammClusterDown"], "lost");
@@ -80,8 +80,8 @@ fn trigger_resource_alerts(ctx: &TestContext<'_>, alerts: &mut Alerts<'_>) -> Re
     Ok(())
 }
 
-/// Has the Cluster `slow` made while Kubernetes asks a webhook that never answers about each of its objects, so that the
-/// operator's look at it takes most of a minute; and deletes it.
+/// Creates and deletes the Cluster `slow`. An unresponsive webhook delays each of its objects, so
+/// that one reconcile takes most of a minute.
 pub(super) fn cause_slow_reconcile(ctx: &TestContext<'_>) -> Result<()> {
     let env = ctx.env();
     let unresponsive = env.listen(SocketAddr::new(env.node_address()?, 0))?;

@@ -1,4 +1,5 @@
-//! What Prometheus and Grafana see of operator and brokers, by what the chart gives them; and what a report tells.
+//! Tests of the chart's Prometheus and Grafana resources for the operator and the brokers, and of
+//! `kubectl klamm report`.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -57,19 +58,19 @@ pub(super) const ALL: &[Scenario] = &[
     },
 ];
 
-/// Kinds of others: their Go module, the folder in it, their group and their plural.
+/// Third-party CRDs: the Go module, the directory in it, the API group and the plural name.
 const EXTERNAL_CRDS: [[&str; 4]; 3] = [
     [PROMETHEUS, "example/prometheus-operator-crd", "monitoring.coreos.com", "podmonitors"],
     [PROMETHEUS, "example/prometheus-operator-crd", "monitoring.coreos.com", "prometheusrules"],
     ["github.com/kedacore/keda/v2@v2.20.1", "config/crd/bases", "keda.sh", "scaledobjects"],
 ];
 const PROMETHEUS: &str = "github.com/prometheus-operator/prometheus-operator@v0.93.0";
-/// The group that falls behind, and what its members would be pods of.
+/// The group that lags, and the Deployment that KEDA would scale for it.
 const LAGGING_GROUP: &str = "billing";
-/// Where the pages are written.
+/// The directory for the rendered dashboards.
 const PAGES_DIR: &str = "target/dashboards/kubernetes";
 const HOUR: Duration = Duration::from_secs(3600);
-/// What is so old goes to the bucket.
+/// The age at which records are uploaded to the bucket.
 const COPY_LAG: Duration = Duration::from_secs(20);
 
 fn chart_monitoring(ctx: &mut TestContext<'_>) -> Result<()> {
@@ -82,7 +83,7 @@ fn chart_monitoring(ctx: &mut TestContext<'_>) -> Result<()> {
         env.kubectl(&["wait", "--for=condition=Established", &crd, "--timeout=20s"])?;
     }
     let result = check_monitoring(ctx);
-    // Helm finds nothing again whose kind has gone.
+    // Disable monitoring first, because Helm cannot find objects whose CRD is deleted.
     env.install_operator(&["--set", "monitoring.enabled=false"])?;
     for [_, _, group, kind] in EXTERNAL_CRDS {
         env.kubectl(&["delete", "crd", &format!("{kind}.{group}")])?;
@@ -90,7 +91,7 @@ fn chart_monitoring(ctx: &mut TestContext<'_>) -> Result<()> {
     env.install_operator(&[]).and(result)
 }
 
-/// The folder of a Go module.
+/// Downloads a Go module and returns its directory.
 fn download_go_module(module: &str) -> Result<PathBuf> {
     let output = cache::run(Command::new("go").args(["mod", "download", "-json", module]))?;
     let output: Value = serde_json::from_str(&output)?;
@@ -103,7 +104,7 @@ fn check_monitoring(ctx: &mut TestContext<'_>) -> Result<()> {
         "deployment": LAGGING_GROUP, "namespace": ctx.namespace(), "cluster": "demo", "group": LAGGING_GROUP,
         "topic": workload::TOPIC, "maxReplicas": 3,
     }]);
-    // Whether there is something to tell is seen by the chart itself.
+    // The chart detects the monitoring CRDs by itself.
     env.install_operator(&["--set-json", &format!("monitoring.keda.consumers={consumers}")])?;
     let monitor = env.json(&["-n", OPERATOR_NAMESPACE, "get", "podmonitor", OPERATOR_RELEASE])?;
     env.kubectl(&["-n", OPERATOR_NAMESPACE, "get", "prometheusrule", OPERATOR_RELEASE])?;
@@ -113,15 +114,15 @@ fn check_monitoring(ctx: &mut TestContext<'_>) -> Result<()> {
     ensure!(count == 3, "{count} dashboards");
 
     prepare(ctx)?;
-    // One that cannot be had: there is something to tell.
+    // A topic that cannot be created gives the error panels some data.
     ctx.apply(&topic("too-wide", "partitions: 1, replicas: 9"))?;
     let workload = Workload::start(ctx)?;
     let result = check_dashboards(ctx, &monitor);
-    // In any case: its clients would go on through all later scenarios.
+    // Always stop the workload, or its clients would run through all later scenarios.
     result.and(workload.finish().map(drop))
 }
 
-/// Gives each panel something to show, and looks.
+/// Generates data for every panel and checks the dashboards.
 fn check_dashboards(ctx: &TestContext<'_>, monitor: &Value) -> Result<()> {
     let targets = targets(ctx, monitor)?;
     ensure!(targets.len() == 4, "{} pods are found", targets.len());
@@ -129,7 +130,7 @@ fn check_dashboards(ctx: &TestContext<'_>, monitor: &Value) -> Result<()> {
     prometheus.wait_for_targets(targets.len())?;
     let started_at = Instant::now();
     orders::run_order_scenario(ctx)?;
-    // A reader of old records, which then falls behind.
+    // A consumer that reads from the bucket and then lags.
     tiers::wait_for_remote_only(ctx, workload::TOPIC, 0)?;
     klamm(ctx, &["consume", workload::TOPIC, "--group", LAGGING_GROUP, "--count", "1000"])?;
     alert_scenarios::cause_slow_reconcile(ctx)?;
@@ -148,7 +149,7 @@ fn check_dashboards(ctx: &TestContext<'_>, monitor: &Value) -> Result<()> {
     Alerts::new(&prometheus).wait(Duration::ZERO)
 }
 
-/// Three brokers with a bucket, and the witness' topic.
+/// Creates three brokers with a bucket, and the workload's topic.
 fn prepare(ctx: &mut TestContext<'_>) -> Result<()> {
     let store = tiers::start_store(ctx)?;
     Store::set_credentials(ctx, OWNER)?;
@@ -159,11 +160,11 @@ fn healthy_hour(ctx: &mut TestContext<'_>) -> Result<()> {
     let prometheus = Prometheus::start_with_discovery(ctx.env(), Rules::AsShipped)?;
     prepare(ctx)?;
     let (started_at, workload) = (Instant::now(), Workload::start(ctx)?);
-    // Early: alerts that wait for half an hour have that long to take it amiss.
+    // Do this early, so that alerts with a half-hour delay have time to fire.
     KubectlSession::new(ctx)?.run("kubectl klamm restart --wait --within 5m")?;
     ctx.kubectl(&["scale", "cluster.klamm.io", "demo", "--replicas=4"])?;
     wait_until_healthy(ctx, 4)?;
-    // Who sees nobody wakes nobody: four brokers and the operator.
+    // Without targets no alert could fire. Expect four brokers and the operator.
     prometheus.wait_for_targets(5)?;
     std::thread::sleep(HOUR.saturating_sub(started_at.elapsed()));
     prometheus.wait_for_targets(5)?;
@@ -171,7 +172,8 @@ fn healthy_hour(ctx: &mut TestContext<'_>) -> Result<()> {
     Alerts::new(&prometheus).wait(Duration::ZERO)
 }
 
-/// The pods that a PodMonitor selects, in this namespace and the operator's, with the labels that it gives them.
+/// Returns the pods that a PodMonitor selects in this namespace and the operator's, with their
+/// target labels.
 fn targets(ctx: &TestContext<'_>, monitor: &Value) -> Result<Vec<Target>> {
     let selector = &monitor["spec"]["selector"];
     let is_selected = |labels: &Value| {

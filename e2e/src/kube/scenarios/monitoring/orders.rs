@@ -1,4 +1,4 @@
-//! The order story, told to the Cluster `demo`.
+//! Runs the order scenario against the Cluster `demo`.
 
 use std::time::Duration;
 
@@ -25,7 +25,7 @@ pub(super) fn run_order_scenario(ctx: &TestContext<'_>) -> Result<()> {
     Ok(())
 }
 
-/// Applies a ConsumerGroup with this more in its `spec`.
+/// Applies a ConsumerGroup with `extra_fields` in its `spec`.
 pub(super) fn declare_group(ctx: &TestContext<'_>, name: &str, extra_fields: &str) -> Result<()> {
     ctx.apply(&topic(name, extra_fields).replace("kind: Topic", "kind: ConsumerGroup")).map(drop)
 }

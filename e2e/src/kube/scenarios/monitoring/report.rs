@@ -1,4 +1,5 @@
-//! Secrets are put wherever people do put them; `kubectl klamm report` has none, and still tells what it is for.
+//! Plants secrets where users tend to put them, and checks that `kubectl klamm report` omits them
+//! but keeps the useful data.
 
 use std::time::Duration;
 
@@ -11,9 +12,9 @@ use crate::kube::TestContext;
 use crate::kube::workload::TOPIC;
 use crate::s3::OWNER;
 
-/// Each secret has this in it, and then where it is.
+/// The prefix of every planted secret. The suffix names its location.
 const SECRET_MARKER: &str = "hunter2";
-/// Where a report has to have looked for there to be something to hide, and what shows that it has.
+/// Files of the report, each with text that proves that the report covered a place with a secret.
 const EXPECTED_CONTENT: [(&str, &str); 8] = [
     ("kubernetes/klamm.json", "example.com/database"),
     ("kubernetes/klamm.json", "sasl.jaas.config"),
@@ -37,7 +38,7 @@ pub(super) fn run(ctx: &mut TestContext<'_>) -> Result<()> {
         );
     }
     let (_, key) = OWNER;
-    // As a Secret has it.
+    // The base64 form, as stored in a Secret.
     let encoded =
         ctx.kubectl(&["get", "secret", "store", "-o=jsonpath={.data.AWS_SECRET_ACCESS_KEY}"])?;
     let contents = session.run("cd ~/r && grep -ra ''")?;
@@ -64,7 +65,7 @@ fn plant_secrets(ctx: &TestContext<'_>) -> Result<()> {
     ] {
         ctx.kubectl(&command_line.split(' ').collect::<Vec<_>>())?;
     }
-    // A client's setting, where it does not belong: the refusal is told in the status, an Event and the log.
+    // A client setting on a Topic. Its rejection appears in the status, an Event and the log.
     ctx.apply(&topic(
         "mistaken",
         &format!("config: {{sasl.jaas.config: {SECRET_MARKER}-setting}}"),

@@ -1,4 +1,5 @@
-//! Secrets in cert-manager's layout, the NetworkPolicy, and the way back to a plaintext internal listener.
+//! Secrets in cert-manager's layout, the NetworkPolicy, and reverting to a plaintext internal
+//! listener.
 
 use anyhow::{Result, ensure};
 use serde_json::json;

@@ -10,7 +10,8 @@ use crate::kube::TestContext;
 use crate::kube::context::{condition, wait_until};
 use crate::kube::scenarios::{cluster_with, klamm_internal};
 
-/// Each is a topic that accepts dead letters, a group and, with `-value`, a subject. Only the first has resources.
+/// Each name is a topic that accepts dead letters, a group and, with `-value`, a subject. Only the
+/// first has Kubernetes resources.
 const VICTIMS: [&str; 2] = ["dlq.a.declared", "dlq.a.undeclared"];
 const TENANT: &str = "tenant-b";
 
@@ -32,7 +33,7 @@ fn attempt_all(
     intruder.kubectl(&["create", "rolebinding", TENANT, "--clusterrole=edit", "--user", TENANT])?;
     let mut items = Vec::new();
     for (index, field) in FIELDS.iter().enumerate() {
-        // The control shows that it is the name that gets a resource refused.
+        // The control case shows that the name alone causes the rejection.
         let control = format!("dlq.b.{index}");
         for (variant, name) in
             [("declared", VICTIMS[0]), ("undeclared", VICTIMS[1]), ("control", &control)]
@@ -123,7 +124,7 @@ fn set_up(
     owner.kubectl(&["wait", "--for=condition=Ready", "klamm", "--all", "--timeout=60s"]).map(drop)
 }
 
-/// Everything about the owner's objects that a resource could change.
+/// Returns all state of the owner's objects that a resource could change.
 fn observe(ctx: &TestContext<'_>) -> Result<Vec<String>> {
     let commands = VICTIMS.into_iter().flat_map(|name| {
         [
@@ -162,7 +163,7 @@ fn destructive_spec(field: &NameField) -> Result<Value> {
     })
 }
 
-/// Sets a field. In a list, it sets that of the first item.
+/// Sets the field at `path`. In a list, sets the field of the first item.
 fn set(value: &mut Value, path: &[&str], name: &str) {
     match path {
         [] => *value = json!(name),

@@ -1,5 +1,5 @@
-//! Without keys of their own, brokers ask their machine who they are, as in a cloud: at an address that each machine
-//! has for itself.
+//! Brokers without keys get credentials from a fake instance metadata service on their node's
+//! link-local address.
 
 use std::io::{BufRead as _, BufReader, Write as _};
 use std::net::{SocketAddr, TcpListener, TcpStream};
@@ -19,7 +19,7 @@ use crate::kube::store::{BUCKET, CREDENTIALS_FIELD, Store};
 use crate::s3::OWNER;
 
 const COPY_LAG: Duration = Duration::from_secs(5);
-/// Where clouds answer.
+/// The address of the instance metadata service in clouds.
 const IMDS_ADDRESS: &str = "169.254.169.254";
 const PORT: u16 = 80;
 
@@ -30,7 +30,7 @@ pub(super) fn run(ctx: &mut TestContext<'_>) -> Result<()> {
         let change = ["node", "0", "exec", "ip", "address", verb, &cidr, "dev", "lo"];
         ctx.env().run_testbed(&change)
     };
-    // It may be there since a run that was interrupted.
+    // Use `replace`, because an interrupted run may have left the address.
     address("replace")?;
     let result = check_credentials(ctx, &store);
     address("delete")?;
@@ -53,12 +53,12 @@ fn check_credentials(ctx: &TestContext<'_>, store: &Store) -> Result<()> {
 
 fn serve(listener: &TcpListener) {
     for client in listener.incoming().flatten() {
-        // A client that went away asks again.
+        // A client whose connection failed retries.
         let _ = serve_request(&client);
     }
 }
 
-/// Answers one request as Amazon's machines do (IMDSv2): a token first, then the name of the role, then its keys.
+/// Serves one IMDSv2 request: the token, the role's name, or its credentials.
 fn serve_request(mut client: &TcpStream) -> Result<()> {
     let mut lines = BufReader::new(client).lines();
     let request = lines.next().transpose()?.unwrap_or_default();
@@ -72,7 +72,7 @@ fn serve_request(mut client: &TcpStream) -> Result<()> {
         Some("/latest/api/token") => ("200 OK", "token".to_owned()),
         Some(path) if path == roles => ("200 OK", "broker".to_owned()),
         Some(path) if path.strip_prefix(roles) == Some("broker") => {
-            // The store knows no sessions: it takes a token for a mistake.
+            // The store does not support sessions and would reject a session token.
             let keys = json!({
                 "Code": "Success", "AccessKeyId": OWNER.0, "SecretAccessKey": OWNER.1,
                 "Token": "", "Expiration": "2099-01-01T00:00:00Z",

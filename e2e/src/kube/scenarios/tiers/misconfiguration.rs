@@ -1,5 +1,5 @@
-//! What people and machines do wrong with a bucket: each is told with its cause and its remedy, in the Cluster's
-//! condition and in the broker's log, and the remedy helps without a restart.
+//! Bucket misconfigurations and failures. Each must be reported with its cause and remedy in the
+//! Cluster's condition and the broker's log, and the remedy must work without a restart.
 
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
@@ -46,11 +46,12 @@ pub(super) fn run(ctx: &mut TestContext<'_>) -> Result<()> {
     check_reported(ctx, "demo", "connection to", "start the store")?;
     let _proxy = Proxy::start_on(ctx.env().listen(address)?, server.address())?;
     wait_for_bucket_condition(ctx, "demo", &["True BucketAnswers"])?;
-    // They would have much to say when their store is gone.
+    // Delete the Clusters first, because they would log many errors once the store stops.
     ctx.kubectl(&["delete", KIND, "--all"]).map(drop)
 }
 
-/// The condition of a Cluster names cause and remedy, and so does the log of its one broker.
+/// Checks that a Cluster's condition has the cause and the remedy, and that its broker logs the
+/// cause with a hint.
 fn check_reported(ctx: &TestContext<'_>, cluster: &str, cause: &str, remedy: &str) -> Result<()> {
     wait_for_bucket_condition(ctx, cluster, &["False BucketFails", cause, remedy])?;
     check_logged(ctx, cluster, cause)
@@ -93,7 +94,7 @@ fn wrong_keys(ctx: &TestContext<'_>) -> Result<()> {
     Ok(())
 }
 
-/// With a server of its own, which has a certificate.
+/// Uses a separate server with a TLS certificate.
 fn untrusted_ca(ctx: &TestContext<'_>, store: &Store) -> Result<()> {
     let server = S3Server::start(&[BUCKET], true)?;
     let [server_ca, other_ca] = server.ca_files();
@@ -116,7 +117,7 @@ fn untrusted_ca(ctx: &TestContext<'_>, store: &Store) -> Result<()> {
     wait_for_bucket_condition(ctx, "wary", &["True BucketAnswers"])
 }
 
-/// Lets pods come to a server as they are: what they say is not for others.
+/// Exposes a server to pods with plain TCP forwarding, because the HTTP proxy cannot read TLS.
 fn forward_from_node(env: &Environment, server: &S3Server) -> Result<(IpAddr, u16)> {
     let listener = env.listen(SocketAddr::new(env.node_address()?, 0))?;
     let address = listener.local_addr()?;
@@ -124,7 +125,7 @@ fn forward_from_node(env: &Environment, server: &S3Server) -> Result<(IpAddr, u1
     Ok((address.ip(), address.port()))
 }
 
-/// Has pods of this namespace find what is there as `store`: so it is called in its certificate.
+/// Creates the Service `store` for this address, to match the name in the server's certificate.
 fn create_store_service(ctx: &TestContext<'_>, ip: IpAddr, port: u16) -> Result<()> {
     let ports = json!([{ "name": "https", "port": port }]);
     let service = json!({
@@ -141,7 +142,7 @@ fn create_store_service(ctx: &TestContext<'_>, ip: IpAddr, port: u16) -> Result<
     ctx.apply(&slice.to_string()).map(drop)
 }
 
-/// What is read of the bucket is kept on disk as well, unless there is no room. That harms nobody.
+/// Checks that a disk too full for the remote read cache is reported, and that reads still work.
 fn full_disk(ctx: &TestContext<'_>, store: &Store) -> Result<()> {
     let disk = create_volume(ctx, 1)?;
     Store::set_credentials(ctx, OWNER)?;
@@ -152,7 +153,7 @@ fn full_disk(ctx: &TestContext<'_>, store: &Store) -> Result<()> {
     ctx.wait_for_ready(KIND, "demo", "True", READY_TIMEOUT)?;
     ctx.wait_for_ready("topic.klamm.io", "old", "True", READY_TIMEOUT)?;
     produce(ctx, "old", &lines_file(1000, 10)?)?;
-    // The newest segment stays on the disk.
+    // The active segment stays on disk, so roll it with another record.
     std::thread::sleep(2 * COPY_LAG);
     produce(ctx, "old", &lines_file(1, 10)?)?;
     wait_for_remote_only(ctx, "old", 0)?;

@@ -1,4 +1,5 @@
-//! Old segments in a bucket, by what happens to it and to the brokers' disks. The store is real (`kube/store.rs`).
+//! Tiered storage scenarios with failures of the bucket and of the brokers' disks. They use a real
+//! S3 server (`kube/store.rs`).
 
 use std::io::Write as _;
 use std::sync::Arc;
@@ -73,17 +74,18 @@ pub(super) const ALL: &[Scenario] = &[
 
 const KIND: &str = "cluster.klamm.io";
 const READY_TIMEOUT: Duration = Duration::from_secs(90);
-/// How long it may take until a Secret or a ConfigMap has come to the pods, and brokers have used it.
+/// The timeout for a Secret or ConfigMap to reach the pods and be used by the brokers.
 const PROPAGATION_TIMEOUT: Duration = Duration::from_secs(120);
 
-/// Starts a store that is there as long as the stage is.
+/// Starts a store that lives as long as the test context.
 pub(super) fn start_store(ctx: &mut TestContext<'_>) -> Result<Arc<Store>> {
     let store = Arc::new(Store::open(ctx.env())?);
     ctx.keep_alive(Arc::clone(&store));
     Ok(store)
 }
 
-/// A Cluster of so many brokers with this `tieredStorage`. What is `lag` old is in the bucket, and soon nowhere else.
+/// Returns the YAML of a Cluster with this `tieredStorage`. Records older than `lag` are uploaded,
+/// and soon deleted locally.
 pub(super) fn tiered_cluster(name: &str, brokers: u8, storage: &str, lag: Duration) -> String {
     let spec = format!("spec: {{tieredStorage: {{{storage}}}, ");
     let config = format!(
@@ -94,39 +96,40 @@ pub(super) fn tiered_cluster(name: &str, brokers: u8, storage: &str, lag: Durati
     cluster(name, brokers).replace("spec: {", &spec).replace("config: {", &config)
 }
 
-/// A file of so many lines, each so long.
+/// Creates a file with `count` lines of `bytes` bytes.
 pub(super) fn lines_file(count: usize, bytes: usize) -> Result<NamedTempFile> {
     let mut file = NamedTempFile::new()?;
     file.write_all(("x".repeat(bytes - 1) + "\n").repeat(count).as_bytes())?;
     Ok(file)
 }
 
-/// Writes the lines of a file to a topic of the Cluster `demo`.
+/// Produces the lines of a file to a topic of the Cluster `demo`.
 pub(super) fn produce(ctx: &TestContext<'_>, topic: &str, lines: &NamedTempFile) -> Result<()> {
     let path = lines.path().display().to_string();
     klamm(ctx, &["produce", topic, "--file", &path]).map(drop)
 }
 
-/// How many records of a topic of the Cluster `demo` are in the bucket alone.
+/// Returns how many records of a topic of the Cluster `demo` are only in the bucket.
 fn remote_only_records(ctx: &TestContext<'_>, topic: &str) -> Result<i64> {
     let output = klamm_internal(ctx, &["tier", "status", topic, "-o", "json"])?;
     let status: Value = serde_json::from_str(&output).with_context(|| output.clone())?;
     Ok(status["topics"][topic]["bucket"].as_i64().unwrap_or(0))
 }
 
-/// Waits until the bucket alone has more records of a topic than this; says how many.
+/// Waits until more than `more_than` records of a topic are only in the bucket, and returns their
+/// number.
 pub(super) fn wait_for_remote_only(
     ctx: &TestContext<'_>,
     topic: &str,
     more_than: i64,
 ) -> Result<i64> {
     wait_until("old records are in the bucket alone", PROPAGATION_TIMEOUT, || {
-        // Whoever is asked may be away just now.
+        // The queried broker may be down at the moment.
         Ok(remote_only_records(ctx, topic).ok().filter(|count| *count > more_than))
     })
 }
 
-/// Waits until a Cluster says all of this of its bucket.
+/// Waits until a Cluster's `TieredStorageReady` condition contains all of `expected`.
 fn wait_for_bucket_condition(
     ctx: &TestContext<'_>,
     cluster: &str,

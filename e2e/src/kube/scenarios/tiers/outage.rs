@@ -1,4 +1,4 @@
-//! The store answers nobody for longer than disks have room.
+//! An object store outage that lasts until the brokers' disks are full.
 
 use std::thread::sleep;
 use std::time::{Duration, Instant};
@@ -18,9 +18,9 @@ use crate::s3::{Fault, OWNER};
 
 const COPY_LAG: Duration = Duration::from_secs(20);
 const OUTAGE: Duration = Duration::from_secs(600);
-/// How long it may take until records are taken again, and what has waited is in the bucket.
+/// The timeout after the outage for writes to resume and the backlog to be uploaded.
 const RECOVERY_TIMEOUT: Duration = Duration::from_secs(180);
-/// What fills the disks besides what the witness sends.
+/// The topic that fills the disks, in addition to the workload.
 const BALLAST: &str = "ballast";
 
 pub(super) fn run(ctx: &mut TestContext<'_>) -> Result<()> {
@@ -72,12 +72,12 @@ pub(super) fn run(ctx: &mut TestContext<'_>) -> Result<()> {
     Ok(())
 }
 
-/// The share of what the first broker may store that it does. Each has the same.
+/// Returns the used fraction of the first broker's storage limit. All brokers store the same data.
 fn disk_usage(ctx: &TestContext<'_>) -> Result<f64> {
     Ok(metric(ctx, "klamm_log_bytes")? / metric(ctx, "klamm_log_limit_bytes")?)
 }
 
-/// What the first broker tells of itself.
+/// Returns a metric of the first broker.
 fn metric(ctx: &TestContext<'_>, name: &str) -> Result<f64> {
     ctx.metric(ctx.namespace(), "demo-0", name)
 }

@@ -1,4 +1,4 @@
-//! Clients read all that there ever was, most of it from the bucket.
+//! Clients read a topic's whole history, mostly from the bucket.
 
 use std::thread::sleep;
 use std::time::Duration;
@@ -14,11 +14,11 @@ use crate::kube::workload::{self, TOPIC, Workload};
 use crate::s3::{GUEST, OWNER};
 
 const COPY_LAG: Duration = Duration::from_secs(5);
-/// The kubelet looks at Secrets every ten seconds or so.
+/// The kubelet refreshes Secrets about every ten seconds.
 const SECRET_SYNC_TIME: Duration = Duration::from_secs(30);
-/// So many records have come since: some of their segments were not under way before.
+/// Enough records that some of their segments were uploaded entirely after the key rotation.
 const NEW_RECORDS: i64 = 10_000;
-/// How long a client may wait when a broker goes.
+/// The longest allowed gap in acknowledgements when a broker fails.
 const PAUSE_MAX: Duration = Duration::from_secs(5);
 
 pub(super) fn run(ctx: &mut TestContext<'_>) -> Result<()> {
@@ -38,6 +38,6 @@ pub(super) fn run(ctx: &mut TestContext<'_>) -> Result<()> {
     let elapsed = wait_until_healthy(ctx, 3)?;
     klamm_internal(ctx, &["tier", "verify", TOPIC])?;
     ctx.record("filled_s", elapsed.as_secs_f64());
-    // In the end somebody reads everything.
+    // Finishing the workload reads everything back.
     workload.finish_within(ctx, PAUSE_MAX)
 }

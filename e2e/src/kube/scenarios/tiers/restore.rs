@@ -1,5 +1,5 @@
-//! A cluster that has lost all disks comes back from its bucket, with all but what had come last. One that lives on
-//! while another one comes back from there leaves the bucket to that, and says so.
+//! Restores a cluster that lost all disks from its bucket, without only the newest records. If the
+//! original cluster is still running during a restore, it must yield the bucket and report that.
 
 use std::collections::BTreeMap;
 use std::thread::sleep;
@@ -20,18 +20,19 @@ use crate::kube::workload::{self, Workload, history_client};
 use crate::process::Process;
 use crate::s3::OWNER;
 
-/// The topic whose records are compared, and who writes them.
+/// The topic whose records are compared after the restore.
 const LEDGER: &str = "ledger";
 const PRODUCER: ProducerOptions = ProducerOptions { producer: 9, rate: 300, acks_all: true };
-/// How old a record may be that is lost, as it is declared; and how long the copy may take that it was waiting for.
+/// The configured upload lag. A lost record may be this old, plus `UPLOAD_TIME` for the upload in
+/// progress.
 const COPY_LAG: Duration = Duration::from_secs(20);
 const UPLOAD_TIME: Duration = Duration::from_secs(10);
-/// After so long the bucket knows what the cluster has decided, and where groups are.
+/// The time after which the bucket has the cluster's metadata and committed offsets.
 const BACKUP_TIME: Duration = Duration::from_secs(100);
 const RESTORE_TIMEOUT: Duration = Duration::from_secs(180);
-/// How long all that was written may take to be read.
+/// The timeout for reading all records.
 const READ_TIMEOUT: Duration = Duration::from_secs(90);
-/// How long a client may wait while nothing happens to its brokers.
+/// The longest allowed gap in acknowledgements while the brokers are healthy.
 const PAUSE_MAX: Duration = Duration::from_secs(2);
 
 pub(super) fn run(ctx: &mut TestContext<'_>) -> Result<()> {
@@ -47,7 +48,7 @@ pub(super) fn run(ctx: &mut TestContext<'_>) -> Result<()> {
 
     let mut writer = history_client(ctx, LEDGER)?.start_producer(PRODUCER)?;
     sleep(BACKUP_TIME);
-    // All disks go, with all that is on them.
+    // These commands delete all volumes.
     KubectlSession::new(ctx)?.run_page("restore.md", &[])?;
     writer.kill()?;
     writer.wait(READ_TIMEOUT)?;
@@ -73,7 +74,7 @@ pub(super) fn run(ctx: &mut TestContext<'_>) -> Result<()> {
     workload.finish_within(ctx, PAUSE_MAX)
 }
 
-/// The Cluster, to begin with what is in the bucket.
+/// Returns the YAML of a Cluster that bootstraps from the bucket.
 fn restored_cluster(store: &Store, id: &str) -> String {
     let bootstrap = format!("spec: {{bootstrap: {{fromBucket: {{clusterId: \"{id}\"}}}}, ");
     tiered_cluster("demo", 3, &store.spec_fields(), COPY_LAG).replace("spec: {", &bootstrap)
@@ -91,7 +92,7 @@ fn cluster_id(ctx: &TestContext<'_>) -> Result<String> {
     Ok(object["status"]["clusterId"].as_str().context("it has an id")?.to_owned())
 }
 
-/// A group reads so many orders, and goes on behind them the next time.
+/// Checks that the group consumes `count` orders, which also commits them.
 fn check_consumed(ctx: &TestContext<'_>, count: usize, extra_args: &[&str]) -> Result<()> {
     let consume = ["consume", "orders", "--group", "billing"];
     let read = klamm(ctx, &[&consume[..], extra_args].concat())?.lines().count();
@@ -99,7 +100,7 @@ fn check_consumed(ctx: &TestContext<'_>, count: usize, extra_args: &[&str]) -> R
     Ok(())
 }
 
-/// Another cluster begins with what is in the bucket, while the one whose it was lives on.
+/// Restores a second cluster from the bucket while its owner is still running.
 fn check_takeover(
     ctx: &TestContext<'_>,
     other: &TestContext<'_>,
@@ -126,10 +127,10 @@ fn take_events(process: &Process<HistoryEvent>) -> Vec<HistoryEvent> {
     process.take_events().into_iter().map(|timed| timed.event).collect()
 }
 
-/// What each partition has, by partition and offset.
+/// Record values by partition and offset.
 type Log = BTreeMap<(i32, i64), Value>;
 
-/// All that is there of the ledger.
+/// Reads the whole ledger topic.
 fn read_ledger(ctx: &TestContext<'_>) -> Result<Log> {
     let mut reader = history_client(ctx, LEDGER)?.start_final_reader()?;
     let status = reader.wait(READ_TIMEOUT)?;
@@ -143,10 +144,10 @@ fn read_ledger(ctx: &TestContext<'_>) -> Result<Log> {
     Ok(log)
 }
 
-/// How long before the last acknowledgement of all the first one was given whose record is lost.
+/// Returns the time from the acknowledgement of the first lost record to the last acknowledgement.
 ///
 /// # Errors
-/// When something is lost before something that is there, or there are other records.
+/// If a partition has a gap, or a record differs from the one that was acknowledged.
 fn loss_window(written: &[HistoryEvent], log: &Log) -> Result<Duration> {
     let mut ends: BTreeMap<i32, i64> = BTreeMap::new();
     for (partition, offset) in log.keys() {

@@ -1,5 +1,6 @@
-//! Brokers are who their ServiceAccount is, as on EKS: the cloud puts a token into their pods, and its STS gives keys for
-//! that. Here an admission policy does the one, and an endpoint of ours the other; Kubernetes says whose the token is.
+//! Web identity credentials, as on EKS, where the platform mounts a ServiceAccount token and STS
+//! exchanges it for keys. Here an admission policy mounts the token, a fake STS issues the keys,
+//! and a TokenReview verifies the token's owner.
 
 use std::io::{BufRead as _, BufReader, Read as _, Write as _};
 use std::net::{SocketAddr, TcpStream};
@@ -28,7 +29,7 @@ const POLICY: &str = "web-identity";
 pub(super) fn run(ctx: &mut TestContext<'_>) -> Result<()> {
     let store = start_store(ctx)?;
     let result = check_credentials(ctx, &store);
-    // They belong to no namespace.
+    // These objects are cluster-scoped, so they outlive the namespace.
     let kinds = "mutatingadmissionpolicybinding,mutatingadmissionpolicy";
     ctx.kubectl(&["delete", kinds, POLICY, "--ignore-not-found"])?;
     result
@@ -40,7 +41,7 @@ fn check_credentials(ctx: &TestContext<'_>, store: &Store) -> Result<()> {
     let (token_tx, token_rx) = mpsc::channel();
     thread::spawn(move || {
         for client in listener.incoming().flatten() {
-            // A client that went away asks again.
+            // A client whose connection failed retries.
             let _ = serve_sts_request(&client, &token_tx);
         }
     });
@@ -68,7 +69,7 @@ fn check_credentials(ctx: &TestContext<'_>, store: &Store) -> Result<()> {
     Ok(())
 }
 
-/// What the API server makes of an object.
+/// Creates an object and returns the API server's response.
 fn create(ctx: &TestContext<'_>, object: &Value, dry_run_flag: &str) -> Result<Value> {
     let file = NamedTempFile::new()?;
     std::fs::write(file.path(), object.to_string())?;
@@ -76,7 +77,7 @@ fn create(ctx: &TestContext<'_>, object: &Value, dry_run_flag: &str) -> Result<V
     Ok(serde_json::from_str(&ctx.kubectl(&["create", "-f", &path, dry_run_flag, "-o", "json"])?)?)
 }
 
-/// Makes the account, and has its pods given a token and told where keys are to be had for that.
+/// Creates the ServiceAccount, and a policy that gives its pods a token and the STS endpoint.
 fn set_up_web_identity(ctx: &TestContext<'_>, sts: SocketAddr) -> Result<()> {
     let container = "/spec/containers/0";
     let set_env = |name: &str, value: &str| {
@@ -135,7 +136,7 @@ fn set_up_web_identity(ctx: &TestContext<'_>, sts: SocketAddr) -> Result<()> {
     })
 }
 
-/// Answers one `AssumeRoleWithWebIdentity`, and tells its token.
+/// Serves one `AssumeRoleWithWebIdentity` request, and sends its token to `token_tx`.
 fn serve_sts_request(mut client: &TcpStream, token_tx: &Sender<String>) -> Result<()> {
     let (mut request, mut len) = (BufReader::new(client), 0);
     for line in request.by_ref().lines() {
@@ -150,7 +151,7 @@ fn serve_sts_request(mut client: &TcpStream, token_tx: &Sender<String>) -> Resul
     request.take(len).read_to_string(&mut form)?;
     let token = form.split('&').find_map(|field| field.strip_prefix("WebIdentityToken="));
     token_tx.send(token.context("it has no token")?.to_owned())?;
-    // The store knows no sessions: it takes a token for a mistake.
+    // The store does not support sessions and would reject a session token.
     let (id, secret) = OWNER;
     let response = format!(
         "<AssumeRoleWithWebIdentityResponse><AssumeRoleWithWebIdentityResult><Credentials>\
