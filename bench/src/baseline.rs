@@ -71,11 +71,11 @@ fn reserve(
     partition: i32,
     bytes: usize,
 ) -> Result<(Arc<File>, u64)> {
-    let mut files = files.lock().expect("no thread panics while it holds it");
+    let mut files = files.lock().expect("the lock is not poisoned");
     if let std::collections::btree_map::Entry::Vacant(vacant) = files.entry(partition) {
         vacant.insert((Arc::new(File::create(dir.join(partition.to_string()))?), 0));
     }
-    let (file, end) = files.get_mut(&partition).expect("it was put there");
+    let (file, end) = files.get_mut(&partition).expect("the entry was just inserted");
     let position = *end;
     *end += bytes as u64;
     Ok((Arc::clone(file), position))

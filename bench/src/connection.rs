@@ -57,7 +57,7 @@ impl Connection {
         self.reader.get_mut().write_all(&frame.into_bytes())?;
         let bytes = self.receive()?;
         let (correlation_id, response) = frame::decode_response::<R::Response>(bytes, version)?;
-        ensure!(correlation_id == self.correlation_id, "answers come in order");
+        ensure!(correlation_id == self.correlation_id, "the response has the wrong correlation id");
         Ok(response)
     }
 
@@ -71,7 +71,7 @@ impl Connection {
         let mut length = [0; 4];
         self.reader.read_exact(&mut length)?;
         let length = usize::try_from(i32::from_be_bytes(length))?;
-        ensure!(length <= FRAME_BYTES_MAX, "a response of {length} bytes");
+        ensure!(length <= FRAME_BYTES_MAX, "response too large: {length} bytes");
         let mut bytes = Vec::with_capacity(length);
         (&mut self.reader).take(length as u64).read_to_end(&mut bytes)?;
         ensure!(bytes.len() == length, "the connection ended within a response");

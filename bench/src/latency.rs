@@ -94,7 +94,8 @@ pub(crate) fn run(args: &Args) -> Result<LatencyStats> {
             let batch = template.stamp(0, first, first * interval_ns, interval_ns);
             let partition = partition_of(number);
             let batch = Bytes::copy_from_slice(batch);
-            let sender = senders.get_mut(&leader_index(partition)).context("somebody leads it")?;
+            let sender =
+                senders.get_mut(&leader_index(partition)).context("the partition has no leader")?;
             sender.write_all(&produce_frame(&args.target.topic, partition, batch)?)?;
         }
         for thread in ack_readers {
@@ -164,7 +165,7 @@ fn consume(
                     }
                 }
             })?;
-            ensure!(in_order, "partition {index}: a record came twice, or after a later one");
+            ensure!(in_order, "partition {index}: a record was duplicated or reordered");
             if end >= 0 {
                 next_offsets.insert(index, end);
             }

@@ -62,7 +62,7 @@ impl Target {
     /// Describes a topic of `cluster` with a replica on each broker.
     pub(crate) fn for_cluster(cluster: &Cluster, topic: &str, partitions: i32) -> Result<Self> {
         let bootstrap = cluster.bootstrap();
-        let broker = bootstrap.split(',').next().context("there is a broker")?.to_owned();
+        let broker = bootstrap.split(',').next().context("the cluster has no broker")?.to_owned();
         let (topic, pids) = (topic.to_owned(), cluster.pids());
         let replicas = i16::try_from(cluster.ids().len())?;
         Ok(Self { broker, topic, partitions, replicas, pids })
@@ -93,8 +93,8 @@ impl Target {
         by_leader
             .into_iter()
             .map(|(leader, partitions)| {
-                let broker =
-                    address(leader).with_context(|| format!("nobody leads {partitions:?}"))?;
+                let broker = address(leader)
+                    .with_context(|| format!("no leader for partitions {partitions:?}"))?;
                 Ok(Assignment { broker, partitions })
             })
             .collect()
@@ -156,7 +156,7 @@ fn wait_until_served(target: &Target, leader: &Assignment) -> Result<()> {
         }
         std::thread::sleep(Duration::from_millis(10));
     }
-    bail!("{} does not answer for all that it leads of {}", leader.broker, target.topic)
+    bail!("{} does not serve all partitions of {} that it leads", leader.broker, target.topic)
 }
 
 fn create_topic(target: &Target, settings: &[String]) -> Result<()> {
@@ -215,7 +215,7 @@ pub(crate) fn wait_until_listening(target: &Target) -> Result<()> {
         }
         std::thread::sleep(Duration::from_millis(10));
     }
-    bail!("nobody listens on {}", target.broker)
+    bail!("nothing is listening on {}", target.broker)
 }
 
 pub(crate) fn delete_topic(target: &Target) -> Result<()> {
@@ -278,7 +278,7 @@ pub(crate) fn produce(args: &ProduceArgs) -> Result<ProduceStats> {
             .collect();
         producers
             .into_iter()
-            .try_for_each(|producer| producer.join().expect("a lane does not panic"))
+            .try_for_each(|producer| producer.join().expect("a producer thread does not panic"))
     })?;
     let cost = meter.stop()?;
     let batches = per_producer * count;
@@ -323,7 +323,7 @@ fn run_producer(args: &ProduceArgs, producer: &Assignment, plan: ProducerPlan) -
         let ack_reader = scope.spawn(move || -> Result<()> {
             for _ in 0..batches {
                 check_produced(receiver.receive()?)?;
-                slots.recv().context("the sender has ended")?;
+                slots.recv().context("the sender exited")?;
             }
             Ok(())
         });
@@ -423,7 +423,7 @@ pub(crate) fn fetch(args: &FetchArgs) -> Result<FetchStats> {
         let before = records;
         // Skip leaders whose partitions are fully read: a fetch would only wait for new records.
         sources.retain(|(_, next_offsets)| !next_offsets.is_empty());
-        ensure!(!sources.is_empty(), "only {records} of {} records are there", args.records);
+        ensure!(!sources.is_empty(), "found only {records} of {} records", args.records);
         let source_index = turn % sources.len();
         let (connection, next_offsets) = &mut sources[source_index];
         turn += 1;
@@ -468,7 +468,7 @@ pub(crate) fn fetch(args: &FetchArgs) -> Result<FetchStats> {
         empty_fetches = if records > before { 0 } else { empty_fetches + 1 };
         ensure!(
             empty_fetches < EMPTY_FETCHES_MAX,
-            "only {records} of {} records are there",
+            "found only {records} of {} records",
             args.records
         );
     }
@@ -510,7 +510,7 @@ pub(crate) fn read_all(
             empty_fetches = if next_offsets == before { empty_fetches + 1 } else { 0 };
             ensure!(
                 empty_fetches < EMPTY_FETCHES_MAX,
-                "{} gives nothing behind {next_offsets:?}",
+                "{} returns no records after {next_offsets:?}",
                 leader.broker
             );
         }

@@ -9,7 +9,7 @@
 #![allow(
     clippy::print_stdout,
     clippy::disallowed_methods,
-    reason = "a load generator talks to a terminal, real sockets and real time"
+    reason = "the load generator uses the terminal, real sockets and real time"
 )]
 
 mod baseline;

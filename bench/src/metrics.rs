@@ -43,7 +43,7 @@ pub(crate) struct Args {
 pub(crate) fn run(args: &Args) -> Result<()> {
     ensure!(
         args.topics >= TOPICS_PER_GROUP,
-        "each group reads {TOPICS_PER_GROUP} topics; hint: more --topics"
+        "each group reads {TOPICS_PER_GROUP} topics; hint: increase --topics"
     );
     let dir = tempfile::Builder::new().prefix("klamm-metrics-").tempdir()?;
     let cluster = launch(Product::Klamm(args.klamm.clone()), dir.path(), Vec::new())?;
@@ -52,21 +52,21 @@ pub(crate) fn run(args: &Args) -> Result<()> {
     reset_peak_memory(&brokers)?;
     let baseline = peak_memory(&brokers)?;
     let mib = |values: &[u64]| values.iter().map(|bytes| bytes >> 20).collect::<Vec<_>>();
-    println!("before the first scrape brokers have {:?} MiB", mib(&baseline));
+    println!("broker memory before the first scrape: {:?} MiB", mib(&baseline));
 
     let lag = (args.groups * TOPICS_PER_GROUP * PARTITIONS) as f64;
-    wait_until_every(SCRAPE_INTERVAL, "the lag of all groups is told", TIMEOUT, || {
+    wait_until_every(SCRAPE_INTERVAL, "the lag of all groups is reported", TIMEOUT, || {
         Ok((sum(&cluster.metrics()?, "klamm_group_lag_records") == Some(lag)).then_some(()))
     })?;
     // Two rounds, so that memory that grows with each scrape shows up as a difference.
     for _ in 0..2 {
         let median_ms = scrape(&cluster)?;
         let peak = peak_memory(&brokers)?;
-        println!("the most memory that brokers had since: {:?} MiB", mib(&peak));
-        ensure!(median_ms <= TIME_MAX_MS, "a page may take {TIME_MAX_MS} ms");
+        println!("peak broker memory since then: {:?} MiB", mib(&peak));
+        ensure!(median_ms <= TIME_MAX_MS, "the median scrape took more than {TIME_MAX_MS} ms");
         let is_bounded =
             baseline.iter().zip(peak).all(|(baseline, peak)| peak <= baseline + MEMORY_MAX);
-        ensure!(is_bounded, "metrics may take {} MiB of a broker", MEMORY_MAX >> 20);
+        ensure!(is_bounded, "metrics added more than {} MiB to a broker", MEMORY_MAX >> 20);
     }
     Ok(())
 }
@@ -87,7 +87,7 @@ fn populate(cluster: &Cluster, args: &Args) -> Result<()> {
         }
     }
     println!(
-        "{} partitions have records, and {} groups are behind",
+        "{} partitions have records, and {} groups have lag",
         args.topics * PARTITIONS,
         args.groups
     );
@@ -112,8 +112,7 @@ fn scrape(cluster: &Cluster) -> Result<f64> {
     let (median_ms, max_ms) =
         (median(times.iter().copied()), times.iter().copied().fold(0.0, f64::max));
     println!(
-        "{} pages of up to {} kB and {series} series: {median_ms:.1} ms in the median, {max_ms:.1} ms at most; \
-         all brokers together took {:.2} cores",
+        "{} scrapes of up to {} kB and {series} series: median {median_ms:.1} ms, maximum {max_ms:.1} ms; the brokers used {:.2} cores in total",
         times.len(),
         bytes / 1000,
         (cpu()? - before) / start.elapsed().as_secs_f64(),

@@ -80,12 +80,12 @@ pub(crate) fn read(bytes: &[u8], verify: bool, mut visit: impl FnMut(RecordStamp
     let mut expected = Vec::new();
     records(bytes, verify, |record| {
         let value = record.value.unwrap_or_default();
-        ensure!(value.len() >= HEADER_BYTES, "a record that we did not send");
+        ensure!(value.len() >= HEADER_BYTES, "a record is too short to be from this generator");
         if verify {
             if expected.len() != value.len() {
                 expected = filler(value.len());
             }
-            ensure!(value[HEADER_BYTES..] == expected[HEADER_BYTES..], "a record has changed");
+            ensure!(value[HEADER_BYTES..] == expected[HEADER_BYTES..], "a record is corrupt");
         }
         visit(RecordStamp {
             offset: record.offset,

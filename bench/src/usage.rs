@@ -22,9 +22,10 @@ struct Stat {
 impl Stat {
     fn parse(line: &str) -> Result<Self> {
         // The command name may contain spaces, so fields are counted from its end.
-        let rest = line.rsplit_once(") ").context("the kernel's format")?.1;
+        let rest = line.rsplit_once(") ").context("unexpected format of /proc/PID/stat")?.1;
         let fields: Vec<&str> = rest.split(' ').collect();
-        let field = |number: usize| fields.get(number).copied().context("a short line");
+        let field =
+            |number: usize| fields.get(number).copied().context("too few fields in /proc/PID/stat");
         Ok(Self {
             parent: field(1)?.parse()?,
             user: field(11)?.parse::<f64>()? / TICKS_PER_SECOND,

@@ -73,7 +73,7 @@ fn jitter_ms(topic: &TopicConfig, id: PartitionId) -> i64 {
     let index = u64::from(id.index.unsigned_abs());
     let mixed = (high ^ low ^ index).wrapping_mul(0x9e37_79b9_7f4a_7c15);
     let scaled = (u128::from(mixed) * u128::from(bound)) >> 64;
-    i64::try_from(scaled).expect("below a setting of 63 bits")
+    i64::try_from(scaled).expect("less than an i64 setting")
 }
 
 #[cfg(test)]

@@ -392,7 +392,10 @@ mod tests {
         let fetch = pool.try_acquire(FETCH, 4 * 1024);
         let other = pool.try_acquire(FETCH, 4 * 1024);
         assert!(fetch.is_some() && other.is_some() && pool.try_acquire(FETCH, 1).is_none());
-        assert!(pool.internal().try_acquire(FETCH, 1).is_some(), "a part of their own");
+        assert!(
+            pool.internal().try_acquire(FETCH, 1).is_some(),
+            "internal listeners have their own sub-pool"
+        );
     }
 
     #[test]

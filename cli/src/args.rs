@@ -155,7 +155,7 @@ mod tests {
         if std::env::var_os("KLAMM_UPDATE").is_some() {
             #[expect(
                 clippy::disallowed_methods,
-                reason = "a test that keeps a generated file fresh"
+                reason = "the test regenerates a checked-in file"
             )]
             std::fs::write(path, &text).expect("the repository is writable");
         }

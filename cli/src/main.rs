@@ -78,7 +78,7 @@ fn shorten_purge_delay() {
     if std::env::var_os("MIMALLOC_PURGE_DELAY").is_none() {
         #[expect(
             unsafe_code,
-            reason = "the allocator can be told in no other way, but before the process begins"
+            reason = "there is no safe way to configure the allocator after the process has started"
         )]
         // SAFETY: the call only stores a number, and no other thread exists yet.
         unsafe {
@@ -92,7 +92,7 @@ mod tests {
     /// Fails if a mimalloc upgrade changes the option's index.
     #[test]
     fn purge_delay_index_matches_mimalloc() {
-        #[expect(unsafe_code, reason = "it is not to be had otherwise")]
+        #[expect(unsafe_code, reason = "there is no safe API for this option")]
         // SAFETY: the call only reads a number.
         let milliseconds = unsafe { libmimalloc_sys::mi_option_get(super::PURGE_DELAY) };
         assert_eq!(milliseconds, 1000);

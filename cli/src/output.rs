@@ -210,7 +210,7 @@ mod tests {
         let mut table = Table::new(&["NAME", "LAG"]);
         table.row(["a-name-that-is-far-too-long", "7"]);
         assert_eq!(table.lines_within(20), ["NAME             LAG", "a-name-that-i…   7"]);
-        assert_eq!(table.lines_within(5)[1], "a-name-that…   7", "something is left of it");
+        assert_eq!(table.lines_within(5)[1], "a-name-that…   7", "a minimum width is kept");
         assert_eq!(table.lines_within(80), table.lines());
     }
 

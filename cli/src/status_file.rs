@@ -64,7 +64,7 @@ impl StatusFile {
             problems: self.problems.clone(),
             file_errors: self.file_errors.clone(),
         };
-        serde_json::to_vec_pretty(&stored).expect("it is made of strings, numbers and maps")
+        serde_json::to_vec_pretty(&stored).expect("the status is serializable")
     }
 }
 

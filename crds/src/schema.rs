@@ -40,7 +40,7 @@ pub const KEYWORDS: [&str; 24] = [
 
 /// Returns a kind's schema from its CRD, with `apiVersion`, `kind` and `metadata` added.
 pub fn for_kind<T: CustomResourceExt>() -> Value {
-    let crd = serde_json::to_value(T::crd()).expect("a CRD is made of strings, numbers and maps");
+    let crd = serde_json::to_value(T::crd()).expect("a CRD serializes to JSON");
     let schema = crd.pointer("/spec/versions/0/schema/openAPIV3Schema");
     let mut schema = schema.cloned().expect("every CRD has a schema");
     for (field, type_) in [("apiVersion", "string"), ("kind", "string"), ("metadata", "object")] {

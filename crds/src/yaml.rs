@@ -20,8 +20,7 @@ pub fn definitions() -> Vec<Value> {
         .map(Kind::crd)
         .into_iter()
         .map(|crd| {
-            let mut crd =
-                serde_json::to_value(crd).expect("a CRD is made of strings, numbers and maps");
+            let mut crd = serde_json::to_value(crd).expect("a CRD serializes to JSON");
             floats_to_integers(&mut crd);
             remove_nullable(
                 &mut crd["spec"]["versions"][0]["schema"]["openAPIV3Schema"]["properties"]["spec"],
@@ -61,7 +60,7 @@ pub fn yaml() -> Vec<(String, String)> {
         .into_iter()
         .map(|crd| {
             let name = crd["spec"]["names"]["plural"].as_str().unwrap_or_default();
-            let text = serde_saphyr::to_string(&crd).expect("a CRD is strings, numbers and maps");
+            let text = serde_saphyr::to_string(&crd).expect("a CRD serializes to YAML");
             (format!("{name}.yaml"), format!("{GENERATED}{text}"))
         })
         .collect()
@@ -171,5 +170,5 @@ fn type_of(field: &Map<String, Value>) -> String {
 }
 
 fn append(page: &mut String, text: std::fmt::Arguments<'_>) {
-    page.write_fmt(text).expect("a String takes any text");
+    page.write_fmt(text).expect("writing to a String cannot fail");
 }

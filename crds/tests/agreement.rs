@@ -58,8 +58,8 @@ fn crd_errors<T: HasRules>(old: Option<&Value>, new: &Value) -> Vec<String> {
             .iter()
             .map(|error| {
                 let rule = T::rules().iter().find(|it| it.cel == error.rule);
-                let rule = rule.unwrap_or_else(|| panic!("a rule does not evaluate: {error:?}"));
-                assert_eq!(rule.message, error.message, "a rule does not evaluate");
+                let rule = rule.unwrap_or_else(|| panic!("a rule failed to evaluate: {error:?}"));
+                assert_eq!(rule.message, error.message, "a rule failed to evaluate");
                 format!("spec{}", rule.field)
             })
             .collect(),
@@ -76,16 +76,16 @@ where
     if !structural.is_empty() {
         return structural.into_iter().map(|it| it.path).collect();
     }
-    let text = serde_json::to_string(new).expect("a value is JSON");
+    let text = serde_json::to_string(new).expect("the value serializes to JSON");
     let parse_errors: Vec<String> = crds::parse(&text, "it")
         .into_iter()
         .filter_map(|it| it.err().map(|error| error.error.path.clone()))
         .collect();
     let deserialize = |value: &Value| {
         let mut value = value.clone();
-        let spec = value["spec"].as_object_mut().expect("a spec has fields");
+        let spec = value["spec"].as_object_mut().expect("the spec is an object");
         spec.retain(|_, it| !it.is_null());
-        serde_json::from_value::<T>(value).expect("the schema holds")
+        serde_json::from_value::<T>(value).expect("the object matches the schema")
     };
     let validate_errors = crds::validate(old.map(deserialize).as_ref(), &deserialize(new));
     let validate_errors: Vec<String> =
@@ -94,7 +94,7 @@ where
     // `validate`.
     assert!(
         parse_errors.iter().all(|it| validate_errors.contains(it)),
-        "{parse_errors:?} but {validate_errors:?}"
+        "parser errors {parse_errors:?} are not a subset of {validate_errors:?}"
     );
     validate_errors
 }
@@ -109,12 +109,12 @@ where
     let from_crd: BTreeSet<String> = crd_errors::<T>(old.as_ref(), &new).into_iter().collect();
     let from_validate: BTreeSet<String> =
         local_errors::<T>(old.as_ref(), &new).into_iter().collect();
-    assert_eq!(from_crd, expected, "by the CRD, {}: {}", case.kind, case.case);
-    assert_eq!(from_validate, expected, "by validate, {}: {}", case.kind, case.case);
+    assert_eq!(from_crd, expected, "CRD validation, {}: {}", case.kind, case.case);
+    assert_eq!(from_validate, expected, "local validation, {}: {}", case.kind, case.case);
 }
 
 fn cases() -> Vec<Case> {
-    serde_saphyr::from_str(include_str!("objects.yaml")).expect("the table reads")
+    serde_saphyr::from_str(include_str!("objects.yaml")).expect("objects.yaml parses")
 }
 
 #[test]
@@ -153,7 +153,7 @@ fn every_rule_is_violated_by_some_object() {
         .chain(rule_ids::<Schema>())
         .chain(rule_ids::<ConsumerGroup>());
     let missing: Vec<_> = all.filter(|rule| !violated.contains(rule)).collect();
-    assert!(missing.is_empty(), "no object breaks {missing:?}");
+    assert!(missing.is_empty(), "no object violates {missing:?}");
 }
 
 fn rule_ids<T: HasRules>() -> impl Iterator<Item = (String, &'static str)> {

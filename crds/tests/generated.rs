@@ -9,7 +9,7 @@ use serde_json::Value;
 fn check_file(path: &str, expected: &str) {
     let path = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("..").join(path);
     if std::env::var_os("KLAMM_UPDATE").is_some() {
-        #[expect(clippy::disallowed_methods, reason = "a test that keeps generated files fresh")]
+        #[expect(clippy::disallowed_methods, reason = "the test regenerates checked-in files")]
         std::fs::write(&path, expected).expect("the repository is writable");
     }
     let actual = std::fs::read_to_string(&path).unwrap_or_default();
@@ -41,7 +41,7 @@ fn manifests_are_up_to_date_and_within_the_size_limit() {
     check_file("charts/klamm-crds/templates/validation.yaml", &bundle[0]);
     for name in ["deletion-protection.yaml", "roles.yaml"] {
         let text = std::fs::read_to_string(root.join("charts/klamm-crds/templates").join(name))
-            .expect("it is there");
+            .expect("the template exists");
         check_file(&format!("manifests/crds/{name}"), &without_helm(&text));
         bundle.push(text);
     }
@@ -61,13 +61,13 @@ fn manifests_are_up_to_date_and_within_the_size_limit() {
 #[test]
 fn files_listed_in_the_kustomization_exist() {
     let manifests = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("../manifests");
-    let resources =
-        std::fs::read_to_string(manifests.join("kustomization.yaml")).expect("it is there");
+    let resources = std::fs::read_to_string(manifests.join("kustomization.yaml"))
+        .expect("kustomization.yaml exists");
     let resources: Vec<&str> =
         resources.lines().filter_map(|line| line.strip_prefix("  - ")).collect();
     assert!(resources.len() > 4, "{resources:?}");
     for file in resources {
-        assert!(manifests.join(file).is_file(), "manifests/{file} is not there");
+        assert!(manifests.join(file).is_file(), "manifests/{file} does not exist");
     }
 }
 
@@ -79,7 +79,7 @@ fn reference_page_is_up_to_date() {
 #[test]
 fn crd_yaml_round_trips() {
     for ((name, text), crd) in crds::yaml::yaml().into_iter().zip(crds::yaml::definitions()) {
-        let parsed: Value = serde_saphyr::from_str(&text).expect("it is YAML");
+        let parsed: Value = serde_saphyr::from_str(&text).expect("the output is valid YAML");
         assert_eq!(parsed, crd, "{name}");
     }
 }
@@ -114,7 +114,7 @@ fn check_schema(schema: &Value, path: &str) {
             (Some(fields), None) => {
                 for (name, field) in fields.as_object().expect("properties is an object") {
                     let path = format!("{path}.{name}");
-                    assert!(field.get("description").is_some(), "{path} is not described");
+                    assert!(field.get("description").is_some(), "{path} has no description");
                     check_schema(field, &path);
                 }
             }
@@ -124,7 +124,7 @@ fn check_schema(schema: &Value, path: &str) {
             }
             // Part of a pod spec, which the API server validates when the pod is created.
             (None, None) if has("x-kubernetes-preserve-unknown-fields") => {}
-            _ => panic!("{path} is neither fields nor a map"),
+            _ => panic!("{path} is neither a struct nor a map"),
         },
         "integer" | "boolean" => {}
         other => panic!("{path} has the type {other}"),
@@ -138,7 +138,7 @@ fn check_schema(schema: &Value, path: &str) {
 fn cel_rules_list_exactly_the_managed_and_bucket_settings() {
     let rules = <crds::Cluster as crds::rules::HasRules>::rules().iter();
     let cel_keys = rules.filter(|rule| rule.field == ".config").map(|rule| {
-        let list = rule.cel.split(['[', ']']).nth(1).expect("there is a list");
+        let list = rule.cel.split(['[', ']']).nth(1).expect("the rule contains a list");
         list.split('\'').skip(1).step_by(2).collect::<Vec<&str>>()
     });
     let expected = [&crds::rules::MANAGED_SETTINGS[..], &crds::rules::BUCKET_SETTINGS];
@@ -149,9 +149,9 @@ fn cel_rules_list_exactly_the_managed_and_bucket_settings() {
 fn samples_are_valid_and_declare_distinct_resources() {
     let samples = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("../manifests/samples");
     let mut keys = std::collections::BTreeSet::new();
-    for entry in std::fs::read_dir(samples).expect("there are samples") {
-        let path = entry.expect("the folder can be read").path();
-        let text = std::fs::read_to_string(&path).expect("a sample can be read");
+    for entry in std::fs::read_dir(samples).expect("the samples directory exists") {
+        let path = entry.expect("the directory is readable").path();
+        let text = std::fs::read_to_string(&path).expect("the sample is readable");
         for parsed in crds::parse(&text, &path.display().to_string()) {
             let key = parsed.expect("the sample is valid").key();
             assert!(keys.insert(key.clone()), "two samples declare {key}");

@@ -278,7 +278,7 @@ fn defaults_are_filled_in_and_a_status_in_a_file_is_dropped() {
     let text = format!("{}status: {{topicId: stolen}}\n", topic("  paused: null\n"));
     let mut parsed = crds::parse(&text, "orders.yaml");
     assert_eq!(parsed.len(), 1, "{parsed:?}");
-    let Some(Ok(crds::Resource::Topic(topic))) = parsed.pop() else { panic!("it is a Topic") };
+    let Some(Ok(crds::Resource::Topic(topic))) = parsed.pop() else { panic!("expected a Topic") };
     assert_eq!(topic.status, None);
     assert!(!topic.spec.paused);
     assert_eq!(topic.spec.deletion_policy, crds::topic::TopicDeletionPolicy::Delete);
@@ -295,7 +295,7 @@ fn tiered_storage_and_bootstrap_map_to_broker_settings() {
              bootstrap: {{fromBucket: {{clusterId: AAAAAAAAAAAAAAAAAAAAAQ, {from_bucket}}}}}\n"
         );
         let Ok(crds::Resource::Cluster(cluster)) = crds::parse(&text, "demo.yaml").remove(0) else {
-            panic!("it is no Cluster: {text}");
+            panic!("expected a Cluster: {text}");
         };
         let settings = cluster.spec.bucket_settings().into_iter();
         settings.map(|(key, value)| format!("{key}={value}")).collect::<Vec<_>>()
@@ -353,7 +353,7 @@ fn numeric_and_boolean_config_values_become_strings() {
     let text = "apiVersion: klamm.io/v1alpha1\nkind: Topic\nmetadata: {name: a}\nspec: \
                 {clusterRef: {name: demo}, config: {a: 6.048e+08, b: 0.5, c: false, d: -1, e: 9223372036854775807}}";
     let Ok(crds::Resource::Topic(topic)) = crds::parse(text, "test").remove(0) else {
-        panic!("it is refused")
+        panic!("the Topic was rejected")
     };
     assert_eq!(
         Vec::from_iter(topic.spec.config.values()),

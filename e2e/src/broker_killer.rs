@@ -74,7 +74,7 @@ impl BrokerKiller {
     /// If a broker did not recover.
     pub fn stop(self) -> Result<usize> {
         self.stop_flag.store(true, Ordering::Relaxed);
-        self.thread.join().map_err(|_| anyhow!("the reaper panicked"))??;
+        self.thread.join().map_err(|_| anyhow!("the broker killer panicked"))??;
         Ok(self.kills.load(Ordering::Relaxed))
     }
 }

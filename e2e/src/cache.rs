@@ -133,7 +133,7 @@ pub fn checks_time_limits() -> bool {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used, reason = "a test that cannot go on has failed")]
+    #![allow(clippy::unwrap_used, reason = "tests may panic")]
 
     use std::sync::Barrier;
     use std::sync::atomic::{AtomicUsize, Ordering};

@@ -29,10 +29,10 @@ pub fn exactly_once(
     for record in read {
         let position = (record.partition, record.offset);
         let order = Order::parse_number(&record.value).and_then(|n| by_number.get(&n)).ok_or_else(
-            || format!("nobody sent what was read at {position:?}: {}", record.value),
+            || format!("the record at {position:?} was never sent: {}", record.value),
         )?;
         if order.value != record.value || order.key != record.key {
-            return Err(format!("order {} came back changed: {record:?}", order.n));
+            return Err(format!("order {} was changed: {record:?}", order.n));
         }
         if let Some(first) = seen.insert(order.n, position) {
             return Err(format!("order {} was read twice, at {first:?} and {position:?}", order.n));
@@ -84,7 +84,7 @@ pub fn at_least_once(
     let first = first_reads(read);
     let summary = exactly_once(sent, &BTreeMap::new(), &first)?;
     let duplicates = read.len() - first.len();
-    Ok(format!("{summary}, {duplicates} came again"))
+    Ok(format!("{summary}, {duplicates} duplicates"))
 }
 
 /// Returns the first read of each order.
@@ -115,7 +115,7 @@ pub fn one_reader_per_partition(members: &[Vec<ConsumedRecord>], partitions: i32
         }
     }
     match (0..partitions).find(|partition| !reader.contains_key(partition)) {
-        Some(partition) => Err(format!("nobody read partition {partition}")),
+        Some(partition) => Err(format!("no member read partition {partition}")),
         None => Ok(format!("{} members, {partitions} partitions", members.len())),
     }
 }
@@ -150,11 +150,11 @@ pub fn resumes_exactly(before: &[ConsumedRecord], after: &[ConsumedRecord]) -> C
         let expected = next.entry(record.partition).or_insert(0);
         if record.offset != *expected {
             let (partition, offset) = (record.partition, record.offset);
-            return Err(format!("partition {partition} went on at {offset}, not at {expected}"));
+            return Err(format!("partition {partition} resumed at {offset} instead of {expected}"));
         }
         *expected += 1;
     }
-    Ok(format!("{} orders went on", after.len()))
+    Ok(format!("resumed with {} orders", after.len()))
 }
 
 /// Like [`resumes_exactly`], for a client that may reread uncommitted records. No offset may be
@@ -178,18 +178,20 @@ pub fn resumes_without_skipping(
         let (partition, offset) = (record.partition, record.offset);
         let end = next.entry(partition).or_insert(0);
         if offset > *end {
-            return Err(format!("partition {partition} went on at {offset}, not at {end}"));
+            return Err(format!("partition {partition} resumed at {offset} instead of {end}"));
         }
         *end = (*end).max(offset + 1);
         if let Some(committed) = committed.get(&partition).filter(|it| offset < **it) {
-            return Err(format!("{offset} came again in {partition}, committed up to {committed}"));
+            return Err(format!(
+                "offset {offset} of partition {partition} was reread, committed up to {committed}"
+            ));
         }
         if ends.get(&partition).is_some_and(|end| offset < *end) {
             duplicates.insert((partition, offset));
         }
     }
     let new: i64 = next.values().sum::<i64>() - ends.values().sum::<i64>();
-    Ok(format!("{new} orders went on, {} came again", duplicates.len()))
+    Ok(format!("resumed with {new} orders, {} duplicates", duplicates.len()))
 }
 
 /// Checks that headers, and timestamps if `with_timestamps` is set, are unchanged.
@@ -204,7 +206,7 @@ pub fn headers_and_timestamps_match(
     let by_number: BTreeMap<u64, &Order> = sent.iter().map(|order| (order.n, order)).collect();
     for record in read {
         let order = Order::parse_number(&record.value).and_then(|n| by_number.get(&n));
-        let order = order.ok_or_else(|| format!("nobody sent {}", record.value))?;
+        let order = order.ok_or_else(|| format!("a record was never sent: {}", record.value))?;
         if order.headers != record.headers {
             return Err(format!("order {}: headers {:?}", order.n, record.headers));
         }
@@ -230,7 +232,7 @@ pub fn partitions_are_contiguous(read: &[ConsumedRecord]) -> CheckResult {
             return Err(format!("partition {partition}: {offset} was read, not {expected}"));
         }
         if let Some((_, before)) = last.insert(partition, (offset, n)).filter(|it| it.1 >= n) {
-            return Err(format!("partition {partition}: order {n} stands after {before}"));
+            return Err(format!("partition {partition}: order {n} is stored after {before}"));
         }
     }
     Ok(format!("{} partitions", last.len()))
@@ -333,7 +335,7 @@ mod tests {
         let (orders, mut reads) = (orders(), reads());
         reads.push(read(&orders[3], 0, 24));
         let acked = BTreeMap::from([(3, (0, 24)), (4, (0, 4))]);
-        assert_eq!(at_least_once(&orders, &acked, &reads).unwrap(), "24 of 24, 1 came again");
+        assert_eq!(at_least_once(&orders, &acked, &reads).unwrap(), "24 of 24, 1 duplicates");
         let error = at_least_once(&orders, &BTreeMap::from([(4, (0, 24))]), &reads).unwrap_err();
         assert!(error.contains("order 4"), "{error}");
         let error = at_least_once(&orders, &acked, &reads[1..]).unwrap_err();
@@ -349,9 +351,9 @@ mod tests {
         let check = |committed, after: &[ConsumedRecord]| {
             resumes_without_skipping(&reads[..5], &BTreeMap::from([(0, committed)]), after)
         };
-        assert_eq!(check(5, &reads[5..]).unwrap(), "19 orders went on, 0 came again");
+        assert_eq!(check(5, &reads[5..]).unwrap(), "resumed with 19 orders, 0 duplicates");
         let repeated = [&reads[4..8], &reads[3..]].concat();
-        assert_eq!(check(3, &repeated).unwrap(), "19 orders went on, 2 came again");
+        assert_eq!(check(3, &repeated).unwrap(), "resumed with 19 orders, 2 duplicates");
         assert!(check(4, &repeated).unwrap_err().contains("committed up to 4"));
         assert!(check(0, &reads[6..]).is_err());
     }
@@ -363,7 +365,7 @@ mod tests {
         let value = std::mem::take(&mut reads[5].value);
         reads[5].value = std::mem::replace(&mut reads[6].value, value);
         let error = partitions_are_contiguous(&reads).unwrap_err();
-        assert!(error.contains("order 5 stands after 6"), "{error}");
+        assert!(error.contains("order 5 is stored after 6"), "{error}");
     }
 
     #[test]

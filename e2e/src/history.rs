@@ -118,7 +118,7 @@ pub struct Value(pub u64);
 impl Value {
     /// Encodes a value.
     pub fn new(producer: u8, partition: i32, number: u64) -> Self {
-        let partition = u64::try_from(partition).expect("partitions begin with 0");
+        let partition = u64::try_from(partition).expect("partitions are not negative");
         Self(u64::from(producer) << 56 | partition << 40 | number)
     }
 
@@ -248,7 +248,7 @@ impl HistoryClient {
     /// # Errors
     /// If the process cannot be started.
     pub fn start_final_reader(&self) -> Result<Process<HistoryEvent>> {
-        self.start("last reader", "read-to-end", &[&self.partitions.to_string()])
+        self.start("final reader", "read-to-end", &[&self.partitions.to_string()])
     }
 
     /// Starts a member of `group`, which leaves the group on SIGTERM.

@@ -61,7 +61,7 @@ impl Kafka {
     ///
     /// # Errors
     /// With `CI=true`, instead of returning `None`.
-    #[expect(clippy::print_stdout, reason = "whoever runs the tests must see what was not run")]
+    #[expect(clippy::print_stdout, reason = "skipped tests must be visible in the output")]
     pub fn find() -> anyhow::Result<Option<Self>> {
         match Self::fetch() {
             Ok(kafka) => Ok(Some(kafka)),
@@ -76,7 +76,7 @@ impl Kafka {
     fn fetch() -> anyhow::Result<Self> {
         for program in ["java", "mvn"] {
             let output = Command::new(program).arg("-version").output();
-            ensure!(output.is_ok_and(|out| out.status.success()), "there is no `{program}`");
+            ensure!(output.is_ok_and(|out| out.status.success()), "`{program}` is not installed");
         }
         let home = cache::dir()?.join(format!("kafka-{KAFKA_VERSION}"));
         let complete = home.join("lib.complete");
@@ -216,7 +216,7 @@ impl Kafka {
                 return Ok(broker);
             }
             if let Some(status) = broker.child.try_wait()? {
-                bail!("kafka ended with {status}: see {}", base.join("broker.log").display());
+                bail!("kafka exited with {status}: see {}", base.join("broker.log").display());
             }
             std::thread::sleep(Duration::from_millis(100));
         }

@@ -76,7 +76,7 @@ mod tests {
     #[test]
     fn headers_are_parsed_in_pairs() {
         let line = r#"{"topic":"t","partition":1,"offset":6,"tstype":"create","ts":17,"broker":1,"headers":["a","b"],"key":null,"payload":"x"}"#;
-        let Some(Event::Record(read)) = parse(line) else { unreachable!("it is a record") };
+        let Some(Event::Record(read)) = parse(line) else { unreachable!("the line is a record") };
         assert_eq!(read.headers["a"], "b");
         assert_eq!(read.key, None);
     }

@@ -91,7 +91,7 @@ impl Library {
 
     /// Returns the reason if the library cannot reset a group's offsets.
     pub fn cannot_rewind(self) -> Option<&'static str> {
-        (self == Self::Kcat).then_some("kcat cannot move committed offsets")
+        (self == Self::Kcat).then_some("kcat cannot reset committed offsets")
     }
 
     /// Returns the reason if the library cannot set record timestamps.
@@ -102,8 +102,8 @@ impl Library {
     /// Returns the reason if the library may resend or reread records when a broker fails.
     pub fn duplicates_reason(self) -> Option<&'static str> {
         match self {
-            Self::KafkaGo => Some("kafka-go sends again without idempotence, and joins anew"),
-            Self::Node => Some("kafkajs sends again without idempotence, and joins anew"),
+            Self::KafkaGo => Some("kafka-go retries without idempotence, and rejoins the group"),
+            Self::Node => Some("kafkajs retries without idempotence, and rejoins the group"),
             _ => None,
         }
     }
@@ -151,10 +151,7 @@ impl Library {
             Self::Node => node(&source)?,
             Self::Kcat => {
                 let output = cache::run(Command::new("kcat").arg("-V"))?;
-                ensure!(
-                    output.contains(KCAT_VERSION),
-                    "another kcat than {KCAT_VERSION}: {output}"
-                );
+                ensure!(output.contains(KCAT_VERSION), "expected kcat {KCAT_VERSION}: {output}");
                 vec!["kcat".to_owned()]
             }
         };
@@ -375,7 +372,10 @@ impl Program {
         timeouts: Timeouts,
         rack: &str,
     ) -> Result<Process> {
-        ensure!(self.library == Library::FranzGo, "only franz-go tells where it reads");
+        ensure!(
+            self.library == Library::FranzGo,
+            "only franz-go reports which broker it fetches from"
+        );
         let Timeouts { session_ms, heartbeat_ms } = timeouts;
         let mut command = self.command();
         command.args(["consume", broker, topic, group]);

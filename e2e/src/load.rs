@@ -129,7 +129,12 @@ impl Load {
             self.producer.recent_output()
         );
         let acked = self.acked()?;
-        ensure!(acked.len() == self.sent.len(), "{} of {}", acked.len(), self.sent.len());
+        ensure!(
+            acked.len() == self.sent.len(),
+            "{} of {} orders were acknowledged",
+            acked.len(),
+            self.sent.len()
+        );
         let read = self.read_all()?;
         checks::exactly_once(&self.sent, &acked, &read)
             .and_then(|summary| checks::partitions_are_contiguous(&read).map(|_| summary))
@@ -144,7 +149,7 @@ impl Load {
                 let Event::Acked { n, partition, offset } = &timed.event else {
                     bail!("{:?}", timed.event)
                 };
-                let n = n.context("this client does not say which order")?;
+                let n = n.context("this client does not report order numbers")?;
                 let previous = acked.insert(n, (*partition, *offset));
                 ensure!(previous.is_none(), "order {n} was acknowledged twice");
             }
@@ -171,7 +176,9 @@ impl Load {
         };
         let result =
             wait_until("all orders are read", TIMEOUT, || Ok(is_complete(&reader).then_some(())));
-        result.with_context(|| format!("{} of {}", records(&reader).len(), self.sent.len()))?;
+        result.with_context(|| {
+            format!("{} of {} orders were read", records(&reader).len(), self.sent.len())
+        })?;
         thread::sleep(DUPLICATE_WAIT);
         let read = records(&reader);
         reader.stop()?;

@@ -61,7 +61,7 @@ impl Network {
     /// # Errors
     /// Outside a sandbox, or if a system command fails.
     pub fn create(brokers: &[i32]) -> Result<Self> {
-        ensure!(sandbox::is_inside(), "a network is laid inside of a room only");
+        ensure!(sandbox::is_inside(), "a network can be created only inside a sandbox");
         // Named namespaces are files under `/run`, so use a private one.
         run(Command::new("mount").args(["-t", "tmpfs", "none", "/run"]))?;
         ip("link set lo up")?;

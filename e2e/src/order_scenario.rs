@@ -109,7 +109,7 @@ pub fn run_on(
     if let Some(killer) = scenario.killer.take() {
         match killer.stop() {
             Ok(kills) => {
-                println!("{kills} brokers were killed meanwhile");
+                println!("{kills} brokers were killed during the run");
                 if kills < usize::from(brokers) {
                     result = result.and(Err(anyhow!("not every broker was killed: {kills} kills")));
                 }
@@ -170,7 +170,7 @@ impl OrderScenario<'_> {
         // This check is recorded once, later in the scenario, unless it has already failed.
         if result.is_err() {
             self.record(Check::EveryOrder, &result)?;
-            bail!("the groups did not get what was sent");
+            bail!("the groups did not receive all orders");
         }
         let members = records(groups[0]);
         let result = checks::one_reader_per_partition(&members, ORDERS.partitions);
@@ -241,7 +241,7 @@ impl OrderScenario<'_> {
         let killed = victim.kill()?;
         let session = Duration::from_millis(SHORT_SESSION.session_ms);
         let heartbeat = Duration::from_millis(SHORT_SESSION.heartbeat_ms);
-        let description = "the survivors have all partitions";
+        let description = "the survivors own all partitions";
         let moved = wait_until(description, session * 3, || {
             Ok(reassignment_times(&inventory, &victim_partitions, killed))
         })?;
@@ -250,9 +250,13 @@ impl OrderScenario<'_> {
         let is_timed = crate::cache::checks_time_limits();
         let slack = if is_timed { HEARTBEAT_SLACK } else { session / 2 };
         let result = if first + heartbeat + slack < session {
-            Err(format!("a partition moved after {first:.2?}, in a session of {session:?}"))
+            Err(format!(
+                "a partition was reassigned after {first:.2?}, with a session timeout of {session:?}"
+            ))
         } else if is_timed && last > session + heartbeat + Duration::from_secs(1) {
-            Err(format!("partitions moved after {last:.2?}, in a session of {session:?}"))
+            Err(format!(
+                "partitions were reassigned after {last:.2?}, with a session timeout of {session:?}"
+            ))
         } else {
             Ok(format!("{} partitions after {last:.2?}", victim_partitions.len()))
         };
@@ -341,7 +345,7 @@ impl OrderScenario<'_> {
             let members = start_all()?;
             let all_assigned = || members.iter().all(|member| !assignment(member).is_empty());
             let joined =
-                wait_until("all have joined", TIMEOUT, || Ok(all_assigned().then_some(())));
+                wait_until("all members have joined", TIMEOUT, || Ok(all_assigned().then_some(())));
             joined.with_context(|| diagnostics(&members))?;
             Ok(members)
         })
@@ -453,7 +457,9 @@ impl OrderScenario<'_> {
             // A resent record is acknowledged at its last position, which is read after its first.
             let check = || checks::at_least_once(sent, acked, &records(group).concat());
             let result =
-                wait_until("it is read where it was acknowledged", TIMEOUT, || Ok(check().ok()));
+                wait_until("every order is read at its acknowledged position", TIMEOUT, || {
+                    Ok(check().ok())
+                });
             return result.or_else(|_| check());
         }
         // Wait for late duplicates.
@@ -592,7 +598,7 @@ fn diagnostics(members: &[Process]) -> String {
 fn wait_until_stable(members: &[Process]) -> Result<()> {
     let since = Instant::now();
     let all_partitions: Vec<i32> = (0..ORDERS.partitions).collect();
-    let result = wait_until("the group has settled", TIMEOUT, || {
+    let result = wait_until("the group is stable", TIMEOUT, || {
         let has_heartbeats = members.iter().all(|member| has_heartbeat_since(member, since));
         let assignments: Vec<Vec<i32>> = members.iter().map(assignment).collect();
         let mut all = assignments.concat();
@@ -644,7 +650,8 @@ fn reassignment_times(
 /// Waits until the members have together read `expected` distinct orders.
 fn wait_for_count(members: &[Process], expected: usize) -> Result<(), String> {
     let read_count = || checks::first_reads(&records(members).concat()).len();
-    let read = wait_until("all is read", TIMEOUT, || Ok((read_count() >= expected).then_some(())));
+    let read =
+        wait_until("all orders are read", TIMEOUT, || Ok((read_count() >= expected).then_some(())));
     read.map_err(|_| format!("{} of {expected} were read in {TIMEOUT:?}", read_count()))
 }
 
@@ -658,7 +665,8 @@ fn wait_for_orders(members: &[Process], expected: &BTreeSet<u64>) -> Result<(), 
             .collect();
         expected.difference(&seen).count()
     };
-    let read = wait_until("they are read", TIMEOUT, || Ok((missing() == 0).then_some(())));
+    let read =
+        wait_until("the new orders are read", TIMEOUT, || Ok((missing() == 0).then_some(())));
     read.map_err(|_| format!("{} of {} were not read", missing(), expected.len()))
 }
 
@@ -700,7 +708,7 @@ mod tests {
         let read = [record(0), record(1), lost, record(1), record(2)];
         assert_eq!(offsets(&read)?, [0, 1, 2]);
         let duplicated = [record(0), record(1), record(1)];
-        assert_eq!(offsets(&duplicated)?, [0, 1, 1], "it had not lost anything");
+        assert_eq!(offsets(&duplicated)?, [0, 1, 1], "without a lost assignment, duplicates count");
         Ok(())
     }
 }

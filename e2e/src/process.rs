@@ -112,7 +112,7 @@ impl<E: Send + 'static> Process<E> {
     /// # Errors
     /// If the process no longer reads its input.
     pub fn write(&mut self, line: &str) -> Result<()> {
-        let input = self.input.as_ref().context("its input was closed")?;
+        let input = self.input.as_ref().context("standard input is closed")?;
         let result = input.send(line.to_owned() + "\n");
         result.map_err(|_| anyhow!("{} reads no more\n{}", self.name, self.recent_output()))
     }
@@ -260,7 +260,8 @@ pub fn send_signal(pid: u32, signal: &str) -> Result<()> {
 pub fn memory_bytes(pid: u32, field: &str) -> Result<u64> {
     let status = std::fs::read_to_string(format!("/proc/{pid}/status"))?;
     let value = status.lines().find_map(|text| text.strip_prefix(field)?.strip_prefix(':'));
-    let kib = value.and_then(|text| text.trim().strip_suffix(" kB")).context("no such line")?;
+    let kib =
+        value.and_then(|text| text.trim().strip_suffix(" kB")).context("no such memory field")?;
     Ok(kib.parse::<u64>()? * 1024)
 }
 
@@ -292,7 +293,7 @@ pub fn wait_until_every<T>(
             return Ok(poll);
         }
         if Instant::now() > deadline {
-            bail!("waited {timeout:?} in vain until {description}");
+            bail!("timed out after {timeout:?} waiting until {description}");
         }
         thread::sleep(interval);
     }

@@ -59,14 +59,14 @@ impl Check {
         match self {
             Self::EveryOrder => "three groups get every order, exactly once",
             Self::OneReader => "a partition is read by one member of a group",
-            Self::KeyOrder => "order per key holds",
+            Self::KeyOrder => "records with the same key stay in order",
             Self::KeylessSpread => "10,000 records without a key leave no partition empty",
-            Self::Resume => "a restarted group goes on where it left off",
-            Self::Failover => "a killed member's partitions move in time, not before",
+            Self::Resume => "a restarted group resumes where it stopped",
+            Self::Failover => "a killed member's partitions move when its session expires",
             Self::Rewind => "a rewind replays everything",
             Self::RewindByYaml => "a rewind by YAML replays everything",
             Self::LateGroup => "a late group reads from the beginning",
-            Self::HeadersAndTimestamps => "headers and timestamps come back",
+            Self::HeadersAndTimestamps => "headers and timestamps are preserved",
         }
     }
 }
@@ -152,7 +152,7 @@ impl Report {
         self.recorded.push(check);
         if let Some(path) = std::env::var_os(REPORT_ENV) {
             let index =
-                Check::ALL.iter().position(|it| *it == check).context("all lines are in ALL")?;
+                Check::ALL.iter().position(|it| *it == check).context("ALL lists every check")?;
             let (check, claim) = (index + 1, check.description());
             let row = Row { client, brokers: self.brokers, line: check, claim, outcome, detail };
             let mut file = OpenOptions::new().create(true).append(true).open(path)?;

@@ -35,7 +35,7 @@ impl Sandbox {
         let is_skipped = if cache::run(Command::new("id").arg("-u"))?.trim() == "0" {
             cache::is_skipped(suite, &[&["setpriv", "unshare", "ip", "mount"], tools].concat())?
         } else {
-            cache::skip(suite, "this is not root")?
+            cache::skip(suite, "root privileges are required")?
         };
         let program = std::env::current_exe()?;
         Ok((!is_skipped).then_some(Self { program }))

@@ -82,9 +82,9 @@ pub fn klamm_binary() -> Result<PathBuf> {
     }
     // Find `target` from `target/debug/deps/clients-0123` or `target/debug/record-frames`.
     let executable = std::env::current_exe()?;
-    let dir = executable.parent().context("a program lies in a folder")?;
+    let dir = executable.parent().context("an executable has a parent directory")?;
     let profile = if dir.ends_with("deps") { dir.parent() } else { Some(dir) };
-    let profile = profile.context("a test lies in target/debug/deps")?;
+    let profile = profile.context("a test binary is in target/debug/deps")?;
     let target = profile.parent().context("target/debug has a parent")?;
     // Match `cargo xtask test build`, to avoid a second build with other features.
     let mut cargo = Command::new("cargo");
@@ -147,8 +147,8 @@ impl Server {
     pub fn launch(options: &ServerOptions<'_>) -> Result<Self> {
         let dir = tempfile::Builder::new().prefix("klamm-e2e-").tempdir()?;
         let launch = if is_control() {
-            ensure!(options.brokers == 1, "the control is one broker");
-            let tools = Kafka::find()?.context("the control needs java and mvn")?;
+            ensure!(options.brokers == 1, "the Kafka control supports only one broker");
+            let tools = Kafka::find()?.context("the Kafka control needs java and mvn")?;
             LaunchTarget::Kafka { tools, controller_port: free_port()? }
         } else {
             LaunchTarget::Klamm { binary: klamm_binary()? }
@@ -187,7 +187,7 @@ impl Server {
     /// # Errors
     /// If the server is not running.
     pub fn kill(&mut self) -> Result<()> {
-        let mut process = self.process.take().context("the server does not run")?;
+        let mut process = self.process.take().context("the server is not running")?;
         ensure!(process.is_running()?, "the server ended by itself\n{}", process.recent_output());
         process.kill().map(drop)
     }
@@ -197,7 +197,7 @@ impl Server {
     /// # Errors
     /// If the server does not stop cleanly.
     pub fn stop(&mut self) -> Result<()> {
-        let mut process = self.process.take().context("the server does not run")?;
+        let mut process = self.process.take().context("the server is not running")?;
         let status = process.stop()?;
         // The JVM exits with 143 on SIGTERM.
         let is_clean = status.success() || is_control();
@@ -221,7 +221,7 @@ impl Server {
     /// If the server is Apache Kafka.
     pub fn cli(&self) -> Result<KlammCli> {
         let LaunchTarget::Klamm { binary } = &self.launch else {
-            bail!("the control has no klamm")
+            bail!("klamm commands are not available with the Kafka control")
         };
         Ok(KlammCli { binary: binary.clone(), address: self.address(), data_dir: self.data_dir() })
     }
@@ -236,7 +236,7 @@ impl Server {
 
     fn group_status(&self, group: &str) -> Result<Value> {
         let data_dir = self.data_dir();
-        let data_dir = data_dir.to_str().context("the folder's path is not UTF-8")?;
+        let data_dir = data_dir.to_str().context("the directory's path is not UTF-8")?;
         let output = self.klamm(&["get", "groups", group, "--data-dir", data_dir, "-o", "json"])?;
         let output: Value = serde_json::from_str(&output).with_context(|| output.clone())?;
         // The output is a resource or a list with one resource.
@@ -307,7 +307,7 @@ impl Server {
         );
         let file = self.settings_path();
         fs::write(&file, settings)?;
-        let file = file.to_str().context("the folder's path is not UTF-8")?;
+        let file = file.to_str().context("the directory's path is not UTF-8")?;
         let format = ["format", "-t", "MkU3OEVBNTcwNTJENDM2Qg", "-c", file];
         let output = tools.run_tool("kafka.tools.StorageTool", &format)?;
         ensure!(self.data_dir().exists(), "{}: {output}", dir.display());
@@ -416,13 +416,13 @@ impl ScenarioServer for Server {
         if self.endpoint.is_none() {
             return Ok(());
         }
-        let remote_only = wait_until("old records are in the bucket alone", READY_TIMEOUT, || {
+        let remote_only = wait_until("old records are only in the bucket", READY_TIMEOUT, || {
             let status = self.klamm(&["tier", "status", topic, "-o", "json"])?;
             let remote_only =
                 serde_json::from_str::<Value>(&status)?["topics"][topic]["bucket"].as_u64();
             Ok(remote_only.filter(|remote_only| *remote_only >= records))
         })?;
-        println!("{remote_only} records are in the bucket alone");
+        println!("{remote_only} records are only in the bucket");
         self.klamm(&["tier", "verify", topic])?;
         let output = self.klamm(&["tier", "gc"])?;
         ensure!(output.starts_with("removed 0 unreferenced objects"), "{output}");

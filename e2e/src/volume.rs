@@ -29,7 +29,7 @@ impl Volume {
     /// # Errors
     /// Outside a sandbox, or if a system command fails.
     pub fn mount(mount_point: &Path) -> Result<Self> {
-        ensure!(sandbox::is_inside(), "a disk is mounted inside of a room only");
+        ensure!(sandbox::is_inside(), "a disk can be mounted only inside a sandbox");
         let image = mount_point.with_extension("image");
         File::create(&image)?.set_len(BYTES)?;
         run(Command::new("mkfs.ext4").args(["-q", "-m", "0"]).arg(&image))?;
@@ -51,7 +51,7 @@ impl Volume {
         let filler = self.mount_point.join(FILLER);
         let available =
             run(Command::new("df").args(["--output=avail", "-B1"]).arg(&self.mount_point))?;
-        let available = available.lines().last().context("df says nothing")?.trim().to_owned();
+        let available = available.lines().last().context("df printed nothing")?.trim().to_owned();
         if available != "0" {
             // This may fail if the free space has shrunk since `df` ran.
             let _ = run(Command::new("fallocate").args(["-l", &available]).arg(&filler));

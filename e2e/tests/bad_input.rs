@@ -1,11 +1,11 @@
 //! Invalid input, disk faults and resource conflicts must give a clear error with a location and a
 //! hint, and lose no data.
 
-#![allow(clippy::unwrap_used, reason = "a test that cannot go on has failed")]
+#![allow(clippy::unwrap_used, reason = "tests may panic")]
 #![allow(
     clippy::disallowed_methods,
     clippy::print_stdout,
-    reason = "real processes run in real time, beside real files"
+    reason = "end-to-end tests use real processes, time and files"
 )]
 
 use std::ffi::OsStr;
@@ -72,7 +72,7 @@ impl Fixture {
     /// Starts `klamm up` and waits until the topic exists.
     fn up_and_ready(&self, data_dir: &str) -> Process {
         let process = self.up(data_dir);
-        let ready = wait_until("the topic is there", TIMEOUT, || {
+        let ready = wait_until("the topic exists", TIMEOUT, || {
             Ok(self.run(&["topic", "describe", "orders"], "").0.then_some(()))
         });
         ready.unwrap_or_else(|error| panic!("{error:#}\n{}", process.recent_output()));
@@ -126,7 +126,7 @@ impl Fixture {
 
 /// Waits until the output of a running `klamm up` contains all of `expected`.
 fn wait_for_output(process: &Process, expected: &[&str]) {
-    let result = wait_until("it says so", TIMEOUT, || {
+    let result = wait_until("the expected output appears", TIMEOUT, || {
         let output = process.recent_output();
         Ok(expected.iter().all(|text| output.contains(text)).then_some(()))
     });
@@ -231,7 +231,7 @@ fn corrupt_index_is_rebuilt_without_data_loss() {
     up.stop().unwrap();
     let index = fixture.path("data/orders-1/00000000000000000000.index");
     let size = fs::metadata(&index).unwrap().len();
-    assert!(size > 0, "nothing to damage");
+    assert!(size > 0, "the index is empty");
     fs::write(&index, vec![0xa5; usize::try_from(size).unwrap() + 3]).unwrap();
     assert_contains(&doctor(&fixture, "data/orders-1"), &["PROBLEM", ".index"]);
     let mut up = fixture.up_and_ready("data");
@@ -262,19 +262,23 @@ fn corrupt_batch_is_reported_and_never_served() {
     assert_contains(&doctor(&fixture, "data/orders-1"), &["isvalid: false"]);
     let mut up = fixture.up_and_ready("data");
     let (succeeded, read, _) = fixture.consume();
-    assert!(!succeeded, "a reader is told");
+    assert!(!succeeded, "the consumer must fail");
     assert_eq!(read, (0..read.len()).collect::<Vec<_>>());
-    assert!(read.len() < 2000, "a rotten batch was served");
+    assert!(read.len() < 2000, "a corrupt batch was served");
     wait_for_output(&up, &["corrupt batch", "orders-1/00000000000000000000.log", "checksum"]);
-    assert!(!fixture.consume().0, "it is told again");
+    assert!(!fixture.consume().0, "the consumer must fail again");
     assert_eq!(
         up.recent_output().matches("corrupt batch").count(),
         1,
-        "told once: {}",
+        "the corruption must be logged once: {}",
         up.recent_output()
     );
     up.stop().unwrap();
-    assert_eq!(fs::metadata(&log).unwrap().len(), before, "the rest is kept for whoever mends it");
+    assert_eq!(
+        fs::metadata(&log).unwrap().len(),
+        before,
+        "the rest of the log must be kept for repair"
+    );
 }
 
 #[test]
@@ -286,7 +290,7 @@ fn full_disk_rejects_records_without_data_loss() {
     let mut acked = 0;
     while fixture.produce(acked, 500).0 {
         acked += 500;
-        assert!(acked < 20_000, "6 MiB do not hold this");
+        assert!(acked < 20_000, "more was acknowledged than fits in 6 MiB");
     }
     wait_for_output(&up, &["no space left"]);
     let is_prefix = |read: &[usize]| read.len() >= acked && read.iter().copied().eq(0..read.len());
@@ -302,7 +306,7 @@ fn full_disk_rejects_records_without_data_loss() {
     wait_for_output(&up, &["cannot write disk/data/status.json"]);
     // With free space, the broker recovers by itself.
     disk.remount("size=64m");
-    let result = wait_until("records are taken again", TIMEOUT, || {
+    let result = wait_until("records are accepted again", TIMEOUT, || {
         Ok(fixture.produce(0, 1).0.then_some(()))
     });
     result.unwrap_or_else(|error| panic!("{error:#}\n{}", up.recent_output()));
@@ -323,7 +327,7 @@ fn unwritable_log_stops_klamm_up_with_an_error() {
     // Remove the directory, so that the next segment cannot be created.
     fs::remove_dir_all(fixture.path("data/orders-1")).unwrap();
     let was_rejected = (0..20).any(|_| !fixture.produce(0, 500).0);
-    assert!(was_rejected, "5 MB were written to nowhere");
+    assert!(was_rejected, "5 MB were acknowledged without a log directory");
     let status = up.wait(TIMEOUT).unwrap();
     assert_eq!(status.code(), Some(1), "{}", up.recent_output());
     assert_contains(
@@ -335,7 +339,7 @@ fn unwritable_log_stops_klamm_up_with_an_error() {
 /// Returns the output of `klamm doctor log` for a directory with a problem.
 fn doctor(fixture: &Fixture, dir: &str) -> String {
     let output = fixture.command().args(["doctor", "log", dir, "--problems"]).output().unwrap();
-    assert_eq!(output.status.code(), Some(1), "doctor finds nothing");
+    assert_eq!(output.status.code(), Some(1), "doctor found no problem");
     String::from_utf8_lossy(&output.stdout).into_owned()
 }
 

@@ -4,7 +4,7 @@
 #![allow(
     clippy::unwrap_used,
     clippy::disallowed_methods,
-    reason = "a test that cannot go on has failed; real processes run in real time, beside real files"
+    reason = "end-to-end tests use real processes, time and files, and may panic"
 )]
 
 use std::net::Ipv4Addr;
@@ -70,7 +70,7 @@ fn s3_server_satisfies_the_bucket_contract() {
 
 #[test]
 fn misconfiguration_is_reported_with_its_remedy() {
-    if cache::is_skipped("wrong settings of S3", TOOLS).unwrap() {
+    if cache::is_skipped("invalid S3 settings", TOOLS).unwrap() {
         return;
     }
     let server = S3Server::start(&["tier"], true).unwrap();
@@ -86,7 +86,7 @@ fn misconfiguration_is_reported_with_its_remedy() {
     ];
     let closed_endpoint = format!("https://127.0.0.1:{}", server::free_port().unwrap());
     for (key, value, expected) in [
-        ("klamm.tier.bucket", "s3://tier", "all is well"),
+        ("klamm.tier.bucket", "s3://tier", "success"),
         ("klamm.tier.bucket", "s3://tear", "has no bucket tear; hint: create it"),
         (
             "klamm.tier.credentials.dir",
@@ -129,14 +129,14 @@ fn misconfiguration_is_reported_with_its_remedy() {
             let rng = World::real(RealOptions::default()).rng;
             probe(&*open(&settings).await, &*rng).await
         });
-        let outcome = outcome.map_or_else(|error| error.to_string(), |_| "all is well".to_owned());
+        let outcome = outcome.map_or_else(|error| error.to_string(), |_| "success".to_owned());
         assert!(outcome.contains(expected), "{key}={value}: {outcome}");
     }
 }
 
 #[test]
 fn rotated_keys_take_effect() {
-    if cache::is_skipped("rotated keys of S3", TOOLS).unwrap() {
+    if cache::is_skipped("rotated S3 keys", TOOLS).unwrap() {
         return;
     }
     let server = S3Server::start(&["tier"], false).unwrap();
@@ -158,7 +158,7 @@ fn rotated_keys_take_effect() {
 
 #[test]
 fn store_faults_are_retried_and_never_misinterpreted() {
-    if cache::is_skipped("S3 in trouble", TOOLS).unwrap() {
+    if cache::is_skipped("S3 faults", TOOLS).unwrap() {
         return;
     }
     let server = S3Server::start(&["tier"], false).unwrap();
@@ -252,7 +252,7 @@ fn store_faults_are_retried_and_never_misinterpreted() {
 #[test]
 fn order_scenario_passes_with_its_records_in_a_bucket() {
     for library in [Library::Java, Library::Python, Library::FranzGo] {
-        let suite = format!("the story of {} with a bucket", library.name());
+        let suite = format!("the order scenario of {} with a bucket", library.name());
         if cache::is_skipped(&suite, &[library.tools(), TOOLS].concat()).unwrap() {
             continue;
         }

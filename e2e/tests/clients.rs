@@ -1,14 +1,14 @@
 //! Runs the order scenario with six clients, each on its own server: one broker, and three that are
 //! killed in turn. Also tests the admin client and schema serializers.
 
-#![allow(clippy::unwrap_used, reason = "a test that cannot go on has failed")]
+#![allow(clippy::unwrap_used, reason = "tests may panic")]
 
 use e2e::cluster::Cluster;
 use e2e::library::{self, Library};
 use e2e::{cache, order_scenario};
 
 fn run_scenario(library: Library, brokers: u16) {
-    let suite = format!("the story of {} with {brokers} brokers", library.name());
+    let suite = format!("the order scenario of {} with {brokers} brokers", library.name());
     if cache::is_skipped(&suite, library.tools()).unwrap() {
         return;
     }

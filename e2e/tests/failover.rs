@@ -8,7 +8,7 @@
 #![allow(
     clippy::disallowed_methods,
     clippy::print_stdout,
-    reason = "real processes run in real time, beside real files"
+    reason = "end-to-end tests use real processes, time and files"
 )]
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -61,7 +61,7 @@ fn no_acknowledged_record_is_lost_across_broker_restarts() -> Result<()> {
         return Ok(());
     }
     let count: usize = match std::env::var("KLAMM_E2E_KILLS") {
-        Ok(text) => text.parse().context("KLAMM_E2E_KILLS is a number")?,
+        Ok(text) => text.parse().context("KLAMM_E2E_KILLS must be a number")?,
         Err(_) => 3,
     };
     let mut cluster = Cluster::start(3, &["offsets.topic.num.partitions=3"])?;
@@ -122,9 +122,9 @@ fn unregistered_broker_resets_connections() -> Result<()> {
     }
     // Without a quorum, the broker cannot register.
     cluster.start_broker(1)?;
-    let error_kind = wait_until("its listener is open", TIMEOUT, || {
+    let error_kind = wait_until("the broker's listener is open", TIMEOUT, || {
         let result = cluster.partition_states(1, TOPIC);
-        let error = result.err().context("it answers")?;
+        let error = result.err().context("the unregistered broker responded")?;
         let kind = error.downcast_ref::<std::io::Error>().map(std::io::Error::kind);
         Ok(kind.filter(|kind| *kind != ErrorKind::ConnectionRefused))
     })?;

@@ -22,7 +22,7 @@ impl Tool<'_> {
     fn finalized(&self) -> Result<String> {
         let output = self.run("describe")?;
         let line = output.lines().find(|line| line.contains(FEATURE)).map(str::to_owned);
-        line.ok_or_else(|| anyhow::anyhow!("it is not shown: {output}"))
+        line.ok_or_else(|| anyhow::anyhow!("the feature is not listed: {output}"))
     }
 }
 

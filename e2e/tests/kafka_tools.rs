@@ -5,7 +5,7 @@
     clippy::disallowed_methods,
     clippy::print_stdout,
     clippy::unwrap_used,
-    reason = "real processes run beside real files; a test that cannot go on has failed"
+    reason = "end-to-end tests use real processes and files, and may panic"
 )]
 
 use std::collections::BTreeSet;
@@ -50,7 +50,7 @@ impl Tools {
     fn file(&self, name: &str, text: &str) -> Result<String> {
         let path = self.scratch.path().join(name);
         fs::write(&path, text)?;
-        path.to_str().map(str::to_owned).context("the folder's path is not UTF-8")
+        path.to_str().map(str::to_owned).context("the directory's path is not UTF-8")
     }
 
     /// Returns the partitions that `kafka-topics --describe` lists.
@@ -152,7 +152,7 @@ fn reassignments(tools: &Tools) -> Result<()> {
     let plan = tools.file("plan.json", &plan)?;
     let output = tools.run(REASSIGN, &["--execute", "--reassignment-json-file", &plan])?;
     ensure!(output.contains("Successfully started partition reassignments"), "{output}");
-    wait_until("the moves are complete", TIMEOUT, || {
+    wait_until("the reassignments are complete", TIMEOUT, || {
         let verify = ["--verify", "--reassignment-json-file", &plan];
         let output = tools.run(REASSIGN, &verify)?;
         Ok((output.matches("is completed").count() == 3).then_some(()))
@@ -177,7 +177,7 @@ fn elections(tools: &mut Tools) -> Result<()> {
     tools.cluster.kill(2)?;
     let is_not_preferred =
         |partition: &PartitionDescription| partition.leader != partition.replicas[0];
-    wait_until("others lead", TIMEOUT, || {
+    wait_until("other brokers are the leaders", TIMEOUT, || {
         let partitions = tools.describe_partitions()?;
         Ok(partitions.iter().all(|it| it.leader != "2" && it.isr.len() == 2).then_some(()))
     })?;
@@ -188,7 +188,7 @@ fn elections(tools: &mut Tools) -> Result<()> {
     tools.cluster.wait_until_in_sync(TOPIC)?;
     ensure!(
         tools.describe_partitions()?.iter().any(is_not_preferred),
-        "nothing is to be given back"
+        "all leaders are already the preferred ones"
     );
 
     let all = ["--election-type", "preferred", "--all-topic-partitions"];

@@ -1,7 +1,7 @@
 //! Tests that Kafka's `DumpLogSegments` reads Klamm's logs and that Klamm reads Kafka's, with all
 //! codecs and with idempotent and transactional producers.
 
-#![allow(clippy::unwrap_used, reason = "a test that cannot go on has failed")]
+#![allow(clippy::unwrap_used, reason = "a panic fails the test")]
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -171,7 +171,7 @@ fn count_records(log: &mut PartitionLog) -> usize {
         let pieces = match log.read(request).unwrap() {
             ReadSource::Memory(pieces) => pieces,
             ReadSource::File(job) => job.run().unwrap(),
-            ReadSource::Remote => panic!("nothing is in a bucket"),
+            ReadSource::Remote => panic!("the log has no remote segments"),
         };
         for batch in pieces.iter().flat_map(|piece| wire::record::Batches::new(piece)) {
             let batch = batch.unwrap();

@@ -3,11 +3,11 @@
 //!
 //! `KLAMM_E2E_FRAMES` sets the number of frames (20,000 by default) and `KLAMM_E2E_SEED` the seed.
 
-#![allow(clippy::unwrap_used, reason = "a test that cannot go on has failed")]
+#![allow(clippy::unwrap_used, reason = "a panic fails the test")]
 #![allow(
     clippy::disallowed_methods,
     clippy::print_stdout,
-    reason = "real processes run in real time, beside real files"
+    reason = "end-to-end tests use real processes, time and files"
 )]
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -55,7 +55,7 @@ fn mutated_frames_do_not_crash_a_broker_or_exhaust_its_memory() -> Result<()> {
     let mut descriptors = 0;
     let mutator = Mutator::new(seed, &frames);
     let sent = send::send_all(port, &mutator, count, |_| {
-        ensure!(broker.is_running()?, "the broker has ended");
+        ensure!(broker.is_running()?, "the broker exited");
         descriptors = descriptors.max(broker.descriptors()?);
         Ok(())
     });
@@ -71,21 +71,23 @@ fn mutated_frames_do_not_crash_a_broker_or_exhaust_its_memory() -> Result<()> {
     // There are no frames for inter-broker APIs.
     counts.retain(|key, _| frames.iter().any(|frame| frame.key == *key));
     println!(
-        "{count} frames (seed {seed}) from {} valid ones in {elapsed:.0?}: {} answered, {} ended their \
-         connection, {} silent; at most {descriptors} descriptors",
+        "{count} frames (seed {seed}) from {} valid ones in {elapsed:.0?}: {} got a response, {} closed the connection, {} got no response; at most {descriptors} file descriptors",
         frames.len(),
         sent.responded,
         sent.closed,
         sent.timed_out
     );
-    println!("memory: {} KiB when ready, {} KiB at most", memory >> 10, peak >> 10);
+    println!("memory: {} KiB at startup, {} KiB peak", memory >> 10, peak >> 10);
     let undertested = print_table(&sent, &before, &counts);
     let log = broker.log()?;
 
     let panics: Vec<&str> = log.lines().filter(|line| line.contains("panicked")).collect();
     ensure!(panics.is_empty(), "{} panics:\n{}", panics.len(), panics.join("\n"));
-    ensure!(undertested.is_empty(), "less than {DECODED_PERCENT_MIN} % were read: {undertested:?}");
-    ensure!(peak <= memory + MEMORY_GROWTH_MAX, "{} MiB more memory", (peak - memory) >> 20);
+    ensure!(
+        undertested.is_empty(),
+        "less than {DECODED_PERCENT_MIN} % of frames were decoded: {undertested:?}"
+    );
+    ensure!(peak <= memory + MEMORY_GROWTH_MAX, "memory grew by {} MiB", (peak - memory) >> 20);
     broker.stop()
 }
 
@@ -103,7 +105,7 @@ fn check_version_coverage(broker: &Broker, frames: &[Frame]) -> Result<()> {
         client_software_version: "1".into(),
         ..Default::default()
     })?;
-    ensure!(!response.api_keys.is_empty(), "nothing is served");
+    ensure!(!response.api_keys.is_empty(), "ApiVersions lists no APIs");
     for api in &response.api_keys {
         let is_old_produce = |version: &i16| api.api_key == 0 && *version < 3;
         for version in (api.min_version..=api.max_version).filter(|it| !is_old_produce(it)) {
@@ -124,7 +126,7 @@ fn print_table(
     after: &BTreeMap<ApiKey, RequestCounts>,
 ) -> Vec<&'static str> {
     let mut undertested = Vec::new();
-    println!("| API | sent | at a version that is served | header read | body read | % of sent |");
+    println!("| API | sent | supported version | header decoded | body decoded | % of sent |");
     println!("| --- | --- | --- | --- | --- | --- |");
     for (key, after) in after {
         let before = before.get(key).copied().unwrap_or_default();
@@ -146,7 +148,7 @@ fn print_table(
     let is_known = |api: &i16| after.keys().any(|key| key.number() == *api);
     let other: u64 =
         sent.by_api_version.iter().filter(|((api, _), _)| !is_known(api)).map(|(_, n)| n).sum();
-    println!("| none of them | {other} | | | | |");
+    println!("| unknown API | {other} | | | | |");
     undertested
 }
 
@@ -154,7 +156,7 @@ fn print_table(
 fn check_partition_limit(broker: &Broker) -> Result<()> {
     let check_rejected = |code: i16, message: Option<Str>| {
         ensure!(code == ErrorCode::PolicyViolation.number(), "{code} {message:?}");
-        let message = message.context("no reason")?;
+        let message = message.context("no error message")?;
         ensure!(message.contains("partitions exceed the limit"), "{message}");
         Ok(())
     };

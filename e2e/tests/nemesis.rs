@@ -1,7 +1,7 @@
 //! Short runs of the fault-injection programs behind `cargo xtask check nemesis`,
 //! `cargo xtask check failover` and `cargo xtask check power`.
 
-#![allow(clippy::disallowed_methods, reason = "real processes run in real time")]
+#![allow(clippy::disallowed_methods, reason = "end-to-end tests use real processes and time")]
 
 use std::process::Command;
 

@@ -5,7 +5,7 @@
 #![allow(
     clippy::disallowed_methods,
     clippy::print_stdout,
-    reason = "real processes run in real time, beside real files"
+    reason = "end-to-end tests use real processes, time and files"
 )]
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -94,34 +94,44 @@ fn consumer_fetches_from_its_rack_and_fails_over_without_loss() -> Result<()> {
         program.consume_in_rack(&cluster.bootstrap(), TOPIC, "near", MEMBER_TIMEOUTS, &rack)?;
     let mut load = Load::start(program, &cluster.bootstrap(), TOPIC, Order::page_view)?;
 
-    wait_for_fetches_from("all comes from the rack", &mut load, &consumer, |broker| {
-        broker == LOCAL_BROKER
-    })?;
+    wait_for_fetches_from(
+        "all partitions are fetched from the local rack",
+        &mut load,
+        &consumer,
+        |broker| broker == LOCAL_BROKER,
+    )?;
     let settled = Instant::now();
     load.send_for(PHASE_DURATION)?;
     let cross_rack = fetch_counts(&consumer, settled);
     let cross_rack: Vec<_> =
         cross_rack.iter().filter(|((_, broker), _)| *broker != LOCAL_BROKER).collect();
-    ensure!(cross_rack.is_empty(), "partition, broker and records: {cross_rack:?}");
+    ensure!(cross_rack.is_empty(), "cross-rack fetches, by partition and broker: {cross_rack:?}");
 
     cluster.kill(LOCAL_BROKER)?;
-    wait_for_fetches_from("all comes from elsewhere", &mut load, &consumer, |broker| {
-        broker != LOCAL_BROKER
-    })
+    wait_for_fetches_from(
+        "all partitions are fetched from other racks",
+        &mut load,
+        &consumer,
+        |broker| broker != LOCAL_BROKER,
+    )
     .with_context(|| cluster.recent_output())?;
     load.send_for(PHASE_DURATION)?;
     cluster.start_broker(LOCAL_BROKER)?;
     cluster.wait_until_ready(LOCAL_BROKER)?;
     cluster.wait_until_in_sync(TOPIC)?;
-    wait_for_fetches_from("all comes from the rack again", &mut load, &consumer, |broker| {
-        broker == LOCAL_BROKER
-    })
+    wait_for_fetches_from(
+        "all partitions are fetched from the local rack again",
+        &mut load,
+        &consumer,
+        |broker| broker == LOCAL_BROKER,
+    )
     .with_context(|| cluster.recent_output())?;
 
     let sent = load.sent();
     let count = load.finish().with_context(|| cluster.recent_output())?;
     let is_complete = || Ok((records(&consumer).len() >= sent).then_some(()));
-    wait_until("all is read", TIMEOUT, is_complete).with_context(|| consumer.recent_output())?;
+    wait_until("all records are consumed", TIMEOUT, is_complete)
+        .with_context(|| consumer.recent_output())?;
     std::thread::sleep(DUPLICATE_WAIT);
     let consumed = records(&consumer);
     ensure!(consumed.len() == sent, "{} of {sent} were read", consumed.len());
@@ -134,7 +144,7 @@ fn consumer_fetches_from_its_rack_and_fails_over_without_loss() -> Result<()> {
         same_rack.sum()
     });
     println!(
-        "{count} orders, {same_rack} of them from the rack, none lost, duplicated or reordered"
+        "{count} orders, {same_rack} of them from the local rack, none lost, duplicated or reordered"
     );
     consumer.stop().map(drop)
 }

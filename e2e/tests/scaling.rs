@@ -6,7 +6,7 @@
     clippy::disallowed_methods,
     clippy::print_stdout,
     clippy::unwrap_used,
-    reason = "real processes run in real time; a test that cannot go on has failed"
+    reason = "end-to-end tests use real processes and time; a panic fails the test"
 )]
 
 use std::collections::BTreeSet;
@@ -74,14 +74,16 @@ fn scale_out_and_in(cluster: &mut Cluster) -> Result<()> {
         cluster.klamm(&["cluster", "lease", "acquire", &broker, "--holder", "scaling"])?;
         let second = cluster.klamm(&["cluster", "lease", "acquire", "1", "--holder", "other"]);
         let rejection = second.err().map(|error| format!("{error:#}"));
-        let rejection = rejection.context("two disruptions at once")?;
+        let rejection = rejection.context("a second disruption lease was granted")?;
         ensure!(rejection.contains("scaling holds the lease"), "{rejection}");
         cluster.klamm(&["cluster", "drain", &broker, "--wait", "--within", "90s"])?;
         cluster.klamm(&["cluster", "lease", "release", &broker, "--holder", "scaling"])?;
         ensure!(cluster.remove_broker()? == id);
         // The broker counts as running until its session expires.
         let unregister = ["cluster", "unregister", &broker];
-        wait_until("it is forgotten", TIMEOUT, || Ok(cluster.klamm(&unregister).ok().map(drop)))?;
+        wait_until("the broker is unregistered", TIMEOUT, || {
+            Ok(cluster.klamm(&unregister).ok().map(drop))
+        })?;
     }
     let states = cluster.wait_until_in_sync(TOPIC)?;
     ensure!(states.iter().all(|state| state.isr.len() == 3), "{states:?}");
@@ -92,8 +94,9 @@ fn scale_out_and_in(cluster: &mut Cluster) -> Result<()> {
 fn wait_for_voters(cluster: &Cluster, expected: &BTreeSet<i32>) -> Result<()> {
     let current_voters =
         || cluster.voters().map(|voters| voters.into_iter().collect::<BTreeSet<i32>>());
-    let result =
-        wait_until("they vote", TIMEOUT, || Ok((current_voters()? == *expected).then_some(())));
+    let result = wait_until("the quorum has the expected voters", TIMEOUT, || {
+        Ok((current_voters()? == *expected).then_some(()))
+    });
     result.with_context(|| {
         format!("{:?}, not {expected:?}\n{}", current_voters(), cluster.recent_output())
     })
@@ -109,7 +112,7 @@ fn replication_factor_changes_from_three_to_two_and_back() {
 fn change_replication_factor(cluster: &Cluster) -> Result<()> {
     for count in [2, 3] {
         cluster.klamm(&["topic", "set-replicas", TOPIC, "--to", &count.to_string()])?;
-        wait_until("the replicas are as many", TIMEOUT, || {
+        wait_until("the replication factor has changed", TIMEOUT, || {
             let states = cluster.wait_until_in_sync(TOPIC)?;
             Ok(states.iter().all(|state| state.replicas.len() == count).then_some(()))
         })?;
@@ -128,7 +131,9 @@ fn replace_all_disks(cluster: &mut Cluster) -> Result<()> {
     // One of these brokers is the active controller when its disk is replaced.
     for id in cluster.ids() {
         let check = ["cluster", "restart-check", &id.to_string()];
-        wait_until("it may go", TIMEOUT, || Ok(cluster.klamm(&check).ok().map(drop)))?;
+        wait_until("the restart check passes", TIMEOUT, || {
+            Ok(cluster.klamm(&check).ok().map(drop))
+        })?;
         cluster.kill(id)?;
         cluster.replace_disk(id)?;
         cluster.start_broker(id)?;

@@ -48,7 +48,7 @@ fn resets(platform: &FakePlatform) -> usize {
 }
 
 fn status(platform: &FakePlatform) -> ConsumerGroupStatus {
-    platform.group("inventory").and_then(|it| it.status).expect("it was written")
+    platform.group("inventory").and_then(|it| it.status).expect("the status was written")
 }
 
 fn phase(platform: &FakePlatform) -> Option<ResetPhase> {
@@ -57,7 +57,7 @@ fn phase(platform: &FakePlatform) -> Option<ResetPhase> {
 
 fn set_members(platform: &FakePlatform, members: i32) {
     let mut state = platform.model.state.borrow_mut();
-    state.groups.get_mut("inventory").expect("it is there").members = members;
+    state.groups.get_mut("inventory").expect("the object exists").members = members;
 }
 
 #[test]
@@ -66,7 +66,7 @@ fn status_shows_state_members_and_lag() {
     settle(&platform, 0);
     let status = status(&platform);
     assert_eq!((status.state, status.members), (Some(GroupState::Stable), 3));
-    let lag = status.lag.clone().expect("it has committed offsets");
+    let lag = status.lag.clone().expect("the group has committed offsets");
     assert_eq!((lag.total, lag.max, lag.uncommitted), (90, 50, 0));
     // In the model, one record is written per second.
     assert_eq!(lag.behind_since.as_deref(), Some("1970-01-01T00:00:50Z"));
@@ -91,16 +91,28 @@ fn lag_updates_are_rate_limited_and_other_changes_are_immediate() {
     run(reconciler.reconcile_all(at(now)));
     let grow = |to| {
         let mut state = platform.model.state.borrow_mut();
-        state.topics.get_mut("orders").expect("it is there").log.1 = to;
+        state.topics.get_mut("orders").expect("the object exists").log.1 = to;
     };
     grow(200);
-    assert_eq!(run(reconciler.reconcile_all(at(now + 1))).written, 1, "the first in a while");
+    assert_eq!(
+        run(reconciler.reconcile_all(at(now + 1))).written,
+        1,
+        "the first change is written immediately"
+    );
     grow(300);
-    assert_eq!(run(reconciler.reconcile_all(at(now + 2))).written, 0, "a second later");
+    assert_eq!(
+        run(reconciler.reconcile_all(at(now + 2))).written,
+        0,
+        "a change within the interval is not written"
+    );
     set_members(&platform, 2);
     assert_eq!(run(reconciler.reconcile_all(at(now + 2))).written, 1, "a member joined");
     grow(400);
-    assert_eq!(run(reconciler.reconcile_all(at(now + 4))).written, 1, "two seconds later");
+    assert_eq!(
+        run(reconciler.reconcile_all(at(now + 4))).written,
+        1,
+        "a change after the interval is written"
+    );
 }
 
 #[test]
@@ -162,7 +174,7 @@ fn dry_run_shows_the_plan_and_changes_nothing() {
     let platform = setup("reset: {token: a, to: {position: Earliest}, dryRun: true}", 3);
     settle(&platform, 0);
     assert_eq!((committed(&platform), phase(&platform)), (vec![50, 60], Some(ResetPhase::Planned)));
-    let plan = status(&platform).last_reset.expect("it was written").plan;
+    let plan = status(&platform).last_reset.expect("the reset is in the status").plan;
     assert_eq!((plan[1].from, plan[1].to), (Some(60), Some(10)));
 }
 
@@ -189,7 +201,7 @@ fn a_reset_waits_no_longer_than_its_deadline() {
     assert_eq!(phase(&platform), Some(ResetPhase::Rejected));
     set_members(&platform, 0);
     settle(&platform, 400);
-    assert_eq!(committed(&platform), [50, 60], "rejected is for good");
+    assert_eq!(committed(&platform), [50, 60], "a rejection is final");
 }
 
 #[test]
@@ -214,18 +226,22 @@ fn reset_runs_once_per_token_even_if_the_status_is_lost() {
     let now = settle(&platform, 0);
     {
         let mut state = platform.model.state.borrow_mut();
-        let group = state.groups.get_mut("inventory").expect("it is there");
+        let group = state.groups.get_mut("inventory").expect("the object exists");
         group.committed.insert(Partition::new("orders", 0), 77);
     }
     let now = settle(&platform, now);
-    assert_eq!(committed(&platform), [77, 10], "the group read on");
+    assert_eq!(committed(&platform), [77, 10], "the group's later commit is kept");
     // Discard the operator's state, including all statuses.
     platform.resources.borrow_mut().clear();
     let empty_status =
         FakePlatform::from_yaml(&group("reset: {token: a, to: {position: Earliest}}"));
     platform.resources.replace(empty_status.resources.take());
     let now = settle(&platform, now);
-    assert_eq!((committed(&platform), resets(&platform)), (vec![77, 10], 1), "the journal knows");
+    assert_eq!(
+        (committed(&platform), resets(&platform)),
+        (vec![77, 10], 1),
+        "the reset history prevents a second reset"
+    );
     assert_eq!(phase(&platform), Some(ResetPhase::Complete));
     platform.apply(&group("reset: {token: b, to: {snapshot: a}}"));
     settle(&platform, now);
@@ -304,8 +320,8 @@ fn reset_overwritten_by_a_member_is_reported() {
     assert_eq!(phase(&platform), Some(ResetPhase::Complete));
     {
         let mut state = platform.model.state.borrow_mut();
-        let group = state.groups.get_mut("inventory").expect("it is there");
-        group.reset_history.get_mut("a").expect("it was done").is_overwritten = true;
+        let group = state.groups.get_mut("inventory").expect("the object exists");
+        group.reset_history.get_mut("a").expect("the reset was executed").is_overwritten = true;
     }
     settle(&platform, now);
     assert_eq!(phase(&platform), Some(ResetPhase::Overwritten));

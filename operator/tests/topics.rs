@@ -42,12 +42,12 @@ fn put_topic(platform: &FakePlatform, name: &str, topic: ModelTopic) {
 fn a_declared_topic_is_created_with_its_settings() {
     let platform = setup("partitions: 12, retention: {time: 1d}, compression: Zstd");
     settle(&platform, 0);
-    let topic = broker_topic(&platform, "orders").expect("it was created");
+    let topic = broker_topic(&platform, "orders").expect("the topic was created");
     assert_eq!(topic.partitions, 12);
     assert_eq!(topic.config["retention.ms"], "86400000");
     assert_eq!(topic.config["compression.type"], "zstd");
     assert_eq!(platform.topic_ready("orders"), "True Created");
-    let status = platform.topic("orders").and_then(|it| it.status).expect("it was written");
+    let status = platform.topic("orders").and_then(|it| it.status).expect("the status was written");
     assert_eq!((status.partitions, status.topic_id.as_deref()), (Some(12), Some("id-1")));
 }
 
@@ -56,18 +56,14 @@ fn local_retention_is_applied_and_tiering_can_be_disabled() {
     let platform = setup("partitions: 1, tiering: {localTime: 6h, localBytes: 5Gi}");
     let now = settle(&platform, 0);
     let tiering_config = || {
-        let config = broker_topic(&platform, "orders").expect("it was created").config;
+        let config = broker_topic(&platform, "orders").expect("the topic was created").config;
         let keys = ["remote.storage.enable", "local.retention.ms", "local.retention.bytes"];
         keys.map(|key| config.get(key).cloned().unwrap_or_default())
     };
     assert_eq!(tiering_config(), ["true", "21600000", "5368709120"]);
     platform.apply(&topic("orders", "partitions: 1, tiering: {enabled: false}"));
     settle(&platform, now);
-    assert_eq!(
-        tiering_config(),
-        ["false", "21600000", "5368709120"],
-        "what is listed nowhere stays"
-    );
+    assert_eq!(tiering_config(), ["false", "21600000", "5368709120"], "unlisted settings are kept");
 }
 
 #[test]
@@ -76,11 +72,11 @@ fn spec_change_adds_partitions_and_updates_the_config() {
     let now = settle(&platform, 0);
     platform.apply(&topic("orders", "partitions: 6, config: {segment.bytes: \"1048576\"}"));
     settle(&platform, now);
-    let topic = broker_topic(&platform, "orders").expect("it is there");
+    let topic = broker_topic(&platform, "orders").expect("the object exists");
     assert_eq!((topic.partitions, topic.config["segment.bytes"].as_str()), (6, "1048576"));
     assert_eq!(platform.topic_ready("orders"), "True InSync");
     let drift = platform.topic("orders").and_then(|it| it.status).and_then(|it| it.drift);
-    assert_eq!(drift, None, "an edit is no drift");
+    assert_eq!(drift, None, "a spec change is not drift");
 }
 
 #[test]
@@ -94,16 +90,16 @@ fn external_change_is_reverted_and_counted_as_drift() {
     );
     let now = settle(&platform, now);
     assert_eq!(
-        broker_topic(&platform, "orders").expect("it is there").config["segment.bytes"],
+        broker_topic(&platform, "orders").expect("the object exists").config["segment.bytes"],
         "1048576"
     );
     assert_eq!(platform.topic_ready("orders"), "True DriftCorrected");
     let drift = platform.topic("orders").and_then(|it| it.status).and_then(|it| it.drift);
-    let drift = drift.expect("it was counted");
+    let drift = drift.expect("the drift was counted");
     assert_eq!((drift.count, drift.keys), (1, vec!["segment.bytes".to_owned()]));
     let writes = platform.writes.get();
     settle(&platform, now);
-    assert_eq!(platform.writes.get(), writes, "nothing to do writes nothing");
+    assert_eq!(platform.writes.get(), writes, "a reconcile without changes writes nothing");
 }
 
 /// Brokers report values in canonical form, so a different spelling would otherwise be corrected in
@@ -112,7 +108,7 @@ fn external_change_is_reverted_and_counted_as_drift() {
 fn config_values_are_compared_in_canonical_form() {
     let platform = setup("config: {cleanup.policy: \"compact, delete\", preallocate: \"True\"}");
     settle(&platform, 0);
-    let config = broker_topic(&platform, "orders").expect("it was created").config;
+    let config = broker_topic(&platform, "orders").expect("the topic was created").config;
     assert_eq!(config["cleanup.policy"], "compact,delete");
     assert_eq!(config["preallocate"], "true");
 }
@@ -141,7 +137,11 @@ fn rejected_resource_does_not_adopt_a_topic_created_later() {
     let platform = setup("existing: Fail");
     let mut reconciler = Reconciler::new(platform.clone());
     run(reconciler.reconcile_all(at(0)));
-    assert_eq!(broker_topic(&platform, "orders"), None, "it is noted first that there is none");
+    assert_eq!(
+        broker_topic(&platform, "orders"),
+        None,
+        "the first pass only records that the topic does not exist"
+    );
     platform.apply(&topic("orders", "existing: Fail, replicas: 3"));
     run(reconciler.reconcile_all(at(1)));
     put_topic(&platform, "orders", existing(3, &[]));
@@ -158,7 +158,7 @@ fn config_is_applied_although_lowering_partitions_is_rejected() {
     settle(&platform, 0);
     platform.apply(&topic("orders", "partitions: 2, config: {segment.bytes: \"1048576\"}"));
     settle(&platform, 1);
-    let topic = broker_topic(&platform, "orders").expect("it is there");
+    let topic = broker_topic(&platform, "orders").expect("the object exists");
     assert_eq!((topic.partitions, topic.config["segment.bytes"].as_str()), (3, "1048576"));
     assert_eq!(platform.topic_ready("orders"), "False PartitionsLower");
 }
@@ -178,7 +178,7 @@ fn unlisted_settings_follow_the_config_policy() {
         let platform = setup(&format!("configPolicy: {policy}, unmanagedConfig: [cleanup.policy]"));
         put_topic(&platform, "orders", existing(1, &initial));
         settle(&platform, 0);
-        let topic = broker_topic(&platform, "orders").expect("it is there");
+        let topic = broker_topic(&platform, "orders").expect("the object exists");
         assert_eq!(topic.config.len(), remaining, "{policy}");
         assert_eq!(topic.config["cleanup.policy"], "compact", "{policy}: unmanaged");
         assert_eq!(platform.topic_ready("orders"), "True Adopted");
@@ -194,8 +194,12 @@ fn externally_recreated_topic_is_not_modified() {
     assert_eq!(platform.topic_ready("orders"), "False RecreatedExternally");
     platform.delete("orders");
     settle(&platform, now);
-    assert_eq!(broker_topic(&platform, "orders"), Some(existing(1, &[])), "nor deleted");
-    assert_eq!(platform.topic("orders"), None, "and the resource goes");
+    assert_eq!(
+        broker_topic(&platform, "orders"),
+        Some(existing(1, &[])),
+        "the foreign topic is not deleted"
+    );
+    assert_eq!(platform.topic("orders"), None, "the resource is removed");
 }
 
 #[test]
@@ -254,7 +258,10 @@ fn first_of_two_conflicting_resources_keeps_the_topic() {
     assert_eq!(broker_topic(&platform, "orders").map(|it| it.partitions), Some(3));
     platform.delete("a");
     let now = settle(&platform, now);
-    assert!(broker_topic(&platform, "orders").is_some(), "the loser deletes nothing");
+    assert!(
+        broker_topic(&platform, "orders").is_some(),
+        "the conflicting resource deletes nothing"
+    );
     platform.delete("b");
     settle(&platform, now);
     assert_eq!(broker_topic(&platform, "orders"), None);
@@ -280,7 +287,7 @@ fn a_topic_outlives_its_cluster() {
     platform.delete("orders");
     settle(&platform, now);
     assert!(broker_topic(&platform, "orders").is_some(), "Delete is downgraded to Retain");
-    assert!(platform.resources.borrow().is_empty(), "nothing waits for anything");
+    assert!(platform.resources.borrow().is_empty(), "no deletion is blocked");
 }
 
 /// Events from two watches arrive in no fixed order.
@@ -306,7 +313,7 @@ fn unreachable_brokers_are_not_called_once_per_topic() {
     platform.model.unreachable_from.set(Some(outage_start));
     run(Reconciler::new(platform.clone()).reconcile_all(at(now + 1)));
     let failed_calls = platform.model.calls.get() - outage_start;
-    assert!((1..10).contains(&failed_calls), "{failed_calls} questions to nobody");
+    assert!((1..10).contains(&failed_calls), "{failed_calls} calls to unreachable brokers");
     assert_eq!(platform.topic_ready("orders-99"), "False ClusterNotReady");
 }
 
@@ -343,7 +350,7 @@ fn replication_factor_is_changed_to_match_the_spec() {
         Some((1, 0))
     );
     assert_eq!(platform.topic_ready("orders"), "True InSync");
-    let status = platform.topic("orders").and_then(|it| it.status).expect("it was written");
+    let status = platform.topic("orders").and_then(|it| it.status).expect("the status was written");
     assert_eq!((status.replicas, status.moving_partitions), (Some(1), None));
 }
 
@@ -395,7 +402,7 @@ fn broker_count_is_capped_at_the_platform_limit() {
 #[test]
 fn a_fault_at_any_call_leaves_the_same_topic() {
     let topic_state = |platform: &FakePlatform| {
-        let topic = broker_topic(platform, "orders").expect("it is there");
+        let topic = broker_topic(platform, "orders").expect("the object exists");
         (topic.partitions, topic.config)
     };
     let spec = "partitions: 6, config: {segment.bytes: \"1048576\"}";
@@ -512,20 +519,20 @@ fn idle_topics_are_reconciled_only_after_a_change() {
     };
     assert_eq!(reconciled(5), [10, 10, 0, 0]);
 
-    let declared = broker_topic(&platform, "orders").expect("it is there");
+    let declared = broker_topic(&platform, "orders").expect("the object exists");
     put_topic(&platform, "orders", ModelTopic { config: BTreeMap::new(), ..declared.clone() });
-    assert_eq!(reconciled(5), [1, 1, 1, 0], "somebody has changed one");
+    assert_eq!(reconciled(5), [1, 1, 1, 0], "one topic was changed externally");
     assert_eq!(broker_topic(&platform, "orders"), Some(declared));
 
     platform.apply(&topic("orders", &SPEC.replace('3', "4")));
-    assert_eq!(reconciled(5), [1, 1, 1, 0], "its resource is another one");
+    assert_eq!(reconciled(5), [1, 1, 1, 0], "one spec was changed");
     platform.model.state.borrow_mut().topics.remove("other-1");
-    assert_eq!(reconciled(5), [1, 1, 1, 1], "somebody has deleted one");
+    assert_eq!(reconciled(5), [1, 1, 1, 1], "one topic was deleted externally");
     assert!(broker_topic(&platform, "other-1").is_some());
-    assert_eq!(reconciled(600), [10, 10, 0, 0], "nobody is trusted for ever");
+    assert_eq!(reconciled(600), [10, 10, 0, 0], "the full resync is due");
 
     platform.model.unreachable_from.set(Some(0));
-    assert_eq!(reconciled(5), [10; 4], "brokers do not answer");
+    assert_eq!(reconciled(5), [10; 4], "the brokers are not responding");
     assert!(platform.topic_ready("orders").ends_with("ClusterNotReady"));
     platform.model.unreachable_from.set(None);
     assert_eq!(reconciled(30), [10, 10, 0, 0]);
@@ -557,7 +564,7 @@ fn new_resource_does_not_wait_for_the_backlog() {
     assert_eq!(
         passes(20, 1)[0].0,
         MAX_RECONCILES_PER_PASS + 1,
-        "the Cluster is looked at in between"
+        "the Cluster is reconciled in between"
     );
     assert_eq!(platform.topic_ready("very-last"), "True Created");
 
@@ -569,7 +576,7 @@ fn new_resource_does_not_wait_for_the_backlog() {
     assert_eq!(
         topics,
         3 * MAX_RECONCILES_PER_PASS + 1,
-        "who asks for all again and again gets to the last"
+        "repeated full reconciles reach every Topic"
     );
 }
 

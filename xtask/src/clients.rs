@@ -41,7 +41,7 @@ const CLIENTS: [&str; 6] = ["kafka-go", "franz-go", "java", "python", "node", "k
 /// Runs the scenario for each selected client, and fails if any step fails.
 pub(crate) fn run(root: &Path, args: &Args) -> Result<()> {
     for name in &args.clients {
-        ensure!(CLIENTS.contains(&name.as_str()), "no client {name}; there are {CLIENTS:?}");
+        ensure!(CLIENTS.contains(&name.as_str()), "unknown client {name}; choose from {CLIENTS:?}");
     }
     let temp = tempfile::tempdir()?;
     let report = temp.path().join("report.jsonl");
@@ -75,7 +75,7 @@ fn cargo(root: &Path, args: &Args, report: &Path, tests: &[&str]) -> Result<()> 
         cargo.env("KLAMM_E2E_SERVER", "kafka");
     }
     let status = cargo.status().context("cannot run cargo")?;
-    ensure!(status.success(), "not all is well: {status}");
+    ensure!(status.success(), "the tests failed: {status}");
     Ok(())
 }
 

@@ -56,7 +56,7 @@ pub(crate) fn run(root: &Path, mut args: ProgramArgs) -> Result<()> {
     let is_smoke = has_flag("--smoke");
     if !has_flag("--current-context") {
         let testbed = root.join("e2e/kube/testbed");
-        let testbed = testbed.to_str().context("the clone's path is not text")?;
+        let testbed = testbed.to_str().context("the repository path is not UTF-8")?;
         crate::suite::command(root, testbed, if is_smoke { BUILD_FOR_SMOKE } else { &["build"] })?;
     }
     if !has_flag("--image") {

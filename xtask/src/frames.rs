@@ -39,6 +39,6 @@ pub(crate) fn run(root: &Path, args: &Args) -> Result<()> {
     cargo.env("KLAMM_E2E_FRAMES", args.count.to_string());
     cargo.env("KLAMM_E2E_SEED", args.seed.to_string());
     let status = cargo.current_dir(root).status().context("cannot run cargo")?;
-    ensure!(status.success(), "not all is well: {status}");
+    ensure!(status.success(), "the run failed: {status}");
     Ok(())
 }

@@ -165,11 +165,11 @@ pub(crate) fn build(root: &Path, arch: &str, profile: &str) -> Result<PathBuf> {
 fn build_debug(root: &Path, arch: &str) -> Result<PathBuf> {
     let is_host_arch =
         matches!((arch, std::env::consts::ARCH), ("amd64", "x86_64") | ("arm64", "aarch64"));
-    ensure!(is_host_arch, "with --profile {DEV} the image is for this machine, and not for {arch}");
+    ensure!(is_host_arch, "--profile {DEV} only builds for this machine, not for {arch}");
     crate::suite::build_binaries(root)?;
     let unstripped = crate::programs::target_dir(root).join("debug/klamm");
     let binary = unstripped.with_file_name("klamm-stripped");
-    let text = |path: &Path| path.to_str().map(str::to_owned).context("the path is not text");
+    let text = |path: &Path| path.to_str().map(str::to_owned).context("the path is not UTF-8");
     let strip = ["--strip-debug", "-o", &text(&binary)?, &text(&unstripped)?];
     crate::suite::command(root, "strip", &strip)?;
     Ok(binary)
@@ -211,7 +211,7 @@ fn files(
         (program.to_owned(), (0o755, read(binary)?)),
     ]);
     for library in libraries {
-        let path = library.to_str().context("a library's path is not text")?;
+        let path = library.to_str().context("a library's path is not UTF-8")?;
         files.insert(path.trim_start_matches('/').to_owned(), (0o755, read(library)?));
     }
     Ok(files)
@@ -252,7 +252,7 @@ fn archive(
     let mut entry =
         descriptor("application/vnd.oci.image.manifest.v1+json", &manifest_digest, manifest.len());
     entry["platform"] = json!({ "architecture": arch, "os": "linux" });
-    let (_, tag) = name.rsplit_once(':').context("an image's name ends with :TAG")?;
+    let (_, tag) = name.rsplit_once(':').context("the image name must end with :TAG")?;
     entry["annotations"] = json!({
         // The image name for containerd and Docker.
         "io.containerd.image.name": reference(name),
@@ -346,7 +346,7 @@ mod tests {
 
     fn sample_archive() -> Vec<u8> {
         let files = BTreeMap::from([("usr/bin/klamm".to_owned(), (0o755, b"binary".to_vec()))]);
-        archive("klamm:1", "amd64", "usr/bin/klamm", &files).expect("it is made")
+        archive("klamm:1", "amd64", "usr/bin/klamm", &files).expect("the archive is built")
     }
 
     #[test]
@@ -363,7 +363,7 @@ mod tests {
             let mut entry = entry.expect("an entry");
             let path = entry.path().expect("a path").display().to_string();
             let mut content = Vec::new();
-            std::io::copy(&mut entry, &mut content).expect("it reads");
+            std::io::copy(&mut entry, &mut content).expect("the entry is readable");
             parts.insert(path, content);
         }
         for (path, content) in parts.iter().filter(|(path, _)| path.starts_with("blobs/")) {

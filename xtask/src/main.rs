@@ -4,7 +4,7 @@
     clippy::print_stdout,
     clippy::print_stderr,
     clippy::disallowed_methods,
-    reason = "a command of the project talks to a terminal, real files and real time"
+    reason = "development tasks use the terminal, real files and real time"
 )]
 
 mod catalog;

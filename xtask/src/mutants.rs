@@ -115,7 +115,7 @@ pub(crate) fn run(root: &Path, args: &Args) -> Result<()> {
         let patch = git(root, &["hash-object", &mutant.patch.display().to_string()])?;
         if let Some(caught) = previous.iter().find(|c| c.mutant == mutant.name && c.patch == patch)
         {
-            println!("{}: was caught by {}{}", mutant.name, caught.property, caught.detection);
+            println!("{}: already caught by {}{}", mutant.name, caught.property, caught.detection);
             control.add(caught);
             continue;
         }
@@ -141,7 +141,7 @@ pub(crate) fn run(root: &Path, args: &Args) -> Result<()> {
             }
         }
     }
-    println!("── no mutant: must break nothing");
+    println!("── no mutant: must pass");
     worktree.reset()?;
     worktree.run_control(args, &control)?;
     println!("mutants: {} caught, {} not", mutants.len() - failures.len(), failures.len());
@@ -188,7 +188,7 @@ impl Mutant {
                     .get("Workload")
                     .map_or_else(default_workload, ToString::to_string),
             },
-            (Some(_), Some(_)) => bail!("{name}: either tests or the storm must notice"),
+            (Some(_), Some(_)) => bail!("{name}: `Tests` and `Brokers` are mutually exclusive"),
         };
         Ok(Self { name, patch, property: (*property).to_owned(), detector })
     }
@@ -232,7 +232,7 @@ impl Worktree {
         let cache = crate::programs::cache_dir()?;
         let (tree, target) = (cache.join("mutants/tree"), cache.join("mutants/target"));
         let commit = git(root, &["rev-parse", "HEAD"])?;
-        let text = tree.to_str().context("the cache's path is not text")?;
+        let text = tree.to_str().context("the cache path is not UTF-8")?;
         // Prune deleted worktrees, and replace one that belongs to another clone.
         command(root, "git", &["worktree", "prune"])?;
         if !belongs_to(&tree, root) {
@@ -256,7 +256,7 @@ impl Worktree {
     }
 
     fn build(&self) -> Result<()> {
-        let target = self.target.to_str().context("the cache's path is not text")?;
+        let target = self.target.to_str().context("the cache path is not UTF-8")?;
         let arguments =
             ["build", "--quiet", "--package", "sim", "--bin", "simulate", "--target-dir", target];
         command(&self.tree, "cargo", &arguments)
@@ -265,7 +265,7 @@ impl Worktree {
     /// Applies the mutant, and returns the run in which its property fails.
     fn run_mutant(&self, mutant: &Mutant, args: &Args) -> Result<Detection> {
         self.reset()?;
-        let patch = mutant.patch.to_str().context("the patch's path is not text")?;
+        let patch = mutant.patch.to_str().context("the patch path is not UTF-8")?;
         command(&self.tree, "git", &["apply", patch]).context("the patch no longer applies")?;
         match &mutant.detector {
             &Detector::Simulator { brokers, needs_bucket, ref workload } => {
@@ -281,7 +281,7 @@ impl Worktree {
             Detector::Tests { package } => {
                 let result = self.test(package, &mutant.property)?;
                 if result != TestResult::Failed {
-                    bail!("not caught: the test has {result:?}");
+                    bail!("not caught: the test result is {result:?}");
                 }
                 Ok(Detection::Tests { package: package.clone() })
             }
@@ -312,12 +312,14 @@ impl Worktree {
         }
         let prefix = format!("{property} is broken in seed ");
         let seed = stdout.lines().find_map(|line| line.strip_prefix(&prefix));
-        seed.context("the storm does not say which seed")?.parse().context("the seed is no number")
+        seed.context("the simulator did not report the seed")?
+            .parse()
+            .context("the seed is not a number")
     }
 
     /// Runs one test.
     fn test(&self, package: &str, name: &str) -> Result<TestResult> {
-        let target = self.target.to_str().context("the cache's path is not text")?;
+        let target = self.target.to_str().context("the cache path is not UTF-8")?;
         let arguments = ["test", "--quiet", "--package", package, "--target-dir", target];
         let compiled = Command::new("cargo")
             .args(arguments)
@@ -353,7 +355,7 @@ impl Worktree {
         for (package, name) in &control.tests {
             let result = self.test(package, name)?;
             if result != TestResult::Passed {
-                bail!("{name} of {package} has {result:?} without a mutant");
+                bail!("{name} of {package}: the result without a mutant is {result:?}");
             }
         }
         Ok(())
@@ -419,8 +421,8 @@ mod tests {
             return println!("skipped: git missing");
         }
         let root = crate::suite::root();
-        for Mutant { name, patch, .. } in find(root, &[]).expect("all can be read") {
-            let patch = patch.to_str().expect("it is text");
+        for Mutant { name, patch, .. } in find(root, &[]).expect("all patches are readable") {
+            let patch = patch.to_str().expect("the path is UTF-8");
             assert!(git(root, &["apply", "--check", patch]).is_ok(), "{name}");
         }
     }

@@ -26,8 +26,8 @@ pub(crate) fn run_benchmark(root: &Path, name: &str, args: &ProgramArgs) -> Resu
     crate::suite::command(root, "cargo", &["build", "--release", "-p", "klamm", "-p", "bench"])?;
     let programs = target_dir(root).join("release");
     let path_of = |name: &str| programs.join(name).to_str().map(str::to_owned);
-    let bench = path_of("bench").context("the target folder's path is UTF-8")?;
-    let klamm = path_of("klamm").context("the target folder's path is UTF-8")?;
+    let bench = path_of("bench").context("the target directory's path is not UTF-8")?;
+    let klamm = path_of("klamm").context("the target directory's path is not UTF-8")?;
     let mut arguments = vec![name, "--klamm", &klamm];
     arguments.extend(args.arguments.iter().map(String::as_str));
     crate::suite::command(root, &bench, &arguments)
@@ -65,7 +65,7 @@ pub(crate) fn run_check_with(
         .current_dir(root)
         .status()
         .with_context(|| format!("cannot run {program}"))?;
-    ensure!(status.success(), "not all is well: {status}");
+    ensure!(status.success(), "the program failed: {status}");
     Ok(())
 }
 

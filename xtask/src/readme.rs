@@ -38,12 +38,12 @@ pub(crate) struct Args {
 pub(crate) fn run(root: &Path, args: &Args) -> Result<()> {
     let dir = tempfile::tempdir()?;
     let clone = dir.path().join("klamm");
-    let source = root.to_str().context("the path is text")?;
-    let target = clone.to_str().context("the path is text")?;
+    let source = root.to_str().context("the path is not UTF-8")?;
+    let target = clone.to_str().context("the path is not UTF-8")?;
     crate::suite::command(root, "git", &["clone", "--quiet", "--no-hardlinks", source, target])?;
     let readme = std::fs::read_to_string(clone.join("README.md"))?;
     if let Some(image) = &args.image {
-        let plugin = std::env::var_os("KLAMM_BIN").context("KLAMM_BIN names no binary")?;
+        let plugin = std::env::var_os("KLAMM_BIN").context("KLAMM_BIN is not set")?;
         return on_kubernetes(&clone, &readme, image.clone(), plugin.as_ref());
     }
     // Build first, so that the start timeout does not include the first command's compilation.
@@ -53,10 +53,10 @@ pub(crate) fn run(root: &Path, args: &Args) -> Result<()> {
         return on_kubernetes(&clone, &readme, crate::image::build_default(&clone)?, &plugin);
     }
     let blocks = shell_blocks(&readme, LOCAL_SECTION);
-    let (first, others) = blocks.split_first().context("README has no command to begin with")?;
+    let (first, others) = blocks.split_first().context("the README section has no commands")?;
     ensure!(
         std::net::TcpStream::connect("127.0.0.1:9092").is_err(),
-        "something listens on port 9092 already: it would be taken for the README's broker"
+        "port 9092 is already in use, and would be mistaken for the README's broker"
     );
     println!("$ {first}");
     let mut server = BackgroundProcess(shell(&clone, first).spawn().context("cannot run a shell")?);
@@ -75,7 +75,7 @@ pub(crate) fn run(root: &Path, args: &Args) -> Result<()> {
 fn on_kubernetes(clone: &Path, readme: &str, image: PathBuf, plugin: &Path) -> Result<()> {
     let blocks = shell_blocks(readme, KUBERNETES_SECTION);
     let testbed = clone.join("e2e/kube/testbed");
-    let testbed = testbed.to_str().context("the path is text")?;
+    let testbed = testbed.to_str().context("the path is not UTF-8")?;
     let run_testbed = |arguments: &[&str]| crate::suite::command(clone, testbed, arguments);
     let image = std::path::absolute(image)?;
     // The testbed has no external network.
@@ -174,9 +174,9 @@ impl BackgroundProcess {
     fn spawn_until_output(mut command: Command) -> Result<Self> {
         let mut process = Self(command.stdout(Stdio::piped()).spawn()?);
         let mut line = String::new();
-        let stdout = process.0.stdout.take().context("it is piped")?;
+        let stdout = process.0.stdout.take().context("stdout is piped")?;
         std::io::BufReader::new(stdout).read_line(&mut line)?;
-        ensure!(!line.is_empty(), "it ended");
+        ensure!(!line.is_empty(), "the command exited without output");
         print!("{line}");
         Ok(process)
     }
@@ -188,12 +188,12 @@ impl BackgroundProcess {
         let start = Instant::now();
         while start.elapsed() < Duration::from_secs(60) {
             if let Some(status) = self.0.try_wait()? {
-                ensure!(status.success(), "the system ended with {status} after an interrupt");
+                ensure!(status.success(), "the command exited with {status} after an interrupt");
                 return Ok(());
             }
             std::thread::sleep(Duration::from_millis(50));
         }
-        bail!("the system did not end within a minute of an interrupt")
+        bail!("the command did not exit within a minute of an interrupt")
     }
 }
 
@@ -209,7 +209,7 @@ fn wait_for_port(server: &mut BackgroundProcess) -> Result<()> {
     let start = Instant::now();
     while std::net::TcpStream::connect("127.0.0.1:9092").is_err() {
         if let Some(status) = server.0.try_wait()? {
-            bail!("the first command ended with {status}");
+            bail!("the first command exited with {status}");
         }
         ensure!(start.elapsed() < START_TIMEOUT, "nothing listens on port 9092");
         std::thread::sleep(Duration::from_millis(100));

@@ -31,9 +31,7 @@ pub(crate) fn run(root: &Path, args: &ProgramArgs) -> Result<()> {
     if !profile.exists() {
         match rustc.profdata() {
             Some(profdata) => {
-                println!(
-                    "── the storm is built twice, the first time to learn where its time goes"
-                );
+                println!("── building the simulator twice, first to collect a profile");
                 let profile_dir = cache.join("pgo");
                 let instrumented = build(&format!("-Cprofile-generate={}", profile_dir.display()))?;
                 train(root, &instrumented, &profile_dir)?;
@@ -42,8 +40,7 @@ pub(crate) fn run(root: &Path, args: &ProgramArgs) -> Result<()> {
                 )?;
             }
             None => println!(
-                "no llvm-profdata, so the storm is slower than it could be; \
-                 hint: rustup component add llvm-tools, or install the package llvm-{}",
+                "llvm-profdata is missing, so the simulator is built without a profile; hint: rustup component add llvm-tools, or install the package llvm-{}",
                 rustc.llvm
             ),
         }
@@ -81,7 +78,7 @@ fn train(root: &Path, instrumented: &Path, profile_dir: &Path) -> Result<()> {
     let null = Stdio::null;
     let mut simulator = Command::new(instrumented);
     simulator.args(TRAINING_ARGS).current_dir(root).stdout(null()).stderr(null());
-    simulator.status().map(drop).context("cannot run the storm")
+    simulator.status().map(drop).context("cannot run the simulator")
 }
 
 fn run_checked(command: &mut Command) -> Result<()> {

@@ -99,7 +99,7 @@ pub(crate) fn run(args: &Args) -> Result<()> {
     settings.push("klamm.tier.restore=true".to_owned());
     let cluster = launch(klamm(), &dir("klamm-again"), settings)?;
     cluster.wait_until_in_sync(TOPIC)?;
-    check(&cluster, &expected, "all disks are new, the bucket is not")
+    check(&cluster, &expected, "restored from the bucket onto new disks")
 }
 
 /// A Klamm or Kafka cluster, the writer process, and the expected contents of the topic.
@@ -136,7 +136,7 @@ impl TestContext {
             let is_writing = self.writer.with_events(<[_]>::is_empty);
             ensure!(
                 is_writing,
-                "all is written before broker {id} is killed; hint: more --updates"
+                "the writer finished before broker {id} was killed; hint: increase --updates"
             );
             self.kill(id)?;
             self.start(id)?;
@@ -148,7 +148,7 @@ impl TestContext {
         let (remaining_bytes, cpu) = self.wait_until_compacted()?;
         let gb = args.updates as f64 * (size_of::<u64>() + VALUE_BYTES) as f64 / 1e9;
         println!(
-            "{name}: {:.1} MB on each disk of {gb:.2} GB that were sent, for {:.1} s of CPU per GB",
+            "{name}: {:.1} MB remain per disk of {gb:.2} GB produced, at {:.1} s of CPU per GB",
             remaining_bytes as f64 / 1e6 / f64::from(BROKERS),
             (cpu - before) / gb,
         );
@@ -163,19 +163,19 @@ impl TestContext {
         self.cluster.klamm(&alter)?;
         self.update_keys(keys)?;
         self.wait_for_bucket()?;
-        check(&self.cluster, &self.expected, "all is in the bucket")?;
+        check(&self.cluster, &self.expected, "all records are in the bucket")?;
         for id in self.cluster.ids() {
             self.kill(id)?;
             self.update_keys(keys)?;
             self.start(id)?;
             self.cluster.wait_until_in_sync(TOPIC)?;
-            check(&self.cluster, &self.expected, &format!("others lead than broker {id}"))?;
+            check(&self.cluster, &self.expected, &format!("after failover from broker {id}"))?;
         }
         self.kill(BROKERS)?;
         self.cluster.replace_disk(BROKERS)?;
         self.start(BROKERS)?;
         self.cluster.elect_preferred(TOPIC)?;
-        check(&self.cluster, &self.expected, "a broker leads that had an empty disk")
+        check(&self.cluster, &self.expected, "a broker leads after its disk was replaced")
     }
 
     /// Updates each of the first `keys` keys about once, so that there is something to compact
@@ -187,8 +187,8 @@ impl TestContext {
 
     /// Waits until all of the writer's records are acknowledged.
     fn wait_for_acks(&mut self) -> Result<()> {
-        let finished = wait_until("all is acknowledged", TIMEOUT, || {
-            ensure!(self.writer.is_running()?, "the writer has ended");
+        let finished = wait_until("all records are acknowledged", TIMEOUT, || {
+            ensure!(self.writer.is_running()?, "the writer exited");
             for entry in self.writer.take_events() {
                 match entry.event {
                     HistoryEvent::Updated { .. } => return Ok(Some(())),
@@ -208,7 +208,8 @@ impl TestContext {
     /// Kills a broker and records its CPU time. All brokers must be running.
     fn kill(&mut self, id: i32) -> Result<()> {
         let mut running = self.cluster.ids().into_iter().zip(self.cluster.pids());
-        let (_, pid) = running.find(|(running, _)| *running == id).context("it runs")?;
+        let (_, pid) =
+            running.find(|(running, _)| *running == id).context("the broker is not running")?;
         let (user, system) = cpu_seconds(pid)?;
         self.killed_cpu_seconds += user + system;
         self.cluster.kill(id).map(drop)
@@ -231,7 +232,7 @@ impl TestContext {
     /// at the last change.
     fn wait_until_compacted(&self) -> Result<(u64, f64)> {
         let (mut remaining_bytes, mut cpu, mut since) = (0, 0.0, Instant::now());
-        wait_until_every(POLL_INTERVAL, "nothing more is compacted", TIMEOUT, || {
+        wait_until_every(POLL_INTERVAL, "compaction has finished", TIMEOUT, || {
             // A file may be deleted during the count.
             let Ok(bytes) = disk_usage(&self.dir, TOPIC) else { return Ok(None) };
             if bytes != remaining_bytes {
@@ -243,7 +244,7 @@ impl TestContext {
 
     /// Waits until all records are in the bucket and none are on local disks.
     fn wait_for_bucket(&self) -> Result<()> {
-        wait_until_every(POLL_INTERVAL, "the bucket alone has all records", TIMEOUT, || {
+        wait_until_every(POLL_INTERVAL, "all records are only in the bucket", TIMEOUT, || {
             let status = self.cluster.klamm(&["tier", "status", TOPIC, "--output", "json"])?;
             let status: Value = serde_json::from_str(&status)?;
             let topic_status = &status["topics"][TOPIC];
@@ -262,6 +263,8 @@ fn check(cluster: &Cluster, expected: &Table, phase: &str) -> Result<()> {
         actual.apply(record)
     })?;
     let keys = expected.check(&actual).with_context(|| phase.to_owned())?;
-    println!("{phase}: {keys} keys have their newest value, no others have one; {records} records");
+    println!(
+        "{phase}: {keys} keys have their latest value, and no other key has one; {records} records"
+    );
     Ok(())
 }

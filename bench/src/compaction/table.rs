@@ -43,7 +43,7 @@ impl Table {
         };
         let update = value.first_chunk::<8>().context("a value without a number")?;
         let is_intact = value.len() == VALUE_BYTES && value.chunks(8).all(|part| part == update);
-        ensure!(is_intact, "key {key}: its value has changed");
+        ensure!(is_intact, "key {key}: the value is corrupt");
         self.latest.insert(key, u64::from_be_bytes(*update));
         Ok(())
     }
@@ -81,7 +81,7 @@ mod tests {
 
     #[test]
     fn all_keys_are_updated_and_deleted_keys_are_removed() {
-        assert_eq!(table().check(&table()).expect("they are the same"), 90);
+        assert_eq!(table().check(&table()).expect("the tables are equal"), 90);
     }
 
     #[test]
@@ -89,7 +89,7 @@ mod tests {
         let error_after = |change: &dyn Fn(&mut Table)| {
             let mut actual = table();
             change(&mut actual);
-            table().check(&actual).expect_err("it is wrong").to_string()
+            table().check(&actual).expect_err("the tables differ").to_string()
         };
         let resurrected = error_after(&|actual| {
             actual.latest.insert(95, 7);

@@ -183,7 +183,11 @@ impl Round {
 
 pub(crate) fn run(args: &Args) -> Result<()> {
     for part in &args.only {
-        ensure!(PARTS.contains(&part.as_str()), "no part {part}; there are {}", PARTS.join(", "));
+        ensure!(
+            PARTS.contains(&part.as_str()),
+            "unknown part {part}; choose from {}",
+            PARTS.join(", ")
+        );
     }
     let jars = Kafka::find()?.context("the comparison needs java and mvn")?;
     let temp = tempfile::Builder::new().prefix("klamm-bench-").tempdir()?;
@@ -305,8 +309,8 @@ fn run_pairs<C: SystemUnderTest>(
     kafka: &mut C,
 ) -> Result<Vec<(Round, Round)>> {
     let run_turn = |system: &mut C, setting| {
-        println!("{}: the turn of {}", mode.name, system.name());
-        run_round(args, mode, system, setting).with_context(|| format!("{}'s turn", system.name()))
+        println!("{}: running {}", mode.name, system.name());
+        run_round(args, mode, system, setting).with_context(|| format!("{}'s round", system.name()))
     };
     let mut valid_pairs = Vec::new();
     let attempts = args.pairs * 2;
@@ -323,7 +327,7 @@ fn run_pairs<C: SystemUnderTest>(
             save_round(args, round)?;
         }
         if foreign > mode.foreign_cpu_max {
-            println!("pair {number} does not count: others used {:.1} %", foreign * 100.0);
+            println!("pair {number} is discarded: other processes used {:.1} %", foreign * 100.0);
             continue;
         }
         valid_pairs.push((klamm_result, kafka_result));
@@ -333,7 +337,7 @@ fn run_pairs<C: SystemUnderTest>(
         }
     }
     anyhow::bail!(
-        "{}: {} of {attempts} pairs count, {} are asked for: the machine is not quiet, no ratio",
+        "{}: only {} of {attempts} pairs are valid, {} are required; the machine is too busy for a ratio",
         mode.name,
         valid_pairs.len(),
         args.pairs

@@ -82,7 +82,7 @@ impl BrokerProcess {
 
     /// Starts the process without waiting for it to be ready.
     pub(crate) fn start(&mut self) -> Result<()> {
-        ensure!(self.child.is_none(), "{} runs already", self.name);
+        ensure!(self.child.is_none(), "{} is already running", self.name);
         let output = self.dir.join("said.txt");
         let output = std::fs::OpenOptions::new().create(true).append(true).open(output)?;
         let command = self.command.stdin(Stdio::null()).stdout(output.try_clone()?).stderr(output);
@@ -101,19 +101,19 @@ impl BrokerProcess {
         loop {
             let result = load::write_one_per_partition(&target, &mut written);
             let Err(error) = result else { return Ok(start_time.elapsed()) };
-            let child = self.child.as_mut().context("it was started")?;
+            let child = self.child.as_mut().context("the broker was not started")?;
             if let Some(status) = child.try_wait()? {
-                anyhow::bail!("{} ended with {status}: {}", self.name, self.output_tail());
+                anyhow::bail!("{} exited with {status}: {}", self.name, self.output_tail());
             }
             if start_time.elapsed() > START_TIMEOUT {
-                return Err(error.context(format!("{} does not serve", self.name)));
+                return Err(error.context(format!("{} did not become ready", self.name)));
             }
             std::thread::sleep(POLL_INTERVAL);
         }
     }
 
     pub(crate) fn pid(&self) -> Result<u32> {
-        Ok(self.child.as_ref().context("it does not run")?.id())
+        Ok(self.child.as_ref().context("the broker is not running")?.id())
     }
 
     /// Returns a load target for a topic on this broker.
@@ -129,7 +129,7 @@ impl BrokerProcess {
 
     /// Kills the process with SIGKILL.
     pub(crate) fn kill(&mut self) -> Result<()> {
-        let mut child = self.child.take().context("it does not run")?;
+        let mut child = self.child.take().context("the broker is not running")?;
         child.kill()?;
         child.wait()?;
         Ok(())

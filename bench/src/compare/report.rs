@@ -127,7 +127,7 @@ fn per_gb(seconds: f64, bytes: u64) -> f64 {
 pub(crate) fn table(pairs: &[(Round, Round)]) -> Result<String> {
     ensure!(
         pairs.len() >= PAIRS_MIN,
-        "{} pairs count, {PAIRS_MIN} are needed: no ratio",
+        "only {} pairs are valid, {PAIRS_MIN} are needed for a ratio",
         pairs.len()
     );
     let mut text = String::from(

@@ -95,7 +95,7 @@ pub(crate) fn run(args: &Args) -> Result<()> {
     if let Some(count) = args.segments {
         return segments::run(&args.klamm, count);
     }
-    if cache::is_skipped("old segments in a bucket", TOOLS)? {
+    if cache::is_skipped("remote reads", TOOLS)? {
         return Ok(());
     }
     let dir = tempfile::Builder::new().prefix("klamm-tiers-").tempdir()?;
@@ -123,11 +123,11 @@ pub(crate) fn run(args: &Args) -> Result<()> {
     wait_until_tiered(dir.path(), BUCKET_TOPIC, args)?;
     let bucket = target(&cluster, BUCKET_TOPIC)?;
     let topics = [(&disk, records_on_disks), (&bucket, records)];
-    let mut slowest = compare("our own reader", args.pairs, topics, |target, records| {
+    let mut slowest = compare("built-in consumer", args.pairs, topics, |target, records| {
         Ok(cold_fetch(target, records)?.cost.seconds)
     })?;
     load::fetch(&verified_fetch(&bucket, records))?;
-    println!("every byte of it is right");
+    println!("all bytes verified");
     slowest = slowest.min(read_by_clients(&cluster, args.pairs, topics)?);
     // All segments become due for upload at once.
     alter_topic(&cluster, DISK_TOPIC, &TIERED_SETTINGS)?;
@@ -140,19 +140,18 @@ pub(crate) fn run(args: &Args) -> Result<()> {
     let tiered_rebuild = measure_rebuild(&mut cluster, BUCKET_TOPIC)?;
     let mb = |bytes: u64| bytes / 1_000_000;
     println!(
-        "with {} MB on disks, a broker with an empty one is in sync after {local_rebuild:.1} s; \
-         with {} MB more in the bucket, after {tiered_rebuild:.1} s (medians of {REBUILDS})",
+        "with {} MB on local disks, a broker with an empty disk is in sync after {local_rebuild:.1} s; with {} MB more in the bucket, after {tiered_rebuild:.1} s (medians of {REBUILDS})",
         mb(RECENT_BYTES),
         mb(args.bytes)
     );
     check_memory(&memory, &extra)?;
     ensure!(
         tiered_rebuild <= REBUILD_RATIO_MAX * local_rebuild,
-        "what is in the bucket has to be no matter for that"
+        "tiered data slows down the rebuild of a broker too much"
     );
     ensure!(
         slowest >= SPEED_RATIO_MIN,
-        "the bucket has to be {SPEED_RATIO_MIN} times as fast as disks"
+        "remote reads must be at least {SPEED_RATIO_MIN} times as fast as local reads"
     );
     Ok(())
 }
@@ -195,7 +194,7 @@ fn wait_until_tiered(dir: &Path, topic: &str, args: &Args) -> Result<()> {
     let active_bytes_max = SEGMENT_BYTES * u64::try_from(args.partitions * BROKERS)?;
     let mut before = u64::MAX;
     let local_bytes =
-        wait_until_every(SETTLE_TIME, "the bucket alone has old segments", TIMEOUT, || {
+        wait_until_every(SETTLE_TIME, "closed segments are only in the bucket", TIMEOUT, || {
             // A file may be deleted during the count.
             let Ok(local_bytes) = disk_usage(dir, topic) else { return Ok(None) };
             Ok((std::mem::replace(&mut before, local_bytes) == local_bytes
@@ -207,8 +206,8 @@ fn wait_until_tiered(dir: &Path, topic: &str, args: &Args) -> Result<()> {
 }
 
 fn drop_page_cache() -> Result<()> {
-    ensure!(Command::new("sync").status()?.success(), "sync has failed");
-    fs::write("/proc/sys/vm/drop_caches", "3").context("only root can empty the page cache")
+    ensure!(Command::new("sync").status()?.success(), "sync failed");
+    fs::write("/proc/sys/vm/drop_caches", "3").context("dropping the page cache requires root")
 }
 
 /// Drops the page cache and reads a whole topic.
@@ -249,7 +248,7 @@ fn read_by_clients(cluster: &Cluster, pairs: usize, topics: [(&Target, u64); 2])
     let mut slowest = f64::INFINITY;
     for library in CLIENTS {
         let name = library.name();
-        if cache::is_skipped(&format!("old segments in {name}"), library.tools())? {
+        if cache::is_skipped(&format!("remote reads with {name}"), library.tools())? {
             continue;
         }
         let program = library.build()?;
@@ -266,7 +265,7 @@ fn read_by_clients(cluster: &Cluster, pairs: usize, topics: [(&Target, u64); 2])
             });
             let (actual, expected): (BTreeMap<_, _>, _) =
                 (actual.collect(), &expected[&target.topic]);
-            ensure!(actual == *expected, "{name} has read {actual:?}, not {expected:?}");
+            ensure!(actual == *expected, "{name} read {actual:?}, expected {expected:?}");
             Ok(seconds)
         })?);
     }
@@ -314,12 +313,16 @@ fn measure_rebuild(cluster: &mut Cluster, topic: &str) -> Result<f64> {
 fn check_memory(baseline: &[u64], peak: &[u64]) -> Result<()> {
     let mib = |values: &[u64]| values.iter().map(|bytes| bytes >> 20).collect::<Vec<_>>();
     println!(
-        "the most memory that brokers had: {:?} MiB without the bucket, {:?} MiB with it",
+        "peak broker memory: {:?} MiB without the bucket, {:?} MiB with it",
         mib(baseline),
         mib(peak),
     );
     let is_within_limit =
         baseline.iter().zip(peak).all(|(baseline, peak)| *peak <= baseline + MEMORY_MAX);
-    ensure!(is_within_limit, "old segments may take {} MiB of a broker", MEMORY_MAX >> 20);
+    ensure!(
+        is_within_limit,
+        "remote segments added more than {} MiB to a broker",
+        MEMORY_MAX >> 20
+    );
     Ok(())
 }

@@ -44,9 +44,7 @@ pub(super) fn run(klamm: &Path, count: u32) -> Result<()> {
         "{} segments of {partitions} partitions are in the bucket",
         partitions * SEGMENTS_PER_PARTITION
     );
-    println!(
-        "the quorum's log and snapshot: {log_before} bytes without them, {log_after} bytes with them"
-    );
+    println!("metadata log and snapshot: {log_before} bytes before, {log_after} bytes after");
     check_memory(&memory, &peak_memory(&brokers)?)
 }
 

@@ -53,7 +53,7 @@ pub(super) fn run(cluster: &Cluster, dir: &Path, args: &Args) -> Result<()> {
             rate.map(|rate| set_remote_fetch_rate(&bucket, rate)).transpose()?;
             let [tiered_p99, control_p99] = p99_ms(&tails, rate.map(|_| &catch_up))?;
             println!(
-                "the bucket is read {mode}: p99 {tiered_p99:.1} ms, the neighbour's {control_p99:.1} ms"
+                "the bucket is read {mode}: p99 {tiered_p99:.1} ms, control cluster {control_p99:.1} ms"
             );
             samples.push([tiered_p99, control_p99]);
         }
@@ -95,7 +95,7 @@ fn p99_ms(tails: &[Target; 2], catch_up: Option<&FetchArgs>) -> Result<[f64; 2]>
         {
             load::fetch(catch_up)?;
         }
-        anyhow::Ok(threads.map(|it| it.join().expect("it does not panic")))
+        anyhow::Ok(threads.map(|it| it.join().expect("a latency thread does not panic")))
     })?;
     tails.iter().try_for_each(load::delete_topic)?;
     Ok([tiered_p99?.p99_ms, control_p99?.p99_ms])

@@ -77,7 +77,7 @@ pub(super) async fn to_controller(ctx: RequestContext, body: Body) -> Reply {
 /// Returns a reply of `data` with its length prefix.
 pub(crate) fn framed(data: &Bytes) -> Reply {
     let mut length = BytesMut::with_capacity(4);
-    length.put_u32(u32::try_from(data.len()).expect("an answer is far below 4 GiB"));
+    length.put_u32(u32::try_from(data.len()).expect("a response is far below 4 GiB"));
     Reply::Send(vec![length.freeze(), data.clone()])
 }
 

@@ -278,7 +278,11 @@ mod tests {
         assert_eq!(classify(ErrorCode::NotLeaderOrFollower), Some(FailureClass::Retriable));
         assert_eq!(classify(ErrorCode::InvalidTopic), Some(FailureClass::Refused));
         assert_eq!(classify(ErrorCode::NotEnoughReplicas), Some(FailureClass::Failed));
-        assert_eq!(classify_error(9999), Some(FailureClass::Failed), "nobody knows what it means");
+        assert_eq!(
+            classify_error(9999),
+            Some(FailureClass::Failed),
+            "an unknown code is a failure"
+        );
 
         let partition = |code: ErrorCode| OffsetCommitResponsePartition {
             error_code: code.number(),

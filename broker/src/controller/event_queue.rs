@@ -103,7 +103,7 @@ impl EventQueueRef {
 
     /// Returns the partition changes that this node has decided since it started.
     pub(crate) fn changes(&self) -> PartitionChangeCounts {
-        *self.changes.lock().expect("no panic while it is held")
+        *self.changes.lock().expect("the lock is not poisoned")
     }
 }
 
@@ -153,7 +153,7 @@ fn warn_of_ignored_settings(records: &[Record]) {
 
 impl EventQueue {
     /// Creates a queue that decides on the states that the quorum publishes.
-    #[expect(clippy::disallowed_methods, reason = "its bound is what may arrive (ADR 0006)")]
+    #[expect(clippy::disallowed_methods, reason = "bounded by the requests in flight (ADR 0006)")]
     pub(crate) fn new(
         quorum: Quorum,
         states: watch::Receiver<Arc<State>>,
@@ -199,7 +199,7 @@ impl EventQueue {
         let mut encoded = Vec::new();
         let mut completions = Vec::new();
         // Only this task writes the counters, so it can work on a copy.
-        let mut changes = *self.changes.lock().expect("no panic while it is held");
+        let mut changes = *self.changes.lock().expect("the lock is not poisoned");
         for write in writes {
             // Yield, because this thread also sends the quorum's heartbeats.
             tokio::task::yield_now().await;
@@ -238,7 +238,7 @@ impl EventQueue {
         };
         self.in_doubt = committed.is_err().then_some(base_version);
         if committed.is_ok() {
-            *self.changes.lock().expect("no panic while it is held") = changes;
+            *self.changes.lock().expect("the lock is not poisoned") = changes;
         }
         for complete in completions {
             complete(committed.clone());

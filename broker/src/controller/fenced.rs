@@ -72,9 +72,9 @@ mod tests {
             fenced.first_observed(BrokerId(1), FencedAt { epoch, term, version })
         };
         assert_eq!(since(5, 1, 10), 10);
-        assert_eq!(since(5, 1, 20), 10, "what is decided meanwhile does not keep it out");
-        assert_eq!(since(6, 1, 30), 30, "it has registered anew");
-        assert_eq!(since(6, 3, 40), 40, "another controller may have let it in");
+        assert_eq!(since(5, 1, 20), 10, "later decisions do not delay unfencing");
+        assert_eq!(since(6, 1, 30), 30, "the broker has registered again");
+        assert_eq!(since(6, 3, 40), 40, "another controller may have unfenced the broker");
         assert_eq!(since(6, 3, 50), 40);
     }
 }

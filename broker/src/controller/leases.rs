@@ -35,7 +35,7 @@ struct LeaseContext<'a> {
 
 impl<'a> LeaseContext<'a> {
     fn lock(active: &'a ActiveController) -> Self {
-        Self { active, clock: active.lease_clock.lock().expect("no panic while it is held") }
+        Self { active, clock: active.lease_clock.lock().expect("the lock is not poisoned") }
     }
 
     fn term(&self) -> u64 {

@@ -39,7 +39,7 @@ pub(crate) struct HeartbeatTracker {
 
 impl HeartbeatTracker {
     fn sessions(&self) -> MutexGuard<'_, BrokerSessions> {
-        self.sessions.lock().expect("no panic while it is held")
+        self.sessions.lock().expect("the lock is not poisoned")
     }
 }
 

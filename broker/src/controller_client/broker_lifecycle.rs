@@ -77,7 +77,7 @@ impl BrokerLifecycle {
     }
 
     fn session_granted(&self, timeout: Duration, now: Duration) {
-        let mut longest = self.longest_session.lock().expect("no panic while it is held");
+        let mut longest = self.longest_session.lock().expect("the lock is not poisoned");
         if timeout >= longest.0 || now >= longest.1 {
             *longest = (timeout, now + timeout);
         }
@@ -85,7 +85,7 @@ impl BrokerLifecycle {
 
     /// For how long a broker may still lead on a lease from the previous controller.
     pub(crate) fn longest_session(&self) -> Duration {
-        self.longest_session.lock().expect("no panic while it is held").0
+        self.longest_session.lock().expect("the lock is not poisoned").0
     }
 
     /// Returns the broker epoch, or -1 before registration.

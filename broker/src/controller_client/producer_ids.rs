@@ -50,7 +50,7 @@ impl ProducerIdManager {
             if block.error_code != 0 {
                 return Err(ProducerIdError::Rejected(block.error_code));
             }
-            let mut ids = self.producer_ids.lock().expect("no panic while it is held");
+            let mut ids = self.producer_ids.lock().expect("the lock is not poisoned");
             // Two callers may each have fetched a block. The later one wins, and the rest of the
             // other is skipped.
             *ids = ProducerIdBlock {
@@ -61,7 +61,7 @@ impl ProducerIdManager {
     }
 
     fn take_producer_id(&self) -> Option<i64> {
-        let mut ids = self.producer_ids.lock().expect("no panic while it is held");
+        let mut ids = self.producer_ids.lock().expect("the lock is not poisoned");
         if ids.remaining == 0 {
             return None;
         }

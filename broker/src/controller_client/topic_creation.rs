@@ -33,7 +33,7 @@ impl ControllerChannel {
     ) -> BTreeMap<String, (ErrorCode, String)> {
         let request = CreateTopicsRequest {
             topics: topics.clone(),
-            timeout_ms: i32::try_from(TIMEOUT.as_millis()).expect("it is seconds"),
+            timeout_ms: i32::try_from(TIMEOUT.as_millis()).expect("the timeout is a few seconds"),
             ..Default::default()
         };
         let response = match self.send(request, TIMEOUT).await {

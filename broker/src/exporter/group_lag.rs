@@ -367,6 +367,6 @@ mod tests {
         assert_eq!(groups.on_scrape(second), None);
         groups.inner().latest = Some((second, Arc::default()));
         assert!(groups.on_scrape(second + AGE_MAX).is_some());
-        assert_eq!(groups.on_scrape(2 * second + AGE_MAX), None, "that was long ago");
+        assert_eq!(groups.on_scrape(2 * second + AGE_MAX), None, "the measurement has expired");
     }
 }

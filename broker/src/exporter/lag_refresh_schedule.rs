@@ -91,7 +91,7 @@ mod tests {
         assert!(
             simulate(&[19_000, 700, 18_000, 45_000, 3000]).0 <= 2 * INTERVAL + REFRESH_DURATION
         );
-        assert!(simulate(&[100]).1 <= 5, "a tenth of ten seconds");
+        assert!(simulate(&[100]).1 <= 5, "refreshes take at most a tenth of the ten seconds");
     }
 
     #[test]

@@ -27,7 +27,7 @@ impl CorruptReads {
         match error {
             ReadError::Corrupt { path, position, .. } => {
                 self.reads.fetch_add(1, Ordering::Relaxed);
-                let mut positions = self.positions.lock().expect("no panic while it is held");
+                let mut positions = self.positions.lock().expect("the lock is not poisoned");
                 positions.len() < POSITIONS_MAX && positions.insert((path.clone(), *position))
             }
             ReadError::Io { .. } => true,

@@ -105,7 +105,7 @@ impl LogManager {
 
     /// Claims a partition's directory for a topic. Returns `false` while another topic owns it.
     pub(crate) fn claim_dir(&self, name: &TopicPartition, topic: TopicId) -> bool {
-        let mut owners = self.dir_owners.lock().expect("no panic while it is held");
+        let mut owners = self.dir_owners.lock().expect("the lock is not poisoned");
         *owners.entry(self.dir_key(name)).or_insert(topic) == topic
     }
 
@@ -119,13 +119,13 @@ impl LogManager {
 
     /// Blocks a directory that is about to be deleted, even for a new replica of the same topic.
     pub(crate) fn block_dir(&self, name: &TopicPartition) {
-        let mut owners = self.dir_owners.lock().expect("no panic while it is held");
+        let mut owners = self.dir_owners.lock().expect("the lock is not poisoned");
         owners.insert(self.dir_key(name), Uuid::ZERO);
     }
 
     /// Frees the name of a directory that was deleted or moved.
     pub(crate) fn release_dir(&self, name: &TopicPartition) {
-        self.dir_owners.lock().expect("no panic while it is held").remove(&self.dir_key(name));
+        self.dir_owners.lock().expect("the lock is not poisoned").remove(&self.dir_key(name));
     }
 
     /// Waits up to `wait_limit` for the directories of these topics to be deleted. A starting broker deletes none, so
@@ -134,7 +134,7 @@ impl LogManager {
         const POLL_INTERVAL: Duration = Duration::from_millis(1);
         let deadline = self.node.world.clock.tick().saturating_add(wait_limit);
         let is_claimed = || {
-            let owners = self.dir_owners.lock().expect("no panic while it is held");
+            let owners = self.dir_owners.lock().expect("the lock is not poisoned");
             owners.values().any(|topic| topics.contains(topic))
         };
         while self.node.lifecycle.is_serving()

@@ -184,7 +184,7 @@ impl LogReader<'_> {
                     continue;
                 };
                 let request = reads.iter().find(|request| request.slot == result.slot);
-                let id = request.expect("only what was asked for is found").id;
+                let id = request.expect("every result belongs to a requested partition").id;
                 let max_bytes = remote_request.max_bytes.min(budget);
                 let at_least_one = remote_request.at_least_one || is_empty;
                 if max_bytes == 0 && !at_least_one {
@@ -220,7 +220,7 @@ impl LogReader<'_> {
                 let request = reads
                     .iter()
                     .find(|request| request.slot == empty.slot)
-                    .expect("only what was asked for is found");
+                    .expect("every result belongs to a requested partition");
                 // The first read has checked the epoch.
                 let params = PartitionFetch {
                     fetch_offset: empty.next_offset(),

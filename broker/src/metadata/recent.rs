@@ -79,13 +79,13 @@ mod tests {
         let recent = RecentDecisions::default();
         assert_eq!(versions(&recent, 0, 100), None);
         (5..9).for_each(|version| recent.push(version, &[0; 10]));
-        assert_eq!(versions(&recent, 3, 100), None, "4 is not kept");
+        assert_eq!(versions(&recent, 3, 100), None, "version 4 is not retained");
         assert_eq!(versions(&recent, 4, 100), Some(vec![5, 6, 7, 8]));
         assert_eq!(versions(&recent, 6, 100), Some(vec![7, 8]));
-        assert_eq!(versions(&recent, 8, 100), None, "9 is not known");
+        assert_eq!(versions(&recent, 8, 100), None, "version 9 does not exist yet");
         assert_eq!(versions(&recent, 100, 100), None);
         assert_eq!(versions(&recent, 4, 25), Some(vec![5, 6]));
-        assert_eq!(versions(&recent, 4, 0), Some(vec![5]), "one at least");
+        assert_eq!(versions(&recent, 4, 0), Some(vec![5]), "at least one entry is returned");
     }
 
     #[test]
@@ -106,7 +106,7 @@ mod tests {
         assert_eq!(versions(&recent, 6, BYTES_MAX), Some(vec![7, 8, 9, 10]));
         assert_eq!(versions(&recent, 5, BYTES_MAX), None);
         recent.push(11, &vec![0; BYTES_MAX + 1]);
-        assert_eq!(versions(&recent, 10, BYTES_MAX), None, "too large to be kept");
+        assert_eq!(versions(&recent, 10, BYTES_MAX), None, "the entry is larger than the buffer");
         recent.push(12, &[0]);
         assert_eq!(versions(&recent, 11, BYTES_MAX), Some(vec![12]));
     }

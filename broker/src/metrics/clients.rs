@@ -89,7 +89,7 @@ mod tests {
         let many: Vec<ClientGuard> =
             (0..1000).map(|version| clients.register("java", &version.to_string())).collect();
         let counts = clients.with_unknown(1010);
-        assert_eq!(counts.len(), SOFTWARE_MAX + 1, "and those that say nothing");
+        assert_eq!(counts.len(), SOFTWARE_MAX + 1, "one more label for unidentified clients");
         assert_eq!(counts[&software("java", "4.4.0")], 1);
         assert_eq!(counts[&software(UNKNOWN, UNKNOWN)], 8);
         assert_eq!(counts.values().sum::<usize>(), 1010);

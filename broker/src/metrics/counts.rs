@@ -183,7 +183,7 @@ impl RequestCounters {
     }
 
     fn api(&self, key: ApiKey) -> &ApiCounters {
-        &self.0[ApiKey::ALL.binary_search(&key).expect("all keys are there, in order")]
+        &self.0[ApiKey::ALL.binary_search(&key).expect("ApiKey::ALL is complete and sorted")]
     }
 
     /// Counts a request whose header was parsed.

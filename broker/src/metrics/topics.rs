@@ -85,11 +85,11 @@ mod tests {
             topics.all().into_iter().map(|(name, _)| name.to_string()).collect()
         };
         topics.release("a", &shards, || true);
-        assert_eq!(names(), ["a", "b", OTHERS], "it is there again");
+        assert_eq!(names(), ["a", "b", OTHERS], "the topic was recreated");
         topics.release("a", &shards, || false);
         assert_eq!(names(), ["b", OTHERS]);
-        assert_eq!(slot("c"), 0, "some of its partitions are counted with the others");
-        assert_eq!(slot("e"), a, "there is room again");
-        assert_eq!(shards[0].topic(a).received_bytes.get(), 0, "and nothing is counted yet");
+        assert_eq!(slot("c"), 0, "a combined topic stays combined");
+        assert_eq!(slot("e"), a, "the freed slot is reused");
+        assert_eq!(shards[0].topic(a).received_bytes.get(), 0, "a reused slot starts at zero");
     }
 }

@@ -415,7 +415,7 @@ where
                     self.stream.set_reset_on_close(true);
                     return Err(CloseReason::Reset(reason));
                 }
-                Reply::NotController => unreachable!("the next controller is looked for"),
+                Reply::NotController => unreachable!("forwarding retries with the next controller"),
             }
         }
         Ok(responded)

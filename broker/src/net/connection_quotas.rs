@@ -96,7 +96,7 @@ impl ConnectionQuotas {
         {
             return Err(RejectReason::MaxConnections);
         }
-        let mut by_address = self.by_address.lock().expect("no panic while it is held");
+        let mut by_address = self.by_address.lock().expect("the lock is not poisoned");
         let count = by_address.entry(address).or_default();
         if is_limited && *count >= limit(broker.max_connections_from(address)) {
             return Err(RejectReason::MaxConnectionsPerIp);
@@ -109,7 +109,7 @@ impl ConnectionQuotas {
     /// Counts a closed connection.
     pub(crate) fn release(&self, address: IpAddr) {
         self.open.fetch_sub(1, Ordering::Relaxed);
-        let mut by_address = self.by_address.lock().expect("no panic while it is held");
+        let mut by_address = self.by_address.lock().expect("the lock is not poisoned");
         if let Some(count) = by_address.get_mut(&address) {
             *count -= 1;
             if *count == 0 {
@@ -190,7 +190,7 @@ mod tests {
         assert_eq!(
             admitted_by(&[], ["PLAINTEXT"; 3]),
             [true, false, false],
-            "nobody knows who it is"
+            "a shared listener cannot tell brokers from clients"
         );
     }
 }

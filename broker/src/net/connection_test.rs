@@ -171,7 +171,7 @@ fn reading_resumes_once_the_client_drains_its_responses() {
         tokio::select! {
             biased;
             () = client => {}
-            () = RealClock::new().sleep(Duration::from_secs(10)) => panic!("the second is not read"),
+            () = RealClock::new().sleep(Duration::from_secs(10)) => panic!("the second request was not read"),
         }
     });
 }
@@ -193,7 +193,7 @@ fn request_size_limit_depends_on_the_api() {
         };
         let mut small = connect();
         small.write_all(&with_body(ApiKey::Metadata)).await.unwrap();
-        assert_eq!(small.read(&mut [0]).await.unwrap(), 0, "the connection has ended");
+        assert_eq!(small.read(&mut [0]).await.unwrap(), 0, "the connection is closed");
         let mut large = connect();
         large.write_all(&with_body(ApiKey::Heartbeat)).await.unwrap();
         expect_response(&mut large).await;
@@ -235,7 +235,7 @@ fn frame_does_not_time_out_while_output_is_blocked() {
         clock.seconds.fetch_add(100, Ordering::Relaxed);
         expect_response(&mut client_end).await;
         run_until_idle().await;
-        client_end.write_all(rest).await.expect("it is served");
+        client_end.write_all(rest).await.expect("the connection is open");
         expect_response(&mut client_end).await;
     });
 }
@@ -256,7 +256,7 @@ fn receiving_a_response_resets_the_idle_timer() {
                 })
             });
         for _ in 0..2 {
-            client_end.write_all(&REQUEST).await.expect("it is served");
+            client_end.write_all(&REQUEST).await.expect("the connection is open");
             run_until_idle().await;
             clock.seconds.fetch_add(100, Ordering::Relaxed);
             release.notify_one();

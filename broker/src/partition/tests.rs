@@ -69,7 +69,7 @@ fn follower_on(disk: Arc<dyn Disk>, dir: &Path) -> Partition {
         delete_remote_data: false,
         is_read_only: false,
     };
-    let log_dir = LogDir::open(disk, dir).expect("it is empty");
+    let log_dir = LogDir::open(disk, dir).expect("the directory is empty");
     let name = TopicPartition::new("orders", id.index);
     let log = log_dir.create(&name, id.topic, Arc::clone(&settings.log));
     Partition::new(id, log, settings, at(0))
@@ -90,7 +90,7 @@ fn batch(offset: Offset) -> Vec<u8> {
 
 /// Applies a fetch response that contains `batches`. Returns the new log end offset.
 fn replicate(partition: &mut Partition, batches: Vec<u8>, now: Now) -> Offset {
-    let request = partition.next_fetch(now, i32::MAX).expect("it asks");
+    let request = partition.next_fetch(now, i32::MAX).expect("a fetch is due");
     let records = Some(Bytes::from(batches).into());
     let data = PartitionData { log_start_offset: 0, records, ..Default::default() };
     if partition.append_as_follower(&request, &data, now) == FetchOutcome::Records {
@@ -103,7 +103,7 @@ fn replicate(partition: &mut Partition, batches: Vec<u8>, now: Now) -> Offset {
 /// be older, so replication would stall forever.
 #[test]
 fn record_with_corrupt_leader_epoch_is_truncated_for_refetch() {
-    let dir = tempfile::tempdir().expect("there is room for a folder");
+    let dir = tempfile::tempdir().expect("a temporary directory");
     let mut partition = follower(&dir.path().join("data"));
     let mut corrupt = batch(1);
     // The last byte of the batch's leader epoch.
@@ -121,10 +121,10 @@ fn record_with_corrupt_leader_epoch_is_truncated_for_refetch() {
 
 #[test]
 fn batches_before_a_corrupt_one_are_kept_and_the_rest_is_refetched() {
-    let dir = tempfile::tempdir().expect("there is room for a folder");
+    let dir = tempfile::tempdir().expect("a temporary directory");
     let mut partition = follower(&dir.path().join("data"));
     let mut corrupt = [batch(0), batch(1)].concat();
-    *corrupt.last_mut().expect("it has bytes") ^= 1;
+    *corrupt.last_mut().expect("the batch is not empty") ^= 1;
     assert_eq!(replicate(&mut partition, corrupt, at(0)), 1);
     assert_eq!(replicate(&mut partition, batch(1), at(1000)), 2);
 }
@@ -132,10 +132,10 @@ fn batches_before_a_corrupt_one_are_kept_and_the_rest_is_refetched() {
 /// The follower has no space for records, but the leader sends one batch anyway.
 #[test]
 fn zero_byte_fetch_ignores_records_and_updates_log_start() {
-    let dir = tempfile::tempdir().expect("there is room for a folder");
+    let dir = tempfile::tempdir().expect("a temporary directory");
     let mut partition = follower(&dir.path().join("data"));
     assert_eq!(replicate(&mut partition, [batch(0), batch(1)].concat(), at(0)), 2);
-    let request = partition.next_fetch(at(0), 0).expect("it asks");
+    let request = partition.next_fetch(at(0), 0).expect("a fetch is due");
     let records = Some(Bytes::from(batch(2)).into());
     let (high_watermark, log_start_offset) = (3, 1);
     let data = PartitionData { high_watermark, log_start_offset, records, ..Default::default() };
@@ -148,17 +148,17 @@ fn zero_byte_fetch_ignores_records_and_updates_log_start() {
 /// must be fully flushed before it joins the ISR.
 #[test]
 fn previous_leaders_high_watermark_is_forgotten() {
-    let dir = tempfile::tempdir().expect("there is room for a folder");
+    let dir = tempfile::tempdir().expect("a temporary directory");
     let mut partition = follower(&dir.path().join("data"));
     let mut settings = partition.settings.clone();
     settings.partition_state.isr = vec![BrokerId(1)];
     partition.configure(settings.clone());
-    let request = partition.next_fetch(at(0), i32::MAX).expect("it asks");
+    let request = partition.next_fetch(at(0), i32::MAX).expect("a fetch is due");
     let records = Some(Bytes::from(batch(0)).into());
     let data = PartitionData { high_watermark: 100, records, ..Default::default() };
     assert_eq!(partition.append_as_follower(&request, &data, at(0)), FetchOutcome::Records);
     partition.write(at(0));
-    assert!(!partition.must_flush_before_fetch(), "it is far from joining");
+    assert!(!partition.must_flush_before_fetch(), "the replica is far below the high watermark");
     settings.partition_state.leader = Some(BrokerId(3));
     settings.partition_state.leader_epoch = LeaderEpoch(1);
     partition.configure(settings);
@@ -168,7 +168,7 @@ fn previous_leaders_high_watermark_is_forgotten() {
 /// Consumers ask for the end offset of an epoch, and reset their position if the epoch is unknown.
 #[test]
 fn new_leader_epoch_starts_after_batches_queued_in_the_old_one() {
-    let dir = tempfile::tempdir().expect("there is room for a folder");
+    let dir = tempfile::tempdir().expect("a temporary directory");
     let mut partition = follower(&dir.path().join("data"));
     let lead_in_epoch = |partition: &mut Partition, epoch| {
         let mut settings = partition.settings.clone();
@@ -199,7 +199,7 @@ fn produce(partition: &mut Partition, value: &str) -> oneshot::Receiver<AppendOu
 /// the next write.
 #[test]
 fn records_written_during_a_flush_are_flushed_without_pending_acks() {
-    let dir = tempfile::tempdir().expect("there is room for a folder");
+    let dir = tempfile::tempdir().expect("a temporary directory");
     let mut partition = follower(&dir.path().join("data"));
     let mut settings = partition.settings.clone();
     settings.durability = Durability::Fsync;
@@ -212,19 +212,19 @@ fn records_written_during_a_flush_are_flushed_without_pending_acks() {
         partition.write(at(0));
     };
     write("one");
-    let mut job = begin_flush(&partition).expect("it is not on disk");
+    let mut job = begin_flush(&partition).expect("the record is unflushed");
     write("another");
     // The partition briefly has no leader, which fails the pending appends.
     settings.partition_state.leader = None;
     partition.borrow_mut().configure(settings);
-    let ticket = job.run().expect("it can be flushed");
+    let ticket = job.run().expect("the flush succeeds");
     assert!(complete_flush(&partition, ticket), "there is more to flush");
 }
 
 /// Otherwise one offset could have two different records, one local and one remote.
 #[test]
 fn unclean_leader_waits_for_remote_check_across_epoch_changes() {
-    let dir = tempfile::tempdir().expect("there is room for a folder");
+    let dir = tempfile::tempdir().expect("a temporary directory");
     let mut partition = follower(&dir.path().join("data"));
     assert_eq!(replicate(&mut partition, batch(0), at(0)), 1);
     let mut settings = partition.settings.clone();
@@ -247,7 +247,7 @@ fn unclean_leader_waits_for_remote_check_across_epoch_changes() {
         settings.partition_state.leader = leader;
         settings.partition_state.leader_epoch = LeaderEpoch(epoch);
         partition.configure(settings.clone());
-        assert!(!partition.is_leader(), "under epoch {epoch}");
+        assert!(!partition.is_leader(), "in epoch {epoch}");
     }
 }
 
@@ -320,14 +320,14 @@ fn a_new_role_waits_for_a_write_job_and_keeps_only_its_batches() {
 #[test]
 fn a_compacted_log_from_an_earlier_assignment_is_replicated_again_if_it_is_behind() {
     for (compact, high_watermark, end) in [(true, 9, 0), (true, 2, 2), (false, 9, 2)] {
-        let dir = tempfile::tempdir().expect("there is room for a folder");
+        let dir = tempfile::tempdir().expect("a temporary directory");
         let mut partition = follower(&dir.path().join("data"));
         assert_eq!(replicate(&mut partition, [batch(0), batch(1)].concat(), at(0)), 2);
         let mut settings = partition.settings.clone();
         settings.log = Arc::new(LogConfig { compact, ..LogConfig::default() });
         (settings.partition_state.isr, settings.partition_state.adding) =
             (vec![BrokerId(1)], vec![BrokerId(2)]);
-        let request = partition.next_fetch(at(0), i32::MAX).expect("it asks");
+        let request = partition.next_fetch(at(0), i32::MAX).expect("a fetch is due");
         partition.configure(settings);
         let data = PartitionData { log_start_offset: 0, high_watermark, ..Default::default() };
         partition.append_as_follower(&request, &data, at(0));

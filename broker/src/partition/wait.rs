@@ -188,7 +188,7 @@ mod tests {
         writes.record_write(13, 100);
         assert_eq!(writes.take_committed(11, 13), Some(200));
         writes.record_write(20, 100);
-        assert_eq!(writes.take_committed(13, 15), None, "a part of a write");
+        assert_eq!(writes.take_committed(13, 15), None, "a partly committed write");
         writes.record_write(30, 100);
         assert_eq!(writes.take_committed(15, 30), Some(200));
     }
@@ -200,7 +200,7 @@ mod tests {
         assert_eq!(
             restarted.take_committed(5, 11),
             None,
-            "the process before has written some of it"
+            "the previous process wrote part of the range"
         );
         let mut truncated = UncommittedWrites::new(10);
         [11, 12, 13].into_iter().for_each(|end| truncated.record_write(end, 100));

@@ -86,7 +86,7 @@ impl Codec for bool {
 }
 
 fn write_len(len: usize, out: &mut Vec<u8>) {
-    out.put_u32(u32::try_from(len).expect("what is written is far below 4 GiB"));
+    out.put_u32(u32::try_from(len).expect("encoded values are far below 4 GiB"));
 }
 
 fn read_len(buf: &mut Bytes) -> Result<usize, MalformedData> {
@@ -464,20 +464,20 @@ mod tests {
     /// Checks that a value round-trips, and that truncated or extended input is an error.
     fn check<T: Codec + Debug>(value: &T) {
         let bytes = Bytes::from(value.to_bytes());
-        let read = T::from_bytes(bytes.clone()).expect("reads what it wrote");
+        let read = T::from_bytes(bytes.clone()).expect("the value round-trips");
         assert_eq!(format!("{read:?}"), format!("{value:?}"));
         for len in 0..bytes.len() {
-            assert!(T::from_bytes(bytes.slice(..len)).is_err(), "{value:?} cut at {len}");
+            assert!(T::from_bytes(bytes.slice(..len)).is_err(), "{value:?} truncated at {len}");
         }
         let longer = [&bytes[..], &[0]].concat();
-        assert!(T::from_bytes(longer.into()).is_err(), "{value:?} and a byte");
+        assert!(T::from_bytes(longer.into()).is_err(), "{value:?} with a trailing byte");
     }
 
     fn membership() -> Membership {
         let voter =
             |id: u8| Voter { address: format!("host-{id}:9092"), directory: Uuid([id; 16]) };
         let nodes = BTreeMap::from([(1, voter(1)), (2, voter(2)), (7, voter(7))]);
-        Membership::new(vec![BTreeSet::from([1, 2])], nodes).expect("it is valid")
+        Membership::new(vec![BTreeSet::from([1, 2])], nodes).expect("the membership is valid")
     }
 
     #[test]

@@ -155,7 +155,8 @@ pub(super) fn put_entry(entry: &Entry, synced: u64, out: &mut Vec<u8>) {
     let at = out.len();
     out.resize(at + ENTRY_HEADER_BYTES, 0);
     entry.write(out);
-    let length = u32::try_from(out.len() - at - ENTRY_HEADER_BYTES).expect("it is below 4 GiB");
+    let length =
+        u32::try_from(out.len() - at - ENTRY_HEADER_BYTES).expect("an entry is below 4 GiB");
     out[at..at + 4].copy_from_slice(&length.to_be_bytes());
     out[at + 4..at + 12].copy_from_slice(&entry.log_id.index.to_be_bytes());
     out[at + 12..at + 20].copy_from_slice(&synced.to_be_bytes());

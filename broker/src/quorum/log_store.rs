@@ -259,7 +259,7 @@ impl LogStore {
             return Ok(());
         };
         let state = &mut *self.0.state.borrow_mut();
-        assert_eq!(state.next_index().unwrap_or(first), first, "entries follow on one another");
+        assert_eq!(state.next_index().unwrap_or(first), first, "entries are consecutive");
         let unsynced_from = *state.unsynced_from.get_or_insert(first);
         for entry in entries {
             let position = state.end + state.unwritten.len() as u64;

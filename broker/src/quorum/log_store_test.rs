@@ -21,7 +21,7 @@ use super::proposal::{Entry, Proposal, Runtime, Types, Vote, log_id};
 
 /// Runs `test` with its own directory.
 fn run(test: impl AsyncFnOnce(World, PathBuf)) {
-    let dir = tempfile::tempdir().expect("there is room for a folder");
+    let dir = tempfile::tempdir().expect("a temporary directory");
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     let runtime = runtime.expect("a runtime starts");
     LocalSet::new().block_on(&runtime, async {
@@ -30,7 +30,7 @@ fn run(test: impl AsyncFnOnce(World, PathBuf)) {
 }
 
 fn entry(term: u64, index: u64) -> Entry {
-    let records = Bytes::from(vec![u8::try_from(index).expect("it is small"); 20]);
+    let records = Bytes::from(vec![u8::try_from(index).expect("the index fits in a byte"); 20]);
     let payload = EntryPayload::Normal(Proposal { base_version: index, records });
     Entry { log_id: log_id(term, index), payload }
 }
@@ -41,7 +41,7 @@ async fn append(store: &mut LogStore, entries: impl IntoIterator<Item = Entry>) 
         <<Runtime as AsyncRuntime>::Oneshot as openraft::async_runtime::Oneshot>::channel();
     let entries: Vec<Entry> = entries.into_iter().collect();
     store.append(entries, IOFlushed::<Types>::signal(tx)).await.expect("appends");
-    rx.await.expect("is answered").expect("is synced");
+    rx.await.expect("the callback completes").expect("the sync succeeds");
 }
 
 async fn entries(store: &mut LogStore) -> Vec<Entry> {
@@ -132,10 +132,10 @@ fn log_truncated_at_any_byte_keeps_its_valid_prefix() {
             replace(&world.disk, &dir.join("quorum.synced"), &[]);
             let mut store = LogStore::open(world.clone(), &dir).expect("opens");
             let remaining = entries(&mut store).await;
-            assert_eq!(remaining, all_entries()[..remaining.len()], "cut to {len}");
+            assert_eq!(remaining, all_entries()[..remaining.len()], "truncated to {len}");
             assert!(
                 remaining.len() == recovered || remaining.len() + 1 == recovered,
-                "cut to {len}"
+                "truncated to {len}"
             );
             recovered = remaining.len();
             // An entry appended after the truncation survives a reopen.
@@ -172,7 +172,11 @@ fn corrupt_entry_is_truncated_in_the_last_write_and_rejected_before_it() {
                 }
                 Err(StoreError::CorruptEntry { .. } | StoreError::ChecksumMismatch { .. }) => {
                     assert!(at < first_write, "byte {at}");
-                    assert_eq!(world.disk.read(&path).expect("reads"), bytes, "nothing is changed");
+                    assert_eq!(
+                        world.disk.read(&path).expect("reads"),
+                        bytes,
+                        "the file is unchanged"
+                    );
                 }
                 Err(other) => panic!("byte {at}: {other}"),
             }

@@ -173,7 +173,10 @@ impl Recovery {
         let lost_voters: Vec<BrokerId> = voters.filter(|id| *id != self.node).collect();
         let records = controller.quorum_recovery_records(&lost_voters, id);
         self.state.apply(&records, self.node);
-        assert!(self.state.version < lineage.first_version(), "the versions before are lower");
+        assert!(
+            self.state.version < lineage.first_version(),
+            "the new lineage starts above all earlier versions"
+        );
         self.state.version = lineage.first_version();
         self.write(&dir, lineage).map_err(io_error(&dir))
     }
@@ -194,7 +197,7 @@ impl Recovery {
             vec![BTreeSet::from([local_id])],
             BTreeMap::from([(local_id, self.voter.clone())]),
         );
-        let membership = membership.expect("its one voter is a node of it");
+        let membership = membership.expect("the only voter is a member");
         let last_membership = StoredMembership::new(Some(self.last), membership);
         let meta = Meta { last_log_id: Some(self.last), last_membership };
         let snapshot = (meta, self.state.to_snapshot()).to_bytes();
@@ -228,7 +231,7 @@ fn read(
 
 /// Applies the snapshot and all later entries, including those not known to be committed.
 fn replay(disk: &dyn Disk, dir: &Path, node: BrokerId) -> Result<ReplayResult, RecoverError> {
-    let settings = Settings::resolve(Properties::new()).expect("the defaults are good");
+    let settings = Settings::resolve(Properties::new()).expect("the default settings are valid");
     let mut state = State::new(&settings);
     let mut last = None;
     let mut membership = Membership::default();

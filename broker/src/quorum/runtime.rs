@@ -63,7 +63,7 @@ impl AsyncRuntime for WorldRuntime {
     }
 
     fn thread_rng() -> Self::ThreadLocalRng {
-        unreachable!("the wrapper with the seed draws instead")
+        unreachable!("the seeded wrapper provides the random numbers")
     }
 
     fn new(threads: usize) -> Self {

@@ -76,7 +76,7 @@ impl QuorumRef {
 }
 
 /// Spawns the task that handles messages until it receives `Stop`.
-#[expect(clippy::disallowed_methods, reason = "its bound is what may arrive (ADR 0006)")]
+#[expect(clippy::disallowed_methods, reason = "bounded by the requests in flight (ADR 0006)")]
 pub(super) fn start(quorum: Quorum) -> QuorumRef {
     let (messages, mut inbox) = mpsc::unbounded_channel();
     Core::spawn(async move {

@@ -76,7 +76,7 @@ impl SnapshotStore {
         let last_included = Arc::clone(&self.last_included);
         let work = move || {
             // A writer holds this lock for its whole write, so lock it only in the pool.
-            let mut last_included = last_included.lock().expect("no panic while it is held");
+            let mut last_included = last_included.lock().expect("the lock is not poisoned");
             let read = disk.exists(&path).then(|| disk.read(&path)).transpose();
             let read = read.map_err(|source| StoreError::Io { path: path.clone(), source })?;
             let Some(bytes) = read else { return Ok(None) };
@@ -100,7 +100,7 @@ impl SnapshotStore {
         let (path, last_included) = (self.path.clone(), Arc::clone(&self.last_included));
         let contents = (meta, snapshot);
         let work = move |disk: &dyn Disk| {
-            let mut last_included = last_included.lock().expect("no panic while it is held");
+            let mut last_included = last_included.lock().expect("the lock is not poisoned");
             let last_log_id = contents.0.last_log_id;
             if *last_included > last_log_id {
                 return Ok(false);
@@ -228,7 +228,7 @@ impl RaftStateMachine<Types> for StateMachine {
     }
 
     async fn get_snapshot_builder(&mut self) -> SnapshotBuilder {
-        self.try_create_snapshot_builder(true).await.expect("it is forced")
+        self.try_create_snapshot_builder(true).await.expect("a forced snapshot is always due")
     }
 
     async fn install_snapshot(&mut self, meta: &Meta, snapshot: Bytes) -> io::Result<()> {

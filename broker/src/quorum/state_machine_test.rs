@@ -34,9 +34,9 @@ impl Node {
         dir: &std::path::Path,
         properties: config::Properties,
     ) -> Self {
-        let settings = Settings::resolve(properties).expect("these settings are good");
+        let settings = Settings::resolve(properties).expect("the settings are valid");
         let (publisher, states, _) = Publisher::new(State::new(&settings));
-        world.disk.create_dir_all(dir).expect("makes a folder");
+        world.disk.create_dir_all(dir).expect("creates the directory");
         let writer = DiskWriter::new(world.clone());
         let machine = StateMachine::new(world.clone(), dir, BrokerId(1), publisher, writer);
         Self { machine, states }
@@ -58,7 +58,7 @@ impl Node {
 }
 
 fn run(test: impl AsyncFnOnce(World, PathBuf)) {
-    let dir = tempfile::tempdir().expect("there is room for a folder");
+    let dir = tempfile::tempdir().expect("a temporary directory");
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     let runtime = runtime.expect("a runtime starts");
     LocalSet::new().block_on(&runtime, async {
@@ -80,7 +80,7 @@ fn proposal_based_on_another_version_is_a_no_op() {
         node.apply(3, 1, 4000).await;
         assert_eq!(node.published(), (2, 4000));
         let (last, _) = node.machine.applied_state().await.expect("knows");
-        assert_eq!(last, Some(log_id(1, 3)), "void entries are applied as well");
+        assert_eq!(last, Some(log_id(1, 3)), "stale entries also advance the applied index");
     });
 }
 
@@ -90,10 +90,14 @@ fn snapshot_restores_the_state_and_its_version() {
         let mut node = Node::new(&world, &dir.join("one"));
         node.apply(0, 0, 1000).await;
         node.apply(1, 1, 2000).await;
-        assert!(node.machine.try_create_snapshot_builder(false).await.is_none(), "none is due");
+        assert!(
+            node.machine.try_create_snapshot_builder(false).await.is_none(),
+            "no snapshot is due"
+        );
         let built = node.machine.get_snapshot_builder().await.build_snapshot().await;
         let built = built.expect("builds");
-        let stored = node.machine.get_current_snapshot().await.expect("reads").expect("is there");
+        let stored =
+            node.machine.get_current_snapshot().await.expect("reads").expect("a snapshot exists");
         assert_eq!((&stored.meta, &stored.snapshot), (&built.meta, &built.snapshot));
 
         let mut other = Node::new(&world, &dir.join("two"));
@@ -102,7 +106,8 @@ fn snapshot_restores_the_state_and_its_version() {
         assert_eq!(other.published(), (2, 2000));
         other.apply(2, 2, 3000).await;
         assert_eq!(other.published(), (3, 3000));
-        let stored = other.machine.get_current_snapshot().await.expect("reads").expect("is there");
+        let stored =
+            other.machine.get_current_snapshot().await.expect("reads").expect("a snapshot exists");
         assert_eq!(stored.meta.last_log_id, Some(log_id(1, 1)));
     });
 }
@@ -160,7 +165,8 @@ fn built_snapshot_does_not_replace_a_newer_one() {
         let newer = newer.expect("builds");
         node.machine.install_snapshot(&newer.meta, newer.snapshot).await.expect("installs");
         builder.build_snapshot().await.expect("builds");
-        let stored = node.machine.get_current_snapshot().await.expect("reads").expect("is there");
+        let stored =
+            node.machine.get_current_snapshot().await.expect("reads").expect("a snapshot exists");
         assert_eq!(stored.meta.last_log_id, Some(log_id(1, 1)));
     });
 }
@@ -169,7 +175,7 @@ fn built_snapshot_does_not_replace_a_newer_one() {
 fn restoring_a_snapshot_drops_later_settings() {
     let key = "min.insync.replicas";
     let properties = config::Properties::from([(key.to_owned(), "2".to_owned())]);
-    let settings = Settings::resolve(properties).expect("these settings are good");
+    let settings = Settings::resolve(properties).expect("the settings are valid");
     let none = config::Properties::default();
     let min_isr = |state: &State| state.settings.topic(&none).expect("good").min_insync_replicas;
     let mut state = State::new(&settings);
@@ -177,6 +183,6 @@ fn restoring_a_snapshot_drops_later_settings() {
     let (resource, value) = (Resource::AllBrokers, Some("1".into()));
     state.apply(&[Record::Config { resource, key: key.into(), value }], BrokerId(1));
     assert_eq!(min_isr(&state), 1);
-    state.restore(snapshot, BrokerId(1)).expect("it is whole");
+    state.restore(snapshot, BrokerId(1)).expect("the snapshot is intact");
     assert_eq!(min_isr(&state), 2);
 }

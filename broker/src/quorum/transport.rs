@@ -87,7 +87,7 @@ pub(super) fn raft_id(node: BrokerId) -> u64 {
 
 /// Converts an openraft ID to a broker ID.
 pub(super) fn broker_id_of(id: u64) -> BrokerId {
-    BrokerId(i32::try_from(id).expect("all ids were node ids"))
+    BrokerId(i32::try_from(id).expect("openraft IDs are broker IDs"))
 }
 
 /// Returns the extra timeout for sending `bytes` to a voter.
@@ -186,7 +186,7 @@ impl Peer {
             from: identity.node.0,
             from_directory: identity.directory,
             to_directory: self.directory,
-            recoveries: i32::try_from(lineage.recoveries).expect("a person makes each of them"),
+            recoveries: i32::try_from(lineage.recoveries).expect("recoveries are manual and few"),
             recovery: lineage.id,
             kind: kind as i8,
             body: body.into(),

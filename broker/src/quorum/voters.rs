@@ -370,8 +370,8 @@ mod tests {
             join_status(None, has_marker, is_empty, is_member) == JoinStatus::Joining
         };
         assert!(is_joining(false, true, false), "a new disk");
-        assert!(is_joining(true, false, false), "a snapshot from before it was named");
-        assert!(is_joining(false, false, true), "named, with another disk or without a vote");
+        assert!(is_joining(true, false, false), "a snapshot from before it was added");
+        assert!(is_joining(false, false, true), "a member with another disk, or a learner");
         assert_eq!(join_status(None, false, false, false), JoinStatus::Removed);
     }
 

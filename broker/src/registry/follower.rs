@@ -123,7 +123,7 @@ impl Follower {
     }
 
     fn publish(&self, snapshot: Snapshot) {
-        *self.registry.snapshot.lock().expect("no panic while it is held") = Arc::new(snapshot);
+        *self.registry.snapshot.lock().expect("the lock is not poisoned") = Arc::new(snapshot);
     }
 }
 

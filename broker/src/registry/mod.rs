@@ -108,7 +108,7 @@ impl Registry {
     }
 
     pub(crate) fn snapshot(&self) -> Arc<Snapshot> {
-        Arc::clone(&self.snapshot.lock().expect("no panic while it is held"))
+        Arc::clone(&self.snapshot.lock().expect("the lock is not poisoned"))
     }
 
     /// Handles a client's request.

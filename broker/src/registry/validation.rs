@@ -99,7 +99,7 @@ struct Tally {
 
 impl Violations {
     pub(crate) fn for_each(&self, mut visit: impl FnMut(&str, bool, u64)) {
-        for ((topic, is_rejected), tally) in &*self.0.lock().expect("no panic while it is held") {
+        for ((topic, is_rejected), tally) in &*self.0.lock().expect("the lock is not poisoned") {
             visit(topic, *is_rejected, tally.records);
         }
     }
@@ -307,7 +307,7 @@ impl Registry {
         };
         let series_max =
             usize::try_from(self.node.state().settings.broker.metrics_topics_max).unwrap_or(0);
-        let mut tallies = self.violations.0.lock().expect("no panic while it is held");
+        let mut tallies = self.violations.0.lock().expect("the lock is not poisoned");
         let mut key = (Arc::clone(&policy.topic), policy.is_enforced);
         if tallies.len() >= series_max && !tallies.contains_key(&key) {
             key.0 = "(others)".into();

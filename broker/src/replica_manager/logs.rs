@@ -107,7 +107,7 @@ impl ReplicaManager {
         id: PartitionId,
     ) -> Option<LoadedLog> {
         let settings = self.partition_settings(state, id)?;
-        assert!(self.logs.claim_dir(&name, id.topic), "folders are found once");
+        assert!(self.logs.claim_dir(&name, id.topic), "each directory is loaded once");
         let log_dir = self.logs.log_dir.clone();
         let (config, wall_ms) = (Arc::clone(&settings.log), self.now().wall_ms);
         let partition_name = name.clone();

@@ -152,7 +152,11 @@ impl ReplicaManager {
         if self.closing.get() {
             return Err(PartitionUnavailable::Stopping);
         }
-        debug_assert_eq!(id.shard(self.router.len()), self.index, "asked the wrong shard");
+        debug_assert_eq!(
+            id.shard(self.router.len()),
+            self.index,
+            "the partition belongs to another shard"
+        );
         if let Some(partition) = self.partitions.borrow().get(&id) {
             return Ok(Rc::clone(partition));
         }

@@ -466,7 +466,7 @@ mod tests {
         assert_eq!(
             next_response_limit(LIMIT, Some((1000, fast))),
             LIMIT,
-            "a small one says nothing"
+            "a small response does not change the limit"
         );
         assert_eq!(next_response_limit(RESPONSE_BYTES_MIN, None), RESPONSE_BYTES_MIN);
         assert_eq!(next_response_limit(0, Some((0, fast))), RESPONSE_BYTES_MIN);

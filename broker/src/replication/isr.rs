@@ -235,7 +235,7 @@ mod tests {
             let topics = by_topic(proposals);
             topics.iter().map(|topic| topic.partitions.len()).sum::<usize>()
         });
-        assert_eq!(counts, [10_000, 10_000, 5000, 0], "none is lost");
+        assert_eq!(counts, [10_000, 10_000, 5000, 0], "no proposal is lost");
     }
 
     #[test]
@@ -250,6 +250,6 @@ mod tests {
         assert_eq!(is_accepted(Some(ErrorCode::NewLeaderElected)), Some(true));
         assert_eq!(is_accepted(Some(ErrorCode::InvalidUpdateVersion)), Some(false));
         assert_eq!(is_accepted(Some(ErrorCode::UnknownServerError)), None);
-        assert_eq!(is_accepted(None), None, "a code of a newer version");
+        assert_eq!(is_accepted(None), None, "an error code from a newer version");
     }
 }

@@ -185,7 +185,7 @@ mod tests {
         assert_eq!(summarize(&other), (33, 2, vec![2], vec![0]));
         session.on_response(&response_with(33, &[1]));
         let again = summarize(&session.update(changes(&[(1, Some(6))])));
-        assert_eq!(again, (33, 3, vec![1], vec![]), "a partition that failed is told again");
+        assert_eq!(again, (33, 3, vec![1], vec![]), "a failed partition is sent again");
         session.on_response(&response_with(33, &[1]));
         assert_eq!(summarize(&session.update(changes(&[(1, None)]))), (33, 4, vec![], vec![1]));
     }

@@ -109,7 +109,7 @@ impl Audit {
 
     fn admit(&self, window: &Mutex<Window>) -> bool {
         let second = self.clock.tick().as_secs();
-        let mut window = window.lock().expect("no panic while it is held");
+        let mut window = window.lock().expect("the lock is not poisoned");
         if window.second != second {
             *window = Window { second, lines: 0 };
         }

@@ -141,7 +141,7 @@ impl Listener {
     }
 
     fn loaded(&self) -> MutexGuard<'_, Option<(Material, Arc<Tls>)>> {
-        self.tls.lock().expect("no panic while it is held")
+        self.tls.lock().expect("the lock is not poisoned")
     }
 }
 

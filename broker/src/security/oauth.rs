@@ -83,7 +83,7 @@ impl OAuth {
 
     /// The keys to verify a token with. `None` if its key is unknown and the provider is unavailable.
     pub(super) async fn keys_for(&self, world: &World, token: &Token<'_>) -> Option<Arc<KeySet>> {
-        let current = || Arc::clone(&self.keys.lock().expect("no panic while it is held"));
+        let current = || Arc::clone(&self.keys.lock().expect("the lock is not poisoned"));
         if !current().has_key_for(token) {
             self.refresh(world).await;
         }
@@ -117,7 +117,7 @@ impl OAuth {
         let had_failed = self.failed.swap(result.is_err(), Ordering::Relaxed);
         match result {
             Ok(keys) => {
-                let mut current = self.keys.lock().expect("no panic while it is held");
+                let mut current = self.keys.lock().expect("the lock is not poisoned");
                 warn_about_changes(&current, &keys);
                 *current = Arc::new(keys);
             }

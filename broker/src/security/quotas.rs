@@ -42,7 +42,7 @@ impl QuotaManager {
 
     /// Counts a connection against `max.connection.creation.rate`. Returns how long to stop accepting.
     pub(crate) fn accept(&self, per_second: i32, now: Duration) -> Duration {
-        let rate = Rate::new(per_second.max(1).into()).expect("it is positive");
+        let rate = Rate::new(per_second.max(1).into()).expect("the rate is positive");
         self.count(QuotaKind::Connection, lock(&self.accepted).record(1.0, rate, now))
     }
 
@@ -162,5 +162,5 @@ impl Throttle {
 }
 
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().expect("no panic while it is held")
+    mutex.lock().expect("the lock is not poisoned")
 }

@@ -241,7 +241,7 @@ impl Inner {
         let bytes_max = BYTES_MAX.max(self.batch_bytes.saturating_add(PREFETCH_BYTES_MAX));
         // Keep the newest entry however large it is, because a reader waits for it.
         while self.bytes > bytes_max && self.lru.len() > 1 {
-            let (_, oldest) = self.lru.first_key_value().expect("there are several");
+            let (_, oldest) = self.lru.first_key_value().expect("there is more than one entry");
             let oldest = *oldest;
             self.remove(&oldest);
         }
@@ -276,7 +276,7 @@ mod tests {
     const MIB: usize = 1 << 20;
 
     fn load(cache: &Cache, number: u64) {
-        let Lookup::Miss(load) = cache.lookup(&key(number), NOW) else { panic!("it is not here") };
+        let Lookup::Miss(load) = cache.lookup(&key(number), NOW) else { panic!("expected a miss") };
         cache.complete_load(key(number), &load, Ok((Arc::new(number), MIB)), NOW);
     }
 
@@ -320,9 +320,9 @@ mod tests {
     #[test]
     fn entry_is_loaded_once_and_all_waiters_are_woken() {
         let cache = Cache::default();
-        let Lookup::Miss(load) = cache.lookup(&key(1), NOW) else { panic!("it is not here") };
+        let Lookup::Miss(load) = cache.lookup(&key(1), NOW) else { panic!("expected a miss") };
         let Lookup::Loading(shared_load) = cache.lookup(&key(1), NOW) else {
-            panic!("somebody loads it")
+            panic!("expected a load in progress")
         };
         assert!(Arc::ptr_eq(&load, &shared_load) && cache.begin_prefetch(&key(1), MIB).is_none());
         let mut completion = Box::pin(shared_load.wait_until_done());
@@ -336,10 +336,10 @@ mod tests {
     #[test]
     fn failure_is_cached_briefly_and_then_retried() {
         let cache = Cache::default();
-        let Lookup::Miss(load) = cache.lookup(&key(1), NOW) else { panic!("it is not here") };
+        let Lookup::Miss(load) = cache.lookup(&key(1), NOW) else { panic!("expected a miss") };
         cache.complete_load(key(1), &load, Err(BucketError::Unavailable("cut".to_owned())), NOW);
         let Lookup::Loading(shared_load) = cache.lookup(&key(1), NOW) else {
-            panic!("it has just failed")
+            panic!("expected the failed load")
         };
         assert!(shared_load.failure().is_some());
         assert!(matches!(cache.lookup(&key(1), NOW + FAILURE_TTL), Lookup::Miss(_)));
@@ -362,7 +362,7 @@ mod tests {
         for _ in 0..2 {
             let started = (0..20).map(|at| (key(at), cache.begin_prefetch(&key(at), MIB)));
             for (key, load) in started.collect::<Vec<_>>() {
-                let load = load.expect("there is room");
+                let load = load.expect("the prefetch fits");
                 cache.complete_load(key, &load, Ok((Arc::new(0u64), MIB)), NOW);
             }
             cache.invalidate(key(0).partition, &key(0).object);

@@ -56,7 +56,7 @@ impl CompactionPass {
 
     /// Returns the plan of this pass.
     pub(super) fn plan(&self) -> CompactionPlan {
-        self.job.as_ref().expect("it is here between two steps").plan()
+        self.job.as_ref().expect("the job is present between steps").plan()
     }
 
     /// Runs blocking work on the job in the cleaner pool.
@@ -65,7 +65,7 @@ impl CompactionPass {
         tiers: &TieredStorage,
         work: impl FnOnce(&mut RemoteCompaction) -> T + Send + 'static,
     ) -> T {
-        let mut job = self.job.take().expect("it does one thing at a time");
+        let mut job = self.job.take().expect("the job runs one step at a time");
         let work = move || {
             let result = work(&mut job);
             (job, result)
@@ -146,7 +146,7 @@ impl ManifestDraft<'_> {
         }
         let bytes_read: u64 = group.iter().map(|it| it.log_bytes).sum();
         if pass.is_scanning_keys {
-            let [segment] = &segments[..] else { panic!("keys are learned one by one") };
+            let [segment] = &segments[..] else { panic!("keys are scanned one segment at a time") };
             let (segment, end) = (Arc::clone(segment), segment.metadata().end);
             let has_capacity = pass.run(self.tiers, move |job| job.add_keys(&segment)).await?;
             pass.next_offset = end;

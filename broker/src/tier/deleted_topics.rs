@@ -256,8 +256,16 @@ mod tests {
             }
             tiers.clock.sleep(CLOCK_SKEW_MAX).await;
             tiers.abort_old_uploads(topic, Duration::ZERO).await;
-            assert_eq!(bucket.abort_uploads(&own_key, i64::MAX).await, Ok(0), "it was ended");
-            assert_eq!(bucket.abort_uploads("backups/", i64::MAX).await, Ok(1), "it is not ours");
+            assert_eq!(
+                bucket.abort_uploads(&own_key, i64::MAX).await,
+                Ok(0),
+                "the upload was aborted"
+            );
+            assert_eq!(
+                bucket.abort_uploads("backups/", i64::MAX).await,
+                Ok(1),
+                "the other application's upload remains"
+            );
         });
     }
 }

@@ -247,7 +247,7 @@ mod tests {
 
             world.disk.remove_file(&dir.join("log")).unwrap();
             cache.put(key(4), &part(4));
-            assert!(cached().is_empty(), "it is left alone for a while");
+            assert!(cached().is_empty(), "the cache stays disabled for a while");
             world.clock.sleep(DISABLED_DURATION).await;
             cache.put(key(4), &part(4));
             assert_eq!((cached(), cache.disabled_reason()), (vec![part(4)], None));

@@ -44,7 +44,7 @@ impl TieredStorage {
     ) -> Result<Arc<T>, RemoteReadError> {
         let load = match self.cache.lookup(&key, self.clock.tick()) {
             Lookup::Hit(value) => {
-                return Ok(value.downcast().expect("all pieces of a key are of one type"));
+                return Ok(value.downcast().expect("a key always has the same value type"));
             }
             Lookup::Loading(load) => load,
             Lookup::Miss(load) => {

@@ -415,7 +415,7 @@ mod tests {
                     };
                     manifest.push(segment, &Epochs::default());
                 }
-                manifest.pack_chunk(epoch, id).expect("they fill a chunk");
+                manifest.pack_chunk(epoch, id).expect("the segments fill a chunk");
                 let config = LogConfig { retention_ms: Some(1000), ..LogConfig::default() };
                 let mut draft = ManifestDraft {
                     tiers: &tiers,
@@ -430,7 +430,7 @@ mod tests {
                 (result.map_err(|error| error.to_string()), draft.start)
             };
             let (result, start) = expire(now_ms).await;
-            let reason = result.expect_err("some are young");
+            let reason = result.expect_err("some segments have not expired");
             assert!(
                 reason.ends_with("lists the segments for offsets 0 to 1023") && start == 0,
                 "{reason}"

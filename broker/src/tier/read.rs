@@ -366,7 +366,7 @@ impl TieredStorage {
             let (key, range) = part_key_and_range(id, meta, number);
             match self.get_or_load(key, Some(range), Ok) {
                 Ok(part) => {
-                    let skip = usize::try_from(skip).expect("less than a part");
+                    let skip = usize::try_from(skip).expect("the offset is within a part");
                     Ok(part.slice(skip.min(part.len())..))
                 }
                 Err(error) => {

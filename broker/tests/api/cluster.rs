@@ -282,8 +282,8 @@ fn trailing_bytes_after_a_request_are_ignored() {
         // librdkafka 2.16 sends this request for all topics, with three trailing bytes.
         let bytes = b"\0\0\0\x19\0\x03\0\x0d\0\0\0\x03\0\x07rdkafka\0\0\0\0\0\x01\0\0";
         let response = peer.exchange(bytes).await;
-        let (correlation, response) =
-            frame::decode_response::<MetadataResponse>(response, 13).expect("it is answered");
+        let (correlation, response) = frame::decode_response::<MetadataResponse>(response, 13)
+            .expect("the response is valid");
         assert_eq!(correlation, 3);
         assert_eq!(response.topics[0].name, Some(text("orders")));
     });

@@ -16,9 +16,10 @@ const TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Sends a request on a new connection.
 async fn send<R: Request>(port: u16, request: &R, version: i16) -> TcpStream {
-    let mut stream = TcpStream::connect(("127.0.0.1", port)).await.expect("it listens");
-    let frame = frame::request(request, version, 1, None).expect("it can be written");
-    stream.write_all(&frame.into_bytes()).await.expect("it is read");
+    let mut stream =
+        TcpStream::connect(("127.0.0.1", port)).await.expect("the broker accepts connections");
+    let frame = frame::request(request, version, 1, None).expect("the request can be encoded");
+    stream.write_all(&frame.into_bytes()).await.expect("the request can be sent");
     stream
 }
 
@@ -41,8 +42,8 @@ fn a_long_poll_does_not_outlive_its_client() {
         // Two connections are open, which is the limit.
         let api_versions = ApiVersionsRequest::default();
         let mut refused = send(peer.port, &api_versions, 0).await;
-        assert_eq!(refused.read(&mut [0]).await.unwrap_or(0), 0, "a third one was let in");
-        waiting.shutdown().await.expect("it is open");
+        assert_eq!(refused.read(&mut [0]).await.unwrap_or(0), 0, "a third connection was accepted");
+        waiting.shutdown().await.expect("the connection is open");
         drop(waiting);
         let accepted = async {
             while send(peer.port, &api_versions, 0).await.read_i32().await.is_err() {
@@ -51,7 +52,7 @@ fn a_long_poll_does_not_outlive_its_client() {
         };
         #[expect(clippy::disallowed_methods, reason = "a client waits in real time")]
         let result = tokio::time::timeout(TIMEOUT, accepted).await;
-        assert!(result.is_ok(), "the connection of a client that has left is still there");
+        assert!(result.is_ok(), "the disconnected client's connection is still counted");
     });
 }
 
@@ -76,7 +77,7 @@ fn disconnect_during_delete_records_does_not_affect_other_clients() {
             #[expect(clippy::disallowed_methods, reason = "a client waits in real time")]
             tokio::time::sleep(Duration::from_millis(1)).await;
             // An invalid frame closes the connection and cancels its pending requests.
-            leaving.write_all(&[0; 4]).await.expect("it is open");
+            leaving.write_all(&[0; 4]).await.expect("the connection is open");
             let response = peer.call(delete(2 * round + 1), 2).await;
             let deleted = &response.topics[0].partitions[0];
             assert_eq!((deleted.error_code, deleted.low_watermark), (0, 2 * round + 1));
@@ -89,14 +90,18 @@ fn shutdown_resets_connections_that_never_got_a_response() {
     let mut streams = Vec::new();
     with_broker(async |peer| {
         let mut answered = send(peer.port, &ApiVersionsRequest::default(), 0).await;
-        let size = answered.read_i32().await.expect("it is answered");
-        let mut response = vec![0; usize::try_from(size).expect("it has a size")];
-        answered.read_exact(&mut response).await.expect("all of it comes");
-        let silent = TcpStream::connect(("127.0.0.1", peer.port)).await.expect("it listens");
-        streams.extend([answered, silent].map(|stream| stream.into_std().expect("it is open")));
+        let size = answered.read_i32().await.expect("the broker responds");
+        let mut response = vec![0; usize::try_from(size).expect("the size is not negative")];
+        answered.read_exact(&mut response).await.expect("the response is complete");
+        let silent = TcpStream::connect(("127.0.0.1", peer.port))
+            .await
+            .expect("the broker accepts connections");
+        streams.extend(
+            [answered, silent].map(|stream| stream.into_std().expect("the connection is open")),
+        );
     });
     let read_results = streams.into_iter().map(|mut stream| {
-        stream.set_nonblocking(false).expect("it is a socket");
+        stream.set_nonblocking(false).expect("the socket can be set to blocking");
         stream.read(&mut [0]).map_err(|error| error.kind())
     });
     assert_eq!(read_results.collect::<Vec<_>>(), [Ok(0), Err(ErrorKind::ConnectionReset)]);

@@ -251,10 +251,14 @@ fn consumer_makes_progress_with_an_exhausted_memory_budget() {
             let (code, bytes) = peer.fetch("orders", next).await;
             assert_eq!(code, 0);
             let batches: Vec<_> = wire::record::Batches::new(&bytes).collect();
-            let last = batches.last().expect("one in any case").as_ref().expect("it is whole");
+            let last = batches
+                .last()
+                .expect("at least one batch is returned")
+                .as_ref()
+                .expect("the batch is complete");
             next = last.header().next_offset();
             fetches += 1;
         }
-        assert!(fetches > 1, "all fits into 256 bytes");
+        assert!(fetches > 1, "the whole log must not fit in one response");
     });
 }

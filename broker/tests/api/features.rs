@@ -48,7 +48,7 @@ async fn finalized(peer: &mut TestClient) -> (i16, i64) {
 #[test]
 fn every_version_of_update_features_lowers_and_raises_a_level() {
     with_broker(async |peer| {
-        assert_eq!(finalized(peer).await.0, LATEST_LEVEL, "a new cluster has the newest");
+        assert_eq!(finalized(peer).await.0, LATEST_LEVEL, "a new cluster has the latest level");
         for version in versions::<UpdateFeaturesRequest>() {
             let (_, epoch_before) = finalized(peer).await;
             let downgrade = match version {
@@ -89,7 +89,7 @@ fn invalid_updates_are_rejected_with_a_message() {
             ] {
                 let response = update(peer, updates, version).await;
                 assert_eq!(response.error_code, INVALID_UPDATE_VERSION, "{expected_text}");
-                let message = response.error_message.expect("it says why");
+                let message = response.error_message.expect("the error has a message");
                 assert!(message.contains(expected_text), "{message}");
             }
             let duplicate = vec![feature_update(NAME, 1, SAFE), feature_update(NAME, 1, SAFE)];

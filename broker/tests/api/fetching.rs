@@ -25,9 +25,9 @@ fn orders(partitions: i32) -> Vec<FetchTopic> {
 /// Sends a request with a maximum wait of an hour, and expects a prompt response.
 async fn fetch_without_waiting(peer: &mut TestClient, request: FetchRequest) -> FetchResponse {
     let request = FetchRequest { max_wait_ms: HOUR_MS, ..request };
-    #[expect(clippy::disallowed_methods, reason = "a client waits in real time")]
+    #[expect(clippy::disallowed_methods, reason = "the client waits in real time")]
     let response = tokio::time::timeout(TIMEOUT, peer.call(request, 12)).await;
-    response.expect("there is nothing to wait for")
+    response.expect("the fetch does not wait")
 }
 
 #[test]

@@ -39,10 +39,10 @@ pub(crate) fn with_broker(test: impl AsyncFnOnce(&mut TestClient)) {
 
 /// Runs `test` against a broker with these settings.
 pub(crate) fn with_settings(overrides: &[(&str, &str)], test: impl AsyncFnOnce(&mut TestClient)) {
-    let temp_dir = tempfile::tempdir().expect("there is room for a folder");
+    let temp_dir = tempfile::tempdir().expect("cannot create a temporary directory");
     let dir = temp_dir.path().join("data");
     let mut settings: config::Properties = [
-        ("log.dirs", dir.to_str().expect("its name is text")),
+        ("log.dirs", dir.to_str().expect("the path is UTF-8")),
         ("listeners", "PLAINTEXT://127.0.0.1:0"),
         ("klamm.http.listener", ""),
         ("node.id", "0"),
@@ -53,21 +53,22 @@ pub(crate) fn with_settings(overrides: &[(&str, &str)], test: impl AsyncFnOnce(&
     .map(|(key, value)| (key.to_owned(), value.to_owned()))
     .into();
     settings.extend(overrides.iter().map(|(key, value)| ((*key).to_owned(), (*value).to_owned())));
-    let settings = Settings::resolve(settings).expect("the settings are good");
+    let settings = Settings::resolve(settings).expect("the settings are valid");
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     let runtime = runtime.expect("a runtime starts");
     LocalSet::new().block_on(&runtime, async {
         let world = World::real(RealOptions::default());
         let running =
-            broker::Broker::start(world.clone(), settings, None).await.expect("it starts");
+            broker::Broker::start(world.clone(), settings, None).await.expect("the broker starts");
         let port = running.addresses()[0].1.port();
-        let stream = world.net.connect("127.0.0.1", port).await.expect("it listens");
+        let stream =
+            world.net.connect("127.0.0.1", port).await.expect("the broker accepts connections");
         let cluster_id = running.cluster_id().to_owned();
         let mut peer =
             TestClient { stream, correlation_id: 7, cluster_id, port, spans: running.spans() };
         test(&mut peer).await;
         drop(peer);
-        running.stop().await.expect("it stops cleanly");
+        running.stop().await.expect("the broker stops cleanly");
     });
 }
 
@@ -92,7 +93,7 @@ impl TestClient {
         let bytes = self.exchange(&request_frame.into_bytes()).await;
         let (correlation, response) = frame::decode_response::<R::Response>(bytes, version)
             .unwrap_or_else(|error| panic!("{} v{version}: {error}", R::NAME));
-        assert_eq!(correlation, id, "answers come in order");
+        assert_eq!(correlation, id, "responses arrive in order");
         response
     }
 
@@ -104,10 +105,10 @@ impl TestClient {
     /// Sends a frame that includes its length prefix, and returns the next frame without the
     /// prefix.
     pub(crate) async fn exchange(&mut self, request_frame: &[u8]) -> Bytes {
-        self.stream.write_all(request_frame).await.expect("the broker listens");
-        let length = self.stream.read_i32().await.expect("the broker answers");
+        self.stream.write_all(request_frame).await.expect("the request can be sent");
+        let length = self.stream.read_i32().await.expect("the broker responds");
         let mut response = vec![0; usize::try_from(length).expect("a length is not negative")];
-        self.stream.read_exact(&mut response).await.expect("the answer is whole");
+        self.stream.read_exact(&mut response).await.expect("the response is complete");
         response.into()
     }
 

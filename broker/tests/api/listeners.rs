@@ -29,14 +29,16 @@ fn with_listeners(
     with_settings(&settings, async |peer| {
         let response = peer.call_latest(DescribeQuorumRequest::default()).await;
         let bound = &response.nodes[0].listeners;
-        let port = |name: &str| bound.iter().find(|it| *it.name == *name).expect("it is told").port;
+        let port = |name: &str| {
+            bound.iter().find(|it| *it.name == *name).expect("the listener is reported").port
+        };
         test(peer, names.map(port)).await;
     });
 }
 
 async fn connect(port: u16) -> Connection {
     let world = World::real(RealOptions::default());
-    Connection::open(&world, "127.0.0.1", port, "tester").await.expect("it listens")
+    Connection::open(&world, "127.0.0.1", port, "tester").await.expect("the broker is listening")
 }
 
 async fn is_served<R: Request + Default>(port: u16) -> bool {
@@ -54,7 +56,7 @@ fn inter_broker_and_private_apis_need_an_internal_listener() {
             assert_eq!(is_served::<QuorumMessageRequest>(port).await, is_internal);
             assert_eq!(is_served::<EnvelopeRequest>(port).await, is_internal);
             assert_eq!(is_served::<BrokerHeartbeatRequest>(port).await, is_internal);
-            assert!(is_served::<DescribeQuorumRequest>(port).await, "it is no secret");
+            assert!(is_served::<DescribeQuorumRequest>(port).await, "DescribeQuorum is public");
         }
     });
 }
@@ -68,8 +70,8 @@ fn private_apis_are_not_advertised_and_the_error_names_the_listener() {
         assert!(!is_advertised(ApiKey::DescribeBrokers) && !is_advertised(ApiKey::Envelope));
         let result =
             connect(ports[0]).await.send(&DescribeBrokersRequest::default(), TIMEOUT).await;
-        let error = result.expect_err("clients are not answered");
-        assert!(error.hint().expect("there is one").contains("inter.broker.listener.name"));
+        let error = result.expect_err("the client listener rejects the request");
+        assert!(error.hint().expect("the error has a hint").contains("inter.broker.listener.name"));
     });
 }
 
@@ -79,12 +81,16 @@ fn incomplete_client_frames_do_not_block_brokers() {
     with_listeners(["CLIENTS", "BROKERS", "FORWARD"], &internal, async |_, ports| {
         let mut stalled = Vec::new();
         for _ in 0..2 {
-            let mut stream = TcpStream::connect(("127.0.0.1", ports[0])).await.expect("it listens");
+            let mut stream =
+                TcpStream::connect(("127.0.0.1", ports[0])).await.expect("the broker is listening");
             // The start of a Metadata request of 100 MiB.
-            stream.write_all(&[0x06, 0x40, 0x00, 0x00, 0x00, 0x03]).await.expect("it is read");
+            stream
+                .write_all(&[0x06, 0x40, 0x00, 0x00, 0x00, 0x03])
+                .await
+                .expect("the write succeeds");
             stalled.push(stream);
         }
-        #[expect(clippy::disallowed_methods, reason = "a client waits in real time")]
+        #[expect(clippy::disallowed_methods, reason = "the client waits in real time")]
         let result = {
             tokio::time::sleep(Duration::from_millis(200)).await;
             // This timeout is shorter than the frame timeout, so the stalled connections are still

@@ -18,7 +18,7 @@ fn single_broker_may_restart_and_the_impact_is_reported() {
         assert_eq!((response.error_code, response.is_ok), (0, true));
         assert!(response.harms.iter().all(|impact| impact.is_accepted));
         let kinds: Vec<i8> = response.harms.iter().map(|impact| impact.kind).collect();
-        assert_eq!(kinds, [0, 1, 3], "its disk, its partitions, the quorum");
+        assert_eq!(kinds, [0, 1, 3], "data loss, unavailable partitions and quorum loss");
         let partitions = &response.harms[1].topics[0];
         assert_eq!((&*partitions.name, &*partitions.partitions), ("orders", &[0, 1][..]));
     });

@@ -15,13 +15,13 @@ use crate::offsets::commit;
 
 /// Returns an unused port.
 pub(crate) fn free_port() -> u16 {
-    let listener = std::net::TcpListener::bind("127.0.0.1:0").expect("there are ports");
-    listener.local_addr().expect("it is bound").port()
+    let listener = std::net::TcpListener::bind("127.0.0.1:0").expect("a port is available");
+    listener.local_addr().expect("the socket is bound").port()
 }
 
 /// Returns the body of `/metrics`.
 pub(crate) async fn scrape(port: u16) -> String {
-    let stream = TcpStream::connect(("127.0.0.1", port)).await.expect("it listens");
+    let stream = TcpStream::connect(("127.0.0.1", port)).await.expect("the broker is listening");
     let response = client::http::get(stream, "broker", "/metrics").await.expect("it responds");
     assert_eq!(response.status(), 200);
     assert_eq!(response.headers()["content-type"], "text/plain; version=0.0.4; charset=utf-8");
@@ -34,20 +34,20 @@ fn parse(page: &str) -> BTreeMap<&str, f64> {
     let (mut name, mut kind) = ("", "");
     for line in page.lines() {
         if let Some(help) = line.strip_prefix("# HELP ") {
-            name = help.split_once(' ').expect("it has a help").0;
+            name = help.split_once(' ').expect("the HELP line has a text").0;
         } else if let Some(type_line) = line.strip_prefix("# TYPE ") {
             (_, kind) = type_line
                 .split_once(' ')
                 .filter(|(metric, _)| *metric == name)
-                .expect("it is its own");
+                .expect("the TYPE line matches the HELP line");
         } else {
-            let (key, value) = line.rsplit_once(' ').expect("it has a value");
-            let metric = key.split('{').next().expect("there is a first part");
+            let (key, value) = line.rsplit_once(' ').expect("the sample has a value");
+            let metric = key.split('{').next().expect("split yields at least one part");
             let mut parts = ["_bucket", "_sum", "_count"].into_iter();
             let part = parts.find_map(|part| metric.strip_suffix(part));
             assert_eq!(part.filter(|_| kind == "histogram").unwrap_or(metric), name, "{line}");
             assert_eq!(kind == "counter", name.ends_with("_total"), "{line}");
-            let value = value.parse().expect("it is a number");
+            let value = value.parse().expect("the value is a number");
             assert!(series.insert(key, value).is_none(), "twice: {key}");
         }
     }
@@ -63,7 +63,7 @@ async fn scrape_with_groups(world: &World, port: u16) -> String {
         }
         world.clock.sleep(Duration::from_millis(10)).await;
     }
-    panic!("nobody tells of groups");
+    panic!("no group lag was reported");
 }
 
 #[test]
@@ -77,7 +77,7 @@ fn every_defined_metric_is_reported() {
         peer.produce("orders", 0, &[1000, 2000, 3000]).await;
         peer.produce("orders", 1, &[4000]).await;
         assert_eq!(peer.fetch("orders", 0).await.0, 0);
-        assert_eq!(peer.fetch("orders", 99).await.0, 1, "there is no such offset");
+        assert_eq!(peer.fetch("orders", 99).await.0, 1, "the offset is out of range");
         // Send a Fetch with an old API version.
         peer.call(wire::FetchRequest::default(), 4).await;
         commit(peer, "inventory", "orders", 1).await;
@@ -122,8 +122,11 @@ fn every_defined_metric_is_reported() {
         assert_eq!((lag("records", "inventory"), lag("records", "billing")), (2.0, 0.0));
         let age = world.clock.wall_ms() as f64 / 1000.0 - 2.0;
         let reported_age = lag("seconds", "inventory");
-        assert!((age - 60.0..=age).contains(&reported_age), "{reported_age} of {age}");
-        assert_eq!(lag("seconds", "billing"), 0.0, "it has read all");
+        assert!(
+            (age - 60.0..=age).contains(&reported_age),
+            "reported {reported_age}, expected about {age}"
+        );
+        assert_eq!(lag("seconds", "billing"), 0.0, "the group has consumed everything");
     });
 }
 
@@ -139,7 +142,7 @@ fn connections_are_counted_by_client_software() {
         let page = scrape(http).await;
         assert!(
             parse(&page).contains_key(&*series("unknown", "unknown")),
-            "nobody has said anything"
+            "no client has identified itself"
         );
         let request = ApiVersionsRequest {
             client_software_name: text("apache-kafka-java"),
@@ -157,10 +160,11 @@ fn disconnect_in_the_middle_of_a_frame_is_not_a_rejection() {
     let (http, world) = (free_port(), World::real(RealOptions::default()));
     with_settings(&[("klamm.http.listener", &*format!("127.0.0.1:{http}"))], async |peer| {
         let send_and_close = async |bytes: &[u8]| {
-            let mut stream =
-                TcpStream::connect(("127.0.0.1", peer.port)).await.expect("it listens");
-            stream.write_all(bytes).await.expect("it is read");
-            stream.shutdown().await.expect("it is open");
+            let mut stream = TcpStream::connect(("127.0.0.1", peer.port))
+                .await
+                .expect("the broker is listening");
+            stream.write_all(bytes).await.expect("the write succeeds");
+            stream.shutdown().await.expect("the connection is open");
             // The broker either closes or resets the connection.
             let _ = stream.read_to_end(&mut Vec::new()).await;
         };
@@ -178,7 +182,7 @@ fn disconnect_in_the_middle_of_a_frame_is_not_a_rejection() {
             }
             world.clock.sleep(Duration::from_millis(10)).await;
         }
-        panic!("who does not speak Kafka is refused");
+        panic!("a non-Kafka client was not counted as rejected");
     });
 }
 
@@ -217,6 +221,6 @@ fn labels_are_bounded() {
         peer.produce("d", 0, &[1000]).await;
         let page = scrape(http).await;
         let has_label = |topic: &str| page.contains(&format!("_bytes_total{{topic=\"{topic}\"}}"));
-        assert!(has_label("d") && !has_label("a"), "there is room again: {page}");
+        assert!(has_label("d") && !has_label("a"), "the deleted topic's label is reused: {page}");
     });
 }

@@ -26,15 +26,16 @@ fn pipelined_batches_are_appended_in_send_order() {
             sent.extend_from_slice(&produce(number));
         }
         let (mut reader, mut writer) = tokio::io::split(&mut peer.stream);
-        let writing = async { writer.write_all(&sent).await.expect("the broker listens") };
+        let writing = async { writer.write_all(&sent).await.expect("the broker is reading") };
         let reading = async {
             for number in 0..REQUESTS {
-                let length = reader.read_i32().await.expect("the broker answers");
-                let mut body = vec![0; usize::try_from(length).expect("not negative")];
-                reader.read_exact(&mut body).await.expect("the answer is whole");
+                let length = reader.read_i32().await.expect("the broker responds");
+                let mut body =
+                    vec![0; usize::try_from(length).expect("the length is not negative")];
+                reader.read_exact(&mut body).await.expect("the response is complete");
                 let body = frame::decode_response::<ProduceResponse>(body.into(), VERSION);
-                let (correlation_id, response) = body.expect("it decodes");
-                assert_eq!(correlation_id, number, "answers come in order");
+                let (correlation_id, response) = body.expect("the response decodes");
+                assert_eq!(correlation_id, number, "responses arrive in order");
                 for partition in &response.responses[0].partition_responses {
                     let actual = (partition.error_code, partition.base_offset);
                     let index = partition.index;
@@ -81,7 +82,8 @@ fn producer_continues_after_its_rejected_batch_was_appended_elsewhere() {
         assert_eq!(append(peer, 1000, 0).await, 3);
         peer.create("orders", 1).await;
         let world = World::real(RealOptions::default());
-        let other = world.net.connect("127.0.0.1", peer.port).await.expect("it listens");
+        let other =
+            world.net.connect("127.0.0.1", peer.port).await.expect("the broker is listening");
         let first = std::mem::replace(&mut peer.stream, other);
         assert_eq!(append(peer, 1000, 0).await, 0);
         peer.stream = first;
@@ -110,5 +112,5 @@ fn produce(number: i32) -> Bytes {
         topic_data: vec![topic],
         ..Default::default()
     };
-    frame::request(&request, VERSION, number, None).expect("it encodes").into_bytes()
+    frame::request(&request, VERSION, number, None).expect("the request encodes").into_bytes()
 }

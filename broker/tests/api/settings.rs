@@ -64,10 +64,10 @@ fn every_version_of_describe_configs_returns_values_sources_and_details() {
             assert!(result.configs.iter().all(|it| !it.read_only && !it.is_sensitive));
             let retention = find(&result, "retention.ms");
             assert_eq!(retention.value.as_deref(), Some("7200000"));
-            assert_eq!(retention.config_source, 4, "from the file");
+            assert_eq!(retention.config_source, 4, "the source is the static configuration");
             assert_eq!(&*retention.synonyms[0].name, "log.retention.hours");
             assert_eq!(retention.synonyms[0].source, 4);
-            assert_eq!(retention.config_type, if version >= 3 { 5 } else { 0 }, "a long");
+            assert_eq!(retention.config_type, if version >= 3 { 5 } else { 0 }, "the type is long");
             let is_documented =
                 retention.documentation.as_deref().is_some_and(|doc| !doc.is_empty());
             assert_eq!(is_documented, version >= 3);

@@ -25,8 +25,8 @@ use super::topics;
 const TOPIC: i8 = 2;
 
 async fn send_to<R: Request>(cluster: &Cluster, id: i32, request: R) -> R::Response {
-    let connection = cluster.connect(id).await.expect("it listens");
-    connection.send(&request, TIMEOUT).await.expect("it answers")
+    let connection = cluster.connect(id).await.expect("the broker is listening");
+    connection.send(&request, TIMEOUT).await.expect("the broker responds")
 }
 
 #[test]
@@ -55,7 +55,7 @@ fn every_broker_describes_the_quorum_leader_and_voter_progress() {
                     (now - 1000..=now).contains(&last_fetch),
                     "through {id}: {last_fetch}, {now}"
                 );
-                assert_eq!(voter.last_caught_up_timestamp, last_fetch, "nothing is on its way");
+                assert_eq!(voter.last_caught_up_timestamp, last_fetch, "the voter is caught up");
             }
             let listener_counts = response.nodes.iter().map(|node| node.listeners.len());
             assert_eq!(listener_counts.collect::<Vec<_>>(), [1, 1, 1]);
@@ -189,7 +189,11 @@ fn stopped_broker_can_be_unregistered_but_a_running_one_cannot() {
         cluster.kill(stopped);
         let unregister = |broker_id| UnregisterBrokerRequest { broker_id, ..Default::default() };
         let rejected = send_to(cluster, leader, unregister(running)).await;
-        assert_eq!(rejected.error_code, ErrorCode::InvalidRequest.number(), "it runs");
+        assert_eq!(
+            rejected.error_code,
+            ErrorCode::InvalidRequest.number(),
+            "the broker is running"
+        );
         // A broker counts as running until its session expires.
         cluster.simulation.sleep(Duration::from_secs(5)).await;
         assert_eq!(send_to(cluster, leader, unregister(stopped)).await.error_code, 0);
@@ -221,12 +225,14 @@ fn leaderless_partitions_do_not_count_as_lagging() {
         topics::create_on(cluster, via, "orders", &[down, last]).await;
         topics::wait_for_isr(cluster, via, "orders", 2).await;
         cluster.kill(down);
-        wait_for_broker(cluster, (via, down), "it is missed", |it| it.behind == 1).await;
+        wait_for_broker(cluster, (via, down), "the broker is lagging", |it| it.behind == 1).await;
         cluster.kill(last);
-        wait_for_broker(cluster, (via, last), "nobody leads", |it| it.is_fenced).await;
+        wait_for_broker(cluster, (via, last), "the last replica is fenced", |it| it.is_fenced)
+            .await;
         cluster.start(down);
         let restarted =
-            wait_for_broker(cluster, (via, down), "it is back", |it| !it.is_fenced).await;
+            wait_for_broker(cluster, (via, down), "the broker is unfenced", |it| !it.is_fenced)
+                .await;
         assert_eq!((restarted.replicas, restarted.in_sync, restarted.behind), (1, 0, 0));
     });
 }
@@ -275,9 +281,9 @@ fn request_to_an_isolated_controller_is_served_by_its_successor() {
                     ..Default::default()
                 };
                 let request = CreateTopicsRequest { topics: vec![topic], ..Default::default() };
-                let connection = cluster.connect(via).await.expect("it listens");
+                let connection = cluster.connect(via).await.expect("the broker is listening");
                 let response = connection.send(&request, Duration::from_secs(15)).await;
-                ErrorCode::from_number(response.expect("it answers").topics[0].error_code)
+                ErrorCode::from_number(response.expect("the broker responds").topics[0].error_code)
             };
             let heal = async {
                 cluster.simulation.sleep(Duration::from_secs(1)).await;
@@ -304,8 +310,9 @@ fn delete_topics_responds_before_large_files_are_deleted() {
         let topic = DeleteTopicState { name: Some(Str::from("large")), ..Default::default() };
         let topics = vec![topic];
         let request = DeleteTopicsRequest { topics, timeout_ms: 30_000, ..Default::default() };
-        let connection = cluster.connect(controller).await.expect("it listens");
-        let response = connection.send(&request, Duration::from_secs(2)).await.expect("it answers");
+        let connection = cluster.connect(controller).await.expect("the broker is listening");
+        let response =
+            connection.send(&request, Duration::from_secs(2)).await.expect("the broker responds");
         assert_eq!(response.responses[0].error_code, 0);
     });
 }
@@ -346,16 +353,16 @@ fn active_controller_serves_other_brokers_while_opening_its_logs() {
         cluster.simulation.set_pool_latency(cluster.host(1), slow);
         cluster.start(1);
         cluster.simulation.sleep(Duration::from_secs(5)).await;
-        assert!(!cluster.is_serving(1), "it has yet to open its logs");
+        assert!(!cluster.is_serving(1), "the broker has not opened its logs yet");
         assert_eq!(cluster.create_via(2, "late").await, Some(ErrorCode::None));
         // Clients look up the controller among the brokers in the response.
         let metadata =
             send_to(cluster, 2, MetadataRequest { topics: None, ..Default::default() }).await;
         let brokers: Vec<i32> = metadata.brokers.iter().map(|broker| broker.node_id).collect();
-        assert!(!brokers.contains(&1), "it is not let in yet");
+        assert!(!brokers.contains(&1), "the broker is still fenced");
         assert!(
             brokers.contains(&metadata.controller_id),
-            "{} of {brokers:?}",
+            "controller {} is not in {brokers:?}",
             metadata.controller_id
         );
     });

@@ -23,9 +23,9 @@ async fn add_empty_broker(cluster: &Cluster) -> i32 {
     let leader = cluster.wait_until_ready().await;
     create(cluster, leader, 12, 2).await;
     cluster.start(4);
-    cluster.wait_until(Duration::from_secs(20), "it is let in", |it| it.is_serving(4)).await;
+    cluster.wait_until(Duration::from_secs(20), "broker 4 serves", |it| it.is_serving(4)).await;
     for id in 1..=3 {
-        wait_for_broker(cluster, (leader, id), "all is in sync", is_recovered).await;
+        wait_for_broker(cluster, (leader, id), "all replicas are in sync", is_recovered).await;
     }
     leader
 }
@@ -45,9 +45,12 @@ async fn wait_until_balanced(cluster: &Cluster, via: i32) -> BalanceClusterRespo
 
 async fn assert_even(cluster: &Cluster, via: i32) {
     for id in 1..=4 {
-        let broker = wait_for_broker(cluster, (via, id), "it leads its share", |it| {
-            it.preferred == it.preferred_led
-        });
+        let broker = wait_for_broker(
+            cluster,
+            (via, id),
+            "the broker leads its preferred partitions",
+            |it| it.preferred == it.preferred_led,
+        );
         let broker = broker.await;
         assert_eq!((broker.replicas, broker.in_sync, broker.preferred), (6, 6, 3), "{broker:?}");
     }
@@ -65,15 +68,16 @@ fn plan_can_be_described_before_it_is_executed() {
             response.moves.iter().all(|it| it.to == 4 && &*it.topic == "orders"),
             "{response:?}"
         );
-        let added = response.brokers.iter().find(|it| it.broker_id == 4).expect("it is registered");
+        let added =
+            response.brokers.iter().find(|it| it.broker_id == 4).expect("broker 4 is registered");
         assert_eq!((added.replicas, added.replicas_then, added.preferred_then), (0, 6, 3));
         cluster.simulation.sleep(Duration::from_secs(10)).await;
-        assert_eq!(describe(cluster, leader, 4).await.replicas, 0, "nobody asked for it");
+        assert_eq!(describe(cluster, leader, 4).await.replicas, 0, "balancing was not requested");
         assert!(balance(cluster, other, START).await.is_running);
         wait_until_balanced(cluster, other).await;
         assert_even(cluster, leader).await;
         cluster.simulation.sleep(Duration::from_secs(3)).await;
-        assert!(!balance(cluster, other, DESCRIBE).await.is_running, "it is done");
+        assert!(!balance(cluster, other, DESCRIBE).await.is_running, "balancing has finished");
     });
 }
 
@@ -91,13 +95,14 @@ fn balancing_waits_for_the_lease_and_stops_on_request() {
         assert_eq!(describe(cluster, leader, 4).await.replicas, 0);
         assert_eq!(lease(cluster, leader, 2, (leader, "a", 0)).await.error_code, 0);
         let first =
-            wait_for_broker(cluster, (leader, 4), "it has begun", |it| it.replicas > 0).await;
-        assert!(first.replicas <= 2, "two at once: {first:?}");
+            wait_for_broker(cluster, (leader, 4), "balancing has started", |it| it.replicas > 0)
+                .await;
+        assert!(first.replicas <= 2, "at most two concurrent moves: {first:?}");
         balance(cluster, leader, STOP).await;
         let stopped = describe(cluster, leader, 4).await.replicas;
         wait().await;
         assert_eq!(describe(cluster, leader, 4).await.replicas, stopped);
-        assert!(stopped < 6, "it was ended before all was done");
+        assert!(stopped < 6, "balancing was stopped before it finished");
     });
 }
 
@@ -107,7 +112,8 @@ fn new_controller_continues_requested_balancing() {
         let leader = add_empty_broker(cluster).await;
         let survivor = others(leader, leader)[0];
         balance(cluster, leader, START).await;
-        wait_for_broker(cluster, (survivor, 4), "it has begun", |it| it.replicas > 0).await;
+        wait_for_broker(cluster, (survivor, 4), "balancing has started", |it| it.replicas > 0)
+            .await;
         cluster.kill(leader);
         let other = |cluster: &Cluster| cluster.leader_excluding(&[leader]).is_some();
         cluster.wait_until(Duration::from_secs(5), "another leader", other).await;
@@ -138,11 +144,14 @@ fn restarted_broker_regains_preferred_leadership() {
         let victim = others(leader, leader)[0];
         assert_eq!(describe(cluster, leader, victim).await.preferred_led, 2);
         cluster.kill(victim);
-        wait_for_broker(cluster, (leader, victim), "others lead", |it| it.leaders == 0).await;
-        cluster.start(victim);
-        wait_for_broker(cluster, (leader, victim), "it is back", is_recovered).await;
-        wait_for_broker(cluster, (leader, victim), "it leads again", |it| it.preferred_led == 2)
+        wait_for_broker(cluster, (leader, victim), "leadership has moved", |it| it.leaders == 0)
             .await;
+        cluster.start(victim);
+        wait_for_broker(cluster, (leader, victim), "the broker has recovered", is_recovered).await;
+        wait_for_broker(cluster, (leader, victim), "the broker leads again", |it| {
+            it.preferred_led == 2
+        })
+        .await;
     });
     // Nothing happens if automatic leader rebalancing is disabled.
     run_with(125, &[settings[0], ("auto.leader.rebalance.enable", "false")], async |cluster| {
@@ -150,9 +159,10 @@ fn restarted_broker_regains_preferred_leadership() {
         create(cluster, leader, 6, 3).await;
         let victim = others(leader, leader)[0];
         cluster.kill(victim);
-        wait_for_broker(cluster, (leader, victim), "others lead", |it| it.leaders == 0).await;
+        wait_for_broker(cluster, (leader, victim), "leadership has moved", |it| it.leaders == 0)
+            .await;
         cluster.start(victim);
-        wait_for_broker(cluster, (leader, victim), "it is back", is_recovered).await;
+        wait_for_broker(cluster, (leader, victim), "the broker has recovered", is_recovered).await;
         cluster.simulation.sleep(Duration::from_secs(15)).await;
         assert_eq!(describe(cluster, leader, victim).await.leaders, 0);
     });

@@ -95,7 +95,7 @@ pub(crate) fn run_with<T>(
 
 impl Cluster {
     pub(crate) fn host(&self, id: i32) -> HostId {
-        self.hosts[usize::try_from(id - 1).expect("ids begin with 1")]
+        self.hosts[usize::try_from(id - 1).expect("node IDs start at 1")]
     }
 
     /// Returns a client for the cluster.
@@ -136,7 +136,7 @@ impl Cluster {
             }
             settings.insert((*key).to_owned(), value);
         }
-        Settings::resolve(settings).expect("the settings are good")
+        Settings::resolve(settings).expect("the settings are valid")
     }
 
     /// Adds a setting for brokers that are started later.
@@ -186,7 +186,7 @@ impl Cluster {
                         return simulation.kill(host);
                     }
                 }
-                let running = process.running.borrow_mut().take().expect("it runs");
+                let running = process.running.borrow_mut().take().expect("the broker is running");
                 if process.waits_until_safe.get() {
                     running.wait_until_safe().await;
                 }
@@ -249,18 +249,21 @@ impl Cluster {
     /// Moves all leadership to the preferred replicas.
     pub(crate) async fn elect_preferred(&self) {
         let request = wire::ElectLeadersRequest { topic_partitions: None, ..Default::default() };
-        let connection = self.connect(2).await.expect("it listens");
-        connection.send(&request, 5 * TIMEOUT).await.expect("it answers");
+        let connection = self.connect(2).await.expect("the broker is listening");
+        connection.send(&request, 5 * TIMEOUT).await.expect("the broker responds");
     }
 
     /// Returns the directory ID of a broker's data directory.
     pub(crate) fn directory(&self, id: i32) -> wire::Uuid {
         let disk = self.simulation.world(self.host(id)).disk;
-        let properties =
-            disk.read(&Path::new(DATA_DIR).join("meta.properties")).expect("it has one");
+        let properties = disk
+            .read(&Path::new(DATA_DIR).join("meta.properties"))
+            .expect("meta.properties exists");
         let properties = String::from_utf8(properties).expect("text");
         let line = properties.lines().find_map(|line| line.strip_prefix("directory.id="));
-        line.expect("it names itself").parse().expect("an id")
+        line.expect("meta.properties has a directory ID")
+            .parse()
+            .expect("the directory ID is valid")
     }
 
     /// Whether a broker has written the clean shutdown marker.
@@ -315,7 +318,7 @@ impl Cluster {
             let elapsed = self.simulation.elapsed().saturating_sub(started_at);
             assert!(
                 elapsed < timeout,
-                "seed {}: not in time: {description}",
+                "seed {}: timed out waiting for: {description}",
                 self.simulation.seed()
             );
             self.simulation.sleep(Duration::from_millis(5)).await;
@@ -329,9 +332,13 @@ impl Cluster {
             let ids: Vec<i32> = cluster.processes.borrow().keys().copied().collect();
             ids.iter().all(|id| cluster.is_serving(*id)) && cluster.leader().is_some()
         };
-        self.wait_until(Duration::from_secs(20), "all serve, and agree on a leader", all_serving)
-            .await;
-        self.leader().expect("there is one")
+        self.wait_until(
+            Duration::from_secs(20),
+            "all brokers serve and agree on a leader",
+            all_serving,
+        )
+        .await;
+        self.leader().expect("there is a leader")
     }
 
     pub(crate) async fn connect(&self, id: i32) -> Result<Connection, client::Error> {
@@ -342,7 +349,7 @@ impl Cluster {
     /// Returns a broker's `/metrics` page. Its `klamm.http.listener` must be on port 9644.
     pub(crate) async fn metrics(&self, id: i32) -> String {
         let host = self.host(id).address().to_string();
-        let stream = self.client.net.connect(&host, 9644).await.expect("it listens");
+        let stream = self.client.net.connect(&host, 9644).await.expect("the broker is listening");
         client::http::get(stream, &host, "/metrics").await.expect("it responds").into_body()
     }
 
@@ -394,6 +401,6 @@ impl Cluster {
             }
             self.simulation.sleep(Duration::from_millis(25)).await;
         }
-        panic!("seed {}: node {id} knows {actual:?}", self.simulation.seed());
+        panic!("seed {}: node {id} has topics {actual:?}", self.simulation.seed());
     }
 }

@@ -24,7 +24,7 @@ async fn start_brokers(cluster: &Cluster) -> i32 {
     for id in BROKERS {
         cluster.start(id);
         let is_serving = |cluster: &Cluster| cluster.is_serving(id);
-        cluster.wait_until(Duration::from_secs(10), "it serves", is_serving).await;
+        cluster.wait_until(Duration::from_secs(10), "the broker serves", is_serving).await;
     }
     leader
 }
@@ -33,8 +33,8 @@ async fn produce(cluster: &Cluster, topic: &str) {
     let producer = Producer::new(cluster.clients(), ProducerOptions::default());
     let (topic, value) = (topic.to_owned(), Some("a value".into()));
     let record = ProducerRecord { topic, value, ..Default::default() };
-    let delivery = producer.send(record).await.expect("it is taken");
-    delivery.wait().await.expect("it is acknowledged");
+    let delivery = producer.send(record).await.expect("the record is queued");
+    delivery.wait().await.expect("the record is acknowledged");
 }
 
 fn topic(name: &str) -> NewTopic {
@@ -47,9 +47,9 @@ fn controllers_are_hidden_from_clients_and_get_no_replicas() {
     run_with(60, &DEDICATED, async |cluster| {
         start_brokers(cluster).await;
         let admin = Admin::new(cluster.clients());
-        admin.create_topic(&topic("orders"), false).await.expect("it is created");
+        admin.create_topic(&topic("orders"), false).await.expect("the topic is created");
         produce(cluster, "orders").await;
-        let metadata = admin.topics(None).await.expect("they answer");
+        let metadata = admin.topics(None).await.expect("the brokers respond");
         let ids: Vec<i32> = metadata.brokers.keys().copied().collect();
         assert_eq!(ids, BROKERS);
         for partition in metadata.topics["orders"].partitions.values() {
@@ -58,7 +58,10 @@ fn controllers_are_hidden_from_clients_and_get_no_replicas() {
         let via = BROKERS[0];
         let request = DescribeClusterRequest { endpoint_type: 1, ..Default::default() };
         let described = send_to(cluster, via, request).await;
-        assert!(BROKERS.contains(&described.controller_id), "one that clients can reach");
+        assert!(
+            BROKERS.contains(&described.controller_id),
+            "clients can reach the reported controller"
+        );
         assert_eq!(described.brokers.len(), BROKERS.len());
         let on_controller =
             CreatableReplicaAssignment { broker_ids: vec![NODES[0]], ..Default::default() };
@@ -72,7 +75,7 @@ fn controllers_are_hidden_from_clients_and_get_no_replicas() {
         let request = CreateTopicsRequest { topics: vec![misplaced], ..Default::default() };
         let rejected = send_to(cluster, via, request).await.topics.remove(0);
         assert_eq!(rejected.error_code, ErrorCode::InvalidReplicaAssignment.number());
-        let message = rejected.error_message.expect("it says why");
+        let message = rejected.error_message.expect("the error has a message");
         assert!(message.contains("dedicated controller"), "{message}");
     });
 }
@@ -82,11 +85,11 @@ fn brokers_keep_serving_when_the_active_controller_is_killed() {
     run_with(61, &DEDICATED, async |cluster| {
         let leader = start_brokers(cluster).await;
         let admin = Admin::new(cluster.clients());
-        admin.create_topic(&topic("before"), false).await.expect("it is created");
+        admin.create_topic(&topic("before"), false).await.expect("the topic is created");
         cluster.kill(leader);
         let other = |cluster: &Cluster| cluster.leader_excluding(&[leader]).is_some();
         cluster.wait_until(Duration::from_secs(2), "another leader", other).await;
-        admin.create_topic(&topic("after"), false).await.expect("it is created");
+        admin.create_topic(&topic("after"), false).await.expect("the topic is created");
         produce(cluster, "before").await;
         produce(cluster, "after").await;
         cluster.start(leader);
@@ -94,7 +97,7 @@ fn brokers_keep_serving_when_the_active_controller_is_killed() {
         // Like any node, a controller acquires the disruption lease before it stops.
         cluster.stop_when_safe(leader);
         let has_exited = |cluster: &Cluster| !cluster.simulation.is_running(cluster.host(leader));
-        cluster.wait_until(Duration::from_secs(20), "it stops", has_exited).await;
+        cluster.wait_until(Duration::from_secs(20), "the controller stops", has_exited).await;
         produce(cluster, "after").await;
     });
 }
@@ -106,7 +109,7 @@ fn no_broker_is_fenced_when_the_active_controller_loses_power() {
         run_with(seed, &DEDICATED, async |cluster| {
             let leader = start_brokers(cluster).await;
             let admin = Admin::new(cluster.clients());
-            admin.create_topic(&topic("orders"), false).await.expect("it is created");
+            admin.create_topic(&topic("orders"), false).await.expect("the topic is created");
             cluster.power_loss(leader);
             cluster.simulation.sleep(Duration::from_secs(20)).await;
             let request = MetadataRequest { topics: None, ..Default::default() };

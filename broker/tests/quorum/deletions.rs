@@ -26,12 +26,12 @@ async fn create(admin: &Admin, settings: &[(&str, &str)]) {
         replicas: Some(3),
         configs: configs.collect(),
     };
-    admin.create_topic(&topic, false).await.expect("it is created");
+    admin.create_topic(&topic, false).await.expect("the topic is created");
 }
 
 async fn leader(admin: &Admin) -> i32 {
-    let topics = admin.topics(Some(&[TOPIC.to_owned()])).await.expect("it is there");
-    topics.topics[TOPIC].partitions[&0].leader.expect("it has one")
+    let topics = admin.topics(Some(&[TOPIC.to_owned()])).await.expect("the topic exists");
+    topics.topics[TOPIC].partitions[&0].leader.expect("the partition has a leader")
 }
 
 fn partition() -> TopicPartition {
@@ -40,13 +40,13 @@ fn partition() -> TopicPartition {
 
 async fn delete_below(admin: &Admin, offset: i64) -> i64 {
     let offsets = BTreeMap::from([(partition(), offset)]);
-    admin.delete_records(&offsets).await.expect("they are deleted")[&partition()]
+    admin.delete_records(&offsets).await.expect("the records are deleted")[&partition()]
 }
 
 async fn offset(admin: &Admin, spec: OffsetSpec) -> i64 {
     let partitions = [partition()].into();
     let offsets = admin.list_offsets(spec, &partitions, Isolation::Uncommitted).await;
-    offsets.expect("it is led")[&partition()].offset
+    offsets.expect("the partition has a leader")[&partition()].offset
 }
 
 /// Sends records in a single batch.
@@ -58,10 +58,10 @@ async fn send_batch(cluster: &Cluster, records: usize) {
     for number in 0..records {
         let (topic, value) = (TOPIC.to_owned(), Some(number.to_string().into()));
         let record = ProducerRecord { topic, value, ..Default::default() };
-        deliveries.push(producer.send(record).await.expect("it is taken"));
+        deliveries.push(producer.send(record).await.expect("the record is queued"));
     }
     for delivery in deliveries {
-        delivery.wait().await.expect("it is written");
+        delivery.wait().await.expect("the record is acknowledged");
     }
 }
 
@@ -88,7 +88,9 @@ fn deleted_records_do_not_reappear_after_a_leader_change() {
         let old_leader = leader(&admin).await;
         cluster.kill(old_leader);
         cluster
-            .wait_until(Duration::from_secs(10), "others lead", |it| it.leader().is_some())
+            .wait_until(Duration::from_secs(10), "a new leader is elected", |it| {
+                it.leader().is_some()
+            })
             .await;
         while leader(&admin).await == old_leader {
             cluster.simulation.sleep(Duration::from_millis(50)).await;
@@ -105,11 +107,12 @@ fn replaced_disk_is_refilled_when_the_log_starts_inside_a_batch() {
         create(&admin, &[]).await;
         send_batch(cluster, 10).await;
         let log = Path::new("/data").join(format!("{TOPIC}-0/00000000000000000000.log"));
-        let read = |id| cluster.simulation.disk(cluster.host(id)).read(&log).expect("it is there");
-        let batch = Header::parse(&read(via)).expect("it has one");
+        let read =
+            |id| cluster.simulation.disk(cluster.host(id)).read(&log).expect("the segment exists");
+        let batch = Header::parse(&read(via)).expect("the segment has a batch");
         assert_eq!(batch.last_offset_delta, 9);
         assert_eq!(delete_below(&admin, 5).await, 5);
-        let replaced = NODES.into_iter().find(|id| *id != via).expect("there are others");
+        let replaced = NODES.into_iter().find(|id| *id != via).expect("there is another broker");
         cluster.power_loss(replaced);
         cluster.wipe(replaced);
         wait_for_isr(cluster, via, TOPIC, 2).await;
@@ -129,7 +132,9 @@ fn segments_are_deleted_on_every_replica() {
         assert!(files(cluster, via, ".log").len() > 2);
         delete_below(&admin, -1).await;
         let has_one_segment = |it: &Cluster| (1..=3).all(|id| files(it, id, ".log").len() == 1);
-        cluster.wait_until(Duration::from_secs(10), "old segments are gone", has_one_segment).await;
+        cluster
+            .wait_until(Duration::from_secs(10), "old segments are deleted", has_one_segment)
+            .await;
     });
 }
 
@@ -142,7 +147,7 @@ fn recreated_topic_keeps_its_new_records() {
         produce(cluster, TOPIC, 100).await;
         // The files of the old segments are deleted only after a delay.
         delete_below(&admin, -1).await;
-        admin.delete_topic(TOPIC).await.expect("it is deleted");
+        admin.delete_topic(TOPIC).await.expect("the topic is deleted");
         cluster.simulation.sleep(Duration::from_secs(2)).await;
         create(&admin, &[]).await;
         produce(cluster, TOPIC, 1).await;
@@ -157,7 +162,7 @@ fn recreated_topic_keeps_its_new_records() {
 /// checkpoint. Checks that the new log does not inherit the old start offset.
 #[expect(
     clippy::needless_pass_by_value,
-    reason = "the types of a closure's arguments are not found behind a reference"
+    reason = "closure argument types are not inferred through a reference"
 )]
 fn assert_recreated_topic_starts_empty(
     seed: u64,
@@ -190,7 +195,7 @@ fn topic_deleted_while_its_broker_was_down_does_not_affect_its_successor() {
     assert_recreated_topic_starts_empty(174, 10, async |cluster, admin, broker| {
         // Wait until the client notices that the broker is down.
         cluster.simulation.sleep(Duration::from_secs(1)).await;
-        admin.delete_topic(TOPIC).await.expect("it is deleted");
+        admin.delete_topic(TOPIC).await.expect("the topic is deleted");
         cluster.start(broker);
         cluster.wait_until_ready().await;
     });
@@ -206,7 +211,7 @@ fn topic_recreated_while_a_broker_was_down_is_replicated_there() {
         let create = async || {
             let (name, partitions, replicas) = (TOPIC.to_owned(), Some(1), Some(3));
             let topic = NewTopic { name, partitions, replicas, ..Default::default() };
-            admin.create_topic(&topic, false).await.expect("it is created");
+            admin.create_topic(&topic, false).await.expect("the topic is created");
         };
         create().await;
         wait_for_isr(cluster, via, TOPIC, 3).await;
@@ -215,7 +220,7 @@ fn topic_recreated_while_a_broker_was_down_is_replicated_there() {
         cluster.simulation.sleep(Duration::from_secs(10)).await;
         cluster.kill(down);
         cluster.simulation.sleep(Duration::from_secs(3)).await;
-        admin.delete_topic(TOPIC).await.expect("it is deleted");
+        admin.delete_topic(TOPIC).await.expect("the topic is deleted");
         create().await;
         produce(cluster, TOPIC, 5).await;
         cluster.start(down);
@@ -228,10 +233,10 @@ fn corrupt_log_that_is_moved_aside_does_not_affect_its_successor() {
     assert_recreated_topic_starts_empty(175, 9, async |cluster, admin, broker| {
         let log = Path::new("/data").join(format!("{TOPIC}-0/00000000000000000000.log"));
         let disk = cluster.simulation.world(cluster.host(broker)).disk;
-        disk.remove_file(&log).expect("it is there");
+        disk.remove_file(&log).expect("the segment exists");
         cluster.start(broker);
         cluster.wait_until_ready().await;
-        admin.delete_topic(TOPIC).await.expect("it is deleted");
+        admin.delete_topic(TOPIC).await.expect("the topic is deleted");
     });
 }
 
@@ -246,9 +251,11 @@ async fn append(cluster: &Cluster, id: i32, sequence: i32) -> Option<ErrorCode> 
     let name = Str::from_static(TOPIC);
     let topic_data = vec![TopicProduceData { name, partition_data, ..Default::default() }];
     let request = ProduceRequest { acks: -1, timeout_ms: 1000, topic_data, ..Default::default() };
-    let connection = cluster.connect(id).await.expect("it listens");
-    let response =
-        connection.send_with_version(&request, VERSION, TIMEOUT).await.expect("it answers");
+    let connection = cluster.connect(id).await.expect("the broker is listening");
+    let response = connection
+        .send_with_version(&request, VERSION, TIMEOUT)
+        .await
+        .expect("the broker responds");
     ErrorCode::from_number(response.responses[0].partition_responses[0].error_code)
 }
 
@@ -264,7 +271,7 @@ fn batch_rejected_during_directory_deletion_is_not_overtaken() {
         let files = Duration::from_secs(2)..Duration::from_secs(3);
         let slow = PoolLatency { files, ..PoolLatency::default() };
         cluster.simulation.set_pool_latency(cluster.host(broker), slow);
-        admin.delete_topic(TOPIC).await.expect("it is deleted");
+        admin.delete_topic(TOPIC).await.expect("the topic is deleted");
         create_on(cluster, via, TOPIC, &[broker]).await;
         cluster.simulation.sleep(Duration::from_millis(500)).await;
         assert_eq!(append(cluster, broker, 0).await, Some(ErrorCode::NotLeaderOrFollower));
@@ -291,7 +298,7 @@ fn deleting_a_large_topic_does_not_stall_producers_of_another() {
         create(&admin, &[]).await;
         let (name, partitions, replicas) = (LARGE.to_owned(), Some(300), Some(3));
         let large = NewTopic { name, partitions, replicas, ..Default::default() };
-        admin.create_topic(&large, false).await.expect("it is created");
+        admin.create_topic(&large, false).await.expect("the topic is created");
         produce(cluster, TOPIC, 10).await;
         let flush = Duration::from_millis(25)..Duration::from_millis(26);
         let slow = PoolLatency { flush, ..PoolLatency::default() };
@@ -305,15 +312,15 @@ fn deleting_a_large_topic_does_not_stall_producers_of_another() {
                 let started_at = cluster.simulation.elapsed();
                 let (topic, value) = (TOPIC.to_owned(), Some("value".into()));
                 let record = ProducerRecord { topic, value, ..Default::default() };
-                let delivery = producer.send(record).await.expect("it is taken");
-                delivery.wait().await.expect("it is written");
+                let delivery = producer.send(record).await.expect("the record is queued");
+                delivery.wait().await.expect("the record is acknowledged");
                 longest = longest.max(cluster.simulation.elapsed().saturating_sub(started_at));
                 cluster.simulation.sleep(Duration::from_millis(5)).await;
             }
             longest
         };
         let delete = async {
-            admin.delete_topic(LARGE).await.expect("it is deleted");
+            admin.delete_topic(LARGE).await.expect("the topic is deleted");
             for offset in 1..=10 {
                 assert_eq!(delete_below(&admin, offset).await, offset);
             }
@@ -338,12 +345,14 @@ fn stray_segments(cluster: &Cluster, id: i32) -> usize {
 fn replica_reassigned_while_its_broker_was_down_is_moved_aside() {
     run(178, async |cluster| {
         let via = cluster.wait_until_ready().await;
-        let [remaining, down] = others(via, via)[..] else { unreachable!("two others") };
+        let [remaining, down] = others(via, via)[..] else {
+            unreachable!("there are two other brokers")
+        };
         create_on(cluster, via, TOPIC, &[remaining, down]).await;
         produce(cluster, TOPIC, 1).await;
         cluster.stop(down);
         let has_exited = |it: &Cluster| !it.simulation.is_running(it.host(down));
-        cluster.wait_until(Duration::from_secs(30), "it stops", has_exited).await;
+        cluster.wait_until(Duration::from_secs(30), "the broker stops", has_exited).await;
         assert_eq!(files(cluster, down, ".log").len(), 1);
         reassign(cluster, via, TOPIC, &[remaining]).await;
         cluster.start(down);
@@ -400,7 +409,7 @@ fn leader_with_an_unreadable_log_resigns_even_as_the_only_isr_member() {
         let log = Path::new("/data").join(format!("{TOPIC}-0/00000000000000000000.log"));
         // Corrupt the magic byte of the first batch.
         let corrupted = cluster.simulation.disk(cluster.host(FIRST)).corrupt(&log, 16, 0);
-        corrupted.expect("it is that long");
+        corrupted.expect("the segment is long enough");
         recover_from_second(cluster, via).await;
     });
 }

@@ -46,7 +46,7 @@ fn stopping_quorum_leader_transfers_leadership() {
         let has_resigned = |cluster: &Cluster| {
             NODES.into_iter().any(|id| id != leader && cluster.leader_seen_by(id) != Some(leader))
         };
-        cluster.wait_until(Duration::from_secs(5), "it gives up", has_resigned).await;
+        cluster.wait_until(Duration::from_secs(5), "the leader resigns", has_resigned).await;
         let other = |cluster: &Cluster| cluster.leader_excluding(&[leader]).is_some();
         let elapsed = cluster.wait_until(Duration::from_secs(2), "another leader", other).await;
         assert!(
@@ -120,7 +120,7 @@ fn voter_with_a_failed_disk_stops_voting() {
         cluster.create_via(failed, "topic-000").await;
         let other = |cluster: &Cluster| cluster.leader_excluding(&[failed]).is_some();
         cluster.wait_until(Duration::from_secs(2), "another leader", other).await;
-        let leader = cluster.leader_excluding(&[failed]).expect("there is one");
+        let leader = cluster.leader_excluding(&[failed]).expect("there is a leader");
         // The third voter could win with the failed node's vote, but that node's state is not known
         // to be on disk.
         cluster.kill(leader);
@@ -136,12 +136,12 @@ fn voter_with_a_failed_disk_stops_voting() {
 fn broker_exits_with_a_reason_when_its_metadata_log_fails() {
     run(46, async |cluster| {
         let leader = cluster.wait_until_ready().await;
-        let failed = NODES.into_iter().find(|id| *id != leader).expect("there are others");
+        let failed = NODES.into_iter().find(|id| *id != leader).expect("there is another node");
         cluster.simulation.disk(cluster.host(failed)).fail_syncs(1);
         cluster.create("topic-000").await;
         let has_exited = |cluster: &Cluster| cluster.failure(failed).is_some();
-        cluster.wait_until(Duration::from_secs(2), "it ends", has_exited).await;
-        let reason = cluster.failure(failed).expect("it ended");
+        cluster.wait_until(Duration::from_secs(2), "the broker exits", has_exited).await;
+        let reason = cluster.failure(failed).expect("the broker has exited");
         assert!(reason.contains("stopped participating in the metadata quorum"), "{reason}");
         // A restart recovers the broker.
         cluster.start(failed);
@@ -164,12 +164,14 @@ fn broker_exits_on_an_unreadable_log_and_recovers_after_a_restart() {
         let disk = cluster.simulation.disk(cluster.host(failed));
         disk.fail_reads(u32::MAX);
         let reason = |cluster: &Cluster| cluster.start_failure(failed).or(cluster.failure(failed));
-        cluster.wait_until(Duration::from_secs(5), "it ends", |it| reason(it).is_some()).await;
-        let reason = reason(cluster).expect("it ended");
+        cluster
+            .wait_until(Duration::from_secs(5), "the broker exits", |it| reason(it).is_some())
+            .await;
+        let reason = reason(cluster).expect("the broker has exited");
         assert!(reason.contains("cannot open"), "{reason}");
         disk.fail_reads(0);
         cluster.start(failed);
-        wait_for_broker(cluster, (leader, failed), "it is in sync", is_recovered).await;
+        wait_for_broker(cluster, (leader, failed), "the broker is in sync", is_recovered).await;
     });
 }
 
@@ -206,11 +208,11 @@ fn assert_epoch_file_removed_after(fault: impl Fn(&DiskControl)) {
         fault(&disk);
         produce(cluster, "topic-000", 1).await;
         let has_exited = |cluster: &Cluster| !cluster.simulation.is_running(cluster.host(BROKER));
-        cluster.wait_until(Duration::from_secs(10), "it ends", has_exited).await;
-        assert!(!has_epoch_file(), "its log may lack what it says that it has");
+        cluster.wait_until(Duration::from_secs(10), "the broker exits", has_exited).await;
+        assert!(!has_epoch_file(), "the log may have lost writes");
         cluster.start(BROKER);
         cluster.wait_until_ready().await;
-        assert!(has_epoch_file(), "what it has now it can prove");
+        assert!(has_epoch_file(), "the new broker epoch is stored");
         wait_for_isr(cluster, via, "topic-000", 2).await;
     });
 }
@@ -228,7 +230,9 @@ fn replica_can_be_removed_from_a_full_disk_and_added_again() {
         let is_deleted = |_: &Cluster| {
             !disk.files().iter().any(|(path, _)| path.starts_with("/data/topic-000-0"))
         };
-        cluster.wait_until(Duration::from_secs(10), "its files are gone", is_deleted).await;
+        cluster
+            .wait_until(Duration::from_secs(10), "the replica's files are deleted", is_deleted)
+            .await;
         disk.set_capacity(1 << 30);
         reassign(cluster, via, "topic-000", &[1, BROKER]).await;
         wait_for_isr(cluster, via, "topic-000", 2).await;
@@ -248,20 +252,22 @@ fn flush_waits_for_disk_space_but_shutdown_does_not() {
             let disk = cluster.simulation.disk(cluster.host(BROKER));
             let file = Path::new("/data/topic-000-0/leader-epoch-checkpoint");
             let is_flushed = || disk.files().iter().any(|(path, _)| path == file);
-            assert!(!is_flushed(), "it has a second for that");
+            assert!(!is_flushed(), "the periodic flush has not run yet");
             disk.set_capacity(0);
             cluster.simulation.sleep(Duration::from_secs(5)).await;
             assert_eq!((cluster.failure(BROKER), is_flushed()), (None, false));
             if should_stop {
                 cluster.stop(BROKER);
                 let has_exited = |it: &Cluster| !it.simulation.is_running(it.host(BROKER));
-                cluster.wait_until(Duration::from_secs(30), "it stops", has_exited).await;
+                cluster.wait_until(Duration::from_secs(30), "the broker stops", has_exited).await;
                 assert!(!cluster.is_marked_clean(BROKER));
                 disk.set_capacity(1 << 30);
                 cluster.start(BROKER);
             }
             disk.set_capacity(1 << 30);
-            cluster.wait_until(Duration::from_secs(10), "it is flushed", |_| is_flushed()).await;
+            cluster
+                .wait_until(Duration::from_secs(10), "the log is flushed", |_| is_flushed())
+                .await;
             wait_for_isr(cluster, via, "topic-000", 2).await;
         });
     }
@@ -273,21 +279,22 @@ fn broker_killed_during_startup_stays_eligible_to_lead() {
     run_with(54, &[("min.insync.replicas", "2")], async |cluster| {
         create_topic_with_replica(cluster).await;
         cluster.kill(BROKER);
-        let before = wait_for_broker(cluster, (2, BROKER), "it is fenced", |it| it.is_fenced).await;
+        let before =
+            wait_for_broker(cluster, (2, BROKER), "the broker is fenced", |it| it.is_fenced).await;
         cluster.kill(1);
-        wait_for_broker(cluster, (2, 1), "so is the other", |it| it.is_fenced).await;
+        wait_for_broker(cluster, (2, 1), "broker 1 is fenced", |it| it.is_fenced).await;
         let host = cluster.host(BROKER);
         let slow = Duration::from_secs(1)..Duration::from_secs(2);
         let slow = PoolLatency { files: slow.clone(), read: slow, ..PoolLatency::default() };
         cluster.simulation.set_pool_latency(host, slow);
         cluster.start(BROKER);
         let is_registered = |it: &DescribedBroker| it.broker_epoch > before.broker_epoch;
-        wait_for_broker(cluster, (2, BROKER), "it is registered", is_registered).await;
-        assert!(!cluster.is_serving(BROKER), "it has yet to open its logs");
+        wait_for_broker(cluster, (2, BROKER), "the broker is registered", is_registered).await;
+        assert!(!cluster.is_serving(BROKER), "the broker has not opened its logs yet");
         cluster.kill(BROKER);
         cluster.simulation.set_pool_latency(host, PoolLatency::default());
         cluster.start(BROKER);
-        wait_for_broker(cluster, (2, BROKER), "it leads", |it| it.leaders == 1).await;
+        wait_for_broker(cluster, (2, BROKER), "the broker leads", |it| it.leaders == 1).await;
     });
 }
 
@@ -332,14 +339,16 @@ fn assert_no_leader_overlap(seeds: Range<u64>, session_ms: Option<&'static str>)
                 cluster.kill(old);
                 cluster.start(old);
                 assert_eq!(cluster.wait_until_ready().await, controller, "seed {seed}");
-                wait_for_broker(cluster, (controller, old), "it may lead", |it| !it.is_fenced)
-                    .await;
+                wait_for_broker(cluster, (controller, old), "the broker is unfenced", |it| {
+                    !it.is_fenced
+                })
+                .await;
             }
             let replicas = [vec![old], others(controller, old)].concat();
             create_on(cluster, controller, "orders", &replicas).await;
             let is_old_leader =
                 async |cluster: &Cluster| leader_of(cluster, controller).await == old;
-            assert!(is_old_leader(cluster).await, "seed {seed}: the first leads");
+            assert!(is_old_leader(cluster).await, "seed {seed}: the first replica leads");
             cluster.simulation.sleep(Duration::from_secs(1)).await;
             assert_eq!(list_offsets_error(cluster, old).await, Some(ErrorCode::None));
             for other in others(controller, old) {
@@ -349,10 +358,14 @@ fn assert_no_leader_overlap(seeds: Range<u64>, session_ms: Option<&'static str>)
             while is_old_leader(cluster).await {
                 cluster.simulation.sleep(Duration::from_millis(5)).await;
                 let elapsed = cluster.simulation.elapsed().saturating_sub(started_at);
-                assert!(elapsed < Duration::from_secs(5), "seed {seed}: nobody takes over");
+                assert!(elapsed < Duration::from_secs(5), "seed {seed}: no new leader was elected");
             }
             let code = list_offsets_error(cluster, old).await;
-            assert_eq!(code, Some(ErrorCode::NotLeaderOrFollower), "seed {seed}: two lead");
+            assert_eq!(
+                code,
+                Some(ErrorCode::NotLeaderOrFollower),
+                "seed {seed}: two brokers act as the leader"
+            );
         });
     }
 }
@@ -363,8 +376,9 @@ fn deleting_a_topic_during_a_flush_does_not_crash_the_broker() {
         cluster.wait_until_ready().await;
         cluster.create("topic-000").await;
         let admin = Admin::new(cluster.clients());
-        let topics = admin.topics(Some(&names(1))).await.expect("it is there");
-        let leader = topics.topics["topic-000"].partitions[&0].leader.expect("it has one");
+        let topics = admin.topics(Some(&names(1))).await.expect("the topic exists");
+        let leader =
+            topics.topics["topic-000"].partitions[&0].leader.expect("the partition has a leader");
         let slow = Duration::from_secs(1)..Duration::from_secs(2);
         let slow = PoolLatency { flush: slow, ..PoolLatency::default() };
         cluster.simulation.set_pool_latency(cluster.host(leader), slow);
@@ -372,9 +386,9 @@ fn deleting_a_topic_during_a_flush_does_not_crash_the_broker() {
         let topic = "topic-000".to_owned();
         let record =
             ProducerRecord { topic, value: Some(names(1)[0].clone().into()), ..Default::default() };
-        let _delivery = producer.send(record).await.expect("it is taken");
+        let _delivery = producer.send(record).await.expect("the record is queued");
         cluster.simulation.sleep(Duration::from_millis(300)).await;
-        admin.delete_topic("topic-000").await.expect("it is deleted");
+        admin.delete_topic("topic-000").await.expect("the topic is deleted");
         cluster.simulation.sleep(Duration::from_secs(5)).await;
         assert_eq!(cluster.failure(leader), None);
         assert!(cluster.is_serving(leader));
@@ -394,21 +408,27 @@ async fn stop_during_flush(cluster: &Cluster, failed_syncs: u32) -> bool {
         replicas: Some(4),
         ..Default::default()
     };
-    admin.create_topic(&topic, false).await.expect("it is created");
+    admin.create_topic(&topic, false).await.expect("the topic is created");
     let slow = Duration::from_secs(5)..Duration::from_secs(6);
     let slow = PoolLatency { flush: slow, ..PoolLatency::default() };
     cluster.simulation.set_pool_latency(cluster.host(stopping), slow);
     let producer = Producer::new(cluster.clients(), ProducerOptions::default());
     let topic = "topic-000".to_owned();
     let record = ProducerRecord { topic, value: Some("value".into()), ..Default::default() };
-    producer.send(record).await.expect("it is taken").wait().await.expect("it is written");
+    producer
+        .send(record)
+        .await
+        .expect("the record is queued")
+        .wait()
+        .await
+        .expect("the record is acknowledged");
     // A flush of the record starts within a second.
     cluster.simulation.sleep(Duration::from_millis(1100)).await;
     cluster.stop(stopping);
     let disk = cluster.simulation.disk(cluster.host(stopping));
     disk.fail_syncs(failed_syncs);
     let has_exited = |cluster: &Cluster| !cluster.simulation.is_running(cluster.host(stopping));
-    cluster.wait_until(Duration::from_secs(60), "it has stopped", has_exited).await;
+    cluster.wait_until(Duration::from_secs(60), "the broker stops", has_exited).await;
     let is_clean = disk.files().iter().any(|(path, _)| path.ends_with(".kafka_cleanshutdown"));
     assert_eq!(is_clean, cluster.failure(stopping).is_none());
     is_clean
@@ -443,9 +463,10 @@ fn follower_killed_right_after_a_truncation_keeps_its_log() {
             replicas: Some(3),
             ..Default::default()
         };
-        admin.create_topic(&topic, false).await.expect("it is created");
-        let topics = admin.topics(Some(&names(1))).await.expect("it is there");
-        let leader = topics.topics["topic-000"].partitions[&0].leader.expect("it has one");
+        admin.create_topic(&topic, false).await.expect("the topic is created");
+        let topics = admin.topics(Some(&names(1))).await.expect("the topic exists");
+        let leader =
+            topics.topics["topic-000"].partitions[&0].leader.expect("the partition has a leader");
         let options =
             ProducerOptions { acks: Acks::Leader, idempotent: false, ..Default::default() };
         let producer = Producer::new(cluster.clients(), options);
@@ -453,7 +474,13 @@ fn follower_killed_right_after_a_truncation_keeps_its_log() {
             let topic = "topic-000".to_owned();
             let value = Some("some value".into());
             let record = ProducerRecord { topic, value, ..Default::default() };
-            producer.send(record).await.expect("it is taken").wait().await.expect("it is written");
+            producer
+                .send(record)
+                .await
+                .expect("the record is queued")
+                .wait()
+                .await
+                .expect("the record is acknowledged");
         };
         produce().await;
         cluster.simulation.sleep(Duration::from_secs(1)).await;
@@ -471,13 +498,13 @@ fn follower_killed_right_after_a_truncation_keeps_its_log() {
         cluster.simulation.heal_all();
         let is_truncated =
             |cluster: &Cluster| log_bytes(cluster, leader, "topic-000-0") < bytes_before;
-        cluster.wait_until(Duration::from_secs(10), "it is cut", is_truncated).await;
+        cluster.wait_until(Duration::from_secs(10), "the log is truncated", is_truncated).await;
         cluster.kill(leader);
         cluster.start(leader);
         cluster.wait_until_ready().await;
         let files = cluster.simulation.disk(cluster.host(leader)).files();
         let stray = files.iter().find(|(path, _)| path.to_string_lossy().contains("-stray"));
-        assert_eq!(stray, None, "a sound log was taken for a damaged one");
+        assert_eq!(stray, None, "an intact log was treated as corrupt");
     });
 }
 
@@ -605,7 +632,7 @@ fn slow_controller_disk_does_not_fence_brokers() {
                 send_to(cluster, 1, MetadataRequest { topics: None, ..Default::default() });
             let topics = response.await.topics;
             let orders = topics.iter().find(|topic| topic.name.as_deref() == Some("orders"));
-            let mut partitions = orders.expect("it is there").partitions.iter();
+            let mut partitions = orders.expect("the topic exists").partitions.iter();
             assert!(partitions.all(|it| it.leader_epoch == 0), "seed {seed}: {orders:?}");
         });
     }
@@ -661,7 +688,7 @@ fn random_faults_lose_no_metadata_and_runs_are_deterministic() {
     }
     hashes.sort_unstable();
     hashes.dedup();
-    assert_eq!(hashes.len(), 6, "each seed is a story of its own");
+    assert_eq!(hashes.len(), 6, "each seed produces a different trace");
 }
 
 #[test]
@@ -676,13 +703,13 @@ fn producer_finds_the_successor_of_a_killed_leader() {
         let send = async |topic: &str| {
             let value = Some("value".into());
             let record = ProducerRecord { topic: topic.to_owned(), value, ..Default::default() };
-            producer.send(record).await.expect("it is taken").wait().await
+            producer.send(record).await.expect("the record is queued").wait().await
         };
-        send("topic-000").await.expect("it is written");
+        send("topic-000").await.expect("the record is acknowledged");
         cluster.kill(killed);
         cluster.simulation.sleep(Duration::from_secs(5)).await;
         // The Metadata request for this topic also updates the client's broker list.
-        send("topic-001").await.expect("it is written");
-        send("topic-000").await.expect("somebody else leads it");
+        send("topic-001").await.expect("the record is acknowledged");
+        send("topic-000").await.expect("another broker leads the partition");
     });
 }

@@ -16,8 +16,8 @@ const UNSUPPORTED_VERSION: i16 = 35;
 const INVALID_UPDATE_VERSION: i16 = 95;
 
 async fn send_to<R: Request>(cluster: &Cluster, id: i32, request: R) -> R::Response {
-    let connection = cluster.connect(id).await.expect("it listens");
-    connection.send(&request, TIMEOUT).await.expect("it answers")
+    let connection = cluster.connect(id).await.expect("the broker is listening");
+    connection.send(&request, TIMEOUT).await.expect("the broker responds")
 }
 
 /// Registers a broker that supports only level 1, and returns the error code.
@@ -44,11 +44,13 @@ async fn register_older_build(cluster: &Cluster, leader: i32) -> i16 {
         previous_broker_epoch: -1,
         ..Default::default()
     };
-    let connection = cluster.connect(leader).await.expect("it listens");
+    let connection = cluster.connect(leader).await.expect("the broker is listening");
     // Inter-broker APIs are not advertised, so the version is given explicitly.
     let version = *BrokerRegistrationRequest::API_KEY.versions().end();
-    let response =
-        connection.send_with_version(&request, version, TIMEOUT).await.expect("it answers");
+    let response = connection
+        .send_with_version(&request, version, TIMEOUT)
+        .await
+        .expect("the broker responds");
     response.error_code
 }
 
@@ -69,7 +71,7 @@ fn older_build_can_register_only_while_its_level_is_finalized() {
         let leader = cluster.wait_until_ready().await;
         assert_eq!(register_older_build(cluster, leader).await, UNSUPPORTED_VERSION);
         // Any broker forwards the request.
-        let other = NODES.into_iter().find(|id| *id != leader).expect("there are three");
+        let other = NODES.into_iter().find(|id| *id != leader).expect("there is another node");
         assert_eq!(finalize(cluster, other, 1, 2).await, 0);
         assert_eq!(register_older_build(cluster, leader).await, UNSUPPORTED_VERSION);
         let admin = client::Admin::new(cluster.clients());
@@ -105,7 +107,7 @@ fn downgrade_writes_a_snapshot_that_an_older_build_can_read() {
         let snapshot_count = |cluster: &Cluster| {
             NODES.into_iter().filter(|id| cluster.has_file(*id, "quorum.snapshot")).count()
         };
-        assert_eq!(snapshot_count(cluster), 0, "what was decided is in the logs");
+        assert_eq!(snapshot_count(cluster), 0, "no voter has a snapshot yet");
         assert_eq!(finalize(cluster, leader, 1, 2).await, 0);
         let all_have_snapshots = |cluster: &Cluster| snapshot_count(cluster) == NODES.len();
         cluster

@@ -47,9 +47,9 @@ async fn fetch(
         topics: vec![topic],
         ..Default::default()
     };
-    let connection = cluster.connect(broker).await.expect("it listens");
+    let connection = cluster.connect(broker).await.expect("the broker is listening");
     let response = connection.send_with_version(&request, VERSION, TIMEOUT).await;
-    response.expect("it answers").responses.remove(0).partitions.remove(0)
+    response.expect("the broker responds").responses.remove(0).partitions.remove(0)
 }
 
 /// Returns a batch with one record.
@@ -66,7 +66,7 @@ async fn append(connection: &Connection, batch: Bytes) -> PartitionProduceRespon
     let topic_data = vec![TopicProduceData { name, partition_data, ..Default::default() }];
     let request = ProduceRequest { acks: -1, timeout_ms: 5000, topic_data, ..Default::default() };
     let response = connection.send_with_version(&request, VERSION, TIMEOUT).await;
-    response.expect("it answers").responses.remove(0).partition_responses.remove(0)
+    response.expect("the broker responds").responses.remove(0).partition_responses.remove(0)
 }
 
 #[test]
@@ -94,8 +94,8 @@ fn fetch_with_a_large_min_bytes_is_woken_by_the_last_batch() {
         let via = cluster.wait_until_ready().await;
         create_on(cluster, via, TOPIC, &NODES).await;
         produce(cluster, TOPIC, 3).await;
-        let total_bytes = i32::try_from(3 * batch().len()).expect("it is small");
-        let connection = cluster.connect(1).await.expect("it listens");
+        let total_bytes = i32::try_from(3 * batch().len()).expect("the size is small");
+        let connection = cluster.connect(1).await.expect("the broker is listening");
         let append_after = async |ms| {
             cluster.simulation.sleep(Duration::from_millis(ms)).await;
             assert_eq!(append(&connection, batch()).await.error_code, 0);
@@ -103,7 +103,7 @@ fn fetch_with_a_large_min_bytes_is_woken_by_the_last_batch() {
         for round in 1..40 {
             let started_at = cluster.simulation.elapsed();
             // Each append arrives while the previous one is being replicated, or shortly after.
-            let gap = u64::try_from(round % 4).expect("it is positive");
+            let gap = u64::try_from(round % 4).expect("the round is positive");
             let writing =
                 join3(append_after(50), append_after(50 + gap), append_after(50 + 2 * gap));
             let reading = fetch(cluster, 1, 3 * round, (total_bytes, 5000));
@@ -122,10 +122,14 @@ fn corrupt_batch_with_a_healthy_replica_gives_a_retriable_error() {
         create_on(cluster, via, TOPIC, &NODES).await;
         produce(cluster, TOPIC, 4).await;
         let log = Path::new("/data/topic-000-0/00000000000000000000.log");
-        cluster.simulation.disk(cluster.host(1)).corrupt(log, 100, 0).expect("it is that long");
+        cluster
+            .simulation
+            .disk(cluster.host(1))
+            .corrupt(log, 100, 0)
+            .expect("the segment is long enough");
         let mut codes = Vec::new();
         while !codes.contains(&0) {
-            assert!(codes.len() < 1500, "nobody else leads: {codes:?}");
+            assert!(codes.len() < 1500, "no other replica became the leader: {codes:?}");
             for id in NODES {
                 codes.push(fetch(cluster, id, 0, (0, 0)).await.error_code);
             }
@@ -146,7 +150,7 @@ fn broker_without_a_replica_returns_a_leader_hint() {
         create_on(cluster, via, TOPIC, &[1]).await;
         cluster.wait_for_topics(2, &[TOPIC.to_owned()]).await;
         let read = fetch(cluster, 2, 0, (0, 0)).await;
-        let connection = cluster.connect(2).await.expect("it listens");
+        let connection = cluster.connect(2).await.expect("the broker is listening");
         let rejected = append(&connection, batch()).await;
         let code = ErrorCode::NotLeaderOrFollower.number();
         assert_eq!((read.error_code, rejected.error_code), (code, code));
@@ -163,7 +167,9 @@ fn replication_works_with_replica_fetch_max_bytes_zero() {
         produce(cluster, TOPIC, 3).await;
         let all_have_records =
             |it: &Cluster| NODES.iter().all(|id| log_bytes(it, *id, "topic-000-0") > 0);
-        cluster.wait_until(Duration::from_secs(5), "all replicas have it", all_have_records).await;
+        cluster
+            .wait_until(Duration::from_secs(5), "all replicas have the records", all_have_records)
+            .await;
     });
 }
 
@@ -211,9 +217,11 @@ fn follower_connections_move_to_the_shard_of_their_partitions() {
                 ..Default::default()
             };
             for _ in 0..3 {
-                let connection = cluster.connect(1).await.expect("it listens");
-                let response =
-                    connection.send_with_version(&request, 13, TIMEOUT).await.expect("it answers");
+                let connection = cluster.connect(1).await.expect("the broker is listening");
+                let response = connection
+                    .send_with_version(&request, 13, TIMEOUT)
+                    .await
+                    .expect("the broker responds");
                 if response.error_code == 0 {
                     request.session_id = response.session_id;
                     request.session_epoch += 1;
@@ -238,8 +246,9 @@ fn response_whose_pages_are_evicted_during_the_send_is_verified() {
             let topic =
                 FetchTopic { topic: Str::from_static(TOPIC), partitions, ..Default::default() };
             let request = FetchRequest { topics: vec![topic], ..Default::default() };
-            let frame =
-                wire::frame::request(&request, VERSION, 1, None).expect("it is valid").into_bytes();
+            let frame = wire::frame::request(&request, VERSION, 1, None)
+                .expect("the request encodes")
+                .into_bytes();
             let host = cluster.host(via);
             // Flipping a bit also evicts its page, so two flips leave it intact.
             let fetch_with_flips = async |flips| {
@@ -256,11 +265,11 @@ fn response_whose_pages_are_evicted_during_the_send_is_verified() {
                         .simulation
                         .disk(host)
                         .corrupt(log, 900_001, 0)
-                        .expect("it is that long");
+                        .expect("the segment is long enough");
                 }
                 stream.read_exact(&mut response).await.map(|_| response)
             };
-            let cached = fetch_with_flips(0).await.expect("it answers");
+            let cached = fetch_with_flips(0).await.expect("the broker responds");
             assert!(cached.len() > 900_001);
             let evicted = fetch_with_flips(flips).await.ok();
             assert!(
@@ -293,7 +302,7 @@ fn woken_fetch_returns_every_partition() {
             topics: topics.into(),
             ..Default::default()
         };
-        let connection = cluster.connect(via).await.expect("it listens");
+        let connection = cluster.connect(via).await.expect("the broker is listening");
         let delayed_produce = async {
             cluster.simulation.sleep(Duration::from_secs(1)).await;
             produce(cluster, TOPIC, 1).await;

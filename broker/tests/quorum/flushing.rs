@@ -24,7 +24,7 @@ async fn set_up(cluster: &Cluster) {
     let leader = cluster.wait_until_ready().await;
     cluster.start(BROKER);
     let is_serving = |cluster: &Cluster| cluster.is_serving(BROKER);
-    cluster.wait_until(Duration::from_secs(10), "it serves", is_serving).await;
+    cluster.wait_until(Duration::from_secs(10), "the broker serves", is_serving).await;
     create_on(cluster, leader, TOPIC, &[BROKER]).await;
 }
 
@@ -34,8 +34,8 @@ async fn send(cluster: &Cluster, records: usize, interval: Duration) {
     for number in 0..records {
         let (topic, value) = (TOPIC.to_owned(), Some(number.to_string().into()));
         let record = ProducerRecord { topic, value, ..Default::default() };
-        let delivery = producer.send(record).await.expect("it is taken");
-        delivery.wait().await.expect("it is acknowledged");
+        let delivery = producer.send(record).await.expect("the record is queued");
+        delivery.wait().await.expect("the record is acknowledged");
         cluster.simulation.sleep(interval).await;
     }
 }
@@ -44,10 +44,11 @@ async fn send(cluster: &Cluster, records: usize, interval: Duration) {
 fn recovery_point(cluster: &Cluster, partition: i32) -> Option<i64> {
     let disk = cluster.simulation.disk(cluster.host(BROKER));
     let checkpoint = disk.read(Path::new("/data/recovery-point-offset-checkpoint"));
-    let checkpoint = String::from_utf8(checkpoint.expect("it was written")).expect("text");
+    let checkpoint =
+        String::from_utf8(checkpoint.expect("the checkpoint file exists")).expect("text");
     let name = format!("{TOPIC} {partition} ");
     let offset = checkpoint.lines().find_map(|line| line.strip_prefix(&*name));
-    offset.map(|offset| offset.parse().expect("an offset is a number"))
+    offset.map(|offset| offset.parse().expect("the offset is a number"))
 }
 
 #[test]
@@ -94,7 +95,7 @@ fn shutdown_is_unclean_if_the_logs_cannot_be_closed() {
             cluster.stop(BROKER);
             let has_exited =
                 |cluster: &Cluster| !cluster.simulation.is_running(cluster.host(BROKER));
-            cluster.wait_until(Duration::from_secs(20), "it stops", has_exited).await;
+            cluster.wait_until(Duration::from_secs(20), "the broker stops", has_exited).await;
             assert_eq!(cluster.failure(BROKER).is_some(), sync_fails);
             assert_eq!(cluster.is_marked_clean(BROKER), !sync_fails);
         });
@@ -113,14 +114,14 @@ fn checkpoints_list_all_logs_while_some_are_still_loading() {
             let admin = Admin::new(cluster.clients());
             let (name, partitions, replicas) = (TOPIC.to_owned(), Some(2), Some(4));
             let topic = NewTopic { name, partitions, replicas, ..Default::default() };
-            admin.create_topic(&topic, false).await.expect("it is created");
+            admin.create_topic(&topic, false).await.expect("the topic is created");
             let producer = Producer::new(cluster.clients(), ProducerOptions::default());
             for partition in [0, 1].repeat(10) {
                 let (topic, value) = (TOPIC.to_owned(), Some("value".into()));
                 let partition = Some(partition);
                 let record = ProducerRecord { topic, partition, value, ..Default::default() };
-                let delivery = producer.send(record).await.expect("it is taken");
-                delivery.wait().await.expect("it is acknowledged");
+                let delivery = producer.send(record).await.expect("the record is queued");
+                delivery.wait().await.expect("the record is acknowledged");
             }
             cluster.simulation.sleep(Duration::from_secs(10)).await;
             cluster.kill(BROKER);
@@ -128,7 +129,7 @@ fn checkpoints_list_all_logs_while_some_are_still_loading() {
             // soon as it learns of them.
             let offsets =
                 BTreeMap::from([0, 1].map(|index| (TopicPartition::new(TOPIC, index), 5)));
-            admin.delete_records(&offsets).await.expect("they are deleted");
+            admin.delete_records(&offsets).await.expect("the records are deleted");
             let slow = Duration::from_millis(100)..Duration::from_secs(2);
             let slow = PoolLatency { files: slow, ..PoolLatency::default() };
             cluster.simulation.set_pool_latency(cluster.host(BROKER), slow);
@@ -138,7 +139,7 @@ fn checkpoints_list_all_logs_while_some_are_still_loading() {
                 assert_eq!(recovery_points, [Some(10); 2], "seed {seed}");
                 cluster.is_serving(BROKER)
             };
-            cluster.wait_until(Duration::from_secs(60), "it serves", is_serving).await;
+            cluster.wait_until(Duration::from_secs(60), "the broker serves", is_serving).await;
         });
     }
 }
@@ -160,7 +161,7 @@ fn replica_flushes_before_it_joins_the_isr() {
             // The records are old, so they are outside the window that a power loss may lose.
             cluster.power_loss(BROKER);
             let [old, new] = [1, BROKER].map(|id| log_bytes(cluster, id, "topic-000-0"));
-            assert!(new >= old, "seed {seed}: {new} bytes of {old} are on its disk");
+            assert!(new >= old, "seed {seed}: only {new} of {old} bytes are on disk");
         });
     }
 }
@@ -170,7 +171,7 @@ async fn commit(cluster: &Cluster, bytes: usize) {
     let committed = CommittedOffset { offset: 0, leader_epoch: -1, metadata: "x".repeat(bytes) };
     let committed = BTreeMap::from([(TopicPartition::new(TOPIC, 0), committed)]);
     let admin = Admin::new(cluster.clients());
-    admin.commit_offsets("readers", &committed).await.expect("it is committed");
+    admin.commit_offsets("readers", &committed).await.expect("the offset is committed");
 }
 
 /// The storage limit of the broker with little disk space (`klamm.storage.limit.bytes`).
@@ -183,7 +184,8 @@ async fn overfill(cluster: &Cluster) {
     // Wait until the checkpoints have been written.
     cluster.simulation.sleep(Duration::from_secs(20)).await;
     let (host, data) = (cluster.host(BROKER), Path::new("/data"));
-    let space = cluster.simulation.world(host).disk.space(data).expect("it tells");
+    let space =
+        cluster.simulation.world(host).disk.space(data).expect("the disk reports its space");
     cluster.simulation.disk(host).set_capacity(space.total - space.available + FREE_BYTES);
     let options = ProducerOptions { acks: Acks::Leader, idempotent: false, ..Default::default() };
     let producer = Producer::new(cluster.clients(), options);
@@ -191,8 +193,8 @@ async fn overfill(cluster: &Cluster) {
     for _ in 0..700 {
         let (topic, value) = (TOPIC.to_owned(), Some(vec![b'x'; 1 << 10].into()));
         let record = ProducerRecord { topic, value, ..Default::default() };
-        let delivery = producer.send(record).await.expect("it is taken");
-        delivery.wait().await.expect("it is written");
+        let delivery = producer.send(record).await.expect("the record is queued");
+        delivery.wait().await.expect("the record is acknowledged");
     }
     cluster.simulation.sleep(Duration::from_secs(2)).await;
     let replicated = log_bytes(cluster, BROKER, "topic-000-0");
@@ -214,7 +216,7 @@ fn broker_with_an_almost_full_disk_accepts_commits_and_can_restart() {
         cluster.start(BROKER);
         cluster.wait_until_ready().await;
         reassign(cluster, via, OFFSETS, &[BROKER]).await;
-        wait_for_broker(cluster, (via, BROKER), "it leads", |it| it.leaders == 1).await;
+        wait_for_broker(cluster, (via, BROKER), "the broker leads", |it| it.leaders == 1).await;
         reassign(cluster, via, TOPIC, &[1, BROKER]).await;
         wait_for_isr(cluster, via, TOPIC, 2).await;
         commit(cluster, 0).await;
@@ -227,14 +229,14 @@ fn broker_with_an_almost_full_disk_accepts_commits_and_can_restart() {
         for is_full in [false, true] {
             cluster.stop(BROKER);
             let has_exited = |it: &Cluster| !it.simulation.is_running(it.host(BROKER));
-            cluster.wait_until(Duration::from_secs(30), "it stops", has_exited).await;
+            cluster.wait_until(Duration::from_secs(30), "the broker stops", has_exited).await;
             assert_eq!(cluster.failure(BROKER), None);
             if is_full {
                 cluster.simulation.disk(cluster.host(BROKER)).set_capacity(0);
             }
             cluster.start(BROKER);
             let is_serving = |it: &Cluster| it.is_serving(BROKER);
-            cluster.wait_until(Duration::from_secs(30), "it serves", is_serving).await;
+            cluster.wait_until(Duration::from_secs(30), "the broker serves", is_serving).await;
             cluster.simulation.sleep(Duration::from_secs(5)).await;
             assert_eq!(cluster.failure(BROKER), None, "full: {is_full}");
         }
@@ -264,7 +266,10 @@ fn follower_with_an_almost_full_disk_applies_deletions_and_rejoins() {
         let via = fall_behind(cluster).await;
         cluster.simulation.sleep(Duration::from_secs(1)).await;
         let offsets = BTreeMap::from([(TopicPartition::new(TOPIC, 0), 700)]);
-        Admin::new(cluster.clients()).delete_records(&offsets).await.expect("they are deleted");
+        Admin::new(cluster.clients())
+            .delete_records(&offsets)
+            .await
+            .expect("the records are deleted");
         wait_for_isr(cluster, via, TOPIC, 2).await;
         assert_eq!(log_bytes(cluster, BROKER, "topic-000-0"), 0);
     });
@@ -279,7 +284,7 @@ fn follower_with_an_almost_full_disk_does_not_rejoin_by_fetching_nothing() {
         // It fetches every second, and would stay in the ISR for ten seconds after joining.
         cluster.simulation.sleep(Duration::from_secs(5)).await;
         let waited = wait_for_isr(cluster, via, TOPIC, 1).await;
-        assert!(waited < Duration::from_secs(1), "it was in sync for {waited:?}");
+        assert!(waited < Duration::from_secs(1), "the follower was in sync for {waited:?}");
     });
 }
 

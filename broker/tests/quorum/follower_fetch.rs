@@ -26,9 +26,9 @@ async fn create_topic(cluster: &Cluster) -> (i32, [i32; 2]) {
     let request = MetadataRequest { topics: None, ..Default::default() };
     let response = send_to(cluster, via, request).await;
     let topic = response.topics.iter().find(|it| it.name.as_deref() == Some(TOPIC));
-    let leader = topic.expect("it was created").partitions[0].leader_id;
+    let leader = topic.expect("the topic exists").partitions[0].leader_id;
     let followers: Vec<i32> = NODES.into_iter().filter(|id| *id != leader).collect();
-    (leader, followers.try_into().expect("two others"))
+    (leader, followers.try_into().expect("there are two followers"))
 }
 
 async fn produce(cluster: &Cluster, acks: Acks, records: usize) {
@@ -38,8 +38,8 @@ async fn produce(cluster: &Cluster, acks: Acks, records: usize) {
     for number in 0..records {
         let value = Some(number.to_string().into());
         let record = ProducerRecord { topic: TOPIC.to_owned(), value, ..Default::default() };
-        let delivery = producer.send(record).await.expect("it is taken");
-        delivery.wait().await.expect("it is written");
+        let delivery = producer.send(record).await.expect("the record is queued");
+        delivery.wait().await.expect("the record is acknowledged");
     }
 }
 
@@ -76,7 +76,7 @@ async fn fetch_with_epoch(
         ..Default::default()
     };
     let request = FetchRequest {
-        max_wait_ms: i32::try_from(max_wait.as_millis()).expect("it is short"),
+        max_wait_ms: i32::try_from(max_wait.as_millis()).expect("the wait fits into an i32"),
         min_bytes: 1,
         max_bytes: 1 << 20,
         session_epoch: -1,
@@ -84,10 +84,12 @@ async fn fetch_with_epoch(
         rack_id: Str::from(rack),
         ..Default::default()
     };
-    let connection = cluster.connect(broker).await.expect("it listens");
+    let connection = cluster.connect(broker).await.expect("the broker is listening");
     let timeout = max_wait + Duration::from_secs(1);
-    let mut response =
-        connection.send_with_version(&request, FETCH_VERSION, timeout).await.expect("it answers");
+    let mut response = connection
+        .send_with_version(&request, FETCH_VERSION, timeout)
+        .await
+        .expect("the broker responds");
     assert_eq!(response.error_code, 0);
     response.responses.remove(0).partitions.remove(0)
 }
@@ -120,7 +122,7 @@ fn leader_redirects_consumers_to_the_follower_in_their_rack() {
         let beyond = fetch(cluster, follower, &rack(follower), 11, SHORT_WAIT).await;
         assert_eq!(code(&beyond), ErrorCode::OffsetOutOfRange);
         let beyond = fetch(cluster, leader, &rack(follower), 11, SHORT_WAIT).await;
-        assert_eq!(code(&beyond), ErrorCode::OffsetOutOfRange, "nobody has it");
+        assert_eq!(code(&beyond), ErrorCode::OffsetOutOfRange, "no replica has the offset");
     });
     // Without a replica selector, only the leader serves fetches.
     run(141, async |cluster| {
@@ -203,7 +205,7 @@ fn isolated_follower_sends_consumers_back_to_the_leader() {
             }
             cluster.simulation.sleep(SHORT_WAIT).await;
         }
-        assert_eq!(preferred, follower, "it is in sync again");
+        assert_eq!(preferred, follower, "the follower is in sync again");
     });
 }
 
@@ -219,7 +221,7 @@ fn consumer_reads_each_record_once_when_its_follower_is_killed() {
         let mut offsets: Vec<i64> = Vec::new();
         let mut read = async |consumer: &mut Consumer, count: usize| {
             for _ in 0..200 {
-                let records = consumer.poll().await.expect("it is read");
+                let records = consumer.poll().await.expect("the poll succeeds");
                 offsets.extend(records.iter().map(|record| record.offset));
                 if offsets.len() >= count {
                     break;
@@ -233,7 +235,11 @@ fn consumer_reads_each_record_once_when_its_follower_is_killed() {
         cluster.kill(follower);
         produce(cluster, Acks::All, 20).await;
         read(&mut consumer, 40).await;
-        assert_eq!(consumer.preferred_replica(&partition), None, "the leader answers");
+        assert_eq!(
+            consumer.preferred_replica(&partition),
+            None,
+            "the consumer has returned to the leader"
+        );
     });
 }
 
@@ -245,7 +251,7 @@ fn a_follower_serves_the_debugging_replica_id() {
         produce(cluster, Acks::All, 10).await;
         cluster.simulation.sleep(Duration::from_secs(2)).await;
         for id in followers.into_iter().chain([leader]) {
-            let connection = cluster.connect(id).await.expect("it listens");
+            let connection = cluster.connect(id).await.expect("the broker is listening");
             let partitions =
                 vec![FetchPartition { partition_max_bytes: 1 << 20, ..Default::default() }];
             let topics = vec![FetchTopic { topic: TOPIC.into(), partitions, ..Default::default() }];

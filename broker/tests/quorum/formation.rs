@@ -18,12 +18,21 @@ fn brokers_use_a_separate_inter_broker_listener() {
     run_with(90, &settings, async |cluster| {
         cluster.wait_until_ready().await;
         let topic = NewTopic { name: "topic".to_owned(), replicas: Some(3), ..Default::default() };
-        Admin::new(cluster.clients()).create_topic(&topic, false).await.expect("it is created");
+        Admin::new(cluster.clients())
+            .create_topic(&topic, false)
+            .await
+            .expect("the topic is created");
         let options = ProducerOptions { acks: Acks::All, ..Default::default() };
         let producer = Producer::new(cluster.clients(), options);
         let topic = "topic".to_owned();
         let record = ProducerRecord { topic, value: Some("value".into()), ..Default::default() };
-        producer.send(record).await.expect("it is taken").wait().await.expect("all have it");
+        producer
+            .send(record)
+            .await
+            .expect("the record is queued")
+            .wait()
+            .await
+            .expect("the record is replicated");
     });
 }
 
@@ -43,7 +52,10 @@ fn quorum_forms_only_when_all_voters_are_present() {
     run(2, async |cluster| {
         cluster.kill(3);
         cluster.simulation.sleep(Duration::from_secs(10)).await;
-        assert!(NODES.iter().all(|id| !cluster.is_serving(*id)), "two of three are not all");
+        assert!(
+            NODES.iter().all(|id| !cluster.is_serving(*id)),
+            "two of three voters must not form a quorum"
+        );
         cluster.start(3);
         cluster.wait_until_ready().await;
     });
@@ -53,7 +65,10 @@ fn quorum_forms_only_when_all_voters_are_present() {
 fn empty_disks_form_no_cluster_with_formation_join() {
     run_with(114, &[("klamm.formation", "join")], async |cluster| {
         cluster.simulation.sleep(Duration::from_secs(30)).await;
-        assert!(NODES.iter().all(|id| !cluster.is_serving(*id)), "they may only join");
+        assert!(
+            NODES.iter().all(|id| !cluster.is_serving(*id)),
+            "the nodes may only join an existing quorum"
+        );
     });
 }
 
@@ -69,6 +84,9 @@ fn two_empty_disks_of_three_form_no_new_cluster() {
         cluster.simulation.sleep(Duration::from_secs(5)).await;
         cluster.start(leader);
         cluster.simulation.sleep(Duration::from_secs(20)).await;
-        assert!(NODES.iter().all(|id| !cluster.is_serving(*id)), "what was decided may be lost");
+        assert!(
+            NODES.iter().all(|id| !cluster.is_serving(*id)),
+            "committed metadata may have been lost"
+        );
     });
 }

@@ -47,7 +47,7 @@ async fn commit(cluster: &Cluster) {
         TopicPartition::new("orders", 0),
         CommittedOffset { offset: 0, leader_epoch: -1, metadata: String::new() },
     )]);
-    admin.commit_offsets(GROUP, &committed).await.expect("it is committed");
+    admin.commit_offsets(GROUP, &committed).await.expect("the offset is committed");
 }
 
 /// Returns the leader of the only `__consumer_offsets` partition, according to broker `via`.
@@ -56,7 +56,7 @@ async fn coordinator(cluster: &Cluster, via: i32) -> i32 {
     let response = send_to(cluster, via, request).await;
     let is_offsets_topic = |name: &Str| &**name == OFFSETS;
     let topic = response.topics.iter().find(|it| it.name.as_ref().is_some_and(is_offsets_topic));
-    topic.expect("it was created").partitions[0].leader_id
+    topic.expect("the offsets topic exists").partitions[0].leader_id
 }
 
 fn block_link(cluster: &Cluster, a: i32, b: i32) {
@@ -66,7 +66,10 @@ fn block_link(cluster: &Cluster, a: i32, b: i32) {
 
 /// Returns one of `others` that is not the quorum leader.
 fn non_controller(cluster: &Cluster, others: &[i32]) -> i32 {
-    *others.iter().find(|id| cluster.leader() != Some(**id)).expect("only one leads")
+    *others
+        .iter()
+        .find(|id| cluster.leader() != Some(**id))
+        .expect("only one node leads the quorum")
 }
 
 /// Returns the commit request of a consumer without group membership.
@@ -86,10 +89,12 @@ fn commit_request(offset: i64) -> OffsetCommitRequest {
 }
 
 async fn commit_at(cluster: &Cluster, broker: i32, offset: i64) -> Option<ErrorCode> {
-    let connection = cluster.connect(broker).await.expect("it listens");
+    let connection = cluster.connect(broker).await.expect("the broker is listening");
     let response =
         connection.send_with_version(&commit_request(offset), COMMIT_VERSION, TIMEOUT).await;
-    ErrorCode::from_number(response.expect("it answers").topics[0].partitions[0].error_code)
+    ErrorCode::from_number(
+        response.expect("the broker responds").topics[0].partitions[0].error_code,
+    )
 }
 
 fn fetch_all(require_stable: bool) -> OffsetFetchRequest {
@@ -99,11 +104,11 @@ fn fetch_all(require_stable: bool) -> OffsetFetchRequest {
 
 /// Returns the committed offset that a broker reports.
 async fn committed(cluster: &Cluster, broker: i32) -> Result<i64, ErrorCode> {
-    let connection = cluster.connect(broker).await.expect("it listens");
+    let connection = cluster.connect(broker).await.expect("the broker is listening");
     let response = connection
         .send_with_version(&fetch_all(false), FETCH_VERSION, TIMEOUT)
         .await
-        .expect("it answers");
+        .expect("the broker responds");
     match ErrorCode::from_number(response.error_code) {
         Some(ErrorCode::None) => Ok(response.topics[0].partitions[0].committed_offset),
         code => Err(code.expect("Kafka's")),
@@ -126,11 +131,11 @@ fn join(member_id: &Str) -> JoinGroupRequest {
 
 /// Joins and syncs the group's first member, and returns its heartbeat request.
 async fn become_stable(cluster: &Cluster, broker: i32) -> HeartbeatRequest {
-    let connection = cluster.connect(broker).await.expect("it listens");
+    let connection = cluster.connect(broker).await.expect("the broker is listening");
     let joined = connection
         .send_with_version(&join(&Str::EMPTY), JOIN_VERSION, TIMEOUT)
         .await
-        .expect("it answers");
+        .expect("the broker responds");
     assert_eq!(ErrorCode::from_number(joined.error_code), Some(ErrorCode::None));
     let (group_id, member_id) = (Str::from_static(GROUP), joined.member_id);
     let generation_id = joined.generation_id;
@@ -143,8 +148,10 @@ async fn become_stable(cluster: &Cluster, broker: i32) -> HeartbeatRequest {
         assignments: vec![assignment],
         ..Default::default()
     };
-    let synced =
-        connection.send_with_version(&sync, JOIN_VERSION, TIMEOUT).await.expect("it answers");
+    let synced = connection
+        .send_with_version(&sync, JOIN_VERSION, TIMEOUT)
+        .await
+        .expect("the broker responds");
     assert_eq!(ErrorCode::from_number(synced.error_code), Some(ErrorCode::None));
     HeartbeatRequest { group_id, generation_id, member_id, ..Default::default() }
 }
@@ -172,7 +179,7 @@ fn offsets_topic_gains_replicas_when_more_brokers_are_available() {
         let leader = cluster.wait_until_ready().await;
         let down = others(leader, leader)[0];
         cluster.kill(down);
-        wait_for_broker(cluster, (leader, down), "it is fenced", |it| it.is_fenced).await;
+        wait_for_broker(cluster, (leader, down), "the broker is fenced", |it| it.is_fenced).await;
         create(cluster, leader, 1, 1).await;
         commit(cluster).await;
         wait_for_isr(cluster, leader, OFFSETS, 2).await;
@@ -186,7 +193,7 @@ fn new_coordinator_does_not_serve_uncommitted_offsets() {
     run_with(180, &[ONE_PARTITION], async |cluster| {
         set_up(cluster).await;
         // Keep the replicas off the active controller, so that the faults do not affect it.
-        let controller = cluster.leader().expect("there is one");
+        let controller = cluster.leader().expect("there is a controller");
         cluster.start(OBSERVER);
         cluster.wait_until_ready().await;
         let voters: Vec<i32> = NODES.into_iter().filter(|id| *id != controller).collect();
@@ -197,11 +204,11 @@ fn new_coordinator_does_not_serve_uncommitted_offsets() {
         let old = coordinator(cluster, controller).await;
         let new = if replicas[0] == old { replicas[1] } else { replicas[0] };
         block_link(cluster, OBSERVER, old);
-        let connection = cluster.connect(old).await.expect("it listens");
+        let connection = cluster.connect(old).await.expect("the broker is listening");
         let request = commit_request(7);
         let commit =
             connection.send_with_version(&request, COMMIT_VERSION, Duration::from_millis(300));
-        assert!(commit.await.is_err(), "one in sync does not have it");
+        assert!(commit.await.is_err(), "an in-sync replica lacks the commit");
         block_link(cluster, OBSERVER, new);
         cluster.kill(old);
         for _ in 0..100 {
@@ -210,7 +217,11 @@ fn new_coordinator_does_not_serve_uncommitted_offsets() {
             }
             cluster.simulation.sleep(Duration::from_millis(50)).await;
         }
-        assert_eq!(coordinator(cluster, new).await, new, "the other one leads: take another seed");
+        assert_eq!(
+            coordinator(cluster, new).await,
+            new,
+            "the wrong replica leads; use another seed"
+        );
         for _ in 0..20 {
             let result = committed(cluster, new).await;
             assert!(result.is_err(), "{result:?} may be lost");
@@ -252,20 +263,20 @@ fn rebalance_timeout_is_paused_below_min_isr() {
         async |cluster| {
             let (coordinator, others) = set_up(cluster).await;
             let member = become_stable(cluster, coordinator).await;
-            let connection = cluster.connect(coordinator).await.expect("it listens");
+            let connection = cluster.connect(coordinator).await.expect("the broker is listening");
             let (second, timeout) = (join(&Str::EMPTY), Duration::from_millis(300));
             let joined = connection.send_with_version(&second, JOIN_VERSION, timeout).await;
-            assert!(joined.is_err(), "it waits for the first one");
+            assert!(joined.is_err(), "the join waits for the first member");
             let down = non_controller(cluster, &others);
             cluster.kill(down);
             wait_for_isr(cluster, coordinator, OFFSETS, 2).await;
-            let connection = cluster.connect(coordinator).await.expect("it listens");
+            let connection = cluster.connect(coordinator).await.expect("the broker is listening");
             let rejoin = join(&member.member_id);
             for _ in 0..12 {
                 let rejected = connection
                     .send_with_version(&rejoin, JOIN_VERSION, TIMEOUT)
                     .await
-                    .expect("it answers");
+                    .expect("the broker responds");
                 let rejected = ErrorCode::from_number(rejected.error_code);
                 assert_eq!(rejected, Some(ErrorCode::CoordinatorNotAvailable));
                 let result = heartbeat(cluster, coordinator, &member).await;
@@ -277,7 +288,11 @@ fn rebalance_timeout_is_paused_below_min_isr() {
             // The timers resume within a second.
             cluster.simulation.sleep(Duration::from_secs(2)).await;
             let result = heartbeat(cluster, coordinator, &member).await;
-            assert_eq!(result, Some(ErrorCode::RebalanceInProgress), "it is still waited for");
+            assert_eq!(
+                result,
+                Some(ErrorCode::RebalanceInProgress),
+                "the rebalance still waits for the member"
+            );
         },
     );
 }
@@ -291,7 +306,7 @@ fn members_do_not_expire_while_the_coordinator_has_no_lease() {
         cluster.start(OBSERVER);
         cluster.wait_until_ready().await;
         reassign(cluster, via, OFFSETS, &[OBSERVER]).await;
-        wait_for_broker(cluster, (via, OBSERVER), "it leads", |it| it.leaders == 1).await;
+        wait_for_broker(cluster, (via, OBSERVER), "the broker leads", |it| it.leaders == 1).await;
         wait_until_coordinator(cluster, OBSERVER).await;
         let member = become_stable(cluster, OBSERVER).await;
         for (a, b) in [(1, 2), (2, 3), (3, 1)] {
@@ -317,14 +332,14 @@ fn unreplicated_commit_delays_only_require_stable_fetches() {
         let (coordinator, others) = set_up(cluster).await;
         block_link(cluster, coordinator, non_controller(cluster, &others));
         let timeout = Duration::from_millis(300);
-        let connection = cluster.connect(coordinator).await.expect("it listens");
+        let connection = cluster.connect(coordinator).await.expect("the broker is listening");
         let commit =
             connection.send_with_version(&commit_request(7), COMMIT_VERSION, timeout).await;
-        assert!(commit.is_err(), "one in sync does not have it");
+        assert!(commit.is_err(), "an in-sync replica lacks the commit");
         assert_eq!(committed(cluster, coordinator).await, Ok(0));
-        let connection = cluster.connect(coordinator).await.expect("it listens");
+        let connection = cluster.connect(coordinator).await.expect("the broker is listening");
         let stable = connection.send_with_version(&fetch_all(true), FETCH_VERSION, timeout).await;
-        assert!(stable.is_err(), "it is on its way");
+        assert!(stable.is_err(), "the commit is still pending");
         cluster.simulation.heal_all();
         cluster.simulation.sleep(Duration::from_secs(5)).await;
         assert_eq!(committed(cluster, coordinator).await, Ok(7));
@@ -372,22 +387,23 @@ fn while_coordinator_loads(seed: u64, test: impl AsyncFnOnce(&Cluster, i32)) {
         cluster.start(OBSERVER);
         cluster.wait_until_ready().await;
         reassign(cluster, via, OFFSETS, &[OBSERVER]).await;
-        wait_for_broker(cluster, (via, OBSERVER), "it leads", |it| it.leaders == 1).await;
+        wait_for_broker(cluster, (via, OBSERVER), "the broker leads", |it| it.leaders == 1).await;
         cluster.kill(OBSERVER);
-        wait_for_broker(cluster, (via, OBSERVER), "it is fenced", |it| it.is_fenced).await;
+        wait_for_broker(cluster, (via, OBSERVER), "the broker is fenced", |it| it.is_fenced).await;
         let slow = Duration::from_secs(5)..Duration::from_millis(5001);
         let slow = PoolLatency { read: slow, ..PoolLatency::default() };
         cluster.simulation.set_pool_latency(cluster.host(OBSERVER), slow);
         cluster.start(OBSERVER);
-        wait_for_broker(cluster, (via, OBSERVER), "it leads again", |it| it.leaders == 1).await;
-        assert!(!cluster.is_serving(OBSERVER), "it has yet to read what groups have committed");
+        wait_for_broker(cluster, (via, OBSERVER), "the broker leads again", |it| it.leaders == 1)
+            .await;
+        assert!(!cluster.is_serving(OBSERVER), "the broker has not loaded its groups yet");
         test(cluster, via).await;
     });
 }
 
 async fn assert_stops_cleanly(cluster: &Cluster) {
     let has_exited = |it: &Cluster| !it.simulation.is_running(it.host(OBSERVER));
-    cluster.wait_until(Duration::from_secs(20), "it stops", has_exited).await;
+    cluster.wait_until(Duration::from_secs(20), "the broker stops", has_exited).await;
     assert_eq!((cluster.failure(OBSERVER), cluster.is_marked_clean(OBSERVER)), (None, true));
 }
 

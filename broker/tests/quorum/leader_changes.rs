@@ -38,7 +38,13 @@ async fn elect(cluster: &Cluster, via: i32, topic: &str) {
 async fn send(producer: &Producer, topic: &str) {
     let value = Some(b"paid".to_vec().into());
     let record = ProducerRecord { topic: topic.to_owned(), value, ..Default::default() };
-    producer.send(record).await.expect("it is taken").wait().await.expect("it is written");
+    producer
+        .send(record)
+        .await
+        .expect("the record is queued")
+        .wait()
+        .await
+        .expect("the record is acknowledged");
 }
 
 #[test]
@@ -147,7 +153,7 @@ fn leaders_keep_serving_while_slow_disks_delay_a_decision() {
 /// Returns the controller and the two other brokers.
 async fn set_up(cluster: &Cluster) -> (i32, [i32; 2]) {
     let controller = cluster.wait_until_ready().await;
-    let others = others(controller, controller).try_into().expect("there are three");
+    let others = others(controller, controller).try_into().expect("there are two other brokers");
     (controller, others)
 }
 
@@ -180,12 +186,19 @@ fn committed_records_are_readable_below_min_isr() {
             value: Some("not yet".into()),
             ..Default::default()
         };
-        producer.send(record).await.expect("it is taken").wait().await.expect("it is written");
-        wait_for_broker(cluster, (controller, down), "it is fenced", |it| it.is_fenced).await;
+        producer
+            .send(record)
+            .await
+            .expect("the record is queued")
+            .wait()
+            .await
+            .expect("the record is acknowledged");
+        wait_for_broker(cluster, (controller, down), "the broker is fenced", |it| it.is_fenced)
+            .await;
         cluster.simulation.sleep(PROPAGATION_TIME).await;
         let mut consumer = Consumer::new(cluster.clients(), ConsumerOptions::default());
         consumer.seek(TopicPartition::new(TOPIC, 0), 0);
-        let read = consumer.poll().await.expect("it is read");
+        let read = consumer.poll().await.expect("the poll succeeds");
         let offsets: Vec<i64> = read.iter().map(|record| record.offset).collect();
         assert_eq!(offsets, [0]);
     });
@@ -204,29 +217,30 @@ fn new_leader_below_min_isr_serves_what_it_knows_is_committed() {
         cluster.simulation.sleep(Duration::from_secs(1)).await;
         produce(cluster, TOPIC, 1).await;
         cluster.kill(old_leader);
-        wait_for_broker(cluster, (controller, leader), "it leads", |it| it.leaders == 1).await;
+        wait_for_broker(cluster, (controller, leader), "the broker leads", |it| it.leaders == 1)
+            .await;
         cluster.simulation.sleep(PROPAGATION_TIME).await;
         let partition = TopicPartition::new(TOPIC, 0);
         let partitions = BTreeSet::from([partition.clone()]);
         let admin = Admin::new(cluster.clients());
         let earliest =
             admin.list_offsets(OffsetSpec::Earliest, &partitions, Isolation::Uncommitted).await;
-        assert_eq!(earliest.expect("it is known")[&partition].offset, 0);
+        assert_eq!(earliest.expect("the log start is known")[&partition].offset, 0);
         let mut consumer = Consumer::new(cluster.clients(), ConsumerOptions::default());
         consumer.seek(partition.clone(), 0);
-        let read = consumer.poll().await.expect("it is read");
+        let read = consumer.poll().await.expect("the poll succeeds");
         let offsets: Vec<i64> = read.iter().map(|record| record.offset).collect();
         assert_eq!(
             (offsets, consumer.end_offset(&partition)),
             (vec![0], None),
-            "there may be more"
+            "the end offset is not reported yet"
         );
         cluster.start(old_leader);
         for _ in 0..100 {
             if consumer.end_offset(&partition).is_some() {
                 break;
             }
-            consumer.poll().await.expect("it is read");
+            consumer.poll().await.expect("the poll succeeds");
         }
         assert_eq!(consumer.end_offset(&partition), Some(2));
     });
@@ -248,14 +262,14 @@ fn quorum_and_replication_work_with_45_ms_of_latency() {
                 produce(cluster, name, 1).await;
                 cluster.simulation.sleep(Duration::from_secs(5)).await;
             }
-            assert_eq!(cluster.leader(), Some(leader), "seed {seed}: nobody else was elected");
+            assert_eq!(cluster.leader(), Some(leader), "seed {seed}: the leader has not changed");
             // An election tolerates less latency, because it opens connections first.
             set_latency(25);
             cluster.kill(leader);
             let other = |cluster: &Cluster| cluster.leader_excluding(&[leader]).is_some();
             cluster.wait_until(Duration::from_secs(5), "another leader", other).await;
             cluster.simulation.sleep(Duration::from_secs(5)).await;
-            let leader = cluster.leader().expect("it goes on to lead");
+            let leader = cluster.leader().expect("the new leader is stable");
             create_on(cluster, leader, "d", &[leader]).await;
         });
     }

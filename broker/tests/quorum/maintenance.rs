@@ -27,8 +27,8 @@ const UNSAFE: i8 = 2;
 const NOT_HELD: i8 = 3;
 
 pub(crate) async fn send_to<R: Request>(cluster: &Cluster, id: i32, request: R) -> R::Response {
-    let connection = cluster.connect(id).await.expect("it listens");
-    connection.send(&request, TIMEOUT).await.expect("it answers")
+    let connection = cluster.connect(id).await.expect("the broker is listening");
+    connection.send(&request, TIMEOUT).await.expect("the broker responds")
 }
 
 /// Creates the topic `orders`, with a minimum ISR of 2 unless it has a single replica.
@@ -99,7 +99,7 @@ pub(crate) async fn wait_for_broker(
         }
         cluster.simulation.sleep(Duration::from_millis(50)).await;
     }
-    panic!("not in time: {description}: {:?}", describe(cluster, via, id).await);
+    panic!("timed out waiting for: {description}: {:?}", describe(cluster, via, id).await);
 }
 
 pub(crate) fn is_recovered(broker: &DescribedBroker) -> bool {
@@ -115,18 +115,23 @@ fn broker_may_restart_only_while_the_others_can_cover_for_it() {
             let response = restart_check(cluster, via, &[via]).await;
             assert_eq!((response.error_code, response.is_ok, response.harms.len()), (0, true, 0));
         }
-        let [down, survivor] = others(leader, leader)[..] else { unreachable!("two others") };
+        let [down, survivor] = others(leader, leader)[..] else {
+            unreachable!("there are two other brokers")
+        };
         let both = restart_check(cluster, survivor, &[down, survivor]).await;
         assert!(!both.is_ok);
         assert_eq!(both.harms.iter().map(|it| it.kind).collect::<Vec<_>>(), [2, 3], "{both:?}");
         cluster.kill(down);
-        wait_for_broker(cluster, (survivor, down), "it is fenced", |it| it.is_fenced).await;
+        wait_for_broker(cluster, (survivor, down), "the broker is fenced", |it| it.is_fenced).await;
         let response = restart_check(cluster, survivor, &[survivor]).await;
         assert!(
             !response.is_ok && response.harms[0].topics[0].partitions.len() == 3,
             "{response:?}"
         );
-        assert!(restart_check(cluster, survivor, &[down]).await.is_ok, "it is away already");
+        assert!(
+            restart_check(cluster, survivor, &[down]).await.is_ok,
+            "the broker is already down"
+        );
         assert_eq!(restart_check(cluster, survivor, &[9]).await.error_code, 102);
     });
 }
@@ -136,13 +141,19 @@ fn second_lease_is_rejected_while_one_is_held() {
     run(101, async |cluster| {
         let leader = cluster.wait_until_ready().await;
         create(cluster, leader, 3, 3).await;
-        let [other, third] = others(leader, leader)[..] else { unreachable!("two others") };
+        let [other, third] = others(leader, leader)[..] else {
+            unreachable!("there are two other brokers")
+        };
         let first = lease(cluster, other, ACQUIRE, (other, "a", 5000)).await;
         assert_eq!((first.error_code, first.broker_id, &*first.holder), (0, other, "a"));
         assert!((4000..=5000).contains(&first.remaining_ms), "{first:?}");
         let second = lease(cluster, third, ACQUIRE, (third, "b", 5000)).await;
         assert_eq!((second.error_code != 0, second.refusal), (true, HELD));
-        assert_eq!((second.broker_id, &*second.holder), (other, "a"), "who, and until when");
+        assert_eq!(
+            (second.broker_id, &*second.holder),
+            (other, "a"),
+            "the rejection names the holder"
+        );
         assert!(second.remaining_ms > 0 && second.error_message.is_some());
         let wrong_holder = lease(cluster, third, RELEASE, (other, "b", 0)).await;
         assert_eq!((wrong_holder.error_code != 0, wrong_holder.refusal), (true, NOT_HELD));
@@ -184,11 +195,11 @@ fn lease_survives_controller_failover_and_is_not_shortened() {
         cluster.wait_until(Duration::from_secs(3), "another leader", other).await;
         let status = lease(cluster, survivor, DESCRIBE, (-1, "", 0)).await;
         assert_eq!((status.error_code, status.broker_id, &*status.holder), (0, leader, "a"));
-        assert!(status.remaining_ms > 3000, "it is counted anew: {status:?}");
+        assert!(status.remaining_ms > 3000, "the new controller restarts the timer: {status:?}");
         cluster.simulation.sleep(Duration::from_secs(6)).await;
         assert_eq!(lease(cluster, survivor, DESCRIBE, (-1, "", 0)).await.broker_id, -1);
         let rejected = lease(cluster, survivor, ACQUIRE, (survivor, "b", 5000)).await;
-        assert_eq!(rejected.refusal, UNSAFE, "the first is still away: {rejected:?}");
+        assert_eq!(rejected.refusal, UNSAFE, "the first broker is still down: {rejected:?}");
     });
 }
 
@@ -208,7 +219,7 @@ fn leadership_drain_moves_leaders_and_undrain_restores_them() {
         drain(cluster, victim, victim, 1).await;
         let drained = describe(cluster, leader, victim).await;
         assert!(drained.is_drained && drained.leaders == 0 && drained.obstacles.is_empty());
-        assert_eq!((drained.in_sync, drained.replicas), (6, 6), "it stays in sync");
+        assert_eq!((drained.in_sync, drained.replicas), (6, 6), "the broker stays in sync");
         drain(cluster, leader, victim, 0).await;
         let restored = describe(cluster, leader, victim).await;
         assert_eq!((restored.leaders, restored.preferred_led, restored.preferred), (2, 2, 2));
@@ -226,10 +237,11 @@ fn drained_broker_can_be_unregistered() {
         let victim = others(leader, leader)[1];
         drain(cluster, leader, victim, 2).await;
         let empty =
-            wait_for_broker(cluster, (leader, victim), "it is empty", |it| it.is_drained).await;
+            wait_for_broker(cluster, (leader, victim), "the broker is drained", |it| it.is_drained)
+                .await;
         assert_eq!((empty.leaders, empty.replicas), (0, 0));
         let replicas: i32 = describe(cluster, leader, leader).await.replicas;
-        assert_eq!(replicas, 9, "the other two hold all of it");
+        assert_eq!(replicas, 9, "the other two brokers have all replicas");
         let forget = |expected_epoch| {
             let broker_id = victim;
             ForgetBrokerRequest { broker_id, expected_epoch, ..Default::default() }
@@ -239,7 +251,7 @@ fn drained_broker_can_be_unregistered() {
             running.error_message.is_some_and(|message| message.contains("hint: stop it first"))
         );
         cluster.kill(victim);
-        wait_for_broker(cluster, (leader, victim), "it is fenced", |it| it.is_fenced).await;
+        wait_for_broker(cluster, (leader, victim), "the broker is fenced", |it| it.is_fenced).await;
         assert_eq!(send_to(cluster, leader, forget(empty.broker_epoch + 1)).await.error_code, 102);
         assert_eq!(send_to(cluster, leader, forget(empty.broker_epoch)).await.error_code, 0);
         let described = send_to(cluster, leader, DescribeBrokersRequest::default()).await;
@@ -253,13 +265,17 @@ fn drain_continues_after_controller_failover() {
     run_with(106, &settings, async |cluster| {
         let leader = cluster.wait_until_ready().await;
         create(cluster, leader, 12, 1).await;
-        let [victim, survivor] = others(leader, leader)[..] else { unreachable!("two others") };
+        let [victim, survivor] = others(leader, leader)[..] else {
+            unreachable!("there are two other brokers")
+        };
         drain(cluster, survivor, victim, 2).await;
         cluster.kill(leader);
         let other = |cluster: &Cluster| cluster.leader_excluding(&[leader]).is_some();
         cluster.wait_until(Duration::from_secs(3), "another leader", other).await;
-        let empty =
-            wait_for_broker(cluster, (survivor, victim), "it is empty", |it| it.is_drained).await;
+        let empty = wait_for_broker(cluster, (survivor, victim), "the broker is drained", |it| {
+            it.is_drained
+        })
+        .await;
         assert_eq!(empty.replicas, 0);
     });
 }
@@ -272,8 +288,10 @@ fn drain_blockers_are_reported() {
         let victim = others(leader, leader)[0];
         drain(cluster, leader, victim, 2).await;
         let blocked =
-            wait_for_broker(cluster, (leader, victim), "it leads nothing", |it| it.leaders == 0)
-                .await;
+            wait_for_broker(cluster, (leader, victim), "the broker leads no partition", |it| {
+                it.leaders == 0
+            })
+            .await;
         assert!(!blocked.is_drained && blocked.obstacles.len() == 1, "{blocked:?}");
         assert!(blocked.obstacles[0].contains("3 partition(s), including orders-0"), "{blocked:?}");
     });
@@ -303,12 +321,13 @@ fn shutdown_acquires_the_lease_and_restart_releases_it() {
             cluster.stop_when_safe(victim);
             let has_exited =
                 |cluster: &Cluster| !cluster.simulation.is_running(cluster.host(victim));
-            let elapsed = cluster.wait_until(Duration::from_secs(5), "it stops", has_exited).await;
-            assert!(elapsed < Duration::from_secs(3), "nothing was in the way: {elapsed:?}");
+            let elapsed =
+                cluster.wait_until(Duration::from_secs(5), "the broker stops", has_exited).await;
+            assert!(elapsed < Duration::from_secs(3), "the shutdown was not blocked: {elapsed:?}");
             let status = lease(cluster, via, DESCRIBE, (-1, "", 0)).await;
             assert_eq!((status.broker_id, status.ttl_ms), (victim, 120_000), "{status:?}");
             cluster.start(victim);
-            wait_for_broker(cluster, (via, victim), "it is back", is_recovered).await;
+            wait_for_broker(cluster, (via, victim), "the broker has recovered", is_recovered).await;
             cluster.simulation.sleep(Duration::from_secs(1)).await;
             let status = lease(cluster, via, DESCRIBE, (-1, "", 0)).await;
             assert_eq!(status.broker_id, -1, "{status:?}");
@@ -344,7 +363,7 @@ fn shutdown_does_not_delay_acknowledgements_of_other_leaders() {
             // A follower that learns of the new leader epoch late retries after 20 ms.
             assert!(longest < Duration::from_millis(40), "broker {victim} stopped: {longest:?}");
             cluster.start(victim);
-            wait_for_broker(cluster, (via, victim), "it is back", is_recovered).await;
+            wait_for_broker(cluster, (via, victim), "the broker has recovered", is_recovered).await;
         }
     });
 }
@@ -354,8 +373,8 @@ async fn ack_latency(cluster: &Cluster, producer: &Producer, name: &str) -> Dura
     let started_at = cluster.simulation.elapsed();
     let value = Some(b"x".as_slice().into());
     let record = ProducerRecord { topic: name.to_owned(), value, ..Default::default() };
-    let delivery = producer.send(record).await.expect("it is taken");
-    delivery.wait().await.expect("it is written");
+    let delivery = producer.send(record).await.expect("the record is queued");
+    delivery.wait().await.expect("the record is acknowledged");
     cluster.simulation.elapsed().saturating_sub(started_at)
 }
 
@@ -364,17 +383,22 @@ fn second_shutdown_waits_until_the_first_broker_has_recovered() {
     run(110, async |cluster| {
         let leader = cluster.wait_until_ready().await;
         create(cluster, leader, 6, 3).await;
-        let [first, second] = others(leader, leader)[..] else { unreachable!("two others") };
+        let [first, second] = others(leader, leader)[..] else {
+            unreachable!("there are two other brokers")
+        };
         let is_stopped = |id: i32| !cluster.simulation.is_running(cluster.host(id));
         cluster.stop_when_safe(first);
-        cluster.wait_until(Duration::from_secs(5), "it stops", |_| is_stopped(first)).await;
+        cluster
+            .wait_until(Duration::from_secs(5), "the first broker stops", |_| is_stopped(first))
+            .await;
         cluster.stop_when_safe(second);
         cluster.simulation.sleep(Duration::from_secs(60)).await;
-        assert!(!is_stopped(second), "the first has the lease, and is not back");
+        assert!(!is_stopped(second), "the first broker holds the lease and is still down");
         assert_eq!(restart_check(cluster, leader, &[leader]).await.harms[0].kind, 2);
         cluster.start(first);
-        let elapsed =
-            cluster.wait_until(Duration::from_secs(20), "it stops", |_| is_stopped(second)).await;
+        let elapsed = cluster
+            .wait_until(Duration::from_secs(20), "the second broker stops", |_| is_stopped(second))
+            .await;
         println!("{elapsed:?} after the first was started");
     });
 }
@@ -389,10 +413,11 @@ fn brokers_that_are_all_stopping_do_not_wait_for_each_other() {
         }
         let is_stopped = |cluster: &Cluster, id| !cluster.simulation.is_running(cluster.host(id));
         let all_stopped = |cluster: &Cluster| (1..=3).all(|id| is_stopped(cluster, id));
-        let elapsed = cluster.wait_until(Duration::from_secs(22), "all stop", all_stopped).await;
+        let elapsed =
+            cluster.wait_until(Duration::from_secs(22), "all brokers stop", all_stopped).await;
         assert!(
             elapsed >= Duration::from_secs(15),
-            "those who went had no time to come back: {elapsed:?}"
+            "stopped brokers were given no time to return: {elapsed:?}"
         );
     });
 }
@@ -402,15 +427,18 @@ fn shutdown_stops_waiting_if_no_controller_is_available() {
     run(116, async |cluster| {
         let leader = cluster.wait_until_ready().await;
         create(cluster, leader, 6, 3).await;
-        let [second, last] = others(leader, leader)[..] else { unreachable!("two others") };
+        let [second, last] = others(leader, leader)[..] else {
+            unreachable!("there are two other brokers")
+        };
         cluster.kill(leader);
         cluster.kill(second);
         cluster.stop_when_safe(last);
         let has_exited = |cluster: &Cluster| !cluster.simulation.is_running(cluster.host(last));
-        let elapsed = cluster.wait_until(Duration::from_secs(22), "it stops", has_exited).await;
+        let elapsed =
+            cluster.wait_until(Duration::from_secs(22), "the broker stops", has_exited).await;
         assert!(
             elapsed >= Duration::from_secs(15),
-            "the others had no time to come back: {elapsed:?}"
+            "the other brokers were given no time to return: {elapsed:?}"
         );
     });
 }
@@ -426,11 +454,14 @@ fn setting_stop_wait_to_zero_ends_a_wait_in_progress() {
         let is_stopped =
             |cluster: &Cluster, id: &i32| !cluster.simulation.is_running(cluster.host(*id));
         let any_stopped = |cluster: &Cluster| [1, 2, 3].iter().any(|id| is_stopped(cluster, id));
-        cluster.wait_until(Duration::from_secs(5), "one stops", any_stopped).await;
-        let waiting = [1, 2, 3].into_iter().find(|id| !is_stopped(cluster, id)).expect("two wait");
+        cluster.wait_until(Duration::from_secs(5), "one broker stops", any_stopped).await;
+        let waiting = [1, 2, 3]
+            .into_iter()
+            .find(|id| !is_stopped(cluster, id))
+            .expect("two brokers are waiting");
         set_config(cluster, waiting, ALL_BROKERS, "klamm.stop.wait.ms", "0").await;
         let all_stopped = |cluster: &Cluster| [1, 2, 3].iter().all(|id| is_stopped(cluster, id));
-        cluster.wait_until(Duration::from_secs(5), "all stop", all_stopped).await;
+        cluster.wait_until(Duration::from_secs(5), "all brokers stop", all_stopped).await;
     });
 }
 
@@ -449,11 +480,15 @@ fn simultaneous_restarts_proceed_one_broker_at_a_time() {
         let mut restarted = Vec::new();
         while restarted.len() < 3 {
             cluster
-                .wait_until(Duration::from_secs(20), "one stops", |it| !exited(it).is_empty())
+                .wait_until(Duration::from_secs(20), "one broker stops", |it| {
+                    !exited(it).is_empty()
+                })
                 .await;
-            let [id] = exited(cluster)[..] else { panic!("two at once: {:?}", exited(cluster)) };
+            let [id] = exited(cluster)[..] else {
+                panic!("two brokers stopped at once: {:?}", exited(cluster))
+            };
             cluster.simulation.sleep(Duration::from_secs(5)).await;
-            assert_eq!(exited(cluster), [id], "nobody else goes before it is back");
+            assert_eq!(exited(cluster), [id], "no other broker stops before this one returns");
             cluster.start(id);
             restarted.push(id);
         }
@@ -466,12 +501,15 @@ fn shutdown_wait_is_bounded() {
     run_with(111, &settings, async |cluster| {
         let leader = cluster.wait_until_ready().await;
         create(cluster, leader, 6, 3).await;
-        let [down, victim] = others(leader, leader)[..] else { unreachable!("two others") };
+        let [down, victim] = others(leader, leader)[..] else {
+            unreachable!("there are two other brokers")
+        };
         cluster.kill(down);
-        wait_for_broker(cluster, (leader, down), "it is fenced", |it| it.is_fenced).await;
+        wait_for_broker(cluster, (leader, down), "the broker is fenced", |it| it.is_fenced).await;
         cluster.stop_when_safe(victim);
         let has_exited = |cluster: &Cluster| !cluster.simulation.is_running(cluster.host(victim));
-        let elapsed = cluster.wait_until(Duration::from_secs(40), "it stops", has_exited).await;
+        let elapsed =
+            cluster.wait_until(Duration::from_secs(40), "the broker stops", has_exited).await;
         assert!(elapsed >= Duration::from_secs(20), "{elapsed:?}");
     });
 }
@@ -480,7 +518,9 @@ fn shutdown_wait_is_bounded() {
 fn watch_metadata_reports_changed_resources() {
     run(112, async |cluster| {
         let leader = cluster.wait_until_ready().await;
-        let [via, other] = others(leader, leader)[..] else { unreachable!("two others") };
+        let [via, other] = others(leader, leader)[..] else {
+            unreachable!("there are two other brokers")
+        };
         let watch = async |version, max_wait_ms| {
             let request = WatchMetadataRequest { version, max_wait_ms, ..Default::default() };
             send_to(cluster, via, request).await
@@ -505,7 +545,7 @@ fn watch_metadata_reports_changed_resources() {
         };
         let (third, ()) = tokio::join!(watch(unchanged.version, 900), drained);
         let elapsed = cluster.simulation.elapsed().saturating_sub(sent_at);
-        assert!(elapsed < Duration::from_millis(800), "it is told when it happens: {elapsed:?}");
+        assert!(elapsed < Duration::from_millis(800), "the change ends the long poll: {elapsed:?}");
         assert!(changed_names(&third).contains(&(4, other.to_string())), "{third:?}");
     });
 }

@@ -13,8 +13,8 @@ use super::cluster::{Cluster, NODES, TIMEOUT, run};
 const BROKER_NOT_AVAILABLE: i16 = 8;
 
 async fn send_to<R: Request>(cluster: &Cluster, id: i32, request: R) -> R::Response {
-    let connection = cluster.connect(id).await.expect("it listens");
-    connection.send(&request, TIMEOUT).await.expect("it answers")
+    let connection = cluster.connect(id).await.expect("the broker is listening");
+    connection.send(&request, TIMEOUT).await.expect("the broker responds")
 }
 
 fn open(cluster: &Cluster, id: i32) -> Result<Recovery, RecoverError> {
@@ -22,7 +22,7 @@ fn open(cluster: &Cluster, id: i32) -> Result<Recovery, RecoverError> {
 }
 
 pub(crate) fn recover(cluster: &Cluster, id: i32) {
-    open(cluster, id).expect("it can be recovered").execute().expect("its disk is fine");
+    open(cluster, id).expect("the node can be recovered").execute().expect("the recovery succeeds");
 }
 
 /// Returns the voters, as described through broker `id`.
@@ -44,7 +44,7 @@ async fn wait_until_all_vote(cluster: &Cluster) {
         }
         cluster.simulation.sleep(Duration::from_millis(50)).await;
     }
-    panic!("seed {}: not all vote", cluster.simulation.seed());
+    panic!("seed {}: not all nodes are voters", cluster.simulation.seed());
 }
 
 fn names(names: &[&str]) -> Vec<String> {
@@ -62,18 +62,21 @@ fn cluster_recovers_from_the_only_remaining_disk() {
         NODES.into_iter().for_each(|id| cluster.start(id));
         cluster.simulation.sleep(Duration::from_secs(10)).await;
         for id in NODES {
-            assert!(!cluster.is_serving(id), "what was decided may be lost");
+            assert!(!cluster.is_serving(id), "committed metadata may have been lost");
             let response = send_to(cluster, id, DescribeBrokersRequest::default()).await;
             assert_eq!(response.error_code, BROKER_NOT_AVAILABLE);
-            let reason = response.error_message.expect("it says why");
+            let reason = response.error_message.expect("the error has a message");
             assert!(
                 reason.contains("nodes 2, 3") && reason.contains("`klamm cluster recover"),
                 "{reason}"
             );
         }
-        assert!(matches!(open(cluster, 1), Err(RecoverError::DataDir(_))), "it is in use");
+        assert!(
+            matches!(open(cluster, 1), Err(RecoverError::DataDir(_))),
+            "the data directory is locked"
+        );
         cluster.kill(1);
-        let info = open(cluster, 1).expect("it can be recovered").info().clone();
+        let info = open(cluster, 1).expect("the node can be recovered").info().clone();
         assert_eq!((info.node, &*info.voters, info.recoveries), (1, &NODES[..], 0));
         assert_eq!(info.brokers.iter().map(|(id, _)| *id).collect::<Vec<_>>(), NODES);
         assert!(info.version > 3 && info.term > 0 && info.partitions == 1, "{info:?}");
@@ -138,8 +141,8 @@ fn nodes_with_newer_metadata_of_the_old_lineage_start_over() {
         [2, 3].into_iter().for_each(|id| cluster.start(id));
         let both_exited =
             |cluster: &Cluster| [2, 3].iter().all(|id| cluster.start_failure(*id).is_some());
-        cluster.wait_until(Duration::from_secs(5), "both end", both_exited).await;
-        let reason = cluster.start_failure(2).expect("it has ended");
+        cluster.wait_until(Duration::from_secs(5), "both nodes exit", both_exited).await;
+        let reason = cluster.start_failure(2).expect("the node has exited");
         assert!(
             reason.contains("the quorum was recovered")
                 && reason.contains("hint: restart this node"),
@@ -169,7 +172,7 @@ fn old_majority_exits_when_it_learns_of_the_recovery() {
         cluster.start(1);
         let both_exited =
             |cluster: &Cluster| [2, 3].iter().all(|id| cluster.failure(*id).is_some());
-        cluster.wait_until(Duration::from_secs(10), "both end", both_exited).await;
+        cluster.wait_until(Duration::from_secs(10), "both nodes exit", both_exited).await;
         [2, 3].into_iter().for_each(|id| cluster.start(id));
         wait_until_all_vote(cluster).await;
         for id in NODES {
@@ -190,8 +193,8 @@ fn interrupted_recovery_blocks_startup_until_it_is_repeated() {
         disk.write_atomic(marker, b"").expect("writes");
         cluster.start(1);
         let has_failed = |cluster: &Cluster| cluster.start_failure(1).is_some();
-        cluster.wait_until(Duration::from_secs(1), "it does not start", has_failed).await;
-        let reason = cluster.start_failure(1).expect("it has ended");
+        cluster.wait_until(Duration::from_secs(1), "startup fails", has_failed).await;
+        let reason = cluster.start_failure(1).expect("startup has failed");
         assert!(
             reason.contains("hint: run `klamm cluster recover --data-dir /data` again"),
             "{reason}"

@@ -27,8 +27,8 @@ async fn send_message(cluster: &Cluster, cluster_id: &str, kind: i8) -> Option<E
         kind,
         ..Default::default()
     };
-    let connection = cluster.connect(1).await.expect("it listens");
-    let response = connection.send(&request, TIMEOUT).await.expect("it answers");
+    let connection = cluster.connect(1).await.expect("the broker is listening");
+    let response = connection.send(&request, TIMEOUT).await.expect("the broker responds");
     ErrorCode::from_number(response.error_code)
 }
 
@@ -54,8 +54,8 @@ async fn send_as_node_2(cluster: &Cluster, request: QuorumMessageRequest) -> Opt
         to_directory: cluster.directory(1),
         ..request
     };
-    let connection = cluster.connect(1).await.expect("it listens");
-    let response = connection.send(&request, TIMEOUT).await.expect("it answers");
+    let connection = cluster.connect(1).await.expect("the broker is listening");
+    let response = connection.send(&request, TIMEOUT).await.expect("the broker responds");
     ErrorCode::from_number(response.error_code)
 }
 
@@ -97,7 +97,7 @@ fn malformed_quorum_message_does_not_stop_the_node() {
 /// Returns the settings of a single broker, plus `extra`.
 fn settings(dir: &Path, extra: &[(&str, &str)]) -> Settings {
     let mut settings: config::Properties = [
-        ("log.dirs", dir.to_str().expect("its name is text")),
+        ("log.dirs", dir.to_str().expect("the path is UTF-8")),
         ("listeners", "PLAINTEXT://127.0.0.1:0"),
         ("klamm.http.listener", ""),
         ("node.id", "1"),
@@ -105,24 +105,24 @@ fn settings(dir: &Path, extra: &[(&str, &str)]) -> Settings {
     .map(|(key, value)| (key.to_owned(), value.to_owned()))
     .into();
     settings.extend(extra.iter().map(|(key, value)| ((*key).to_owned(), (*value).to_owned())));
-    Settings::resolve(settings).expect("the settings are good")
+    Settings::resolve(settings).expect("the settings are valid")
 }
 
 /// Runs `test` in real time.
 fn in_real_time<T>(test: impl Future<Output = T>) -> T {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
-    LocalSet::new().block_on(&runtime.expect("a runtime starts"), test)
+    LocalSet::new().block_on(&runtime.expect("the runtime starts"), test)
 }
 
 /// Returns the startup error of a broker with these settings.
 async fn start_error(world: &World, settings: Settings) -> String {
     let started = Broker::start(world.clone(), settings, None).await;
-    started.err().expect("it does not start").to_string()
+    started.err().expect("startup fails").to_string()
 }
 
 #[test]
 fn multi_node_quorum_requires_a_cluster_id() {
-    let dir = tempfile::tempdir().expect("there is room for a folder");
+    let dir = tempfile::tempdir().expect("a temporary directory is created");
     let world = World::real(RealOptions::default());
     for voters in ["1@localhost:1,2@localhost:2", "2@localhost:2"] {
         let settings = settings(dir.path(), &[("controller.quorum.voters", voters)]);
@@ -137,9 +137,9 @@ fn multi_node_quorum_requires_a_cluster_id() {
 /// This happens when a pod starts while its predecessor is still terminating.
 #[test]
 fn startup_waits_for_a_locked_data_directory() {
-    let dir = tempfile::tempdir().expect("there is room for a folder");
+    let dir = tempfile::tempdir().expect("a temporary directory is created");
     let (world, settings) = (World::real(RealOptions::default()), settings(dir.path(), &[]));
-    let lock = world.disk.lock(&dir.path().join(".lock")).expect("nobody has it yet");
+    let lock = world.disk.lock(&dir.path().join(".lock")).expect("the lock is free");
     in_real_time(async {
         let error = start_error(&world, settings.clone()).await;
         assert!(error.contains("is in use by another klamm; hint: "), "{error}");
@@ -148,7 +148,11 @@ fn startup_waits_for_a_locked_data_directory() {
             drop(lock);
         };
         let (launched, ()) = join(Broker::launch(world.clone(), settings, None), release).await;
-        launched.expect("it is free").stop().await.expect("it stops cleanly");
+        launched
+            .expect("the broker starts once the lock is released")
+            .stop()
+            .await
+            .expect("the broker stops cleanly");
     });
 }
 
@@ -158,19 +162,20 @@ fn incomplete_frame_times_out_even_behind_a_running_request() {
         let id = cluster.wait_until_ready().await;
         let host = cluster.host(id).address().to_string();
         let clients = cluster.clients();
-        let mut stream = clients.world().net.connect(&host, PORT).await.expect("it listens");
+        let mut stream =
+            clients.world().net.connect(&host, PORT).await.expect("the broker is listening");
         let poll = FetchRequest { max_wait_ms: i32::MAX, min_bytes: 1, ..Default::default() };
-        let poll = frame::request(&poll, 12, 1, None).expect("it can be written").into_bytes();
+        let poll = frame::request(&poll, 12, 1, None).expect("the request encodes").into_bytes();
         // Follow it with the start of a Metadata request of 100 MiB.
         let sent = [&poll[..], &[0x06, 0x40, 0x00, 0x00, 0x00, 0x03]].concat();
-        stream.write_all(&sent).await.expect("it is read");
+        stream.write_all(&sent).await.expect("the write succeeds");
         let started_at = cluster.simulation.elapsed();
         // A new connection sends ApiVersions, which also waits for request memory.
         while cluster.connect(id).await.is_err() {
             let elapsed = cluster.simulation.elapsed().saturating_sub(started_at);
             assert!(
                 elapsed < Duration::from_secs(30),
-                "others wait for longer than a frame may take"
+                "other clients were blocked beyond the frame timeout"
             );
         }
     });

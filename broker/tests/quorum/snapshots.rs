@@ -21,7 +21,7 @@ fn lagging_voter_receives_a_snapshot() {
     ];
     run_with(60, &settings, async |cluster| {
         let leader = cluster.wait_until_ready().await;
-        let down = NODES.into_iter().find(|id| *id != leader).expect("there are others");
+        let down = NODES.into_iter().find(|id| *id != leader).expect("there is another node");
         cluster.kill(down);
         let names = names(TOPICS);
         for name in &names {
@@ -34,7 +34,7 @@ fn lagging_voter_receives_a_snapshot() {
         cluster.wait_for_topics(down, &names).await;
         assert!(
             cluster.has_file(down, "quorum.snapshot"),
-            "the entries are gone: it got all at once"
+            "the entries were purged, so the voter needs a snapshot"
         );
         // The files on disk are sufficient for a restart.
         NODES.into_iter().for_each(|id| cluster.power_loss(id));

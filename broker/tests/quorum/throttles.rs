@@ -71,7 +71,7 @@ fn assert_throttled(
 ) {
     run(seed, async |cluster| {
         let via = cluster.wait_until_ready().await;
-        let [from, to] = others(via, via)[..] else { unreachable!("two others") };
+        let [from, to] = others(via, via)[..] else { unreachable!("there are two other brokers") };
         create_filled(cluster, via, "slow", from).await;
         create_filled(cluster, via, "fast", from).await;
         for (kind, name, key, value) in throttled(from, to) {
@@ -80,14 +80,14 @@ fn assert_throttled(
         reassign(cluster, via, "slow", &[from, to]).await;
         reassign(cluster, via, "fast", &[from, to]).await;
         let fast = wait_for_isr(cluster, via, "fast", 2).await;
-        assert!(fast < Duration::from_secs(2), "others are not slowed down: {fast:?}");
+        assert!(fast < Duration::from_secs(2), "the other topic is not throttled: {fast:?}");
         let slow = fast + wait_for_isr(cluster, via, "slow", 2).await;
         // The last batch counts against the quota only after it has been sent.
         let minimum = time_at(rate, BYTES - BATCH_BYTES);
         assert!(slow >= minimum, "{slow:?}, at least {minimum:?}");
         assert!(
             slow < minimum * 3 / 2,
-            "it is not slower than it should be: {slow:?}, {minimum:?}"
+            "replication is not slower than its rate: {slow:?}, {minimum:?}"
         );
         // Once the replica is in sync, the throttle does not affect producers.
         let started_at = cluster.simulation.elapsed();
@@ -129,7 +129,7 @@ fn leader_throttle_limits_out_of_sync_followers() {
 fn raised_rate_applies_immediately() {
     run(132, async |cluster| {
         let via = cluster.wait_until_ready().await;
-        let [from, to] = others(via, via)[..] else { unreachable!("two others") };
+        let [from, to] = others(via, via)[..] else { unreachable!("there are two other brokers") };
         create_filled(cluster, via, "slow", from).await;
         let (rate, name) = ("follower.replication.throttled.rate", to.to_string());
         set_config(cluster, via, (BROKER, &name), rate, "1000").await;
@@ -151,7 +151,7 @@ fn replica_that_joins_while_others_are_throttled_delays_no_ack() {
     let long_poll = [("replica.fetch.wait.max.ms", "5000")];
     run_with(155, &long_poll, async |cluster| {
         let via = cluster.wait_until_ready().await;
-        let [from, to] = others(via, via)[..] else { unreachable!("two others") };
+        let [from, to] = others(via, via)[..] else { unreachable!("there are two other brokers") };
         create_filled(cluster, via, "large", from).await;
         create_on(cluster, via, "busy", &[from, via]).await;
         let (rate, name) = ("follower.replication.throttled.rate", to.to_string());
@@ -174,7 +174,7 @@ fn replica_that_joins_while_others_are_throttled_delays_no_ack() {
             let options = ProducerOptions { acks, idempotent: false, ..Default::default() };
             let producer = Producer::new(cluster.clients(), options);
             while !has_joined.get() {
-                producer.send(record()).await.expect("it is taken");
+                producer.send(record()).await.expect("the record is queued");
                 pause().await;
             }
         };
@@ -188,8 +188,8 @@ fn replica_that_joins_while_others_are_throttled_delays_no_ack() {
         let producer = Producer::new(cluster.clients(), ProducerOptions::default());
         for number in 0..100 {
             let started_at = cluster.simulation.elapsed();
-            let delivery = producer.send(record()).await.expect("it is taken");
-            delivery.wait().await.expect("it is written");
+            let delivery = producer.send(record()).await.expect("the record is queued");
+            delivery.wait().await.expect("the record is acknowledged");
             let elapsed = cluster.simulation.elapsed().saturating_sub(started_at);
             assert!(elapsed < Duration::from_secs(1), "record {number}: {elapsed:?}");
             pause().await;
@@ -197,7 +197,7 @@ fn replica_that_joins_while_others_are_throttled_delays_no_ack() {
         let remaining = wait_for_isr(cluster, via, "large", 2).await;
         assert!(
             remaining > Duration::from_secs(1),
-            "others were paced all the time: {remaining:?}"
+            "the other topic was throttled throughout: {remaining:?}"
         );
     });
 }
@@ -212,7 +212,7 @@ fn replication_progresses_when_a_full_response_would_time_out() {
     ];
     run_with(133, &settings, async |cluster| {
         let via = cluster.wait_until_ready().await;
-        let [from, to] = others(via, via)[..] else { unreachable!("two others") };
+        let [from, to] = others(via, via)[..] else { unreachable!("there are two other brokers") };
         create_on(cluster, via, "large", &[from]).await;
         produce(cluster, "large", 12 * RECORDS).await;
         // A connection then carries 256 KiB per delay, so the whole log takes four seconds.
@@ -229,13 +229,13 @@ async fn large_request(cluster: &Cluster) -> (Bytes, Box<dyn Stream>) {
     let id = cluster.wait_until_ready().await;
     let host = cluster.host(id).address().to_string();
     let clients = cluster.clients();
-    let stream = clients.world().net.connect(&host, PORT).await.expect("it listens");
+    let stream = clients.world().net.connect(&host, PORT).await.expect("the broker is listening");
     let records = Some(Records::from(Bytes::from(vec![0; 400 << 10])));
     let partition_data = vec![PartitionProduceData { records, ..Default::default() }];
     let name = Str::from_static("missing");
     let topic = TopicProduceData { name, partition_data, ..Default::default() };
     let request = ProduceRequest { acks: 1, topic_data: vec![topic], ..Default::default() };
-    let frame = frame::request(&request, 9, 1, None).expect("it can be written").into_bytes();
+    let frame = frame::request(&request, 9, 1, None).expect("the request encodes").into_bytes();
     (frame, stream)
 }
 
@@ -245,10 +245,10 @@ fn slow_frame_is_accepted_if_it_arrives_steadily() {
         let (frame, mut stream) = large_request(cluster).await;
         // This takes 25 seconds in total.
         for chunk in frame.chunks(4 << 10) {
-            stream.write_all(chunk).await.expect("it is read");
+            stream.write_all(chunk).await.expect("the write succeeds");
             cluster.simulation.sleep(Duration::from_millis(250)).await;
         }
-        assert!(stream.read_i32().await.is_ok_and(|length| length > 0), "it is answered");
+        assert!(stream.read_i32().await.is_ok_and(|length| length > 0), "the broker responds");
     });
 }
 
@@ -256,9 +256,9 @@ fn slow_frame_is_accepted_if_it_arrives_steadily() {
 fn client_that_stalls_in_the_middle_of_a_frame_is_disconnected() {
     run(154, async |cluster| {
         let (frame, mut stream) = large_request(cluster).await;
-        stream.write_all(&frame[..frame.len() - 1]).await.expect("it is read");
+        stream.write_all(&frame[..frame.len() - 1]).await.expect("the write succeeds");
         let started_at = cluster.simulation.elapsed();
-        assert!(stream.read_i32().await.is_err(), "it is over");
+        assert!(stream.read_i32().await.is_err(), "the connection is closed");
         let elapsed = cluster.simulation.elapsed().saturating_sub(started_at);
         assert!(elapsed < Duration::from_secs(21), "{elapsed:?}");
     });

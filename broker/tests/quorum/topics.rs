@@ -37,17 +37,17 @@ pub(crate) async fn create_on(cluster: &Cluster, via: i32, name: &str, brokers: 
 
 /// Sends `records` records, and waits until they are acknowledged.
 pub(crate) async fn produce(cluster: &Cluster, name: &str, records: usize) {
-    let batch_bytes = usize::try_from(BATCH_BYTES).expect("it is small");
+    let batch_bytes = usize::try_from(BATCH_BYTES).expect("the batch size is small");
     let options = ProducerOptions { batch_bytes, ..Default::default() };
     let producer = Producer::new(cluster.clients(), options);
     let mut deliveries = Vec::new();
     for _ in 0..records {
         let value = Some(vec![b'x'; RECORD_BYTES].into());
         let record = ProducerRecord { topic: name.to_owned(), value, ..Default::default() };
-        deliveries.push(producer.send(record).await.expect("it is taken"));
+        deliveries.push(producer.send(record).await.expect("the record is queued"));
     }
     for delivery in deliveries {
-        delivery.wait().await.expect("it is written");
+        delivery.wait().await.expect("the record is acknowledged");
     }
 }
 
@@ -79,11 +79,11 @@ pub(crate) async fn wait_for_isr(
         let request = MetadataRequest { topics: None, ..Default::default() };
         let response = send_to(cluster, via, request).await;
         let topic = response.topics.iter().find(|it| it.name.as_deref() == Some(name));
-        let partition = &topic.expect("it was created").partitions[0];
+        let partition = &topic.expect("the topic exists").partitions[0];
         if partition.isr_nodes.len() == count {
             return cluster.simulation.elapsed().saturating_sub(started_at);
         }
         cluster.simulation.sleep(Duration::from_millis(20)).await;
     }
-    panic!("{name} does not get {count} replicas in sync");
+    panic!("the ISR of {name} did not reach {count} members");
 }

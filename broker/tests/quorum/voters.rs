@@ -31,8 +31,9 @@ async fn describe_quorum(cluster: &Cluster) -> Described {
     };
     let request = DescribeQuorumRequest { topics: vec![topic], ..Default::default() };
     let leader = cluster.wait_until_ready().await;
-    let connection = cluster.connect(leader).await.expect("the leader listens");
-    let mut response = connection.send(&request, CHANGE_TIMEOUT).await.expect("it answers");
+    let connection = cluster.connect(leader).await.expect("the leader is listening");
+    let mut response =
+        connection.send(&request, CHANGE_TIMEOUT).await.expect("the leader responds");
     response.topics.remove(0).partitions.remove(0)
 }
 
@@ -89,9 +90,9 @@ async fn add_at(
         listeners: vec![listener],
         ..Default::default()
     };
-    let connection = cluster.connect(via).await.expect("it listens");
-    let response = connection.send(&request, CHANGE_TIMEOUT).await.expect("it answers");
-    ErrorCode::from_number(response.error_code).expect("a code")
+    let connection = cluster.connect(via).await.expect("the broker is listening");
+    let response = connection.send(&request, CHANGE_TIMEOUT).await.expect("the broker responds");
+    ErrorCode::from_number(response.error_code).expect("the error code is known")
 }
 
 /// Removes node `id` from the voters, retrying if the leader changes.
@@ -104,15 +105,16 @@ async fn remove(cluster: &Cluster, id: i32, directory: Uuid) {
             voter_directory_id: directory,
             ..Default::default()
         };
-        let connection = cluster.connect(leader).await.expect("it listens");
-        let response = connection.send(&request, CHANGE_TIMEOUT).await.expect("it answers");
+        let connection = cluster.connect(leader).await.expect("the broker is listening");
+        let response =
+            connection.send(&request, CHANGE_TIMEOUT).await.expect("the broker responds");
         match ErrorCode::from_number(response.error_code) {
             Some(ErrorCode::None) => return,
             Some(ErrorCode::NotController) => {}
             other => panic!("{other:?}: {:?}", response.error_message),
         }
     }
-    panic!("node {id} still votes");
+    panic!("node {id} is still a voter");
 }
 
 /// A leader that is being removed transfers leadership first.
@@ -127,7 +129,7 @@ fn leadership_transfer_is_retried_if_its_first_message_is_lost() {
                 voter_directory_id: cluster.directory(leader),
                 ..Default::default()
             };
-            let connection = cluster.connect(leader).await.expect("it listens");
+            let connection = cluster.connect(leader).await.expect("the broker is listening");
             for other in NODES.into_iter().filter(|id| *id != leader) {
                 cluster.simulation.block_link(cluster.host(leader), cluster.host(other));
             }
@@ -138,7 +140,7 @@ fn leadership_transfer_is_retried_if_its_first_message_is_lost() {
                 cluster.wait_until(Duration::from_secs(2), "another leader", other).await
             };
             let (response, elapsed) = tokio::join!(connection.send(&request, CHANGE_TIMEOUT), heal);
-            response.expect("it answers");
+            response.expect("the broker responds");
             let election_time = Duration::from_millis(300);
             assert!(
                 elapsed < election_time,
@@ -158,12 +160,12 @@ fn observer_follows_the_current_leader() {
         cluster.wait_for_topics(4, &names(1)).await;
         cluster.create("topic-001").await;
         cluster.wait_for_topics(4, &names(2)).await;
-        let leader = cluster.leader().expect("there is one");
+        let leader = cluster.leader().expect("there is a leader");
         cluster.kill(leader);
         cluster.wait_until_ready().await;
         cluster.create("topic-002").await;
         cluster.wait_for_topics(4, &names(3)).await;
-        assert_eq!(voter_ids(cluster).await, NODES, "it has no vote");
+        assert_eq!(voter_ids(cluster).await, NODES, "the observer is not a voter");
         wait_for_observers(cluster, &[4]).await;
         // An observer stores no metadata, and fetches all of it after a restart.
         cluster.power_loss(4);
@@ -188,7 +190,7 @@ fn five_voters_tolerate_two_failures() {
         assert_eq!(voter_ids(cluster).await, [1, 2, 3, 4, 5]);
         assert_eq!(add(cluster, 1, 5, cluster.directory(5)).await, ErrorCode::DuplicateVoter);
         let leader = cluster.wait_until_ready().await;
-        let other = NODES.into_iter().find(|id| *id != leader).expect("there are others");
+        let other = NODES.into_iter().find(|id| *id != leader).expect("there is another node");
         cluster.kill(leader);
         cluster.kill(other);
         cluster.create("topic-001").await;
@@ -213,14 +215,14 @@ fn all_voters_can_be_replaced() {
         NEW_VOTERS.into_iter().for_each(|id| cluster.start(id));
         cluster.wait_until_ready().await;
         let admin = Admin::new(cluster.clients());
-        let observers = admin.describe_quorum().await.expect("it is told").observers;
+        let observers = admin.describe_quorum().await.expect("the quorum is described").observers;
         for id in NEW_VOTERS {
             assert_eq!(observers.get(&id), Some(&cluster.directory(id)));
             let host = cluster.host(id).address().to_string();
-            admin.add_voter(id, observers[&id], (&host, PORT)).await.expect("it is to vote");
+            admin.add_voter(id, observers[&id], (&host, PORT)).await.expect("the voter is added");
         }
         for id in NODES {
-            admin.remove_voter(id).await.expect("the others vote");
+            admin.remove_voter(id).await.expect("the voter is removed");
         }
         NODES.into_iter().for_each(|id| cluster.kill(id));
         cluster.create("topic-000").await;
@@ -252,7 +254,11 @@ fn removed_voter_continues_as_an_observer() {
             cluster.start(leader);
             cluster.wait_until_ready().await;
             cluster.wait_for_topics(leader, &names(3)).await;
-            assert_eq!(voter_ids(cluster).await, remaining, "it does not come back by itself");
+            assert_eq!(
+                voter_ids(cluster).await,
+                remaining,
+                "a removed voter does not rejoin automatically"
+            );
             assert_eq!(
                 add(cluster, remaining[0], leader, cluster.directory(leader)).await,
                 ErrorCode::None
@@ -268,7 +274,7 @@ fn replaced_disk_becomes_a_new_voter_and_cannot_vote_as_the_old_one() {
         run(seed, async |cluster| {
             let leader = cluster.wait_until_ready().await;
             cluster.create("topic-000").await;
-            let wiped = NODES.into_iter().find(|id| *id != leader).expect("there are others");
+            let wiped = NODES.into_iter().find(|id| *id != leader).expect("there is another node");
             let old_directory = cluster.directory(wiped);
             cluster.power_loss(wiped);
             cluster.wipe(wiped);
@@ -293,7 +299,7 @@ fn replaced_disk_becomes_a_new_voter_and_cannot_vote_as_the_old_one() {
             assert!(current.contains(&(wiped, new_directory)) && current.len() == 3, "{current:?}");
             // The new voter counts toward the majority.
             let other = NODES.into_iter().find(|id| ![leader, wiped].contains(id));
-            cluster.kill(other.expect("there is a third"));
+            cluster.kill(other.expect("there is a third node"));
             cluster.create("topic-001").await;
             cluster.wait_for_topics(wiped, &names(2)).await;
         });
@@ -314,7 +320,9 @@ fn the_restart_check_waits_until_a_voter_change_is_committed() {
             let latency = PoolLatency { flush, ..PoolLatency::default() };
             cluster.simulation.set_pool_latency(cluster.host(other), latency);
             cluster.start(replaced);
-            cluster.wait_until(CHANGE_TIMEOUT, "it serves", |it| it.is_serving(replaced)).await;
+            cluster
+                .wait_until(CHANGE_TIMEOUT, "the broker serves", |it| it.is_serving(replaced))
+                .await;
 
             let next = if seed % 2 == 0 { leader } else { other };
             let mut rejections = 0;
@@ -341,7 +349,7 @@ fn node_keeps_asking_to_join_the_voters_if_the_leader_fails_midway() {
             for name in names(TOPICS) {
                 cluster.create(&name).await;
             }
-            let wiped = NODES.into_iter().find(|id| *id != leader).expect("there are others");
+            let wiped = NODES.into_iter().find(|id| *id != leader).expect("there is another node");
             cluster.power_loss(wiped);
             cluster.wipe(wiped);
             let slow = Duration::from_millis(300)..Duration::from_millis(400);
@@ -349,7 +357,9 @@ fn node_keeps_asking_to_join_the_voters_if_the_leader_fails_midway() {
             cluster.simulation.set_pool_latency(cluster.host(wiped), slow);
             cluster.start(wiped);
             let has_snapshot = |cluster: &Cluster| cluster.has_file(wiped, "quorum.snapshot");
-            cluster.wait_until(Duration::from_secs(30), "it has a snapshot", has_snapshot).await;
+            cluster
+                .wait_until(Duration::from_secs(30), "the node has a snapshot", has_snapshot)
+                .await;
             cluster.kill(leader);
             // The node finds no leader for longer than its retry interval.
             cluster.simulation.sleep(Duration::from_secs(5)).await;
@@ -363,12 +373,14 @@ fn node_keeps_asking_to_join_the_voters_if_the_leader_fails_midway() {
                 if voters(cluster).await.contains(&voter) {
                     let has_no_marker = |it: &Cluster| !it.has_file(wiped, "quorum.enlisting");
                     let timeout = Duration::from_secs(5);
-                    cluster.wait_until(timeout, "it asks no more", has_no_marker).await;
+                    cluster
+                        .wait_until(timeout, "the enlisting marker is removed", has_no_marker)
+                        .await;
                     return;
                 }
                 cluster.simulation.sleep(Duration::from_secs(1)).await;
             }
-            panic!("seed {seed}: {:?} vote", voters(cluster).await);
+            panic!("seed {seed}: the voters are {:?}", voters(cluster).await);
         });
     }
 }
@@ -387,7 +399,7 @@ fn former_single_voter_takes_part_in_elections_without_delay() {
             // A stopping leader transfers leadership.
             cluster.stop(1);
             let has_exited = |it: &Cluster| !it.simulation.is_running(it.host(1));
-            cluster.wait_until(Duration::from_secs(20), "it stops", has_exited).await;
+            cluster.wait_until(Duration::from_secs(20), "the broker stops", has_exited).await;
             cluster.start(1);
             let leader = cluster.wait_until_ready().await;
             assert_ne!(leader, 1, "seed {seed}");
@@ -408,7 +420,7 @@ fn voter_with_an_unknown_directory_is_rejected() {
         assert_eq!(
             add(cluster, 1, 5, unknown_directory).await,
             ErrorCode::RequestTimedOut,
-            "it does not run"
+            "node 5 is not running"
         );
         assert_eq!(add_at(cluster, 1, (-4, 4), unknown_directory).await, ErrorCode::InvalidRequest);
         assert_eq!(voter_ids(cluster).await, NODES);

@@ -131,14 +131,16 @@ mod tests {
     fn plain_manifest_grants_access_to_the_operators_lease() {
         let manifest = include_str!("../../../manifests/operator/operator.yaml");
         let list = |key: &str| {
-            let (_, rest) = manifest.split_once(key).expect("it is in the manifest");
-            let (list, _) = rest.split_once(']').expect("it is a list");
+            let (_, rest) = manifest.split_once(key).expect("the manifest has the key");
+            let (list, _) = rest.split_once(']').expect("the value is a list");
             list.split(", ").collect::<Vec<_>>()
         };
         let extra_args = ["--watch-namespaces", "shop", "--broker-image", "klamm"];
         let line = ["klamm"].into_iter().chain(list("args: [")).chain(extra_args);
-        let args = Args::try_parse_from(line).expect("it takes what the manifest says");
-        let Command::Operator(operator) = args.command else { unreachable!("it is the operator") };
+        let args = Args::try_parse_from(line).expect("the manifest's arguments are valid");
+        let Command::Operator(operator) = args.command else {
+            unreachable!("the manifest runs the operator subcommand")
+        };
         assert_eq!(list("resourceNames: ["), [operator.lease]);
     }
 }

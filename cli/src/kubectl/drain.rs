@@ -30,6 +30,6 @@ impl DrainArgs {
         let line = ["cluster".to_owned(), "drain".to_owned(), self.broker.to_string()];
         let command = super::target::adapt(ClusterArgs::augment_args(Command::new("cluster")));
         let matches = command.get_matches_from(line.into_iter().chain(flags));
-        ClusterArgs::from_arg_matches(&matches).expect("they are read as they were written")
+        ClusterArgs::from_arg_matches(&matches).expect("the generated arguments are valid")
     }
 }

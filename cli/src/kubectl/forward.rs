@@ -6,7 +6,7 @@
 
 #![expect(
     clippy::disallowed_methods,
-    reason = "other programs are watched in real time, beside a command that has the main thread"
+    reason = "child processes are supervised in real time while a command runs on the main thread"
 )]
 
 use std::io::{BufRead as _, BufReader, Read};

@@ -224,7 +224,7 @@ mod tests {
         let short = parse("kubectl-klamm drain 7 --leadership --wait");
         let long = parse("kubectl-klamm cluster drain 7 --leadership --wait");
         let (Command::Drain(short), Command::Cluster(long)) = (short, long) else {
-            panic!("they are what they are called");
+            panic!("unexpected subcommands");
         };
         assert_eq!(format!("{:?}", short.to_cluster_args()), format!("{long:?}"));
     }

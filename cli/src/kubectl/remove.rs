@@ -93,7 +93,7 @@ mod tests {
         if let (Some(spec), Value::Object(extra)) = (spec.as_object_mut(), extra) {
             spec.extend(extra);
         }
-        let spec: ClusterSpec = serde_json::from_value(spec).expect("a spec");
+        let spec: ClusterSpec = serde_json::from_value(spec).expect("the spec is valid");
         match ordinals_without(&spec, id) {
             Ok((path, remaining)) => format!("{path} {remaining:?}"),
             Err(failure) => failure.to_string(),

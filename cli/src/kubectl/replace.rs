@@ -156,7 +156,7 @@ mod tests {
         };
         assert!(is_rejected(ImpactKind::DataLoss, false));
         assert!(!is_rejected(ImpactKind::DataLoss, true));
-        assert!(is_rejected(ImpactKind::Quorum, true), "nothing would be left of the cluster");
-        assert!(!is_rejected(ImpactKind::UnderMinIsr, false), "that comes back");
+        assert!(is_rejected(ImpactKind::Quorum, true), "the quorum would be lost permanently");
+        assert!(!is_rejected(ImpactKind::UnderMinIsr, false), "the ISR recovers");
     }
 }

@@ -1,9 +1,6 @@
 //! Waits for the operator or the brokers to finish a requested operation.
 
-#![expect(
-    clippy::disallowed_methods,
-    reason = "a command that watches another program's work waits in real time"
-)]
+#![expect(clippy::disallowed_methods, reason = "the command polls another program in real time")]
 
 use std::time::{Duration, Instant};
 

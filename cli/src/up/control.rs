@@ -120,7 +120,7 @@ impl Drop for Socket {
     }
 }
 
-#[expect(clippy::disallowed_methods, reason = "a socket is no file of the broker's disk")]
+#[expect(clippy::disallowed_methods, reason = "the socket is not a file on the broker's disk")]
 fn remove(path: &Path) -> io::Result<()> {
     std::fs::remove_file(path)
 }
@@ -176,7 +176,7 @@ async fn handle_request(platform: &LocalPlatform, mut stream: UnixStream) -> io:
 }
 
 fn encode_line(message: &impl Serialize) -> Vec<u8> {
-    let mut line = serde_json::to_vec(message).expect("it is made of numbers and texts");
+    let mut line = serde_json::to_vec(message).expect("the message is serializable");
     line.push(b'\n');
     line
 }

@@ -29,7 +29,7 @@ pub(crate) fn request(disk: &dyn Disk, dir: &Path, keys: &[Key]) -> Result<(), F
         name: key.name.clone(),
     };
     let requests: Vec<_> = keys.iter().map(requests).collect();
-    let bytes = serde_json::to_vec(&requests).expect("it is made of strings");
+    let bytes = serde_json::to_vec(&requests).expect("the requests are serializable");
     disk.write_atomic(&path(dir), &bytes)
         .map_err(|error| Failure::new(format!("cannot write {}: {error}", path(dir).display())))
 }

@@ -50,7 +50,7 @@ impl BrokerInstance {
             });
             broker_tasks.await;
         }));
-        let started = started_rx.await.expect("its tasks live as long as they are not ended");
+        let started = started_rx.await.expect("the task runs until it is aborted");
         started.map(|running| Self { running, tasks })
     }
 

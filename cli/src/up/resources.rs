@@ -276,7 +276,7 @@ mod tests {
         let mut resources = Resources::default();
         resources.declare(declared(&[("a", 3)]), NOW);
         resources.declare(BTreeMap::new(), NOW);
-        assert_eq!(managed(&resources), ["demo@1"], "brokers go on");
+        assert_eq!(managed(&resources), ["demo@1"], "the brokers keep running");
         assert_eq!(resources.unmanaged().len(), 2);
         resources.declare(declared(&[("a", 3)]), NOW);
         assert_eq!(managed(&resources), ["demo@1", "a@1"]);
@@ -305,10 +305,10 @@ mod tests {
         assert!(resources.delete_all(vec![cluster, key("a")], now));
         assert_eq!(deleting(&resources), ["a"]);
         assert!(!resources.delete_all(Vec::new(), now));
-        assert_eq!(deleting(&resources), ["a"], "its brokers delete it");
+        assert_eq!(deleting(&resources), ["a"], "the Cluster waits for the topic's deletion");
         resources.release(&key("a"));
         assert!(resources.delete_all(Vec::new(), now));
-        assert_eq!(deleting(&resources), ["demo"], "nobody has asked for b to be deleted");
+        assert_eq!(deleting(&resources), ["demo"], "the deletion of b was not requested");
     }
 
     #[test]
@@ -316,7 +316,10 @@ mod tests {
         let mut resources = Resources::default();
         resources.declare(declared(&[("a", 3)]), NOW);
         assert!(resources.delete(&key("a"), "2026-11-21T09:00:00Z"));
-        assert!(!resources.delete(&key("a"), "2026-11-21T09:00:00Z"), "it is being deleted");
+        assert!(
+            !resources.delete(&key("a"), "2026-11-21T09:00:00Z"),
+            "the topic is already being deleted"
+        );
         assert!(is_being_deleted(&resources.managed()[1]));
         resources.release(&key("a"));
         resources.declare(declared(&[("a", 3)]), NOW);

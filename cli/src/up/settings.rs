@@ -277,7 +277,10 @@ mod tests {
             let settings =
                 broker_settings(Path::new("data"), 1, cluster_id, &desired, [], &command_line)
                     .unwrap();
-            assert_eq!(settings.broker.default_replication_factor, replicas, "of {count}");
+            assert_eq!(
+                settings.broker.default_replication_factor, replicas,
+                "with {count} brokers"
+            );
         }
     }
 

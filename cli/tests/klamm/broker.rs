@@ -6,7 +6,7 @@ use crate::process::{Ports, klamm, write};
 
 #[test]
 fn boot_id_is_read_from_the_configured_file() {
-    let dir = tempfile::tempdir().expect("there is room for a folder");
+    let dir = tempfile::tempdir().expect("cannot create a temporary directory");
     write(&dir.path().join("boot"), "the-seventh\n");
     let mut broker = klamm(dir.path())
         .args(["broker", "--set", "klamm.boot.id.path=boot", "--set", "log.dirs=data"])
@@ -21,16 +21,16 @@ fn boot_id_is_read_from_the_configured_file() {
         std::thread::sleep(Duration::from_millis(100));
     }
     let stored = std::fs::read_to_string(&stored_path);
-    broker.kill().expect("it is our child");
-    broker.wait().expect("it is our child");
-    assert_eq!(stored.expect("it was noted"), "the-seventh");
+    broker.kill().expect("cannot kill the broker");
+    broker.wait().expect("cannot wait for the broker");
+    assert_eq!(stored.expect("the boot id was not stored"), "the-seventh");
 }
 
 /// This is how `kubectl klamm fence` works: the broker leaves its disk untouched for maintenance,
 /// and may see the updated file late.
 #[test]
 fn fenced_broker_does_not_touch_its_disk_and_exits_once_unfenced() {
-    let dir = tempfile::tempdir().expect("there is room for a folder");
+    let dir = tempfile::tempdir().expect("cannot create a temporary directory");
     let ports = Ports::reserve(1);
     let address = format!("127.0.0.1:{}", ports.first);
     let config = format!("log.dirs=data\nklamm.http.listener={address}\n");
@@ -56,15 +56,18 @@ fn fenced_broker_does_not_touch_its_disk_and_exits_once_unfenced() {
     write(&path, &config);
     let exit_status = (0..300).find_map(|_| {
         std::thread::sleep(Duration::from_millis(100));
-        broker.try_wait().expect("it is our child")
+        broker.try_wait().expect("cannot wait for the broker")
     });
     let data_dir_exists = dir.path().join("data").exists();
     if exit_status.is_none() {
-        broker.kill().expect("it is our child");
-        broker.wait().expect("it is our child");
+        broker.kill().expect("cannot kill the broker");
+        broker.wait().expect("cannot wait for the broker");
     }
     let code = |code: &str| Some(code.to_owned());
     assert_eq!(statuses, [code("200"), code("200"), code("200"), code("503")]);
-    assert!(!data_dir_exists, "it has touched its disk");
-    assert!(exit_status.is_some_and(|it| it.success()), "it goes on: {exit_status:?}");
+    assert!(!data_dir_exists, "the fenced broker created its data directory");
+    assert!(
+        exit_status.is_some_and(|it| it.success()),
+        "the broker did not exit cleanly: {exit_status:?}"
+    );
 }

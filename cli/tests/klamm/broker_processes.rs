@@ -17,7 +17,7 @@ pub(crate) struct BrokerProcesses {
 
 impl BrokerProcesses {
     pub(crate) fn start() -> Self {
-        let dir = tempfile::tempdir().expect("there is room for a folder");
+        let dir = tempfile::tempdir().expect("cannot create a temporary directory");
         let mut cluster = Self { dir, ports: Ports::reserve(3), children: BTreeMap::new() };
         (1..=3).for_each(|id| cluster.start_broker(id));
         cluster.wait_until_serving();
@@ -25,7 +25,7 @@ impl BrokerProcesses {
     }
 
     pub(crate) fn wait_until_serving(&self) {
-        eventually("three brokers serve", || {
+        eventually("three brokers are up", || {
             let status = self.run("cluster status -o json").out;
             let status: Value = serde_json::from_str(&status).unwrap_or_default();
             status["brokersUp"] == 3
@@ -34,9 +34,9 @@ impl BrokerProcesses {
 
     /// Kills a broker, as in a crash.
     pub(crate) fn kill(&mut self, id: u16) {
-        let mut child = self.children.remove(&id).expect("it runs");
-        child.kill().expect("it is our child");
-        child.wait().expect("it is our child");
+        let mut child = self.children.remove(&id).expect("the broker is running");
+        child.kill().expect("cannot kill the broker");
+        child.wait().expect("cannot wait for the broker");
     }
 
     /// Returns a broker's data directory.
@@ -46,7 +46,7 @@ impl BrokerProcesses {
 
     /// Deletes the data directory of a stopped broker.
     pub(crate) fn wipe(&self, id: u16) {
-        std::fs::remove_dir_all(self.data_dir(id)).expect("it was there");
+        std::fs::remove_dir_all(self.data_dir(id)).expect("the data directory exists");
     }
 
     fn address(&self, id: u16) -> String {

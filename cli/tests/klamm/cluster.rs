@@ -27,14 +27,14 @@ pub(crate) struct BackgroundProducer {
 impl BackgroundProducer {
     pub(crate) fn start(shell: &impl Shell) -> Self {
         let mut child = shell.spawn("produce orders -K :");
-        let mut stdin = child.stdin.take().expect("it is piped");
+        let mut stdin = child.stdin.take().expect("stdin is piped");
         let should_stop = Arc::new(AtomicBool::new(false));
         let stop_flag = Arc::clone(&should_stop);
-        #[expect(clippy::disallowed_methods, reason = "feeds a process while the test goes on")]
+        #[expect(clippy::disallowed_methods, reason = "feeds a process while the test continues")]
         let feeder = std::thread::spawn(move || {
             let mut sent = 0;
             while !stop_flag.load(Ordering::Relaxed) {
-                writeln!(stdin, "{sent}:order").expect("the producer reads on");
+                writeln!(stdin, "{sent}:order").expect("the producer closed its input");
                 sent += 1;
                 std::thread::sleep(Duration::from_millis(2));
             }
@@ -46,15 +46,16 @@ impl BackgroundProducer {
     /// Stops the producer, asserts that no record failed, and returns the number sent.
     pub(crate) fn finish(self) -> usize {
         self.should_stop.store(true, Ordering::Relaxed);
-        let sent = self.feeder.join().expect("it fed all");
-        let output: CommandOutput = self.child.wait_with_output().expect("it is our child").into();
+        let sent = self.feeder.join().expect("the feeder thread panicked");
+        let output: CommandOutput =
+            self.child.wait_with_output().expect("cannot wait for the producer").into();
         assert_eq!((output.code, output.err.contains("error:")), (0, false), "{output:?}");
-        usize::try_from(sent).expect("it is not that many")
+        usize::try_from(sent).expect("the count fits in usize")
     }
 }
 
 pub(crate) fn json(shell: &impl Shell, line: &str) -> Value {
-    serde_json::from_str(&shell.ok(line)).expect("it is JSON")
+    serde_json::from_str(&shell.ok(line)).expect("the output is JSON")
 }
 
 /// Returns one field of a broker from `klamm cluster brokers -o json`.
@@ -115,16 +116,16 @@ fn brokers_are_killed_stopped_and_started_under_load() {
     let mut up = cluster_with_topic(3);
     let socket = up.dir.path().join(".klamm/demo/control.sock");
     let mode = || std::fs::metadata(&socket).map(|it| it.mode() & 0o777).ok();
-    eventually("only its own user asks", || mode() == Some(0o600));
+    eventually("the socket is accessible only to its owner", || mode() == Some(0o600));
     let producer = BackgroundProducer::start(&up);
     for (action, id) in [("kill", 1), ("stop", 2)] {
         up.ok(&format!("cluster {action} {id}"));
         assert!(up.run(&format!("cluster {action} {id}")).err.contains("is not running"));
-        eventually("it is missed", || broker_field(&up, id, "state") == "down");
+        eventually("the broker is reported as down", || broker_field(&up, id, "state") == "down");
         let check = up.run("cluster restart-check 3");
         assert_eq!(check.code, 1, "{check:?}");
         up.ok(&format!("cluster start {id}"));
-        eventually("it is back and in sync", || all_in_sync(&up));
+        eventually("all brokers are back in sync", || all_in_sync(&up));
     }
     assert!(up.run("cluster start 1").err.contains("is already running"));
     assert!(up.run("cluster kill 9").err.contains("there is no broker 9"));
@@ -192,14 +193,14 @@ fn brokers_signalled_together_stop_one_at_a_time() {
     let mut remaining: BTreeSet<u16> = (1..=3).collect();
     while !remaining.is_empty() {
         let exit_status = |cluster: &mut BrokerProcesses, id: u16| {
-            let child = cluster.children.get_mut(&id).expect("it was started");
-            child.try_wait().expect("it is our child")
+            let child = cluster.children.get_mut(&id).expect("the broker was started");
+            child.try_wait().expect("cannot wait for the broker")
         };
         let exited: Vec<(u16, _)> = remaining
             .iter()
             .filter_map(|id| Some((*id, exit_status(&mut cluster, *id)?)))
             .collect();
-        assert!(exited.len() < 2, "two are away at once: {exited:?}");
+        assert!(exited.len() < 2, "two brokers are down at once: {exited:?}");
         for (id, status) in exited {
             assert!(status.success(), "broker {id}: {status}");
             remaining.remove(&id);
@@ -207,8 +208,8 @@ fn brokers_signalled_together_stop_one_at_a_time() {
         }
         std::thread::sleep(Duration::from_millis(20));
     }
-    eventually("all are back", || all_in_sync(&cluster));
-    eventually("the last gave the lease back", || {
+    eventually("all brokers are back in sync", || all_in_sync(&cluster));
+    eventually("the last broker has released the lease", || {
         json(&cluster, "cluster lease -o json").is_null()
     });
     assert_eq!(producer.finish(), count_records(&cluster));

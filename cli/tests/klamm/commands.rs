@@ -36,8 +36,9 @@ fn a_topic_is_copied_with_keys_headers_and_timestamps() {
     up.ok_with("produce a -k key -H n=v -T 5", "one\ntwo\n");
     // Run the pipeline that the help text suggests.
     let help = up.ok("produce --help").replace("klamm ", "");
-    let line = help.split('`').find(|text| text.contains(" | ")).expect("it says how");
-    let (from, to) = line.split_once(" | ").expect("it was looked for");
+    let line =
+        help.split('`').find(|text| text.contains(" | ")).expect("the help text shows a pipeline");
+    let (from, to) = line.split_once(" | ").expect("the line contains a pipe");
     let json = wait_for_exit(up.spawn(&from.replace('A', "a"))).out;
     up.ok_with(&to.replace('B', "b"), &json);
     assert_eq!(json.lines().count(), 2, "{json}");
@@ -60,9 +61,9 @@ fn added_partitions_are_picked_up_by_running_consumers() {
     up.ok_with("produce t", "old\n");
     let readers = ["consume t --from beginning -c 2", "consume t -g shop -c 2"].map(|line| {
         let mut child = up.spawn(line);
-        let mut out = BufReader::new(child.stdout.take().expect("it is piped"));
+        let mut out = BufReader::new(child.stdout.take().expect("stdout is piped"));
         let mut first = String::new();
-        out.read_line(&mut first).expect("it is text");
+        out.read_line(&mut first).expect("the output is UTF-8");
         assert_eq!(first, "old\n", "{line}");
         (child, out)
     });
@@ -71,7 +72,7 @@ fn added_partitions_are_picked_up_by_running_consumers() {
     for (child, mut out) in readers {
         let output = wait_for_exit(child);
         let mut rest = String::new();
-        out.read_to_string(&mut rest).expect("it is text");
+        out.read_to_string(&mut rest).expect("the output is UTF-8");
         assert_eq!((output.code, rest.as_str()), (0, "new\n"), "{output:?}");
     }
 }
@@ -81,7 +82,7 @@ fn exit_at_end_stops_a_member_while_records_arrive() {
     let up = Up::with(CLUSTER);
     up.ok("topic create orders -p 3");
     let producer = BackgroundProducer::start(&up);
-    eventually("some orders are there", || count_records(&up) > 100);
+    eventually("the topic has records", || count_records(&up) > 100);
     let output = wait_for_exit(up.spawn("consume orders -g shop -e"));
     assert_eq!(output.code, 0, "{output:?}");
     assert!(output.out.lines().count() > 100, "{output:?}");
@@ -142,7 +143,7 @@ fn group_resumes_from_its_offsets_and_can_be_reset() {
     assert_eq!(up.ok("consume t -g shop -e").lines().count(), 30);
     let again = up.run("group reset shop --to beginning --token once");
     assert!(again.err.contains("before"), "{again:?}");
-    assert_eq!(up.ok("consume t -g shop -e"), "", "a token moves a group once");
+    assert_eq!(up.ok("consume t -g shop -e"), "", "a token resets a group only once");
     let list = up.ok("group list");
     assert!(list.contains("shop") && list.contains("Empty"), "{list}");
     up.ok("group delete shop");

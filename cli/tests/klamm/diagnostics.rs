@@ -10,17 +10,17 @@ use crate::process::{ONE_BROKER, Shell, Up, eventually};
 
 /// Returns a support bundle's uncompressed tar archive as text.
 fn decompress(path: &Path) -> String {
-    #[expect(clippy::disallowed_methods, reason = "a test looks at what was written")]
+    #[expect(clippy::disallowed_methods, reason = "a test reads the written bundle")]
     let bytes = std::fs::read(path).expect("the report was written");
     let mut text = String::new();
     let mut archive = flate2::read::GzDecoder::new(&bytes[..]);
-    archive.read_to_string(&mut text).expect("it is text, and the heads of files");
+    archive.read_to_string(&mut text).expect("the files and tar headers are text");
     text
 }
 
 /// Returns the names of the findings in the JSON output of `doctor`.
 fn finding_names(findings: &str) -> Vec<String> {
-    let findings: Value = serde_json::from_str(findings).expect("it is JSON");
+    let findings: Value = serde_json::from_str(findings).expect("the output is JSON");
     let findings = findings["findings"].as_array().expect("a list").iter();
     findings.map(|it| it["name"].as_str().unwrap_or_default().to_owned()).collect()
 }
@@ -37,7 +37,7 @@ fn top_shows_brokers_topics_and_group_lag() {
     assert_eq!((&broker["state"], &broker["controller"]), (&"up".into(), &true.into()));
     assert_eq!((&topic["name"], &topic["lag"]), (&"orders".into(), &2.into()));
     assert_eq!((&group["lag"], &group["slowest"]["partition"]), (&2.into(), &0.into()));
-    assert_eq!(group["recordsOutPerSecond"], 0.0, "it has read, and reads no more");
+    assert_eq!(group["recordsOutPerSecond"], 0.0, "the group has stopped consuming");
     // Without a terminal, `top` prints all views once and exits.
     let text = up.ok("top --every 100ms");
     let expected = ["1 of 1 brokers up", "BROKER", "TOPIC", "GROUP", "orders-0 (none)"];
@@ -57,8 +57,14 @@ fn healthy_cluster_has_no_findings_live_or_from_a_bundle() {
     assert!(output.err.contains("facts.json") && output.err.contains("README.txt"), "{output:?}");
     assert_eq!(up.ok("doctor --report r.tar.gz"), summary);
     let text = decompress(&up.dir.path().join("r.tar.gz"));
-    assert!(text.contains("topic-1-0") && text.contains("retention.ms="), "it has the metadata");
-    assert!(!text.contains("orders") && !text.contains("hunter2"), "neither names nor records");
+    assert!(
+        text.contains("topic-1-0") && text.contains("retention.ms="),
+        "the bundle has the metadata"
+    );
+    assert!(
+        !text.contains("orders") && !text.contains("hunter2"),
+        "the bundle has neither names nor records"
+    );
     let not_a_bundle = up.run("doctor --report orders.yaml");
     assert!(not_a_bundle.code == 1 && not_a_bundle.err.contains("hint: "), "{not_a_bundle:?}");
 }
@@ -70,7 +76,7 @@ fn doctor_reports_problems_with_working_remedies() {
     up.ok("topic create lax -p 1 -r 3 -c min.insync.replicas=1");
     up.ok("topic create strict -p 1 -r 3 -c min.insync.replicas=3");
     up.ok("cluster kill 3");
-    eventually("it is missed", || broker_field(&up, 3, "state") == "down");
+    eventually("the broker is reported as down", || broker_field(&up, 3, "state") == "down");
     let output = up.run("doctor --watch 0s -o json");
     assert_eq!(output.code, 1, "{output:?}");
     let findings = finding_names(&output.out);

@@ -6,7 +6,7 @@ use std::path::Path;
 use operator::kubernetes;
 
 #[test]
-#[expect(clippy::disallowed_methods, reason = "the test writes a file of the repository")]
+#[expect(clippy::disallowed_methods, reason = "the test updates a file in the repository")]
 fn metrics_reference_is_up_to_date() {
     let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/reference/metrics.md");
     let generated = collectors::reference(&[broker::metrics(), kubernetes::metrics()]);

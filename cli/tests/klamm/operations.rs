@@ -10,18 +10,18 @@ fn cluster_recovers_from_one_broker_after_the_majority_lost_its_disks() {
     let mut cluster = BrokerProcesses::start();
     create_orders(&cluster, 3);
     let producer = BackgroundProducer::start(&cluster);
-    eventually("some orders are there", || count_records(&cluster) > 100);
+    eventually("the topic has records", || count_records(&cluster) > 100);
     let sent = producer.finish();
     (1..=3).for_each(|id| cluster.kill(id));
     [2, 3].into_iter().for_each(|id| cluster.wipe(id));
     (1..=3).for_each(|id| cluster.start_broker(id));
-    eventually("they say what is to be done", || {
+    eventually("the brokers report a recovery hint", || {
         let output = cluster.run("cluster status");
         output.code == 1 && output.err.contains("hint: reattach the original disks")
     });
     let output = cluster.run("cluster status").err;
     assert!(output.contains("(nodes 2, 3)") && output.contains("stop node 1"), "{output}");
-    assert_eq!(cluster.run("cluster brokers").code, 1, "nothing is served");
+    assert_eq!(cluster.run("cluster brokers").code, 1, "the cluster serves no requests");
     // Follow the hint.
     let recover = format!("cluster recover --data-dir {}", cluster.data_dir(1).display());
     let in_use = cluster.run(&recover);
@@ -39,10 +39,10 @@ fn cluster_recovers_from_one_broker_after_the_majority_lost_its_disks() {
     // The other brokers are still running and rejoin automatically.
     cluster.start_broker(1);
     cluster.wait_until_serving();
-    eventually("all replicas are copied again", || all_in_sync(&cluster));
-    assert_eq!(count_records(&cluster), sent, "nothing that was acknowledged is lost");
+    eventually("all replicas are back in sync", || all_in_sync(&cluster));
+    assert_eq!(count_records(&cluster), sent, "no acknowledged record is lost");
     let more = BackgroundProducer::start(&cluster);
-    eventually("all vote again", || {
+    eventually("all brokers are voters again", || {
         let brokers = json(&cluster, "cluster brokers -o json");
         let brokers = brokers.as_array().expect("a list");
         brokers.len() == 3 && brokers.iter().all(|it| it["voter"] == true)
@@ -51,7 +51,9 @@ fn cluster_recovers_from_one_broker_after_the_majority_lost_its_disks() {
     assert_eq!(count_records(&cluster), sent + more);
     // The recovered cluster tolerates the loss of a broker again.
     cluster.kill(1);
-    eventually("another one leads", || json(&cluster, "cluster status -o json")["brokersUp"] == 2);
+    eventually("another broker becomes the controller", || {
+        json(&cluster, "cluster status -o json")["brokersUp"] == 2
+    });
     assert_eq!(count_records(&cluster), sent + more);
 }
 
@@ -76,13 +78,13 @@ fn local_cluster_scales_up_and_down_under_load() {
     let up = Up::with_brokers(3, ONE_BROKER);
     up.ok("topic create orders single -p 3 -r 1");
     let producer = BackgroundProducer::start(&up);
-    eventually("some orders are there", || count_records(&up) > 100);
+    eventually("the topic has records", || count_records(&up) > 100);
     set_replicas(&up, 3);
-    eventually("three brokers vote", || has_voters(&up, 3));
+    eventually("there are three voters", || has_voters(&up, 3));
     up.ok("topic set-replicas orders --to 3 --wait --within 60s");
     eventually("all replicas are in sync", || all_in_sync(&up));
     set_replicas(&up, 1);
-    eventually("it says what is in the way", || {
+    eventually("the status shows what blocks the drain", || {
         let output = up.run("get cluster").out;
         output.contains("brokers 2, 3 are being drained")
             && output.contains("klamm topic set-replicas")
@@ -95,24 +97,24 @@ fn local_cluster_scales_up_and_down_under_load() {
     // Cancel the scale-down.
     set_replicas(&up, 3);
     let drains = || json(&up, "cluster brokers -o json");
-    eventually("nobody is drained", || {
+    eventually("no broker is draining", || {
         drains().as_array().is_some_and(|list| list.iter().all(|it| it["drain"] == "none"))
     });
     set_replicas(&up, 1);
     up.ok("topic set-replicas orders --to 1");
     eventually("one broker is left", || has_voters(&up, 1));
-    assert_eq!(producer.finish(), count_records(&up), "no error, and nothing lost");
+    assert_eq!(producer.finish(), count_records(&up), "no record is lost");
     let up = up.restart();
-    eventually("it comes back alone", || has_voters(&up, 1));
+    eventually("the cluster restarts with one broker", || has_voters(&up, 1));
     set_replicas(&up, 3);
-    eventually("and grows again", || has_voters(&up, 3));
+    eventually("the cluster scales up again", || has_voters(&up, 3));
 }
 
 #[test]
 fn a_level_is_finalized_and_lowered_again() {
     let up = Up::with(ONE_BROKER);
     let level = || json(&up, "cluster features -o json")[0]["finalized"].clone();
-    assert_eq!(level(), 5, "a new cluster has the newest");
+    assert_eq!(level(), 5, "a new cluster has the highest level");
     let features = up.ok("cluster features");
     assert!(
         features.contains("klamm.metadata.version") && features.contains("1 to 5"),
@@ -122,7 +124,7 @@ fn a_level_is_finalized_and_lowered_again() {
     assert!(refused.code == 1 && refused.err.contains("hint: request a downgrade"), "{refused:?}");
     let dry_run = up.ok("cluster finalize --level 1 --downgrade --dry-run");
     assert!(dry_run.contains("would go from level 5 to 1"), "{dry_run}");
-    assert_eq!(level(), 5, "nothing has changed");
+    assert_eq!(level(), 5, "a dry run changes nothing");
     up.ok("cluster finalize --level 1 --downgrade");
     assert_eq!(level(), 1);
     let drain = up.run("cluster drain 1");
@@ -153,5 +155,5 @@ fn validate_config_reports_invalid_settings() {
     assert!(broker_result.code == 1 && broker_result.out.contains("\"key\": \"num.partitions\""));
     crate::process::write(&up.dir.path().join("t.properties"), "retention.ms = 7\n");
     assert_eq!(up.run("cluster validate-config topic --file t.properties").code, 0);
-    assert_eq!(up.run("cluster validate-config topic").code, 2, "there is nothing to check");
+    assert_eq!(up.run("cluster validate-config topic").code, 2, "no settings were given");
 }

@@ -66,7 +66,7 @@ pub(crate) struct Ports {
 
 impl Ports {
     pub(crate) fn reserve(count: u16) -> Self {
-        assert!(count < 10, "the last of ten is held");
+        assert!(count < 10, "the last port of the block is the guard");
         let bind = |port| TcpListener::bind(("127.0.0.1", port)).ok();
         let start = 20_000 + u16::try_from(std::process::id() % 1_000).expect("below 1000") * 10;
         let mut blocks = (start..32_000).step_by(10);
@@ -74,7 +74,7 @@ impl Ports {
             let last = bind(first + 9)?;
             (first..first + count).all(|port| bind(port).is_some()).then_some((first, last))
         });
-        let (first, last) = block.expect("some ports are free");
+        let (first, last) = block.expect("no free block of ports");
         Self { first, _guard: last }
     }
 }
@@ -85,7 +85,7 @@ pub(crate) fn signal(child: &Child, name: &str) {
         .args(["-c", r#"kill "$@""#, "sh"])
         .args([&format!("-{name}"), &child.id().to_string()])
         .status();
-    assert!(status.expect("there is a kill").success());
+    assert!(status.expect("cannot run kill").success());
 }
 
 /// Waits until `condition` is true. Panics on timeout.
@@ -103,14 +103,16 @@ pub(crate) fn eventually(description: &str, condition: impl Fn() -> bool) {
 /// Waits for a command to exit. Its output must fit in the pipe buffer.
 pub(crate) fn wait_for_exit(child: Child) -> CommandOutput {
     let child = RefCell::new(child);
-    eventually("it ends", || child.borrow_mut().try_wait().expect("it is our child").is_some());
-    child.into_inner().wait_with_output().expect("it is our child").into()
+    eventually("the command exits", || {
+        child.borrow_mut().try_wait().expect("cannot wait for the command").is_some()
+    });
+    child.into_inner().wait_with_output().expect("cannot wait for the command").into()
 }
 
 /// Writes a file.
 pub(crate) fn write(path: &Path, text: &(impl AsRef<[u8]> + ?Sized)) {
-    #[expect(clippy::disallowed_methods, reason = "a test prepares its folder")]
-    std::fs::write(path, text).expect("the folder is writable");
+    #[expect(clippy::disallowed_methods, reason = "a test prepares its directory")]
+    std::fs::write(path, text).expect("the directory is writable");
 }
 
 fn spawn(dir: &Path, listen: &str, arguments: &[&str]) -> (Child, Receiver<String>) {
@@ -120,7 +122,7 @@ fn spawn(dir: &Path, listen: &str, arguments: &[&str]) -> (Child, Receiver<Strin
         .stdout(Stdio::piped())
         .spawn()
         .expect("klamm starts");
-    let stdout = BufReader::new(child.stdout.take().expect("it is piped"));
+    let stdout = BufReader::new(child.stdout.take().expect("stdout is piped"));
     let (lines_tx, lines) = channel();
     #[expect(clippy::disallowed_methods, reason = "reads the pipe so that it never fills up")]
     std::thread::spawn(move || {
@@ -136,7 +138,7 @@ fn spawn(dir: &Path, listen: &str, arguments: &[&str]) -> (Child, Receiver<Strin
 impl Up {
     /// Starts `klamm up` with this manifest in a new temporary directory.
     pub(crate) fn with(yaml: &str) -> Self {
-        let dir = tempfile::tempdir().expect("there is room for a folder");
+        let dir = tempfile::tempdir().expect("cannot create a temporary directory");
         write(&dir.path().join("orders.yaml"), yaml);
         Self::start(dir, "127.0.0.1:0", None, 0)
     }
@@ -148,7 +150,7 @@ impl Up {
 
     /// Like [`Up::with_brokers`], with the schema registry on the port `registry`.
     pub(crate) fn with_registry(count: u16, yaml: &str, registry: u16) -> Self {
-        let dir = tempfile::tempdir().expect("there is room for a folder");
+        let dir = tempfile::tempdir().expect("cannot create a temporary directory");
         write(&dir.path().join("orders.yaml"), yaml);
         let ports = Ports::reserve(count);
         Self::start(dir, &format!("127.0.0.1:{}", ports.first), Some(ports), registry)
@@ -164,7 +166,8 @@ impl Up {
         let mut up =
             Self { dir, bootstrap: String::new(), listen, ports, child: Some(child), lines };
         let line = up.wait_for("listening on ");
-        let rest = line.strip_prefix("listening on ").expect("it was waited for");
+        let rest =
+            line.strip_prefix("listening on ").expect("the line starts with the awaited text");
         up.bootstrap = rest.split(", ").next().unwrap_or_default().to_owned();
         up
     }
@@ -173,7 +176,7 @@ impl Up {
     pub(crate) fn wait_for(&self, text: &str) -> String {
         loop {
             let line = self.lines.recv_timeout(TIMEOUT);
-            let line = line.unwrap_or_else(|_| panic!("nobody said {text:?}"));
+            let line = line.unwrap_or_else(|_| panic!("no output line contains {text:?}"));
             if line.contains(text) {
                 return line;
             }
@@ -182,7 +185,7 @@ impl Up {
 
     /// Sends a signal to the process.
     pub(crate) fn signal(&self, name: &str) {
-        signal(self.child.as_ref().expect("it runs"), name);
+        signal(self.child.as_ref().expect("the process is running"), name);
     }
 
     /// Returns the path of the watched manifest.
@@ -195,16 +198,19 @@ impl Up {
         if self.child.is_some() {
             self.stop();
         }
-        let dir = std::mem::replace(&mut self.dir, tempfile::tempdir().expect("room for a folder"));
+        let dir = std::mem::replace(
+            &mut self.dir,
+            tempfile::tempdir().expect("cannot create a temporary directory"),
+        );
         let (listen, ports) = (self.listen.clone(), self.ports.take());
         Self::start(dir, &listen, ports, 0)
     }
 
     /// Stops the process with SIGINT and asserts that it exits successfully.
     pub(crate) fn stop(&mut self) {
-        let mut child = self.child.take().expect("it is stopped once");
+        let mut child = self.child.take().expect("the process is running");
         signal(&child, "INT");
-        let status = child.wait().expect("it is our child");
+        let status = child.wait().expect("cannot wait for the process");
         assert!(status.success(), "{status}");
     }
 }
@@ -229,11 +235,11 @@ pub(crate) trait Shell {
     /// Runs a command with this standard input.
     fn run_with(&self, line: &str, input: &str) -> CommandOutput {
         let mut child = self.spawn(line);
-        let mut stdin = child.stdin.take().expect("it is piped");
+        let mut stdin = child.stdin.take().expect("stdin is piped");
         // The command may have exited without reading its input.
         let _ = stdin.write_all(input.as_bytes());
         drop(stdin);
-        child.wait_with_output().expect("it is our child").into()
+        child.wait_with_output().expect("cannot wait for the command").into()
     }
 
     /// Runs a command, asserts that it succeeds, and returns its standard output.
@@ -278,10 +284,14 @@ impl Background {
     pub(crate) fn start(command: &mut Command, input: &str) -> Self {
         let log = tempfile::NamedTempFile::new().expect("a temporary file");
         let file = || log.as_file().try_clone().expect("a file descriptor");
-        let mut child =
-            command.stdin(Stdio::piped()).stdout(file()).stderr(file()).spawn().expect("it starts");
+        let mut child = command
+            .stdin(Stdio::piped())
+            .stdout(file())
+            .stderr(file())
+            .spawn()
+            .expect("the command starts");
         // The command may have exited without reading its input.
-        let _ = child.stdin.take().expect("it is piped").write_all(input.as_bytes());
+        let _ = child.stdin.take().expect("stdin is piped").write_all(input.as_bytes());
         Self { child, log }
     }
 

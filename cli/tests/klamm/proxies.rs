@@ -1,6 +1,6 @@
 //! The proxy variables apply to the object store and to the Kubernetes API server.
 
-#![allow(clippy::unwrap_used, reason = "a test that cannot go on has failed")]
+#![allow(clippy::unwrap_used, reason = "test helpers fail by panicking")]
 
 use std::cell::Cell;
 use std::net::TcpListener;

@@ -44,7 +44,7 @@ fn invalid_or_emptied_manifest_changes_nothing() {
     write(&up.file(), "{");
     up.wait_for("warning: ");
     write(&up.file(), "");
-    eventually("it is unmanaged", || up.ok("get topics").contains("unmanaged"));
+    eventually("the topic is unmanaged", || up.ok("get topics").contains("unmanaged"));
     assert_eq!(up.ok("consume orders -e"), "kept\n");
     write(&up.file(), &yaml(&[("orders", 2)], ""));
     up.wait_for("warning: Topic default/orders");
@@ -83,13 +83,13 @@ fn a_reset_in_the_file_runs_once() {
     eventually("the reset is done", || up.ok("get groups").contains("Complete"));
     assert_eq!(up.ok("consume orders -g shop -e").lines().count(), 3);
     let up = up.restart();
-    assert_eq!(up.ok("consume orders -g shop -e"), "", "a token moves a group once");
+    assert_eq!(up.ok("consume orders -g shop -e"), "", "a token resets a group only once");
 }
 
 #[test]
 fn delete_follows_the_policy_and_the_document_stays_deleted() {
     let up = Up::with(&yaml(&[("orders", 2), ("other", 1)], ""));
-    eventually("both topics are there", || partitions(&up, "other") == 1);
+    eventually("both topics exist", || partitions(&up, "other") == 1);
     let topic_file = up.dir.path().join("orders-only.yaml");
     let (topic_yaml, _) =
         yaml(&[("orders", 2)], "").split_once("---\n").map(|(_, t)| (t.to_owned(), ())).unwrap();
@@ -98,7 +98,11 @@ fn delete_follows_the_policy_and_the_document_stays_deleted() {
     assert!(output.contains("deleted Topic default/orders"), "{output}");
     assert_eq!(partitions(&up, "orders"), 0);
     std::thread::sleep(Duration::from_secs(2));
-    assert_eq!(partitions(&up, "orders"), 0, "the file still declares it");
+    assert_eq!(
+        partitions(&up, "orders"),
+        0,
+        "the topic stays deleted although the file declares it"
+    );
     assert_eq!(partitions(&up, "other"), 1);
 }
 
@@ -106,14 +110,14 @@ fn delete_follows_the_policy_and_the_document_stays_deleted() {
 fn deleting_a_cluster_also_deletes_the_topics_in_its_file() {
     let up = Up::with(&yaml(&[("orders", 2), ("other", 1)], ""));
     let ids = || up.ok("get topics -o json").matches("\"topicId\"").count();
-    eventually("both topics are there", || ids() == 2);
+    eventually("both topics exist", || ids() == 2);
     let output = up.ok("delete -f orders.yaml");
     for key in ["Topic default/orders", "Topic default/other", "Cluster default/demo"] {
         assert!(output.contains(&format!("deleted {key}\n")), "{output}");
     }
     assert!(up.run("delete -f orders.yaml").err.contains("`klamm up` is not running"));
     let up = up.restart();
-    assert_eq!(up.ok("topic list").lines().count(), 1, "there is a heading, and nothing else");
+    assert_eq!(up.ok("topic list").lines().count(), 1, "only the heading is printed");
 }
 
 #[test]

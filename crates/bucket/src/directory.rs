@@ -214,7 +214,7 @@ fn etag_of(bytes: &[u8]) -> String {
     format!("{:x}-{:016x}", bytes.len(), crc_fast::checksum(CrcAlgorithm::Crc64Nvme, bytes))
 }
 
-#[expect(clippy::needless_pass_by_value, reason = "as map_err gives it")]
+#[expect(clippy::needless_pass_by_value, reason = "map_err passes the error by value")]
 fn bucket_error(error: io::Error) -> BucketError {
     use io::ErrorKind::{NotADirectory, PermissionDenied, ReadOnlyFilesystem};
     match error.kind() {

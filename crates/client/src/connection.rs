@@ -436,7 +436,7 @@ async fn read_responses(read: impl AsyncRead + Unpin, in_flight: &InFlight) -> s
             return Err(std::io::Error::new(ErrorKind::InvalidData, reason));
         }
         let length = frame::length(&prefix, RESPONSE_BYTES_MAX).map_err(std::io::Error::other)?;
-        let length = length.expect("the prefix was read whole");
+        let length = length.expect("the prefix is complete");
         // Consecutive large responses reuse one buffer; a small one releases it.
         if length <= READ_BUFFER_BYTES || !buffer.try_reclaim(length) {
             // Untouched memory is cheap. Beyond this, the buffer grows with the bytes that arrive.

@@ -366,7 +366,8 @@ impl Consumer {
     ) -> Result<(), Error> {
         let next = self.positions[partition].next_offset;
         Error::check(data.error_code, || format!("{partition} at offset {next}"), None)?;
-        let position = self.positions.get_mut(partition).expect("only what is assigned is taken");
+        let position =
+            self.positions.get_mut(partition).expect("only assigned partitions are processed");
         if data.diverging_epoch.end_offset >= 0 {
             let end = data.diverging_epoch.end_offset.min(next);
             if end < next {

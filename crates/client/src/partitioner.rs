@@ -57,7 +57,8 @@ impl StickyPartitioner {
             Some(current) if self.bytes < Self::SWITCH_BYTES && current < partitions => current,
             _ => {
                 self.bytes = 0;
-                u32::try_from(random() % u64::from(partitions)).expect("a remainder of 32 bits")
+                u32::try_from(random() % u64::from(partitions))
+                    .expect("the remainder is below a u32")
             }
         };
         self.current = Some(current);

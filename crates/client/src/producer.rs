@@ -272,7 +272,7 @@ impl Producer {
     fn build(cluster: Cluster, options: ProducerOptions, transaction: Option<Transaction>) -> Self {
         assert!(
             !options.idempotent || options.acks == Acks::All,
-            "an idempotent producer waits for all replicas"
+            "an idempotent producer requires acks=all"
         );
         let inner = Inner {
             cluster,
@@ -408,7 +408,7 @@ impl Inner {
     /// Takes the next batch from the queue. If the queue is empty, clears `is_draining`.
     fn take_batch(&self, partition: &TopicPartition) -> Vec<Pending> {
         let mut queues = self.queues.borrow_mut();
-        let queue = queues.get_mut(partition).expect("a queue is made before it is drained");
+        let queue = queues.get_mut(partition).expect("the queue is created before it is drained");
         let max_bytes = queue.batch_bytes.unwrap_or(self.options.batch_bytes);
         let mut batch: Vec<Pending> = Vec::new();
         let mut bytes = 0;
@@ -431,7 +431,7 @@ impl Inner {
             "{partition}: batch too large; reducing the batch size to {max_bytes} bytes"
         );
         let mut queues = self.queues.borrow_mut();
-        let queue = queues.get_mut(partition).expect("a queue stays");
+        let queue = queues.get_mut(partition).expect("queues are never removed");
         queue.batch_bytes = Some(max_bytes);
         for pending in batch.into_iter().rev() {
             queue.pending.push_front(pending);
@@ -506,7 +506,7 @@ impl Inner {
     ) {
         if is_delivered {
             let mut queues = self.queues.borrow_mut();
-            let queue = queues.get_mut(partition).expect("a queue stays");
+            let queue = queues.get_mut(partition).expect("queues are never removed");
             // Sequences wrap at 2^31, as in Kafka.
             queue.sequence = queue.sequence.wrapping_add(count) & i32::MAX;
         } else if self.transaction.is_none()
@@ -530,7 +530,7 @@ impl Inner {
         if self.options.idempotent {
             let current = self.identity().await?;
             let mut queues = self.queues.borrow_mut();
-            let queue = queues.get_mut(partition).expect("a queue stays");
+            let queue = queues.get_mut(partition).expect("queues are never removed");
             if queue.generation != current.generation {
                 (queue.generation, queue.sequence) = (current.generation, 0);
             }

@@ -128,19 +128,21 @@ impl Settings {
     pub fn topic_lenient(&self, overrides: &Properties) -> TopicConfig {
         self.topic(overrides).unwrap_or_else(|_| {
             let valid = filter_valid(overrides, |single| self.topic(single).is_ok());
-            self.topic(&valid).expect("each of them is taken, and none is read with another")
+            self.topic(&valid)
+                .expect("each override is valid, and overrides are parsed independently")
         })
     }
 
     /// Returns the `min.insync.replicas` that [`Self::topic_lenient`] would, without resolving the
     /// other settings. The controller needs it for thousands of partitions within a short lease.
     pub fn min_insync_replicas(&self, overrides: &Properties) -> i32 {
-        let row = topic::find("min.insync.replicas").expect("it is one of the rows");
+        let row =
+            topic::find("min.insync.replicas").expect("min.insync.replicas is a topic setting");
         let override_value =
             overrides.get(row.key).map(|text| parse_field(row, Some(text.as_str())));
         override_value.and_then(Result::ok).unwrap_or_else(|| {
             let inherited = self.topic_value(row, &Properties::new());
-            parse_field(row, inherited.as_deref()).expect("the layers below were checked")
+            parse_field(row, inherited.as_deref()).expect("the broker layers were validated")
         })
     }
 

@@ -219,7 +219,7 @@ mod tests {
                 }
             }
             let next = sessions.next_deadline();
-            assert!(next.is_none_or(|next| next > at(ms).tick), "nobody is forgotten");
+            assert!(next.is_none_or(|next| next > at(ms).tick), "no expired session remains");
         }
         assert_eq!(fenced.join(" "), expected);
     }
@@ -288,7 +288,7 @@ mod tests {
         assert_eq!(step(heartbeat(1, 1), 2060), []);
         // The renewed session survives the fencing of its earlier expiry.
         assert_eq!(step(fenced(1, 1), 2070), []);
-        assert_eq!(step(fenced(2, 1), 2100), fence(2, 2), "another process was fenced");
+        assert_eq!(step(fenced(2, 1), 2100), fence(2, 2), "a different epoch was fenced");
         assert_eq!(step(fenced(2, 2), 2110), []);
         assert_eq!(step(Event::Tick, 4060), fence(1, 1));
     }

@@ -231,7 +231,10 @@ fn offsets_count_as_changed_until_they_are_reported() {
     let plan = sessions.begin(request_for(7, 2, &[]), at(0)).unwrap();
     assert!(!sessions.has_changed_offsets(&plan, 0, &later));
     let full = sessions.begin(request_for(0, 0, &[0]), at(0)).unwrap();
-    assert!(!sessions.has_changed_offsets(&full, 0, &later), "it is told anyway");
+    assert!(
+        !sessions.has_changed_offsets(&full, 0, &later),
+        "a full fetch includes the partition anyway"
+    );
 }
 
 #[test]
@@ -240,7 +243,7 @@ fn full_cache_evicts_an_idle_session_first() {
     open(&mut sessions, &[0, 1, 2, 3], at(0));
     open(&mut sessions, &[0], at(0));
     fetch(&mut sessions, request_for(8, 1, &[]), |_| IDLE, at(100)).unwrap();
-    assert_eq!(open(&mut sessions, &[0], at(121)), 7, "the place of the idle one");
+    assert_eq!(open(&mut sessions, &[0], at(121)), 7, "the idle session was evicted");
     assert_eq!(sessions.len(), 2);
 }
 
@@ -253,9 +256,17 @@ fn full_cache_evicts_an_old_smaller_session() {
         fetch(&mut sessions, request_for(7, epoch, &[]), |_| IDLE, at(second)).unwrap();
         fetch(&mut sessions, request_for(8, epoch, &[]), |_| IDLE, at(second)).unwrap();
     }
-    assert_eq!(open(&mut sessions, &[0, 1], at(119)), 0, "both are young");
-    assert_eq!(open(&mut sessions, &[0, 1], at(121)), 7, "larger than the first");
-    assert_eq!(open(&mut sessions, &[0], at(122)), 0, "smaller than the old one");
+    assert_eq!(open(&mut sessions, &[0, 1], at(119)), 0, "both sessions are too young to evict");
+    assert_eq!(
+        open(&mut sessions, &[0, 1], at(121)),
+        7,
+        "the new session is larger than the first"
+    );
+    assert_eq!(
+        open(&mut sessions, &[0], at(122)),
+        0,
+        "the new session is smaller than the old one"
+    );
 }
 
 #[test]
@@ -292,12 +303,16 @@ fn new_follower_session_closes_its_overlapping_sessions() {
 fn partition_limit_applies_across_sessions() {
     let mut sessions = bounded(10, 3);
     open(&mut sessions, &[0, 1], at(0));
-    assert_eq!(open(&mut sessions, &[0, 1], at(0)), 0, "no room");
-    assert_eq!(open(&mut sessions, &[0, 1, 2, 3], at(999)), 0, "more than all the room");
-    assert_eq!(sessions.len(), 1, "nobody was displaced in vain");
+    assert_eq!(open(&mut sessions, &[0, 1], at(0)), 0, "the cache is full");
+    assert_eq!(
+        open(&mut sessions, &[0, 1, 2, 3], at(999)),
+        0,
+        "the session exceeds the total limit"
+    );
+    assert_eq!(sessions.len(), 1, "no session was evicted needlessly");
     let grown = sessions.begin(request_for(7, 1, &[2, 3]), at(0)).err();
-    assert_eq!(grown, Some(SessionError::IdNotFound), "it outgrew the room");
+    assert_eq!(grown, Some(SessionError::IdNotFound), "the session outgrew the limit");
     assert_eq!(sessions.partitions(), 0);
     assert_eq!(open(&mut sessions, &[0, 1, 2], at(0)), 7);
-    assert_eq!(open(&mut sessions, &[0], at(999)), 7, "the idle one made room");
+    assert_eq!(open(&mut sessions, &[0], at(999)), 7, "the idle session was evicted");
 }

@@ -1,7 +1,7 @@
 //! `cargo run -p model --example search`: checks the named scenarios or, by default, all deep ones,
 //! which take minutes each.
 
-#![allow(clippy::print_stdout, reason = "it is a program")]
+#![allow(clippy::print_stdout, reason = "this is a command-line program")]
 
 use model::{DEEP_SCENARIOS, SCENARIOS, search};
 

@@ -53,7 +53,7 @@ pub(crate) struct Disk {
 
 impl Disk {
     pub(crate) fn end(&self) -> Offset {
-        Offset::try_from(self.log.len()).expect("a few records")
+        Offset::try_from(self.log.len()).expect("logs are short")
     }
 
     pub(crate) fn get(&self, offset: Offset) -> Option<&Entry> {
@@ -389,7 +389,7 @@ impl Node {
     ) -> Vec<Offset> {
         let durable_end = match durability {
             Durability::Replicated => self.disk.end(),
-            Durability::Fsync => Offset::try_from(self.disk.flushed).expect("a few records"),
+            Durability::Fsync => Offset::try_from(self.disk.flushed).expect("logs are short"),
         };
         let Some(Process {
             replica: Some(replica), partition: Some(partition), pending_acks, ..

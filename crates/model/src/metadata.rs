@@ -95,7 +95,7 @@ impl Metadata {
     }
 
     pub(crate) fn broker(&self, id: BrokerId) -> &Broker {
-        self.image.broker(id).expect("nobody is forgotten")
+        self.image.broker(id).expect("brokers are never unregistered")
     }
 
     /// Runs a controller decision and commits its records.
@@ -135,7 +135,7 @@ impl Metadata {
         let previous = Partition::clone(&self.partition);
         let registration = registration(node, self.image.last_broker_epoch() + 1);
         let reply = self.decide(settings, mutant, |c| c.register_broker(registration));
-        let epoch = reply.expect("its address is known, and nobody else has its id");
+        let epoch = reply.expect("the address is known and the id is unique");
         if mutant == Some(Mutant::KeepsLeadingAfterRestart) && previous.leader == Some(node.id) {
             self.partition(previous);
         } else if mutant == Some(Mutant::KeepsElrAfterPowerLoss) && previous.elr.contains(&node.id)
@@ -184,7 +184,7 @@ fn registration(node: &Node, incarnation: i64) -> Registration {
         id: node.id,
         incarnation: wire::Uuid(i128::from(incarnation).to_be_bytes()),
         directory: wire::Uuid([node.disk.directory; 16]),
-        listeners: vec!["PLAINTEXT://broker:9092".parse().expect("it is a listener")],
+        listeners: vec!["PLAINTEXT://broker:9092".parse().expect("the listener is valid")],
         rack: None,
         features: SupportedFeature::for_this_build(),
         previous_epoch: node.disk.previous_broker_epoch,

@@ -27,7 +27,7 @@ impl Replication {
     pub fn new(scenario: Scenario, mutant: Option<Mutant>) -> Self {
         let properties =
             Properties::from([("min.insync.replicas".to_owned(), MIN_ISR.to_string())]);
-        let settings = Settings::resolve(properties).expect("this setting exists");
+        let settings = Settings::resolve(properties).expect("the setting is valid");
         Self { scenario, mutant, settings }
     }
 

@@ -12,23 +12,23 @@ use crate::scenario::Budget;
 use crate::state::{BROKERS, State};
 
 /// The leader and every electable replica have all acknowledged records.
-pub const ACKED_SURVIVES: &str = "what was acknowledged survives";
+pub const ACKED_SURVIVES: &str = "acknowledged records survive";
 /// The leader and every electable replica have all records that were acknowledged and flushed.
-pub const FLUSHED_SURVIVES: &str = "what was acknowledged and flushed survives";
+pub const FLUSHED_SURVIVES: &str = "acknowledged and flushed records survive";
 /// Every acknowledged record is on at least `min.insync.replicas` replicas.
-pub const ENOUGH_REPLICAS: &str = "what is acknowledged has enough copies";
+pub const ENOUGH_REPLICAS: &str = "acknowledged records have enough replicas";
 /// An offset and epoch identify one record and all records before it.
 pub const LOGS_MATCH: &str = "logs match";
 /// Any two replicas agree on the records that both know to be committed.
 pub const PREFIXES_AGREE: &str = "committed prefixes agree";
 /// No follower truncates records that it knew to be committed.
-pub const NO_COMMITTED_TRUNCATION: &str = "nothing committed is cut";
+pub const NO_COMMITTED_TRUNCATION: &str = "committed records are never truncated";
 /// The high watermark exposed to consumers never decreases.
-pub const WATERMARK_MONOTONIC: &str = "the watermark does not go back";
+pub const WATERMARK_MONOTONIC: &str = "the high watermark never decreases";
 /// At most one process acknowledges records in each leader epoch.
 pub const ONE_LEADER: &str = "one leader acknowledges in an epoch";
 /// In a quiescent state there is a leader, all replicas are in sync, and no producer is waiting.
-pub const CONVERGES: &str = "everything heals";
+pub const CONVERGES: &str = "the partition converges";
 /// Only a leader's own appends change the end of its log.
 pub const STABLE_END: &str = "no job of an earlier role runs on a leader's log";
 
@@ -77,26 +77,37 @@ pub(crate) fn all() -> Vec<Property<Replication>> {
         Property::always(CONVERGES, |model, state| {
             is_converged(state) || !model.is_quiescent(state)
         }),
-        Property::sometimes("somebody else leads, after an acknowledgement", |_, state: &State| {
+        Property::sometimes("the leader changes after an acknowledgement", |_, state: &State| {
             let is_new_leader = |node: &Node| node.id != state.nodes[0].id;
             state.leader().is_some_and(is_new_leader) && !state.history.acked.is_empty()
         }),
-        Property::sometimes("the in-sync replicas shrink and go on", |_, state: &State| {
+        Property::sometimes("the ISR shrinks and writes continue", |_, state: &State| {
             let partition = &state.metadata.partition;
             partition.isr.len() == MIN_ISR
                 && partition.leader_epoch.0 == 0
                 && partition.partition_epoch > 0
                 && !state.history.acked.is_empty()
         }),
-        Property::sometimes("somebody eligible leads, and all heals", |_, state: &State| {
-            state.history.was_elr_elected && is_converged(state)
-        }),
-        Property::sometimes("a machine loses records, and all heals", |_, state: &State| {
-            state.history.lost_unflushed && !state.history.acked.is_empty() && is_converged(state)
-        }),
-        Property::sometimes("a log is cut where it diverges, and all heals", |_, state: &State| {
-            state.history.was_truncated && !state.history.acked.is_empty() && is_converged(state)
-        }),
+        Property::sometimes(
+            "an ELR member is elected, and the partition converges",
+            |_, state: &State| state.history.was_elr_elected && is_converged(state),
+        ),
+        Property::sometimes(
+            "a machine loses records, and the partition converges",
+            |_, state: &State| {
+                state.history.lost_unflushed
+                    && !state.history.acked.is_empty()
+                    && is_converged(state)
+            },
+        ),
+        Property::sometimes(
+            "a diverged log is truncated, and the partition converges",
+            |_, state: &State| {
+                state.history.was_truncated
+                    && !state.history.acked.is_empty()
+                    && is_converged(state)
+            },
+        ),
         Property::sometimes("two epochs are acknowledged", |_, state: &State| {
             let epochs = |pair: &[(LeaderEpoch, _, _)]| pair[0].0 != pair[1].0;
             state.history.ackers.windows(2).any(epochs)

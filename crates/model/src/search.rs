@@ -45,7 +45,7 @@ pub fn search(scenario: &Scenario) -> Result<SearchStats, Violation> {
         }
         sometimes.insert(property);
     }
-    assert!(checker.is_done(), "nothing broke, so all was searched");
+    assert!(checker.is_done(), "a search without violations is exhaustive");
     let (states, transitions) = (checker.unique_state_count(), checker.state_count());
     Ok(SearchStats { states, transitions, depth: checker.max_depth(), sometimes })
 }

@@ -160,5 +160,5 @@ impl State {
 
 /// Returns the index of a broker in `nodes`.
 pub(crate) fn node_index(id: BrokerId) -> usize {
-    usize::try_from(id.0 - 1).expect("ids count from 1")
+    usize::try_from(id.0 - 1).expect("broker IDs start at 1")
 }

@@ -65,11 +65,12 @@ impl Replication {
                 let epoch = state.metadata.broker(id).epoch;
                 let fence = |c: Controller<'_>| c.fence_broker(id, epoch, true);
                 let reply = state.metadata.decide(&self.settings, self.mutant, fence);
-                reply.expect("it is registered");
+                reply.expect("the broker is registered");
             }
             Action::Stop(idx) => {
                 state.budget.stops -= 1;
-                state.node_mut(idx).process.as_mut().expect("it runs").is_stopping = true;
+                state.node_mut(idx).process.as_mut().expect("the broker is running").is_stopping =
+                    true;
             }
             Action::Kill(idx) => {
                 state.budget.kills -= 1;
@@ -155,7 +156,7 @@ impl Replication {
         if grows && self.mutant == Some(Mutant::NeverExpandsIsr) {
             return;
         }
-        let broker_epoch = node.process.as_ref().expect("it runs").epoch;
+        let broker_epoch = node.process.as_ref().expect("the broker is running").epoch;
         let leader = node.id;
         let request = AlterPartition {
             topic_id: TOPIC,
@@ -226,7 +227,7 @@ impl Replication {
         let before = state.metadata.partition.clone();
         let on_heartbeat = |c: Controller<'_>| c.heartbeat(heartbeat);
         let reply = state.metadata.decide(&self.settings, self.mutant, on_heartbeat);
-        if reply.expect("its registration is the newest").should_shut_down {
+        if reply.expect("the broker epoch is current").should_shut_down {
             state.node_mut(idx).close(self.mutant);
         }
         let leader = state.metadata.partition.leader;
@@ -252,10 +253,11 @@ impl Replication {
                 state.history.exposed_watermark =
                     state.history.exposed_watermark.max(node.disk.high_watermark);
             }
-            let broker_epoch = node.process.as_ref().expect("it leads").epoch;
-            let acker = (node.leader_epoch().expect("it leads"), node.id, broker_epoch);
+            let broker_epoch = node.process.as_ref().expect("the node is a leader").epoch;
+            let acker = (node.leader_epoch().expect("the node is a leader"), node.id, broker_epoch);
             for offset in acked_offsets {
-                let entry = *node.disk.get(offset).expect("it has what it acknowledges");
+                let entry =
+                    *node.disk.get(offset).expect("an acknowledged record is in the leader's log");
                 let copies = state.nodes.iter().filter(|it| it.disk.get(offset) == Some(&entry));
                 state.history.was_under_replicated |= copies.count() < MIN_ISR;
                 state.history.acked.push((offset, entry));

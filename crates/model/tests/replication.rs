@@ -24,21 +24,26 @@ fn every_interleaving_is_safe_and_recovers() {
         println!("{}: {} states, {} transitions", scenario.name, stats.states, stats.transitions);
         covered.extend(stats.sometimes);
     }
-    assert_eq!(covered, property_names(&Expectation::Sometimes), "what is not seen proves nothing");
+    assert_eq!(
+        covered,
+        property_names(&Expectation::Sometimes),
+        "a coverage property was never reached"
+    );
 }
 
 #[test]
 fn every_mutant_violates_its_expected_property() {
     for (mutant, property, name) in Mutant::ALL {
-        let scenario = SCENARIOS.iter().find(|it| it.name == name).expect("it is listed");
+        let scenario = SCENARIOS.iter().find(|it| it.name == name).expect("the scenario exists");
         let history = counter_example(scenario, mutant, property);
-        let history = history.unwrap_or_else(|| panic!("{mutant:?} goes unnoticed: {property}"));
-        println!("{mutant:?}: not \"{property}\" after {history:?}");
+        let history =
+            history.unwrap_or_else(|| panic!("{mutant:?} was not detected by: {property}"));
+        println!("{mutant:?} violates \"{property}\" after {history:?}");
     }
     let violated: BTreeSet<_> = Mutant::ALL.iter().map(|(_, property, _)| *property).collect();
     assert_eq!(
         violated,
         property_names(&Expectation::Always),
-        "what nothing breaks proves nothing"
+        "every safety property needs a mutant that violates it"
     );
 }

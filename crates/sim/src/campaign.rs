@@ -142,7 +142,7 @@ impl Totals {
         };
         let mut failures = missing(&self.faults, "struck");
         failures.extend(missing(&self.evaluated, "evaluated"));
-        failures.extend(self.failed_seeds.iter().map(|seed| format!("seed {seed} is broken")));
+        failures.extend(self.failed_seeds.iter().map(|seed| format!("seed {seed} failed")));
         failures
     }
 }
@@ -193,7 +193,7 @@ mod tests {
         let failed =
             Trial { is_significant: false, violations: vec!["x: y".to_owned()], ..trial(7) };
         let totals = Totals::from_trials(&[trial(1), failed], 3);
-        assert_eq!(totals.failures(), ["seed 7 is broken"]);
+        assert_eq!(totals.failures(), ["seed 7 failed"]);
         assert_eq!((totals.trials, totals.acked), ((1, 1), 200));
     }
 }

@@ -42,8 +42,9 @@ impl<'a> OffsetOracle<'a> {
                 }
                 Event::CommitAcked { commit } | Event::CommitRejected { commit } => {
                     let (key, index) =
-                        locations.get(commit).expect("a commit is asked before its end");
-                    let attempt = &mut attempts.get_mut(key).expect("it was put there")[*index];
+                        locations.get(commit).expect("a commit is requested before it completes");
+                    let attempt =
+                        &mut attempts.get_mut(key).expect("the attempt was recorded")[*index];
                     match event {
                         Event::CommitAcked { .. } => attempt.acked_at = Some(moment),
                         _ => attempt.is_rejected = true,

@@ -185,7 +185,7 @@ pub fn run(
         .extend(panics.take_for_this_thread().into_iter().map(|message| (NO_PANIC, message)));
     if !collected {
         let message =
-            format!("the logs could not be read within {COLLECT_TIMEOUT:?} after the healing");
+            format!("the logs could not be read within {COLLECT_TIMEOUT:?} after the faults ended");
         outcome.violations.push(("recovers", message));
     }
     outcome

@@ -97,7 +97,8 @@ impl Writer {
                 else {
                     continue;
                 };
-                writeln!(lines, "{topic} {partition} {offset}").expect("a string takes all");
+                writeln!(lines, "{topic} {partition} {offset}")
+                    .expect("writing to a String cannot fail");
             }
         }
         let combined = sealed::seal(&format!("{FORMAT}{}", sections.join(SEPARATOR)));

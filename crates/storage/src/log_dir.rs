@@ -279,7 +279,7 @@ impl LogDir {
         };
         let mut candidates = (0..).map(candidate);
         let stray_path =
-            candidates.find(|path| !inner.disk.exists(path)).expect("there are enough numbers");
+            candidates.find(|path| !inner.disk.exists(path)).expect("an unused name exists");
         inner.disk.rename(&inner.root.join(name), &stray_path)?;
         inner.disk.sync_dir(&inner.root)?;
         Ok(stray_path)
@@ -557,9 +557,10 @@ mod tests {
     use super::*;
 
     fn open_temp_dir() -> (tempfile::TempDir, LogDir) {
-        let temp_dir = tempfile::tempdir().expect("there is room for a folder");
+        let temp_dir = tempfile::tempdir().expect("create a temporary directory");
         let disk = Arc::new(RealDisk::new(PathBuf::from("/proc/sys/kernel/random/boot_id")));
-        let dir = LogDir::open(disk, &temp_dir.path().join("data")).expect("it opens");
+        let dir =
+            LogDir::open(disk, &temp_dir.path().join("data")).expect("open the log directory");
         (temp_dir, dir)
     }
 
@@ -576,7 +577,7 @@ mod tests {
 
     fn log_start(dir: &LogDir) -> String {
         let path = dir.path().join("log-start-offset-checkpoint");
-        std::fs::read_to_string(path).expect("it was written").lines().skip(2).collect()
+        std::fs::read_to_string(path).expect("read the checkpoint file").lines().skip(2).collect()
     }
 
     #[test]
@@ -588,7 +589,7 @@ mod tests {
                 scope.spawn(move || {
                     for number in 0..50 {
                         let result = dir.write_checkpoints(&checkpoint(number * 4 + writer));
-                        result.expect("it is written");
+                        result.expect("write the checkpoints");
                     }
                 });
             }
@@ -600,15 +601,17 @@ mod tests {
         let (_temp_dir, dir) = open_temp_dir();
         let partition = TopicPartition::new("t".repeat(249), 10_000);
         let partition_dir = dir.path().join(partition.to_string());
-        let create_dir = || std::fs::create_dir(&partition_dir).expect("a name may be that long");
+        let create_dir = || {
+            std::fs::create_dir(&partition_dir).expect("create a directory with the longest name")
+        };
         let id = wire::Uuid([7; 16]);
         create_dir();
         let log = dir.create(&partition, id, Arc::new(LogConfig::default()));
-        log.delete(7).run().expect("it is removed");
+        log.delete(7).run().expect("delete the log");
         assert!(!partition_dir.exists());
         create_dir();
         let discovered = DiscoveredPartition { partition, topic_id: Some(id) };
-        let stray_path = dir.mark_as_stray(&discovered).expect("it is set aside");
+        let stray_path = dir.mark_as_stray(&discovered).expect("mark the partition as stray");
         assert!(stray_path.exists() && !partition_dir.exists());
     }
 
@@ -617,20 +620,22 @@ mod tests {
         let (_temp_dir, dir) = open_temp_dir();
         let partition = TopicPartition::new("orders", 0);
         let partition_dir = dir.path().join(partition.to_string());
-        std::fs::create_dir(&partition_dir).expect("there is room");
+        std::fs::create_dir(&partition_dir).expect("create the partition directory");
         let disk = Arc::clone(&dir.inner.disk);
-        let log = disk.open(&partition_dir.join("0.log"), OpenMode::Create).expect("there is room");
-        log.write_all_at(&[IoSlice::new(&[1; 100])], 0).expect("it is written");
+        let log =
+            disk.open(&partition_dir.join("0.log"), OpenMode::Create).expect("create the segment");
+        log.write_all_at(&[IoSlice::new(&[1; 100])], 0).expect("write the segment");
         let discovered = DiscoveredPartition { partition, topic_id: None };
-        let stray_path = dir.mark_as_stray(&discovered).expect("it is set aside");
+        let stray_path = dir.mark_as_stray(&discovered).expect("mark the partition as stray");
         // A reopened directory also discovers the stray, as it would one left by an older version.
-        for dir in [dir.clone(), LogDir::open(disk, dir.path()).expect("it opens")] {
+        for dir in [dir.clone(), LogDir::open(disk, dir.path()).expect("reopen the log directory")]
+        {
             assert!(dir.has_strays());
-            let now_ms = log.modified_ms().expect("it is there");
+            let now_ms = log.modified_ms().expect("read the modification time");
             let cleanup = dir.remove_strays(now_ms, 60_000);
             assert_eq!(cleanup, StrayCleanup { removed: Vec::new(), remaining_bytes: 100 });
         }
-        let later_ms = log.modified_ms().expect("it is there") + 3_600_000;
+        let later_ms = log.modified_ms().expect("read the modification time") + 3_600_000;
         let expected = StrayCleanup { removed: vec![stray_path.clone()], remaining_bytes: 0 };
         assert_eq!(dir.remove_strays(later_ms, 60_000), expected);
         assert!(!stray_path.exists() && !dir.has_strays());
@@ -639,7 +644,7 @@ mod tests {
     #[test]
     fn checkpoints_cannot_be_overwritten_after_clean_shutdown() {
         let (_temp_dir, dir) = open_temp_dir();
-        dir.close(&checkpoint(5)).expect("it closes");
+        dir.close(&checkpoint(5)).expect("close the log directory");
         // A delayed write of stale checkpoints.
         assert!(dir.write_checkpoints(&checkpoint(1)).is_err());
         assert_eq!(log_start(&dir), "orders 0 5");

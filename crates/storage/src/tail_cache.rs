@@ -56,7 +56,10 @@ impl TailCache {
 
     /// Appends the batches that cover the offsets `base..end`.
     pub(crate) fn push(&mut self, base: Offset, end: Offset, bytes: Bytes) {
-        assert!(self.chunks.back().is_none_or(|last| last.end == base), "the tail has no gaps");
+        assert!(
+            self.chunks.back().is_none_or(|last| last.end == base),
+            "the tail cache must be contiguous"
+        );
         if self.cap == 0 {
             return;
         }
@@ -142,7 +145,7 @@ fn select_batches(
     let mut start = 0;
     let mut end = 0;
     while end < bytes.len() {
-        let header = Header::parse(&bytes[end..]).expect("what was written was checked");
+        let header = Header::parse(&bytes[end..]).expect("cached batches were validated on append");
         if header.last_offset() < request.from {
             end += header.size;
             start = end;

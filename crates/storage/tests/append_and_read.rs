@@ -1,6 +1,6 @@
 //! Appends, reads, timestamp lookups and retention on an open log.
 
-#![allow(clippy::unwrap_used, reason = "a test that cannot go on has failed")]
+#![allow(clippy::unwrap_used, reason = "test helpers fail by panicking")]
 
 use crate::harness::{LogFixture, NOW_MS, now, partition, records_of, small_config};
 use bytes::BytesMut;
@@ -88,7 +88,7 @@ fn read_stops_at_the_limit_offset() {
         let chunks = match fixture.log.read(request).unwrap() {
             storage::ReadSource::Memory(chunks) => chunks,
             storage::ReadSource::File(job) => job.run().unwrap(),
-            storage::ReadSource::Remote => panic!("nothing is in a bucket"),
+            storage::ReadSource::Remote => panic!("the log has no remote data"),
         };
         assert_eq!(records_of(&chunks).len(), 2);
     }
@@ -438,7 +438,7 @@ fn records_without_timestamps_expire_by_write_time() {
     let (mut fixture, _) = fixture.kill().unwrap();
     let path = fixture.partition_dir().join("00000000000000000000.log");
     let written_ms = fixture.disk.open(&path, OpenMode::Read).unwrap().modified_ms().unwrap();
-    assert!(written_ms > NOW_MS, "the file was written after the test");
+    assert!(written_ms > NOW_MS, "the file's modification time is later than NOW_MS");
     assert!(fixture.log.apply_retention(time_at(written_ms + 1000)).is_none());
     assert!(fixture.log.apply_retention(time_at(written_ms + 1001)).is_some());
     assert_eq!(fixture.log.state().start(), 1);

@@ -1,6 +1,6 @@
 //! Log compaction, including passes that are interrupted or crash.
 
-#![allow(clippy::unwrap_used, reason = "a test that cannot go on has failed")]
+#![allow(clippy::unwrap_used, reason = "test helpers fail by panicking")]
 
 use std::io;
 use std::path::Path;
@@ -37,7 +37,7 @@ fn read_all_keys(fixture: &mut LogFixture) -> Vec<(Offset, char)> {
     while offset < fixture.log.state().end() {
         let chunks = fixture.read(offset, 300).unwrap();
         let end = collect_keys(&chunks, &mut keys_read);
-        assert!(end > Some(offset), "a reader comes to the end");
+        assert!(end > Some(offset), "every read must make progress");
         offset = end.unwrap();
     }
     keys_read
@@ -57,17 +57,20 @@ fn compaction_keeps_the_latest_record_of_each_key_and_its_offset() {
         let segments = fixture.log.segment_count();
         compact(&mut fixture, now(), usize::MAX);
         let after = read_all_keys(&mut fixture);
-        assert_eq!(keys_on_disk(&mut fixture), after, "memory and disk say the same");
+        assert_eq!(keys_on_disk(&mut fixture), after, "the tail cache must match the disk");
         assert!(after.len() < 150, "{after:?}");
         assert_eq!(latest_offsets(&after), before);
         assert_eq!(fixture.log.state().end(), end);
-        assert!(fixture.log.segment_count() < segments, "small ones become one");
+        assert!(fixture.log.segment_count() < segments, "small segments are merged");
         let (mut fixture, report) = fixture.close();
         assert_eq!((report.truncated, report.missing_offsets), (None, 0));
         assert_eq!(keys_on_disk(&mut fixture), after);
         let (mut fixture, _) = fixture.kill().unwrap();
         assert_eq!(keys_on_disk(&mut fixture), after);
-        assert!(start_compaction(&mut fixture, now()).is_none(), "it is remembered as clean");
+        assert!(
+            start_compaction(&mut fixture, now()).is_none(),
+            "the cleaned offset survives restarts"
+        );
     }
 }
 
@@ -161,7 +164,7 @@ fn tombstone_is_retained_until_it_expires_and_key_stays_deleted() {
     );
     fill(&mut fixture);
     compact(&mut fixture, time_at(500), usize::MAX);
-    assert!(has_key(&mut fixture, 'a'), "readers may not have seen it yet");
+    assert!(has_key(&mut fixture, 'a'), "consumers may not have seen the tombstone yet");
     fill(&mut fixture);
     compact(&mut fixture, time_at(1500), usize::MAX);
     assert!(
@@ -357,18 +360,18 @@ fn retention_waits_for_a_pass_and_runs_before_the_next() {
     let mut job = start_compaction(&mut fixture, now()).unwrap();
     let later = Now { wall_ms: NOW_MS + 5000, ..now() };
     loop {
-        assert!(
-            fixture.log.apply_retention(later).is_none(),
-            "the pass may replace what is let go of"
-        );
-        assert!(fixture.log.is_compaction_active(&job), "it goes on");
+        assert!(fixture.log.apply_retention(later).is_none(), "retention must wait for the pass");
+        assert!(fixture.log.is_compaction_active(&job), "the pass must not be cancelled");
         let Some(replacement) = job.step().unwrap() else { break };
         fixture.log.apply_compaction(replacement);
     }
     fixture.log.finish_compaction(&job);
-    assert!(fixture.log.checkpoint().cleaned_offset > Some(0), "it has come to its end");
+    assert!(fixture.log.checkpoint().cleaned_offset > Some(0), "the pass has completed");
     (0..60).for_each(|_| append(&mut fixture, "ABCDEFGH", Codec::None));
-    assert!(start_compaction(&mut fixture, later).is_none(), "none begins meanwhile");
+    assert!(
+        start_compaction(&mut fixture, later).is_none(),
+        "no pass starts before retention has run"
+    );
     fixture.log.apply_retention(later).unwrap().run().unwrap();
     assert!(keys_on_disk(&mut fixture).len() < 10);
     (0..60).for_each(|_| append(&mut fixture, "ABCDEFGH", Codec::None));
@@ -383,7 +386,7 @@ fn pass_waits_for_pending_index_flush() {
         append(&mut fixture, "ABCDEFGH", Codec::None);
     }
     assert!(fixture.log.compact_job(now(), OFFSET_MAP_BYTES).is_none());
-    let mut flush = fixture.log.flush_job().expect("it waits for one");
+    let mut flush = fixture.log.flush_job().expect("a flush is pending");
     assert!(fixture.log.compact_job(now(), OFFSET_MAP_BYTES).is_none());
     fixture.log.complete_flush(flush.run().unwrap());
     assert!(fixture.log.compact_job(now(), OFFSET_MAP_BYTES).is_some());
@@ -400,7 +403,7 @@ fn read_during_a_swap_is_correct_or_retried() {
         let request = |from| ReadRequest { from, limit: end, max_bytes: 300, at_least_one: true };
         let read = |from| match fixture.log.read(request(from)).unwrap() {
             ReadSource::File(read) => (from, read),
-            ReadSource::Memory(_) | ReadSource::Remote => panic!("it is on disk alone"),
+            ReadSource::Memory(_) | ReadSource::Remote => panic!("the batches are only on disk"),
         };
         (0..end).map(read).collect()
     };
@@ -464,7 +467,7 @@ impl FailingDisk {
     fn count_operation(&self) -> io::Result<()> {
         let decrement = |remaining: u32| remaining.checked_sub(1);
         let updated = self.remaining.fetch_update(Ordering::Relaxed, Ordering::Relaxed, decrement);
-        updated.map(drop).map_err(|_| io::Error::other("the power is gone"))
+        updated.map(drop).map_err(|_| io::Error::other("simulated power loss"))
     }
 }
 
@@ -566,7 +569,7 @@ fn power_loss_during_a_pass_neither_loses_nor_restores_keys() {
                 }
             };
             simulation.power_loss(host);
-            let context = format!("seed {seed}, after {operations} changes");
+            let context = format!("seed {seed}, after {operations} operations");
             let (mut fixture, report) =
                 fixture.restart_on(simulation.world(host).disk).expect(&context);
             assert_eq!((report.truncated, report.missing_offsets), (None, 0), "{context}");

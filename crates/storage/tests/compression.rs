@@ -1,6 +1,6 @@
 //! Recompression into the topic's codec, and the size limits of compressed records.
 
-#![allow(clippy::unwrap_used, reason = "a test that cannot go on has failed")]
+#![allow(clippy::unwrap_used, reason = "test helpers fail by panicking")]
 
 use crate::harness::{LogFixture, NOW_MS};
 use engine::log::admit::Origin;

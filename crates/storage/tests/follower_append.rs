@@ -1,6 +1,6 @@
 //! Appends of batches that a follower has fetched from its leader.
 
-#![allow(clippy::unwrap_used, reason = "a test that cannot go on has failed")]
+#![allow(clippy::unwrap_used, reason = "test helpers fail by panicking")]
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -50,7 +50,7 @@ fn former_leader_without_records_accepts_batches_of_older_epochs() {
     let bytes = leader.read(0, 700).unwrap().concat();
     let mut follower = LogFixture::new(small_config());
     follower.log.assign_epoch(LeaderEpoch(9), 0);
-    assert_eq!(follower.log.latest_epoch(), None, "it has no records");
+    assert_eq!(follower.log.latest_epoch(), None, "the log has no records");
     follower.log.admit_replica(&bytes, now()).unwrap();
     follower.log.write(now()).unwrap();
     assert_eq!(follower.log.latest_epoch(), leader.log.latest_epoch());
@@ -69,7 +69,7 @@ fn log_that_starts_inside_a_batch_is_replicated() {
         if is_truncated {
             follower.replicate_from(&mut leader);
             follower.log.advance_start(5);
-            assert_eq!(follower.log.truncate_to(7).unwrap(), 5, "the batch goes whole");
+            assert_eq!(follower.log.truncate_to(7).unwrap(), 5, "the whole batch is removed");
         } else {
             follower.log.truncate_fully_and_start_at(5).unwrap();
         }

@@ -1,7 +1,7 @@
 //! A property test that compares a log with a list of batches, under kills, power losses, failed
 //! writes and a full volume. The simulated disk tears and loses unsynced writes.
 
-#![allow(clippy::unwrap_used, reason = "a test that cannot go on has failed")]
+#![allow(clippy::unwrap_used, reason = "test helpers fail by panicking")]
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -233,7 +233,7 @@ impl ModelTest {
         } else {
             job.run().is_err()
         };
-        assert!(failed, "a sync has failed");
+        assert!(failed, "the flush must report the failed sync");
         self.fixture.dir.clear_boot_id();
         self.restart_with(power_loss, true);
     }
@@ -340,7 +340,11 @@ fn full_volume_rejects_appends_until_space_is_freed() {
         fixture.log.write(now()).unwrap_err();
         handle.disk(host).set_capacity(1 << 20);
         fixture.admit(&other_batch(1)).unwrap_err();
-        assert_eq!(fixture.append(&other_batch(0)).base_offset, 2, "its first batch comes first");
+        assert_eq!(
+            fixture.append(&other_batch(0)).base_offset,
+            2,
+            "the failed batch must be appended first"
+        );
     });
 }
 

@@ -1,6 +1,6 @@
 //! Log recovery after kills, torn writes and corruption.
 
-#![allow(clippy::unwrap_used, reason = "a test that cannot go on has failed")]
+#![allow(clippy::unwrap_used, reason = "test helpers fail by panicking")]
 
 use std::io::IoSlice;
 use std::path::{Path, PathBuf};
@@ -90,7 +90,7 @@ fn torn_tail_of_any_length_leaves_complete_batches() {
                 assert_eq!(
                     report.missing_offsets,
                     8 - expected_end,
-                    "what was committed is missed"
+                    "lost committed offsets are reported"
                 );
                 assert_eq!(fixture.records(0).len(), usize::try_from(expected_end).unwrap());
                 let next = LogFixture::batch(&["new"], NOW_MS).producer(
@@ -226,7 +226,10 @@ fn boot_is_trusted_only_after_its_id_is_recorded() {
     assert!(open().is_same_boot());
     simulation.power_loss(host);
     for _ in 0..2 {
-        assert!(!open().is_same_boot(), "whoever began before was killed too early");
+        assert!(
+            !open().is_same_boot(),
+            "the previous process was killed before it recorded the boot ID"
+        );
         simulation.kill(host);
     }
     open().record_boot_id();
@@ -404,7 +407,7 @@ fn logs_share_one_producer_memory_budget() {
         assert!(counts.iter().all(|counts| *counts > GUARANTEED_PRODUCERS / 2), "{counts:?}");
         assert!(
             logs.iter().all(|log| log.producers().get(LAST_PRODUCER_ID).is_some()),
-            "the newest stay"
+            "the newest producers are kept"
         );
     };
     let fixture = LogFixture::new(LogConfig::default());

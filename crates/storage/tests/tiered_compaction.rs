@@ -1,6 +1,6 @@
 //! Compaction of a tiered log, both locally and in remote storage.
 
-#![allow(clippy::unwrap_used, reason = "a test that cannot go on has failed")]
+#![allow(clippy::unwrap_used, reason = "test helpers fail by panicking")]
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -38,7 +38,7 @@ fn read_all_keys(fixture: &mut LogFixture, bucket: &MemoryBucket) -> Vec<(Offset
     let (mut keys_read, mut offset) = (Vec::new(), fixture.log.state().start());
     while offset < fixture.log.state().end() {
         let end = collect_keys(&read(fixture, bucket, offset), &mut keys_read);
-        assert!(end > Some(offset), "a reader comes to the end");
+        assert!(end > Some(offset), "every read must make progress");
         offset = end.unwrap();
     }
     keys_read
@@ -60,12 +60,16 @@ fn latest_record_of_each_key_is_kept_across_tiers() {
         let (before, bytes_before) =
             (latest_offsets(&read_all_keys(&mut fixture, &bucket)), bucket.manifest.log_bytes());
         assert!(bucket.compact(&mut fixture, now()));
-        assert!(bucket.manifest.log_bytes() < bytes_before / 2, "of {bytes_before} bytes");
+        assert!(
+            bucket.manifest.log_bytes() < bytes_before / 2,
+            "{bytes_before} bytes before compaction"
+        );
         // Delete all uploaded segments locally.
-        let removal = fixture.log.apply_retention(after(200_000)).expect("it is too old");
+        let removal =
+            fixture.log.apply_retention(after(200_000)).expect("local retention has expired");
         removal.run().unwrap();
         assert_eq!(latest_offsets(&read_all_keys(&mut fixture, &bucket)), before);
-        assert!(!bucket.compact(&mut fixture, now()), "there is nothing to gain");
+        assert!(!bucket.compact(&mut fixture, now()), "nothing is left to compact");
     }
     let files = std::fs::read_dir(fixture.partition_dir()).unwrap();
     let files: Vec<String> =
@@ -96,17 +100,22 @@ fn local_tombstone_stays_until_its_value_is_removed_from_remote_storage() {
     compact(&mut fixture, now(), usize::MAX);
     fill(&mut fixture, "B", 60);
     compact(&mut fixture, after(2 * DELETE_RETENTION_MS), usize::MAX);
-    assert!(has_local_tombstone(&mut fixture), "the bucket still has an A");
+    assert!(has_local_tombstone(&mut fixture), "remote storage still has the value of A");
     bucket.upload_all(&mut fixture, 1000);
     assert!(bucket.compact(&mut fixture, after(2 * DELETE_RETENTION_MS)));
     fill(&mut fixture, "B", 60);
     compact(&mut fixture, after(2 * DELETE_RETENTION_MS), usize::MAX);
-    assert!(has_local_tombstone(&mut fixture), "somebody may have read that A a moment ago");
+    assert!(has_local_tombstone(&mut fixture), "a consumer may have just read the value of A");
     fill(&mut fixture, "B", 60);
     compact(&mut fixture, after(3 * DELETE_RETENTION_MS), usize::MAX);
     assert!(!has_local_tombstone(&mut fixture));
     bucket.upload_all(&mut fixture, 1000);
-    fixture.log.apply_retention(after(200_000)).expect("it is too old").run().unwrap();
+    fixture
+        .log
+        .apply_retention(after(200_000))
+        .expect("local retention has expired")
+        .run()
+        .unwrap();
     let keys_read = read_all_keys(&mut fixture, &bucket);
     assert!(!keys_read.iter().any(|(_, key)| *key == 'A'), "{keys_read:?}");
 }
@@ -122,7 +131,12 @@ fn remote_tombstone_outlives_its_value_by_the_delete_retention() {
     // Compact the local log long before remote storage.
     compact(&mut fixture, now(), usize::MAX);
     bucket.upload_all(&mut fixture, 1000);
-    fixture.log.apply_retention(after(200_000)).expect("it is too old").run().unwrap();
+    fixture
+        .log
+        .apply_retention(after(200_000))
+        .expect("local retention has expired")
+        .run()
+        .unwrap();
     for (ms, has_tombstone) in [(2 * DELETE_RETENTION_MS, true), (4 * DELETE_RETENTION_MS, false)] {
         assert!(bucket.compact(&mut fixture, after(ms)));
         let keys_read = read_all_keys(&mut fixture, &bucket);
@@ -138,14 +152,19 @@ fn tombstone_expires_once_log_start_passes_all_remote_data() {
     let (mut fixture, mut bucket) = (LogFixture::new(config()), MemoryBucket::default());
     fill(&mut fixture, "AB", 60);
     bucket.upload_all(&mut fixture, 1000);
-    fixture.log.apply_retention(after(200_000)).expect("it is too old").run().unwrap();
+    fixture
+        .log
+        .apply_retention(after(200_000))
+        .expect("local retention has expired")
+        .run()
+        .unwrap();
     fill(&mut fixture, "a", 1);
     fill(&mut fixture, "B", 60);
     fixture.log.set_config(Arc::new(LogConfig { tiering: None, ..config() }));
     compact(&mut fixture, now(), usize::MAX);
     fill(&mut fixture, "B", 60);
     compact(&mut fixture, after(2 * DELETE_RETENTION_MS), usize::MAX);
-    assert!(has_local_tombstone(&mut fixture), "the log still starts in the bucket");
+    assert!(has_local_tombstone(&mut fixture), "the log still starts in remote storage");
     assert!(fixture.log.advance_start(fixture.log.local_start()).is_none());
     fill(&mut fixture, "B", 60);
     compact(&mut fixture, after(2 * DELETE_RETENTION_MS), usize::MAX);
@@ -160,7 +179,7 @@ fn upload_during_compaction_reads_the_original_segment_or_fails() {
     let first =
         fixture.disk.read(&fixture.partition_dir().join("00000000000000000000.log")).unwrap();
     let mut pass = start_compaction(&mut fixture, now()).unwrap();
-    let late_copy = fixture.log.copy_job(now()).expect("a copy does not wait for the pass");
+    let late_copy = fixture.log.copy_job(now()).expect("an upload does not wait for compaction");
     let mut early_copy = fixture.log.copy_job(now()).unwrap();
     let mut object = early_copy.next_part(100).unwrap().unwrap().to_vec();
     while let Some(replacement) = pass.step().unwrap() {
@@ -170,11 +189,16 @@ fn upload_during_compaction_reads_the_original_segment_or_fails() {
     while let Some(part) = early_copy.next_part(100).unwrap() {
         object.extend(part);
     }
-    assert!(object.starts_with(&first), "it had begun before");
+    assert!(object.starts_with(&first), "an upload that has started keeps reading the original");
     let result = bucket.upload(&fixture, late_copy, 1000);
     assert!(matches!(result, Err(ReadError::SegmentChanged(_))), "{result:?}");
     bucket.upload_all(&mut fixture, 1000);
-    fixture.log.apply_retention(after(200_000)).expect("it is too old").run().unwrap();
+    fixture
+        .log
+        .apply_retention(after(200_000))
+        .expect("local retention has expired")
+        .run()
+        .unwrap();
     assert_eq!(latest_offsets(&read_all_keys(&mut fixture, &bucket)), before);
 }
 
@@ -189,7 +213,12 @@ fn range_lost_in_quorum_recovery_is_reported_as_missing() {
     let stale_tier = bucket.tier();
     fixture.log.set_remote_state(Some(&stale_tier));
     bucket.upload_all(&mut fixture, 1000);
-    fixture.log.apply_retention(after(200_000)).expect("it is too old").run().unwrap();
+    fixture
+        .log
+        .apply_retention(after(200_000))
+        .expect("local retention has expired")
+        .run()
+        .unwrap();
     fixture.log.trim_tail(0);
     assert_eq!(fixture.log.missing_range(), None);
     let (local_start, limit) = (fixture.log.local_start(), fixture.log.state().end());
@@ -220,7 +249,12 @@ fn replicated_compaction_gaps_are_not_reported_as_missing() {
     while let Some(job) = fixture.log.copy_job(now()) {
         bucket.upload(&fixture, job, 1000).unwrap();
         fixture.log.set_remote_state(Some(&bucket.tier()));
-        fixture.log.apply_retention(after(200_000)).expect("it is too old").run().unwrap();
+        fixture
+            .log
+            .apply_retention(after(200_000))
+            .expect("local retention has expired")
+            .run()
+            .unwrap();
         assert_eq!(fixture.log.missing_range(), None);
     }
     assert!(bucket.objects.len() > 5);

@@ -1,6 +1,6 @@
 //! Uploading and reading remote segments, and resetting a log to the remote end offset.
 
-#![allow(clippy::unwrap_used, reason = "a test that cannot go on has failed")]
+#![allow(clippy::unwrap_used, reason = "test helpers fail by panicking")]
 
 use std::io::IoSlice;
 
@@ -52,7 +52,7 @@ fn uploaded_records_are_read_remotely_after_local_deletion() {
         let (mut fixture, mut bucket) =
             (filled_with_epochs(tiered_config(), 100), MemoryBucket::default());
         let expected = fixture.records(0);
-        assert!(fixture.log.apply_retention(later()).is_none(), "nothing is in the bucket");
+        assert!(fixture.log.apply_retention(later()).is_none(), "nothing was uploaded yet");
         bucket.upload_all(&mut fixture, part_size);
         let closed = fixture.log.segment_count() - 1;
         assert!(closed > 3);
@@ -129,7 +129,7 @@ fn corrupt_batch_length_does_not_download_the_whole_object() {
     // Make the first batch appear to extend to the end of the segment.
     corrupt[8..12].copy_from_slice(&u32::try_from(log.len() - 12).unwrap().to_be_bytes());
     let read = |position: u64, needed: usize| {
-        assert!(needed < log.len() / 2, "{needed} of {} bytes are asked for", log.len());
+        assert!(needed < log.len() / 2, "requested {needed} of {} bytes", log.len());
         Ok(Bytes::copy_from_slice(&corrupt[usize::try_from(position).unwrap()..][..100]))
     };
     let request = ReadRequest { from: 0, limit: Offset::MAX, max_bytes: 300, at_least_one: true };
@@ -146,7 +146,7 @@ fn remote_record_is_found_by_timestamp() {
     {
         let Some(ManifestEntry::Segment(hit)) = bucket.manifest.find_by_timestamp(timestamp, from)
         else {
-            panic!("there is one")
+            panic!("a segment matches the timestamp")
         };
         let (segment, log) = bucket.segment(&fixture, hit.base);
         let hit = with_chunks(log, 64, |read| segment.search(timestamp, from, read));
@@ -194,7 +194,7 @@ fn new_leader_continues_uploading_at_the_remote_end() {
     let end = bucket.manifest.end().unwrap();
     fixture.log.set_remote_state(Some(&bucket.tier()));
     let counted = bucket.manifest.log_bytes() + fixture.log.local_only_bytes();
-    assert!(counted <= fixture.log.size_bytes(), "nothing counts twice");
+    assert!(counted <= fixture.log.size_bytes(), "no bytes are counted twice");
     let job = fixture.log.copy_job(now()).unwrap();
     assert_eq!(job.base(), end);
     bucket.upload(&fixture, job, 1000).unwrap();
@@ -209,7 +209,7 @@ fn unflushed_or_corrupt_segment_is_not_uploaded() {
     let mut fixture = LogFixture::new(tiered_config());
     fill(&mut fixture, 60);
     assert!(fixture.log.segment_count() > 2);
-    assert!(fixture.log.copy_job(now()).is_none(), "it is not flushed");
+    assert!(fixture.log.copy_job(now()).is_none(), "the segments are not flushed");
     fixture.flush();
     let path = fixture.partition_dir().join("00000000000000000000.log");
     let original = fixture.disk.read(&path).unwrap();
@@ -234,10 +234,10 @@ fn old_active_segment_is_rolled_and_uploaded_with_producer_state() {
     fixture.append(&LogFixture::batch(&["first"], NOW_MS).producer(4, 0, 0));
     fixture.append(&LogFixture::batch(&["second"], NOW_MS).producer(4, 0, 1));
     fixture.flush();
-    assert!(!fixture.log.roll_if_older(200_000, later()), "it is young");
+    assert!(!fixture.log.roll_if_older(200_000, later()), "the segment is too recent");
     assert!(fixture.log.roll_if_older(100_000, later()));
-    assert!(fixture.log.copy_job(now()).is_none(), "its producers are not on disk yet");
-    assert!(!fixture.log.roll_if_older(0, later()), "there is nothing in the next one");
+    assert!(fixture.log.copy_job(now()).is_none(), "the producer snapshot is not on disk yet");
+    assert!(!fixture.log.roll_if_older(0, later()), "the new segment is empty");
     fixture.flush();
     bucket.upload_all(&mut fixture, 1000);
     assert_eq!(bucket.manifest.end(), Some(2));
@@ -284,10 +284,10 @@ fn segment_stays_local_until_its_producer_snapshot_is_flushed() {
     let mut fixture = follower_of_uploaded_log();
     assert!(
         fixture.log.apply_retention(later()).is_none(),
-        "it is closed, and its producers wait for a flush"
+        "the segment is rolled, but its producer snapshot is not flushed"
     );
     let mut flush = fixture.log.flush_job().unwrap();
-    assert!(fixture.log.apply_retention(later()).is_none(), "the flush has not ended");
+    assert!(fixture.log.apply_retention(later()).is_none(), "the flush has not completed");
     fixture.log.complete_flush(flush.run().unwrap());
     assert_eq!(retain_and_kill(fixture).log.local_start(), 2);
 }
@@ -309,9 +309,9 @@ fn segment_created_in_the_future_is_rolled_immediately() {
     let mut fixture = LogFixture::new(tiered_config());
     fill(&mut fixture, 1);
     let earlier = Now { wall_ms: NOW_MS - 100_000, ..now() };
-    assert!(!fixture.log.roll_if_older(1000, now()), "it is young");
+    assert!(!fixture.log.roll_if_older(1000, now()), "the segment is too recent");
     assert!(fixture.log.roll_if_older(1000, earlier));
-    assert!(!fixture.log.roll_if_older(1000, earlier), "there is nothing in the next one");
+    assert!(!fixture.log.roll_if_older(1000, earlier), "the new segment is empty");
 }
 
 #[test]
@@ -352,7 +352,7 @@ fn transaction_is_uploaded_once_ended_and_listed_in_each_segment() {
     fill(&mut fixture, 40);
     fixture.flush();
     fixture.append(&transactional("void as well", 1));
-    assert!(fixture.log.copy_job(now()).is_none(), "who knows what becomes of it");
+    assert!(fixture.log.copy_job(now()).is_none(), "the transaction is still open");
     let end = abort(&mut fixture);
     fill(&mut fixture, 40);
     fixture.flush();
@@ -405,7 +405,7 @@ fn uncommitted_records_are_not_uploaded() {
     assert!(fixture.log.roll_if_older(0, later()));
     fixture.flush();
     fixture.flush();
-    assert!(fixture.log.copy_job(now()).is_none(), "another leader may not have it");
+    assert!(fixture.log.copy_job(now()).is_none(), "a new leader may not have the record");
     fixture.log.advance_high_watermark(1);
     assert!(fixture.log.copy_job(now()).is_some());
 }
@@ -421,7 +421,7 @@ fn lost_transaction_marker_does_not_block_the_last_stable_offset() {
     fixture.flush();
     bucket.upload_all(&mut fixture, 1000);
     let end = bucket.manifest.end().unwrap();
-    assert!(end < fixture.log.state().end(), "the transaction ends behind what was copied");
+    assert!(end < fixture.log.state().end(), "the marker is after the remote end offset");
     let (last, _) = bucket.segment(&fixture, end - 1);
     let mut replica = LogFixture::new(tiered_config());
     let (epochs, producers) = (bucket.manifest.epochs().clone(), last.producers(NOW_MS));
@@ -494,9 +494,9 @@ fn follower_keeps_leader_epochs_after_local_deletion() {
     bucket.upload_all(&mut leader, 1000);
     follower.tier = leader.tier;
     follower.log.set_remote_state(follower.tier.as_ref());
-    assert!(follower.log.apply_retention(later()).is_none(), "its segment is closed first");
+    assert!(follower.log.apply_retention(later()).is_none(), "the segment must be rolled first");
     follower.flush();
-    follower.log.apply_retention(later()).expect("the bucket has it").run().unwrap();
+    follower.log.apply_retention(later()).expect("the segment was uploaded").run().unwrap();
     let (mut follower, _) = follower.kill().unwrap();
     assert_eq!(follower.log.epochs(), leader.log.epochs());
     assert_eq!(read_all(&mut follower, &bucket, 0), read_all(&mut leader, &bucket, 0));

@@ -1,6 +1,6 @@
 //! Log truncation, and crashes before, during and after it.
 
-#![allow(clippy::unwrap_used, reason = "a test that cannot go on has failed")]
+#![allow(clippy::unwrap_used, reason = "test helpers fail by panicking")]
 
 use std::path::PathBuf;
 

@@ -83,7 +83,7 @@ pub fn messages() -> Vec<Entry> {
     let schemas = schema::parse(SCHEMAS);
     assert!(schemas.len() == TWINS.len(), "one schema per message");
     let entries = TWINS.iter().zip(schemas).map(|(twins, (name, structs))| {
-        assert!(name == twins.ours.name, "schemas and messages have one order");
+        assert!(name == twins.ours.name, "schemas and messages are in the same order");
         Entry { twins, structs }
     });
     entries.collect()

@@ -39,7 +39,7 @@ impl Versions {
 
 /// A field's type.
 #[derive(Clone, Debug)]
-#[expect(missing_docs, reason = "the names are those of the specification")]
+#[expect(missing_docs, reason = "the variants are named as in the specification")]
 pub enum Type {
     Bool,
     I8,
@@ -132,7 +132,7 @@ pub fn parse(text: &str) -> Vec<(String, Vec<Struct>)> {
 fn field(line: &str) -> Field {
     let columns: Vec<&str> = line.split(' ').collect();
     let [name, ty, versions, nullable, tagged, tag, default, fixed] = columns[..] else {
-        panic!("a field has eight words: {line}");
+        panic!("expected eight columns: {line}");
     };
     Field {
         name: name.to_owned(),

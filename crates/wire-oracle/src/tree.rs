@@ -30,7 +30,7 @@ impl Tree {
     pub fn parse(text: &str) -> anyhow::Result<Self> {
         let mut parser = Parser { rest: text };
         let tree = parser.value()?;
-        ensure!(parser.rest.is_empty(), "left over: {}", parser.rest);
+        ensure!(parser.rest.is_empty(), "trailing input: {}", parser.rest);
         Ok(tree)
     }
 
@@ -192,13 +192,13 @@ impl<'a> Parser<'a> {
                 out.extend(c.encode_utf8(&mut [0; 4]).bytes());
             }
         }
-        bail!("a quote is not closed")
+        bail!("unterminated string")
     }
 }
 
 /// Parses an escape sequence after its backslash.
 fn escape(chars: &mut std::str::CharIndices<'_>) -> anyhow::Result<char> {
-    let mut next = || chars.next().map(|(_, c)| c).context("an escape is cut off");
+    let mut next = || chars.next().map(|(_, c)| c).context("truncated escape sequence");
     Ok(match next()? {
         'n' => '\n',
         'r' => '\r',
@@ -209,15 +209,15 @@ fn escape(chars: &mut std::str::CharIndices<'_>) -> anyhow::Result<char> {
             char::from(u8::from_str_radix(&digits, 16)?)
         }
         'u' => {
-            ensure!(next()? == '{', "an escape without braces");
+            ensure!(next()? == '{', "unicode escape without braces");
             let mut code = 0;
             loop {
                 match next()? {
                     '}' => break,
-                    digit => code = code * 16 + digit.to_digit(16).context("no digit")?,
+                    digit => code = code * 16 + digit.to_digit(16).context("invalid hex digit")?,
                 }
             }
-            char::from_u32(code).context("no character")?
+            char::from_u32(code).context("invalid code point")?
         }
         plain => plain,
     })
@@ -228,7 +228,7 @@ mod tests {
     use super::*;
 
     #[derive(Debug)]
-    #[expect(dead_code, reason = "read through its debug text")]
+    #[expect(dead_code, reason = "only read through its Debug output")]
     struct Sample {
         session_id: i32,
         name: Option<&'static str>,

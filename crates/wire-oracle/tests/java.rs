@@ -4,7 +4,7 @@
     clippy::unwrap_used,
     clippy::print_stdout,
     clippy::disallowed_methods,
-    reason = "a test prints what it counted, keeps scratch files, and fails by panicking"
+    reason = "the tests print statistics, write temporary files and fail by panicking"
 )]
 
 use std::fmt::Write as _;
@@ -65,7 +65,7 @@ fn check(entry: &Entry, version: i16, bytes: &Bytes, json: &str) -> Result<(), S
         .map_err(|error| format!("{context}: {error}"))?
         .map_err(|error| format!("{context}: {error}"))?;
     if reencoded != *bytes {
-        return Err(format!("{context}: we write {}", hex(&reencoded)));
+        return Err(format!("{context}: re-encoded as {}", hex(&reencoded)));
     }
     let debug =
         (entry.twins.ours.debug)(bytes.clone(), version).map_err(|error| error.to_string())?;
@@ -117,7 +117,7 @@ fn java_round_trips_generated_messages() {
         };
         failures.extend(result.err());
     }
-    report("from us", message_versions.len(), values.len() as u64, &failures);
+    report("from wire", message_versions.len(), values.len() as u64, &failures);
 }
 
 #[test]

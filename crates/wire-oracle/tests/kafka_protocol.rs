@@ -1,6 +1,6 @@
 //! Tests every message and version that `kafka-protocol` supports, in both directions.
 
-#![allow(clippy::print_stdout, reason = "a test prints what it counted")]
+#![allow(clippy::print_stdout, reason = "the test prints statistics")]
 
 use bytes::Bytes;
 
@@ -30,7 +30,9 @@ fn messages_round_trip_between_wire_and_kafka_protocol() {
                 let result = match (reference.round_trip)(encoded, version) {
                     Ok(written) if written == bytes => match entry.round_trip(written, version) {
                         Ok(Ok(reencoded)) if reencoded == bytes => continue,
-                        other => format!("we cannot read theirs: {other:?}"),
+                        other => format!(
+                            "wire cannot round-trip the output of kafka-protocol: {other:?}"
+                        ),
                     },
                     Ok(written) => format!("theirs\n{written:02x?}\nours\n{bytes:02x?}"),
                     Err(error) => format!("{error:#}"),

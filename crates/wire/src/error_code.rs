@@ -352,7 +352,7 @@ mod tests {
     #[test]
     fn every_number_from_minus_one_to_136_is_a_code() {
         for number in -1..=136 {
-            let code = ErrorCode::from_number(number).expect("no gap");
+            let code = ErrorCode::from_number(number).expect("codes are contiguous");
             assert_eq!(code.number(), number);
         }
         assert_eq!(ErrorCode::ALL.len(), 138);

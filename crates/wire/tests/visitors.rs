@@ -134,7 +134,7 @@ fn assert_produce_eq(parsed: &Produce<'_>, frame: &[u8], decoded: &ProduceReques
     let mut partitions = parsed.partitions();
     for topic in &decoded.topic_data {
         for partition in &topic.partition_data {
-            let actual = partitions.next().expect("a partition for each");
+            let actual = partitions.next().expect("the visitor yields every partition");
             assert_eq!(actual.topic, topic_ref(version, &topic.name, topic.topic_id));
             assert_eq!(actual.index, partition.index);
             let actual = actual.records.map(|range| Bytes::copy_from_slice(&frame[range]).into());
@@ -162,7 +162,7 @@ fn assert_fetch_eq(parsed: &Fetch<'_>, decoded: &FetchRequest, version: i16) {
     let mut partitions = parsed.partitions();
     for topic in &decoded.topics {
         for p in &topic.partitions {
-            let actual = partitions.next().expect("a partition for each");
+            let actual = partitions.next().expect("the visitor yields every partition");
             assert_eq!(actual.topic, topic_ref(version, &topic.topic, topic.topic_id));
             assert_eq!((actual.index, actual.fetch_offset), (p.partition, p.fetch_offset));
             assert_eq!(actual.current_leader_epoch, p.current_leader_epoch);

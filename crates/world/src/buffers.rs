@@ -133,10 +133,10 @@ mod tests {
         let pool = BufferPool::new(SIZE, 4);
         drop((pool.acquire(SIZE), pool.acquire(SIZE)));
         pool.release_idle();
-        assert_eq!(idle_count(&pool), 2, "they were in use a moment ago");
+        assert_eq!(idle_count(&pool), 2, "both buffers were used since the last call");
         drop(pool.acquire(SIZE));
         pool.release_idle();
-        assert_eq!(idle_count(&pool), 1, "one of them was used");
+        assert_eq!(idle_count(&pool), 1, "one buffer was used since the last call");
         pool.release_idle();
         assert_eq!(idle_count(&pool), 0);
     }

@@ -110,7 +110,7 @@ pub async fn blocking<T: Send + 'static>(
             let _ = result_tx.send(work());
         }),
     );
-    result_rx.await.expect("blocking work panicked or its world ended")
+    result_rx.await.expect("blocking work panicked or the world was shut down")
 }
 
 /// Spawns a task on the calling shard. The task ends with the shard.

@@ -1,6 +1,6 @@
 //! Tests the guarantees of the simulated implementations, through the same traits as the real ones.
 
-#![expect(clippy::unwrap_used, reason = "a test may stop")]
+#![expect(clippy::unwrap_used, reason = "test helpers fail by panicking")]
 
 use std::cell::RefCell;
 use std::collections::BTreeSet;
@@ -78,13 +78,16 @@ fn writes_of_a_killed_process_survive() {
     assert_eq!(error.kind(), io::ErrorKind::WouldBlock);
     write(&*world.disk, "/f", b"unsynced");
     simulation.kill(host);
-    assert!(world.disk.read(Path::new("/f")).is_err(), "a dead process has no disk");
+    assert!(world.disk.read(Path::new("/f")).is_err(), "a dead process cannot use the disk");
     let world = simulation.world(host);
     assert_eq!(world.disk.read(Path::new("/f")).unwrap(), b"unsynced");
     assert_eq!(world.disk.boot_id(Path::new("/")), boot_id);
     let new_guard = world.disk.lock(Path::new("/lock")).unwrap();
     drop(guard);
-    assert!(world.disk.lock(Path::new("/lock")).is_err(), "the dead one's guard frees nothing");
+    assert!(
+        world.disk.lock(Path::new("/lock")).is_err(),
+        "a dead process's guard must not release the lock"
+    );
     drop(new_guard);
     world.disk.lock(Path::new("/lock")).unwrap();
 }
@@ -207,7 +210,7 @@ fn blocked_link_delays_data_until_it_is_healed() {
         let (server, client, mut stream) = connected_pair(&simulation).await;
         simulation.block_link(server, client);
         let result = simulation.timeout(10 * SECOND, round_trip(&mut stream, b"hello")).await;
-        assert!(result.is_none(), "one way is cut");
+        assert!(result.is_none(), "the return direction is blocked");
         let connecting = simulation.world(client).net.connect("server", 9092);
         assert!(simulation.timeout(10 * SECOND, connecting).await.is_none());
         simulation.heal_all();
@@ -315,7 +318,7 @@ fn process_can_kill_itself() {
                 handle.kill(host);
                 assert!(world.disk.open(Path::new("/f"), OpenMode::Create).is_err());
                 world.clock.sleep(SECOND).await;
-                unreachable!("it is dead");
+                unreachable!("the process is dead");
             })
         });
         simulation.sleep(10 * SECOND).await;
@@ -403,7 +406,10 @@ fn breakpoint_holds_the_response_to_the_matching_request() {
         assert!(tokio::join!(puts, holder).0 > 10 * second);
         assert!(simulation.hold_bucket_response(host, matches, second).await.is_none());
         let put = bucket.put("2", Bytes::new(), Condition::None);
-        assert!(simulation.timeout(second, put).await.is_some(), "nobody waits any more");
+        assert!(
+            simulation.timeout(second, put).await.is_some(),
+            "an expired breakpoint must not hold the response"
+        );
     });
 }
 

@@ -162,7 +162,7 @@ impl HasRules for ConsumerGroup {
 /// schema, and then the rules if the schema passes. An empty result means that the resource is
 /// valid.
 pub fn validate<T: HasRules>(old: Option<&T>, new: &T) -> Vec<FieldError> {
-    let value = serde_json::to_value(new).expect("a resource is made of strings, numbers and maps");
+    let value = serde_json::to_value(new).expect("a resource serializes to JSON");
     let errors = schema::check(&schema::for_kind::<T>(), &value);
     if errors.is_empty() { rule_violations(old, new) } else { errors }
 }

@@ -4,7 +4,7 @@
     clippy::print_stdout,
     clippy::print_stderr,
     clippy::disallowed_methods,
-    reason = "real processes run in real time, beside real files"
+    reason = "end-to-end tests use real processes, time and files"
 )]
 
 use std::path::PathBuf;
@@ -53,12 +53,12 @@ fn run(args: &Args) -> Result<()> {
     }
     if args.rules {
         monitoring::Prometheus::check_rules()?;
-        println!("the rules are sound, and do what their tests say");
+        println!("the rules are valid and pass their tests");
         return Ok(());
     }
     if let Some(names) = &args.alerts {
         alert_scenarios::run(names)?;
-        println!("each alert has fired that should, and no other");
+        println!("all expected alerts fired, and no others");
         return Ok(());
     }
     monitoring::check_local_cluster(Duration::from_secs(args.seconds), &args.to)

@@ -4,7 +4,7 @@
     clippy::print_stdout,
     clippy::print_stderr,
     clippy::disallowed_methods,
-    reason = "real processes run in real time, beside real files"
+    reason = "end-to-end tests use real processes, time and files"
 )]
 
 use std::collections::BTreeMap;
@@ -65,7 +65,7 @@ fn run(args: &Args) -> Result<ExitCode> {
     if args.against != "klamm" && Kafka::find()?.is_none() {
         return Ok(ExitCode::SUCCESS);
     }
-    let Some(sandbox) = Sandbox::find("failover by cuts", network::TOOLS)? else {
+    let Some(sandbox) = Sandbox::find("failover with network partitions", network::TOOLS)? else {
         return run_trials(args, false);
     };
     let klamm = klamm_binary()?;

@@ -4,7 +4,7 @@
     clippy::print_stdout,
     clippy::print_stderr,
     clippy::disallowed_methods,
-    reason = "real processes run in real time, beside real files"
+    reason = "end-to-end tests use real processes, time and files"
 )]
 
 use std::collections::BTreeSet;
@@ -77,7 +77,7 @@ fn run(args: &Args) -> Result<()> {
     let selected = select_scenarios(args)?;
     if args.list {
         for Scenario { number, name, time_limit, .. } in selected {
-            println!("{number:>3}  {name}, within {} s", time_limit.as_secs());
+            println!("{number:>3}  {name} (time limit {} s)", time_limit.as_secs());
         }
         return Ok(());
     }
@@ -105,7 +105,7 @@ fn select_scenarios(args: &Args) -> Result<Vec<&'static Scenario>> {
     let all = scenarios::all();
     let known: BTreeSet<u32> = all.iter().map(|it| it.number).collect();
     let unknown: Vec<&u32> = args.numbers.iter().filter(|it| !known.contains(it)).collect();
-    ensure!(unknown.is_empty(), "no scenario {unknown:?}; hint: --list shows all");
+    ensure!(unknown.is_empty(), "unknown scenarios {unknown:?}; hint: --list shows all");
     let is_selected = |it: &&Scenario| match () {
         () if args.smoke => it.is_smoke,
         () => args.numbers.is_empty() || args.numbers.contains(&it.number),

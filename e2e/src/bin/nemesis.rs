@@ -4,7 +4,7 @@
     clippy::print_stdout,
     clippy::print_stderr,
     clippy::disallowed_methods,
-    reason = "real processes run in real time, beside real files"
+    reason = "end-to-end tests use real processes, time and files"
 )]
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -120,7 +120,7 @@ fn run(args: &Args) -> Result<ExitCode> {
     let klamm = if args.control { PathBuf::new() } else { klamm_binary()? };
     let klamm = klamm.to_str().context("the program's path is not UTF-8")?;
     let dir = tempfile::Builder::new().prefix("klamm-nemesis-").tempdir()?;
-    let disks = dir.path().to_str().context("the folder's path is not UTF-8")?;
+    let disks = dir.path().to_str().context("the directory's path is not UTF-8")?;
     let status = sandbox.enter(&[("KLAMM_BIN", klamm), (DIR_ENV, disks)])?;
     Ok(if status.success() { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }
@@ -166,8 +166,8 @@ fn run_control(args: &Args) -> Result<ExitCode> {
     let network = Network::create(&[1, 2, 3])?;
     let (outcome, _) = run_seed(&plan, Product::kafka()?, network, &results::commit()?)?;
     let lost = outcome.report.violations.get(&Violation::Lost).copied().unwrap_or(0);
-    ensure!(lost > 0, "Apache Kafka lost nothing: then the judge proves nothing");
-    println!("caught: {lost} of {} acknowledged records were lost", outcome.report.acked);
+    ensure!(lost > 0, "Apache Kafka lost no records, so the checker is unverified");
+    println!("detected: {lost} of {} acknowledged records were lost", outcome.report.acked);
     Ok(ExitCode::SUCCESS)
 }
 
@@ -177,7 +177,7 @@ fn run_seed(
     network: Network,
     commit: &str,
 ) -> Result<(Outcome, Network)> {
-    let base = std::env::var_os(DIR_ENV).context("the room has a folder for disks")?;
+    let base = std::env::var_os(DIR_ENV).context("the sandbox has a directory for disks")?;
     let dir = PathBuf::from(base).join(format!("run-{}", plan.seed));
     std::fs::create_dir(&dir)?;
     let (outcome, network) = nemesis::run(plan, product, network, &dir, commit)?;
@@ -196,7 +196,7 @@ fn report(outcomes: &[Outcome]) -> Result<ExitCode> {
         *faults.entry(name).or_default() += count;
     }
     println!(
-        "runs: {}, {} of them of at least 60 s with at least 5 faults; faults: {faults:?}",
+        "runs: {}, of which {} had at least 60 s and 5 faults; faults: {faults:?}",
         outcomes.len(),
         outcomes.iter().filter(|it| it.seconds >= 60 && it.faults() >= 5).count(),
     );
@@ -210,23 +210,23 @@ fn report(outcomes: &[Outcome]) -> Result<ExitCode> {
         sum(|it| it.report.commits),
     );
     let fewest = outcomes.iter().map(|outcome| outcome.report.acked).min();
-    println!("the fewest that were acknowledged in a run: {}", fewest.unwrap_or(0));
+    println!("fewest acknowledged records in a run: {}", fewest.unwrap_or(0));
     let converged = outcomes.iter().filter_map(|outcome| outcome.converged_ms);
     println!(
-        "all in sync after {} ms at most; no partition took nothing for longer than {} ms",
+        "longest time until all replicas were in sync: {} ms; longest pause of a partition: {} ms",
         converged.max().unwrap_or(0),
         outcomes.iter().map(|it| it.pause_ms).max().unwrap_or(0),
     );
     let failed_seeds: Vec<u64> =
         outcomes.iter().filter(|it| !it.passed()).map(|outcome| outcome.seed).collect();
-    ensure!(failed_seeds.is_empty(), "something is wrong with seeds {failed_seeds:?}");
+    ensure!(failed_seeds.is_empty(), "violations with seeds {failed_seeds:?}");
     for outcome in outcomes {
         // A run without records or faults would prove nothing.
         let (acked, rejected) = (outcome.report.acked, outcome.report.rejected);
         let (seed, fault_count) = (outcome.seed, outcome.faults());
         ensure!(
             acked > 0 && rejected > 0 && fault_count > 0,
-            "seed {seed}: {acked} acknowledged, {rejected} refused, {fault_count} faults"
+            "seed {seed}: {acked} acknowledged, {rejected} rejected, {fault_count} faults"
         );
         let was_blocked = outcome.pause_ms > FULL_DISK_PAUSE_MS;
         ensure!(
@@ -234,6 +234,6 @@ fn report(outcomes: &[Outcome]) -> Result<ExitCode> {
             "seed {seed}: disks were never full"
         );
     }
-    println!("nothing is wrong");
+    println!("no violations");
     Ok(ExitCode::SUCCESS)
 }

@@ -4,7 +4,7 @@
     clippy::print_stdout,
     clippy::print_stderr,
     clippy::disallowed_methods,
-    reason = "real processes run in real time, beside real files"
+    reason = "end-to-end tests use real processes, time and files"
 )]
 
 use std::path::PathBuf;
@@ -63,29 +63,30 @@ fn run(args: &Args) -> Result<ExitCode> {
     let klamm = klamm_binary()?;
     let klamm = klamm.to_str().context("the program's path is not UTF-8")?;
     let dir = tempfile::Builder::new().prefix("klamm-power-").tempdir()?;
-    let disks = dir.path().to_str().context("the folder's path is not UTF-8")?;
+    let disks = dir.path().to_str().context("the directory's path is not UTF-8")?;
     let status = sandbox.enter(&[("KLAMM_BIN", klamm), (DIR_ENV, disks)])?;
     Ok(if status.success() { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }
 
 fn run_in_sandbox(args: &Args) -> Result<ExitCode> {
-    let dir = PathBuf::from(std::env::var_os(DIR_ENV).context("the room has a folder")?);
+    let dir =
+        PathBuf::from(std::env::var_os(DIR_ENV).context("the sandbox has a directory for disks")?);
     let loss = Loss::ALL.into_iter().find(|loss| loss.name() == args.loss);
-    let loss = loss.context("no such loss")?;
+    let loss = loss.context("unknown kind of loss")?;
     let outcome = power::run(loss, args.rounds, args.seed, &dir, &results::commit()?)?;
     println!("{}", serde_json::to_string(&outcome)?);
     for message in &outcome.report.examples {
         println!("{message}");
     }
     let (acked, violations) = (outcome.report.acked, &outcome.report.violations);
-    ensure!(acked > 0, "nothing was acknowledged: that proves nothing");
+    ensure!(acked > 0, "no record was acknowledged, so the run proves nothing");
     if loss == Loss::Unnoticed {
         let lost = violations.get(&Violation::Lost).copied().unwrap_or(0);
-        ensure!(lost > 0, "a loss of power that nobody notices was not caught");
-        println!("caught: {lost} of {acked} acknowledged records were lost");
+        ensure!(lost > 0, "the checker did not detect the unnoticed power loss");
+        println!("detected: {lost} of {acked} acknowledged records were lost");
     } else {
-        ensure!(violations.is_empty(), "something is wrong: {violations:?}");
-        println!("{} times, {acked} acknowledged records: nothing is wrong", outcome.rounds);
+        ensure!(violations.is_empty(), "violations: {violations:?}");
+        println!("{} rounds, {acked} acknowledged records: no violations", outcome.rounds);
     }
     Ok(ExitCode::SUCCESS)
 }

@@ -5,7 +5,7 @@
     clippy::print_stdout,
     clippy::print_stderr,
     clippy::disallowed_methods,
-    reason = "real processes run in real time, beside real files"
+    reason = "end-to-end tests use real processes, time and files"
 )]
 
 use std::process::Command;
@@ -73,7 +73,7 @@ fn run_client(library: Library, address: &str) -> Result<()> {
     read.with_context(|| first.recent_output())?;
     let mut second = program.consume(address, TOPIC, &group, TIMEOUTS)?;
     // Let both members rebalance and continue, to capture heartbeats, commits and another join.
-    wait_until("the second one is in", TIMEOUT, || {
+    wait_until("the second member has joined", TIMEOUT, || {
         Ok((second.with_events(<[_]>::len) > 0).then_some(()))
     })?;
     std::thread::sleep(Duration::from_secs(6));
@@ -81,7 +81,7 @@ fn run_client(library: Library, address: &str) -> Result<()> {
     first.stop()?;
     if library.cannot_rewind().is_none() {
         let status = program.rewind(address, TOPIC, &group)?.wait(TIMEOUT)?;
-        ensure!(status.success(), "the rewind ended with {status}");
+        ensure!(status.success(), "the rewind exited with {status}");
     }
     Ok(())
 }
@@ -119,7 +119,7 @@ fn run_kafka_tools(address: &str) -> Result<()> {
         &offsets,
         r#"{"version":1,"partitions":[{"topic":"orders","partition":0,"offset":1}]}"#,
     )?;
-    let offsets = offsets.to_str().context("its path is not UTF-8")?;
+    let offsets = offsets.to_str().context("the path is not UTF-8")?;
     let delete = format!("--offset-json-file {offsets}");
     let lines = [
         ("TopicCommand", "--create --topic scratch --partitions 2 --config retention.ms=100000"),

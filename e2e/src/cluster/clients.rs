@@ -95,8 +95,11 @@ impl Cluster {
         // Retry, because the first lookup creates the offsets topic, which the coordinators must
         // then load.
         wait_until(&format!("{group} has committed"), SETTLE_TIMEOUT, || {
-            let coordinator =
-                self.send_to_any(&find)?.coordinators.pop().context("no group in the answer")?;
+            let coordinator = self
+                .send_to_any(&find)?
+                .coordinators
+                .pop()
+                .context("no coordinator in the response")?;
             let Some(node) = self.nodes.iter().find(|node| node.id == coordinator.node_id) else {
                 return Ok(None);
             };
@@ -116,7 +119,7 @@ impl Cluster {
         kcat.args(["-b", &self.bootstrap(), "-X", "enable.auto.offset.store=false"]);
         let member = Process::start(group, kcat.args(["-G", group, topic]), |_| None)?;
         let has_joined = || Ok(member.recent_output().contains("assigned:").then_some(()));
-        wait_until("it has its partitions", SETTLE_TIMEOUT, has_joined)
+        wait_until("the member has its assignment", SETTLE_TIMEOUT, has_joined)
             .with_context(|| member.recent_output())?;
         Ok(member)
     }

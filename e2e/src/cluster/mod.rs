@@ -203,8 +203,8 @@ impl Cluster {
         let has_http = self.product.has_http();
         let description = format!("broker {id} is ready");
         let ready = wait_until(&description, SETTLE_TIMEOUT, || {
-            let broker = self.brokers.get_mut(&id).context("it was started")?;
-            ensure!(broker.is_running()?, "it ended by itself");
+            let broker = self.brokers.get_mut(&id).context("the broker was not started")?;
+            ensure!(broker.is_running()?, "the broker exited unexpectedly");
             let is_ready = if has_http {
                 get(node.http, "/readyz", REQUEST_TIMEOUT).is_ok()
             } else {
@@ -234,7 +234,7 @@ impl Cluster {
     /// # Errors
     /// If the broker does not exit cleanly.
     pub fn remove_broker(&mut self) -> Result<i32> {
-        let id = self.nodes.last().context("there is a broker")?.id;
+        let id = self.nodes.last().context("the cluster has no brokers")?.id;
         self.terminate(id)?;
         self.wait_for_exit(id)?;
         self.nodes.pop();
@@ -246,7 +246,7 @@ impl Cluster {
     /// # Errors
     /// If the broker is running or its data cannot be deleted.
     pub fn replace_disk(&self, id: i32) -> Result<()> {
-        ensure!(!self.brokers.contains_key(&id), "broker {id} runs");
+        ensure!(!self.brokers.contains_key(&id), "broker {id} is running");
         Ok(std::fs::remove_dir_all(self.disk(id))?)
     }
 
@@ -276,7 +276,9 @@ impl Cluster {
     /// # Errors
     /// If the brokers are Apache Kafka.
     pub fn command(&self, command_line: &str) -> Result<Command> {
-        let Product::Klamm(binary) = &self.product else { bail!("Kafka has no klamm") };
+        let Product::Klamm(binary) = &self.product else {
+            bail!("klamm commands are not available with Kafka brokers")
+        };
         let mut command = launch::isolated(binary);
         command.args(command_line.split_whitespace()).env("KLAMM_BOOTSTRAP", self.bootstrap());
         Ok(command)
@@ -321,7 +323,7 @@ impl Cluster {
     /// # Errors
     /// If the broker is not running.
     pub fn kill(&mut self, id: i32) -> Result<Instant> {
-        self.brokers.remove(&id).context("it runs")?.kill()
+        self.brokers.remove(&id).context("the broker is not running")?.kill()
     }
 
     /// Sends SIGTERM to a broker and returns the time.
@@ -330,7 +332,7 @@ impl Cluster {
     /// If the broker is not running.
     pub fn terminate(&mut self, id: i32) -> Result<Instant> {
         let signalled_at = Instant::now();
-        self.brokers.get_mut(&id).context("it runs")?.terminate()?;
+        self.brokers.get_mut(&id).context("the broker is not running")?.terminate()?;
         Ok(signalled_at)
     }
 
@@ -340,7 +342,7 @@ impl Cluster {
     /// If the broker is not running.
     pub fn set_paused(&mut self, id: i32, is_paused: bool) -> Result<()> {
         let signal = if is_paused { "STOP" } else { "CONT" };
-        self.brokers.get_mut(&id).context("it runs")?.signal(signal)
+        self.brokers.get_mut(&id).context("the broker is not running")?.signal(signal)
     }
 
     /// Waits for a terminated broker to exit.
@@ -348,7 +350,7 @@ impl Cluster {
     /// # Errors
     /// If the broker does not exit cleanly in time.
     pub fn wait_for_exit(&mut self, id: i32) -> Result<()> {
-        let mut broker = self.brokers.remove(&id).context("it runs")?;
+        let mut broker = self.brokers.remove(&id).context("the broker is not running")?;
         let status = broker.wait(SETTLE_TIMEOUT)?;
         ensure!(
             self.product.is_clean_exit(status),
@@ -421,7 +423,7 @@ impl Cluster {
         let topic = MetadataRequestTopic { name: Some(Str::from(topic)), ..Default::default() };
         let request = MetadataRequest { topics: Some(vec![topic]), ..Default::default() };
         let mut response = send_request(self.nodes[index(id)].address, &request, REQUEST_TIMEOUT)?;
-        let mut topic = response.topics.pop().context("no topic in the answer")?;
+        let mut topic = response.topics.pop().context("no topic in the response")?;
         ensure!(topic.error_code == 0, "error {}", topic.error_code);
         topic.partitions.sort_by_key(|partition| partition.partition_index);
         Ok(topic)
@@ -447,7 +449,7 @@ impl Cluster {
         let views = || self.ids().into_iter().map(|id| self.partition_states(id, topic));
         let result = wait_until(description, SETTLE_TIMEOUT, || {
             let Ok(mut views) = views().collect::<Result<Vec<_>>>() else { return Ok(None) };
-            let states = views.pop().context("there is a broker")?;
+            let states = views.pop().context("the cluster has no brokers")?;
             let same_leaders = views.iter().all(|other| {
                 other.len() == states.len()
                     && other.iter().zip(&states).all(|(a, b)| a.leader == b.leader)
@@ -485,7 +487,7 @@ impl Cluster {
     /// # Errors
     /// If no broker reports one in time.
     pub fn controller(&self) -> Result<i32> {
-        let result = wait_until("somebody knows the controller", SETTLE_TIMEOUT, || {
+        let result = wait_until("a broker reports the active controller", SETTLE_TIMEOUT, || {
             let result = self.ids().into_iter().filter_map(|id| self.describe_quorum(id).ok());
             Ok(result.map(|quorum| quorum.leader_id).find(|leader| *leader > 0))
         });
@@ -516,7 +518,7 @@ impl Cluster {
                 Err(error) => last_error = Some(error),
             }
         }
-        Err(last_error.context("there is no broker")?)
+        Err(last_error.context("the cluster has no brokers")?)
     }
 }
 
@@ -533,5 +535,5 @@ impl Node {
 }
 
 fn index(id: i32) -> usize {
-    usize::try_from(id - 1).expect("ids begin with 1")
+    usize::try_from(id - 1).expect("broker IDs start at 1")
 }

@@ -168,17 +168,18 @@ impl Fixture {
         let (mut controllers, mut others): (Vec<i32>, Vec<i32>) =
             ids.partition(|id| *id == controller);
         let killed = if kills_controller { &mut controllers } else { &mut others };
-        let victim = killed.pop().context("there is such a broker")?;
-        let survivor = controllers.into_iter().chain(others).next().context("another is left")?;
+        let victim = killed.pop().context("no broker to kill")?;
+        let survivor =
+            controllers.into_iter().chain(others).next().context("no surviving broker")?;
         let states = |topic: &String| self.cluster.partition_states(survivor, topic);
         let before = self.topics.iter().map(states).collect::<Result<Vec<_>>>()?;
         let led = before.iter().flatten().filter(|state| state.leader == victim).count();
-        ensure!(led > 0, "broker {victim} leads nothing");
+        ensure!(led > 0, "broker {victim} leads no partition");
 
         let killed = self.cluster.kill(victim)?;
         self.begin_round()?;
         for topic in &self.topics {
-            wait_until("others lead", TIMEOUT, || {
+            wait_until("other brokers are the leaders", TIMEOUT, || {
                 let states = self.cluster.partition_states(survivor, topic)?;
                 let is_led = |id: i32| id >= 0 && id != victim;
                 Ok(states.iter().all(|state| is_led(state.leader)).then_some(()))

@@ -130,7 +130,7 @@ fn prepare(
     fs::write(file, text)?;
     let formatted = node.machine.data_dir.join("meta.properties");
     if !formatted.exists() {
-        let file = file.to_str().context("the folder's path is not UTF-8")?;
+        let file = file.to_str().context("the directory's path is not UTF-8")?;
         let output =
             tools.run_tool("kafka.tools.StorageTool", &["format", "-t", CLUSTER_ID, "-c", file])?;
         ensure!(formatted.exists(), "format: {output}");

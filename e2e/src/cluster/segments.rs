@@ -76,7 +76,8 @@ pub fn commit_manifests(cluster: &Cluster, topic: &str, bucket: &Path) -> Result
 
 /// Builds a manifest with one segment per record.
 fn manifest(epoch: LeaderEpoch, id: ObjectId) -> Manifest {
-    let epochs = Epochs::from_starts(vec![EpochStart { epoch, start: 0 }]).expect("one ascends");
+    let epochs = Epochs::from_starts(vec![EpochStart { epoch, start: 0 }])
+        .expect("a single epoch is sorted");
     let mut manifest = Manifest::default();
     for base in 0..i64::from(SEGMENTS_PER_PARTITION) {
         let segment = RemoteSegment {

@@ -194,7 +194,7 @@ impl Fixture {
         let states = self.cluster.wait_until_in_sync(TOPIC)?;
         let led = (0..).zip(&states).filter(|(_, state)| state.leader == victim);
         let led: Vec<i32> = led.map(|(partition, _)| partition).collect();
-        ensure!(!led.is_empty(), "broker {victim} leads nothing: {states:?}");
+        ensure!(!led.is_empty(), "broker {victim} leads no partition: {states:?}");
 
         self.acks.trim();
         let failed_at = now_us();
@@ -203,7 +203,7 @@ impl Fixture {
         let after_in_flight = now_us().max(failed_at + micros(Duration::from_secs(1)));
         let resumed_at = self.wait_for_acks(&led, after_in_flight)?;
         let (gap, worst_partition) =
-            self.acks.longest_gap(&led, failed_at, resumed_at).context("there is a gap")?;
+            self.acks.longest_gap(&led, failed_at, resumed_at).context("no gap was measured")?;
 
         let restarted_at = now_us();
         self.recover(victim, kind)?;
@@ -212,7 +212,11 @@ impl Fixture {
         self.wait_until_steady(&all_partitions)?;
         let return_gap = self.acks.longest_gap(&all_partitions, restarted_at, now_us());
         let elect_gap_ms = self.elect(&all_partitions)?;
-        ensure!(self.acks.failed().is_empty(), "the client gave up on {:?}", self.acks.failed());
+        ensure!(
+            self.acks.failed().is_empty(),
+            "the client failed to deliver {:?}",
+            self.acks.failed()
+        );
         Ok(TrialResult {
             commit: self.commit.clone(),
             target: self.target,
@@ -234,7 +238,10 @@ impl Fixture {
             FaultKind::Kill => self.cluster.kill(victim).map(drop),
             FaultKind::StopCont => self.cluster.set_paused(victim, true),
             FaultKind::Isolate => {
-                let network = self.cluster.network().context("a cut needs a network of its own")?;
+                let network = self
+                    .cluster
+                    .network()
+                    .context("a network partition needs a private network")?;
                 network.isolate(victim, Isolation::All)
             }
             FaultKind::Terminate => {
@@ -248,7 +255,10 @@ impl Fixture {
         match kind {
             FaultKind::StopCont => return self.cluster.set_paused(victim, false),
             FaultKind::Isolate => {
-                let network = self.cluster.network().context("a cut needs a network of its own")?;
+                let network = self
+                    .cluster
+                    .network()
+                    .context("a network partition needs a private network")?;
                 return network.heal(victim);
             }
             FaultKind::Kill | FaultKind::Terminate => {}

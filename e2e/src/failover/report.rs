@@ -13,7 +13,7 @@ pub fn report(trials: &[TrialResult]) -> String {
         let row = (label(trial.kind), trial.target);
         rows.entry(row).or_default().push(trial.gap_ms);
         *controllers.entry(row).or_default() += usize::from(trial.was_controller);
-        rows.entry(("it comes back", trial.target)).or_default().push(trial.return_gap_ms);
+        rows.entry(("broker returns", trial.target)).or_default().push(trial.return_gap_ms);
         if let Some(gap) = trial.elect_gap_ms {
             rows.entry(("ElectLeaders", trial.target)).or_default().push(gap);
         }
@@ -46,8 +46,8 @@ fn label(kind: FaultKind) -> &'static str {
     match kind {
         FaultKind::Kill => "kill -9",
         FaultKind::StopCont => "SIGSTOP",
-        FaultKind::Isolate => "cut off",
-        FaultKind::Terminate => "asked to stop",
+        FaultKind::Isolate => "network partition",
+        FaultKind::Terminate => "controlled shutdown",
     }
 }
 

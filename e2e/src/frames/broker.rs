@@ -61,7 +61,7 @@ impl Broker {
         let child = command.spawn().with_context(|| format!("running {command:?}"))?;
         let mut broker = Self { dir, child, port, http };
         let ready = wait_until("the broker is ready", TIMEOUT, || {
-            ensure!(broker.is_running()?, "it ended at once");
+            ensure!(broker.is_running()?, "the broker exited during startup");
             Ok(broker.get("/readyz").is_ok_and(|output| output == "ready\n").then_some(()))
         });
         ready.with_context(|| broker.log().unwrap_or_default())?;
@@ -94,7 +94,7 @@ impl Broker {
         };
         let request = CreateTopicsRequest { topics: vec![topic], ..Default::default() };
         let mut response = self.send(&request)?;
-        let created = response.topics.pop().context("no topic in the answer")?;
+        let created = response.topics.pop().context("no topic in the response")?;
         ensure!(created.error_code == 0, "{name}: {:?}", created.error_message);
         Ok(created.topic_id)
     }

@@ -32,7 +32,7 @@ impl CapturedFrames {
     fn parse(text: &str) -> Result<Self> {
         let (head, rest) = text.split_once('\n').context("the fixture is empty")?;
         let id = unhex(head.strip_prefix("topic-id ").context("no topic-id")?)?;
-        let topic_id = Uuid(id.try_into().ok().context("an id has 16 bytes")?);
+        let topic_id = Uuid(id.try_into().ok().context("the topic ID must have 16 bytes")?);
         let frames = rest.lines().map(|line| {
             let fields: Vec<&str> = line.split(' ').collect();
             let [source, api, version, bytes] = fields[..] else { anyhow::bail!("{line}") };
@@ -74,7 +74,7 @@ fn hex(bytes: &[u8]) -> String {
 }
 
 fn unhex(text: &str) -> Result<Vec<u8>> {
-    let pair = |at| text.get(at..at + 2).context("half a byte");
+    let pair = |at| text.get(at..at + 2).context("odd number of hex digits");
     let byte = |at| Ok(u8::from_str_radix(pair(at)?, 16)?);
     (0..text.len()).step_by(2).map(byte).collect()
 }
@@ -98,7 +98,7 @@ mod tests {
             let count = |frame: &&Frame| frame.bytes.windows(16).any(|window| window == id.0);
             frames.iter().filter(count).count()
         };
-        assert!(frames_with(new_id) > 0, "no frame names a topic by its id");
+        assert!(frames_with(new_id) > 0, "no frame contains the topic ID");
         assert_eq!(frames_with(old_id), 0);
     }
 }

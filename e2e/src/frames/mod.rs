@@ -50,7 +50,8 @@ impl Frame {
     /// # Errors
     /// If the header is invalid.
     pub fn new(source: &str, bytes: Vec<u8>) -> Result<Self> {
-        let content = bytes.get(LENGTH_BYTES..).context("shorter than a length")?;
+        let content =
+            bytes.get(LENGTH_BYTES..).context("the frame is shorter than a length prefix")?;
         let mut reader = Reader::new(Bytes::copy_from_slice(content));
         let RequestHead { key, version, .. } = RequestHead::decode(&mut reader)?;
         let body_offset = bytes.len() - reader.remaining();

@@ -24,7 +24,7 @@ impl Rng {
 
     /// Returns a number below `bound`, or 0 if `bound` is 0.
     fn below(&mut self, bound: usize) -> usize {
-        usize::try_from(self.next() % (bound.max(1) as u64)).expect("below a usize")
+        usize::try_from(self.next() % (bound.max(1) as u64)).expect("the result is below a usize")
     }
 
     fn choose<T: Copy>(&mut self, choices: &[T]) -> T {
@@ -154,7 +154,7 @@ impl Mutator {
                 / sweeps.min(self.positions.len() as u128))
                 % self.positions.len() as u128;
             let (api, base, offset) =
-                self.positions[usize::try_from(position).expect("below a length")];
+                self.positions[usize::try_from(position).expect("the position is below a length")];
             return huge_count(&self.bases[api][base], offset);
         }
         let api_frames = &self.bases[rng.below(self.bases.len())];
@@ -166,7 +166,7 @@ impl Mutator {
             drawn = drawn.saturating_sub(*weight);
             hit
         });
-        let (_, mutation) = mutation.expect("drawn below the sum of all");
+        let (_, mutation) = mutation.expect("the draw is below the total weight");
         self.mutate(base, *mutation, &mut rng)
     }
 
@@ -268,7 +268,7 @@ fn mutate_batch(base: &Frame, bytes: &mut [u8], rng: &mut Rng) {
     }
     let content = &base.bytes[LENGTH_BYTES..];
     let produce = Produce::parse(content, base.body_offset - LENGTH_BYTES, base.version);
-    let produce = produce.expect("the frame that it was made from is valid");
+    let produce = produce.expect("the base frame is valid");
     let ranges: Vec<Range<usize>> =
         produce.partitions().filter_map(|partition| partition.records).collect();
     let Some(range) = ranges.get(rng.below(ranges.len())).filter(|range| range.len() > CRC.end)

@@ -131,11 +131,13 @@ fn exchange(stream: &mut TcpStream, frame: &MutatedFrame) -> Result<Outcome> {
     match read {
         Ok(response) => {
             if frame.has_valid_length {
-                let correlation_id =
-                    frame.bytes.get(8..12).context("answered less than a header")?;
+                let correlation_id = frame
+                    .bytes
+                    .get(8..12)
+                    .context("the broker responded to an incomplete header")?;
                 ensure!(
                     response.get(..4) == Some(correlation_id),
-                    "answered something else: {response:02x?}"
+                    "the response has the wrong correlation ID: {response:02x?}"
                 );
             }
             Ok(Outcome::Responded)

@@ -169,7 +169,7 @@ impl<'a> TestContext<'a> {
     /// If the YAML is accepted.
     pub fn apply_expecting_error(&self, yaml: &str) -> Result<String> {
         match self.apply(yaml) {
-            Ok(output) => bail!("it was accepted: {output}"),
+            Ok(output) => bail!("the YAML was accepted: {output}"),
             Err(error) => Ok(error.to_string()),
         }
     }
@@ -333,7 +333,7 @@ impl<'a> TestContext<'a> {
         };
         let entries = std::fs::read_dir("/proc")?;
         let mut pids = entries.filter_map(|it| it.ok()?.file_name().to_str()?.parse().ok());
-        pids.find(is_klamm_process).with_context(|| format!("{pod} has no process here"))
+        pids.find(is_klamm_process).with_context(|| format!("{pod} has no process on this host"))
     }
 
     /// Returns a pod's value of a series, or the sum of all series with that name.
@@ -344,7 +344,7 @@ impl<'a> TestContext<'a> {
         let path = format!("/api/v1/namespaces/{namespace}/pods/{pod}:9644/proxy/metrics");
         let page = self.env.kubectl(&["get", "--raw", &path])?;
         crate::monitoring::sum(&page, series)
-            .with_context(|| format!("{pod} does not tell {series}"))
+            .with_context(|| format!("{pod} does not export {series}"))
     }
 
     /// Sends a signal to the process of a broker pod.

@@ -79,13 +79,14 @@ impl Environment {
         // Find the network namespace in the wrapper command (`testbed words`).
         let mut prefix_args = self.prefix.iter().filter_map(|arg| arg.to_str());
         let network = prefix_args.find_map(|arg| arg.strip_prefix("--net="));
-        let network = File::open(network.context("only the testbed's network is entered")?)?;
+        let network = File::open(network.context("only the testbed's network can be entered")?)?;
         let listener = thread::spawn(move || -> Result<TcpListener> {
             // A temporary thread enters the namespace, and the socket stays in it afterwards.
             move_into_link_name_space(network.as_fd(), Some(LinkNameSpaceType::Network))?;
             Ok(TcpListener::bind(address)?)
         });
-        let listener = listener.join().map_err(|_| anyhow!("whoever was to listen panicked"))?;
+        let listener =
+            listener.join().map_err(|_| anyhow!("the thread that binds the listener panicked"))?;
         listener.with_context(|| format!("listening on {address}"))
     }
 
@@ -176,7 +177,10 @@ impl Environment {
     /// If the image cannot be loaded, or the operator is not ready within a minute.
     pub fn install(&self, image: Option<&Path>) -> Result<()> {
         if let Some(image) = image.filter(|_| self.is_testbed()) {
-            self.run_testbed(&["load", image.to_str().context("the archive's path is not text")?])?;
+            self.run_testbed(&[
+                "load",
+                image.to_str().context("the archive's path is not UTF-8")?,
+            ])?;
         }
         self.install_charts(&charts_dir(), &[])?;
         if image.is_some() {
@@ -254,7 +258,7 @@ impl Environment {
     /// # Errors
     /// If the script fails, or this is not the testbed.
     pub fn run_testbed(&self, arguments: &[&str]) -> Result<String> {
-        let script = self.script.as_ref().context("only the testbed's nodes are harmed")?;
+        let script = self.script.as_ref().context("this operation needs the testbed")?;
         run_with_input(Command::new(script).args(arguments), None)
     }
 }

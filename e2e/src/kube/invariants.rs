@@ -29,14 +29,14 @@ const KINDS: &str =
 /// Describes the violated invariant.
 pub fn check(ctx: &TestContext<'_>) -> Result<()> {
     check_spec_ownership(ctx)?;
-    let before = wait_until("no pod is on its way out", SETTLE_TIMEOUT, || ctx.stable_pod_uids())?;
+    let before = wait_until("no pod is terminating", SETTLE_TIMEOUT, || ctx.stable_pod_uids())?;
     let holder = ctx.lease_holder()?;
     ctx.kill_operator()?;
     ctx.wait_for_new_leader(&holder)?;
     // The new leader first reconciles everything once. Writes until then may finish its
     // predecessor's work.
     sleep(INITIAL_RECONCILE_TIME);
-    wait_until("all is observed", SETTLE_TIMEOUT, || {
+    wait_until("all resources are reconciled", SETTLE_TIMEOUT, || {
         Ok(unreconciled(ctx)?.is_empty().then_some(()))
     })
     .with_context(|| format!("{:?}", unreconciled(ctx).unwrap_or_default()))?;
@@ -44,7 +44,7 @@ pub fn check(ctx: &TestContext<'_>) -> Result<()> {
         let write_count = operator_writes(ctx)?.len();
         sleep(IDLE_PERIOD);
         let new_writes: Vec<String> = operator_writes(ctx)?.split_off(write_count);
-        ensure!(new_writes.is_empty(), "an operator with nothing to do wrote: {new_writes:#?}");
+        ensure!(new_writes.is_empty(), "the idle operator wrote: {new_writes:#?}");
         check_volumes_kept(ctx)?;
     }
     let after = ctx.stable_pod_uids()?.unwrap_or_default();

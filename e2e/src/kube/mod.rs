@@ -91,7 +91,7 @@ pub fn run(
             it.scenario == scenario.number && (it.checks_invariants || !checks_invariants)
         };
         if previous.iter().any(is_reusable) {
-            println!("{:>3} {}: passed before", scenario.number, scenario.name);
+            println!("{:>3} {}: already passed", scenario.number, scenario.name);
             continue;
         }
         if scenario.needs_testbed && !env.is_testbed() {
@@ -112,10 +112,10 @@ pub fn run(
         let elapsed = started_at.elapsed();
         let result = result.and_then(|()| {
             if elapsed > scenario.time_limit {
-                bail!("it took {elapsed:?}, and may take {:?}", scenario.time_limit);
+                bail!("the scenario took {elapsed:?}, over its limit of {:?}", scenario.time_limit);
             }
             if checks_invariants {
-                invariants::check(&ctx).context("what always holds")
+                invariants::check(&ctx).context("checking invariants")
             } else {
                 Ok(())
             }
@@ -124,11 +124,12 @@ pub fn run(
         let summary = ctx.format_measurements();
         let dir = diagnostics_dir.join(scenario.number.to_string());
         if result.is_err() {
-            diagnostics::collect(env, ctx.namespace(), &dir)
-                .with_context(|| format!("collecting what is known of {}", scenario.number))?;
+            diagnostics::collect(env, ctx.namespace(), &dir).with_context(|| {
+                format!("collecting diagnostics of scenario {}", scenario.number)
+            })?;
         }
         // A scenario whose namespace cannot be deleted fails, without blocking the others.
-        let closed = ctx.close().context("its namespace does not go");
+        let closed = ctx.close().context("the namespace cannot be deleted");
         match result.and(closed) {
             Ok(()) => {
                 println!(

@@ -118,7 +118,7 @@ impl Workload {
             longest_pause <= pause_max,
             "a partition acknowledged nothing for {longest_pause:?}"
         );
-        ensure!(p99 < pause_max / 2, "one of a hundred records took {p99:?} or longer");
+        ensure!(p99 < pause_max / 2, "the p99 produce latency is {p99:?}");
         Ok(())
     }
 
@@ -128,13 +128,14 @@ impl Workload {
     /// If a record was lost, duplicated, reordered or not delivered.
     pub fn finish(self) -> Result<WorkloadResult> {
         self.stop_flag.store(true, Ordering::Relaxed);
-        let mut clients = self.thread.join().map_err(|_| anyhow!("the witness panicked"))?;
+        let mut clients =
+            self.thread.join().map_err(|_| anyhow!("the workload thread panicked"))?;
         // A gap is measured only when it ends.
         clients.wait_for_acks(READY_TIMEOUT)?;
         let (longest_pause, p99) = (clients.longest_pause(), clients.p99());
         let report = clients.finish(String::new);
         ensure!(report.violations.is_empty(), "{:#?}", report.examples);
-        ensure!(report.unknown == 0, "a client gave up on {} records", report.unknown);
+        ensure!(report.unknown == 0, "a client failed to deliver {} records", report.unknown);
         ensure!(report.acked > 0, "nothing was acknowledged");
         Ok(WorkloadResult { report, longest_pause, p99 })
     }

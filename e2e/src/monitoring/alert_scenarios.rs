@@ -265,7 +265,7 @@ impl Fixture {
         let mut files = files.map(|it| Ok(it?.path())).collect::<Result<Vec<_>>>()?;
         files.retain(|file| file.extension().is_some_and(|extension| extension == "log"));
         files.sort();
-        ensure!(files.len() >= 3, "there are only {files:?}");
+        ensure!(files.len() >= 3, "too few segments: {files:?}");
         Ok(files)
     }
 
@@ -313,13 +313,14 @@ fn elect_unclean(fixture: &mut Fixture) -> Result<()> {
     fixture.start(3)?;
     let is_offline =
         || Ok((fixture.cluster.partition_states(1, "pair")?[0].leader < 0).then_some(()));
-    wait_until("nobody leads", SHORT_TIMEOUT, is_offline)?;
+    wait_until("the partition has no leader", SHORT_TIMEOUT, is_offline)?;
     fixture.cluster.run_klamm("topic elect-leaders pair --unclean")?;
     fixture.start(2)
 }
 
 fn fill_disk(fixture: &mut Fixture) -> Result<()> {
-    let used = sum(&fixture.cluster.metrics()?, "klamm_log_bytes").context("it tells its size")?;
+    let used = sum(&fixture.cluster.metrics()?, "klamm_log_bytes")
+        .context("the log size metric is missing")?;
     fixture.fill(STORAGE_BYTES * 95 / 100 - used as usize)
 }
 
@@ -355,7 +356,7 @@ fn hang_disk(fixture: &mut Fixture) -> Result<()> {
     let strace: Process =
         Process::start("strace", strace.args(fixture.segments()?.last()), |_| None)?;
     let is_attached = || Ok(strace.recent_output().contains("attached").then_some(()));
-    wait_until("it is traced", SHORT_TIMEOUT, is_attached)
+    wait_until("strace is attached", SHORT_TIMEOUT, is_attached)
         .with_context(|| strace.recent_output())?;
     fixture.keep_alive.push(Box::new(strace));
     fixture.cluster.produce(&format!("{TOPIC} --acks 0"), "an order\n")
@@ -366,7 +367,10 @@ fn corrupt_segment(fixture: &mut Fixture) -> Result<()> {
     fixture.stop(1)?;
     OpenOptions::new().write(true).open(&fixture.segments()?[0])?.write_all_at(b"y", 5000)?;
     fixture.start(1)?;
-    ensure!(fixture.cluster.run_klamm(&format!("consume {TOPIC} -e")).is_err(), "it was served");
+    ensure!(
+        fixture.cluster.run_klamm(&format!("consume {TOPIC} -e")).is_err(),
+        "the corrupt batch was served"
+    );
     Ok(())
 }
 
@@ -414,7 +418,7 @@ mod tests {
 
     #[test]
     fn each_alert_has_a_scenario() {
-        let mut alerts = rule_names("alert").expect("there are rules");
+        let mut alerts = rule_names("alert").expect("the rules are readable");
         alerts.retain(|alert| !SCENARIOS.iter().any(|it| it.alerts.contains(&alert.as_str())));
         // These have rule tests only, because they take tens of thousands of requests.
         alerts.retain(|alert| !alert.ends_with("MemoryNearLimit"));

@@ -66,8 +66,9 @@ impl<'a> Alerts<'a> {
         });
         let fired = self.ever_in_state("firing")?;
         let unexpected = &(&fired - &self.expected) - &self.allowed;
-        result.with_context(|| format!("nobody is woken by {:?}", &self.expected - &fired))?;
-        ensure!(unexpected.is_empty(), "somebody is woken for nothing: {unexpected:?}");
+        result
+            .with_context(|| format!("these alerts did not fire: {:?}", &self.expected - &fired))?;
+        ensure!(unexpected.is_empty(), "unexpected alerts fired: {unexpected:?}");
         Ok(())
     }
 
@@ -79,7 +80,10 @@ impl<'a> Alerts<'a> {
         let names = all.iter().map(|alert| {
             let subject = SUBJECT_LABELS.iter().find_map(|label| alert.metric.get(*label));
             let name = alert.metric.get("alertname").context("an alert has a name")?;
-            Ok(format!("{name} of {}", subject.with_context(|| format!("{name} is about nobody"))?))
+            Ok(format!(
+                "{name} of {}",
+                subject.with_context(|| format!("{name} has no subject label"))?
+            ))
         });
         names.collect()
     }

@@ -60,7 +60,7 @@ pub fn check_local_cluster(duration: Duration, dir: &Path) -> Result<()> {
     // Create a lagging group and a failed request.
     cluster.klamm(&["consume", TOPIC, "--group", "billing-service", "--count", "1000"])?;
     let failed_request = cluster.klamm(&["topic", "describe", "order-plaecd"]);
-    ensure!(failed_request.is_err(), "there is no such topic");
+    ensure!(failed_request.is_err(), "describing a missing topic must fail");
     let prometheus = Prometheus::start(&[], &targets(&cluster, SCOPE[1]), Rules::AsShipped)?;
     let started_at = Instant::now();
     while started_at.elapsed() < duration {
@@ -119,7 +119,7 @@ pub fn check_dashboards(
                 && !optional.contains(&panel.title())
                 && !panel.title().starts_with("Schema")
             {
-                problems.push(format!("{title}: {} shows nothing", panel.title()));
+                problems.push(format!("{title}: {} has no data", panel.title()));
             }
             results.push((panel, result));
         }
@@ -143,10 +143,10 @@ fn check_rules(prometheus: &Prometheus) -> Result<Vec<String>> {
     }
     let failures = "sum(prometheus_rule_evaluation_failures_total) > 0";
     if !prometheus.query_instant(failures)?.is_empty() {
-        problems.push("a rule cannot be carried out".to_owned());
+        problems.push("a rule failed to evaluate".to_owned());
     }
     for target in prometheus.query_instant("up == 0")? {
-        problems.push(format!("{:?} does not answer", target.metric));
+        problems.push(format!("{:?} is down", target.metric));
     }
     Ok(problems)
 }

@@ -69,7 +69,7 @@ pub(super) fn html(title: &str, panels: &[(Panel, PanelResult)], time_range: (f6
 /// # Errors
 /// If the browser fails.
 pub(super) fn screenshot(page: &Path, height: u32) -> Result<Option<PathBuf>> {
-    if cache::is_skipped("the pictures", &[BROWSER])? {
+    if cache::is_skipped("the screenshots", &[BROWSER])? {
         return Ok(None);
     }
     let (profile, screenshot) = (tempfile::tempdir()?, page.with_extension("png"));
@@ -101,7 +101,7 @@ pub(super) fn height(panels: &[(Panel, PanelResult)]) -> u32 {
 fn tile(panel: &Panel, result: &PanelResult) -> (String, String) {
     let mut all = result.iter().flat_map(|(_, series)| series).flat_map(Series::points);
     let Some((_, value)) = all.next_back() else {
-        return ("#999".to_owned(), "not known".to_owned());
+        return ("#999".to_owned(), "no data".to_owned());
     };
     let mut steps = panel.list("/fieldConfig/defaults/thresholds/steps").iter();
     let reached = steps.rfind(|step| step["value"].as_f64().is_none_or(|from| value >= from));

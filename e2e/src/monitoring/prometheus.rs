@@ -181,7 +181,7 @@ impl Prometheus {
             .split("scrape_configs:\n")
             .nth(1)
             .and_then(|rest| rest.split_once("rule_files:"));
-        let (job, _) = job.context("the page has a job")?;
+        let (job, _) = job.context("the page has no scrape job")?;
         let kubeconfig = cache::run(env.command("printenv").arg("KUBECONFIG"))?;
         let with_kubeconfig = format!("role: pod, kubeconfig_file: {}", json!(kubeconfig.trim()));
         Self::with_job(env.prefix(), &job.replace("role: pod", &with_kubeconfig), rules)
@@ -211,8 +211,8 @@ impl Prometheus {
         let process = Process::start("prometheus", &mut wrap_command(prefix, &command), |_| None)?;
         let url = format!("http://{address}");
         let mut prometheus = Self { _dir: dir, tools, prefix: prefix.to_vec(), url, process };
-        let ready = wait_until("Prometheus answers", READY_TIMEOUT, || {
-            ensure!(prometheus.process.is_running()?, "it ended at once");
+        let ready = wait_until("Prometheus responds", READY_TIMEOUT, || {
+            ensure!(prometheus.process.is_running()?, "Prometheus exited during startup");
             Ok(prometheus.query_instant("vector(1)").ok().map(drop))
         });
         ready.with_context(|| prometheus.process.recent_output())?;
@@ -239,7 +239,7 @@ impl Prometheus {
     pub fn value(&self, query: &str) -> Result<f64> {
         match self.query_instant(query)?.iter().flat_map(Series::points).collect::<Vec<_>>()[..] {
             [(_, value)] => Ok(value),
-            ref others => bail!("{query} gives {} numbers", others.len()),
+            ref others => bail!("{query} returned {} values", others.len()),
         }
     }
 

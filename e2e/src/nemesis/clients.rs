@@ -83,7 +83,9 @@ impl Clients {
                     self.longest_pause = self.longest_pause.max(at - before);
                 }
                 if let HistoryEvent::Failed { partition, number, error } = &timed.event {
-                    println!("a client gave up on {number} of partition {partition}: {error}");
+                    println!(
+                        "a client failed to deliver record {number} of partition {partition}: {error}"
+                    );
                 }
                 self.checker.observe(*client, &timed.event);
             }
@@ -110,7 +112,7 @@ impl Clients {
     /// Waits until all partitions acknowledge records again.
     pub(crate) fn wait_for_acks(&mut self, timeout: Duration) -> Result<()> {
         let since = now_us();
-        wait_until("all partitions take records", timeout, || {
+        wait_until("all partitions acknowledge records", timeout, || {
             self.poll();
             Ok(self.acked_at.values().all(|at| *at > since).then_some(()))
         })
@@ -149,7 +151,7 @@ impl Clients {
         let known = self.end_offsets.len();
         ensure!(
             known == usize::try_from(self.history_client.partitions())?,
-            "the ends of {known} partitions are known"
+            "only {known} end offsets are known"
         );
         wait_until("the group has read everything", TIMEOUT, || {
             self.poll();

@@ -61,7 +61,7 @@ impl Fault {
     pub fn from_name(name: &str) -> Result<Self> {
         let names = || ALL.map(Self::name).join(", ");
         let matching = ALL.into_iter().find(|fault| fault.name() == name);
-        matching.with_context(|| format!("no fault {name}; there are {}", names()))
+        matching.with_context(|| format!("unknown fault {name}; expected one of {}", names()))
     }
 
     /// Returns the name used in reports and on the command line.
@@ -127,7 +127,7 @@ impl Nemesis {
             let fault = self.draw();
             *self.counts.entry(fault.name().to_owned()).or_default() += 1;
             self.inject(cluster, victim, fault)
-                .with_context(|| format!("{} of broker {victim}", fault.name()))?;
+                .with_context(|| format!("injecting {} into broker {victim}", fault.name()))?;
         }
         Ok(self.rng.duration(&PAUSE))
     }
@@ -192,7 +192,7 @@ impl Nemesis {
     fn undo_first(&mut self, cluster: &mut Cluster) -> Result<()> {
         let (id, fault) = self.active.remove(0);
         self.undo(cluster, id, fault)
-            .with_context(|| format!("the end of {} of broker {id}", fault.name()))
+            .with_context(|| format!("healing {} on broker {id}", fault.name()))
     }
 
     fn undo(&mut self, cluster: &mut Cluster, id: i32, fault: Fault) -> Result<()> {
@@ -223,14 +223,14 @@ impl Nemesis {
     }
 
     fn volume(&self, id: i32) -> Result<&Volume> {
-        self.volumes.get(usize::try_from(id - 1)?).context("the broker has no disk of its own")
+        self.volumes.get(usize::try_from(id - 1)?).context("the broker has no separate disk")
     }
 }
 
 fn set_delay(cluster: &mut Cluster, id: i32, delay: Duration) -> Result<()> {
-    cluster.network_mut().context("a delay needs a network of its own")?.delay(id, delay)
+    cluster.network_mut().context("a delay needs a private network")?.delay(id, delay)
 }
 
 fn network(cluster: &Cluster) -> Result<&crate::network::Network> {
-    cluster.network().context("a cut needs a network of its own")
+    cluster.network().context("a network partition needs a private network")
 }

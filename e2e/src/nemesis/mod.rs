@@ -150,7 +150,7 @@ pub fn run(
         report: clients.finish(|| cluster.recent_output()),
     };
     // Stop the brokers before unmounting their disks.
-    let network = cluster.into_network().context("the network was lent")?;
+    let network = cluster.into_network().context("the cluster has no private network")?;
     drop(nemesis);
     if let Some(store) = &store {
         store.check()?;

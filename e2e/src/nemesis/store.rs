@@ -86,7 +86,7 @@ impl Store {
     /// Checks that segments were uploaded, because otherwise the run proves nothing.
     pub(super) fn check(&self) -> Result<()> {
         let objects = self.server.object_count(BUCKET)?;
-        ensure!(objects > usize::try_from(PARTITIONS)?, "the bucket has {objects} objects");
+        ensure!(objects > usize::try_from(PARTITIONS)?, "the bucket has only {objects} objects");
         Ok(())
     }
 }

@@ -216,6 +216,6 @@ fn restart_all(cluster: &mut Cluster, clients: &mut Clients) -> Result<Duration>
     for id in cluster.ids() {
         cluster.wait_until_ready(id)?;
     }
-    cluster.wait_until_in_sync(TOPIC).context("after a loss")?;
+    cluster.wait_until_in_sync(TOPIC).context("recovering after the failure")?;
     Ok(elapsed)
 }

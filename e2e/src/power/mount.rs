@@ -39,7 +39,7 @@ impl MountedDisk {
         let disk = Arc::new(Mutex::new(Disk::new()));
         let filesystem = FuseDisk(Arc::clone(&disk));
         let session = fuser::spawn_mount(filesystem, dir, &Config::default());
-        Ok(Self { disk, _session: session.context("mounting a disk of ours")? })
+        Ok(Self { disk, _session: session.context("mounting the simulated disk")? })
     }
 
     /// Simulates a power loss. No process may have a file open.

@@ -105,7 +105,7 @@ impl S3Server {
         command.arg("posix").arg(&data);
         let mut process = Process::start("versitygw", &mut command, |_| None)?;
         let listening = wait_until("the S3 server listens", READY_TIMEOUT, || {
-            ensure!(process.is_running()?, "it ended at once");
+            ensure!(process.is_running()?, "the S3 server exited during startup");
             Ok(TcpStream::connect(("127.0.0.1", port)).ok())
         });
         listening.with_context(|| process.recent_output())?;

@@ -224,7 +224,7 @@ fn read_request(client: &mut TcpStream) -> Result<(String, Vec<u8>)> {
             break end + 4;
         }
         if read == 0 || request.len() > HEAD_MAX {
-            bail!("this is no request");
+            bail!("the request head is incomplete or too long");
         }
     };
     let head = std::str::from_utf8(&request[..end])?;
@@ -236,7 +236,7 @@ fn read_request(client: &mut TcpStream) -> Result<(String, Vec<u8>)> {
     };
     let len = header("content-length").map_or(Ok(0), |len| len.parse::<usize>())?;
     if header("transfer-encoding").is_some() || len > BODY_MAX {
-        bail!("nobody sends such bodies here");
+        bail!("chunked and oversized bodies are not supported");
     }
     if header("expect").is_some() {
         client.write_all(b"HTTP/1.1 100 Continue\r\n\r\n")?;

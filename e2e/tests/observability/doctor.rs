@@ -62,7 +62,7 @@ fn doctor_reports_exactly_the_injected_problems() -> Result<()> {
     let _consumer: Process =
         Process::start("shop", &mut cluster.command("consume orders -g shop")?, |_| None)?;
     let problems = under_load(&cluster, || run_doctor(&cluster, WATCH))?;
-    ensure!(problems.is_empty(), "all is well, and it finds {problems:#?}");
+    ensure!(problems.is_empty(), "findings in a healthy cluster: {problems:#?}");
 
     let _members = inject_problems(&cluster)?;
     let _legacy = connect_legacy_consumer(&cluster)?;
@@ -72,10 +72,7 @@ fn doctor_reports_exactly_the_injected_problems() -> Result<()> {
     let live = under_load(&cluster, || run_doctor(&cluster, WATCH))?;
     for problems in [live, run_doctor(&cluster, &format!("--report {report}"))?] {
         check_reported(INJECTED_FINDINGS, &problems)?;
-        ensure!(
-            problems.len() == INJECTED_FINDINGS.len(),
-            "it finds what nobody has planted: {problems:#?}"
-        );
+        ensure!(problems.len() == INJECTED_FINDINGS.len(), "unexpected findings: {problems:#?}");
     }
 
     cluster.kill(3)?;
@@ -83,7 +80,7 @@ fn doctor_reports_exactly_the_injected_problems() -> Result<()> {
         let is_offline = || {
             Ok(cluster.partition_states(id, "alone")?.iter().any(|it| it.leader < 0).then_some(()))
         };
-        wait_until("the others miss it", TIMEOUT, is_offline)?;
+        wait_until("the other brokers detect the failure", TIMEOUT, is_offline)?;
     }
     check_reported(BROKER_DOWN_FINDINGS, &run_doctor(&cluster, "--watch 0s")?)?;
     cluster.start_broker(3)?;
@@ -136,7 +133,7 @@ where
             cluster.produce("orders", &"x".repeat(20_000))?;
             std::thread::sleep(PRODUCE_INTERVAL);
         }
-        thread.join().expect("it does not panic")
+        thread.join().expect("the action does not panic")
     })
 }
 
@@ -149,7 +146,7 @@ fn run_doctor(cluster: &Cluster, options: &str) -> Result<BTreeMap<String, Strin
     let mut problems: BTreeMap<String, String> = BTreeMap::new();
     for finding in report["findings"].as_array().context("findings are a list")? {
         let text = |key: &str| finding[key].as_str().unwrap_or_default();
-        ensure!(!text("remedy").is_empty(), "nothing mends {finding}");
+        ensure!(!text("remedy").is_empty(), "finding without a remedy: {finding}");
         problems.entry(text("name").to_owned()).or_default().push_str(text("problem"));
     }
     ensure!(output.status.success() == problems.is_empty(), "{output:?}");
@@ -159,7 +156,7 @@ fn run_doctor(cluster: &Cluster, options: &str) -> Result<BTreeMap<String, Strin
 fn check_reported(expected: &[(&str, &str)], problems: &BTreeMap<String, String>) -> Result<()> {
     for (name, subject) in expected {
         let is_reported = problems.get(*name).is_some_and(|problem| problem.contains(subject));
-        ensure!(is_reported, "no {name} that names {subject}: {problems:#?}");
+        ensure!(is_reported, "no finding {name} that mentions {subject}: {problems:#?}");
     }
     Ok(())
 }

@@ -62,7 +62,7 @@ fn lag_matches_kafka_consumer_groups_before_and_after_failover() -> Result<()> {
     let _members = set_up_cases(&cluster)?;
     compare(&kafka, &cluster, CASES)?;
     cluster.kill(3)?;
-    compare(&kafka, &cluster, CASES).context("others lead and coordinate")
+    compare(&kafka, &cluster, CASES).context("after leader and coordinator failover")
 }
 
 #[test]
@@ -88,11 +88,11 @@ fn the_lag_in_time_is_accurate_to_a_second_and_ends_when_offsets_expire() -> Res
         std::thread::sleep((scrape * SCRAPE_INTERVAL).saturating_sub(start.elapsed()));
         let (actual, reported) = (age_s(), sum(&cluster.metrics()?, "klamm_group_lag_seconds"));
         if scrape >= 3 {
-            let error = reported.context("it is told")? - actual;
-            println!("the lag is {actual} s, and what is told is off by {error:.3} s");
+            let error = reported.context("the time lag metric is missing")? - actual;
+            println!("the lag is {actual} s; the metric is off by {error:.3} s");
             // Any other record would be off by at least 300 s.
             let tolerance = if cache::checks_time_limits() { 1.0 } else { 60.0 };
-            ensure!(error.abs() <= tolerance, "that is too much");
+            ensure!(error.abs() <= tolerance, "the error exceeds the tolerance");
         }
     }
     compare(&kafka, &cluster, &[("shop", "orders", None)])
@@ -161,7 +161,7 @@ fn create_compacted_topic(cluster: &Cluster) -> Result<()> {
         &[("cleanup.policy", "compact"), ("segment.ms", "1")],
     )?;
     cluster.produce("compacted -k key", "begins the next segment\n")?;
-    wait_until_every(POLL_INTERVAL, "it is compacted", TIMEOUT, || {
+    wait_until_every(POLL_INTERVAL, "the topic is compacted", TIMEOUT, || {
         Ok((cluster.run_klamm("consume compacted -e")?.lines().count() <= 2).then_some(()))
     })
 }
@@ -174,7 +174,7 @@ fn create_tiered_topic(cluster: &Cluster) -> Result<()> {
         ("klamm.remote.copy.max.lag.ms", "1000"),
     ];
     create_filled_topic(cluster, "tiered", 1, &settings)?;
-    wait_until_every(POLL_INTERVAL, "the bucket alone has it", TIMEOUT, || {
+    wait_until_every(POLL_INTERVAL, "the records are only in the bucket", TIMEOUT, || {
         let status: Value =
             serde_json::from_str(&cluster.run_klamm("tier status tiered -o json")?)?;
         Ok((status["topics"]["tiered"]["bucket"] == RECORDS).then_some(()))
@@ -192,15 +192,15 @@ fn compare(kafka: &Kafka, cluster: &Cluster, cases: &[Case]) -> Result<()> {
         });
         anyhow::Ok(reported.filter(|reported| !cases.contains(reported)).collect::<Vec<_>>())
     };
-    wait_until_every(POLL_INTERVAL, "metrics tell each lag", TIMEOUT, || {
+    wait_until_every(POLL_INTERVAL, "the metrics report each expected lag", TIMEOUT, || {
         Ok(mismatches()?.is_empty().then_some(()))
     })
-    .with_context(|| format!("they tell {:?}", mismatches()))?;
+    .with_context(|| format!("mismatches: {:?}", mismatches()))?;
     let expected = sum_lags(cases.iter().copied());
     for (tool, reported) in
         [("Kafka", kafka_lags(kafka, cluster)?), ("klamm", klamm_lags(cluster)?)]
     {
-        ensure!(reported == expected, "{tool} tells {reported:?}, and not {expected:?}");
+        ensure!(reported == expected, "{tool} reports {reported:?}, expected {expected:?}");
     }
     Ok(())
 }
@@ -224,7 +224,7 @@ fn kafka_lags(kafka: &Kafka, cluster: &Cluster) -> Result<Lags> {
         ["--bootstrap-server", &bootstrap, "--describe", "--all-groups", "--timeout", "60000"];
     let output = kafka.run_tool(GROUP_TOOL, &arguments)?;
     println!("{output}");
-    ensure!(!output.contains("Error: "), "the tool has failed");
+    ensure!(!output.contains("Error: "), "kafka-consumer-groups failed");
     Ok(sum_lags(output.lines().filter_map(
         |line| match line.split_whitespace().collect::<Vec<_>>()[..] {
             [group, topic, partition, _, _, lag, ..] if partition.parse::<i32>().is_ok() => {
@@ -242,7 +242,8 @@ fn klamm_lags(cluster: &Cluster) -> Result<Lags> {
         let group = group["name"].as_str().context("a group has a name")?;
         let output = cluster.run_klamm(&format!("group describe {group} -o json"))?;
         let output: Value = serde_json::from_str(&output)?;
-        let offsets = output["offsets"].as_array().context("it has a list of offsets")?.iter();
+        let offsets =
+            output["offsets"].as_array().context("the output has a list of offsets")?.iter();
         lags.extend(sum_lags(
             offsets.filter_map(|it| Some((group, it["topic"].as_str()?, it["lag"].as_i64()))),
         ));

@@ -28,7 +28,7 @@ fn inter_broker_requests_join_the_client_request_trace() -> Result<()> {
     let address = cluster.address(other);
     sample_all(address)?;
     // Before the change, no fast request was traced.
-    wait_until("the setting has arrived there", TIMEOUT, || {
+    wait_until("the broker has applied the setting", TIMEOUT, || {
         send_request(address, &DescribeClusterRequest::default(), TIMEOUT)?;
         Ok(collector
             .with_events(|entries| entries.iter().any(|it| it.event["name"] == "DescribeCluster"))
@@ -72,7 +72,9 @@ fn slow_request_is_logged_and_exported_with_the_same_trace_id() -> Result<()> {
     // On a busy machine, the leader and the ISR may have changed since the topic was created.
     let (leader, controller) =
         (cluster.wait_until_in_sync("orders")?[0].leader, cluster.controller()?);
-    let follower = (1..=3).find(|id| ![leader, controller].contains(id)).context("one is left")?;
+    let follower = (1..=3)
+        .find(|id| ![leader, controller].contains(id))
+        .context("one broker is neither leader nor controller")?;
     // The next record waits for the paused follower until it is removed from the ISR.
     cluster.set_paused(follower, true)?;
     producer.write("an order")?;
@@ -85,7 +87,7 @@ fn slow_request_is_logged_and_exported_with_the_same_trace_id() -> Result<()> {
 
     let [start_ms, end_ms] = ["start_ms", "end_ms"].map(|it| span[it].as_i64().unwrap_or_default());
     ensure!(test_start_ms <= start_ms && start_ms + 500 <= end_ms && end_ms <= now_ms(), "{span}");
-    let id = span["trace"].as_str().context("it has an id")?;
+    let id = span["trace"].as_str().context("the span has a trace id")?;
     let line = wait_for_log_line(&cluster, &format!("slow request request={id} api=\"Produce\""))?;
     println!("{line}\n{span}");
     ensure!(line.contains("client_id=\"klamm\"") && span["messaging.client.id"] == "klamm");
@@ -99,8 +101,10 @@ fn start() -> Result<Option<(Process<Value>, Cluster)>> {
     }
     let collector = library::collector()?;
     let first = wait_for_event(&collector, &json!({}))?;
-    let endpoint =
-        format!("klamm.trace.endpoint={}", first["endpoint"].as_str().context("it listens")?);
+    let endpoint = format!(
+        "klamm.trace.endpoint={}",
+        first["endpoint"].as_str().context("the collector reports its endpoint")?
+    );
     let settings = [&endpoint, "klamm.trace.sample.every=0", "klamm.slow.request.ms=500"];
     Ok(Some((collector, Cluster::start(3, &settings)?)))
 }
@@ -140,6 +144,6 @@ fn wait_for_event(collector: &Process<Value>, fields: &Value) -> Result<Value> {
 fn wait_for_log_line(cluster: &Cluster, text: &str) -> Result<String> {
     let line =
         || Ok(cluster.recent_output().lines().find(|line| line.contains(text)).map(str::to_owned));
-    wait_until(&format!("a broker says {text}"), TIMEOUT, line)
+    wait_until(&format!("a broker logs {text}"), TIMEOUT, line)
         .with_context(|| cluster.recent_output())
 }

@@ -71,8 +71,9 @@ fn pkcs12_stores_are_read_with_their_passwords() -> Result<()> {
 
 #[test]
 fn an_invalid_mapping_rule_is_reported_for_a_listener_with_tls() {
-    let error =
-        start(&["ssl.principal.mapping.rules=RULE:(a/b/"]).err().expect("it does not start");
+    let error = start(&["ssl.principal.mapping.rules=RULE:(a/b/"])
+        .err()
+        .expect("the broker does not start");
     assert_contains(
         &format!("{error:#}"),
         "listener MTLS: ssl.principal.mapping.rules: invalid pattern (a",

@@ -35,11 +35,12 @@ const LONG_OIDS: [&[u8]; 4] = [
 const ASCII: &str = "ab Z09  ,=+<>#;\"\\/@.'*\0\t\r\n\x7f";
 
 fn der(tag: u8, content: &[u8]) -> Vec<u8> {
-    let length = match u16::try_from(content.len()).expect("it is short").to_be_bytes() {
-        [0, low @ ..128] => vec![low],
-        [0, low] => vec![0x81, low],
-        [high, low] => vec![0x82, high, low],
-    };
+    let length =
+        match u16::try_from(content.len()).expect("the length fits in 16 bits").to_be_bytes() {
+            [0, low @ ..128] => vec![low],
+            [0, low] => vec![0x81, low],
+            [high, low] => vec![0x82, high, low],
+        };
     [&[tag], &length[..], content].concat()
 }
 

@@ -119,10 +119,10 @@ impl Model {
             }
             Step::Restart(node) => {
                 let index = node.id as usize;
-                assert_eq!(self.nodes[index].uid, node.uid, "another pod than was meant");
+                assert_eq!(self.nodes[index].uid, node.uid, "the step targets a different pod");
                 if self.nodes[index].is_running {
                     let has_lease = self.lease.as_ref().is_some_and(|it| it.broker == node.id);
-                    assert!(has_lease, "{} was ended without the lease", node.id);
+                    assert!(has_lease, "{} was deleted without the lease", node.id);
                 }
                 self.deleted.push(node.id);
                 self.ticks_since_delete[index] = Some(0);
@@ -135,7 +135,7 @@ impl Model {
                 self.lease = None;
                 true
             }
-            _ => panic!("{step:?} is no step of a roll"),
+            _ => panic!("{step:?} is not a rolling restart step"),
         }
     }
 
@@ -165,7 +165,7 @@ impl Model {
             }
         }
         let down = self.ticks_since_delete.iter().filter(|it| it.is_some()).count();
-        assert!(down <= 1, "{down} are away");
+        assert!(down <= 1, "{down} nodes are down");
     }
 
     /// Runs the rolling restart to completion. The operator crashes before each step whose number
@@ -185,7 +185,7 @@ impl Model {
             }
             self.tick();
         }
-        panic!("it does not end: {:?}", next_steps(&self.observe()));
+        panic!("the rolling restart does not finish: {:?}", next_steps(&self.observe()));
     }
 }
 
@@ -204,7 +204,7 @@ fn rolling_restart_resumes_after_a_crash_at_any_step() {
         for second in first..=12 {
             let mut model = Model::outdated();
             model.roll(&[first, second]);
-            assert_eq!(model.deleted, [2, 1, 0], "it died before {first} and {second}");
+            assert_eq!(model.deleted, [2, 1, 0], "crashed before steps {first} and {second}");
             assert_eq!(model.lease, None);
         }
     }
@@ -238,7 +238,8 @@ fn partition_without_a_leader_does_not_block_rejoining() {
     model.lease = Some(LeaseDescription { broker: 2, holder, remaining });
     let steps = |lagging| {
         let mut observed = model.observe();
-        let broker = &mut observed.kafka.as_mut().expect("they answer").quorum.brokers[2];
+        let broker =
+            &mut observed.kafka.as_mut().expect("the Kafka state is available").quorum.brokers[2];
         (broker.in_sync, broker.lagging) = (29, lagging);
         next_steps(&observed).steps
     };
@@ -295,7 +296,7 @@ fn only_stopped_pods_are_recreated_while_brokers_are_unreachable() {
     let mut observed = Model::outdated().observe();
     observed.kafka = Err(AdminError::Unreachable("nobody".to_owned()));
     assert_eq!(next_steps(&observed).steps, []);
-    let running = observed.running.as_mut().expect("they run");
+    let running = observed.running.as_mut().expect("the brokers exist");
     running.nodes[1].is_running = false;
     let node = running.nodes[1].clone();
     assert_eq!(next_steps(&observed).steps, [Step::Restart(node)]);

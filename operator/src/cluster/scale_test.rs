@@ -92,7 +92,7 @@ fn cluster(leaving: &[i32]) -> Cluster {
 
 #[test]
 fn surplus_nodes_are_drained_and_the_last_is_removed_first() {
-    let next = next_steps(&cluster(&[]), &five_nodes(3, 7)).expect("nothing is refused");
+    let next = next_steps(&cluster(&[]), &five_nodes(3, 7)).expect("there is no rejection");
     let [Step::Drain(ids, _), Step::RemoveNode(node)] = next.steps.as_slice() else {
         panic!("{next:?}");
     };
@@ -104,22 +104,23 @@ fn nodes_are_removed_only_from_the_ends_of_the_ordinal_range() {
     let removed_first = |declared: Range<i32>| {
         let (mut cluster, mut observed) = (cluster(&[]), five_nodes(5, 0));
         cluster.spec.set_pods(&declared);
-        let nodes = &mut observed.running.as_mut().expect("they run").nodes;
+        let nodes = &mut observed.running.as_mut().expect("the brokers exist").nodes;
         nodes.iter_mut().for_each(|node| node.is_leaving = !declared.contains(&node.id));
-        let next = next_steps(&cluster, &observed).expect("nothing is refused");
+        let next = next_steps(&cluster, &observed).expect("there is no rejection");
         match next.steps.as_slice() {
             [Step::Drain(..), Step::RemoveNode(node)] => node.id,
             steps => panic!("{steps:?}"),
         }
     };
     assert_eq!(removed_first(1..5), 0);
-    assert_eq!(removed_first(2..5), 0, "1 would leave a gap");
+    assert_eq!(removed_first(2..5), 0, "removing 1 would leave a gap");
     assert_eq!(removed_first(1..4), 4);
 }
 
 #[test]
 fn scale_down_below_a_replication_factor_is_rejected() {
-    let rejection = next_steps(&cluster(&[]), &five_nodes(2, 7)).expect_err("it is refused");
+    let rejection =
+        next_steps(&cluster(&[]), &five_nodes(2, 7)).expect_err("the scale-down is rejected");
     assert_eq!(rejection.reason, ClusterReason::ScaleDownRefused);
     assert!(rejection.message.contains("orders"), "{}", rejection.message);
 }
@@ -128,18 +129,18 @@ fn scale_down_below_a_replication_factor_is_rejected() {
 fn scale_down_keeps_the_quorum_fault_tolerant() {
     let scale_down = |is_leaving: fn(i32) -> bool| {
         let mut observed = five_nodes(5, 0);
-        observed.kafka.as_mut().expect("it is known").most_replicated_topic = None;
-        let nodes = &mut observed.running.as_mut().expect("they run").nodes;
+        observed.kafka.as_mut().expect("the Kafka state is available").most_replicated_topic = None;
+        let nodes = &mut observed.running.as_mut().expect("the brokers exist").nodes;
         nodes.iter_mut().for_each(|node| node.is_leaving = is_leaving(node.id));
         next_steps(&cluster(&[]), &observed).map_err(|rejection| rejection.message)
     };
     assert!(scale_down(|id| id >= 3).is_ok());
-    let two_voters = scale_down(|id| id >= 2).expect_err("two would be left");
+    let two_voters = scale_down(|id| id >= 2).expect_err("two voters would remain");
     assert!(
         two_voters.starts_with("nodes 0, 1, 2 are quorum voters, and only 2 would remain"),
         "{two_voters}"
     );
-    let no_voters = scale_down(|id| id < 3).expect_err("nobody else may vote");
+    let no_voters = scale_down(|id| id < 3).expect_err("no other node can vote");
     assert!(no_voters.contains("and only 0 would remain"), "{no_voters}");
     // A user who declares a single broker accepts that it tolerates no failure.
     assert!(scale_down(|id| id >= 1).is_ok());
@@ -154,9 +155,9 @@ fn voters_move_to_a_remaining_pool() {
         { "name": "old", "replicas": 3, "firstId": 2 },
     ]);
     cluster.spec.node_pools = serde_json::from_value(pools).expect("pools");
-    let nodes = &mut observed.running.as_mut().expect("they run").nodes;
+    let nodes = &mut observed.running.as_mut().expect("the brokers exist").nodes;
     nodes.iter_mut().for_each(|node| node.is_leaving = node.id < 2);
-    let next = next_steps(&cluster, &observed).expect("nothing is refused");
+    let next = next_steps(&cluster, &observed).expect("there is no rejection");
     assert_eq!(next.steps[0], Step::Drain([0, 1].into(), [2, 3, 4].into()));
 }
 
@@ -164,9 +165,9 @@ fn voters_move_to_a_remaining_pool() {
 fn drain_waits_for_the_replacement_node_to_join() {
     let (mut cluster, mut observed) = (cluster(&[]), five_nodes(5, 7));
     cluster.spec.set_pods(&(1..5));
-    observed.running.as_mut().expect("they run").nodes[0].is_leaving = true;
-    observed.kafka.as_mut().expect("it is known").quorum.brokers.truncate(4);
-    let next = next_steps(&cluster, &observed).expect("nothing is refused");
+    observed.running.as_mut().expect("the brokers exist").nodes[0].is_leaving = true;
+    observed.kafka.as_mut().expect("the Kafka state is available").quorum.brokers.truncate(4);
+    let next = next_steps(&cluster, &observed).expect("there is no rejection");
     assert_eq!(next, NextSteps::new(Vec::new(), "waiting for node 4 to join".to_owned()));
 }
 
@@ -174,17 +175,17 @@ fn drain_waits_for_the_replacement_node_to_join() {
 fn unregistered_node_is_removed_without_waiting() {
     let mut observed = five_nodes(4, 0);
     // Neither of the last two nodes ever registered, and one of them is no longer in the spec.
-    observed.kafka.as_mut().expect("it is known").quorum.brokers.truncate(3);
-    let next = next_steps(&cluster(&[]), &observed).expect("nothing is refused");
-    let last_step = next.steps.last().expect("there is something to do");
+    observed.kafka.as_mut().expect("the Kafka state is available").quorum.brokers.truncate(3);
+    let next = next_steps(&cluster(&[]), &observed).expect("there is no rejection");
+    let last_step = next.steps.last().expect("there is a step");
     assert!(matches!(last_step, Step::RemoveNode(node) if node.id == 4), "{last_step:?}");
 }
 
 #[test]
 fn volume_of_an_unregistered_node_is_deleted_before_its_pod() {
     let mut observed = five_nodes(4, 0);
-    observed.kafka.as_mut().expect("it is known").quorum.brokers.truncate(4);
-    let next = next_steps(&cluster(&[]), &observed).expect("nothing is refused");
+    observed.kafka.as_mut().expect("the Kafka state is available").quorum.brokers.truncate(4);
+    let next = next_steps(&cluster(&[]), &observed).expect("there is no rejection");
     let [Step::Drain(..), Step::RemoveVolume(4), Step::RemoveNode(node)] = next.steps.as_slice()
     else {
         panic!("{next:?}");
@@ -195,7 +196,7 @@ fn volume_of_an_unregistered_node_is_deleted_before_its_pod() {
 #[test]
 fn stopped_pod_is_recreated_during_a_scale_down() {
     let mut observed = five_nodes(4, 7);
-    let running = observed.running.as_mut().expect("they run");
+    let running = observed.running.as_mut().expect("the brokers exist");
     running.is_synced = true;
     (running.nodes[1].is_running, running.nodes[1].is_outdated) = (false, true);
     let node = running.nodes[1].clone();
@@ -207,7 +208,7 @@ fn stopped_pod_is_recreated_during_a_scale_down() {
 fn node_loss_blocks_neither_dynamic_config_nor_removal_of_its_broker() {
     let (mut cluster, mut observed) = (cluster(&[]), five_nodes(4, 7));
     cluster.spec.config.insert("log.retention.ms".to_owned(), "60000".to_owned());
-    let running = observed.running.as_mut().expect("they run");
+    let running = observed.running.as_mut().expect("the brokers exist");
     running.is_synced = true;
     (running.nodes[4].is_terminating, running.nodes[4].stuck_for) =
         (true, Some(Duration::from_secs(3600)));
@@ -218,7 +219,7 @@ fn node_loss_blocks_neither_dynamic_config_nor_removal_of_its_broker() {
     };
     assert_eq!(ids, &BTreeSet::from([4]));
     // A node that stays in the spec is waited for, or gets a new volume.
-    observed.running.as_mut().expect("they run").nodes[4].is_leaving = false;
+    observed.running.as_mut().expect("the brokers exist").nodes[4].is_leaving = false;
     let steps = plan(&cluster, &observed, NOW).steps;
     assert!(matches!(*steps, [Step::AlterDynamicConfig(_), Step::ReplaceVolume(_)]), "{steps:?}");
 }
@@ -229,7 +230,7 @@ fn cancelled_scale_down_rebalances_and_cancels_the_drain() {
     if let Ok(kafka) = &mut observed.kafka {
         kafka.quorum.brokers[4].drain = DrainMode::All;
     }
-    let next = next_steps(&cluster(&[4]), &observed).expect("nothing is refused");
+    let next = next_steps(&cluster(&[4]), &observed).expect("there is no rejection");
     assert_eq!(next.steps, [Step::Balance, Step::CancelDrain(4)]);
     // A drain that a user started is left alone.
     assert_eq!(next_steps(&cluster(&[]), &observed), Ok(NextSteps::default()));
@@ -239,9 +240,9 @@ fn cancelled_scale_down_rebalances_and_cancels_the_drain() {
 fn replication_factor_is_checked_only_until_all_drains_have_started() {
     let is_pending = |remaining, drained: &[usize]| {
         let mut observed = five_nodes(remaining, 7);
-        let quorum = &mut observed.kafka.as_mut().expect("it is known").quorum;
+        let quorum = &mut observed.kafka.as_mut().expect("the Kafka state is available").quorum;
         drained.iter().for_each(|id| quorum.brokers[*id].drain = DrainMode::All);
-        has_pending_drain(observed.running.as_ref().expect("they run"), quorum)
+        has_pending_drain(observed.running.as_ref().expect("the brokers exist"), quorum)
     };
     assert!(is_pending(3, &[]) && is_pending(3, &[4]));
     assert!(!is_pending(3, &[3, 4]) && !is_pending(5, &[]));
@@ -251,13 +252,14 @@ fn replication_factor_is_checked_only_until_all_drains_have_started() {
 fn cancelled_scale_down_keeps_every_leaving_node() {
     let (mut cluster, mut observed) = (cluster(&[3, 4]), five_nodes(5, 7));
     let drain = |observed: &mut Observed, id: usize, drain| {
-        observed.kafka.as_mut().expect("it is known").quorum.brokers[id].drain = drain;
+        observed.kafka.as_mut().expect("the Kafka state is available").quorum.brokers[id].drain =
+            drain;
     };
     [3, 4].into_iter().for_each(|id| drain(&mut observed, id, DrainMode::All));
     for id in [3, 4] {
-        let next = next_steps(&cluster, &observed).expect("nothing is refused");
+        let next = next_steps(&cluster, &observed).expect("there is no rejection");
         assert_eq!(next.steps, [Step::Balance, Step::CancelDrain(id)]);
-        drain(&mut observed, usize::try_from(id).expect("it is small"), DrainMode::None);
+        drain(&mut observed, usize::try_from(id).expect("the ID is not negative"), DrainMode::None);
         let (plan, outcome) = (Plan::default(), Outcome::default());
         cluster.status = Some(status(&cluster, &observed, &plan, &outcome, NOW));
     }
@@ -270,8 +272,9 @@ fn stable_cluster(count: i32, voters: &[i32]) -> (Cluster, Observed) {
     let (mut cluster, mut observed) = (cluster(&[]), with_nodes(count, count, 30));
     cluster.spec.set_pods(&(0..count));
     let ready = |id: i32| BrokerStatus { id, state: BrokerState::Ready, pod: None };
-    cluster.status.as_mut().expect("it has one").brokers = (0..count).map(ready).collect();
-    let quorum = &mut observed.kafka.as_mut().expect("it is known").quorum;
+    cluster.status.as_mut().expect("the Cluster has a status").brokers =
+        (0..count).map(ready).collect();
+    let quorum = &mut observed.kafka.as_mut().expect("the Kafka state is available").quorum;
     quorum.brokers.iter_mut().for_each(|it| it.is_voter = voters.contains(&it.id));
     (cluster, observed)
 }
@@ -281,7 +284,7 @@ fn stable_cluster(count: i32, voters: &[i32]) -> (Cluster, Observed) {
 #[test]
 fn returning_node_is_added_as_a_voter_before_any_restart() {
     let (mut cluster, mut observed) = stable_cluster(3, &[0]);
-    let running = observed.running.as_mut().expect("they run");
+    let running = observed.running.as_mut().expect("the brokers exist");
     (running.is_synced, running.nodes[0].is_outdated) = (true, true);
     let steps = plan(&cluster, &observed, NOW).steps;
     let [
@@ -295,7 +298,7 @@ fn returning_node_is_added_as_a_voter_before_any_restart() {
     };
     assert_eq!(nodes, &BTreeSet::from([1, 2]));
     // A node that has just started may still be requesting its vote.
-    let reported = &mut cluster.status.as_mut().expect("it has one").brokers;
+    let reported = &mut cluster.status.as_mut().expect("the Cluster has a status").brokers;
     reported[1].state = BrokerState::Starting;
     assert_eq!(missing_voters_step(&cluster, &observed), Some(Step::AddVoters([2].into())));
 }
@@ -314,7 +317,7 @@ fn ninth_broker_adds_two_voters() {
 fn undesignated_voter_is_added_again_after_disk_replacement() {
     let (cluster, mut observed) = stable_cluster(6, &[0, 1, 2, 4]);
     assert_eq!(missing_voters_step(&cluster, &observed), None);
-    observed.kafka.as_mut().expect("it is known").quorum.voters = (0..5).collect();
+    observed.kafka.as_mut().expect("the Kafka state is available").quorum.voters = (0..5).collect();
     assert_eq!(missing_voters_step(&cluster, &observed), Some(Step::AddVoters([3].into())));
 }
 
@@ -323,8 +326,8 @@ fn no_voter_is_added_during_scale_down_or_disruption_or_while_it_is_down() {
     let (cluster, observed) = stable_cluster(4, &[0, 1]);
     let step_after = |change: fn(&mut RunningBrokers, &mut QuorumStatus)| {
         let mut observed = observed.clone();
-        let running = observed.running.as_mut().expect("they run");
-        change(running, &mut observed.kafka.as_mut().expect("it is known").quorum);
+        let running = observed.running.as_mut().expect("the brokers exist");
+        change(running, &mut observed.kafka.as_mut().expect("the Kafka state is available").quorum);
         missing_voters_step(&cluster, &observed)
     };
     assert_eq!(step_after(|_, _| {}), Some(Step::AddVoters([2].into())));
@@ -358,11 +361,11 @@ fn removed_node_is_unregistered_once_it_has_stopped() {
 #[test]
 fn undeclared_nodes_with_replicas_are_reported() {
     let mut observed = five_nodes(5, 7);
-    let running = observed.running.as_mut().expect("they run");
+    let running = observed.running.as_mut().expect("the brokers exist");
     running.is_synced = true;
     let rejections = |observed: &Observed| plan(&cluster(&[]), observed, NOW).rejections;
     assert_eq!(rejections(&observed), []);
-    observed.running.as_mut().expect("they run").nodes.truncate(3);
+    observed.running.as_mut().expect("the brokers exist").nodes.truncate(3);
     let reported = rejections(&observed);
     assert!(
         reported[0].message.starts_with("nodes 3, 4 hold data but are not in the spec"),

@@ -71,7 +71,7 @@ fn unapplied_spec_is_reported_as_rolling() {
     assert_eq!(get_condition(&one_broker(false), READY), "True Available 1 of 1 brokers are ready");
     assert_eq!(get_condition(&one_broker(false), RECONCILING), "");
     let mut unsynced = one_broker(false);
-    unsynced.running.as_mut().expect("it runs").is_synced = false;
+    unsynced.running.as_mut().expect("the broker exists").is_synced = false;
     for observed in [one_broker(true), unsynced] {
         assert!(get_condition(&observed, READY).starts_with("True Rolling"));
         assert!(get_condition(&observed, RECONCILING).starts_with("True Rolling"));
@@ -92,14 +92,14 @@ fn ready_message_says_what_the_operator_waits_for() {
 fn pending_restart_hides_neither_a_second_failure_nor_a_lost_quorum() {
     let get_condition = |down: i32, is_reachable: bool| {
         let mut observed = one_broker(true);
-        let running = observed.running.as_mut().expect("it runs");
+        let running = observed.running.as_mut().expect("the broker exists");
         let node = |id: i32| RunningNode { id, is_ready: id >= down, ..running.nodes[0].clone() };
         (running.count, running.nodes) = (3, (0..3).map(node).collect());
         // The stale broker list of the remaining brokers.
         observed.description =
             Ok(ClusterDescription { brokers: vec![0, 1, 2], ..ClusterDescription::default() });
         if !is_reachable {
-            observed.kafka = Err(AdminError::Unreachable("nobody leads".to_owned()));
+            observed.kafka = Err(AdminError::Unreachable("no leader".to_owned()));
         }
         let plan = Plan { progress: Some("so it is".to_owned()), ..Plan::default() };
         condition(&observed, &plan, &Outcome::default(), false, READY)
@@ -130,7 +130,7 @@ fn cluster_id_is_not_taken_from_an_earlier_clusters_brokers() {
 #[test]
 fn fenced_broker_is_not_a_failure() {
     let mut observed = one_broker(false);
-    let node = &mut observed.running.as_mut().expect("it runs").nodes[0];
+    let node = &mut observed.running.as_mut().expect("the broker exists").nodes[0];
     (node.is_fenced, node.is_ready) = (true, false);
     let get_condition =
         |type_: &str| condition(&observed, &Plan::default(), &Outcome::default(), false, type_);
@@ -178,8 +178,8 @@ fn bucket_errors_name_cluster_fields_instead_of_broker_settings() {
         let bucket = Some(report.map(str::to_owned).map_err(str::to_owned));
         let observed = Observed { bucket, ..one_broker(false) };
         let status = status(&cluster, &observed, &Plan::default(), &Outcome::default(), NOW);
-        let matching =
-            conditions::get(&status.conditions, TIERED_STORAGE_READY).expect("it is told");
+        let matching = conditions::get(&status.conditions, TIERED_STORAGE_READY)
+            .expect("the condition is set");
         format!("{:?} {} {}", matching.status, matching.reason, matching.message)
     };
     assert_eq!(get_condition(Ok("")), "True BucketAnswers ");

@@ -80,7 +80,7 @@ fn rollback_or_further_upgrade_restarts_the_soak_period() {
 #[test]
 fn upgrade_is_not_finalized_while_a_broker_is_down() {
     let mut unready = one_broker(Some(3));
-    unready.running.as_mut().expect("it runs").nodes[0].is_ready = false;
+    unready.running.as_mut().expect("the broker exists").nodes[0].is_ready = false;
     assert_eq!(final_steps(None, &[(0, one_broker(Some(3))), (30, unready)]), []);
     assert_eq!(
         final_steps(None, &[(0, one_broker(Some(3))), (30, one_broker(Some(3)))]),
@@ -100,12 +100,12 @@ fn finalize_pending_message_gives_start_and_deadline() {
         let status =
             status(&cluster, &one_broker(Some(3)), &Plan::default(), &Outcome::default(), now);
         let pending = status.conditions.into_iter().find(|it| it.type_ == "FinalizePending");
-        pending.expect("it is told").message
+        pending.expect("the condition is set").message
     };
     let automatic = message(json!({}));
     assert!(automatic.contains("since 1970-01-01T00:00:00Z"), "{automatic}");
     assert!(automatic.contains("after 1970-01-02T00:00:00Z,"), "{automatic}");
-    assert!(!automatic.contains("hint: "), "there is nothing to do: {automatic}");
+    assert!(!automatic.contains("hint: "), "no action is needed: {automatic}");
     let manual = message(json!({ "finalizeAfter": "Manual" }));
     assert!(manual.ends_with("; hint: `klamm cluster finalize`"), "{manual}");
 }

@@ -105,7 +105,7 @@ mod tests {
     #[test]
     fn lag_counts_only_retained_records() {
         assert_eq!(position_of(0, 10, Some(4)).lag(), Some(6));
-        assert_eq!(position_of(8, 10, Some(4)).lag(), Some(2), "retention dropped 4 to 7");
+        assert_eq!(position_of(8, 10, Some(4)).lag(), Some(2), "retention deleted 4 to 7");
         assert_eq!(position_of(0, 10, Some(12)).lag(), Some(0), "the log was truncated");
         assert_eq!(position_of(0, 10, None).lag(), None);
     }
@@ -132,11 +132,15 @@ mod tests {
             BTreeMap::from([(Partition::new("a", 0), position_of(0, end, Some(committed)))])
         };
         assert_eq!(progress.update(&positions(1, 10), 100), 100);
-        assert_eq!(progress.update(&positions(1, 20), 200), 100, "the log grew, the group stands");
+        assert_eq!(progress.update(&positions(1, 20), 200), 100, "the log grew without a commit");
         assert_eq!(progress.update(&positions(2, 20), 300), 300);
         assert_eq!(progress.update(&positions(20, 20), 400), 400);
-        assert_eq!(progress.update(&positions(20, 20), 500), 500, "nothing to read is no stall");
+        assert_eq!(progress.update(&positions(20, 20), 500), 500, "zero lag is not a stall");
         let mut restarted = Progress::new(100);
-        assert_eq!(restarted.update(&positions(1, 10), 900), 100, "a restart ends no stall");
+        assert_eq!(
+            restarted.update(&positions(1, 10), 900),
+            100,
+            "a restart does not reset the stall time"
+        );
     }
 }

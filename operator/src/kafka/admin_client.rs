@@ -602,7 +602,7 @@ fn group_state(name: &str) -> GroupState {
 }
 
 /// Converts a client error to an [`AdminError`].
-#[expect(clippy::needless_pass_by_value, reason = "it is what map_err hands over")]
+#[expect(clippy::needless_pass_by_value, reason = "the signature must fit map_err")]
 fn admin_error(error: client::Error) -> AdminError {
     let Some(code) = error.code() else { return AdminError::Unreachable(error.to_string()) };
     let kind = match code.name() {

@@ -495,7 +495,7 @@ mod tests {
         cache.on_applied(WatchedKind::Pod, relabeled.clone());
         assert_eq!(counts(&cache), [0, 1]);
         cache.on_deleted(WatchedKind::Pod, &relabeled);
-        assert!(cache.by_cluster.is_empty(), "nothing is kept of who has nothing");
+        assert!(cache.by_cluster.is_empty(), "a Cluster without objects has no index entry");
     }
 
     #[test]

@@ -177,7 +177,7 @@ impl Store {
 type ApiError = (StatusCode, &'static str);
 
 fn not_found() -> ApiError {
-    (StatusCode::NOT_FOUND, "there is none")
+    (StatusCode::NOT_FOUND, "not found")
 }
 
 async fn handle(
@@ -237,7 +237,7 @@ fn dispatch(
             return Ok(store.store(path, body));
         }
         (&Method::DELETE, _) => store.objects.remove(path).ok_or_else(not_found)?,
-        (_, _) => return Err((StatusCode::METHOD_NOT_ALLOWED, "nobody asks this")),
+        (_, _) => return Err((StatusCode::METHOD_NOT_ALLOWED, "method not allowed")),
     };
     store.writes.push(format!("{method} {path}"));
     Ok(result)

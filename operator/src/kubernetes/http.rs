@@ -102,16 +102,16 @@ mod tests {
     #[test]
     fn unspecified_address_accepts_ipv4_and_ipv6() {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_io().build();
-        let runtime = runtime.expect("a runtime");
+        let runtime = runtime.expect("the runtime starts");
         let bind = listen((Ipv4Addr::UNSPECIFIED, 0).into());
-        let listener = runtime.block_on(bind).expect("a port");
-        let port = listener.local_addr().expect("an address").port();
+        let listener = runtime.block_on(bind).expect("the listener binds");
+        let port = listener.local_addr().expect("the listener has an address").port();
         for host in [IpAddr::from(Ipv4Addr::LOCALHOST), IpAddr::from(Ipv6Addr::LOCALHOST)] {
             if TcpListener::bind((host, 0)).is_err() {
-                println!("this machine does not have {host}");
+                println!("this host does not have {host}");
                 continue;
             }
-            TcpStream::connect((host, port)).expect("it listens there");
+            TcpStream::connect((host, port)).expect("the listener accepts connections");
         }
     }
 }

@@ -285,21 +285,22 @@ mod tests {
     #[test]
     fn timed_out_request_is_retried_on_a_new_connection() {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
-        let runtime = runtime.expect("a runtime");
+        let runtime = runtime.expect("the runtime starts");
         tokio::task::LocalSet::new().block_on(&runtime, async {
-            let server = tokio::net::TcpListener::bind("127.0.0.1:0").await.expect("a port");
-            let address = server.local_addr().expect("an address");
-            let uri = format!("http://{address}").parse().expect("it is an address");
+            let server =
+                tokio::net::TcpListener::bind("127.0.0.1:0").await.expect("the listener binds");
+            let address = server.local_addr().expect("the listener has an address");
+            let uri = format!("http://{address}").parse().expect("the URI is valid");
             let mut config = kube::Config::new(uri);
             // Otherwise, the client loads the host's root certificates.
             config.root_cert = Some(Vec::new());
-            let client = Client::try_from(config).expect("a client");
+            let client = Client::try_from(config).expect("the client is created");
             let real = World::real(RealOptions::default());
             let clock = Arc::new(FastClock(real.clock.clone()));
             let leadership = Leadership::new(World { clock, ..real });
             let connections = async {
-                let first = server.accept().await.expect("a connection");
-                let second = server.accept().await.expect("another one");
+                let first = server.accept().await.expect("a first connection");
+                let second = server.accept().await.expect("a second connection");
                 drop((first, second));
             };
             tokio::select! {

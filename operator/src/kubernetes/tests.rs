@@ -78,8 +78,8 @@ impl Fixture {
         let cluster = self
             .server
             .object(WatchedKind::Resource(Kind::Cluster), "demo")
-            .expect("the Cluster is there");
-        serde_json::from_value(cluster).expect("it reads")
+            .expect("the Cluster exists");
+        serde_json::from_value(cluster).expect("the Cluster is valid")
     }
 
     /// Updates the cache from the API server, as the watches would.
@@ -104,7 +104,7 @@ impl Fixture {
                 return;
             }
         }
-        panic!("it writes on and on: {:#?}", self.server.writes());
+        panic!("the writes do not stop: {:#?}", self.server.writes());
     }
 
     /// Returns the status, reason and message of one of the Cluster's conditions.
@@ -112,7 +112,7 @@ impl Fixture {
         let cluster = self
             .server
             .object(WatchedKind::Resource(Kind::Cluster), "demo")
-            .expect("the Cluster is there");
+            .expect("the Cluster exists");
         let conditions = cluster["status"]["conditions"].as_array().cloned().unwrap_or_default();
         let actual = conditions.iter().find(|it| it["type"] == type_);
         let text = |it: &Value, key: &str| it[key].as_str().unwrap_or_default().to_owned();
@@ -162,7 +162,7 @@ fn managed_labels() -> Value {
 
 fn run(test: impl AsyncFnOnce(Fixture)) {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
-    let runtime = runtime.expect("a runtime");
+    let runtime = runtime.expect("the runtime starts");
     let local = tokio::task::LocalSet::new();
     local.block_on(&runtime, async { test(Fixture::new("klamm:1", ApiServer::default())).await });
 }
@@ -189,7 +189,7 @@ fn each_object_of_a_new_cluster_is_written_once() {
         let mut unique = writes.clone();
         unique.sort();
         unique.dedup();
-        assert_eq!(writes.len(), unique.len(), "something was written twice: {writes:#?}");
+        assert_eq!(writes.len(), unique.len(), "an object was written twice: {writes:#?}");
     });
 }
 
@@ -197,7 +197,8 @@ fn each_object_of_a_new_cluster_is_written_once() {
 fn fields_and_objects_removed_from_the_spec_are_deleted() {
     run(async |mut fixture| {
         let selector = |fixture: &Fixture| {
-            let set = fixture.server.object(WatchedKind::StatefulSet, "demo").expect("it is there");
+            let set =
+                fixture.server.object(WatchedKind::StatefulSet, "demo").expect("the object exists");
             set["spec"]["template"]["spec"]["nodeSelector"].clone()
         };
         fixture.declare(&spec_with(json!({ "template": { "nodeSelector": { "disk": "fast" } } })));
@@ -205,8 +206,12 @@ fn fields_and_objects_removed_from_the_spec_are_deleted() {
         assert_eq!(selector(&fixture), json!({ "disk": "fast" }));
         fixture.declare(&spec_with(json!({ "disruption": { "pdb": false } })));
         fixture.settle().await;
-        assert_eq!(selector(&fixture), Value::Null, "a field");
-        assert_eq!(fixture.server.object(WatchedKind::DisruptionBudget, "demo"), None, "an object");
+        assert_eq!(selector(&fixture), Value::Null, "the field is removed");
+        assert_eq!(
+            fixture.server.object(WatchedKind::DisruptionBudget, "demo"),
+            None,
+            "the object is deleted"
+        );
     });
 }
 
@@ -215,14 +220,18 @@ fn manual_changes_are_reverted() {
     run(async |mut fixture| {
         fixture.declare(&three_brokers());
         fixture.settle().await;
-        let mut changed =
-            fixture.server.remove(WatchedKind::Service, "demo-bootstrap").expect("it is there");
+        let mut changed = fixture
+            .server
+            .remove(WatchedKind::Service, "demo-bootstrap")
+            .expect("the object exists");
         let port = changed["spec"]["ports"][0]["port"].take();
         changed["spec"]["ports"][0]["port"] = json!(80);
         fixture.server.put(WatchedKind::Service, changed);
         fixture.settle().await;
-        let restored =
-            fixture.server.object(WatchedKind::Service, "demo-bootstrap").expect("it is there");
+        let restored = fixture
+            .server
+            .object(WatchedKind::Service, "demo-bootstrap")
+            .expect("the object exists");
         assert_eq!(restored["spec"]["ports"][0]["port"], port);
     });
 }
@@ -234,8 +243,10 @@ fn foreign_object_is_not_modified() {
         fixture.server.put(WatchedKind::Service, foreign);
         fixture.declare(&three_brokers());
         fixture.settle().await;
-        let actual =
-            fixture.server.object(WatchedKind::Service, "demo-bootstrap").expect("it is there");
+        let actual = fixture
+            .server
+            .object(WatchedKind::Service, "demo-bootstrap")
+            .expect("the object exists");
         assert_eq!(actual["spec"]["ports"], json!([{ "port": 80 }]));
         let ready = fixture.condition("Ready");
         assert!(
@@ -262,7 +273,7 @@ fn object_of_an_earlier_cluster_blocks_and_an_orphan_is_adopted() {
         fixture.server.put(WatchedKind::Service, service("demo-brokers", None, &managed_labels()));
         fixture.settle().await;
         let actual =
-            fixture.server.object(WatchedKind::Service, "demo-brokers").expect("it is there");
+            fixture.server.object(WatchedKind::Service, "demo-brokers").expect("the object exists");
         assert_eq!(actual["metadata"]["ownerReferences"][0]["uid"], "demo-1");
     });
 }
@@ -319,7 +330,8 @@ fn brokers_keep_their_image_until_the_spec_changes() {
         fixture.settle().await;
         let mut newer = Fixture::new("klamm:2", fixture.server.clone());
         let image = |fixture: &Fixture| {
-            let set = fixture.server.object(WatchedKind::StatefulSet, "demo").expect("it is there");
+            let set =
+                fixture.server.object(WatchedKind::StatefulSet, "demo").expect("the object exists");
             set["spec"]["template"]["spec"]["containers"][0]["image"].clone()
         };
         newer.settle().await;
@@ -365,8 +377,10 @@ fn removed_pool_keeps_its_nodes_until_they_are_drained() {
         fixture.settle().await;
         assert_eq!(replicas(&fixture, "demo-third"), None);
         assert_eq!(replicas(&fixture, "demo-old"), Some(json!(2)));
-        let files =
-            fixture.server.object(WatchedKind::ConfigMap, "demo-brokers").expect("it is there");
+        let files = fixture
+            .server
+            .object(WatchedKind::ConfigMap, "demo-brokers")
+            .expect("the object exists");
         let files: Vec<&String> = files["data"].as_object().expect("files").keys().collect();
         let count = |pool: &str| files.iter().filter(|it| it.contains(pool)).count();
         assert_eq!(
@@ -376,7 +390,7 @@ fn removed_pool_keeps_its_nodes_until_they_are_drained() {
         );
         // The old pool's nodes have been removed.
         let mut set =
-            fixture.server.remove(WatchedKind::StatefulSet, "demo-old").expect("it is there");
+            fixture.server.remove(WatchedKind::StatefulSet, "demo-old").expect("the object exists");
         set["spec"]["replicas"] = json!(0);
         fixture.server.put(WatchedKind::StatefulSet, set);
         fixture.declare(&pools(&[("new", 200), ("third", 50)]));
@@ -397,7 +411,8 @@ fn pool_added_back_with_other_roles_waits_for_its_old_nodes() {
         declared["nodePools"][0]["roles"] = json!("Broker");
         fixture.declare(&declared);
         fixture.settle().await;
-        let set = fixture.server.object(WatchedKind::StatefulSet, "demo-old").expect("it is there");
+        let set =
+            fixture.server.object(WatchedKind::StatefulSet, "demo-old").expect("the object exists");
         let recorded_pool = set["metadata"]["annotations"]["klamm.io/pool"].to_string();
         assert!(recorded_pool.contains("Combined"), "{recorded_pool}");
     });
@@ -410,7 +425,8 @@ fn only_pool_cannot_be_replaced_by_one_with_the_same_ids() {
         fixture.settle().await;
         fixture.declare(&pools(&[("new", 0)]));
         fixture.settle().await;
-        let set = fixture.server.object(WatchedKind::StatefulSet, "demo-old").expect("it is there");
+        let set =
+            fixture.server.object(WatchedKind::StatefulSet, "demo-old").expect("the object exists");
         assert_eq!(set["spec"]["replicas"], 2);
         assert_eq!(fixture.server.object(WatchedKind::StatefulSet, "demo-new"), None);
         assert_eq!(fixture.server.object(WatchedKind::StatefulSet, "demo"), None);
@@ -426,7 +442,7 @@ fn stateful_set_without_a_pool_annotation_is_kept() {
         fixture.declare(&pools(&[("old", 0), ("new", 200)]));
         fixture.settle().await;
         let mut set =
-            fixture.server.remove(WatchedKind::StatefulSet, "demo-old").expect("it is there");
+            fixture.server.remove(WatchedKind::StatefulSet, "demo-old").expect("the object exists");
         set["spec"]["replicas"] = json!(0);
         set["metadata"]["annotations"] = json!({});
         fixture.server.put(WatchedKind::StatefulSet, set);
@@ -440,7 +456,8 @@ fn stateful_set_without_a_pool_annotation_is_kept() {
 fn hibernated_nodes_do_not_count_as_removed() {
     run(async |mut fixture| {
         let replicas = |fixture: &Fixture| {
-            let set = fixture.server.object(WatchedKind::StatefulSet, "demo").expect("it is there");
+            let set =
+                fixture.server.object(WatchedKind::StatefulSet, "demo").expect("the object exists");
             set["spec"]["replicas"].clone()
         };
         fixture.declare(&three_brokers());
@@ -467,7 +484,7 @@ fn topic_has_a_finalizer_only_while_its_deletion_needs_cleanup() {
             let topic = fixture
                 .server
                 .object(WatchedKind::Resource(Kind::Topic), name)
-                .expect("it is there");
+                .expect("the object exists");
             topic["metadata"]["finalizers"].clone()
         };
         fixture.server.put(WatchedKind::Resource(Kind::Topic), topic("goes", "Delete"));
@@ -476,8 +493,10 @@ fn topic_has_a_finalizer_only_while_its_deletion_needs_cleanup() {
         assert_eq!(finalizers(&fixture, "goes"), json!([FINALIZER]));
         assert_eq!(finalizers(&fixture, "stays"), Value::Null);
         // The Topic's Cluster does not exist, so there is nothing to delete or wait for.
-        let mut deleting =
-            fixture.server.remove(WatchedKind::Resource(Kind::Topic), "goes").expect("it is there");
+        let mut deleting = fixture
+            .server
+            .remove(WatchedKind::Resource(Kind::Topic), "goes")
+            .expect("the object exists");
         deleting["metadata"]["deletionTimestamp"] = json!("2026-01-01T00:00:00Z");
         fixture.server.put(WatchedKind::Resource(Kind::Topic), deleting);
         fixture.settle().await;
@@ -509,7 +528,7 @@ fn uninstall_removes_finalizers_despite_conflicts() {
             let topic = fixture
                 .server
                 .object(WatchedKind::Resource(Kind::Topic), name)
-                .expect("it is there");
+                .expect("the object exists");
             assert_eq!(topic["metadata"]["finalizers"], json!([]));
         }
     });

@@ -94,7 +94,7 @@ async fn remove_under_lease(world: &World, options: &Options) -> Result<usize, S
     let removed = tokio::select! {
         biased;
         removed = remove_all_finalizers(&client, world, options, is_leader) => removed,
-        () = lease::run_election(client.clone(), namespace, lease, identity, &leadership) => unreachable!("it is kept for ever"),
+        () = lease::run_election(client.clone(), namespace, lease, identity, &leadership) => unreachable!("leader election runs forever"),
     };
     lease::release(client, namespace, lease, identity, &leadership).await;
     removed

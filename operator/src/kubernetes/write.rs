@@ -215,7 +215,7 @@ impl Writer {
 
     /// Waits for a permit to send one request.
     pub(super) async fn permit(&self) -> SemaphorePermit<'_> {
-        self.permits.acquire().await.expect("nobody closes it")
+        self.permits.acquire().await.expect("the semaphore is never closed")
     }
 
     /// Waits for a permit to write, then checks the lease, which may have expired during the wait.

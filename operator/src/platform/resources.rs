@@ -182,7 +182,7 @@ mod tests {
         assert_eq!(
             resources.clusters().count(),
             1,
-            "a Cluster that is named by nobody is forgotten"
+            "an unreferenced Cluster is removed from the index"
         );
     }
 }

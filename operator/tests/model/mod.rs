@@ -94,7 +94,7 @@ impl Model {
             .get()
             .filter(|(fault_index, _)| *fault_index == index)
             .map(|(_, fault)| fault);
-        let lost = || AdminError::Unreachable("the model lost it".to_owned());
+        let lost = || AdminError::Unreachable("injected network failure".to_owned());
         if self.unreachable_from.get().is_some_and(|from| index >= from) {
             return Box::pin(std::future::ready(Err(lost())));
         }
@@ -262,7 +262,7 @@ impl Admin for Model {
     fn create_topic(&self, request: NewTopic) -> AdminFuture<'_, ()> {
         self.call(move |state| {
             if state.topics.contains_key(&request.name) {
-                return Err(AdminError::rejected(RejectionKind::TopicExists, "it exists"));
+                return Err(AdminError::rejected(RejectionKind::TopicExists, "the topic exists"));
             }
             state.created += 1;
             let topic = ModelTopic {
@@ -281,9 +281,10 @@ impl Admin for Model {
     fn create_partitions(&self, topic: String, total: i32) -> AdminFuture<'_, ()> {
         self.call(move |state| match state.topics.get_mut(&topic) {
             None => unknown_topic(),
-            Some(it) if total <= it.partitions => {
-                Err(AdminError::rejected(RejectionKind::InvalidPartitions, "not more than before"))
-            }
+            Some(it) if total <= it.partitions => Err(AdminError::rejected(
+                RejectionKind::InvalidPartitions,
+                "the partition count must increase",
+            )),
             Some(it) => {
                 it.partitions = total;
                 Ok(())
@@ -445,7 +446,10 @@ impl Admin for Model {
                 return Ok(ResetResult { is_duplicate: true, ..result.clone() });
             }
             if group.members > 0 && !reset.fence {
-                return Err(AdminError::rejected(RejectionKind::GroupNotEmpty, "it has members"));
+                return Err(AdminError::rejected(
+                    RejectionKind::GroupNotEmpty,
+                    "the group has members",
+                ));
             }
             let mut result = ResetResult::default();
             for (partition, to) in reset.offsets {
@@ -473,7 +477,7 @@ impl Admin for Model {
     fn delete_group(&self, group: String) -> AdminFuture<'_, ()> {
         self.call(move |state| match state.groups.get(&group) {
             Some(it) if it.members > 0 => {
-                Err(AdminError::rejected(RejectionKind::GroupNotEmpty, "it has members"))
+                Err(AdminError::rejected(RejectionKind::GroupNotEmpty, "the group has members"))
             }
             Some(_) | None => {
                 state.groups.remove(&group);
@@ -537,7 +541,7 @@ impl Platform for FakePlatform {
         if self.running.borrow().contains_key(cluster) {
             Ok(self.model.clone())
         } else {
-            Err(AdminError::Unreachable("no broker runs".to_owned()))
+            Err(AdminError::Unreachable("no broker is running".to_owned()))
         }
     }
 
@@ -654,7 +658,7 @@ pub(crate) fn run<T>(future: impl Future<Output = T>) -> T {
     let mut future = pin!(future);
     match future.as_mut().poll(&mut Context::from_waker(Waker::noop())) {
         Poll::Ready(value) => value,
-        Poll::Pending => panic!("nothing in the model waits"),
+        Poll::Pending => panic!("futures of the model never wait"),
     }
 }
 
@@ -670,5 +674,5 @@ pub(crate) fn settle(platform: &Rc<FakePlatform>, from: u64) -> u64 {
             return second;
         }
     }
-    panic!("it does not settle: {:#?}", platform.resources.borrow());
+    panic!("reconciliation does not converge: {:#?}", platform.resources.borrow());
 }

@@ -4,7 +4,7 @@
 //! openraft records the size of each replication batch in a histogram that is only read with its
 //! `runtime-stats` feature. The published crate allocates 30 MiB of tables for the first histogram.
 
-#![expect(missing_docs, reason = "the names are openraft's to explain")]
+#![expect(missing_docs, reason = "the items mirror the published crate's API")]
 
 use std::fmt;
 use std::marker::PhantomData;

@@ -79,7 +79,7 @@ fn api_dir(spec: &Spec) -> anyhow::Result<&'static str> {
     let key = spec.key.context("a request or response without an API key")?;
     match DIRS.iter().find(|(_, keys)| keys.contains(&key)) {
         Some((dir, _)) => Ok(dir),
-        None => bail!("API key {key} has no folder; hint: add it to FOLDERS in layout.rs"),
+        None => bail!("API key {key} has no directory; hint: add it to DIRS in layout.rs"),
     }
 }
 

@@ -69,7 +69,7 @@ fn format(files: &Files) -> anyhow::Result<Files> {
     let mut rust_files = Vec::new();
     for (path, text) in files {
         let path = temp.path().join(path);
-        fs::create_dir_all(path.parent().context("a file has a folder")?)?;
+        fs::create_dir_all(path.parent().context("a file has a parent directory")?)?;
         fs::write(&path, text)?;
         if path.extension().is_some_and(|extension| extension == "rs") {
             rust_files.push(path);
@@ -124,7 +124,7 @@ fn replace(dir: &Path, files: &Files) -> anyhow::Result<()> {
     for path in stale_files(dir, files)? {
         match files.get(path.strip_prefix(dir)?) {
             Some(text) => {
-                fs::create_dir_all(path.parent().context("a file has a folder")?)?;
+                fs::create_dir_all(path.parent().context("a file has a parent directory")?)?;
                 fs::write(&path, text)?;
             }
             None => fs::remove_file(&path)?,

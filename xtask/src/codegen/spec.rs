@@ -165,7 +165,7 @@ pub(super) fn load(dirs: &[PathBuf], own_specs: &Path) -> anyhow::Result<Vec<Spe
     }
     specs.sort_by(|a, b| a.name.cmp(&b.name));
     for pair in specs.windows(2) {
-        ensure!(pair[0].name != pair[1].name, "two specifications of {}", pair[0].name);
+        ensure!(pair[0].name != pair[1].name, "duplicate specification {}", pair[0].name);
     }
     Ok(specs)
 }
@@ -198,7 +198,7 @@ fn resolve(raw: RawSpec) -> anyhow::Result<Spec> {
     }
     for field in spec.structs.iter().flat_map(|s| &s.fields) {
         if let Some(name) = struct_name(&field.ty) {
-            ensure!(spec.structs.iter().any(|s| s.name == name), "no struct {name}");
+            ensure!(spec.structs.iter().any(|s| s.name == name), "unknown struct {name}");
         }
     }
     Ok(spec)
@@ -219,7 +219,7 @@ fn add_struct(
     raw: Vec<RawField>,
     versions: Versions,
 ) -> anyhow::Result<()> {
-    ensure!(spec.structs.iter().all(|s| s.name != name), "two structs {name}");
+    ensure!(spec.structs.iter().all(|s| s.name != name), "duplicate struct {name}");
     let index = spec.structs.len();
     spec.structs.push(Struct { name: name.to_owned(), versions, fields: Vec::new() });
     for raw in raw {
@@ -227,7 +227,7 @@ fn add_struct(
         let (field, nested) = field(raw)?;
         if nested_count > 0 {
             let nested_name =
-                struct_name(&field.ty).context("fields inside a field that is no struct")?;
+                struct_name(&field.ty).context("a field that is not a struct has nested fields")?;
             add_struct(spec, nested_name, nested, versions.intersect(field.versions))?;
         }
         spec.structs[index].fields.push(field);

@@ -56,7 +56,7 @@ impl Versions {
             }
             Self { first: overlap.last + 1, last: self.last }
         } else {
-            assert!(overlap.last == self.last, "{other:?} would tear {self:?} in two");
+            assert!(overlap.last == self.last, "{other:?} would split {self:?} in two");
             Self { first: self.first, last: overlap.first - 1 }
         };
         if remainder.is_empty() { Self::NONE } else { remainder }

@@ -12,7 +12,7 @@ fn dashboards() -> [Dashboard; 3] {
 }
 
 fn root() -> &'static Path {
-    Path::new(env!("CARGO_MANIFEST_DIR")).parent().expect("xtask lies in the root")
+    Path::new(env!("CARGO_MANIFEST_DIR")).parent().expect("xtask is in the workspace root")
 }
 
 fn read(path: &str) -> String {
@@ -22,8 +22,8 @@ fn read(path: &str) -> String {
 
 /// Lists the files in a directory.
 fn files(dir: &str) -> Vec<PathBuf> {
-    let entries = std::fs::read_dir(root().join(dir)).expect("the folder is there");
-    entries.map(|entry| entry.expect("it can be read").path()).collect()
+    let entries = std::fs::read_dir(root().join(dir)).expect("the directory exists");
+    entries.map(|entry| entry.expect("the entry is readable").path()).collect()
 }
 
 #[test]
@@ -31,9 +31,10 @@ fn dashboards_are_up_to_date() {
     for dashboard in dashboards() {
         let file = format!("charts/klamm-operator/dashboards/{}.json", dashboard.name);
         let (path, expected) = (root().join(&file), dashboard.render());
-        serde_json::from_str::<serde_json::Value>(&expected).expect("it is JSON");
+        serde_json::from_str::<serde_json::Value>(&expected).expect("the dashboard is valid JSON");
         if std::env::var_os("KLAMM_UPDATE").is_some() {
-            std::fs::create_dir_all(path.parent().expect("a folder")).expect("it can be made");
+            std::fs::create_dir_all(path.parent().expect("a parent directory"))
+                .expect("the directory can be created");
             std::fs::write(&path, &expected).expect("the repository is writable");
         }
         let actual = std::fs::read_to_string(&path).unwrap_or_default();
@@ -77,12 +78,12 @@ fn all_referenced_metrics_exist() {
     let mut paths = [files("charts/klamm-operator/rules"), files("docs/runbooks")].concat();
     let others = ["docs/operations/monitor.md", "charts/klamm-operator/templates/keda.yaml"];
     paths.extend(others.map(|it| root().join(it)));
-    let read = |path: &PathBuf| std::fs::read_to_string(path).expect("it can be read");
+    let read = |path: &PathBuf| std::fs::read_to_string(path).expect("the file is readable");
     let generated = dashboards();
     for text in generated.iter().map(Dashboard::render).chain(paths.iter().map(read)) {
         for series in identifiers(&text, "klamm_").filter(|it| *it != "klamm_io_cluster") {
             let is_known = known.contains(series) || known.contains(metric_name(series));
-            assert!(is_known, "nobody tells {series}");
+            assert!(is_known, "unknown metric {series}");
         }
     }
 }
@@ -100,11 +101,11 @@ fn each_alert_has_a_runbook_and_a_test() {
                 value.unwrap_or_else(|| panic!("{alert} has no {name}"))
             };
             let (page, severity) = (field("runbook_url: "), field("labels: "));
-            assert!(read(page).contains(&format!("`{alert}`")), "{page} says nothing of {alert}");
+            assert!(read(page).contains(&format!("`{alert}`")), "{page} does not mention {alert}");
             assert!(["{severity: critical}", "{severity: warning}"].contains(&severity), "{alert}");
             assert!(
                 rule_tests.contains(&format!("alertname=\"{alert}\"")),
-                "no test has {alert} fire"
+                "no rule test fires {alert}"
             );
             pages.insert(root().join(page));
         }
@@ -113,8 +114,8 @@ fn each_alert_has_a_runbook_and_a_test() {
     for page in files("docs/runbooks") {
         let name = page.file_name().and_then(std::ffi::OsStr::to_str).unwrap_or_default();
         if name != "README.md" {
-            assert!(pages.contains(&page), "no alert leads to {name}");
-            assert!(index.contains(&format!("({name})")), "the index lacks {name}");
+            assert!(pages.contains(&page), "no alert links to {name}");
+            assert!(index.contains(&format!("({name})")), "the index does not list {name}");
         }
     }
 }

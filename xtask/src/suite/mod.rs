@@ -153,7 +153,7 @@ pub(crate) fn root() -> &'static Path {
         let build_time_dir = || env!("CARGO_MANIFEST_DIR").into();
         let xtask =
             std::env::var_os("CARGO_MANIFEST_DIR").map_or_else(build_time_dir, PathBuf::from);
-        xtask.parent().expect("xtask lies in the root").to_owned()
+        xtask.parent().expect("xtask is in the workspace root").to_owned()
     });
     &ROOT
 }

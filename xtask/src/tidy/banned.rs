@@ -15,18 +15,18 @@ pub(super) fn check(sources: &[Source]) -> Vec<Violation> {
             {
                 violations.push(Violation::new(
                     location(),
-                    "give it an issue number, as (#12), or do it",
+                    "add an issue number, such as (#12), or finish the work",
                 ));
             }
             if markers.iter().any(|marker| line.contains(marker.as_str())) {
-                violations.push(Violation::new(location(), "do it, or write an issue"));
+                violations.push(Violation::new(location(), "finish the work, or file an issue"));
             }
             if line.contains(&format!("{}!", "select")) && !line.trim_start().starts_with("//") {
                 let body = source.text.lines().nth(number + 1).unwrap_or_default();
                 if !line.contains("biased") && !body.contains("biased") {
                     violations.push(Violation::new(
                         location(),
-                        "begin select! with `biased;` (the storm)",
+                        "begin select! with `biased;` to keep simulations deterministic",
                     ));
                 }
             }

@@ -18,17 +18,19 @@ pub(super) fn check(sources: &[Source]) -> Vec<Violation> {
     for source in sources.iter().filter(|source| is_handwritten(&source.path)) {
         let lines = source.text.lines().count();
         if lines > LINES_MAX {
-            let advice = format!("{lines} lines, at most {LINES_MAX}: split it by noun");
+            let advice = format!("{lines} lines, at most {LINES_MAX}: split it by topic");
             violations.push(Violation::new(&source.path, advice));
         }
         if !source.text.starts_with("//!") && !source.text.starts_with("#!") {
-            violations
-                .push(Violation::new(&source.path, "begin with //!: what this is, and what not"));
+            violations.push(Violation::new(
+                &source.path,
+                "start the file with a //! comment that describes it",
+            ));
         }
         let (dir, file) = source.path.rsplit_once('/').unwrap_or(("", &source.path));
         let stem = file.trim_end_matches(".rs");
         if VAGUE_NAMES.contains(&stem) {
-            violations.push(Violation::new(&source.path, "name it after its noun"));
+            violations.push(Violation::new(&source.path, "name the file after its contents"));
         }
         if !matches!(stem, "mod" | "lib" | "main") {
             dirs.entry(dir).or_default().insert(stem);

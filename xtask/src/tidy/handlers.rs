@@ -11,7 +11,7 @@ const HANDLER_SIGNATURES: [&str; 2] = ["pub(crate) async fn handle(", "pub(crate
 
 pub(super) fn check(sources: &[Source]) -> Vec<Violation> {
     let Some(dispatch) = sources.iter().find(|source| source.path == DISPATCH_FILE) else {
-        return vec![Violation::new(DISPATCH_FILE, "the switchboard is missing")];
+        return vec![Violation::new(DISPATCH_FILE, "the dispatch table is missing")];
     };
     // Rows have the form `ApiName => module::file,`.
     let listed: BTreeSet<String> = dispatch
@@ -32,13 +32,15 @@ pub(super) fn check(sources: &[Source]) -> Vec<Violation> {
         .collect();
     let mut violations = Vec::new();
     if listed.is_empty() {
-        violations.push(Violation::new(DISPATCH_FILE, "no row `ApiName => room::file,` was found"));
+        violations
+            .push(Violation::new(DISPATCH_FILE, "no row `ApiName => module::file,` was found"));
     }
     for path in listed.difference(&present) {
-        violations.push(Violation::new(path, "listed in the switchboard, but there is no handler"));
+        violations
+            .push(Violation::new(path, "listed in the dispatch table, but there is no handler"));
     }
     for path in present.difference(&listed) {
-        violations.push(Violation::new(path, "a handler that the switchboard does not list"));
+        violations.push(Violation::new(path, "the handler is not in the dispatch table"));
     }
     violations
 }

@@ -57,9 +57,11 @@ pub(crate) fn run(root: &Path) -> Result<()> {
         }
     }
     if count > 0 {
-        bail!("{count} breaches of the house rules (ARCHITECTURE.md, CONTRIBUTING.md)");
+        bail!(
+            "{count} violations of the repository conventions (ARCHITECTURE.md, CONTRIBUTING.md)"
+        );
     }
-    println!("tidy: {} files, no breach", sources.len());
+    println!("tidy: {} files, no violations", sources.len());
     Ok(())
 }
 
@@ -89,7 +91,8 @@ mod tests {
         if !crate::suite::is_installed("git") {
             return println!("skipped: git missing");
         }
-        let root = Path::new(env!("CARGO_MANIFEST_DIR")).parent().expect("xtask lies in the root");
-        super::run(root).expect("no breach");
+        let root =
+            Path::new(env!("CARGO_MANIFEST_DIR")).parent().expect("xtask is in the workspace root");
+        super::run(root).expect("no violations");
     }
 }

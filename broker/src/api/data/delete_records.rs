@@ -62,7 +62,9 @@ pub(crate) async fn handle(
         let partitions = topic.partitions.iter().map(|partition| {
             let result = match (rejections.next().flatten(), &checkpointed) {
                 (Some(code), _) => Err(code),
-                (None, Ok(())) => new_starts.next().expect("one answer for each that was asked"),
+                (None, Ok(())) => {
+                    new_starts.next().expect("one result for each requested partition")
+                }
                 (None, Err(_)) => Err(ErrorCode::KafkaStorageError),
             };
             DeleteRecordsPartitionResult {
@@ -179,7 +181,7 @@ mod tests {
 
     #[test]
     fn compacted_topic_stays_protected_with_an_unparsable_setting() {
-        let settings = Settings::resolve(Properties::new()).expect("the defaults are good");
+        let settings = Settings::resolve(Properties::new()).expect("the defaults are valid");
         let mut state = State::new(&settings);
         state.image.apply(&Record::Topic { id: Uuid([7; 16]), name: "t".into() });
         let newer = ("compression.type", "of a newer version");

@@ -165,7 +165,7 @@ pub(crate) async fn handle(
         for partition in &topic.partitions {
             let result = match rejections.next().flatten() {
                 Some(code) => Err(code),
-                None => results.next().expect("what is not refused is looked up"),
+                None => results.next().expect("every accepted partition has a result"),
             };
             partitions.push(describe(partition.partition_index, result, ctx.version));
         }

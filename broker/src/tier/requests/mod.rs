@@ -128,7 +128,10 @@ impl RequestExecutor {
 }
 
 impl BucketClient {
-    #[expect(clippy::disallowed_methods, reason = "who asks waits for the answer: few do at once")]
+    #[expect(
+        clippy::disallowed_methods,
+        reason = "callers wait for their responses, and few run at once"
+    )]
     pub(super) fn new(
         world: &World,
         bucket: Option<Arc<dyn Bucket>>,

@@ -17,7 +17,7 @@ async fn batches(peer: &mut crate::harness::TestClient, end: i64) -> Vec<i64> {
             continue;
         }
         for batch in Batches::new(&bytes) {
-            let header = *batch.expect("it is whole").header();
+            let header = *batch.expect("the batch is complete").header();
             // Some removed batches leave an empty header behind.
             offsets.extend((header.record_count > 0).then_some(header.base_offset));
             from = header.next_offset();
@@ -37,7 +37,7 @@ async fn wait_until_compacted(
         if remaining.len() < limit {
             break;
         }
-        #[expect(clippy::disallowed_methods, reason = "a client waits in real time")]
+        #[expect(clippy::disallowed_methods, reason = "the client waits in real time")]
         tokio::time::sleep(Duration::from_millis(50)).await;
         remaining = batches(peer, end).await;
     }

@@ -16,13 +16,14 @@ async fn round_trip(peer: &mut TestClient, sent: &BatchBuilder) -> (Codec, usize
     assert_eq!(appended.error_code, 0, "{:?}", appended.error_message);
     let (error, bytes) = peer.fetch("orders", appended.base_offset).await;
     assert_eq!(error, 0);
-    let batch = Batch::parse(&bytes).expect("it is whole");
-    batch.verify().expect("its checksum is right");
-    let records = batch.records(Limits::default()).expect("it unpacks");
-    let record = records.iter().next().expect("there is one").expect("it is whole");
-    let value = String::from_utf8(record.value.expect("it has a value").to_vec());
-    let codec = batch.header().codec().expect("it has one");
-    (codec, bytes.len(), value.expect("it is text"))
+    let batch = Batch::parse(&bytes).expect("the batch is complete");
+    batch.verify().expect("the checksum is valid");
+    let records = batch.records(Limits::default()).expect("the batch decompresses");
+    let record =
+        records.iter().next().expect("the batch has a record").expect("the record is valid");
+    let value = String::from_utf8(record.value.expect("the record has a value").to_vec());
+    let codec = batch.header().codec().expect("the codec is known");
+    (codec, bytes.len(), value.expect("the value is UTF-8"))
 }
 
 #[test]
@@ -73,7 +74,7 @@ fn record_above_the_decompressed_limit_is_invalid() {
         peer.set("orders", &[("max.decompressed.message.bytes", "1000")]).await;
         let rejected = peer.append("orders", 0, &batch(Codec::Gzip, &"0".repeat(1000))).await;
         assert_eq!((rejected.error_code, rejected.record_errors[0].batch_index), (87, 0));
-        let message = rejected.error_message.expect("a reason");
+        let message = rejected.error_message.expect("the error has a message");
         assert!(message.contains("max.decompressed.message.bytes: 1000"), "{message}");
         round_trip(peer, &batch(Codec::Gzip, &"0".repeat(900))).await;
     });

@@ -14,18 +14,18 @@ use crate::offsets::commit;
 /// Returns the error code of a Fetch, and the base offsets of its batches.
 async fn fetch(peer: &mut TestClient, from: i64) -> (i16, Vec<i64>) {
     let (error, bytes) = peer.fetch("orders", from).await;
-    let offsets =
-        Batches::new(&bytes).map(|batch| batch.expect("it is whole").header().base_offset);
+    let offsets = Batches::new(&bytes)
+        .map(|batch| batch.expect("the batch is complete").header().base_offset);
     (error, offsets.collect())
 }
 
 #[test]
 fn corrupt_batch_is_never_served_and_is_counted() {
-    let dir = tempfile::tempdir().expect("there is room for a folder");
+    let dir = tempfile::tempdir().expect("a temporary directory is created");
     let data = dir.path().join("data");
     let http = free_port();
     let settings = [
-        ("log.dirs", data.to_str().expect("its name is text")),
+        ("log.dirs", data.to_str().expect("the path is UTF-8")),
         ("klamm.tail.cache.bytes", "0"),
         ("klamm.http.listener", &format!("127.0.0.1:{http}")),
     ];
@@ -36,11 +36,12 @@ fn corrupt_batch_is_never_served_and_is_counted() {
         }
         assert_eq!(fetch(peer, 0).await, (0, vec![0, 1, 2]));
         let path = data.join("orders-0/00000000000000000000.log");
-        let mut log = OpenOptions::new().read(true).write(true).open(&path).expect("it is there");
-        let size = log.metadata().expect("it is there").len() / 3;
+        let mut log =
+            OpenOptions::new().read(true).write(true).open(&path).expect("the segment exists");
+        let size = log.metadata().expect("the segment exists").len() / 3;
         // Corrupt the record of the second batch.
-        log.seek(SeekFrom::Start(size + 65)).expect("it is that long");
-        log.write_all(b"rotten").expect("it can be written");
+        log.seek(SeekFrom::Start(size + 65)).expect("the seek succeeds");
+        log.write_all(b"rotten").expect("the write succeeds");
         for _ in 0..5 {
             assert_eq!(fetch(peer, 0).await, (0, vec![0]));
             assert_eq!(fetch(peer, 1).await, (2, vec![]));
@@ -59,17 +60,17 @@ fn corrupt_batch_is_never_served_and_is_counted() {
 
 /// Corrupts the first record of a segment.
 fn corrupt_first_record(path: &Path) {
-    let mut log = OpenOptions::new().write(true).open(path).expect("it is there");
-    log.seek(SeekFrom::Start(65)).expect("it is that long");
-    log.write_all(b"rotten").expect("it can be written");
+    let mut log = OpenOptions::new().write(true).open(path).expect("the segment exists");
+    log.seek(SeekFrom::Start(65)).expect("the seek succeeds");
+    log.write_all(b"rotten").expect("the write succeeds");
 }
 
 #[test]
 fn broker_with_a_corrupt_offsets_log_still_serves_topics() {
-    let dir = tempfile::tempdir().expect("there is room for a folder");
+    let dir = tempfile::tempdir().expect("a temporary directory is created");
     let data = dir.path().join("data");
     let settings = [
-        ("log.dirs", data.to_str().expect("its name is text")),
+        ("log.dirs", data.to_str().expect("the path is UTF-8")),
         ("offsets.topic.num.partitions", "1"),
     ];
     with_settings(&settings, async |peer| {
@@ -85,9 +86,9 @@ fn broker_with_a_corrupt_offsets_log_still_serves_topics() {
 
 #[test]
 fn list_groups_returns_readable_groups_with_a_storage_error() {
-    let dir = tempfile::tempdir().expect("there is room for a folder");
+    let dir = tempfile::tempdir().expect("a temporary directory is created");
     let data = dir.path().join("data");
-    let settings = [("log.dirs", data.to_str().expect("its name is text"))];
+    let settings = [("log.dirs", data.to_str().expect("the path is UTF-8"))];
     with_settings(&settings, async |peer| {
         peer.create("orders", 1).await;
         for group in ["a", "b"] {

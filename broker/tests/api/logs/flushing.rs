@@ -12,10 +12,10 @@ const ATTEMPTS: u32 = 500;
 
 /// Runs `test` against a broker whose periodic flush does not run during the test.
 fn with_rarely_flushing_broker(test: impl AsyncFnOnce(&mut TestClient, &Path)) {
-    let dir = tempfile::tempdir().expect("there is room for a folder");
+    let dir = tempfile::tempdir().expect("a temporary directory is created");
     let data = dir.path().join("data");
     let settings = [
-        ("log.dirs", data.to_str().expect("its name is text")),
+        ("log.dirs", data.to_str().expect("the path is UTF-8")),
         ("klamm.flush.interval.ms", "60000"),
         ("klamm.durability", "replicated"),
     ];
@@ -35,9 +35,9 @@ async fn recovery_point(peer: &mut TestClient, data: &Path) -> i64 {
         DeleteRecordsRequest { topics: vec![topic], timeout_ms: 1000, ..Default::default() };
     assert_eq!(peer.call_latest(request).await.topics[0].partitions[0].error_code, 0);
     let checkpoint = data.join("recovery-point-offset-checkpoint");
-    let checkpoint = std::fs::read_to_string(checkpoint).expect("it was written");
+    let checkpoint = std::fs::read_to_string(checkpoint).expect("the checkpoint file exists");
     let line = checkpoint.lines().find_map(|line| line.strip_prefix("orders 0 "));
-    line.expect("it has the partition").parse().expect("an offset is a number")
+    line.expect("the checkpoint lists the partition").parse().expect("the offset is a number")
 }
 
 /// Waits until all `count` records are on disk.
@@ -46,7 +46,7 @@ async fn wait_until_flushed(peer: &mut TestClient, data: &Path, count: i64) {
         if recovery_point(peer, data).await == count {
             return;
         }
-        #[expect(clippy::disallowed_methods, reason = "a client waits in real time")]
+        #[expect(clippy::disallowed_methods, reason = "the client waits in real time")]
         tokio::time::sleep(Duration::from_millis(10)).await;
     }
     panic!("{count} records are not on disk");

@@ -63,12 +63,15 @@ const PARTITIONS: i32 = 8;
 /// Returns the total number of producers in the latest snapshots of a stopped broker's partitions.
 fn producer_count(data: &Path) -> u64 {
     let snapshot_bytes = |index: i32| {
-        let files = std::fs::read_dir(data.join(format!("orders-{index}"))).expect("it is there");
-        let files = files.map(|file| file.expect("it can be read"));
+        let files = std::fs::read_dir(data.join(format!("orders-{index}")))
+            .expect("the partition directory exists");
+        let files = files.map(|file| file.expect("the directory entry is readable"));
         let is_snapshot = |name: &Path| name.extension().is_some_and(|kind| kind == "snapshot");
         let snapshots = files.filter(|file| is_snapshot(&file.path()));
-        let latest = snapshots.max_by_key(std::fs::DirEntry::file_name).expect("it has one");
-        latest.metadata().expect("it is there").len()
+        let latest = snapshots
+            .max_by_key(std::fs::DirEntry::file_name)
+            .expect("the partition has a snapshot");
+        latest.metadata().expect("the snapshot exists").len()
     };
     // A snapshot has a 10-byte header and 46 bytes per producer.
     (0..PARTITIONS).map(|index| (snapshot_bytes(index) - 10) / 46).sum()
@@ -78,11 +81,11 @@ fn producer_count(data: &Path) -> u64 {
 /// again after each restart.
 #[test]
 fn producer_state_is_bounded_by_memory() {
-    let dir = tempfile::tempdir().expect("there is room for a folder");
+    let dir = tempfile::tempdir().expect("a temporary directory is created");
     let data = dir.path().join("data");
     let run = |memory_bytes: &str, ids: Range<i64>| {
         let settings = [
-            ("log.dirs", data.to_str().expect("its name is text")),
+            ("log.dirs", data.to_str().expect("the path is UTF-8")),
             ("klamm.memory.bytes", memory_bytes),
             ("klamm.durability", "replicated"),
         ];

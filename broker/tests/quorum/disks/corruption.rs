@@ -47,7 +47,10 @@ async fn prepare(cluster: &Cluster, nodes: &[i32]) -> Vec<(PathBuf, u64)> {
     cluster.wait_until_ready().await;
     wait_for_isr(cluster, 1, TOPIC, nodes.len()).await;
     produce(cluster, 50..END).await;
-    admin.delete_records(&[(partition(), START as i64)].into()).await.expect("they are deleted");
+    admin
+        .delete_records(&[(partition(), START as i64)].into())
+        .await
+        .expect("the records are deleted");
     // Broker 1 stops last, so that it stays eligible to lead.
     if nodes.len() > 1 {
         stop_all(cluster, &[3]).await;

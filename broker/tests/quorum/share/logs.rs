@@ -28,10 +28,11 @@ fn compacted_and_deleted_records_are_skipped() {
 
 async fn begin(cluster: &Cluster) -> TransactionalProducer {
     let options = TransactionOptions { id: "t".into(), timeout_ms: 900_000, is_v2: true };
-    let mut producer =
-        TransactionalProducer::init(cluster.clients(), options).await.expect("it starts");
+    let mut producer = TransactionalProducer::init(cluster.clients(), options)
+        .await
+        .expect("the producer initializes");
     let record = NewRecord::new("key", "value", cluster.client.clock.wall_ms());
-    producer.send(&partition(), &[record]).await.expect("it is written");
+    producer.send(&partition(), &[record]).await.expect("the record is written");
     producer
 }
 

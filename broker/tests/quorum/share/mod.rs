@@ -45,7 +45,7 @@ async fn create(admin: &Admin, name: &str) {
         replicas: Some(3),
         configs: Default::default(),
     };
-    admin.create_topic(&topic, false).await.expect("it is created");
+    admin.create_topic(&topic, false).await.expect("the topic is created");
 }
 
 async fn configure(cluster: &Cluster, settings: &[(&str, &str)]) {
@@ -86,7 +86,11 @@ async fn metric(cluster: &Cluster, name: &str) -> f64 {
     let mut sum = 0.0;
     for id in NODES {
         for line in cluster.metrics(id).await.lines().filter(|it| it.starts_with(name)) {
-            sum += line.rsplit(' ').next().and_then(|it| it.parse::<f64>().ok()).expect("a number");
+            sum += line
+                .rsplit(' ')
+                .next()
+                .and_then(|it| it.parse::<f64>().ok())
+                .expect("the value is a number");
         }
     }
     sum

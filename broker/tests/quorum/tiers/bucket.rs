@@ -58,7 +58,7 @@ pub(crate) async fn create(
         replicas: Some(replicas),
         configs: configs.collect(),
     };
-    admin.create_topic(&topic, false).await.expect("it is created");
+    admin.create_topic(&topic, false).await.expect("the topic is created");
     admin
 }
 
@@ -74,13 +74,13 @@ pub(crate) async fn create_at(cluster: &Cluster, via: i32, broker: i32) -> Admin
 pub(crate) async fn alter(admin: &Admin, settings: &[(&str, &str)]) {
     let changes = settings.iter().map(|(key, value)| (key.to_string(), Some(value.to_string())));
     let topic = ConfigResource::Topic(TOPIC.to_owned());
-    admin.alter_configs(&topic, &changes.collect(), false).await.expect("they are changed");
+    admin.alter_configs(&topic, &changes.collect(), false).await.expect("the settings are changed");
 }
 
 /// Returns the value of the record with this number. The number is repeated throughout, so that no
 /// part matches another record.
 pub(crate) fn value(number: usize) -> Bytes {
-    let pattern = u32::try_from(number).expect("there are few").to_be_bytes();
+    let pattern = u32::try_from(number).expect("the number fits into a u32").to_be_bytes();
     pattern.repeat(VALUE_BYTES / pattern.len()).into()
 }
 
@@ -97,18 +97,20 @@ pub(crate) async fn produce_with(cluster: &Cluster, acks: Acks, numbers: Range<u
     for number in numbers {
         let value = Some(value(number));
         let record = ProducerRecord { topic: TOPIC.to_owned(), value, ..Default::default() };
-        deliveries.push(producer.send(record).await.expect("it is taken"));
+        deliveries.push(producer.send(record).await.expect("the record is queued"));
     }
     for delivery in deliveries {
-        delivery.wait().await.expect("it is written");
+        delivery.wait().await.expect("the record is acknowledged");
     }
 }
 
 pub(crate) async fn list_offset(admin: &Admin, spec: OffsetSpec) -> i64 {
     let partitions = [partition()].into();
-    let offsets =
-        admin.list_offsets(spec, &partitions, Isolation::Uncommitted).await.expect("it is led");
-    offsets.get(&partition()).expect("there is one").offset
+    let offsets = admin
+        .list_offsets(spec, &partitions, Isolation::Uncommitted)
+        .await
+        .expect("the partition has a leader");
+    offsets.get(&partition()).expect("the response has the partition").offset
 }
 
 /// Reads all records from offset `from`.
@@ -120,7 +122,7 @@ pub(crate) async fn read(cluster: &Cluster, from: i64) -> Vec<ConsumedRecord> {
     let mut records = Vec::new();
     let started_at = cluster.simulation.elapsed();
     while consumer.positions()[&partition()] < end {
-        records.extend(consumer.poll().await.expect("it is read"));
+        records.extend(consumer.poll().await.expect("the poll succeeds"));
         let elapsed = cluster.simulation.elapsed().saturating_sub(started_at);
         assert!(elapsed < Duration::from_secs(300), "stuck at {:?}", consumer.positions());
     }
@@ -130,11 +132,11 @@ pub(crate) async fn read(cluster: &Cluster, from: i64) -> Vec<ConsumedRecord> {
 /// Asserts that the log has exactly the records `from..to`, each intact and at the offset of its
 /// number.
 pub(crate) async fn assert_records(cluster: &Cluster, from: usize, to: usize) {
-    let records = read(cluster, i64::try_from(from).expect("there are few")).await;
+    let records = read(cluster, i64::try_from(from).expect("the offset fits into an i64")).await;
     assert_eq!(records.len(), to - from, "from {from}");
     for (number, record) in (from..to).zip(records) {
         assert_eq!(usize::try_from(record.offset), Ok(number));
-        assert!(record.value == Some(value(number)), "the record at {number} is another one");
+        assert!(record.value == Some(value(number)), "the record at {number} has the wrong value");
     }
 }
 
@@ -154,19 +156,19 @@ pub(crate) async fn wait_for_local_deletion(cluster: &Cluster, brokers: &[i32]) 
     let is_done = |it: &Cluster| {
         brokers.iter().all(|id| matches!(local_segments(it, *id)[..], [base] if base > 0))
     };
-    cluster.wait_until(Duration::from_secs(300), "old segments are let go of", is_done).await;
+    cluster.wait_until(Duration::from_secs(300), "old local segments are deleted", is_done).await;
 }
 
 /// Returns the client host's handle to the bucket.
 pub(crate) fn bucket(cluster: &Cluster) -> Arc<dyn Bucket> {
     let simulation = &cluster.simulation;
     let client = simulation.hosts().into_iter().find(|host| &*simulation.name(*host) == "client");
-    simulation.bucket(client.expect("there is one"))
+    simulation.bucket(client.expect("the client host exists"))
 }
 
 /// Returns all keys in the bucket.
 pub(crate) async fn keys(cluster: &Cluster) -> Vec<String> {
-    bucket(cluster).list("", None, 100_000).await.expect("it answers by now")
+    bucket(cluster).list("", None, 100_000).await.expect("the bucket is reachable")
 }
 
 pub(crate) async fn objects(cluster: &Cluster, kind: ObjectKind) -> Vec<ObjectName> {
@@ -179,10 +181,13 @@ pub(crate) async fn objects(cluster: &Cluster, kind: ObjectKind) -> Vec<ObjectNa
 /// manifest.
 pub(crate) async fn put_orphan(cluster: &Cluster, created_ms: i64) -> String {
     let segment = keys(cluster).await.into_iter().find(|key| key.ends_with(".segment"));
-    let segment = segment.expect("there is one");
-    let (head, _) = segment.rsplit_once('-').expect("it has an id");
+    let segment = segment.expect("the bucket has a segment");
+    let (head, _) = segment.rsplit_once('-').expect("the key has an object ID");
     let orphan = format!("{head}-{:032x}.segment", ObjectId::new(created_ms, [1; 10]).0);
-    bucket(cluster).put(&orphan, Bytes::new(), Condition::None).await.expect("it is written");
+    bucket(cluster)
+        .put(&orphan, Bytes::new(), Condition::None)
+        .await
+        .expect("the object is written");
     orphan
 }
 
@@ -196,7 +201,7 @@ pub(crate) async fn assert_no_orphans(cluster: &Cluster) {
 }
 
 pub(crate) async fn leader(admin: &Admin) -> Option<i32> {
-    let topics = admin.topics(Some(&[TOPIC.to_owned()])).await.expect("it is there");
+    let topics = admin.topics(Some(&[TOPIC.to_owned()])).await.expect("the topic exists");
     topics.topics[TOPIC].partitions[&0].leader
 }
 

@@ -27,8 +27,11 @@ fn orphans_are_deleted_on_request() {
         cluster.simulation.sleep(CLEANUP_TIME).await;
         let expected_keys = keys(cluster).await;
         put_orphan(cluster, 0).await;
-        assert_eq!(admin.delete_orphans(&partition()).await.expect("it is led"), 1);
-        assert_eq!(admin.purge_deleted_topics().await.expect("somebody decides"), 0);
+        assert_eq!(
+            admin.delete_orphans(&partition()).await.expect("the partition has a leader"),
+            1
+        );
+        assert_eq!(admin.purge_deleted_topics().await.expect("there is a controller"), 0);
         assert_eq!(keys(cluster).await, expected_keys);
     });
 }
@@ -44,12 +47,12 @@ fn failed_deletion_of_a_local_segment_is_retried() {
         let disk = cluster.simulation.world(cluster.host(1)).disk;
         // A segment is renamed to this before it is deleted.
         let obstacle = Path::new("/data").join(format!("{TOPIC}-0/{:020}.log.deleted", 0));
-        disk.create_dir_all(&obstacle).expect("it is made");
+        disk.create_dir_all(&obstacle).expect("the directory is created");
         produce(cluster, 1..200).await;
         wait_for_local_deletion(cluster, &[2, 3]).await;
         cluster.simulation.sleep(Duration::from_secs(30)).await;
         assert_eq!(local_segments(cluster, 1)[0], 0);
-        disk.remove_dir_all(&obstacle).expect("it is removed");
+        disk.remove_dir_all(&obstacle).expect("the directory is removed");
         wait_for_local_deletion(cluster, &[1]).await;
     });
 }
@@ -65,10 +68,10 @@ fn repeatedly_failing_uploads_do_not_block_orphan_cleanup() {
         let orphan = put_orphan(cluster, 0).await;
         let log = format!("/data/{TOPIC}-0/{:020}.log", local_segments(cluster, 1)[0]);
         let disk = cluster.simulation.disk(cluster.host(1));
-        disk.corrupt(Path::new(&log), 1000, 0).expect("it is that long");
+        disk.corrupt(Path::new(&log), 1000, 0).expect("the segment is long enough");
         produce(cluster, 200..400).await;
         cluster.simulation.sleep(CLEANUP_TIME).await;
-        assert!(local_segments(cluster, 1).len() > 1, "it cannot be copied");
+        assert!(local_segments(cluster, 1).len() > 1, "the segment cannot be uploaded");
         assert!(!keys(cluster).await.contains(&orphan));
     });
 }
@@ -83,7 +86,10 @@ fn orphan_with_a_future_timestamp_does_not_block_cleanup() {
         wait_for_local_deletion(cluster, &NODES).await;
         let recent = put_orphan(cluster, now_ms(cluster)).await;
         let future = put_orphan(cluster, now_ms(cluster) + 1_200_000).await;
-        assert_eq!(admin.delete_orphans(&partition()).await.expect("it is led"), 0);
+        assert_eq!(
+            admin.delete_orphans(&partition()).await.expect("the partition has a leader"),
+            0
+        );
         cluster.simulation.sleep(CLEANUP_TIME).await;
         let remaining = keys(cluster).await;
         assert!(!remaining.contains(&recent) && remaining.contains(&future), "{remaining:?}");
@@ -106,13 +112,19 @@ fn slow_remote_compaction_completes_despite_bucket_outages() {
             let (key, value) = (Some(vec![key].into()), Some(value(round)));
             let record =
                 ProducerRecord { topic: TOPIC.to_owned(), key, value, ..Default::default() };
-            producer.send(record).await.expect("it is taken").wait().await.expect("it is written");
+            producer
+                .send(record)
+                .await
+                .expect("the record is queued")
+                .wait()
+                .await
+                .expect("the record is acknowledged");
         }
         cluster.simulation.sleep(Duration::from_secs(30)).await;
         alter(&admin, &[("cleanup.policy", "compact")]).await;
         cluster.simulation.sleep(Duration::from_secs(30)).await;
         let remaining = read(cluster, 0).await.len();
-        assert_eq!(remaining, ROUNDS * usize::from(KEYS), "the cleaner keeps to its rate");
+        assert_eq!(remaining, ROUNDS * usize::from(KEYS), "the cleaner is throttled");
         for _ in 0..30 {
             let outage = BucketFaults { refused: 1000, ..Default::default() };
             cluster.simulation.set_bucket_faults(outage);

@@ -34,9 +34,11 @@ async fn fetch_first(cluster: &Cluster) -> i16 {
         topics: vec![topic],
         ..Default::default()
     };
-    let connection = cluster.connect(1).await.expect("it listens");
-    let response =
-        connection.send_with_version(&request, VERSION, TIMEOUT).await.expect("it answers");
+    let connection = cluster.connect(1).await.expect("the broker is listening");
+    let response = connection
+        .send_with_version(&request, VERSION, TIMEOUT)
+        .await
+        .expect("the broker responds");
     response.responses[0].partitions[0].error_code
 }
 
@@ -50,11 +52,11 @@ fn corrupt_remote_segment_gives_a_retriable_error() {
         wait_for_local_deletion(cluster, &[1]).await;
         let bucket = bucket(cluster);
         let first = keys(cluster).await.into_iter().find(|key| key.ends_with(".segment"));
-        let first = first.expect("there is one");
-        let intact = bucket.get(&first).await.expect("it is there").bytes;
+        let first = first.expect("the bucket has a segment");
+        let intact = bucket.get(&first).await.expect("the object exists").bytes;
         let mut corrupt = intact.to_vec();
         corrupt[1000] ^= 1;
-        bucket.put(&first, corrupt.into(), Condition::None).await.expect("it is replaced");
+        bucket.put(&first, corrupt.into(), Condition::None).await.expect("the object is replaced");
         let mut codes = BTreeSet::new();
         for _ in 0..40 {
             codes.insert(fetch_first(cluster).await);
@@ -62,7 +64,7 @@ fn corrupt_remote_segment_gives_a_retriable_error() {
         }
         let expected = [ErrorCode::None, ErrorCode::KafkaStorageError].map(ErrorCode::number);
         assert_eq!(codes, BTreeSet::from(expected));
-        bucket.put(&first, intact, Condition::None).await.expect("it is whole again");
+        bucket.put(&first, intact, Condition::None).await.expect("the object is restored");
         assert_records(cluster, 0, 200).await;
     });
 }
@@ -80,11 +82,14 @@ fn segment_that_cannot_be_uploaded_does_not_block_retention() {
         let next = local_segments(cluster, 1)[0];
         let log = format!("/data/{TOPIC}-0/{next:020}.log");
         let disk = cluster.simulation.disk(cluster.host(1));
-        disk.corrupt(Path::new(&log), 1000, 0).expect("it is that long");
+        disk.corrupt(Path::new(&log), 1000, 0).expect("the segment is long enough");
         cluster.simulation.set_bucket_faults(BucketFaults::default());
         let short_retention = ("retention.ms".to_owned(), Some("1000".to_owned()));
         let topic = ConfigResource::Topic(TOPIC.to_owned());
-        admin.alter_configs(&topic, &[short_retention].into(), false).await.expect("it is changed");
+        admin
+            .alter_configs(&topic, &[short_retention].into(), false)
+            .await
+            .expect("the setting is changed");
         cluster.simulation.sleep(CLEANUP_TIME).await;
         assert_eq!(list_offset(&admin, OffsetSpec::Earliest).await, 400);
     });
@@ -104,13 +109,16 @@ fn partition_continues_after_its_newest_manifests_are_lost() {
             let mut manifests = objects(cluster, ObjectKind::Manifest).await;
             manifests.sort_unstable_by_key(|name| (name.epoch, name.id));
             let uploaded = objects(cluster, ObjectKind::Segment).await;
-            let last = uploaded.into_iter().max_by_key(|name| name.base).expect("there is one");
+            let last = uploaded
+                .into_iter()
+                .max_by_key(|name| name.base)
+                .expect("the bucket has a segment");
             let lost = manifests.into_iter().skip(1).chain(loses_segment.then_some(last));
             let lost: Vec<String> = lost.map(|name| name.to_string()).collect();
             assert!(lost.len() > usize::from(loses_segment), "there are several manifests");
             for key in keys(cluster).await {
                 if lost.iter().any(|name| key.ends_with(name)) {
-                    bucket(cluster).delete(&key).await.expect("it is removed");
+                    bucket(cluster).delete(&key).await.expect("the object is deleted");
                 }
             }
             // Restart the brokers, so that none has the manifests cached.

@@ -40,7 +40,10 @@ fn uncleanly_elected_leader_waits_for_the_bucket_even_after_a_restart() {
         let admin = create_at(cluster, via, FIRST).await;
         let short_copy_lag = ("klamm.remote.copy.max.lag.ms".to_owned(), Some("5000".to_owned()));
         let topic = ConfigResource::Topic(TOPIC.to_owned());
-        admin.alter_configs(&topic, &[short_copy_lag].into(), false).await.expect("it is changed");
+        admin
+            .alter_configs(&topic, &[short_copy_lag].into(), false)
+            .await
+            .expect("the setting is changed");
         reassign(cluster, via, TOPIC, &[FIRST, SECOND]).await;
         wait_for_isr(cluster, via, TOPIC, 2).await;
         produce(cluster, 0..100).await;
@@ -57,7 +60,11 @@ fn uncleanly_elected_leader_waits_for_the_bucket_even_after_a_restart() {
         cluster.simulation.heal_all();
         produce(cluster, 100..200).await;
         cluster.simulation.sleep(Duration::from_secs(30)).await;
-        assert_eq!(list_offset(&admin, OffsetSpec::LatestTiered).await, 199, "all of it is copied");
+        assert_eq!(
+            list_offset(&admin, OffsetSpec::LatestTiered).await,
+            199,
+            "all records are uploaded"
+        );
 
         cluster.kill(SECOND);
         cluster.wipe(SECOND);
@@ -85,15 +92,17 @@ fn brokers_lead_after_a_full_restart_during_a_bucket_outage() {
         let admin = create(cluster, 3, &[]).await;
         produce(cluster, 0..200).await;
         wait_for_local_deletion(cluster, &NODES).await;
-        let first = leader(&admin).await.expect("it has one");
+        let first = leader(&admin).await.expect("the partition has a leader");
         cluster.kill(first);
         cluster
-            .wait_until(Duration::from_secs(10), "others decide", |it| it.leader().is_some())
+            .wait_until(Duration::from_secs(10), "a controller is elected", |it| {
+                it.leader().is_some()
+            })
             .await;
         cluster.start(first);
         cluster.wait_until_ready().await;
         let deleted = admin.delete_records(&BTreeMap::from([(partition(), 100)])).await;
-        deleted.expect("they are deleted");
+        deleted.expect("the records are deleted");
         cluster.simulation.sleep(Duration::from_secs(30)).await;
         let manifests = objects(cluster, ObjectKind::Manifest).await;
         assert!(manifests.iter().any(|name| name.epoch.0 > 0), "{manifests:?}");

@@ -27,7 +27,10 @@ fn retention_still_deletes_from_a_full_bucket() {
         cluster.simulation.sleep(Duration::from_secs(10)).await;
         let short_retention = ("retention.ms".to_owned(), Some("1000".to_owned()));
         let topic = ConfigResource::Topic(TOPIC.to_owned());
-        admin.alter_configs(&topic, &[short_retention].into(), false).await.expect("it is changed");
+        admin
+            .alter_configs(&topic, &[short_retention].into(), false)
+            .await
+            .expect("the setting is changed");
         for number in (300..500).step_by(20) {
             produce(cluster, number..number + 20).await;
             cluster.simulation.sleep(Duration::from_secs(40)).await;
@@ -49,7 +52,11 @@ fn rejected_upload_leaves_no_parts_behind() {
         let admin = create(cluster, 3, &[("segment.bytes", "10485760")]).await;
         produce(cluster, 0..700).await;
         cluster.simulation.sleep(Duration::from_secs(60)).await;
-        let error = admin.bucket_error().await.expect("they answer").expect("somebody has to know");
+        let error = admin
+            .bucket_error()
+            .await
+            .expect("the brokers respond")
+            .expect("the error is reported");
         assert!(error.ends_with("there is no room"), "{error}");
         // Exclude recent uploads, because a retry may be in progress.
         let before_ms = cluster.client.clock.wall_ms() - 5000;

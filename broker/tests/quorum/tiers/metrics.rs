@@ -15,7 +15,7 @@ pub(super) async fn sum_metric(cluster: &Cluster, brokers: &[i32], series: &str)
     for id in brokers {
         let page = cluster.metrics(*id).await;
         let value = page.lines().find_map(|line| line.strip_prefix(series)?.strip_prefix(' '));
-        sum += value.map_or(0.0, |value| value.parse().expect("it is a number"));
+        sum += value.map_or(0.0, |value| value.parse().expect("the value is a number"));
     }
     sum
 }
@@ -34,7 +34,7 @@ fn brokers_report_bucket_and_replication_metrics() {
         let page = cluster.metrics(1).await;
         let chapters = broker::metrics().chapters;
         let bucket_chapter = chapters.iter().find(|chapter| chapter.title == "Bucket");
-        for metric in &bucket_chapter.expect("there is one").metrics {
+        for metric in &bucket_chapter.expect("the chapter exists").metrics {
             assert!(page.contains(&format!("# TYPE klamm_{} ", metric.name)), "{}", metric.name);
         }
         for (series, minimum) in [
@@ -51,7 +51,7 @@ fn brokers_report_bucket_and_replication_metrics() {
         assert_eq!(sum_metric(cluster, &NODES, "klamm_active_controller").await, 1.0);
         assert_eq!(sum_metric(cluster, &NODES, "klamm_under_replicated_partitions").await, 0.0);
 
-        let controller = cluster.leader().expect("there is one");
+        let controller = cluster.leader().expect("there is a controller");
         let others: Vec<i32> = NODES.into_iter().filter(|id| *id != controller).collect();
         let survivors = [controller, others[1]];
         let shrinks = sum_metric(cluster, &survivors, "klamm_isr_shrinks_total").await;

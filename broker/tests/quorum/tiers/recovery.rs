@@ -24,7 +24,9 @@ const DATA_BROKER: i32 = 4;
 async fn kill_node_1(cluster: &Cluster) {
     cluster.simulation.sleep(Duration::from_secs(2)).await;
     cluster.kill(1);
-    cluster.wait_until(Duration::from_secs(10), "others decide", |it| it.leader().is_some()).await;
+    cluster
+        .wait_until(Duration::from_secs(10), "a controller is elected", |it| it.leader().is_some())
+        .await;
 }
 
 /// Destroys nodes 2 and 3, and recovers the quorum from node 1.
@@ -81,10 +83,10 @@ fn stale_replica_continues_after_the_end_of_the_remote_log() {
             assert_eq!(
                 list_offset(&admin, OffsetSpec::LatestTiered).await,
                 399,
-                "all of it is copied"
+                "all records are uploaded"
             );
             let deleted = admin.delete_records(&BTreeMap::from([(partition(), start)])).await;
-            deleted.expect("they are deleted");
+            deleted.expect("the records are deleted");
             cluster.simulation.sleep(outage).await;
 
             recover_from_node_1(cluster).await;
@@ -94,7 +96,7 @@ fn stale_replica_continues_after_the_end_of_the_remote_log() {
             // Wait for two rounds, because a manifest that drops obsolete ones makes its own
             // predecessor obsolete.
             cluster.simulation.sleep(2 * CLEANUP_TIME).await;
-            assert!(local_segments(cluster, 1)[0] > 400, "copies go on");
+            assert!(local_segments(cluster, 1)[0] > 400, "uploads continue");
             assert_eq!(list_offset(&admin, OffsetSpec::Earliest).await, start);
             assert_records(cluster, from, 700).await;
             assert_no_orphans(cluster).await;
@@ -143,7 +145,11 @@ fn records_written_without_the_bucket_survive_its_return() {
         produce(cluster, 1000..1200).await;
         cluster.simulation.sleep(Duration::from_secs(15)).await;
         let admin = Admin::new(cluster.clients());
-        assert_eq!(list_offset(&admin, OffsetSpec::LatestTiered).await, 399, "all of it is copied");
+        assert_eq!(
+            list_offset(&admin, OffsetSpec::LatestTiered).await,
+            399,
+            "all records are uploaded"
+        );
 
         cluster.unset(BUCKET.0);
         recover_from_node_1(cluster).await;
@@ -156,7 +162,7 @@ fn records_written_without_the_bucket_survive_its_return() {
         alter(&admin, &[("remote.storage.enable", "true")]).await;
         cluster.simulation.sleep(2 * CLEANUP_TIME).await;
         assert_records(cluster, 0, 700).await;
-        assert!(local_segments(cluster, 1)[0] > 400, "copies go on");
+        assert!(local_segments(cluster, 1)[0] > 400, "uploads continue");
         assert_no_orphans(cluster).await;
     });
 }
@@ -178,7 +184,10 @@ fn manifest_whose_rewritten_segment_is_missing_is_skipped() {
         let mut rewritten = keys(cluster).await;
         rewritten.retain(|key| key.ends_with(".segment") && !before.contains(key));
         cluster.kill(DATA_BROKER);
-        bucket(cluster).delete(rewritten.first().expect("there is one")).await.expect("it goes");
+        bucket(cluster)
+            .delete(rewritten.first().expect("a segment was rewritten"))
+            .await
+            .expect("the object is deleted");
         recover_from_node_1(cluster).await;
         cluster.start(DATA_BROKER);
         cluster.simulation.sleep(2 * CLEANUP_TIME).await;
@@ -192,7 +201,13 @@ async fn produce_keys(cluster: &Cluster, numbers: Range<usize>) {
     for number in numbers {
         let (key, value) = (Some(number.to_string().into()), Some(value(number)));
         let record = ProducerRecord { topic: TOPIC.to_owned(), key, value, ..Default::default() };
-        producer.send(record).await.expect("it is taken").wait().await.expect("it is written");
+        producer
+            .send(record)
+            .await
+            .expect("the record is queued")
+            .wait()
+            .await
+            .expect("the record is acknowledged");
     }
 }
 
@@ -210,7 +225,7 @@ fn compacted_log_does_not_skip_segments_without_a_manifest() {
         wait_for_local_deletion(cluster, &[DATA_BROKER]).await;
         cluster.simulation.sleep(CLEANUP_TIME).await;
         for key in keys(cluster).await.iter().filter(|key| key.ends_with(".manifest")) {
-            bucket(cluster).delete(key).await.expect("it is removed");
+            bucket(cluster).delete(key).await.expect("the object is deleted");
         }
         let before = objects(cluster, ObjectKind::Segment).await;
         recover_from_node_1(cluster).await;

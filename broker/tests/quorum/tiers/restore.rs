@@ -34,17 +34,17 @@ fn lose_all_disks(cluster: &Cluster) {
 async fn take_snapshots(cluster: &Cluster) -> Vec<(String, Bytes)> {
     let (bucket, mut snapshots) = (bucket(cluster), Vec::new());
     for key in keys(cluster).await.into_iter().filter(|key| key.starts_with("state/")) {
-        snapshots.push((key.clone(), bucket.get(&key).await.expect("it is there").bytes));
-        bucket.delete(&key).await.expect("it is removed");
+        snapshots.push((key.clone(), bucket.get(&key).await.expect("the object exists").bytes));
+        bucket.delete(&key).await.expect("the object is deleted");
     }
-    assert!(!snapshots.is_empty(), "it was noted");
+    assert!(!snapshots.is_empty(), "a metadata snapshot was uploaded");
     snapshots
 }
 
 async fn put(cluster: &Cluster, objects: &[(String, Bytes)]) {
     for (key, object) in objects {
         let result = bucket(cluster).put(key, object.clone(), Condition::None).await;
-        result.expect("it is written");
+        result.expect("the object is written");
     }
 }
 
@@ -60,7 +60,7 @@ fn new_cluster_restores_from_the_bucket() {
             let committed =
                 CommittedOffset { offset: 123, leader_epoch: -1, metadata: String::new() };
             let offsets = BTreeMap::from([(partition, committed)]);
-            admin.commit_offsets("readers", &offsets).await.expect("it is committed");
+            admin.commit_offsets("readers", &offsets).await.expect("the offset is committed");
         };
         commit(TopicPartition::new("before", 0)).await;
         SETTINGS.into_iter().for_each(|(key, value)| cluster.set(key, value));
@@ -81,13 +81,13 @@ fn new_cluster_restores_from_the_bucket() {
         cluster.wait_until_ready().await;
         cluster.kill(3);
         cluster.simulation.sleep(2 * RESTORE_TIME).await;
-        assert!(cluster.topics(1).await.is_empty(), "one broker is missing");
+        assert!(cluster.topics(1).await.is_empty(), "the restore waits for the missing broker");
         cluster.start(3);
         let via = cluster.wait_until_ready().await;
         cluster.simulation.sleep(RESTORE_TIME).await;
         assert_records(cluster, 0, 300).await;
         wait_for_isr(cluster, via, TOPIC, 3).await;
-        let offsets = admin.fetch_offsets("readers").await.expect("it is known");
+        let offsets = admin.fetch_offsets("readers").await.expect("the offsets are fetched");
         assert_eq!(offsets.get(&partition()).map(|it| it.offset), Some(123));
         produce(cluster, 300..400).await;
         cluster.simulation.sleep(CLEANUP_TIME).await;
@@ -137,7 +137,10 @@ fn cluster_waiting_for_its_restore_deletes_nothing() {
         NODES.into_iter().for_each(|id| cluster.start(id));
         cluster.wait_until_ready().await;
         cluster.simulation.sleep(2 * CLEANUP_TIME).await;
-        assert!(admin.purge_deleted_topics().await.is_err(), "it does not know yet what it needs");
+        assert!(
+            admin.purge_deleted_topics().await.is_err(),
+            "the cluster does not know its topics yet"
+        );
         assert_eq!(keys(cluster).await, expected_keys);
         put(cluster, &snapshots).await;
         cluster.simulation.sleep(RESTORE_TIME).await;
@@ -161,7 +164,11 @@ fn recreated_cluster_leaves_the_bucket_untouched() {
         produce(cluster, 0..200).await;
         cluster.simulation.sleep(2 * CLEANUP_TIME).await;
         assert_eq!(keys(cluster).await, expected_keys);
-        let error = admin.bucket_error().await.expect("they answer").expect("it is another's");
+        let error = admin
+            .bucket_error()
+            .await
+            .expect("the brokers respond")
+            .expect("the bucket belongs to another incarnation");
         assert!(
             error.contains("recreated elsewhere") && error.contains("klamm.tier.restore"),
             "{error}"
@@ -196,8 +203,8 @@ fn read_only_copy_follows_the_bucket_without_changing_it() {
         assert_records(cluster, 0, 500).await;
         let producer = Producer::new(cluster.clients(), ProducerOptions::default());
         let record = ProducerRecord { topic: TOPIC.to_owned(), ..Default::default() };
-        let delivery = producer.send(record).await.expect("it is taken");
-        let error = delivery.wait().await.expect_err("nobody writes there").to_string();
+        let delivery = producer.send(record).await.expect("the record is queued");
+        let error = delivery.wait().await.expect_err("a read-only copy rejects writes").to_string();
         assert!(error.contains("read-only copy"), "{error}");
         assert_eq!(keys(cluster).await, expected_keys);
     });
@@ -216,11 +223,14 @@ fn store_without_conditional_writes_needs_a_confirmed_takeover() {
         NODES.into_iter().for_each(|id| cluster.start(id));
         cluster.wait_until_ready().await;
         cluster.simulation.sleep(2 * RESTORE_TIME).await;
-        assert!(cluster.topics(1).await.is_empty(), "the other one may live on");
-        let owner = bucket(cluster).get("owner").await.expect("it is there").bytes;
-        let owner = String::from_utf8(owner.to_vec()).expect("it is text");
+        assert!(cluster.topics(1).await.is_empty(), "the previous cluster may still be running");
+        let owner = bucket(cluster).get("owner").await.expect("the owner object exists").bytes;
+        let owner = String::from_utf8(owner.to_vec()).expect("the owner object is UTF-8");
         let incarnation = owner.lines().find_map(|line| line.strip_prefix("lifeId="));
-        cluster.set("klamm.tier.takeover", incarnation.expect("it has one").to_owned().leak());
+        cluster.set(
+            "klamm.tier.takeover",
+            incarnation.expect("the owner object has an incarnation").to_owned().leak(),
+        );
         NODES.into_iter().for_each(|id| {
             cluster.kill(id);
             cluster.start(id);
@@ -247,7 +257,7 @@ async fn restore_error(cluster: &Cluster) -> String {
     cluster.simulation.sleep(RESTORE_TIME).await;
     assert!(cluster.topics(1).await.is_empty());
     let error = client::Admin::new(cluster.clients()).bucket_error().await;
-    error.expect("they answer").expect("there is a reason")
+    error.expect("the brokers respond").expect("there is a reason")
 }
 
 #[test]

@@ -49,7 +49,8 @@ fn delete_on_disable_removes_remote_records() {
         alter(&admin, &[TIERING_OFF, ("remote.log.delete.on.disable", "true")]).await;
         cluster.simulation.sleep(CLEANUP_TIME).await;
         assert_eq!(list_offset(&admin, OffsetSpec::Earliest).await, local_start);
-        assert_records(cluster, local_start.try_into().expect("it is an offset"), 200).await;
+        assert_records(cluster, local_start.try_into().expect("the offset is not negative"), 200)
+            .await;
         assert_eq!(objects(cluster, ObjectKind::Segment).await, []);
     });
 }
@@ -63,7 +64,7 @@ fn local_retention_changes_take_effect() {
         cluster.simulation.sleep(CLEANUP_TIME).await;
         assert!(
             list_offset(&admin, OffsetSpec::LatestTiered).await > 300,
-            "it is copied all the same"
+            "segments are uploaded regardless"
         );
         assert!(NODES.iter().all(|id| local_segments(cluster, *id)[0] == 0));
         alter(&admin, &[("local.retention.bytes", "1")]).await;
@@ -76,7 +77,10 @@ fn local_retention_changes_take_effect() {
 async fn set_rate(admin: &Admin, direction: &str, rate: Option<u64>) {
     let key = format!("remote.log.manager.{direction}.max.bytes.per.second");
     let changes = BTreeMap::from([(key, rate.map(|rate| rate.to_string()))]);
-    admin.alter_configs(&ConfigResource::Broker(None), &changes, false).await.expect("it is set");
+    admin
+        .alter_configs(&ConfigResource::Broker(None), &changes, false)
+        .await
+        .expect("the setting is changed");
 }
 
 /// There are six segments of a megabyte each, and the first is not delayed.
@@ -124,10 +128,10 @@ fn background_verification_finds_a_corrupt_remote_segment() {
         produce(cluster, 0..200).await;
         wait_for_local_deletion(cluster, &[1]).await;
         let first = keys(cluster).await.into_iter().find(|key| key.ends_with(".segment"));
-        let (first, bucket) = (first.expect("there is one"), bucket(cluster));
-        let mut corrupt = bucket.get(&first).await.expect("it is there").bytes.to_vec();
+        let (first, bucket) = (first.expect("the bucket has a segment"), bucket(cluster));
+        let mut corrupt = bucket.get(&first).await.expect("the object exists").bytes.to_vec();
         corrupt[1000] ^= 1;
-        bucket.put(&first, corrupt.into(), Condition::None).await.expect("it is replaced");
+        bucket.put(&first, corrupt.into(), Condition::None).await.expect("the object is replaced");
         let damaged =
             async || sum_metric(cluster, &[1], "klamm_bucket_damaged_objects_total").await;
         assert_eq!(damaged().await, 0.0);

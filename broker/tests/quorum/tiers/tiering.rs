@@ -48,7 +48,7 @@ fn remote_records_are_read_and_looked_up_like_local_ones() {
         wait_for_local_deletion(cluster, &[1, 2, 3]).await;
         assert_records(cluster, 0, 400).await;
         assert_records(cluster, 333, 400).await;
-        let via = leader(&admin).await.expect("it has one");
+        let via = leader(&admin).await.expect("the partition has a leader");
         let local_start = local_segments(cluster, via)[0];
         assert_eq!(list_offset(&admin, OffsetSpec::Earliest).await, 0);
         let actual =
@@ -95,14 +95,20 @@ fn max_timestamp_ignores_deleted_records() {
                 timestamp: Some(now_ms + minutes * 60_000),
                 ..Default::default()
             };
-            producer.send(record).await.expect("it is taken").wait().await.expect("it is written");
+            producer
+                .send(record)
+                .await
+                .expect("the record is queued")
+                .wait()
+                .await
+                .expect("the record is acknowledged");
         }
         produce(cluster, 2..200).await;
         wait_for_local_deletion(cluster, &NODES).await;
         for newest in [0, 1] {
             assert_eq!(list_offset(&admin, OffsetSpec::MaxTimestamp).await, newest);
             let deleted = admin.delete_records(&BTreeMap::from([(partition(), newest + 1)])).await;
-            deleted.expect("they are deleted");
+            deleted.expect("the records are deleted");
         }
         let remaining = read(cluster, 2).await;
         let actual = list_offset(&admin, OffsetSpec::MaxTimestamp).await;
@@ -142,7 +148,13 @@ fn records_uploaded_early_are_deleted_from_followers_too() {
         // Local retention keeps the last byte, and therefore its whole segment.
         produce(cluster, 200..201).await;
         let is_deleted = |it: &Cluster| NODES.iter().all(|id| local_segments(it, *id)[0] == 200);
-        cluster.wait_until(Duration::from_secs(60), "it is let go of", is_deleted).await;
+        cluster
+            .wait_until(
+                Duration::from_secs(60),
+                "the uploaded segment is deleted locally",
+                is_deleted,
+            )
+            .await;
         assert_records(cluster, 0, 201).await;
     });
 }
@@ -161,8 +173,12 @@ fn segment_closed_during_a_flush_is_uploaded() {
             }
             produce(cluster, 0..20).await;
             cluster.simulation.sleep(Duration::from_secs(60)).await;
-            let via = leader(&admin).await.expect("it has one");
-            assert_eq!(special_offset(cluster, via, -5).await, 19, "seed {seed}: the newest there");
+            let via = leader(&admin).await.expect("the partition has a leader");
+            assert_eq!(
+                special_offset(cluster, via, -5).await,
+                19,
+                "seed {seed}: the last offset is uploaded"
+            );
         });
     }
 }
@@ -206,11 +222,13 @@ fn leader_killed_during_an_upload_leaves_no_gap_or_orphan() {
                 .simulation
                 .set_bucket_faults(BucketFaults { latency: slow, ..Default::default() });
             produce(cluster, 0..300).await;
-            let first = leader(&admin).await.expect("it has one");
+            let first = leader(&admin).await.expect("the partition has a leader");
             cluster.simulation.sleep(Duration::from_millis(2000 + 1500 * (seed - 300))).await;
             cluster.kill(first);
             cluster
-                .wait_until(Duration::from_secs(10), "others decide", |it| it.leader().is_some())
+                .wait_until(Duration::from_secs(10), "a controller is elected", |it| {
+                    it.leader().is_some()
+                })
                 .await;
             produce(cluster, 300..400).await;
             cluster.start(first);
@@ -281,7 +299,7 @@ fn remote_records_survive_the_loss_of_the_only_disk() {
         let admin = create(cluster, 1, &[("klamm.remote.copy.max.lag.ms", "5000")]).await;
         produce(cluster, 0..200).await;
         // The active segment is uploaded too, once it exceeds the maximum copy lag.
-        let broker = leader(&admin).await.expect("it has one");
+        let broker = leader(&admin).await.expect("the partition has a leader");
         cluster.simulation.sleep(Duration::from_secs(30)).await;
         cluster.kill(broker);
         cluster.wipe(broker);
@@ -305,7 +323,7 @@ fn deleted_topic_is_removed_from_the_bucket() {
         produce(cluster, 0..400).await;
         wait_for_local_deletion(cluster, &[1, 2, 3]).await;
         assert!(keys(cluster).await.len() > 5);
-        admin.delete_topic(TOPIC).await.expect("it is deleted");
+        admin.delete_topic(TOPIC).await.expect("the topic is deleted");
         cluster.simulation.sleep(CLEANUP_TIME).await;
         assert_eq!(keys(cluster).await, ["owner"]);
     });
@@ -321,10 +339,10 @@ fn expired_and_deleted_records_are_removed_from_the_bucket() {
         cluster.simulation.sleep(Duration::from_secs(20)).await;
         let start = list_offset(&admin, OffsetSpec::Earliest).await;
         assert!((350..420).contains(&start), "three segments are kept: {start}");
-        let from = usize::try_from(start).expect("it is an offset");
+        let from = usize::try_from(start).expect("the offset is not negative");
         assert_records(cluster, from, 600).await;
         let deleted = admin.delete_records(&BTreeMap::from([(partition(), start + 100)])).await;
-        assert_eq!(deleted.expect("they are deleted")[&partition()], start + 100);
+        assert_eq!(deleted.expect("the records are deleted")[&partition()], start + 100);
         cluster.simulation.sleep(CLEANUP_TIME).await;
         let oldest = objects(cluster, ObjectKind::Segment).await;
         let oldest = oldest.iter().map(|name| name.base).min();
@@ -353,11 +371,11 @@ fn writes_continue_during_a_bucket_outage_up_to_the_storage_limit() {
         let error = loop {
             let value = Some(value(accepted));
             let record = ProducerRecord { topic: TOPIC.to_owned(), value, ..Default::default() };
-            match producer.send(record).await.expect("it is taken").wait().await {
+            match producer.send(record).await.expect("the record is queued").wait().await {
                 Ok(_) => accepted += 1,
                 Err(error) => break error.to_string(),
             }
-            assert!(accepted < 900, "there is a limit");
+            assert!(accepted < 900, "the storage limit is enforced");
         };
         assert!(error.contains("cannot be uploaded to the bucket: bucket unavailable"), "{error}");
         cluster.simulation.set_bucket_faults(BucketFaults::default());
@@ -376,12 +394,17 @@ fn bucket_that_rejects_deletes_still_serves_uploads_and_reads() {
         let admin = create(cluster, 3, &[("retention.bytes", "3145728")]).await;
         produce(cluster, 0..300).await;
         cluster.simulation.sleep(CLEANUP_TIME).await;
-        let error = admin.bucket_error().await.expect("they answer").expect("somebody has to know");
+        let error = admin
+            .bucket_error()
+            .await
+            .expect("the brokers respond")
+            .expect("the error is reported");
         assert!(error.ends_with("nothing may be deleted"), "{error}");
         produce(cluster, 300..600).await;
         wait_for_local_deletion(cluster, &NODES).await;
         let start = list_offset(&admin, OffsetSpec::Earliest).await;
-        assert_records(cluster, usize::try_from(start).expect("it is an offset"), 600).await;
+        assert_records(cluster, usize::try_from(start).expect("the offset is not negative"), 600)
+            .await;
         cluster.bucket_faults.rejects_deletes.store(false, Ordering::Relaxed);
         cluster.simulation.sleep(2 * CLEANUP_TIME).await;
         assert_no_orphans(cluster).await;
@@ -404,9 +427,11 @@ async fn fetch(cluster: &Cluster, topics: [&'static str; 2], max_bytes: i32) -> 
         topics: topics.into(),
         ..Default::default()
     };
-    let connection = cluster.connect(1).await.expect("it listens");
-    let response =
-        connection.send_with_version(&request, VERSION, TIMEOUT).await.expect("it answers");
+    let connection = cluster.connect(1).await.expect("the broker is listening");
+    let response = connection
+        .send_with_version(&request, VERSION, TIMEOUT)
+        .await
+        .expect("the broker responds");
     [0, 1].map(|index| {
         let records = response.responses[index].partitions[0].records.clone()?.into_bytes();
         records.first_chunk().map(|offset| i64::from_be_bytes(*offset))
@@ -423,7 +448,13 @@ fn remote_reads_neither_block_local_ones_nor_skip_records() {
         let producer = Producer::new(cluster.clients(), ProducerOptions::default());
         let (topic, value) = (TOPIC.to_owned(), Some(vec![7; 300 << 10].into()));
         let large = ProducerRecord { topic, value, ..Default::default() };
-        producer.send(large).await.expect("it is taken").wait().await.expect("it is written");
+        producer
+            .send(large)
+            .await
+            .expect("the record is queued")
+            .wait()
+            .await
+            .expect("the record is acknowledged");
         produce(cluster, 0..200).await;
         topics::produce(cluster, "news", 1).await;
         wait_for_local_deletion(cluster, &[1]).await;
@@ -471,8 +502,8 @@ fn deleted_key_stays_deleted_when_remote_compaction_is_interrupted() {
                         value: (!is_deleted).then(|| value(round)),
                         ..Default::default()
                     };
-                    let delivery = producer.send(record).await.expect("it is taken");
-                    delivery.wait().await.expect("it is written");
+                    let delivery = producer.send(record).await.expect("the record is queued");
+                    delivery.wait().await.expect("the record is acknowledged");
                 }
                 cluster.simulation.sleep(Duration::from_secs(45)).await;
             }
@@ -490,7 +521,9 @@ fn deleted_key_stays_deleted_when_remote_compaction_is_interrupted() {
 /// Verifies all remote segments. Returns the end offset of the last one, and the problems found.
 async fn verify(admin: &Admin) -> (i64, Vec<String>) {
     let (mut end, mut problems) = (0, Vec::new());
-    while let Some(segment) = admin.verify_segment(&partition(), end).await.expect("it is led") {
+    while let Some(segment) =
+        admin.verify_segment(&partition(), end).await.expect("the partition has a leader")
+    {
         end = segment.next_offset;
         problems.extend(segment.corruption);
     }
@@ -509,12 +542,15 @@ fn verification_finds_corrupt_truncated_and_missing_segments() {
         let bucket = bucket(cluster);
         let segments = keys(cluster).await.into_iter().filter(|key| key.ends_with(".segment"));
         let segments: Vec<String> = segments.collect();
-        let object = bucket.get(&segments[0]).await.expect("it is there");
+        let object = bucket.get(&segments[0]).await.expect("the object exists");
         let mut corrupt = object.bytes.to_vec();
-        *corrupt.last_mut().expect("it is not empty") ^= 1;
-        bucket.put(&segments[0], corrupt.into(), Condition::None).await.expect("it is replaced");
+        *corrupt.last_mut().expect("the object is not empty") ^= 1;
+        bucket
+            .put(&segments[0], corrupt.into(), Condition::None)
+            .await
+            .expect("the object is replaced");
         bucket.put(&segments[1], object.bytes.slice(..99), Condition::None).await.expect("cut");
-        bucket.delete(&segments[2]).await.expect("it is removed");
+        bucket.delete(&segments[2]).await.expect("the object is deleted");
         let (verified_end, problems) = verify(&admin).await;
         assert_eq!((verified_end, problems.len()), (end, 3), "{problems:?}");
         for (problem, (key, expected)) in problems.iter().zip(segments.iter().zip([
@@ -537,11 +573,11 @@ fn corrupt_manifest_falls_back_to_its_predecessor() {
         cluster.simulation.sleep(CLEANUP_TIME).await;
         let manifests = objects(cluster, ObjectKind::Manifest).await;
         let newest = manifests.iter().max_by_key(|name| (name.epoch, name.id));
-        let newest = newest.expect("there is one").to_string();
+        let newest = newest.expect("the bucket has a manifest").to_string();
         let key = keys(cluster).await.into_iter().find(|key| key.ends_with(&newest));
         let (corrupt, key) =
-            (Bytes::from_static(b"not what was written"), key.expect("it was listed"));
-        bucket(cluster).put(&key, corrupt, Condition::None).await.expect("it is replaced");
+            (Bytes::from_static(b"not what was written"), key.expect("the manifest is listed"));
+        bucket(cluster).put(&key, corrupt, Condition::None).await.expect("the object is replaced");
         // Restart the brokers, so that none has the manifest cached.
         NODES.into_iter().for_each(|id| cluster.kill(id));
         NODES.into_iter().for_each(|id| cluster.start(id));
@@ -563,11 +599,18 @@ fn late_write_of_a_former_leader_is_cleaned_up() {
         produce(cluster, 0..200).await;
         cluster.simulation.sleep(Duration::from_secs(30)).await;
         let existing = keys(cluster).await;
-        let segment = existing.iter().find(|key| key.ends_with(".segment")).expect("there is one");
-        let (head, _) = segment.rsplit_once('-').expect("it has an id");
-        let created_ms = u128::try_from(cluster.client.clock.wall_ms()).expect("it is after 1970");
+        let segment = existing
+            .iter()
+            .find(|key| key.ends_with(".segment"))
+            .expect("the bucket has a segment");
+        let (head, _) = segment.rsplit_once('-').expect("the key has an object ID");
+        let created_ms =
+            u128::try_from(cluster.client.clock.wall_ms()).expect("the time is after 1970");
         let late = format!("{head}-{:032x}.manifest", created_ms << 80);
-        bucket(cluster).put(&late, Bytes::new(), Condition::None).await.expect("it is written");
+        bucket(cluster)
+            .put(&late, Bytes::new(), Condition::None)
+            .await
+            .expect("the object is written");
         cluster.simulation.sleep(CLEANUP_TIME).await;
         assert!(!keys(cluster).await.contains(&late));
     });

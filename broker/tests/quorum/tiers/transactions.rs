@@ -16,11 +16,12 @@ async fn begin_transaction(
     offset: i64,
 ) -> TransactionalProducer {
     let options = TransactionOptions { id: id.to_owned(), timeout_ms: 900_000, is_v2: true };
-    let mut producer =
-        TransactionalProducer::init(cluster.clients(), options).await.expect("it starts");
+    let mut producer = TransactionalProducer::init(cluster.clients(), options)
+        .await
+        .expect("the producer is initialized");
     let record = NewRecord::new("key", id, cluster.client.clock.wall_ms());
-    producer.send(&partition(), &[record]).await.expect("it is written");
-    producer.send_offset(id, &partition(), offset).await.expect("it is written");
+    producer.send(&partition(), &[record]).await.expect("the record is written");
+    producer.send_offset(id, &partition(), offset).await.expect("the offset is written");
     producer
 }
 

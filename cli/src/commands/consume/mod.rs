@@ -379,7 +379,7 @@ mod tests {
             (offsets(&[]), true),
         ] {
             assert_eq!(is_at_end(&position, Some(&ends)), is_done, "{position:?}");
-            assert!(!is_at_end(&position, None), "it reads until it is told to stop");
+            assert!(!is_at_end(&position, None), "without end offsets, reading never ends");
         }
     }
 }

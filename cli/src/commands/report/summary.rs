@@ -150,6 +150,6 @@ mod tests {
         assert_eq!(cells[..6], ["orders-0", "2", "1,2,3", "2,3", "5", "?"]);
         assert!(line.ends_with("under-replicated, not the preferred leader"), "{line}");
         assert!(text.contains("settings of topic orders\n  retention.ms=7\n"), "{text}");
-        assert!(!text.contains("VOTER"), "of nobody there is no table");
+        assert!(!text.contains("VOTER"), "empty tables are omitted");
     }
 }

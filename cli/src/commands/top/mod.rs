@@ -99,7 +99,7 @@ impl Sampler {
 
     fn latest(&self) -> Ref<'_, Facts> {
         Ref::map(self.samples.borrow(), |samples| {
-            samples.back().expect("nothing is shown before a look")
+            samples.back().expect("a sample is taken before anything is shown")
         })
     }
 

@@ -186,7 +186,7 @@ mod tests {
         let stop = KeyEvent::new(KeyCode::Char('c'), KeyModifiers::CONTROL);
         assert!(
             !ViewState::default().handle_key(stop, &facts),
-            "the terminal itself ends nobody then"
+            "in raw mode, Ctrl-C sends no signal"
         );
     }
 
@@ -194,11 +194,11 @@ mod tests {
     fn all_columns_and_the_key_help_fit_in_80_columns() {
         let (facts, size) = (facts(100), (79, 23));
         for view in [View::Brokers, View::Topics, View::Groups] {
-            let lines = ViewState::new(view).lines(&facts, Some("nobody answers"), size);
+            let lines = ViewState::new(view).lines(&facts, Some("no broker responds"), size);
             assert!(lines.len() <= size.1, "{view:?}: {} lines", lines.len());
             let table = &lines[2..lines.len() - 2];
             assert!(table.iter().all(|line| line.text.chars().count() <= size.0), "{table:#?}");
-            assert!(lines.iter().any(|line| line.text == "warning: nobody answers"));
+            assert!(lines.iter().any(|line| line.text == "warning: no broker responds"));
             assert!(lines.last().is_some_and(|line| line.text.contains("q quit")));
         }
         let topics = ViewState::new(View::Topics).lines(&facts, None, size);
@@ -213,7 +213,7 @@ mod tests {
             .filter(|line| line.style == LineStyle::Alert)
             .filter_map(|line| line.text.split(' ').next())
             .collect();
-        assert_eq!(alerts, ["3"], "it is down");
+        assert_eq!(alerts, ["3"], "broker 3 is down");
         assert!(lines[0].text.contains("2 of 3 brokers up, 0 topics, 1 group"));
     }
 }

@@ -695,5 +695,5 @@ fn default_cluster() -> Resource {
         "metadata": { "name": DEFAULT_CLUSTER },
         "spec": { "replicas": 1, "storage": { "size": "1Pi" } },
     });
-    status_file::from_value(cluster).expect("a constant document")
+    status_file::from_value(cluster).expect("the default Cluster is valid")
 }

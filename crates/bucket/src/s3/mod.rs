@@ -88,7 +88,7 @@ impl S3 {
     ///
     /// # Errors
     /// Fails if the client thread cannot be started.
-    #[expect(clippy::disallowed_methods, reason = "Amazon's client goes by this time as well")]
+    #[expect(clippy::disallowed_methods, reason = "the AWS SDK uses real time too")]
     pub async fn start(
         name: &str,
         prefix: &str,
@@ -130,7 +130,7 @@ impl S3 {
 
     /// Runs `work` on the client thread once a permit is available. Dropping the returned future
     /// cancels it.
-    #[expect(clippy::disallowed_methods, reason = "Amazon's client goes by this time as well")]
+    #[expect(clippy::disallowed_methods, reason = "the AWS SDK uses real time too")]
     fn request<T, F>(
         &self,
         work: impl FnOnce(Arc<Store>, Client) -> F + Send + 'static,
@@ -400,7 +400,7 @@ mod tests {
     use super::*;
 
     #[test]
-    #[expect(clippy::disallowed_methods, reason = "requests go by this time")]
+    #[expect(clippy::disallowed_methods, reason = "requests use tokio's timers")]
     fn stalled_request_makes_later_requests_use_a_new_connection() {
         let runtime = tokio::runtime::Builder::new_current_thread()
             .enable_all()

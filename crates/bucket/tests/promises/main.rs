@@ -1,6 +1,6 @@
 //! Contract tests for the directory and simulated buckets, and for the capability probe.
 
-#![allow(clippy::unwrap_used, reason = "a test that cannot go on has failed")]
+#![allow(clippy::unwrap_used, reason = "tests fail by panicking")]
 
 use std::ops::Range;
 
@@ -62,13 +62,13 @@ fn failed_writes_to_a_full_disk_leave_no_temporary_files() {
         simulation.disk(host).set_capacity(1 << 20);
         let part = || Bytes::from(vec![7; PART_BYTES_MIN]);
         bucket.put("a", part(), Condition::None).await.unwrap_err();
-        assert_eq!(bucket.abort_uploads("", i64::MAX).await, Ok(0), "an object is left");
+        assert_eq!(bucket.abort_uploads("", i64::MAX).await, Ok(0), "a partial object remains");
         let mut upload = bucket.upload("a");
         for _ in 0..2 {
             upload.add_part(part()).await.unwrap_err();
         }
         upload.abort().await.unwrap();
-        assert_eq!(bucket.abort_uploads("", i64::MAX).await, Ok(0), "a part is left");
+        assert_eq!(bucket.abort_uploads("", i64::MAX).await, Ok(0), "an uploaded part remains");
     });
 }
 

@@ -104,7 +104,7 @@ async fn keys_are_listed_in_order(bucket: &dyn Bucket) {
         ("l/", None, 0, &[]),
     ] {
         let listed = bucket.list(prefix, after, limit).await.unwrap();
-        assert_eq!(listed, expected, "{prefix} after {after:?}, {limit} of them");
+        assert_eq!(listed, expected, "prefix {prefix}, after {after:?}, limit {limit}");
     }
 }
 
@@ -141,8 +141,12 @@ async fn incomplete_uploads_can_be_aborted(bucket: &dyn Bucket, may_disconnect: 
     let part = || Bytes::from(vec![7; PART_BYTES_MIN]);
     let mut upload = bucket.upload("g/a/1");
     upload.add_part(part()).await.unwrap();
-    assert_eq!(bucket.abort_uploads("g/", 0).await, Ok(0), "it was begun later");
-    assert_eq!(bucket.abort_uploads("g/b", i64::MAX).await, Ok(0), "it is elsewhere");
+    assert_eq!(bucket.abort_uploads("g/", 0).await, Ok(0), "the upload started after the cutoff");
+    assert_eq!(
+        bucket.abort_uploads("g/b", i64::MAX).await,
+        Ok(0),
+        "the upload has a different prefix"
+    );
     assert_eq!(bucket.abort_uploads("g/a/", i64::MAX).await, Ok(1));
     let after_abort = upload.add_part(part()).await;
     let disconnected = may_disconnect && matches!(after_abort, Err(BucketError::Unavailable(_)));
@@ -169,7 +173,7 @@ async fn aborted_upload_leaves_no_data(bucket: &dyn Bucket) {
     let mut upload = bucket.upload("h/2");
     upload.add_part(Bytes::from(vec![7; PART_BYTES_MIN])).await.unwrap();
     upload.abort().await.unwrap();
-    assert_eq!(bucket.abort_uploads("h/", i64::MAX).await, Ok(0), "there is something left");
+    assert_eq!(bucket.abort_uploads("h/", i64::MAX).await, Ok(0), "an incomplete upload remains");
     // A retry after a lost response must succeed.
     upload.abort().await.unwrap();
     assert!(not_found(&bucket.get("h/2").await));

@@ -129,7 +129,7 @@ mod tests {
         assert_eq!(max_level(&[]), None);
         assert_eq!(max_level(&[Some((1, 2))]), Some(2));
         assert_eq!(max_level(&[Some((1, 3)), Some((1, 2)), Some((2, 4))]), Some(2));
-        assert_eq!(max_level(&[Some((1, 2)), Some((3, 4))]), None, "none is there for both");
+        assert_eq!(max_level(&[Some((1, 2)), Some((3, 4))]), None, "the ranges do not overlap");
         assert_eq!(max_level(&[Some((1, 2)), None]), None);
     }
 }

@@ -74,6 +74,6 @@ mod tests {
         };
         assert_eq!(progress(0), (Some(0), Some(0)));
         assert_eq!(progress(1), (Some(10), Some(1_000)));
-        assert_eq!(progress(2), (None, None), "nobody has heard of it");
+        assert_eq!(progress(2), (None, None), "the leader has had no contact with this voter");
     }
 }

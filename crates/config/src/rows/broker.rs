@@ -478,7 +478,7 @@ impl BrokerConfig {
             .unwrap_or(&self.security_inter_broker_protocol);
         let listeners = self.advertised();
         let named = listeners.iter().find(|listener| listener.name.eq_ignore_ascii_case(name));
-        named.or(listeners.first()).expect("an empty list is refused")
+        named.or(listeners.first()).expect("validation rejects an empty listener list")
     }
 
     /// Whether this node is a dedicated controller.

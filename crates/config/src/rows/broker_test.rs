@@ -158,7 +158,7 @@ fn every_row_is_valid() {
     let mut keys: Vec<_> = rows().map(|row| row.key).collect();
     keys.sort_unstable();
     for pair in keys.windows(2) {
-        assert!(pair[0] != pair[1], "a key has one row: {}", pair[0]);
+        assert!(pair[0] != pair[1], "duplicate key: {}", pair[0]);
     }
     for row in rows() {
         if let Some(default) = row.default {

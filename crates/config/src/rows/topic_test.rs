@@ -136,7 +136,7 @@ fn every_kafka_topic_config_key_is_recognized() {
 fn every_row_is_valid() {
     let mut keys: Vec<_> = rows().map(|row| row.key).collect();
     keys.sort_unstable();
-    assert!(keys.windows(2).all(|pair| pair[0] != pair[1]), "a key has one row");
+    assert!(keys.windows(2).all(|pair| pair[0] != pair[1]), "duplicate key");
     for row in rows() {
         let default = row.default.expect("a topic setting has a default");
         assert_eq!(row.check(default), Ok(()), "{}", row.key);

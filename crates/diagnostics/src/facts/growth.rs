@@ -74,10 +74,10 @@ mod tests {
     fn new_or_recreated_partitions_have_no_growth() {
         let mut facts = sample(2, 5, Some(5));
         facts.compare(&sample(1, 100, None));
-        assert_eq!(facts.partition("t", 0).unwrap().produced, Some(0), "the topic was made anew");
+        assert_eq!(facts.partition("t", 0).unwrap().produced, Some(0), "the topic was re-created");
         assert_eq!(facts.groups["g"].offsets[0].consumed, None);
         facts.compare(&Facts::default());
         assert_eq!(facts.partition("t", 0).unwrap().produced, None);
-        assert_eq!(sample(1, 1, None).per_second(Some(1)), None, "after a single look");
+        assert_eq!(sample(1, 1, None).per_second(Some(1)), None, "a single sample has no rate");
     }
 }

@@ -234,7 +234,7 @@ mod tests {
         assert_eq!(resolve("127.0.0.1:9094", "127.0.0.1:9646").as_deref(), Some("127.0.0.1:9646"));
         assert_eq!(resolve("[fd00::7]:9092", "[::1]:9644"), None);
         assert_eq!(resolve("10.0.0.7:9092", "127.0.0.1:9644"), None);
-        assert_eq!(resolve("10.0.0.7:9092", ""), None, "nobody serves them");
+        assert_eq!(resolve("10.0.0.7:9092", ""), None, "the listener is disabled");
     }
 
     #[test]

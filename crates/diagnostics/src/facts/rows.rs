@@ -294,7 +294,7 @@ mod tests {
         assert_eq!(first.records_out_per_second, Some(1.0));
         assert_eq!((first.log_bytes, first.volume_percent), (Some(7), Some(75)));
         assert_eq!((second.state, second.controller, second.log_bytes), ("down", true, None));
-        assert_eq!(second.records_out_per_second, Some(0.0), "who goes back has read nothing");
+        assert_eq!(second.records_out_per_second, Some(0.0), "a rewound offset counts as 0");
     }
 
     #[test]

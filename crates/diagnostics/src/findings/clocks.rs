@@ -55,7 +55,11 @@ mod tests {
         let one_skewed = problems([Some(0), Some(-130_000), Some(900)]);
         assert_eq!(one_skewed.len(), 1);
         assert!(one_skewed[0].starts_with("the clock of broker 2 is 2 minutes behind"));
-        assert_eq!(problems([Some(99_000), Some(99_500), Some(98_700)]), [""; 0], "ours is off");
+        assert_eq!(
+            problems([Some(99_000), Some(99_500), Some(98_700)]),
+            [""; 0],
+            "only the local clock is skewed"
+        );
         assert_eq!(problems([Some(99_000), None, None]).len(), 1);
         assert_eq!(problems([None; 3]), [""; 0]);
     }

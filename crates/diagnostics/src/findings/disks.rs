@@ -151,7 +151,7 @@ mod tests {
             let config = &mut facts.topics.get_mut("orders").unwrap().config;
             config.insert("retention.ms".to_owned(), "3600000".to_owned());
         });
-        assert_eq!(short_retention, [], "as much goes as comes");
+        assert_eq!(short_retention, [], "retention balances the growth");
         let tiered = findings_after(|facts| {
             grow_fast(facts);
             let orders = facts.topics.get_mut("orders").unwrap();
@@ -162,6 +162,6 @@ mod tests {
             }
             orders.config.insert("remote.storage.enable".to_owned(), "true".to_owned());
         });
-        assert_eq!(tiered, findings, "the disk fills as fast");
+        assert_eq!(tiered, findings, "the disk fills at the same rate");
     }
 }

@@ -234,12 +234,12 @@ mod tests {
             findings[0].remedy.contains("consume orders -p 4 --from 998 -c 1"),
             "{findings:#?}"
         );
-        assert_eq!(names(stall(5_000)), [""; 0], "it commits now and then");
+        assert_eq!(names(stall(5_000)), [""; 0], "the group may be between two commits");
         let unassigned = |group: &mut GroupFacts| {
             stall(600_000)(group);
             group.members.iter_mut().for_each(|it| it.partitions.retain(|(_, index)| *index != 4));
         };
-        assert_eq!(names(unassigned), [""; 0], "nobody is to read it");
+        assert_eq!(names(unassigned), [""; 0], "the partition is not assigned");
     }
 
     #[test]

@@ -64,7 +64,7 @@ mod tests {
         let mut wide = topic(3, 30);
         wide.partitions.values_mut().for_each(|partition| partition.leader = Some(1));
         facts.topics.insert("wide".to_owned(), wide);
-        assert_eq!(find(&facts), [], "it gives back by itself");
+        assert_eq!(find(&facts), [], "automatic rebalancing fixes the skew");
         let settings = &mut facts.brokers.get_mut(&1).unwrap().settings;
         settings.insert(AUTO_REBALANCE.to_owned(), "false".to_owned());
         let findings = find(&facts);
@@ -75,7 +75,7 @@ mod tests {
         }
         assert!(find(&facts)[0].remedy.contains("klamm cluster balance --apply"));
         facts.brokers.get_mut(&2).unwrap().is_up = false;
-        assert_eq!(find(&facts), [], "others lead for who is away");
+        assert_eq!(find(&facts), [], "skew is expected while a broker is down");
     }
 
     #[test]
@@ -83,6 +83,6 @@ mod tests {
         let mut facts = healthy();
         let orders = facts.topics.get_mut("orders").unwrap();
         orders.partitions.values_mut().for_each(|partition| partition.leader = Some(1));
-        assert_eq!(find(&facts), [], "8 where 4 are its share");
+        assert_eq!(find(&facts), [], "8 leaders against an average of 4");
     }
 }

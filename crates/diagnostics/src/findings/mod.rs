@@ -191,12 +191,8 @@ mod tests {
     #[test]
     fn healthy_cluster_has_no_findings() {
         assert_eq!(findings(&healthy()), []);
-        assert_eq!(
-            findings(&single_broker()),
-            [],
-            "a laptop has one broker, and that is as it should be"
-        );
-        assert_eq!(findings(&Facts::default()), [], "nothing is known of it");
+        assert_eq!(findings(&single_broker()), [], "a single broker is normal for development");
+        assert_eq!(findings(&Facts::default()), [], "there are no facts to check");
     }
 
     #[test]
@@ -215,7 +211,10 @@ mod tests {
         assert_eq!(findings(&facts), []);
         let orders = facts.topics.get_mut("orders").unwrap();
         orders.partitions.get_mut(&0).unwrap().leader = None;
-        assert!(findings(&facts)[0].remedy.starts_with("wait for broker 3"), "clients are refused");
+        assert!(
+            findings(&facts)[0].remedy.starts_with("wait for broker 3"),
+            "an offline partition is still reported"
+        );
     }
 
     #[test]

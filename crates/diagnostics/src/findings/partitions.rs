@@ -63,7 +63,7 @@ mod tests {
         let reported = problems(500, 0, 3);
         assert!(reported[0].ends_with("wide (500 partitions)"), "{reported:?}");
         assert_eq!(problems(12, 0, 3), [""; 0]);
-        assert_eq!(problems(500, 10, 3), [""; 0], "it has some load");
-        assert_eq!(problems(500, 0, 50_000), [""; 0], "it had some load");
+        assert_eq!(problems(500, 10, 3), [""; 0], "the topic is under load");
+        assert_eq!(problems(500, 0, 50_000), [""; 0], "the topic holds many records");
     }
 }

@@ -69,7 +69,11 @@ mod tests {
         assert_eq!(finding_names([Some("a"), Some("a"), Some("a")], 3), ["one-rack"]);
         assert_eq!(finding_names([Some("a"), Some("a"), Some("b")], 2), ["replicas-in-one-rack"]);
         assert_eq!(finding_names([Some("a"), Some("a"), Some("b")], 3), [""; 0]);
-        assert_eq!(finding_names([Some("a"), Some("a"), Some("b")], 1), [""; 0], "they are alone");
+        assert_eq!(
+            finding_names([Some("a"), Some("a"), Some("b")], 1),
+            [""; 0],
+            "a single replica cannot be spread"
+        );
         assert_eq!(finding_names([None; 3], 3), [""; 0]);
     }
 }

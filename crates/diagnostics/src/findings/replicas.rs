@@ -130,7 +130,11 @@ mod tests {
     fn low_replication_factors_are_reported() {
         assert_eq!(finding_names(3, "2", healthy()), [""; 0]);
         assert_eq!(finding_names(1, "1", healthy()), ["replication-factor-one"]);
-        assert_eq!(finding_names(1, "1", single_broker()), [""; 0], "there is no other disk");
+        assert_eq!(
+            finding_names(1, "1", single_broker()),
+            [""; 0],
+            "a single broker cannot replicate"
+        );
         assert_eq!(finding_names(2, "1", healthy()), ["replication-factor-two", "min-insync-one"]);
         let mut unused = healthy();
         unused.groups.clear();
@@ -147,7 +151,7 @@ mod tests {
         assert_eq!(
             finding_names(2, "1", two_brokers),
             [""; 0],
-            "with two brokers it is that or a standstill"
+            "two brokers need min.insync.replicas=1 to stay available"
         );
     }
 }

@@ -168,7 +168,8 @@ mod tests {
             findings_for("Cluster", &[(READY, "NodeLost", lost), (STALLED, "NodeLost", lost)]);
         let problem = "Cluster default/demo: NodeLost: a machine does not answer".to_owned();
         assert_eq!(findings, [("stalled", problem, "taint it if it is off".to_owned())]);
-        let findings = findings_for("Topic", &[(STALLED, "Conflict", "orders is another's")]);
+        let findings =
+            findings_for("Topic", &[(STALLED, "Conflict", "orders belongs to another resource")]);
         assert!(findings[0].2.contains("explains Conflict"), "{findings:#?}");
     }
 
@@ -224,8 +225,9 @@ mod tests {
     #[test]
     fn pending_upgrade_is_reported_only_if_finalization_is_manual() {
         let findings = |message| findings_for("Cluster", &[(FINALIZE_PENDING, "Soaking", message)]);
-        assert_eq!(findings("it is final from tomorrow on"), []);
-        let findings = findings("it is final when you say so; hint: `klamm cluster finalize`");
+        assert_eq!(findings("the upgrade is finalized tomorrow"), []);
+        let findings =
+            findings("the upgrade must be finalized manually; hint: `klamm cluster finalize`");
         assert_eq!(
             (findings[0].0, findings[0].2.as_str()),
             ("not-finalized", "`klamm cluster finalize`")

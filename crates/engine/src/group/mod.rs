@@ -607,7 +607,7 @@ impl Groups {
             records: Vec::new(),
             replies: Vec::new(),
         };
-        let group = self.groups.get_mut(id).expect("the caller has looked it up");
+        let group = self.groups.get_mut(id).expect("the caller checked that the group exists");
         let (previous_wakeup, bytes_before) = (group.header().wake, group.member_bytes());
         let result = operation(group, &mut step);
         group.flush(&mut step);

@@ -110,7 +110,7 @@ impl OffsetStore {
     /// Makes the oldest uncommitted batch visible to readers.
     pub(super) fn commit_batch(&mut self) {
         let batch = self.uncommitted.pop_front();
-        assert!(batch.is_some(), "what is committed was written before");
+        assert!(batch.is_some(), "a batch is begun before it is committed");
     }
 
     pub(super) fn superseded(&self, group: &str) -> Superseded<'_> {

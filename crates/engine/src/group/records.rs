@@ -241,7 +241,7 @@ impl GroupRecord {
     }
 
     pub(super) fn encode(&self) -> EncodedRecord {
-        self.try_encode().expect("the sizes of its strings were checked")
+        self.try_encode().expect("the lengths of all strings were checked")
     }
 
     fn try_encode(&self) -> Result<EncodedRecord, EncodeError> {

@@ -132,7 +132,7 @@ impl OffsetMap {
     /// # Panics
     /// If the map is full. Check [`Self::is_full`] first.
     pub fn put(&mut self, key: &[u8], offset: Offset) {
-        assert!(!self.is_full(), "there is room for one more");
+        assert!(!self.is_full(), "the offset map is full");
         let digest = digest(key);
         let slot = self.slot(digest);
         let (slot_digest, slot_offset) = &mut self.slots[slot];
@@ -161,7 +161,7 @@ impl OffsetMap {
 fn digest(key: &[u8]) -> [u64; 2] {
     let digest = Sha256::digest(key);
     [0, 8].map(|start| {
-        u64::from_be_bytes(*digest[start..].first_chunk().expect("there are 32 bytes"))
+        u64::from_be_bytes(*digest[start..].first_chunk().expect("a SHA-256 digest has 32 bytes"))
     })
 }
 

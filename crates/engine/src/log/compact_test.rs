@@ -36,14 +36,18 @@ fn sealed_stable_segments_are_compacted_at_the_dirty_ratio_or_max_lag() {
     assert_eq!(plan_range(&LogConfig::default(), 0, 50), None);
     assert_eq!(plan_range(&config(), 0, 50), Some((4, 0, 40)));
     assert_eq!(plan_range(&config(), 20, 50), Some((4, 20, 40)));
-    assert_eq!(plan_range(&config(), 30, 50), None, "a quarter is dirty");
+    assert_eq!(plan_range(&config(), 30, 50), None, "only a quarter is dirty");
     assert_eq!(plan_range(&config(), 40, 50), None);
     assert_eq!(plan_range(&config(), 0, 25), Some((2, 0, 20)));
     assert_eq!(plan_range(&config(), 0, 5), None);
     let with_min_lag = LogConfig { compaction_lag_min_ms: 3500, ..config() };
     assert_eq!(plan_range(&with_min_lag, 0, 50), Some((2, 0, 20)));
     let with_max_lag = LogConfig { compaction_lag_max_ms: 1500, ..config() };
-    assert_eq!(plan_range(&with_max_lag, 30, 50), Some((4, 30, 40)), "it has waited for too long");
+    assert_eq!(
+        plan_range(&with_max_lag, 30, 50),
+        Some((4, 30, 40)),
+        "max.compaction.lag.ms has passed"
+    );
 }
 
 /// Timestamps come from the producer's clock, which may be ahead.
@@ -61,7 +65,7 @@ fn future_timestamp_does_not_block_compaction() {
         |config: &LogConfig| plan(&sealed, 0, 50, config, 5000).map(|it| it.segments);
     assert_eq!(planned_segments(&config()), Some(2));
     let with_min_lag = LogConfig { compaction_lag_min_ms: 1, ..config() };
-    assert_eq!(planned_segments(&with_min_lag), None, "it is to be left alone for a while");
+    assert_eq!(planned_segments(&with_min_lag), None, "min.compaction.lag.ms has not passed");
 }
 
 #[test]
@@ -101,7 +105,7 @@ fn batch(base_offset: Offset, text: &str) -> BatchBuilder {
 /// Returns the letters whose records are retained.
 fn retained_keys(pass: &CleanerPass, builder: &BatchBuilder, text: &str) -> String {
     let bytes = builder.finish();
-    let batch = Batch::parse(&bytes).expect("it was just built");
+    let batch = Batch::parse(&bytes).expect("the batch is valid");
     let mut retained = Vec::new();
     scan_keys(&batch, |it, key| retained.push(pass.should_retain_record(batch.header(), it, key)))
         .unwrap();
@@ -109,7 +113,7 @@ fn retained_keys(pass: &CleanerPass, builder: &BatchBuilder, text: &str) -> Stri
 }
 
 fn header(builder: &BatchBuilder) -> Header {
-    Header::parse(&builder.finish()).expect("it was just built")
+    Header::parse(&builder.finish()).expect("the batch is valid")
 }
 
 #[test]
@@ -150,7 +154,7 @@ fn aborted_batches_are_deleted_before_their_marker() {
         (pass.batch_retention(&header), pass.needs_header(&header))
     };
     assert_eq!(decide(7, 10, "AB"), (BatchRetention::Delete, false));
-    assert_eq!(decide(7, 12, "A"), (BatchRetention::Delete, true), "its producer's last");
+    assert_eq!(decide(7, 12, "A"), (BatchRetention::Delete, true), "the producer's last batch");
     assert_eq!(decide(8, 13, "A"), (BatchRetention::FilterRecords, false));
     assert_eq!(decide(7, 21, "A"), (BatchRetention::FilterRecords, false), "another transaction");
     assert_eq!(pass.new_delete_horizon_ms(), 1500);
@@ -169,7 +173,8 @@ fn marker_is_retained_while_its_transaction_has_data() {
     );
     let marker =
         wire::record::EndMarker { kind: wire::record::ControlType::Commit, coordinator_epoch: 0 };
-    let end = Header::parse(&BatchBuilder::end_marker(7, 0, marker, 5)).expect("it was just built");
+    let end =
+        Header::parse(&BatchBuilder::end_marker(7, 0, marker, 5)).expect("the batch is valid");
     let mut data = batch(0, "A").producer(7, 0, 0);
     data.transactional = true;
     pass.producers_with_data(&header(&data));
@@ -177,6 +182,6 @@ fn marker_is_retained_while_its_transaction_has_data() {
     assert_eq!(
         pass.batch_retention(&end),
         BatchRetention::SetDeleteHorizon,
-        "nothing was kept since"
+        "no batch was retained since the last marker"
     );
 }

@@ -154,7 +154,8 @@ impl Epochs {
     pub fn encode(&self) -> String {
         let mut text = String::new();
         for entry in &self.starts {
-            writeln!(text, "{} {}", entry.epoch, entry.start).expect("a string takes all");
+            writeln!(text, "{} {}", entry.epoch, entry.start)
+                .expect("writing to a String cannot fail");
         }
         Entries { lines: &text, is_checked: true }.encode()
     }
@@ -260,10 +261,10 @@ mod tests {
     fn epoch_continues_where_a_newer_one_wrote_nothing() {
         let mut cache = epochs(&[(1, 0), (2, 10)]);
         assert!(cache.assign(LeaderEpoch(4), 20));
-        assert!(cache.assign(LeaderEpoch(2), 20), "the fourth is gone");
+        assert!(cache.assign(LeaderEpoch(2), 20), "epoch 4 is removed");
         assert_eq!(pairs(&cache), [(1, 0), (2, 10)]);
         assert!(!cache.assign(LeaderEpoch(2), 30));
-        assert!(cache.assign(LeaderEpoch(2), 5), "it begins earlier");
+        assert!(cache.assign(LeaderEpoch(2), 5), "the epoch starts earlier");
         assert_eq!(pairs(&cache), [(1, 0), (2, 5)]);
     }
 

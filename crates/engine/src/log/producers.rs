@@ -520,7 +520,7 @@ mod tests {
             assert_eq!(
                 producers.check(&restarted),
                 Ok(SequenceCheck::Next),
-                "its client counts anew"
+                "the client restarted its sequence"
             );
             producers.apply(&first, None, 0);
             producers.on_rejected(&first, 0);
@@ -627,7 +627,7 @@ mod tests {
             let mut corrupt = bytes.clone();
             corrupt[position] ^= 1;
             assert!(snapshot::decode(&corrupt, 0).is_err(), "byte {position}");
-            assert!(snapshot::decode(&bytes[..position], 0).is_err(), "cut at {position}");
+            assert!(snapshot::decode(&bytes[..position], 0).is_err(), "truncated at {position}");
         }
     }
 }

@@ -136,7 +136,7 @@ mod tests {
         let tiering = TieringConfig { local_retention_ms: 0, ..TieringConfig::default() };
         let unlimited =
             LogConfig { retention_ms: None, tiering: Some(tiering), ..LogConfig::default() };
-        assert_eq!(check_tiered(&unlimited, 0, 0, 40), None, "nothing was copied");
+        assert_eq!(check_tiered(&unlimited, 0, 0, 40), None, "nothing was uploaded");
         assert_eq!(check_tiered(&unlimited, 0, 25, 40), Some((2, 0)));
         assert_eq!(check_tiered(&unlimited, 5, 30, 15), Some((1, 5)));
         assert_eq!(check_tiered(&unlimited, 25, 30, 40), Some((3, 25)));

@@ -22,8 +22,8 @@ impl LogState {
     /// # Panics
     /// If `start` is negative or greater than `end`.
     pub fn new(start: Offset, end: Offset, high_watermark: Offset) -> Self {
-        assert!(start >= 0, "a log starts at 0 or later");
-        assert!(start <= end, "a log starts before it ends");
+        assert!(start >= 0, "the log start offset is not negative");
+        assert!(start <= end, "the log start offset does not exceed the log end offset");
         Self { start, end, high_watermark: high_watermark.clamp(start, end) }
     }
 
@@ -78,7 +78,13 @@ impl LogState {
     }
 
     fn assert_invariants(&self) {
-        assert!(self.start <= self.high_watermark, "a log starts at or before its watermark");
-        assert!(self.high_watermark <= self.end, "nothing is committed beyond the end");
+        assert!(
+            self.start <= self.high_watermark,
+            "the log start offset does not exceed the high watermark"
+        );
+        assert!(
+            self.high_watermark <= self.end,
+            "the high watermark does not exceed the log end offset"
+        );
     }
 }

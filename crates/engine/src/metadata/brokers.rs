@@ -315,7 +315,9 @@ impl Controller<'_> {
     /// If all 2^63 IDs are used up.
     pub fn allocate_producer_ids(&self) -> Decision<ProducerIdBlock> {
         let first = self.image.next_producer_id();
-        let next = first.checked_add(PRODUCER_IDS_PER_BLOCK).expect("ids outlast the hardware");
+        let next = first
+            .checked_add(PRODUCER_IDS_PER_BLOCK)
+            .expect("producer IDs cannot run out in practice");
         Decision {
             records: vec![Record::ProducerIds { next }],
             reply: ProducerIdBlock { first, len: PRODUCER_IDS_PER_BLOCK },
@@ -458,7 +460,11 @@ mod tests {
             cluster.run(|c| c.register_broker(second)),
             Err(RegisterBrokerError::Duplicate { id: BrokerId(1) })
         );
-        assert_eq!(cluster.run(|c| c.register_broker(alive)), Ok(2), "the directory was free");
+        assert_eq!(
+            cluster.run(|c| c.register_broker(alive)),
+            Ok(2),
+            "the directory was not locked"
+        );
         let without_listeners = Registration { listeners: Vec::new(), ..registration(2, 2) };
         assert_eq!(
             cluster.run(|c| c.register_broker(without_listeners)),
@@ -480,7 +486,11 @@ mod tests {
             LogCondition::NewDisk => request.directory = wire::Uuid([99; 16]),
         }
         cluster.run(|c| c.register_broker(request)).unwrap();
-        assert_eq!(cluster.partition_state(), expected, "{before} and {id} returns: {condition:?}");
+        assert_eq!(
+            cluster.partition_state(),
+            expected,
+            "{before}, broker {id} registers again: {condition:?}"
+        );
     }
 
     #[derive(Clone, Copy, Debug)]
@@ -522,7 +532,11 @@ mod tests {
         let count = controller.count_unclean_leaderships(request);
         cluster.run(|c| c.register_broker(request.clone())).unwrap();
         let controller = Controller { image: &cluster.image, settings: &cluster.settings };
-        assert_eq!(controller.count_unclean_leaderships(request), 0, "it is counted once");
+        assert_eq!(
+            controller.count_unclean_leaderships(request),
+            0,
+            "a retry is not counted again"
+        );
         count
     }
 
@@ -581,13 +595,17 @@ mod tests {
             cluster.run(|c| c.fence_broker(id, 1, true)).unwrap();
             cluster.set_partition("-/1,2,3/1");
             cluster.run(|c| c.unregister_broker(id, 1)).unwrap();
-            assert_eq!(cluster.partition_state(), "-/1,2,3/1", "it may come back");
+            assert_eq!(cluster.partition_state(), "-/1,2,3/1", "the broker may return");
             let request = Registration { previous_epoch, ..registration(1, 7) };
             let epoch = cluster.run(|c| c.register_broker(request)).unwrap();
             assert_eq!(cluster.partition_state(), expected);
             cluster.run(|c| c.fence_broker(id, epoch, false)).unwrap();
             let is_leader = cluster.partition_state().starts_with('1');
-            assert_eq!(is_leader, previous_epoch == 1, "an empty log leads nobody");
+            assert_eq!(
+                is_leader,
+                previous_epoch == 1,
+                "a replica with an empty log is not elected"
+            );
         }
     }
 
@@ -600,7 +618,10 @@ mod tests {
         };
         let epoch = cluster.run(|c| c.register_broker(controller_only(3, 1))).unwrap();
         cluster.heartbeat(3);
-        assert!(!cluster.image.broker(BrokerId(3)).unwrap().fenced, "it may be missed by nobody");
+        assert!(
+            !cluster.image.broker(BrokerId(3)).unwrap().fenced,
+            "a dedicated controller is unfenced too"
+        );
         assert!(cluster.image.live_brokers().all(|(id, _)| id != BrokerId(3)));
         cluster.create("t", 4, 2);
         let topic = cluster.image.topic("t").unwrap();
@@ -611,7 +632,7 @@ mod tests {
         assert_eq!(result, Err(RegisterBrokerError::HasReplicas { id: BrokerId(1) }));
         cluster.image = Image::from_records(&cluster.image.to_records());
         let broker = cluster.image.broker(BrokerId(3)).unwrap();
-        assert!(broker.is_controller_only && broker.epoch == epoch, "a snapshot keeps it");
+        assert!(broker.is_controller_only && broker.epoch == epoch, "the role survives a snapshot");
     }
 
     #[test]
@@ -627,7 +648,7 @@ mod tests {
         let controller = Controller { image: &cluster.image, settings: &cluster.settings };
         let fenced = controller.fence_broker(BrokerId(2), 2, true);
         fenced.records.iter().for_each(|record| cluster.image.apply(record));
-        assert_eq!(cluster.partition_state(), "1/1,2/1/2", "one alone commits nothing");
+        assert_eq!(cluster.partition_state(), "1/1,2/1/2", "one replica is below the minimum ISR");
     }
 
     #[test]
@@ -639,6 +660,9 @@ mod tests {
         assert!(topic.partitions.iter().all(|it| it.replicas == [BrokerId(2)]));
         let restarted = Registration { previous_epoch: 1, ..registration(1, 2) };
         cluster.run(|c| c.register_broker(restarted)).unwrap();
-        assert!(cluster.image.broker(BrokerId(1)).unwrap().cordoned, "a restart does not undo it");
+        assert!(
+            cluster.image.broker(BrokerId(1)).unwrap().cordoned,
+            "the cordon survives a restart"
+        );
     }
 }

@@ -24,7 +24,7 @@ impl Cluster {
     }
 
     fn at_level(mut self, level: i16) -> Self {
-        self.update(level, UpdateType::SafeDowngrade).expect("nothing is lost");
+        self.update(level, UpdateType::SafeDowngrade).expect("no state is lost");
         self
     }
 }
@@ -43,7 +43,11 @@ fn cluster_bootstraps_with_its_id_and_the_highest_levels() {
     let old = registration_with_levels(1, 1, 1);
     let rejected = cluster.run(|c| c.register_in(&id, old));
     assert!(matches!(rejected, Err(RegisterBrokerError::Feature { .. })), "{rejected:?}");
-    assert_eq!(cluster.image, Image::default(), "who is refused begins nothing");
+    assert_eq!(
+        cluster.image,
+        Image::default(),
+        "a rejected registration does not bootstrap the cluster"
+    );
     assert_eq!(cluster.run(|c| c.register_in(&id, registration(1, 1))), Ok(1));
     assert_eq!(cluster.image.cluster_id().map(AsRef::as_ref), Some("one"));
     let finalized: Vec<_> = cluster.image.features().collect();
@@ -57,7 +61,11 @@ fn cluster_bootstraps_with_its_id_and_the_highest_levels() {
     let mut downgraded = cluster;
     downgraded.update(LEVEL_INITIAL, UpdateType::SafeDowngrade).unwrap();
     downgraded.run(|c| c.register_in(&id, registration(3, 1))).unwrap();
-    assert_eq!(downgraded.image.metadata_version(), LEVEL_INITIAL, "it was lowered on purpose");
+    assert_eq!(
+        downgraded.image.metadata_version(),
+        LEVEL_INITIAL,
+        "a registration does not undo a downgrade"
+    );
 }
 
 #[test]
@@ -78,7 +86,7 @@ fn older_broker_can_register_until_the_level_is_finalized() {
     let without_features = Registration { features: Vec::new(), ..registration(3, 1) };
     assert!(
         cluster.run(|c| c.register_broker(without_features)).is_err(),
-        "it does not know the feature"
+        "the broker does not support the feature"
     );
     // A broker whose minimum level is above the finalized one is rejected too.
     assert!(cluster.run(|c| c.register_broker(registration_with_levels(3, 3, 4))).is_err());
@@ -90,7 +98,7 @@ fn level_changes_only_in_the_requested_direction() {
     for kind in UPDATE_TYPES {
         let mut cluster = Cluster::with_brokers(1);
         let highest = LEVEL_UNCLEAN_RECOVERY;
-        assert_eq!(cluster.update(highest, kind), Ok(()), "it has it already");
+        assert_eq!(cluster.update(highest, kind), Ok(()), "the level is already finalized");
         let supported = FeatureProblem::Controller(1..=highest);
         for level in [i16::MIN, -1, 0, highest + 1, i16::MAX] {
             assert_eq!(cluster.update(level, kind), Err(supported.clone()), "{level} {kind:?}");
@@ -136,10 +144,10 @@ fn operation_needs_its_level_and_an_unsafe_downgrade_discards_it() {
         matches!(&rejected, DrainBrokerError::LevelTooLow(it) if it.required == LEVEL_MAINTENANCE)
     );
     assert!(rejected.to_string().contains("then run `klamm cluster finalize`"), "{rejected}");
-    assert_eq!(cluster.run(|c| c.drain_broker(id, None)), Ok(()), "there is none to end");
+    assert_eq!(cluster.run(|c| c.drain_broker(id, None)), Ok(()), "there is no drain to cancel");
     let rejected = cluster.run(|c| c.request_balance(true)).unwrap_err();
     assert_eq!(rejected.required, LEVEL_MAINTENANCE);
-    assert_eq!(cluster.run(|c| c.request_balance(false)), Ok(()), "there is none to end");
+    assert_eq!(cluster.run(|c| c.request_balance(false)), Ok(()), "there is no request to cancel");
     cluster.update(2, UpdateType::Upgrade).unwrap();
     cluster.run(|c| c.drain_broker(id, drain)).unwrap();
     let error = cluster.update(1, UpdateType::SafeDowngrade).unwrap_err();

@@ -154,9 +154,9 @@ mod tests {
         };
         assert_eq!(counts("1/1,2/1,2", "2/1,2/2"), [1, 0, 1, 0]);
         assert_eq!(counts("2/1,2/2", "2/1,2/1,2"), [0, 0, 0, 1]);
-        assert_eq!(counts("1/1,2/1", "-/1,2/1"), [0; 4], "nobody took over");
+        assert_eq!(counts("1/1,2/1", "-/1,2/1"), [0; 4], "no leader was elected");
         assert_eq!(counts("-/1,2/1", "2/1,2/2"), [1, 1, 1, 1]);
-        assert_eq!(counts("-/1,2/1/2", "2/1,2/2"), [1, 0, 1, 1], "it was eligible");
-        assert_eq!(counts("1/1,2/1//2/1", "2/1,2/1,2//2/1"), [1, 0, 0, 1], "a move");
+        assert_eq!(counts("-/1,2/1/2", "2/1,2/2"), [1, 0, 1, 1], "the new leader was in the ELR");
+        assert_eq!(counts("1/1,2/1//2/1", "2/1,2/1,2//2/1"), [1, 0, 0, 1], "a reassignment");
     }
 }

@@ -160,11 +160,11 @@ mod tests {
         cluster.create(CONSUMER_OFFSETS, 2, 1);
         cluster.create("orders", 1, 1);
         cluster.run(|c| c.expand_internal_topics());
-        assert_eq!(replica_counts(&cluster), [1, 1], "there is nobody else");
+        assert_eq!(replica_counts(&cluster), [1, 1], "there is no other broker");
         for (id, expected) in [(2, 2), (3, 2)] {
             join(&mut cluster, id);
             cluster.run(|c| c.expand_internal_topics());
-            assert_eq!(replica_counts(&cluster), [expected; 2], "one move after the other");
+            assert_eq!(replica_counts(&cluster), [expected; 2], "one reassignment at a time");
         }
         cluster.catch_up();
         cluster.run(|c| c.expand_internal_topics());
@@ -172,6 +172,10 @@ mod tests {
         cluster.catch_up();
         join(&mut cluster, 4);
         assert!(!internal_topics_need_replicas(&cluster.image, &cluster.settings.broker));
-        assert_eq!(cluster.image.partition("orders", 0).unwrap().replicas.len(), 1, "a person's");
+        assert_eq!(
+            cluster.image.partition("orders", 0).unwrap().replicas.len(),
+            1,
+            "user topics are not expanded"
+        );
     }
 }

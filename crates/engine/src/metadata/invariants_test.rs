@@ -44,7 +44,7 @@ impl Cluster {
     }
 
     fn epoch(&self, id: i32) -> i64 {
-        self.image.broker(BrokerId(id)).expect("it is registered").epoch
+        self.image.broker(BrokerId(id)).expect("the broker is registered").epoch
     }
 
     fn id_and_epoch(&self, id: i32) -> Option<(BrokerId, i64)> {
@@ -205,14 +205,21 @@ impl Cluster {
         for ids in [isr, elr, adding, removing, last_known] {
             assert!(ids.iter().all(|id| replicas.contains(id)), "{partition:?}");
         }
-        assert!(!isr.is_empty() || elr.is_empty(), "the last with the records is in sync");
-        assert!(elr.iter().all(|id| !isr.contains(id)), "in sync is more than eligible");
+        assert!(!isr.is_empty() || elr.is_empty(), "the last complete replica stays in the ISR");
+        assert!(elr.iter().all(|id| !isr.contains(id)), "the ISR and ELR are disjoint");
         if let Some(leader) = leader {
-            assert!(isr.contains(leader), "a leader is in sync");
-            assert!(isr.iter().all(|id| is_live(&self.image, *id)), "what commits is there");
+            assert!(isr.contains(leader), "the leader is in the ISR");
+            assert!(
+                isr.iter().all(|id| is_live(&self.image, *id)),
+                "all ISR members are live while there is a leader"
+            );
         }
         let has_candidate = isr.iter().chain(elr).any(|id| is_live(&self.image, *id));
-        assert_eq!(leader.is_some(), has_candidate, "whoever can lead leads: {partition:?}");
+        assert_eq!(
+            leader.is_some(),
+            has_candidate,
+            "there is a leader exactly if an ISR or ELR member is live: {partition:?}"
+        );
     }
 }
 
@@ -520,13 +527,13 @@ fn apply_event(cluster: &mut Cluster, event: Event, random_bits: u64) {
 /// Checks the invariants between the images before and after one event.
 fn check_transitions(before: &Image, after: &Image, may_add_to_isr: bool) {
     let is_tiered = after.topics().any(|topic| !topic.manifest_pointers.is_empty());
-    assert!(!is_tiered || after.metadata_version() >= 3, "a lower level has no tiers");
+    assert!(!is_tiered || after.metadata_version() >= 3, "manifest pointers need metadata level 3");
     for deleted in before.topics().filter(|topic| after.topic_by_id(topic.id).is_none()) {
         let has_pending_deletion = after.pending_remote_deletions().any(|id| id == deleted.id);
         assert_eq!(
             has_pending_deletion,
             !deleted.manifest_pointers.is_empty(),
-            "somebody has to clean up"
+            "a deleted tiered topic has a pending remote deletion"
         );
     }
     let stayed_live = |id: &BrokerId| {
@@ -537,7 +544,10 @@ fn check_transitions(before: &Image, after: &Image, may_add_to_isr: bool) {
         let Some(old) = before.topic_by_id(topic.id) else { continue };
         for (index, old) in &old.manifest_pointers {
             let new = &topic.manifest_pointers[index];
-            assert!(old.start <= new.start && old.end <= new.end, "it stays: {old:?} {new:?}");
+            assert!(
+                old.start <= new.start && old.end <= new.end,
+                "remote offsets never decrease: {old:?} {new:?}"
+            );
             assert_eq!(new.generation, old.generation + i32::from(old != new));
         }
         for (old, new) in old.partitions.iter().zip(&topic.partitions) {
@@ -545,7 +555,7 @@ fn check_transitions(before: &Image, after: &Image, may_add_to_isr: bool) {
             assert_eq!(
                 new.partition_epoch,
                 old.partition_epoch + epoch_increment,
-                "every change counts"
+                "every change increments the partition epoch"
             );
             let needs_new_epoch = old.leader != new.leader
                 || old.replicas.iter().any(|id| !new.replicas.contains(id));
@@ -556,13 +566,13 @@ fn check_transitions(before: &Image, after: &Image, may_add_to_isr: bool) {
             );
             if let Some(leader) = old.leader.filter(stayed_live) {
                 let left_isr = !new.isr.contains(&leader);
-                assert!(!left_isr, "it may not know yet who leads: {old:?} {new:?}");
+                assert!(!left_isr, "a live former leader stays in the ISR: {old:?} {new:?}");
             }
             let was_complete = |id: &BrokerId| old.isr.contains(id) || old.elr.contains(id);
             let complete_replicas = || new.isr.iter().chain(&new.elr);
             assert!(
                 may_add_to_isr || complete_replicas().all(was_complete),
-                "nobody gets records by decree"
+                "only a proposal or an unclean election adds ISR or ELR members"
             );
         }
     }

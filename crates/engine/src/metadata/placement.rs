@@ -36,8 +36,11 @@ pub fn assign_replicas(
     replication_factor: usize,
     start: u64,
 ) -> Vec<Vec<BrokerId>> {
-    assert!(replication_factor > 0, "a partition has a replica");
-    assert!(replication_factor <= candidates.len(), "a broker holds one replica of a partition");
+    assert!(replication_factor > 0, "the replication factor is positive");
+    assert!(
+        replication_factor <= candidates.len(),
+        "the replication factor does not exceed the number of brokers"
+    );
     let order = alternate_racks(candidates);
     let len = order.len();
     let start = usize::try_from(start % len as u64).expect("below the number of brokers");
@@ -83,7 +86,7 @@ fn choose_replicas(
             .iter()
             .enumerate()
             .min_by_key(|(position, candidate)| (replicas_in_rack(candidate), *position))
-            .expect("as many candidates as replicas");
+            .expect("there are enough candidates");
         chosen.push(remaining.remove(position));
     }
     chosen.iter().map(|candidate| candidate.id).collect()

@@ -105,7 +105,7 @@ fn errors_back_off_exponentially() {
         FollowerAction::Append
     );
     follower.on_failure(time_at(ms));
-    assert!(!follower.may_fetch(time_at(ms + 999)), "what cannot be taken over is no end of it");
+    assert!(!follower.may_fetch(time_at(ms + 999)), "a failed append does not reset the backoff");
     follower.on_appended();
     follower.on_failure(time_at(ms));
     assert!(follower.may_fetch(time_at(ms + 2)));

@@ -123,13 +123,13 @@ impl Leader {
 fn high_watermark_is_the_lowest_offset_in_the_isr() {
     let mut leader = Leader::new(&[1, 2, 3], &[]);
     leader.append(120).fetch(2, 115);
-    assert_eq!(leader.watermark(), 90, "the third has not fetched yet");
+    assert_eq!(leader.watermark(), 90, "broker 3 has not fetched yet");
     leader.fetch(3, 110);
     assert_eq!(leader.watermark(), 110);
     leader.fetch(3, 120).fetch(2, 120);
     assert_eq!(leader.watermark(), 120);
     leader.fetch(2, 105);
-    assert_eq!(leader.watermark(), 120, "it never goes back");
+    assert_eq!(leader.watermark(), 120, "the high watermark never decreases");
 }
 
 #[test]
@@ -141,9 +141,9 @@ fn ineligible_follower_is_not_proposed_or_waited_for() {
     leader.append(130).fetch(2, 130);
     assert_eq!(leader.watermark(), 130);
     leader.stopping.clear();
-    assert_eq!(leader.proposed_isr(), None, "it has fallen behind");
+    assert_eq!(leader.proposed_isr(), None, "broker 3 has fallen behind");
     leader.fetch(3, 130).append(140).fetch(2, 140);
-    assert_eq!(leader.watermark(), 130, "it is about to join");
+    assert_eq!(leader.watermark(), 130, "broker 3 is about to join");
     assert_eq!(leader.proposed_isr().as_deref(), Some("1:-1 2:2 3:3"));
 }
 
@@ -165,7 +165,10 @@ fn leader_that_continues_in_the_next_epoch_knows_its_high_watermark() {
         partition.leader_epoch.0 += epochs;
         start_leading(&partition, 130, 120, Some(&leader.state))
     };
-    assert!(!next(&leader, 1).is_high_watermark_known(), "it did not know the watermark");
+    assert!(
+        !next(&leader, 1).is_high_watermark_known(),
+        "the high watermark was not known in the previous epoch"
+    );
     leader.append(120).fetch(2, 120);
     assert_eq!(leader.watermark(), 120);
     let mut continued = next(&leader, 1);
@@ -173,7 +176,7 @@ fn leader_that_continues_in_the_next_epoch_knows_its_high_watermark() {
         (continued.high_watermark(130, 2), continued.is_high_watermark_known()),
         (120, true)
     );
-    assert!(!next(&leader, 2).is_high_watermark_known(), "somebody else may have led in between");
+    assert!(!next(&leader, 2).is_high_watermark_known(), "another broker may have led in between");
 }
 
 #[test]
@@ -184,7 +187,7 @@ fn nothing_is_committed_below_the_minimum_isr() {
     assert_eq!(sole_member.state.high_watermark(120, 1), 120);
     // The leader has a minimum ISR of 1, but the controller has not cleared the ELR yet.
     let mut sole_member = Leader::new(&[1], &[2]);
-    assert_eq!(sole_member.state.high_watermark(120, 1), 90, "the other may be elected");
+    assert_eq!(sole_member.state.high_watermark(120, 1), 90, "the ELR member may be elected");
     sole_member.apply_metadata(8, &[1], &[]);
     assert_eq!(sole_member.state.high_watermark(120, 1), 120);
 }
@@ -211,14 +214,14 @@ fn follower_with_all_committed_records_joins_the_isr() {
     assert_eq!(leader.proposed_isr(), None, "120 is committed");
     leader.fetch(3, 120);
     assert_eq!(leader.proposed_isr().as_deref(), Some("1:-1 2:2 3:3"));
-    assert_eq!(leader.proposed_isr(), None, "one at a time");
+    assert_eq!(leader.proposed_isr(), None, "only one proposal is in flight");
     // A proposed replica holds back the high watermark, whether or not the proposal is accepted.
     leader.append(130).fetch(2, 130);
     assert_eq!(leader.watermark(), 120);
     leader.fetch(3, 125);
     assert_eq!(leader.watermark(), 125);
     leader.state.on_proposal_response(true);
-    assert_eq!(leader.proposed_isr(), None, "the metadata will tell");
+    assert_eq!(leader.proposed_isr(), None, "the leader waits for the metadata");
     leader.apply_metadata(8, &[1, 2, 3], &[]);
     assert_eq!(leader.watermark(), 125);
     assert_eq!(leader.proposed_isr(), None);
@@ -228,7 +231,7 @@ fn follower_with_all_committed_records_joins_the_isr() {
 fn high_watermark_waits_for_a_joining_follower() {
     let mut leader = Leader::new(&[1, 2], &[]);
     leader.fetch(2, 100).fetch(3, 100).append(110).fetch(2, 110);
-    assert_eq!(leader.watermark(), 100, "under load it would never be level");
+    assert_eq!(leader.watermark(), 100, "otherwise the follower would never catch up under load");
     leader.fetch(3, 110);
     assert_eq!(leader.watermark(), 110);
     // The high watermark stops waiting for a joining follower that has stopped fetching.
@@ -253,7 +256,7 @@ fn lagging_follower_is_removed_from_the_isr() {
     leader.advance_time(200).fetch(3, 160);
     assert_eq!(leader.proposed_isr().as_deref(), Some("1:-1 2:2"));
     leader.watermark();
-    assert_eq!(leader.watermark(), 160, "it counts until it is out");
+    assert_eq!(leader.watermark(), 160, "broker 3 counts until its removal is in the metadata");
     leader.apply_metadata(8, &[1, 2], &[]);
     assert_eq!(leader.watermark(), 200);
 }
@@ -275,7 +278,7 @@ fn idle_caught_up_follower_gets_the_full_lag_time_after_an_append() {
         assert_eq!(leader.proposed_isr(), None);
     }
     leader.append(110).advance_time(50);
-    assert_eq!(leader.proposed_isr(), None, "it could not know");
+    assert_eq!(leader.proposed_isr(), None, "the followers have had no time to fetch");
     // Reaching the log end of its previous, much older Fetch does not make the follower caught up
     // now.
     leader.fetch(2, 105).advance_time(9_900);
@@ -293,7 +296,7 @@ fn absent_follower_is_removed_and_proposals_need_all_broker_epochs() {
     assert_eq!(leader.proposed_isr().as_deref(), Some("1:-1 2:2"));
     let mut leader = Leader::new(&[1, 2], &[3]);
     leader.fetch(3, 100);
-    assert_eq!(leader.proposed_isr(), None, "of the second no epoch is known yet");
+    assert_eq!(leader.proposed_isr(), None, "the epoch of broker 2 is not known yet");
     leader.fetch(2, 100);
     assert_eq!(leader.proposed_isr().as_deref(), Some("1:-1 2:2 3:3"));
 }
@@ -311,7 +314,7 @@ fn rejected_proposal_stops_counting_but_an_unresolved_one_does_not() {
         }
         leader.append(110).fetch(2, 110);
         assert_eq!(leader.watermark(), if is_rejected { 110 } else { 100 });
-        assert_eq!(leader.proposed_isr(), None, "after a pause");
+        assert_eq!(leader.proposed_isr(), None, "the leader backs off first");
         leader.advance_time(300);
         let retry = leader.proposed_isr();
         // Broker 3 has fallen behind. Only an unresolved proposal is repeated, until the partition
@@ -336,7 +339,7 @@ fn late_responses_and_stale_metadata_are_ignored() {
     assert_eq!(leader.proposed_isr(), None);
     leader.apply_metadata(7, &[1, 2], &[]);
     leader.append(110).fetch(2, 110);
-    assert_eq!(leader.watermark(), 100, "older metadata mean nothing");
+    assert_eq!(leader.watermark(), 100, "stale metadata is ignored");
 }
 
 #[test]
@@ -344,14 +347,14 @@ fn follower_progress_is_reset_after_isr_removal_or_restart() {
     let mut leader = Leader::new(&[1, 2, 3], &[]);
     leader.fetch(2, 100).fetch(3, 100);
     leader.apply_metadata(8, &[1, 2], &[]);
-    assert_eq!(leader.proposed_isr(), None, "what it had is not what it has");
+    assert_eq!(leader.proposed_isr(), None, "a removed follower's progress is reset");
     leader.fetch_as(3, 30, 40);
     leader.fetch_as(3, 3, 100);
-    assert_eq!(leader.proposed_isr(), None, "that was its old process");
+    assert_eq!(leader.proposed_isr(), None, "a fetch from an older broker epoch is ignored");
     leader.fetch_as(3, 30, 100);
     assert_eq!(leader.proposed_isr().as_deref(), Some("1:-1 2:2 3:30"));
     leader.fetch(9, 100);
-    assert_eq!(leader.state.followers.len(), 2, "it is no replica");
+    assert_eq!(leader.state.followers.len(), 2, "broker 9 is not a replica");
 }
 
 #[test]
@@ -370,7 +373,7 @@ fn read_replica_candidates_are_in_sync_and_have_fetched() {
 #[test]
 fn lag_is_that_of_the_slowest_follower() {
     let mut leader = Leader::new(&[1, 2, 3], &[]);
-    assert_eq!(leader.state.lag(100), 0, "nobody has fetched yet");
+    assert_eq!(leader.state.lag(100), 0, "no follower has fetched yet");
     leader.append(120).fetch(2, 110).fetch(3, 120);
     assert_eq!(leader.state.lag(120), 10);
 }
@@ -378,7 +381,7 @@ fn lag_is_that_of_the_slowest_follower() {
 #[test]
 fn deletion_completes_when_all_possible_leaders_advance_their_log_start() {
     let mut leader = Leader::new(&[1, 2], &[]);
-    assert!(!leader.state.all_start_at_or_after(5), "it has not said where it begins");
+    assert!(!leader.state.all_start_at_or_after(5), "the follower has not reported its log start");
     leader.fetch(2, 100);
     assert!(!leader.state.all_start_at_or_after(5));
     leader.follower_log_start = 5;

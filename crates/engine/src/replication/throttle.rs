@@ -85,11 +85,15 @@ mod tests {
             throttle.available(1, time_at(Duration::from_secs(110))),
             Err(Duration::from_secs(10_100))
         );
-        assert_eq!(throttle.available(0, start), Err(Duration::from_secs(101)), "nothing at all");
+        assert_eq!(
+            throttle.available(0, start),
+            Err(Duration::from_secs(101)),
+            "a rate of zero allows nothing"
+        );
         assert_eq!(
             throttle.available(1, time_at(Duration::from_secs(20_000))),
             Ok(1),
-            "always something"
+            "a positive rate allows at least one byte"
         );
     }
 
@@ -106,7 +110,7 @@ mod tests {
                     Err(until) => {
                         prop_assert!(until > now.tick);
                         now = time_at(until);
-                        throttle.available(rate, now).expect("it has waited")
+                        throttle.available(rate, now).expect("the wait is over")
                     }
                 };
                 // A transfer consists of whole batches, and at least one.

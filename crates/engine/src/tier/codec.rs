@@ -175,7 +175,7 @@ impl Writer {
     }
 
     fn list<T>(&mut self, items: &[T], write_item: impl Fn(&mut Self, &T)) {
-        self.u32(u32::try_from(items.len()).expect("what is listed is in memory, and small"));
+        self.u32(u32::try_from(items.len()).expect("lists have fewer than 2^32 items"));
         for item in items {
             write_item(self, item);
         }

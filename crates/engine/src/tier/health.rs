@@ -56,7 +56,7 @@ impl BucketHealth {
             previous.as_ref().map_or(MIN_BACKOFF, |failure| (failure.backoff * 2).min(MAX_BACKOFF));
         // Wait between half the backoff and all of it.
         let half = backoff / 2;
-        let micros = u64::try_from(half.as_micros()).expect("half a minute at most");
+        let micros = u64::try_from(half.as_micros()).expect("the backoff is at most 30 seconds");
         let retry_at = now + half + Duration::from_micros(random % micros);
         let since = previous.as_ref().map_or(now, |failure| failure.since);
         self.failure = Some(Failure { error: error.to_owned(), since, backoff, retry_at });
@@ -78,7 +78,7 @@ mod tests {
         while now < seconds(700) {
             let was_failing = attempts > 0;
             assert_eq!(health.on_failure(now, now, attempts * 7919, "no answer"), !was_failing);
-            now = health.backoff_until(now).expect("it rests");
+            now = health.backoff_until(now).expect("a failure starts a backoff");
             assert_eq!(health.backoff_until(now), None);
             attempts += 1;
         }

@@ -259,7 +259,7 @@ impl Manifest {
     pub fn push(&mut self, segment: RemoteSegment, epochs: &Epochs) {
         let end = self.end().unwrap_or(0);
         let is_in_order = end <= segment.base && segment.base < segment.end;
-        assert!(is_in_order, "segments follow one another: {segment:?}");
+        assert!(is_in_order, "segments are appended in offset order: {segment:?}");
         self.recent.push(segment);
         let mut newer = epochs.clone();
         newer.truncate_start(end);
@@ -310,7 +310,7 @@ impl Manifest {
         object: &[u8],
         now_ms: i64,
     ) -> Result<(), DecodeTierError> {
-        let front = self.chunks.first().expect("there is a chunk to be opened").decode(object)?;
+        let front = self.chunks.first().expect("the manifest has a chunk").decode(object)?;
         self.drop_first_chunk(now_ms);
         self.front = front;
         Ok(())
@@ -322,7 +322,7 @@ impl Manifest {
     /// # Panics
     /// If there is no chunk, or segments precede it.
     pub fn drop_first_chunk(&mut self, now_ms: i64) {
-        assert!(self.front.is_empty(), "the first chunk is the oldest that there is");
+        assert!(self.front.is_empty(), "no segments precede the first chunk");
         let chunk = self.chunks.remove(0);
         self.schedule_deletion(chunk.name(), now_ms);
     }
@@ -341,7 +341,7 @@ impl Manifest {
     /// # Panics
     /// If there is no chunk.
     pub fn expand_last_chunk(&mut self, object: &[u8], now_ms: i64) -> Result<(), DecodeTierError> {
-        let chunk = *self.last_chunk().expect("there is a chunk to be opened");
+        let chunk = *self.last_chunk().expect("the manifest has a chunk");
         self.recent.splice(..0, chunk.decode(object)?);
         self.chunks.pop();
         self.schedule_deletion(chunk.name(), now_ms);
@@ -364,7 +364,7 @@ impl Manifest {
             replaced.first().zip(replaced.last()).map(|(first, last)| (first.base, last.end));
         assert!(
             range == Some((replacement.base, replacement.end)),
-            "it spans all that it replaces: {replacement:?}"
+            "the replacement spans whole segments: {replacement:?}"
         );
         let removed: Vec<RemoteSegment> = self.recent.splice(from..to, [replacement]).collect();
         for segment in removed {

@@ -196,7 +196,10 @@ fn unreferenced_objects_are_orphans() {
     }
     model.apply(Event::CompleteDeletions);
     assert!(!is_referenced(&model, &all[0].name()));
-    assert!(!is_referenced(&model, &pointer_with_crc(0).name()), "it does not name itself");
+    assert!(
+        !is_referenced(&model, &pointer_with_crc(0).name()),
+        "a manifest does not reference itself"
+    );
 }
 
 #[test]
@@ -398,7 +401,11 @@ fn lost_chunk_is_dropped_with_all_its_segments() {
     let (segment, chunk) = (model.segments[0].name(), model.manifest.chunks[0].name());
     model.manifest.drop_first_chunk(7);
     assert_eq!(model.manifest.reference_to(&segment), Reference::Unreferenced);
-    assert_eq!(model.manifest.reference_to(&chunk), Reference::Direct, "it is to be removed");
+    assert_eq!(
+        model.manifest.reference_to(&chunk),
+        Reference::Direct,
+        "the chunk is a pending deletion"
+    );
     assert_eq!(model.manifest.log_bytes(), 1);
 }
 
@@ -441,7 +448,7 @@ fn replacement_takes_the_place_of_the_segments_it_spans() {
     let mut model = Model::default();
     model.apply(Event::Upload { count: SEGMENTS_PER_CHUNK + 3, records: 1, timestamps: vec![1] });
     model.apply(Event::Expire { per_mille: 1 });
-    assert_eq!(model.manifest.chunks.len(), 0, "it was opened for that");
+    assert_eq!(model.manifest.chunks.len(), 0, "the chunk was expanded for expiry");
     let merged = |manifest: &Manifest, from: usize, to: usize| {
         let all: Vec<RemoteSegment> =
             manifest.front.iter().chain(&manifest.recent).copied().collect();
@@ -456,7 +463,7 @@ fn replacement_takes_the_place_of_the_segments_it_spans() {
     );
     assert!(model.manifest.log_bytes() < before);
     let due = model.manifest.due_deletions(0, 5).iter().filter(|it| it.since_ms == 5);
-    assert_eq!(due.count(), 5, "who reads them has time to end");
+    assert_eq!(due.count(), 5, "replaced segments get a grace period");
     assert!(model.manifest.find(replacement.base - 1).is_some());
     let chunks = model.manifest.chunks.len();
     model.apply(Event::Upload { count: SEGMENTS_PER_CHUNK, records: 1, timestamps: vec![1] });
@@ -472,7 +479,7 @@ fn replacement_takes_the_place_of_the_segments_it_spans() {
 fn chunk_decodes_only_its_own_object() {
     let mut model = Model::default();
     model.apply(Event::Upload { count: 2 * SEGMENTS_PER_CHUNK, records: 1, timestamps: vec![1] });
-    let [first, second] = model.manifest.chunks[..] else { panic!("there are two") };
+    let [first, second] = model.manifest.chunks[..] else { panic!("expected two chunks") };
     let objects = [first, second].map(|chunk| model.objects[&chunk.name()].clone());
     assert_eq!(first.decode(&objects[0]).map(|all| all.len()), Ok(SEGMENTS_PER_CHUNK));
     assert_eq!(first.decode(&objects[1]), Err(DecodeTierError::Checksum));

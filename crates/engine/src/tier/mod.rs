@@ -212,7 +212,11 @@ mod tests {
         assert_eq!(id.to_string(), "018cc251f4007a0102030405060708ff");
         assert_eq!(id.created_ms(), 0x018c_c251_f400);
         assert!(id < ObjectId::new(0x018c_c251_f401, [0; 10]));
-        assert_eq!(ObjectId::new(-5, [0; 10]).created_ms(), 0, "a clock before 1970 has no bits");
+        assert_eq!(
+            ObjectId::new(-5, [0; 10]).created_ms(),
+            0,
+            "a time before 1970 is clamped to 0"
+        );
     }
 
     #[test]

@@ -30,7 +30,7 @@ fn oldest_closed_stable_segment_is_uploaded_next() {
     let check = |remote_end, upload_limit, expected: Option<(usize, Offset)>| {
         let next = next_upload(&segments(), remote_end, upload_limit, &config, 0);
         let found = next.map(|next| (next.segment, next.from));
-        assert_eq!(found, expected, "copied {remote_end}, bound {upload_limit}");
+        assert_eq!(found, expected, "remote end {remote_end}, upload limit {upload_limit}");
     };
     check(0, 50, Some((0, 0)));
     check(0, 10, Some((0, 0)));
@@ -53,7 +53,7 @@ fn overdue_time_follows_the_topic_settings() {
     };
     assert_eq!([overdue(0, 1000), overdue(0, 1600), overdue(0, 1700)], [0, 0, 100]);
     assert_eq!([overdue(500, 2100), overdue(500, 2101)], [0, 1]);
-    assert_eq!(overdue(-1, i64::MAX), 0, "it waits for others behind it");
+    assert_eq!(overdue(-1, i64::MAX), 0, "only a size limit triggers the upload");
     assert_eq!(overdue(0, -9000), 9400, "a clock was ahead");
 }
 

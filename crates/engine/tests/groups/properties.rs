@@ -162,7 +162,7 @@ impl Model {
             Event::Wait { seconds } => self.wait(seconds),
             Event::Expire => {
                 let (effects, more) = self.groups.expire(self.now);
-                assert!(!more, "it fits one batch");
+                assert!(!more, "the expiry fits into one batch");
                 self.apply_effects(effects);
             }
             Event::TopicDeleted => {
@@ -238,7 +238,7 @@ impl Model {
     fn wait(&mut self, seconds: u64) {
         let until = self.now.tick + Duration::from_secs(seconds);
         for round in 0.. {
-            assert!(round < 10_000, "time stands still");
+            assert!(round < 10_000, "the deadline does not advance");
             let next = self.groups.next_deadline().filter(|next| *next <= until);
             let to = next.unwrap_or(until).max(self.now.tick);
             self.now.wall_ms += (to - self.now.tick).as_millis() as i64;
@@ -271,7 +271,7 @@ impl Model {
                     .protocols
                     .entry((group, reply.generation))
                     .or_insert_with(|| reply.protocol_name.clone());
-                assert_eq!(*protocol, reply.protocol_name, "one generation, one protocol");
+                assert_eq!(*protocol, reply.protocol_name, "a generation has a single protocol");
             }
         }
     }
@@ -279,7 +279,7 @@ impl Model {
     fn replayed(&self) -> Groups {
         let mut groups = Groups::new(self.config.clone());
         for record in &self.log {
-            groups.apply(record).expect("our own records");
+            groups.apply(record).expect("the group's own records are valid");
         }
         groups
     }
@@ -296,7 +296,7 @@ impl Model {
         for token in parked {
             self.pending.remove(&token).expect("only open tokens are parked");
         }
-        assert!(self.pending.is_empty(), "what is open is parked: {:?}", self.pending);
+        assert!(self.pending.is_empty(), "every pending request is parked: {:?}", self.pending);
         // A generation that was never stored may be reused.
         self.generations.clear();
         self.protocols.clear();
@@ -319,7 +319,7 @@ impl Model {
             let previous = self.generations.insert(group.into(), live.generation).unwrap_or(0);
             assert!(live.generation >= previous, "{} after {previous}", live.generation);
 
-            let stored = replayed.describe(group).expect("it is listed");
+            let stored = replayed.describe(group).expect("the group is listed");
             assert_eq!(live.last_reset, stored.last_reset);
             match live.state {
                 GroupState::Stable | GroupState::Empty => {
@@ -350,7 +350,7 @@ proptest! {
         // Eventually every request times out or completes, so none stays parked.
         model.wait(3600);
         prop_assert!(model.pending.is_empty(), "still open: {:?}", model.pending);
-        prop_assert_eq!(model.groups.member_bytes(), 0, "all have gone");
+        prop_assert_eq!(model.groups.member_bytes(), 0, "all members have expired");
         model.check();
     }
 }

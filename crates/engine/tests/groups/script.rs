@@ -155,7 +155,7 @@ impl Runner {
         let mut args: Vec<_> = line.split_whitespace().collect();
         let verb = args.remove(0);
         let args = Args(args);
-        writeln!(self.out, "> {line}").expect("a String takes all");
+        writeln!(self.out, "> {line}").expect("writing to a String cannot fail");
         let group: Arc<str> = args.get("group").unwrap_or("g").into();
         match verb {
             "config" => self.configure(&args),
@@ -208,7 +208,7 @@ impl Runner {
                 self.is_stalled = false;
                 self.commit_batches();
             }
-            other => panic!("no verb {other}"),
+            other => panic!("unknown verb {other}"),
         }
     }
 
@@ -223,7 +223,7 @@ impl Runner {
                 "batch" => self.config.max_batch_bytes = number as usize,
                 "metadata" => self.config.offset_metadata_max_bytes = number as usize,
                 "resets" => self.config.max_journal_entries = number as usize,
-                other => panic!("no setting {other}"),
+                other => panic!("unknown setting {other}"),
             }
         }
         self.groups = Groups::new(self.config.clone());
@@ -234,7 +234,7 @@ impl Runner {
         for (id, name) in &self.names {
             text = text.replace(&**id, name);
         }
-        writeln!(self.out, "  {text}").expect("a String takes all");
+        writeln!(self.out, "  {text}").expect("writing to a String cannot fail");
     }
 
     fn send(&mut self, client: &str, verb: &'static str, request: Request) {
@@ -472,7 +472,7 @@ impl Runner {
             self.print_line(&format!("{client} {verb}: NOT_COORDINATOR"));
         }
         for record in &self.log {
-            self.groups.apply(record).expect("our own records");
+            self.groups.apply(record).expect("the logged records are valid");
         }
         self.uncommitted_batches = 0;
         let effects = self.groups.finish_loading(self.now);
@@ -606,6 +606,6 @@ fn read_record(record: &EncodedRecord) -> Result<String, DecodeError> {
             let token = key.str(false)?;
             Ok(format!("{name} reset {token}{}", value.map_or(" gone", |_| "")))
         }
-        other => panic!("no key version {other}"),
+        other => panic!("unknown key version {other}"),
     }
 }

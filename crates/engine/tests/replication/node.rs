@@ -190,7 +190,10 @@ impl Node {
             return Vec::new();
         };
         let high_watermark = leader_state.high_watermark(end, partition.effective_min_isr(MIN_ISR));
-        assert!(high_watermark >= self.disk.high_watermark.min(end), "a watermark never goes back");
+        assert!(
+            high_watermark >= self.disk.high_watermark.min(end),
+            "the high watermark never decreases"
+        );
         self.disk.high_watermark = high_watermark;
         let (acked, pending) =
             pending_acks.iter().partition(|(offset, _)| *offset < high_watermark);
@@ -277,7 +280,7 @@ impl Node {
                     local_high_watermark.max(high_watermark.min(self.disk.end()));
             }
             FollowerAction::Truncate { to, loses_committed: is_committed } => {
-                assert!(!is_committed, "nothing that was committed is cut");
+                assert!(!is_committed, "a committed record is truncated");
                 self.disk.truncate(usize::try_from(to).unwrap());
             }
             FollowerAction::ResetLog { .. } => panic!("all logs begin at 0"),

@@ -41,7 +41,7 @@ impl Cluster {
                 && high_watermark < self.max_high_watermark
             {
                 return Err(format!(
-                    "broker {node_index} tells {high_watermark} after {}",
+                    "broker {node_index} serves high watermark {high_watermark} after {}",
                     self.max_high_watermark
                 ));
             }
@@ -83,7 +83,7 @@ impl Cluster {
         self.check()?;
         let partition = self.image.partition("t", 0).unwrap().clone();
         if partition.leader.is_none() || partition.isr.len() != partition.replicas.len() {
-            return Err(format!("it does not heal: {partition:?}"));
+            return Err(format!("the partition does not heal: {partition:?}"));
         }
         partition.replicas.iter().try_for_each(|id| self.has_all_acked(self.node(*id)))
     }
@@ -167,7 +167,7 @@ fn acknowledged_records_are_never_lost() {
     let totals = run(Fault::None, CASES).unwrap_or_else(|error| panic!("{error}"));
     assert!(
         totals.acked > 20_000 && totals.leader_changes > 1000,
-        "too little happened: {totals:?}"
+        "too little activity: {totals:?}"
     );
 }
 
@@ -181,8 +181,8 @@ fn every_broken_rule_is_detected() {
         Fault::FetchesWithEmptyEpoch,
         Fault::OverlappingCrashes,
     ] {
-        let failure = run(fault, 5_000).expect_err("a fault goes unnoticed");
-        let losses = ["lacks", "committed is cut", "does not heal"];
+        let failure = run(fault, 5_000).expect_err("the fault was not detected");
+        let losses = ["lacks", "committed record is truncated", "does not heal"];
         let is_loss = losses.iter().any(|loss| failure.contains(loss));
         assert!(is_loss, "{fault:?}: {failure}");
     }

@@ -104,7 +104,7 @@ pub(crate) fn parse(text: &str, dependencies: &[Dependency<'_>]) -> Result<(Plan
     let mut wrapper = json!({"type": "record", "name": "__documents"});
     wrapper["fields"] = Value::Array(fields);
     let Schema::Record(wrapper) = Schema::parse(wrapper).map_err(Error::new)? else {
-        unreachable!("it is a record")
+        unreachable!("the wrapper is a record")
     };
     let mut builder = Builder { types: Vec::new(), named: BTreeMap::new(), source: &canonicalizer };
     let mut root = 0;

@@ -39,7 +39,7 @@ fn an_imported_protobuf_message_may_move() {
     let imported = |package: &str, fields: &str| {
         let text = proto(&format!(r#"import "c.proto"; message M {{ {package}.C c = 1; }}"#));
         let file = proto(&format!("package {package}; message C {{ {fields} }}"));
-        Schema::parse(Format::Protobuf, &text, &[("c.proto", &file)]).expect("it is valid")
+        Schema::parse(Format::Protobuf, &text, &[("c.proto", &file)]).expect("the schema is valid")
     };
     let old = imported("a", "int32 n = 1;");
     let inlined =

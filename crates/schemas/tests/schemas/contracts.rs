@@ -76,6 +76,7 @@ fn the_default_context_can_be_named() {
     registry.expect("GET /contexts/./subjects/s/versions/1", NONE, 1);
     registry.expect("GET /subjects?subjectPrefix=:.:s", NONE, ["s"]);
     registry.expect("GET /subjects/:.other:s/versions", NONE, 40401);
-    let line = format!("GET /schemas/guids/{}/ids", guid.as_str().expect("it has one"));
+    let line =
+        format!("GET /schemas/guids/{}/ids", guid.as_str().expect("the response has a GUID"));
     registry.expect(&line, NONE, json!([{"context": ".", "id": 1}]));
 }

@@ -21,7 +21,7 @@ fn protobuf_gets_the_imports_that_generators_omit() {
         let (mut registry, body) =
             (Registry::default(), json!({"schemaType": "PROTOBUF", "schema": proto(&text)}));
         let stored = registry.send(REGISTER, &body);
-        assert_contains(stored["schema"].as_str().expect("it is registered"), "import \"");
+        assert_contains(stored["schema"].as_str().expect("the schema is registered"), "import \"");
         registry.expect("POST /subjects/s", &body, 1);
         let descriptor = registry.send("GET /schemas/ids/1?format=serialized", &json!({}));
         let descriptor = json!({"schemaType": "PROTOBUF", "schema": descriptor["schema"]});

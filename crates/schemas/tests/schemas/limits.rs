@@ -45,7 +45,7 @@ fn chain(count: usize, link: &str, last: &str) -> String {
 #[track_caller]
 fn assert_rejected(format: Format, text: &str, reason: &str) {
     assert_contains(
-        &Schema::parse(format, text, &[]).err().expect("it is refused").to_string(),
+        &Schema::parse(format, text, &[]).err().expect("the schema is rejected").to_string(),
         reason,
     );
 }

@@ -60,7 +60,8 @@ fn messages_and_references_use_the_original_text() {
         [0, 1, 2].map(|it| check(&schema, &json!({"a": it})) == "valid"),
         [false, true, false]
     );
-    let error = Schema::parse(Json, r#"{"pattern":"(a"}"#, &[]).err().expect("it is refused");
+    let error =
+        Schema::parse(Json, r#"{"pattern":"(a"}"#, &[]).err().expect("the schema is rejected");
     assert_contains(&error.to_string(), "\"(a\": a group is not closed");
 }
 

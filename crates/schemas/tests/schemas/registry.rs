@@ -30,20 +30,19 @@ impl Registry {
         };
         let decision = decide(&self.state, &context, &request);
         for record in decision.records {
-            self.state.apply(&record.key, record.value.as_deref()).expect("it is valid");
+            self.state.apply(&record.key, record.value.as_deref()).expect("the record is valid");
             self.log.remove(&record.key);
             self.log.extend(record.value.map(|value| (record.key, value)));
         }
         let mut replayed = State::default();
-        self.log
-            .iter()
-            .rev()
-            .for_each(|(key, value)| replayed.apply(key, Some(value)).expect("it is valid"));
+        self.log.iter().rev().for_each(|(key, value)| {
+            replayed.apply(key, Some(value)).expect("the record is valid")
+        });
         assert_eq!(replayed.bytes(), self.state.bytes());
         if decision.response.status == 204 {
             return Value::Null;
         }
-        serde_json::from_str(&decision.response.body).expect("it is JSON")
+        serde_json::from_str(&decision.response.body).expect("the response is JSON")
     }
 
     /// Sends a request, and compares `expected` with the error code, or else the id, or else the
@@ -315,7 +314,7 @@ fn one_subject_cannot_fill_the_registry() {
     it.send("PUT /config", &json!({"compatibility": "NONE"}));
     let version = |n| avro(&format!(r#"{{"name":"f{n}","type":"int"}}"#));
     let rejection = (0..100).map(|n| it.send(REGISTER, &version(n))).find(|it| it["id"].is_null());
-    assert_contains(&rejection.expect("it is refused").to_string(), "has used its share");
+    assert_contains(&rejection.expect("a version is rejected").to_string(), "has used its share");
     assert!(it.send("POST /subjects/other/versions", &avro(""))["id"].is_number());
 }
 
@@ -334,7 +333,7 @@ fn texts_that_number_nested_messages_differently_have_different_ids() {
     }
     let second = registry.send(REGISTER, &descriptor);
     // Go's parser refuses a declared entry.
-    let text = second["schema"].as_str().expect("it is registered");
+    let text = second["schema"].as_str().expect("the schema is registered");
     assert!(text.contains("message AEntry_map_entry {}") && !text.contains("option"), "{text}");
     registry.expect("POST /subjects/s", &json!({"schemaType": "PROTOBUF", "schema": text}), 2);
     assert_eq!(

@@ -5,7 +5,7 @@
     clippy::print_stdout,
     clippy::print_stderr,
     clippy::disallowed_methods,
-    reason = "a command of the project talks to a terminal, real files, real threads and real time"
+    reason = "this command uses a real terminal, files, threads and time"
 )]
 
 use std::collections::BTreeSet;
@@ -83,7 +83,7 @@ impl Args {
 
 fn parse_range(text: &str) -> Result<Range<u64>, String> {
     let parse = |text: &str| text.parse().map_err(|error| format!("{text}: {error}"));
-    let (from, to) = text.split_once("..").ok_or("write it as 0..60")?;
+    let (from, to) = text.split_once("..").ok_or("expected a range such as 0..60")?;
     Ok(parse(from)?..parse(to)?)
 }
 
@@ -124,7 +124,7 @@ fn run_seed(seed: u64, args: &Args) -> Result<()> {
         outcome.acked,
         outcome.trace.events(),
         outcome.trace.hash(),
-        if outcome.is_significant() { "" } else { "; too little happened for it to count" }
+        if outcome.is_significant() { "" } else { "; too little activity to be significant" }
     );
     println!("faults: {:?}\nevaluated: {:?}", outcome.faults, outcome.evaluated);
     for (property, message) in &outcome.violations {
@@ -134,7 +134,7 @@ fn run_seed(seed: u64, args: &Args) -> Result<()> {
         bail!("the seed has two stories; they part at event {index}:\n  {left}\n  {right}");
     }
     if !outcome.violations.is_empty() {
-        bail!("seed {seed} is broken");
+        bail!("seed {seed} failed");
     }
     Ok(())
 }
@@ -153,7 +153,7 @@ fn run_campaign(args: &Args) -> Result<()> {
     run_pending(args, &commit, &done, &mut trials)?;
     let seconds = started.elapsed().as_secs_f64();
     let ran = trials.len() - resumed;
-    println!("{ran} seeds in {seconds:.0} s, {resumed} taken over, at {commit}");
+    println!("{ran} seeds in {seconds:.0} s, {resumed} resumed, at {commit}");
     report(&trials, args)
 }
 
@@ -217,7 +217,7 @@ fn report(trials: &[Trial], args: &Args) -> Result<()> {
         totals.expect_only(faults);
     }
     let (counted, uncounted) = totals.trials;
-    println!("runs: {counted} count, {uncounted} do not; {} acknowledged records", totals.acked);
+    println!("runs: {counted} significant, {uncounted} not; {} acknowledged records", totals.acked);
     for (kind, counts) in [("fault", &totals.faults), ("property", &totals.evaluated)] {
         for (name, count) in counts {
             println!("{kind:>8}  {name:<26} {count}");
@@ -236,7 +236,11 @@ fn report(trials: &[Trial], args: &Args) -> Result<()> {
     }
     if args.fail_fast {
         // With `--fail-fast`, coverage is not checked.
-        return if totals.failed_seeds.is_empty() { Ok(()) } else { bail!("something is broken") };
+        return if totals.failed_seeds.is_empty() {
+            Ok(())
+        } else {
+            bail!("a property was violated")
+        };
     }
     let failures = totals.failures();
     if failures.is_empty() { Ok(()) } else { bail!("{}", failures.join("; ")) }

@@ -174,7 +174,7 @@ mod test_support {
                 let records = (start..).zip(numbers.map(|text| record(number(text)))).collect();
                 Event::Final { partition, start, records }
             }
-            _ => panic!("no such word: {kind}"),
+            _ => panic!("unknown event: {kind}"),
         }
     }
 
@@ -191,7 +191,7 @@ mod test_support {
     /// Asserts that the history `good` satisfies the property and `bad` violates it.
     pub(super) fn assert_detects(property: fn(&History) -> CheckResult, good: &str, bad: &str) {
         let result = property(&history(good));
-        assert!(result.evaluated > 0, "nothing to judge in: {good}");
+        assert!(result.evaluated > 0, "never evaluated in: {good}");
         assert_eq!(result.violations, [""; 0], "in: {good}");
         let result = property(&history(bad));
         assert!(!result.violations.is_empty(), "not caught in: {bad}");

@@ -31,7 +31,7 @@ pub(super) fn check(history: &History) -> CheckResult {
         let actual = records.get(offset);
         result.expect(actual == Some(record), || {
             let actual = actual.map_or("nothing".to_owned(), ToString::to_string);
-            format!("{partition}@{offset}: {record} was acknowledged, {actual} is there")
+            format!("{partition}@{offset}: {record} was acknowledged, but the log has {actual}")
         });
     }
     result

@@ -16,13 +16,13 @@ pub(super) fn check(history: &History) -> CheckResult {
             }
             Event::Read { partition, offset, record } => {
                 result.expect(sent.contains(&(partition, *record)), || {
-                    format!("{partition}@{offset}: {record} was read, and nobody had sent it")
+                    format!("{partition}@{offset}: {record} was read, but never sent")
                 });
             }
             Event::Final { partition, records, .. } => {
                 for (offset, record) in records {
                     result.expect(sent.contains(&(partition, *record)), || {
-                        format!("{partition}@{offset}: {record} is there, and nobody had sent it")
+                        format!("{partition}@{offset}: {record} is in the log, but was never sent")
                     });
                 }
             }

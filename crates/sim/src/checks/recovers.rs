@@ -27,7 +27,7 @@ pub(super) fn check(history: &History) -> CheckResult {
     let readable: BTreeSet<&Partition> = history.final_logs().into_keys().collect();
     for (partition, is_writable) in is_writable {
         result.expect(is_writable, || {
-            format!("{partition}: nothing is acknowledged after the healing")
+            format!("{partition}: nothing was acknowledged after the faults ended")
         });
         result.expect(readable.contains(partition), || format!("{partition}: cannot be read"));
     }

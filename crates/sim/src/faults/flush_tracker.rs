@@ -49,7 +49,7 @@ mod tests {
         tracker.on_stop(seconds(5));
         tracker.on_start(seconds(20));
         tracker.on_stop(seconds(21));
-        assert_eq!(tracker.flushed_until(), seconds(5), "it had no time");
+        assert_eq!(tracker.flushed_until(), seconds(5), "the process ran too briefly");
         tracker.on_start(seconds(30));
         tracker.on_stop(seconds(34));
         assert_eq!(tracker.flushed_until(), seconds(34));

@@ -125,7 +125,8 @@ impl Fault {
     /// Returns the size of a clock jump, up to an hour in either direction.
     fn jump_ms(&self) -> i64 {
         let hour = 3_600_000;
-        let offset_ms = i64::try_from(self.param % (2 * hour)).expect("it is below two hours");
+        let offset_ms =
+            i64::try_from(self.param % (2 * hour)).expect("the value is below two hours");
         offset_ms - 3_600_000
     }
 
@@ -165,7 +166,7 @@ impl<S: System> Injector<'_, S> {
             return brokers.iter().copied().filter(is_other).collect();
         }
         let others: Vec<HostId> = self.simulation.hosts().into_iter().filter(is_other).collect();
-        let choice = usize::try_from(fault.param >> 32).expect("it is 32 bits");
+        let choice = usize::try_from(fault.param >> 32).expect("the value has 32 bits");
         others.get(choice % others.len().max(1)).copied().into_iter().collect()
     }
 
@@ -271,7 +272,7 @@ impl<S: System> Injector<'_, S> {
             | FaultKind::Drain
             | FaultKind::Lease
             | FaultKind::Balance
-            | FaultKind::AddBroker => unreachable!("not done to the host alone"),
+            | FaultKind::AddBroker => unreachable!("this kind is injected separately"),
             FaultKind::BitRot => return self.system.flip_bit(simulation, host, fault.param),
             FaultKind::Bucket => {
                 simulation.set_bucket_faults(fault.bucket_faults());

@@ -42,7 +42,7 @@ impl MaintenanceTasks {
         for mut task in self.tasks {
             let remaining = deadline.saturating_sub(simulation.elapsed());
             if simulation.timeout(remaining, &mut task).await.is_none() {
-                simulation.record(format_args!("a story has no end"));
+                simulation.record(format_args!("a maintenance operation did not finish"));
                 task.abort();
             }
         }

@@ -50,8 +50,8 @@ pub(super) async fn audit(
     let mut dirs: BTreeMap<&str, Vec<ObjectName>> = BTreeMap::new();
     // The other keys hold cluster-wide data.
     for key in keys.iter().filter(|key| topic_of(key).is_some()) {
-        let (dir, name) = key.rsplit_once('/').expect("a topic's objects lie in folders");
-        let name = name.parse().expect("brokers write no others there");
+        let (dir, name) = key.rsplit_once('/').expect("a topic's objects are in directories");
+        let name = name.parse().expect("brokers write only valid object names");
         dirs.entry(dir).or_default().push(name);
     }
     for (dir, names) in dirs {
@@ -60,7 +60,8 @@ pub(super) async fn audit(
         let manifest = match newest {
             Some(newest) => {
                 let object = bucket.get(&format!("{dir}/{newest}")).await;
-                Manifest::decode(&object.expect("it was listed").bytes).expect("it is whole")
+                Manifest::decode(&object.expect("the object was listed").bytes)
+                    .expect("the manifest is valid")
             }
             None => Manifest::default(),
         };

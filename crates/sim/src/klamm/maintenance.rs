@@ -35,7 +35,9 @@ pub(super) struct Operator {
 impl Klamm {
     pub(super) fn operator(&self, simulation: &Simulation) -> Operator {
         let mut hosts = simulation.hosts().into_iter();
-        let host = hosts.find(|host| *simulation.name(*host) == *OPERATOR).expect("it was built");
+        let host = hosts
+            .find(|host| *simulation.name(*host) == *OPERATOR)
+            .expect("the operator's host exists");
         let ctx = ClientContext::new(self.brokers, simulation.seed(), SharedHistory::default());
         let (system, world) = (self.clone(), simulation.world(host));
         Operator { system, simulation: simulation.clone(), world, ctx }
@@ -63,7 +65,7 @@ impl Operator {
     }
 
     fn host(&self, id: i32) -> HostId {
-        self.system.hosts.borrow()[usize::try_from(id).expect("ids begin with 0")]
+        self.system.hosts.borrow()[usize::try_from(id).expect("broker ids are not negative")]
     }
 
     /// Whether the broker can be stopped and its disk lost, without losing data or the quorum.
@@ -88,7 +90,7 @@ impl Operator {
             FaultKind::Lease => self.lease(id, fault).await,
             FaultKind::Balance => self.balance(fault).await,
             FaultKind::AddBroker => self.add_and_remove_broker(fault).await,
-            other => unreachable!("{other:?} is not done by people"),
+            other => unreachable!("{other:?} is not a maintenance operation"),
         }
     }
 
@@ -172,7 +174,7 @@ impl Operator {
     /// Adds a broker with an empty disk, gives it a replica, sometimes kills and restarts it, then
     /// drains and unregisters it.
     async fn add_and_remove_broker(&self, fault: &Fault) -> bool {
-        let id = i32::try_from(self.ctx.brokers).expect("there are few");
+        let id = i32::try_from(self.ctx.brokers).expect("the broker count fits in i32");
         let (host, sim) = (self.host(id), &self.simulation);
         if self.system.is_spare_in_use.replace(true) {
             return false;
@@ -222,7 +224,7 @@ impl Operator {
     /// again first.
     pub(super) async fn leftovers(&self) -> Vec<String> {
         let deadline = self.simulation.elapsed() + CONVERGENCE_TIMEOUT;
-        let ids = 0..i32::try_from(self.ctx.brokers).expect("there are few");
+        let ids = 0..i32::try_from(self.ctx.brokers).expect("the broker count fits in i32");
         let revert = async {
             for broker in self.describe_brokers().await {
                 if broker.drain != DrainMode::None {
@@ -237,7 +239,7 @@ impl Operator {
         loop {
             let leftovers = self.find_leftovers(ids.clone().collect()).await;
             let leftovers =
-                leftovers.unwrap_or_else(|error| vec![format!("nobody answers: {error}")]);
+                leftovers.unwrap_or_else(|error| vec![format!("no broker responds: {error}")]);
             if leftovers.is_empty() || self.simulation.elapsed() >= deadline {
                 return leftovers;
             }
@@ -267,7 +269,7 @@ impl Operator {
         );
         let plan = admin.balance_plan().await?;
         if plan.is_running {
-            leftovers.push(format!("equal shares are still sought: {:?}", plan.paused_reason));
+            leftovers.push(format!("balancing is still running: {:?}", plan.paused_reason));
         }
         Ok(leftovers)
     }

@@ -125,8 +125,9 @@ impl Klamm {
     /// Returns the id of the broker on `host`.
     fn id(&self, host: HostId) -> i32 {
         let hosts = self.hosts.borrow();
-        let index = hosts.iter().position(|other| *other == host).expect("it was built");
-        i32::try_from(index).expect("there are few")
+        let index =
+            hosts.iter().position(|other| *other == host).expect("the host belongs to a broker");
+        i32::try_from(index).expect("the broker id fits in i32")
     }
 }
 
@@ -208,7 +209,7 @@ impl System for Klamm {
                 };
                 tokio::select! {
                     biased;
-                    reason = running.failed() => sim.record(format_args!("given up: {reason}")),
+                    reason = running.failed() => sim.record(format_args!("broker failed: {reason}")),
                     () = stop.notified() => {
                         if is_graceful {
                             running.wait_until_safe().await;
@@ -260,8 +261,8 @@ impl System for Klamm {
             return false;
         }
         let (path, len) = &files[rng.index(files.len())];
-        let bit = u8::try_from(rng.index(8)).expect("a byte has eight");
-        disk.corrupt(path, rng.in_range(0..*len), bit).expect("it was listed");
+        let bit = u8::try_from(rng.index(8)).expect("a byte has eight bits");
+        disk.corrupt(path, rng.in_range(0..*len), bit).expect("the file was listed");
         self.corrupted.borrow_mut().insert(host);
         true
     }
@@ -418,7 +419,7 @@ fn settings(
         settings.extend(bucket_settings.map(|(key, value)| (key.to_owned(), value.to_owned())));
     }
     settings.extend(extra.iter().map(|&(key, value)| (key.to_owned(), value.to_owned())));
-    config::Settings::resolve(settings).expect("these settings are right")
+    config::Settings::resolve(settings).expect("the settings are valid")
 }
 
 async fn create_topics(world: World, ctx: Rc<ClientContext>) {
@@ -552,7 +553,7 @@ fn draw_millis(world: &World, stream: &'static str, bound: u64) -> Duration {
 }
 
 fn padding(id: RecordId) -> usize {
-    usize::try_from(id.sequence * 37 % 200).expect("it is below 200")
+    usize::try_from(id.sequence * 37 % 200).expect("the length is below 200")
 }
 
 fn filler(id: RecordId) -> u8 {

@@ -40,11 +40,12 @@ pub(super) async fn shuffle_among(
             continue;
         }
         let index = draw(&world, "move", candidates.len() as u64);
-        let partition = &candidates[usize::try_from(index).expect("it is below their number")];
-        let brokers = i32::try_from(ctx.brokers).expect("there are few");
+        let partition = &candidates[usize::try_from(index).expect("the index is in range")];
+        let brokers = i32::try_from(ctx.brokers).expect("the broker count fits in i32");
         let mut replicas: Vec<i32> = (0..brokers).collect();
         let first = draw(&world, "first", ctx.brokers as u64);
-        replicas.rotate_left(usize::try_from(first).expect("it is below the number of brokers"));
+        replicas
+            .rotate_left(usize::try_from(first).expect("the index is below the number of brokers"));
         if draw(&world, "fewer", 4) == 0 {
             replicas.truncate(2);
         }
@@ -73,7 +74,7 @@ pub(super) async fn assign_replicas(
 
 async fn grow(cluster: &Cluster, ctx: &ClientContext, count: u64) {
     let admin = Admin::new(cluster.clone());
-    let count = i32::try_from(count).expect("it is small");
+    let count = i32::try_from(count).expect("the count fits in i32");
     let error = admin.create_partitions(GROWING_TOPIC, count, false).await.err();
     let is_missing = |error: Error| error.code() == Some(ErrorCode::UnknownTopicOrPartition);
     if error.is_some_and(is_missing) {

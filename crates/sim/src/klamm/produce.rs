@@ -21,7 +21,7 @@ const DELIVERY_TIMEOUT: Duration = Duration::from_secs(120);
 /// fault.
 pub(super) async fn idempotent(world: World, ctx: Rc<ClientContext>) {
     let codecs = [Codec::None, Codec::Gzip, Codec::Snappy, Codec::Lz4, Codec::Zstd];
-    let codec = codecs[usize::try_from(draw(&world, "codec", 5)).expect("it is below 5")];
+    let codec = codecs[usize::try_from(draw(&world, "codec", 5)).expect("the index is below 5")];
     let options =
         ProducerOptions { codec, delivery_timeout: DELIVERY_TIMEOUT, ..Default::default() };
     run(world, ctx, options).await;

@@ -230,7 +230,7 @@ async fn read_dead_letters(admin: &Admin, ctx: &ClientContext) -> Result<(), Err
                 str::from_utf8(value.as_ref()?).ok()?.parse::<i32>().ok()
             };
             let [partition, offset] = ["__dlq.errors.partition", "__dlq.errors.offset"]
-                .map(|it| header(it).expect("it is set"));
+                .map(|it| header(it).expect("a dead letter has its source headers"));
             ctx.record(Event::Job(
                 Job { partition, offset: offset.into(), ..job(&letter) },
                 JobEvent::DeadLetter,

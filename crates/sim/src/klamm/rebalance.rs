@@ -114,7 +114,7 @@ fn check(code: i16) -> Outcome {
 }
 
 fn encode_with_version(message: &impl Message) -> Bytes {
-    [&[0, 0][..], &message.to_bytes(0).expect("it is small")].concat().into()
+    [&[0, 0][..], &message.to_bytes(0).expect("the message can be encoded")].concat().into()
 }
 
 impl Worker {

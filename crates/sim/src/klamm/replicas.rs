@@ -109,7 +109,7 @@ fn read_log(simulation: &Simulation, host: HostId, partition: &Partition) -> Byt
     for (path, _) in disk.files() {
         let is_log = path.extension().is_some_and(|kind| kind == "log");
         if is_log && path.parent() == Some(dir.as_path()) {
-            bytes.extend(disk.read(&path).expect("it was listed"));
+            bytes.extend(disk.read(&path).expect("the file was listed"));
         }
     }
     let is_compacted = TOPICS.iter().all(|(topic, _)| **topic != *partition.topic);

@@ -24,7 +24,10 @@ fn same_seed_produces_the_same_trace_with_a_real_broker() {
         assert_eq!(first.trace.first_difference(&second.trace), None, "seed {seed}");
     }
     let (first, other) = (run(5), run(6));
-    assert!(first.trace.first_difference(&other.trace).is_some(), "two seeds, two stories");
+    assert!(
+        first.trace.first_difference(&other.trace).is_some(),
+        "different seeds must produce different traces"
+    );
 }
 
 #[test]

@@ -1,7 +1,7 @@
 //! Tests the simulator itself with a minimal system: one host that stores records in one file. The
 //! correct version passes, and one that acknowledges before syncing violates `no_acked_loss`.
 
-#![expect(clippy::unwrap_used, reason = "a test may stop")]
+#![expect(clippy::unwrap_used, reason = "a failed unwrap fails the test")]
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -246,7 +246,7 @@ fn correct_system_passes_and_most_runs_are_significant() {
             *faults.entry(kind).or_default() += count;
         }
     }
-    assert!(significant >= 25, "{significant} of 30 seeds count");
+    assert!(significant >= 25, "{significant} of 30 seeds are significant");
     // The system has no bucket.
     let kinds = FaultKind::applicable(1).filter(|kind| *kind != FaultKind::Bucket);
     assert_eq!(faults.len(), kinds.count(), "{faults:?}");
@@ -259,7 +259,7 @@ fn ack_before_sync_violates_no_acked_loss() {
         let outcome = run(Bug::AckBeforeSync, *seed, &panics);
         outcome.violations.iter().any(|(name, _)| *name == "no_acked_loss")
     });
-    assert!(caught.is_some(), "not in 100 seeds");
+    assert!(caught.is_some(), "the bug was not caught in 100 seeds");
 }
 
 #[test]

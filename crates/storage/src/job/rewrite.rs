@@ -122,13 +122,15 @@ impl SegmentRewriter {
                 if new_segment.size + bytes.len() as u64 > SEGMENT_BYTES_MAX {
                     return Err(write_error(io::ErrorKind::FileTooLarge.into()));
                 }
-                new_segment
-                    .record_batch(&Header::parse(&bytes).expect("it was just written"), interval);
+                new_segment.record_batch(
+                    &Header::parse(&bytes).expect("the batch was just encoded"),
+                    interval,
+                );
                 writer.append(&bytes).map_err(write_error)
             })?;
         }
         new_segment.file = Some(writer.finish().map_err(write_error)?);
-        assert!(new_segment.end == last.end, "a new segment spans all that it replaces");
+        assert!(new_segment.end == last.end, "the new segment must span all replaced offsets");
         new_segment.update_time_index();
         Ok(new_segment)
     }
@@ -202,7 +204,7 @@ Some(unchanged())
                     return Err(ReadError::Corrupt { path, position, problem }.into());
                 }
             };
-            let batch = Batch::parse(scan.last_batch()).expect("the scan has verified it");
+            let batch = Batch::parse(scan.last_batch()).expect("the scan verified the batch");
             visit(&batch, scanned.position + scanned.header.size as u64)?;
         }
         // The segment will not be read again soon, so drop it from the page cache.

@@ -359,7 +359,7 @@ impl PartitionLog {
     }
 
     fn write_buffers(&mut self, buffers: &[Bytes]) -> io::Result<()> {
-        let active = self.segments.back_mut().expect("the caller began one");
+        let active = self.segments.back_mut().expect("the caller created a segment");
         let file = active.open(&*self.disk, &self.dir)?;
         let slices: Vec<IoSlice<'_>> = buffers.iter().map(|bytes| IoSlice::new(bytes)).collect();
         file.write_all_at(&slices, active.size)
@@ -369,7 +369,7 @@ impl PartitionLog {
     pub(super) fn apply_run(&mut self, run: &[QueuedBatch], buffers: Vec<Bytes>, now: Now) {
         let interval = self.config.index_interval_bytes;
         let base = self.state.end();
-        let active = self.segments.back_mut().expect("the caller wrote to it");
+        let active = self.segments.back_mut().expect("the caller wrote to a segment");
         active.last_modified_ms = now.wall_ms;
         if active.size == 0 {
             // The segment may have been created long before its first record.
@@ -406,7 +406,7 @@ impl PartitionLog {
             self.tail.trim(0);
         }
         self.state.append(active.end);
-        assert!(from == self.state.end(), "the buffers held the run");
+        assert!(from == self.state.end(), "the buffers must cover the run");
     }
 
     /// Rolls a new segment at `base`. If there is an active segment, it is sealed, and a snapshot
@@ -564,6 +564,6 @@ pub(super) fn collect_buffers(run: &[QueuedBatch], small_batches: &mut Bytes) ->
 
 /// Returns the offset after the last batch in `bytes`.
 fn end_offset_of(bytes: &[u8]) -> Offset {
-    let last = Batches::new(bytes).last().expect("a buffer holds batches");
-    last.expect("what is written was checked").header().next_offset()
+    let last = Batches::new(bytes).last().expect("a buffer has at least one batch");
+    last.expect("written batches were validated").header().next_offset()
 }

@@ -103,7 +103,7 @@ impl PartitionLog {
         } = replacement;
         let from = self.segments.partition_point(|segment| segment.base < new_segment.base);
         let to = self.segments.partition_point(|segment| segment.base <= last_replaced_base);
-        assert!(from < to, "no segment is let go of during a pass");
+        assert!(from < to, "segments must not be deleted during compaction");
         // Compaction does not change the age of the retained records.
         new_segment.created_ms = self.segments[from].created_ms;
         // The tail cache holds the uncompacted batches, and the index of their aborted transactions

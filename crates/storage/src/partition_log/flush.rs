@@ -58,7 +58,10 @@ impl PartitionLog {
             }
         }
         self.recovery_point = self.recovery_point.max(receipt.end);
-        assert!(self.recovery_point <= self.state.end(), "only what was written is flushed");
+        assert!(
+            self.recovery_point <= self.state.end(),
+            "the recovery point must not exceed the log end offset"
+        );
         self.recovery_point
     }
 
@@ -68,7 +71,7 @@ impl PartitionLog {
         self.discard_queued();
         let failure = self.failure.take();
         let can_close = failure.is_some() || !self.flush_state.in_flight;
-        assert!(can_close, "a flush has ended before the log is closed");
+        assert!(can_close, "a log must not be closed during a flush");
         if failure.is_none() {
             if let Some(active) = self.segments.back_mut() {
                 active.update_time_index();

@@ -93,8 +93,8 @@ impl PartitionLog {
     }
 
     pub(super) fn prepare_truncation(&mut self) {
-        assert!(self.queue.is_empty(), "a round is written before the log is cut");
-        assert!(!self.flush_state.in_flight, "a flush has ended before the log is cut");
+        assert!(self.queue.is_empty(), "queued batches must be written before truncation");
+        assert!(!self.flush_state.in_flight, "a log must not be truncated during a flush");
         self.small_batches.clear();
     }
 
@@ -106,11 +106,11 @@ impl PartitionLog {
     fn truncate_segments(&mut self, to: Offset) -> io::Result<()> {
         self.swaps.begin_truncation();
         while self.segments.len() > 1 && self.segments.back().is_some_and(|last| last.base >= to) {
-            let removed = self.segments.pop_back().expect("there is more than one");
+            let removed = self.segments.pop_back().expect("more than one segment remains");
             recover::remove_segment(&*self.disk, &self.dir, removed.base)?;
         }
         let interval = self.config.index_interval_bytes;
-        let segment = self.segments.back_mut().expect("a log that has an end has a segment");
+        let segment = self.segments.back_mut().expect("a non-empty log has a segment");
         let file = segment.open(&*self.disk, &self.dir)?;
         let mut truncated = rewind_to_index_entry(&*self.disk, &self.dir, segment, &*file, to)?;
         let offsets = segment.base..segment.end;
@@ -139,7 +139,7 @@ impl PartitionLog {
     }
 
     fn finish_truncation(&mut self) -> io::Result<()> {
-        let segment = self.segments.back_mut().expect("the caller kept one");
+        let segment = self.segments.back_mut().expect("the caller kept one segment");
         let end = segment.end;
         let path = name::file(&self.dir, segment.base, name::TXN_INDEX);
         if segment.txn_index.len() > 0 {

@@ -358,7 +358,7 @@ impl<'a> SegmentLoader<'a> {
         for (base, _) in later_segments.iter().rev() {
             remove_segment(disk, dir, *base)?;
         }
-        let last = self.segments.back().expect("the caller pushed it");
+        let last = self.segments.back().expect("the caller loaded a segment");
         let file = disk.open(&name::file(dir, last.base, name::LOG), OpenMode::Write)?;
         file.set_len(last.size)?;
         file.sync_data()?;

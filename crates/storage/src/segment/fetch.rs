@@ -170,7 +170,7 @@ impl SegmentReader<'_> {
                 push_selected(&mut chunks, std::mem::replace(&mut chunk, next), &selected);
                 selected = cursor..cursor;
             }
-            let bytes = chunk.get(cursor, HEADER_LEN).expect("it was loaded above");
+            let bytes = chunk.get(cursor, HEADER_LEN).expect("the header was loaded above");
             let header = match self.parse_header(cursor, bytes, &expected) {
                 Err(_) if selected_bytes > 0 => break,
                 header => header?,
@@ -203,7 +203,7 @@ impl SegmentReader<'_> {
                 push_selected(&mut chunks, std::mem::replace(&mut chunk, next), &selected);
                 selected = cursor..cursor;
             }
-            let bytes = chunk.get(cursor, header.size).expect("it was loaded above");
+            let bytes = chunk.get(cursor, header.size).expect("the batch was loaded above");
             let verified = Batch::parse(bytes).and_then(|batch| batch.verify());
             match verified.map_err(|error| self.corrupt(cursor, error)) {
                 Err(_) if selected_bytes > 0 => break,

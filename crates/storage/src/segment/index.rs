@@ -145,7 +145,7 @@ impl From<CompletedTransaction> for AbortedEntry {
 }
 
 fn array_at<const N: usize>(bytes: &[u8], from: usize) -> [u8; N] {
-    *bytes[from..].first_chunk::<N>().expect("an entry has all its bytes")
+    *bytes[from..].first_chunk::<N>().expect("an entry has its full length")
 }
 
 /// The entries of one index: a prefix on disk and a suffix in memory, which may overlap.
@@ -202,7 +202,7 @@ impl<T: Entry> Index<T> {
         if self.is_written() {
             return None;
         }
-        assert!(self.written >= self.first_cached, "an entry that is not written is in memory");
+        assert!(self.written >= self.first_cached, "unwritten entries must be in memory");
         let mut bytes = Vec::with_capacity((self.len() - self.written) * T::LEN);
         for entry in self.cached.iter().skip(self.written - self.first_cached) {
             entry.encode(&mut bytes);
@@ -217,7 +217,7 @@ impl<T: Entry> Index<T> {
     /// Records that the file holds `written` entries, and evicts written entries until at most
     /// `max_cached` remain in memory.
     pub(crate) fn mark_written(&mut self, written: usize, max_cached: usize) {
-        assert!(written <= self.len(), "only entries that there are can be written");
+        assert!(written <= self.len(), "cannot mark more entries as written than exist");
         self.written = self.written.max(written);
         self.needs_truncation = false;
         let surplus = self

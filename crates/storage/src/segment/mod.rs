@@ -111,7 +111,7 @@ impl Segment {
 
     /// Updates the segment's state and indexes for a batch at the end of its file.
     pub(crate) fn record_batch(&mut self, header: &Header, index_interval: u32) {
-        assert!(header.base_offset >= self.end, "offsets ascend within a segment");
+        assert!(header.base_offset >= self.end, "offsets must increase within a segment");
         self.indexes_synced = false;
         if self.size == 0 && header.max_timestamp >= 0 {
             self.first_timestamp = Some(header.max_timestamp);

@@ -113,7 +113,8 @@ impl<'a> Scan<'a> {
     /// ([`ScanDepth::Checksums`]).
     pub(crate) fn last_batch(&self) -> &[u8] {
         let (position, size) = self.last_batch;
-        let from = usize::try_from(position - self.window_position).expect("a window is in memory");
+        let from = usize::try_from(position - self.window_position)
+            .expect("a position in the window fits in usize");
         &self.window[from..from + size]
     }
 

@@ -79,7 +79,7 @@ impl SegmentReader<'_> {
             let locate = locate(request.from)?;
             let Some(chunks) = self.fetch(locate, &request)? else { return Ok(None) };
             for batch in chunks.iter().flat_map(|chunk| Batches::new(chunk)) {
-                let batch = batch.expect("a fetch gives whole batches");
+                let batch = batch.expect("a fetch returns complete batches");
                 if let Some(result) = visit(&batch) {
                     return Ok(Some(result));
                 }

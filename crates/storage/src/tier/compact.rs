@@ -99,7 +99,7 @@ impl RemoteCompaction {
     /// Panics after the first [`Self::rewrite_group`], or if the pass only merges segments.
     pub fn add_keys(&mut self, segment: &RemoteSegmentReader) -> Result<bool, CompactError> {
         let Phase::Mapping { offset_map, aborted } = &mut self.phase else {
-            panic!("keys are learned before anything is written")
+            panic!("keys must be added before the first rewrite")
         };
         // Allocate the map only in this blocking call, because a large allocation is slow.
         let offset_map =
@@ -130,7 +130,7 @@ impl RemoteCompaction {
         group: &[Arc<RemoteSegmentReader>],
         epochs: &Epochs,
     ) -> Result<CopyJob, CompactError> {
-        let last = group.last().expect("a group has segments");
+        let last = group.last().expect("the group is not empty");
         if let Phase::Mapping { offset_map, aborted } = &mut self.phase {
             let offset_map = offset_map.take().unwrap_or_else(|| OffsetMap::new(0, 0));
             let aborted = std::mem::take(aborted).into_iter().collect();
@@ -150,7 +150,7 @@ impl RemoteCompaction {
             // Compaction removes the aborted records, so the new segment lists none.
             Phase::Writing(cleaner) => (Some(cleaner), Vec::new()),
             Phase::Merging => (None, aborted_in(group)),
-            Phase::Mapping { .. } => unreachable!("it has just ended"),
+            Phase::Mapping { .. } => unreachable!("the mapping phase ended above"),
         };
         let sources: Vec<SourceSegment> =
             group.iter().map(|segment| rewrite_source(segment.metadata())).collect();

@@ -145,7 +145,7 @@ impl CopyJob {
     /// # Panics
     /// Panics if `len` is 0.
     pub fn next_part(&mut self, len: usize) -> Result<Option<Bytes>, ReadError> {
-        assert!(len > 0, "a part has bytes");
+        assert!(len > 0, "the part size must be positive");
         while self.buffer.len() < len && self.indexes_bytes.is_none() {
             let result = self.fill_buffer(len);
             if result.is_err() {
@@ -176,7 +176,7 @@ impl CopyJob {
             id,
             newest_ms: self.remote_segment.summary().newest_ms,
             log_bytes: self.remote_segment.size,
-            index_bytes: indexes_bytes.expect("all parts were given"),
+            index_bytes: indexes_bytes.expect("all parts were returned"),
             crc: self.crc.get(),
         }
     }
@@ -283,8 +283,10 @@ impl CopyJob {
             })?;
             let epoch = self.epochs.epoch_of(self.remote_segment.end).map_or(-1, |epoch| epoch.0);
             let gap = filter::gap_batch(self.remote_segment.end, count, epoch);
-            self.remote_segment
-                .record_batch(&Header::parse(&gap).expect("it was just built"), INDEX_INTERVAL);
+            self.remote_segment.record_batch(
+                &Header::parse(&gap).expect("the batch was just encoded"),
+                INDEX_INTERVAL,
+            );
             self.buffer.extend(gap);
         }
         self.remote_segment.update_time_index();
@@ -303,7 +305,8 @@ impl CopyJob {
             .read_entries(disk, no_path)
             .map_err(read_error)?;
         let encoded = self.indexes.encode();
-        self.indexes_bytes = Some(u32::try_from(encoded.len()).expect("notes are small"));
+        self.indexes_bytes =
+            Some(u32::try_from(encoded.len()).expect("the indexes are smaller than 4 GiB"));
         self.buffer.reserve_exact(encoded.len());
         self.buffer.extend(encoded);
         Ok(())

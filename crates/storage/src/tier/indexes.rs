@@ -90,7 +90,7 @@ impl RemoteSegmentIndexes {
 }
 
 fn put_section(out: &mut Vec<u8>, section: &[u8]) {
-    let len = u32::try_from(section.len()).expect("what is noted of a segment is smaller than it");
+    let len = u32::try_from(section.len()).expect("an index is smaller than its segment");
     out.extend(len.to_be_bytes());
     out.extend(section);
 }
@@ -126,7 +126,10 @@ mod tests {
             let mut corrupt = bytes.clone();
             corrupt[position] ^= 1;
             assert!(RemoteSegmentIndexes::decode(&corrupt).is_err(), "byte {position}");
-            assert!(RemoteSegmentIndexes::decode(&bytes[..position]).is_err(), "cut at {position}");
+            assert!(
+                RemoteSegmentIndexes::decode(&bytes[..position]).is_err(),
+                "truncated at {position}"
+            );
         }
         // A length that exceeds the input must not cause an allocation.
         let mut forged = vec![0, 1, 0, 0, 0, 0, 1, 0xff, 0xff, 0xff, 0xff];

@@ -133,7 +133,7 @@ impl RemoteSegmentReader {
         let chunks = self.fetch(&request, read)?.unwrap_or_default();
         let (mut latest, mut end) = (None, self.metadata.end);
         for batch in chunks.iter().flat_map(|chunk| Batches::new(chunk)) {
-            let batch = batch.expect("a fetch gives whole batches");
+            let batch = batch.expect("a fetch returns complete batches");
             latest = TimestampAndOffset::latest_of(latest, max_timestamp_record(&batch, from));
             end = batch.header().next_offset();
         }

@@ -43,7 +43,7 @@ impl MemoryBucket {
         while let Some(bytes) = job.next_part(part_size)? {
             assert!(
                 bytes.len() == part_size || job.next_part(part_size)?.is_none(),
-                "all but the last are full"
+                "only the last part may be short"
             );
             object.extend(bytes);
         }
@@ -176,7 +176,7 @@ pub fn with_chunks<T>(
         };
         match operation(&read) {
             Err(ReadError::WouldBlock) => {
-                is_loaded[missing.get().expect("one was asked for")] = true
+                is_loaded[missing.get().expect("the read requested a missing chunk")] = true
             }
             result => return result.unwrap(),
         }
@@ -193,7 +193,7 @@ pub fn read(fixture: &mut LogFixture, bucket: &MemoryBucket, from: Offset) -> Ve
         ReadSource::Remote => {
             let (segment, log) = bucket.segment(fixture, from);
             let read = with_chunks(log, 100, |read| segment.fetch(&request, read));
-            read.expect("it has that offset")
+            read.expect("the segment contains the offset")
         }
     }
 }
@@ -207,7 +207,7 @@ pub fn read_all(
     let (mut all_records, mut offset) = (Vec::new(), from);
     while offset < fixture.log.state().end() {
         let records = records_of(&read(fixture, bucket, offset));
-        offset = records.last().expect("there is something").0 + 1;
+        offset = records.last().expect("the read returns records").0 + 1;
         all_records.extend(records.into_iter().filter(|(offset, _)| *offset >= from));
     }
     all_records

@@ -204,7 +204,7 @@ impl LogFixture {
                 Err(ReadError::WouldBlock) => job.run(),
                 other => other,
             },
-            ReadSource::Remote => panic!("offset {} is in the bucket", request.from),
+            ReadSource::Remote => panic!("offset {} is only in remote storage", request.from),
         })
     }
 
@@ -217,7 +217,7 @@ impl LogFixture {
             let batch_records = records_of(&chunks);
             assert!(
                 !batch_records.is_empty(),
-                "a read below the end gives something at {next_offset}"
+                "a read at {next_offset}, below the log end offset, must return records"
             );
             next_offset = batch_records.last().unwrap().0 + 1;
             records.extend(batch_records.into_iter().filter(|(offset, _)| *offset >= from));

@@ -15,7 +15,7 @@ pub struct TaggedField {
 /// allocation.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 // The box saves two words in every struct, and these fields are rarely present.
-#[expect(clippy::box_collection, reason = "one word in each of many structs instead of three")]
+#[expect(clippy::box_collection, reason = "saves two words in each of many structs")]
 pub struct TaggedFields(Option<Box<Vec<TaggedField>>>);
 
 impl TaggedFields {

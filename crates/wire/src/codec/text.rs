@@ -41,7 +41,10 @@ impl Str {
 
     /// Returns the string slice.
     pub fn as_str(&self) -> &str {
-        #[expect(unsafe_code, reason = "checking UTF-8 again at each use would cost the hot path")]
+        #[expect(
+            unsafe_code,
+            reason = "revalidating UTF-8 on each use would slow down the hot path"
+        )]
         // SAFETY: the field is private and immutable, and every constructor ensures valid UTF-8.
         unsafe {
             std::str::from_utf8_unchecked(&self.0)

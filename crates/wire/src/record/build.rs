@@ -135,7 +135,7 @@ impl BatchBuilder {
     /// If the batch exceeds 2 GiB.
     pub fn finish(&self) -> BytesMut {
         let compressed = compress::compress(self.codec, &self.records)
-            .expect("packing into memory does not fail");
+            .expect("compressing into memory does not fail");
         let size = HEADER_LEN + compressed.len();
         let mut out = BytesMut::with_capacity(size);
         out.put_i64(self.base_offset);

@@ -120,7 +120,8 @@ fn assemble_batch(
     compressed: &[u8],
 ) -> BytesMut {
     let size = HEADER_LEN + compressed.len();
-    let length = i32::try_from(size - LENGTH_PREFIX).expect("it is no larger than it was");
+    let length = i32::try_from(size - LENGTH_PREFIX)
+        .expect("a filtered batch is no larger than the original");
     let Header { attributes, base_timestamp, .. } = *batch.header();
     let attributes = attributes | if horizon_ms.is_some() { batch::DELETE_HORIZON_BIT } else { 0 };
     // An empty batch has no codec, because clients would try to decompress its empty payload.
@@ -157,11 +158,11 @@ mod tests {
     }
 
     fn describe_records(bytes: &[u8]) -> Vec<String> {
-        let batch = Batch::parse(bytes).expect("it is a batch");
-        batch.verify().expect("its checksum is right");
-        let records = batch.records(crate::record::Limits::default()).expect("they unpack");
+        let batch = Batch::parse(bytes).expect("valid batch");
+        batch.verify().expect("valid checksum");
+        let records = batch.records(crate::record::Limits::default()).expect("valid payload");
         let lines = records.iter().map(|it| {
-            let it = it.expect("it is whole");
+            let it = it.expect("valid record");
             let text = |it: Option<&[u8]>| {
                 it.map_or("-".into(), |it| String::from_utf8_lossy(it).into_owned())
             };
@@ -181,7 +182,7 @@ mod tests {
     fn retained_records_keep_offsets_timestamps_and_headers() {
         for codec in [Codec::None, Codec::Lz4, Codec::Zstd] {
             let bytes = batch(codec);
-            let original = Batch::parse(&bytes).expect("it is a batch");
+            let original = Batch::parse(&bytes).expect("valid batch");
             let retained = retain_records(&original, Some(77), |it, _| !it.is_tombstone);
             let retained = retained.unwrap().unwrap();
             assert_eq!(
@@ -199,13 +200,13 @@ mod tests {
     #[test]
     fn retained_tombstone_sets_the_delete_horizon() {
         let bytes = batch(Codec::None);
-        let original = Batch::parse(&bytes).expect("it is a batch");
+        let original = Batch::parse(&bytes).expect("valid batch");
         let marked = retain_records(&original, Some(77), |_, _| true).unwrap().unwrap();
         assert_eq!(describe_records(&marked), ["100 5 5=one 1", "101 9 9=- 1", "102 7 7=three 1"]);
-        let reparsed = Batch::parse(&marked).expect("it is a batch");
+        let reparsed = Batch::parse(&marked).expect("valid batch");
         assert_eq!(reparsed.header().delete_horizon_ms(), Some(77));
         let unchanged = retain_records(&reparsed, None, |_, _| true).unwrap().unwrap();
-        assert_eq!(unchanged, marked, "it was said before");
+        assert_eq!(unchanged, marked, "the existing horizon is kept");
         let later = retain_records(&reparsed, Some(99), |_, _| true).unwrap().unwrap();
         assert_eq!(describe_records(&later), describe_records(&marked));
         assert_eq!(Header::parse(&later).unwrap().delete_horizon_ms(), Some(99));
@@ -214,7 +215,7 @@ mod tests {
     #[test]
     fn empty_batch_keeps_last_offset_and_sequence() {
         let bytes = batch(Codec::Lz4);
-        let empty = without_records(&Batch::parse(&bytes).expect("it is a batch"));
+        let empty = without_records(&Batch::parse(&bytes).expect("valid batch"));
         assert_eq!(describe_records(&empty), [""; 0]);
         let header = Header::parse(&empty).unwrap();
         assert_eq!(

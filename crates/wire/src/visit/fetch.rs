@@ -143,7 +143,7 @@ impl<'a> Fetch<'a> {
     pub fn partitions(&self) -> impl Iterator<Item = FetchPartition<'a>> + use<'a> {
         let mut iter = self.partition_iter(self.topics, self.topic_count);
         std::iter::from_fn(move || {
-            iter.try_next(read_partition).expect("parse has walked all of it")
+            iter.try_next(read_partition).expect("the body was validated by parse")
         })
     }
 
@@ -151,7 +151,7 @@ impl<'a> Fetch<'a> {
     pub fn forgotten(&self) -> impl Iterator<Item = ForgottenPartition<'a>> + use<'a> {
         let mut iter = self.partition_iter(self.forgotten, self.forgotten_count);
         std::iter::from_fn(move || {
-            iter.try_next(read_forgotten_partition).expect("parse has walked all of it")
+            iter.try_next(read_forgotten_partition).expect("the body was validated by parse")
         })
     }
 }

@@ -64,7 +64,7 @@ impl<'a> Produce<'a> {
     /// Iterates over the partitions in wire order.
     pub fn partitions(&self) -> impl Iterator<Item = ProducePartition<'a>> + use<'a> {
         let mut iter = self.partition_iter();
-        std::iter::from_fn(move || iter.try_next().expect("parse has walked the whole body"))
+        std::iter::from_fn(move || iter.try_next().expect("the body was validated by parse"))
     }
 }
 

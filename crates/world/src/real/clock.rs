@@ -13,7 +13,7 @@ pub struct RealClock {
 
 impl RealClock {
     /// Creates a clock whose monotonic time starts at zero.
-    #[expect(clippy::disallowed_methods, reason = "this is the clock that everybody else asks")]
+    #[expect(clippy::disallowed_methods, reason = "this is the real Clock implementation")]
     pub fn new() -> Self {
         Self { start: Instant::now() }
     }
@@ -26,7 +26,7 @@ impl Default for RealClock {
 }
 
 impl Clock for RealClock {
-    #[expect(clippy::disallowed_methods, reason = "this is the clock that everybody else asks")]
+    #[expect(clippy::disallowed_methods, reason = "this is the real Clock implementation")]
     fn wall_ms(&self) -> i64 {
         let to_millis = |d: Duration| i64::try_from(d.as_millis()).unwrap_or(i64::MAX);
         match SystemTime::now().duration_since(UNIX_EPOCH) {

@@ -65,12 +65,12 @@ impl Disk for RealDisk {
     }
 
     /// Reads to the end: pipes and the files in `/proc` and cgroups report a length of 0.
-    #[expect(clippy::disallowed_methods, reason = "this is the disk that everybody else asks")]
+    #[expect(clippy::disallowed_methods, reason = "this is the real Disk implementation")]
     fn read(&self, path: &Path) -> io::Result<Vec<u8>> {
         fs::read(path).map_err(with_path(path))
     }
 
-    #[expect(clippy::disallowed_methods, reason = "this is the disk that everybody else asks")]
+    #[expect(clippy::disallowed_methods, reason = "this is the real Disk implementation")]
     fn remove_file(&self, path: &Path) -> io::Result<()> {
         fs::remove_file(path).map_err(with_path(path))
     }
@@ -82,7 +82,7 @@ impl Disk for RealDisk {
         }
     }
 
-    #[expect(clippy::disallowed_methods, reason = "this is the disk that everybody else asks")]
+    #[expect(clippy::disallowed_methods, reason = "this is the real Disk implementation")]
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
         fs::rename(from, to).map_err(with_path(from))
     }
@@ -128,12 +128,12 @@ impl Disk for RealDisk {
         path.exists()
     }
 
-    #[expect(clippy::disallowed_methods, reason = "this is the disk that everybody else asks")]
+    #[expect(clippy::disallowed_methods, reason = "this is the real Disk implementation")]
     fn sync_dir(&self, path: &Path) -> io::Result<()> {
         fs::File::open(path).and_then(|dir| dir.sync_all()).map_err(with_path(path))
     }
 
-    #[expect(clippy::disallowed_methods, reason = "this is the disk that everybody else asks")]
+    #[expect(clippy::disallowed_methods, reason = "this is the real Disk implementation")]
     fn sync_volume(&self, path: &Path) -> io::Result<()> {
         fs::File::open(path).and_then(|dir| platform::sync_volume(&dir)).map_err(with_path(path))
     }
@@ -390,7 +390,7 @@ mod tests {
         let file = disk.open(&original, OpenMode::CreateNew).unwrap();
         file.write_all_at(&[IoSlice::new(b"same")], 0).unwrap();
         disk.remove_file(&original).unwrap_or_default();
-        assert!(disk.link(&*file, &link_path).is_err(), "it has no name left");
+        assert!(disk.link(&*file, &link_path).is_err(), "an unlinked file cannot be linked again");
         let file = disk.open(&original, OpenMode::CreateNew).unwrap();
         file.write_all_at(&[IoSlice::new(b"same")], 0).unwrap();
         disk.link(&*file, &link_path).unwrap();

@@ -181,7 +181,7 @@ mod tests {
     use super::*;
 
     #[test]
-    #[expect(clippy::disallowed_methods, reason = "a device, not a file of ours")]
+    #[expect(clippy::disallowed_methods, reason = "opens a device, not a data file")]
     fn usage_reports_memory_open_files_and_cpu_time() {
         let before = usage().unwrap();
         assert!((1u64 << 16..1 << 40).contains(&before.resident_bytes), "{before:?}");

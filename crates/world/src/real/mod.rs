@@ -85,7 +85,7 @@ mod tests {
 
     #[test]
     fn open_file_limit_is_raised_to_the_hard_limit() {
-        let maximum = getrlimit(Resource::Nofile).maximum.expect("Linux has one");
+        let maximum = getrlimit(Resource::Nofile).maximum.expect("Linux has a hard limit");
         let lowered = Rlimit { current: Some(maximum - 1), maximum: Some(maximum) };
         setrlimit(Resource::Nofile, lowered).unwrap();
         raise_open_file_limit();

@@ -112,7 +112,7 @@ impl Registration {
         }
         match self {
             Self::Registered(listener) => Ok(listener),
-            Self::Unregistered(_) => unreachable!("it was made live above"),
+            Self::Unregistered(_) => unreachable!("the socket was registered above"),
         }
     }
 }

@@ -15,7 +15,7 @@ pub(super) fn read_cached(file: &File, buffer: &mut [u8], offset: u64) -> io::Re
 }
 
 /// Does nothing, because preallocation is only a hint.
-#[expect(clippy::unnecessary_wraps, reason = "the twin on Linux can fail")]
+#[expect(clippy::unnecessary_wraps, reason = "the Linux version can fail")]
 pub(super) fn preallocate(_file: &File, _len: u64) -> io::Result<()> {
     Ok(())
 }
@@ -49,7 +49,7 @@ pub(super) fn usage() -> Option<ResourceUsage> {
 }
 
 /// Fills `bytes` from the kernel's random number generator.
-#[expect(clippy::disallowed_methods, reason = "a device, not a file of ours")]
+#[expect(clippy::disallowed_methods, reason = "opens a device, not a data file")]
 pub(super) fn fill_random(bytes: &mut [u8]) -> io::Result<()> {
     File::open("/dev/urandom")?.read_exact(bytes)
 }

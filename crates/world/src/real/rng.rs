@@ -19,7 +19,7 @@ impl Rng for RealRng {
     fn fill(&self, _stream: &'static str, bytes: &mut [u8]) {
         // Panic instead of falling back: IDs and tokens from a weaker source could collide or be
         // guessed.
-        platform::fill_random(bytes).expect("the kernel always has randomness once it has booted");
+        platform::fill_random(bytes).expect("the kernel provides random numbers after boot");
     }
 }
 

@@ -47,7 +47,9 @@ impl Default for BucketFaults {
 
 /// Holds back the response to a request that has taken effect. Dropping it delivers the response.
 #[derive(Debug)]
-pub struct ResponseHold(#[allow(dead_code, reason = "its end is what counts")] oneshot::Sender<()>);
+pub struct ResponseHold(
+    #[allow(dead_code, reason = "dropping the sender releases the response")] oneshot::Sender<()>,
+);
 
 /// A test that is waiting for a matching request from a host.
 struct Breakpoint {

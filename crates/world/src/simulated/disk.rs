@@ -404,7 +404,7 @@ impl DiskControl {
     /// Replaces the disk with an empty one of the same size. The host must have no running process.
     pub fn replace(&self) {
         self.inject(format_args!("another disk"), |state| {
-            assert!(state.locks.is_empty(), "the disk of a process is not replaced");
+            assert!(state.locks.is_empty(), "cannot replace a disk that a process has locked");
             state.volume = Volume::new(state.volume.capacity());
             state.modified_ms.clear();
             state.evicted.clear();
@@ -446,7 +446,7 @@ impl DiskControl {
         let mut files = Vec::new();
         let mut dirs = vec![PathBuf::from("/")];
         while let Some(path) = dirs.pop() {
-            let dir = state.volume.find(&path).expect("it was listed under this lock");
+            let dir = state.volume.find(&path).expect("the directory was listed under this lock");
             for (name, inode) in state.volume.children(dir) {
                 let path = path.join(name);
                 match state.volume.len(inode) {

@@ -60,7 +60,7 @@ impl SimulationCore {
 
     /// Returns the instant at which [`SimulationCore::elapsed`] equals `elapsed`.
     pub(super) fn instant(&self, elapsed: Duration) -> Instant {
-        let start = locked(&self.start).expect("time is waited for only while the simulation runs");
+        let start = locked(&self.start).expect("timers are only used while the simulation runs");
         start.checked_add(elapsed).unwrap_or_else(|| start + Duration::from_secs(1 << 32))
     }
 

@@ -157,11 +157,12 @@ impl Network {
 
     pub(super) fn host_named(&self, name: &str) -> Option<HostId> {
         let index = locked(&self.state).hosts.iter().position(|host| *host.name == *name)?;
-        Some(HostId(u8::try_from(index).expect("there are fewer hosts than that")))
+        Some(HostId(u8::try_from(index).expect("the host count fits in u8")))
     }
 
     pub(super) fn host_at(&self, address: IpAddr) -> Option<HostId> {
-        let hosts = u8::try_from(locked(&self.state).hosts.len()).expect("there are fewer hosts");
+        let hosts =
+            u8::try_from(locked(&self.state).hosts.len()).expect("the host count fits in u8");
         (0..hosts).map(HostId).find(|host| host.address() == address)
     }
 
@@ -293,7 +294,8 @@ impl Network {
         state.next_pipe += 2;
         state.pipes.insert(send, Pipe::new(from, to));
         state.pipes.insert(receive, Pipe::new(to, from));
-        let queue = state.hosts[to.index()].listening.get_mut(&port).expect("it was there above");
+        let queue =
+            state.hosts[to.index()].listening.get_mut(&port).expect("the listener was found above");
         queue.backlog.push_back(Endpoint {
             send: receive,
             receive: send,
@@ -373,7 +375,7 @@ impl Network {
         let delay = state.delay();
         let short = bytes.len() > 1 && state.rng.chance(state.faults.short_write, 1000);
         let offered = if short { 1 + state.rng.index(bytes.len() - 1) } else { bytes.len() };
-        let pipe = state.pipes.get_mut(&id).expect("it was there above");
+        let pipe = state.pipes.get_mut(&id).expect("the pipe was found above");
         if free_bytes == 0 && !bytes.is_empty() {
             pipe.writer = Some(cx.waker().clone());
             return Poll::Pending;

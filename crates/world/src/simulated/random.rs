@@ -25,15 +25,15 @@ impl SeededRng {
 
     /// Returns a number in `range`, which must not be empty.
     pub fn in_range(&mut self, range: Range<u64>) -> u64 {
-        let span = range.end.checked_sub(range.start).expect("a range runs upwards");
-        assert!(span > 0, "a range holds a number");
+        let span = range.end.checked_sub(range.start).expect("the range must not be reversed");
+        assert!(span > 0, "the range must not be empty");
         // The modulo bias is below 2^-32 for every span that a simulation uses.
         range.start + self.next_u64() % span
     }
 
     /// Returns an index below `len`, which must not be 0.
     pub fn index(&mut self, len: usize) -> usize {
-        usize::try_from(self.in_range(0..len as u64)).expect("below a usize")
+        usize::try_from(self.in_range(0..len as u64)).expect("the index is below a usize")
     }
 
     /// Returns a duration in `range`, with microsecond resolution.

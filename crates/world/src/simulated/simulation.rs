@@ -100,7 +100,7 @@ impl Simulation {
             .enable_time()
             .start_paused(true)
             .build()
-            .expect("a runtime without reactor needs nothing from the kernel");
+            .expect("a runtime without an I/O driver cannot fail to build");
         let outcome = LocalSet::new().block_on(&runtime, async {
             self.inner.core.begin();
             let outcome = main.await;
@@ -159,8 +159,8 @@ impl Simulation {
     pub fn add_host(&self, name: &str) -> HostId {
         let mut hosts = self.inner.hosts.borrow_mut();
         assert!(hosts.len() < HOSTS_MAX, "a simulation has at most {HOSTS_MAX} hosts");
-        assert!(hosts.iter().all(|host| *host.name != *name), "a host is called {name} already");
-        let id = HostId(u8::try_from(hosts.len()).expect("it is below the maximum"));
+        assert!(hosts.iter().all(|host| *host.name != *name), "a host named {name} already exists");
+        let id = HostId(u8::try_from(hosts.len()).expect("the host count is below the maximum"));
         let name: Arc<str> = name.into();
         self.inner.network.add_host(Arc::clone(&name));
         hosts.push(Host {
@@ -177,7 +177,8 @@ impl Simulation {
 
     /// Returns all hosts, in the order in which they were added.
     pub fn hosts(&self) -> Vec<HostId> {
-        let hosts = u8::try_from(self.inner.hosts.borrow().len()).expect("below the maximum");
+        let hosts = u8::try_from(self.inner.hosts.borrow().len())
+            .expect("the host count is below the maximum");
         (0..hosts).map(HostId).collect()
     }
 
@@ -240,7 +241,7 @@ impl Simulation {
     /// # Panics
     /// Panics if a process is already running, or outside [`Simulation::run`].
     pub fn start(&self, host: HostId, main: impl FnOnce(World) -> LocalFuture<()>) {
-        assert!(!self.is_running(host), "a host has one process");
+        assert!(!self.is_running(host), "the host already has a running process");
         let world = self.world(host);
         let running = Rc::<RefCell<ProcessTasks>>::default();
         self.with_host(host, |host| host.running = Some(Rc::clone(&running)));

@@ -464,19 +464,25 @@ mod tests {
         let recovered: Vec<Vec<u8>> =
             after_power_losses(&volume, "/f").into_iter().flatten().collect();
         let new: Vec<u8> = [vec![1; 512], vec![2; 2048]].concat();
-        assert!(recovered.contains(&new), "it can survive whole");
-        assert!(recovered.contains(&vec![1; 1024]), "it can be lost whole");
+        assert!(recovered.contains(&new), "the write can survive completely");
+        assert!(recovered.contains(&vec![1; 1024]), "the write can be lost completely");
         let is_torn = |bytes: &&Vec<u8>| bytes.len() == 2560 && **bytes != new;
-        assert!(recovered.iter().any(|bytes| is_torn(&bytes)), "it can be torn");
+        assert!(recovered.iter().any(|bytes| is_torn(&bytes)), "the write can be torn");
         for bytes in &recovered {
-            assert_eq!(bytes[..512], [1; 512], "a sector that was not written again stays");
+            assert_eq!(bytes[..512], [1; 512], "an untouched sector is unchanged");
             for sector in bytes[512..].chunks(SECTOR_BYTES) {
-                assert!(sector.iter().all(|byte| *byte == sector[0]), "a sector is whole");
+                assert!(
+                    sector.iter().all(|byte| *byte == sector[0]),
+                    "sectors are written atomically"
+                );
             }
         }
         let lost_before_kept =
             |bytes: &&Vec<u8>| bytes.len() == 2560 && bytes[512] != 2 && bytes[2559] == 2;
-        assert!(recovered.iter().any(|bytes| lost_before_kept(&bytes)), "order is no promise");
+        assert!(
+            recovered.iter().any(|bytes| lost_before_kept(&bytes)),
+            "sectors can persist out of order"
+        );
     }
 
     #[test]
@@ -507,7 +513,7 @@ mod tests {
         };
         assert!(
             count_lost(&after_power_losses(&volume, "/a/b/f")) > 0,
-            "the folder's own name was not synced"
+            "the directory's own entry was not synced"
         );
         volume.sync_dir(Path::new("/a")).unwrap();
         volume.sync_dir(Path::new("/")).unwrap();
@@ -546,7 +552,7 @@ mod tests {
     fn removed_file_can_reappear_until_its_directory_is_synced() {
         let (mut volume, inode) = synced_file("/f", b"x");
         volume.remove_file(Path::new("/f")).unwrap();
-        assert_eq!(volume.len(inode).unwrap(), 1, "an open file outlives its name");
+        assert_eq!(volume.len(inode).unwrap(), 1, "an open file outlives its directory entry");
         volume.free_unlinked();
         let recovered = after_power_losses(&volume, "/f");
         assert!(recovered.contains(&None) && recovered.contains(&Some(b"x".to_vec())));
@@ -609,7 +615,11 @@ mod tests {
         let content = |volume: &Volume, inode| volume.content(inode).unwrap().bytes.clone();
         let on_disk = [[1; 1000].as_slice(), &[0; 600]].concat();
         let (mut volume, inode) = after_failed_sync();
-        assert_eq!(content(&volume, inode)[600..], [2; 1000], "it is in memory");
+        assert_eq!(
+            content(&volume, inode)[600..],
+            [2; 1000],
+            "the data is still in the page cache"
+        );
         volume.drop_cached(inode, 0, 1600).unwrap();
         assert_eq!(content(&volume, inode), on_disk);
         for seed in 0..20 {
@@ -620,7 +630,7 @@ mod tests {
             volume.write(inode, &[3; 1000], 600).unwrap();
             volume.sync_data(inode).unwrap();
             volume.lose_power(&mut SeededRng::new(seed, &["power"]));
-            assert_eq!(content(&volume, inode)[600..], [3; 1000], "it was written again");
+            assert_eq!(content(&volume, inode)[600..], [3; 1000], "rewritten data is durable");
         }
     }
 
@@ -635,7 +645,10 @@ mod tests {
         volume.write(inode, &[1; 600], 0).unwrap();
         assert!(volume.write(inode, &[1; 1], 600).is_err());
         volume.set_len(inode, 10).unwrap();
-        assert!(volume.write(inode, &[1; 1], 10).is_err(), "the blocks are gone");
+        assert!(
+            volume.write(inode, &[1; 1], 10).is_err(),
+            "truncation frees the preallocated blocks"
+        );
     }
 
     #[test]

@@ -166,7 +166,7 @@ fn run_all(
     logs: &Path,
 ) -> Result<Vec<(String, Outcome)>> {
     let queue = Mutex::new(tests.into_iter());
-    let next = || queue.lock().expect("no panic while it is held").next();
+    let next = || queue.lock().expect("the lock is not poisoned").next();
     let work = || -> Result<Vec<(String, Outcome)>> {
         let mut outcomes = Vec::new();
         while let Some(test) = next() {

@@ -21,7 +21,7 @@ const CLIENT_TIMEOUT: Duration = Duration::from_secs(45);
 pub(super) const ALL: &[Scenario] = &[
     Scenario {
         number: 3,
-        name: "one broker is ready in ten seconds and talks to librdkafka, Java and franz-go",
+        name: "one broker is ready in ten seconds and serves librdkafka, Java and franz-go",
         time_limit: Duration::from_secs(240),
         is_smoke: false,
         needs_testbed: false,
@@ -29,7 +29,7 @@ pub(super) const ALL: &[Scenario] = &[
     },
     Scenario {
         number: 4,
-        name: "three brokers are ready in twenty seconds, vote, and keep a topic three times",
+        name: "three brokers are ready in twenty seconds, form a quorum and replicate a topic",
         time_limit: Duration::from_secs(90),
         is_smoke: true,
         needs_testbed: false,
@@ -42,7 +42,7 @@ fn single_broker(ctx: &mut TestContext<'_>) -> Result<()> {
     let elapsed =
         ctx.wait_for_ready("cluster.klamm.io", "demo", "True", Duration::from_secs(30))?;
     ctx.record("ready_s", elapsed.as_secs_f64());
-    ensure!(elapsed <= Duration::from_secs(10), "it took {elapsed:?}");
+    ensure!(elapsed <= Duration::from_secs(10), "too slow: {elapsed:?}");
     for library in [Library::Python, Library::Java, Library::FranzGo] {
         check_client(ctx, library).with_context(|| library.name())?;
     }
@@ -85,7 +85,7 @@ fn three_brokers(ctx: &mut TestContext<'_>) -> Result<()> {
     ctx.record("ready_s", elapsed.as_secs_f64());
     ensure!(
         !crate::cache::checks_time_limits() || elapsed <= Duration::from_secs(20),
-        "it took {elapsed:?}"
+        "too slow: {elapsed:?}"
     );
     ctx.wait_for_ready("topic.klamm.io", "orders", "True", Duration::from_secs(10))?;
     let output = super::klamm_internal(ctx, &["cluster", "brokers", "-o", "json"])?;

@@ -12,7 +12,7 @@ use super::brokers;
 
 pub(super) const ALL: &[Scenario] = &[Scenario {
     number: 61,
-    name: "volumes grow under brokers, which store more without a restart",
+    name: "volumes are expanded online, and brokers raise their storage limit without a restart",
     time_limit: Duration::from_secs(240),
     is_smoke: false,
     needs_testbed: true,
@@ -71,23 +71,23 @@ fn expand_volumes(ctx: &mut TestContext<'_>) -> Result<()> {
     workload::prepare_with(ctx, cluster)?;
     let before = ctx.pod_uids("demo")?;
     let workload = Workload::start(ctx)?;
-    wait_until("brokers know what they may store", SHORT_TIMEOUT, || {
+    wait_until("the brokers have a storage limit", SHORT_TIMEOUT, || {
         Ok(storage_limit(ctx)?.filter(|limit| (GIB / 2..GIB).contains(limit)))
     })?;
     let larger = "{\"spec\":{\"storage\":{\"size\":\"2Gi\"}}}";
     ctx.kubectl(&["patch", KIND, "demo", "--type=merge", "-p", larger])?;
-    wait_until("it is said that volumes are still smaller", SHORT_TIMEOUT, || {
+    wait_until("the Cluster reports the pending expansion", SHORT_TIMEOUT, || {
         let pending = ctx.condition(KIND, "demo", "StoragePending")?;
         Ok(pending.starts_with("True").then_some(()))
     })?;
     resize(ctx)?;
-    wait_until("brokers may store more", SHORT_TIMEOUT, || {
+    wait_until("the storage limit is raised", SHORT_TIMEOUT, || {
         Ok(storage_limit(ctx)?.filter(|limit| (GIB..2 * GIB).contains(limit)))
     })?;
-    wait_until("nothing is pending", SHORT_TIMEOUT, || {
+    wait_until("no expansion is pending", SHORT_TIMEOUT, || {
         Ok(ctx.condition(KIND, "demo", "StoragePending")?.is_empty().then_some(()))
     })?;
-    ensure!(ctx.pod_uids("demo")? == before, "somebody was restarted");
+    ensure!(ctx.pod_uids("demo")? == before, "a broker was restarted");
     workload.finish_within(ctx, PAUSE_MAX)
 }
 

@@ -24,7 +24,7 @@ use crate::process::send_signal;
 pub(super) const ALL: &[Scenario] = &[
     Scenario {
         number: 17,
-        name: "no broker is restarted while another is paused, and the roll says for which partitions",
+        name: "no broker is restarted while another is paused, and the status names the affected partitions",
         time_limit: Duration::from_secs(240),
         is_smoke: false,
         needs_testbed: true,
@@ -32,7 +32,7 @@ pub(super) const ALL: &[Scenario] = &[
     },
     Scenario {
         number: 18,
-        name: "a broker is killed during a roll, which waits for it and goes on",
+        name: "a roll waits for a broker that is killed during it, and then continues",
         time_limit: Duration::from_secs(900),
         is_smoke: false,
         needs_testbed: true,
@@ -40,7 +40,7 @@ pub(super) const ALL: &[Scenario] = &[
     },
     Scenario {
         number: 56,
-        name: "the operator is killed at each step of a roll, five times, and nobody is restarted twice",
+        name: "the operator is killed five times at each step of a roll, and no broker is restarted twice",
         time_limit: Duration::from_secs(1800),
         is_smoke: false,
         needs_testbed: true,
@@ -48,7 +48,7 @@ pub(super) const ALL: &[Scenario] = &[
     },
     Scenario {
         number: 57,
-        name: "two brokers' pods are deleted at once: the second waits until the first is back",
+        name: "two broker pods are deleted at once, and the second waits until the first is back",
         time_limit: Duration::from_secs(900),
         is_smoke: false,
         needs_testbed: true,
@@ -56,7 +56,7 @@ pub(super) const ALL: &[Scenario] = &[
     },
     Scenario {
         number: 58,
-        name: "a roll with a broker that is slow",
+        name: "a roll completes with a slow broker",
         time_limit: Duration::from_secs(900),
         is_smoke: false,
         needs_testbed: true,
@@ -72,7 +72,7 @@ pub(super) const ALL: &[Scenario] = &[
     },
     Scenario {
         number: 71,
-        name: "a broker is killed while another is being restarted: clients wait for one of them, and nothing is lost",
+        name: "a broker is killed while another restarts: clients wait for one of them, and nothing is lost",
         time_limit: Duration::from_secs(900),
         is_smoke: false,
         needs_testbed: true,
@@ -80,7 +80,7 @@ pub(super) const ALL: &[Scenario] = &[
     },
     Scenario {
         number: 72,
-        name: "the operator is killed five times while a roll waits for a broker, and five times while it is refused the lease",
+        name: "the operator is killed five times while a roll waits for a broker, and five times while the lease is denied",
         time_limit: Duration::from_secs(600),
         is_smoke: false,
         needs_testbed: true,
@@ -96,22 +96,22 @@ fn paused_broker(ctx: &mut TestContext<'_>) -> Result<()> {
     let workload = Workload::start(ctx)?;
     let before = ctx.pod_uids("demo")?;
     ctx.signal("demo-2", "STOP")?;
-    wait_until("broker 2 is away", SHORT_TIMEOUT, || {
+    wait_until("broker 2 is down", SHORT_TIMEOUT, || {
         Ok(ctx.condition(KIND, "demo", "Ready")?.contains("BrokerDown").then_some(()))
     })?;
     ctx.kubectl(&["annotate", "pod", "demo-0", "demo-1", "klamm.io/restart=asked"])?;
-    let message = wait_until("the roll is held up", SHORT_TIMEOUT, || {
+    let message = wait_until("the roll is blocked", SHORT_TIMEOUT, || {
         let cluster = ctx.get(KIND, "demo")?;
         let conditions = cluster["status"]["conditions"].as_array().cloned().unwrap_or_default();
         let blocked = conditions.into_iter().find(|it| it["type"] == "RolloutBlocked");
         Ok(blocked.and_then(|it| Some(it["message"].as_str()?.to_owned())))
     })?;
-    ensure!(message.contains(", including "), "it names no partition: {message}");
+    ensure!(message.contains(", including "), "the message names no partition: {message}");
     sleep(Duration::from_secs(10));
-    ensure!(ctx.pod_uids("demo")? == before, "somebody was restarted");
+    ensure!(ctx.pod_uids("demo")? == before, "a broker was restarted");
     ctx.signal("demo-2", "CONT")?;
     let others: Vec<_> = before.iter().filter(|(name, _)| name != "demo-2").cloned().collect();
-    wait_until("the other two are restarted", ROLL_TIMEOUT, || {
+    wait_until("the other two brokers are restarted", ROLL_TIMEOUT, || {
         let current = ctx.pod_uids("demo")?;
         Ok((current.len() == 3 && others.iter().all(|pod| !current.contains(pod))).then_some(()))
     })?;
@@ -123,7 +123,7 @@ fn paused_broker(ctx: &mut TestContext<'_>) -> Result<()> {
 fn begin_roll(ctx: &TestContext<'_>, roll: usize) -> Result<(Vec<(String, String)>, String)> {
     let before = ctx.pod_uids("demo")?;
     change_static_config(ctx, 4_000_000 + roll)?;
-    let other = wait_until("the first is restarted", ROLL_TIMEOUT, || {
+    let other = wait_until("the first broker is restarted", ROLL_TIMEOUT, || {
         let current = ctx.pod_uids("demo")?;
         let (old, replaced): (Vec<_>, Vec<_>) =
             before.iter().partition(|pod| current.contains(pod));
@@ -141,7 +141,7 @@ fn killed_broker(ctx: &mut TestContext<'_>) -> Result<()> {
         let operator = ctx.pid(OPERATOR_NAMESPACE, &ctx.lease_holder()?)?;
         let (before, victim) = begin_roll(ctx, roll)?;
         send_signal(operator, "STOP")?;
-        let killed = wait_until("the first is back", ROLL_TIMEOUT, || {
+        let killed = wait_until("the first broker is back", ROLL_TIMEOUT, || {
             Ok((ready_pods(ctx)?.len() == 3 && are_in_sync(ctx, 3)).then_some(()))
         })
         .and_then(|()| ctx.signal(&victim, "KILL"));
@@ -161,7 +161,7 @@ fn second_broker_killed(ctx: &mut TestContext<'_>) -> Result<()> {
         let (before, victim) = begin_roll(ctx, roll)?;
         ctx.signal(&victim, "KILL")?;
         // Wait here, because the shared wait for a roll fails if two brokers are down.
-        wait_until("all are restarted", ROLL_TIMEOUT, || {
+        wait_until("all brokers are restarted", ROLL_TIMEOUT, || {
             let current = ctx.pod_uids("demo")?;
             let is_new = current.len() == 3 && current.iter().all(|pod| !before.contains(pod));
             Ok((is_new && ready_pods(ctx)?.len() == 3).then_some(()))
@@ -209,7 +209,7 @@ struct Observation {
 /// Derives the step from the pods and the lease. There is none once all brokers are restarted.
 fn observe(ctx: &TestContext<'_>, before: &[(String, String)]) -> Result<Observation> {
     let pods = ctx.pods("demo")?;
-    ensure!(pods.iter().filter(|pod| is_ready(pod)).count() >= 2, "two are away: {pods:?}");
+    ensure!(pods.iter().filter(|pod| is_ready(pod)).count() >= 2, "two brokers are down: {pods:?}");
     let output = super::klamm_internal(ctx, &["cluster", "lease", "-o", "json"])?;
     let lease: Value = serde_json::from_str(&output).with_context(|| output.clone())?;
     let uids = uids(&pods);
@@ -258,7 +258,7 @@ fn kill_operator_at_each_step(ctx: &mut TestContext<'_>) -> Result<()> {
         loop {
             ensure!(
                 started_at.elapsed() < ROLL_TIMEOUT * 4,
-                "roll {rolls} does not end; killed at {killed:?}"
+                "roll {rolls} does not finish; killed at {killed:?}"
             );
             let holder = ctx.lease_holder()?;
             let Ok(operator) = ctx.pid(OPERATOR_NAMESPACE, &holder) else {
@@ -289,7 +289,7 @@ fn kill_operator_at_each_step(ctx: &mut TestContext<'_>) -> Result<()> {
                 });
             }
         }
-        ensure!(seen.len() == 2 * before.len(), "somebody was restarted twice: {seen:?}");
+        ensure!(seen.len() == 2 * before.len(), "a broker was restarted twice: {seen:?}");
         ctx.wait_for_ready(KIND, "demo", "True", SHORT_TIMEOUT)?;
     }
     ctx.record("rolls", rolls as f64);
@@ -335,27 +335,28 @@ fn check_blocked_roll(
     /// How long a new operator is watched for a premature restart.
     const OBSERVATION_TIME: Duration = Duration::from_secs(3);
     let uid = || ctx.get("pod", "demo-2").map(|it| it["metadata"]["uid"].clone());
-    wait_until("broker 1 is away", SHORT_TIMEOUT, || {
+    wait_until("broker 1 is down", SHORT_TIMEOUT, || {
         Ok((live_brokers(ctx).ok() == Some(2)).then_some(()))
     })?;
     let before = uid()?;
     ctx.kubectl(&["annotate", "pod", "demo-2", "klamm.io/restart=asked"])?;
     for _ in 0..KILLS {
-        wait_until("the roll is held up", SHORT_TIMEOUT, || Ok(reports_blocked()?.then_some(())))?;
+        wait_until("the roll is blocked", SHORT_TIMEOUT, || Ok(reports_blocked()?.then_some(())))?;
         let holder = ctx.lease_holder()?;
         ctx.kill_operator()?;
         ctx.wait_for_new_leader(&holder)?;
         sleep(OBSERVATION_TIME);
-        ensure!(uid()? == before, "it was restarted while another was away");
+        ensure!(uid()? == before, "broker 2 was restarted while another was down");
     }
     unblock()?;
-    let after =
-        wait_until("it is restarted", ROLL_TIMEOUT, || Ok(uid().ok().filter(|it| *it != before)))?;
+    let after = wait_until("broker 2 is restarted", ROLL_TIMEOUT, || {
+        Ok(uid().ok().filter(|it| *it != before))
+    })?;
     wait_until_healthy(ctx, 3)?;
-    wait_until("the roll is over", ROLL_TIMEOUT, || {
+    wait_until("the roll is finished", ROLL_TIMEOUT, || {
         Ok(ctx.condition(KIND, "demo", "RestartPending")?.is_empty().then_some(()))
     })?;
-    ensure!(uid()? == after, "it was restarted twice");
+    ensure!(uid()? == after, "broker 2 was restarted twice");
     Ok(())
 }
 
@@ -371,10 +372,10 @@ fn delete_two_pods(ctx: &mut TestContext<'_>) -> Result<()> {
     for _ in 0..ROLLS {
         let before = ctx.pod_uids("demo")?;
         ctx.kubectl(&["delete", "pod", "demo-0", "demo-1", "--wait=false"])?;
-        wait_until("both are there again", ROLL_TIMEOUT, || {
+        wait_until("both brokers are back", ROLL_TIMEOUT, || {
             // The queried broker may be the one that is stopping.
             let live = live_brokers(ctx).unwrap_or(2);
-            ensure!(live >= 2, "only {live} serve");
+            ensure!(live >= 2, "only {live} brokers are up");
             let current = ctx.pod_uids("demo")?;
             let new = current.iter().filter(|pod| !before.contains(pod)).count();
             Ok((new == 2 && ready_pods(ctx)?.len() == 3 && live == 3).then_some(()))
@@ -438,12 +439,12 @@ fn eviction_during_roll(ctx: &mut TestContext<'_>) -> Result<()> {
     for roll in 0..ROLLS {
         let before = ctx.pod_uids("demo")?;
         change_static_config(ctx, 4_000_000 + roll)?;
-        wait_until("the first is away", ROLL_TIMEOUT, || {
+        wait_until("the first broker is down", ROLL_TIMEOUT, || {
             Ok((ready_pods(ctx)?.len() < 3).then_some(()))
         })?;
         // The PodDisruptionBudget rejects the eviction while a broker is down, and allows it
         // between restarts.
-        wait_until("the eviction is let through", ROLL_TIMEOUT, || {
+        wait_until("the eviction is allowed", ROLL_TIMEOUT, || {
             let result = ctx
                 .env()
                 .kubectl_with_input(&["create", "--raw", &path, "-f", "-"], &eviction.to_string());

@@ -16,7 +16,7 @@ use crate::process::send_signal;
 pub(super) const ALL: &[Scenario] = &[
     Scenario {
         number: 13,
-        name: "a broker's process is killed: others lead at once, and it comes back",
+        name: "a broker is killed: leadership fails over immediately, and the broker recovers",
         time_limit: Duration::from_secs(180),
         is_smoke: false,
         needs_testbed: true,
@@ -24,7 +24,7 @@ pub(super) const ALL: &[Scenario] = &[
     },
     Scenario {
         number: 14,
-        name: "the active controller's pod is deleted by force",
+        name: "the active controller's pod is force-deleted",
         time_limit: Duration::from_secs(180),
         is_smoke: false,
         needs_testbed: true,
@@ -32,7 +32,7 @@ pub(super) const ALL: &[Scenario] = &[
     },
     Scenario {
         number: 15,
-        name: "all brokers are killed at once, and are there again with all that was acknowledged",
+        name: "all brokers are killed at once, and recover every acknowledged record",
         time_limit: Duration::from_secs(240),
         is_smoke: false,
         needs_testbed: true,
@@ -40,7 +40,7 @@ pub(super) const ALL: &[Scenario] = &[
     },
     Scenario {
         number: 27,
-        name: "a broker's volume and pod are deleted: it is filled by the others",
+        name: "a broker's volume and pod are deleted, and it replicates its data from the others",
         time_limit: Duration::from_secs(240),
         is_smoke: false,
         needs_testbed: true,
@@ -48,7 +48,7 @@ pub(super) const ALL: &[Scenario] = &[
     },
     Scenario {
         number: 28,
-        name: "a machine loses power: its broker moves once that is said, or gets a new volume where its own was a part of it",
+        name: "a node loses power: its broker moves once the node is tainted, or gets a new volume if the old one was local",
         time_limit: Duration::from_secs(600),
         is_smoke: false,
         needs_testbed: true,
@@ -56,7 +56,7 @@ pub(super) const ALL: &[Scenario] = &[
     },
     Scenario {
         number: 29,
-        name: "two machines are drained at once, and no client notices",
+        name: "two nodes are drained at once without disrupting clients",
         time_limit: Duration::from_secs(400),
         is_smoke: false,
         needs_testbed: true,
@@ -64,7 +64,7 @@ pub(super) const ALL: &[Scenario] = &[
     },
     Scenario {
         number: 30,
-        name: "a machine is cut off and comes back: nothing diverges, and no two brokers use one disk",
+        name: "a node is partitioned and healed: no log diverges, and no two brokers share a disk",
         time_limit: Duration::from_secs(300),
         is_smoke: false,
         needs_testbed: true,
@@ -72,7 +72,7 @@ pub(super) const ALL: &[Scenario] = &[
     },
     Scenario {
         number: 42,
-        name: "the API server is away for five minutes and etcd is compacted: brokers serve, and the same operator goes on",
+        name: "the API server is down for five minutes and etcd is compacted: brokers keep serving, and the operator needs no restart",
         time_limit: Duration::from_secs(600),
         is_smoke: false,
         needs_testbed: true,
@@ -80,7 +80,7 @@ pub(super) const ALL: &[Scenario] = &[
     },
     Scenario {
         number: 44,
-        name: "replicas stand in three zones, and the loss of one takes no partition away",
+        name: "replicas are spread over three zones, and all partitions survive the loss of one",
         time_limit: Duration::from_secs(300),
         is_smoke: false,
         needs_testbed: true,
@@ -108,7 +108,7 @@ pub(super) fn kill(ctx: &TestContext<'_>, pods: &[&str]) -> Result<Duration> {
 
 /// Waits until a pod has a process other than `before`.
 pub(super) fn wait_for_new_process(ctx: &TestContext<'_>, pod: &str, before: u32) -> Result<()> {
-    wait_until(&format!("the broker of {pod} is started again"), READY_TIMEOUT, || {
+    wait_until(&format!("the broker of {pod} is restarted"), READY_TIMEOUT, || {
         Ok(ctx.pid(ctx.namespace(), pod).ok().filter(|current| *current != before).map(drop))
     })
 }
@@ -128,7 +128,7 @@ fn force_delete_controller(ctx: &mut TestContext<'_>) -> Result<()> {
     std::thread::sleep(Duration::from_secs(3));
     let pod = active_controller(ctx)?;
     ctx.kubectl(&["delete", "pod", &pod, "--force", "--grace-period=0"])?;
-    wait_until("people are told what that was", SHORT_TIMEOUT, || {
+    wait_until("an Event reports the forced deletion", SHORT_TIMEOUT, || {
         let events = ctx.events("demo")?;
         Ok(events.iter().any(|it| it.starts_with(&format!("ForcedDelete: {pod}"))).then_some(()))
     })?;
@@ -145,7 +145,7 @@ fn kill_all_brokers(ctx: &mut TestContext<'_>) -> Result<()> {
     std::thread::sleep(Duration::from_secs(3));
     let elapsed = kill(ctx, &["demo-0", "demo-1", "demo-2"])? + wait_until_healthy(ctx, 3)?;
     ctx.record("whole_s", elapsed.as_secs_f64());
-    ensure!(elapsed <= Duration::from_secs(60), "it took {elapsed:?}");
+    ensure!(elapsed <= Duration::from_secs(60), "too slow: {elapsed:?}");
     workload.finish_within(ctx, READY_TIMEOUT)
 }
 
@@ -164,8 +164,10 @@ pub(super) fn lose_disk(ctx: &TestContext<'_>, pod: &str) -> Result<()> {
     let uid = || ctx.get("pvc", &claim).map(|it| it["metadata"]["uid"].clone());
     let before = uid()?;
     ctx.kubectl(&["delete", &format!("pvc/{claim}"), &format!("pod/{pod}"), "--wait=false"])?;
-    wait_until("it has another volume", READY_TIMEOUT, || Ok(uid().ok().filter(|it| *it != before)))
-        .map(drop)
+    wait_until("the broker has a new volume", READY_TIMEOUT, || {
+        Ok(uid().ok().filter(|it| *it != before))
+    })
+    .map(drop)
 }
 
 /// Returns the node number of each broker pod.
@@ -189,7 +191,7 @@ pub(super) fn pick_victim(ctx: &TestContext<'_>) -> Result<(String, String)> {
     let is_eligible =
         |node_number: &str| node_number != "0" && !operator_node.ends_with(node_number);
     let candidate = all.into_iter().find(|(_, node_number)| is_eligible(node_number));
-    candidate.context("each broker is beside the operator, or the control plane")
+    candidate.context("every broker shares a node with the operator or the control plane")
 }
 
 const OUT_OF_SERVICE: &str = "node.kubernetes.io/out-of-service=nodeshutdown:NoExecute";
@@ -199,7 +201,7 @@ fn node_power_loss(ctx: &mut TestContext<'_>) -> Result<()> {
     check_broker_moves(ctx)?;
     let result = check_volume_replaced(&local);
     local.close()?;
-    let lost_pod = result.context("with a volume that is a part of the machine")?;
+    let lost_pod = result.context("with a node-local volume")?;
     ctx.expect_claim_deletions(&[&format!("data-{lost_pod}")]);
     Ok(())
 }
@@ -212,12 +214,12 @@ fn check_broker_moves(ctx: &mut TestContext<'_>) -> Result<()> {
     let node = format!("n{node_number}");
     ctx.env().run_testbed(&["node", &node_number, "cut"])?;
     // Kubernetes first evicts the pod, and then its grace period must pass.
-    let result = wait_until("people are told", READY_TIMEOUT * 2, || {
+    let result = wait_until("the Cluster reports the lost node", READY_TIMEOUT * 2, || {
         Ok((ctx.condition(KIND, "demo", "Stalled")? == "True NodeLost").then_some(()))
     });
     let result = result.and_then(|()| {
         ctx.env().kubectl(&["taint", "nodes", &node, OUT_OF_SERVICE])?;
-        wait_until("its broker runs elsewhere", READY_TIMEOUT * 2, || {
+        wait_until("the broker runs on another node", READY_TIMEOUT * 2, || {
             let current = pod_nodes(ctx)?;
             Ok(current.get(&pod).filter(|it| **it != node_number).map(drop))
         })?;
@@ -246,7 +248,7 @@ fn check_volume_replaced(ctx: &TestContext<'_>) -> Result<String> {
     let workload = Workload::start(ctx)?;
     let (pod, node_number) = pick_victim(ctx)?;
     ctx.env().run_testbed(&["node", &node_number, "cut"])?;
-    let result = wait_until("its broker runs elsewhere", READY_TIMEOUT * 3, || {
+    let result = wait_until("the broker runs on another node", READY_TIMEOUT * 3, || {
         let current = pod_nodes(ctx)?;
         Ok(current.get(&pod).filter(|it| **it != node_number).map(drop))
     });
@@ -274,7 +276,7 @@ fn drain_two_nodes(ctx: &mut TestContext<'_>) -> Result<()> {
     ctx.env().kubectl(&["uncordon", "n1", "n2"])?;
     for result in results {
         let status = result?;
-        ensure!(status.success(), "a drain ended with {status}");
+        ensure!(status.success(), "a drain exited with {status}");
     }
     let elapsed = wait_until_healthy(ctx, 3)?;
     ctx.record("whole_s", elapsed.as_secs_f64());
@@ -306,13 +308,13 @@ fn api_server_outage(ctx: &mut TestContext<'_>) -> Result<()> {
     std::thread::sleep(Duration::from_secs(300));
     ctx.env().run_testbed(&["control-plane", "boot"])?;
     ctx.env().run_testbed(&["control-plane", "compact"])?;
-    wait_until("the API server answers", READY_TIMEOUT, || Ok(ctx.pod_uids("demo").ok()))?;
+    wait_until("the API server responds", READY_TIMEOUT, || Ok(ctx.pod_uids("demo").ok()))?;
     ctx.apply(&topic("later", "partitions: 3, replicas: 3"))?;
     ctx.wait_for_ready("topic.klamm.io", "later", "True", READY_TIMEOUT)?;
     wait_until_healthy(ctx, 3)?;
     let after = ctx.pod_uids("demo")?;
-    ensure!(before == after, "pods were made anew: {before:?}, {after:?}");
-    ensure!(operator()? == first, "the operator was started again");
+    ensure!(before == after, "pods were recreated: {before:?}, {after:?}");
+    ensure!(operator()? == first, "the operator was restarted");
     // Otherwise the scenario did not exercise an expired watch.
     let log = ctx.env().kubectl(&["-n", OPERATOR_NAMESPACE, "logs", &ctx.lease_holder()?])?;
     ensure!(log.contains("too old resource version"), "no watch was answered with 410 Gone");
@@ -328,7 +330,7 @@ fn zone_outage(ctx: &mut TestContext<'_>) -> Result<()> {
     let mut racks: Vec<String> = brokers(ctx)?.iter().map(|it| it["rack"].to_string()).collect();
     racks.sort();
     racks.dedup();
-    ensure!(racks.len() == 3, "brokers stand in {racks:?}");
+    ensure!(racks.len() == 3, "the brokers' racks are {racks:?}");
     let workload = Workload::start(ctx)?;
     let (_, node_number) = pick_victim(ctx)?;
     ctx.env().run_testbed(&["node", &node_number, "cut"])?;

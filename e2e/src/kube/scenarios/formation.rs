@@ -11,7 +11,7 @@ use super::{cluster, klamm, topic};
 pub(super) const ALL: &[Scenario] = &[
     Scenario {
         number: 51,
-        name: "a cluster forms once: with one volume lost it heals, with two or three it says so, applied again it is the same",
+        name: "a cluster forms once: it survives one lost volume, reports the loss of more, and keeps its identity when reapplied",
         time_limit: Duration::from_secs(400),
         is_smoke: false,
         needs_testbed: false,
@@ -96,7 +96,7 @@ fn recover_quorum(ctx: &mut TestContext<'_>) -> Result<()> {
 
 fn cluster_id(ctx: &TestContext<'_>) -> Result<String> {
     let object = ctx.get(KIND, "demo")?;
-    let id = object["status"]["clusterId"].as_str().context("the Cluster has an id")?;
+    let id = object["status"]["clusterId"].as_str().context("the Cluster has no ID")?;
     Ok(id.to_owned())
 }
 
@@ -104,7 +104,7 @@ fn cluster_id(ctx: &TestContext<'_>) -> Result<String> {
 fn delete_and_reapply(ctx: &mut TestContext<'_>) -> Result<()> {
     let started_at = Instant::now();
     ctx.kubectl(&["delete", KIND, "demo", "--timeout=60s"])?;
-    wait_until("its pods are gone", SHUTDOWN_TIMEOUT, || {
+    wait_until("the Cluster's pods are gone", SHUTDOWN_TIMEOUT, || {
         Ok(ctx.pod_uids("demo")?.is_empty().then_some(()))
     })?;
     ctx.record("deleted_s", started_at.elapsed().as_secs_f64());
@@ -115,7 +115,7 @@ fn delete_and_reapply(ctx: &mut TestContext<'_>) -> Result<()> {
 /// Checks that the cluster has its original ID and data.
 fn check_same_cluster(ctx: &TestContext<'_>, original_id: &str) -> Result<()> {
     let current_id = cluster_id(ctx)?;
-    ensure!(current_id == original_id, "the cluster was {original_id} and is {current_id}");
+    ensure!(current_id == original_id, "the cluster ID changed from {original_id} to {current_id}");
     let read = klamm(ctx, &["consume", "orders", "--exit-at-end"])?;
     ensure!(read == RECORD, "{read:?}");
     Ok(())
@@ -125,7 +125,7 @@ fn check_same_cluster(ctx: &TestContext<'_>, original_id: &str) -> Result<()> {
 fn check_in_sync(ctx: &TestContext<'_>, count: usize) -> Result<()> {
     let output = klamm(ctx, &["topic", "describe", "orders", "-o", "json"])?;
     let topic: serde_json::Value = serde_json::from_str(&output)?;
-    let partitions = topic["partitions"].as_array().context("it has partitions")?;
+    let partitions = topic["partitions"].as_array().context("the topic has no partitions")?;
     let all_in_sync = partitions.iter().all(|it| it["isr"].as_array().map(Vec::len) == Some(count));
     ensure!(all_in_sync && !partitions.is_empty(), "{output}");
     Ok(())
@@ -141,7 +141,7 @@ fn wipe(ctx: &TestContext<'_>, ordinals: &[u8]) -> Result<()> {
     let claims: Vec<String> = ordinals.iter().map(|it| format!("pvc/data-demo-{it}")).collect();
     let claims: Vec<&str> = claims.iter().map(String::as_str).collect();
     ctx.kubectl(&[&["delete", "--wait=false"], &claims[..]].concat())?;
-    wait_until("other volumes are there", RECOVERY_TIMEOUT, || {
+    wait_until("the volumes are replaced", RECOVERY_TIMEOUT, || {
         let old = ordinals.iter().zip(&before);
         let old = old.filter(|(ordinal, before)| uid(ordinal).ok().is_none_or(|it| it == **before));
         let pods: Vec<String> = old.map(|(ordinal, _)| format!("pod/demo-{ordinal}")).collect();
@@ -163,7 +163,7 @@ fn check_quorum_stays_lost(ctx: &TestContext<'_>, original_id: &str) -> Result<(
         (ctx.condition(KIND, "demo", "Ready")?, ctx.condition(KIND, "demo", "Stalled")?);
     ensure!(ready == "False QuorumLost" && stalled == "True QuorumLost", "{ready}, {stalled}");
     let current_id = cluster_id(ctx)?;
-    ensure!(current_id == original_id, "the cluster was {original_id} and is {current_id}");
+    ensure!(current_id == original_id, "the cluster ID changed from {original_id} to {current_id}");
     let created = klamm(ctx, &["topic", "create", "another", "--timeout", "5s"]);
     ensure!(created.is_err(), "a topic was created without the quorum");
     Ok(())

@@ -16,7 +16,7 @@ use crate::process::{Process, TimedEvent};
 pub(super) const ALL: &[Scenario] = &[
     Scenario {
         number: 37,
-        name: "the offsets of an empty group go to an end, an offset, a time and by a shift, once each",
+        name: "an empty group is reset to either end, an offset, a time and by a shift, once each",
         time_limit: Duration::from_secs(120),
         is_smoke: true,
         needs_testbed: false,
@@ -24,7 +24,7 @@ pub(super) const ALL: &[Scenario] = &[
     },
     Scenario {
         number: 38,
-        name: "a reset waits for members, is refused by them, or fences them, with three clients",
+        name: "a reset waits for members, is rejected because of them, or fences them, with three clients",
         time_limit: Duration::from_secs(300),
         is_smoke: false,
         needs_testbed: false,
@@ -32,7 +32,7 @@ pub(super) const ALL: &[Scenario] = &[
     },
     Scenario {
         number: 39,
-        name: "a reset is applied again, its operator killed and a second one started: offsets move once",
+        name: "a reset applies once, despite a repeated apply, an operator crash and a second operator",
         time_limit: Duration::from_secs(180),
         is_smoke: false,
         needs_testbed: false,
@@ -40,7 +40,7 @@ pub(super) const ALL: &[Scenario] = &[
     },
     Scenario {
         number: 40,
-        name: "the lag is true without commits, after retention, and of a topic that is gone",
+        name: "the lag is correct without commits, after retention and after the topic is deleted",
         time_limit: Duration::from_secs(180),
         is_smoke: false,
         needs_testbed: false,
@@ -118,7 +118,7 @@ fn wait_for_reset(
         last = last_reset(ctx)?;
         Ok((last["token"] == token && last["phase"] == phase).then(|| last.clone()))
     });
-    result.with_context(|| format!("it is {last}"))
+    result.with_context(|| format!("the last reset is {last}"))
 }
 
 fn wait_for_lag(ctx: &TestContext<'_>, expected: u64) -> Result<()> {
@@ -127,7 +127,7 @@ fn wait_for_lag(ctx: &TestContext<'_>, expected: u64) -> Result<()> {
         last = ctx.get(KIND, GROUP)?["status"]["lag"].clone();
         Ok((last["total"] == expected).then_some(()))
     })
-    .with_context(|| format!("it is {last}"))
+    .with_context(|| format!("the lag is {last}"))
 }
 
 fn reset_empty_group(ctx: &mut TestContext<'_>) -> Result<()> {
@@ -160,8 +160,8 @@ fn reset_empty_group(ctx: &mut TestContext<'_>) -> Result<()> {
             "{token}: the group has {actual_lag} records to read, not {expected_lag}"
         );
     }
-    ensure!(consume(ctx)? == total, "the consumer did not go on from the target");
-    ensure!(consume(ctx)? == 0, "the reset was done twice");
+    ensure!(consume(ctx)? == total, "the consumer did not resume at the reset's target");
+    ensure!(consume(ctx)? == 0, "the reset was applied twice");
     Ok(())
 }
 
@@ -192,7 +192,7 @@ fn reset_active_group(ctx: &mut TestContext<'_>) -> Result<()> {
     wait_for_reset(ctx, "waits", "Pending", SHORT_TIMEOUT)?;
     member.stop()?;
     wait_for_reset(ctx, "waits", "Complete", Duration::from_secs(30))?;
-    ensure!(broker_lag(ctx)? > 0, "the reset moved nothing");
+    ensure!(broker_lag(ctx)? > 0, "the reset changed no offset");
     Ok(())
 }
 
@@ -207,7 +207,7 @@ fn reset_with_fencing(ctx: &mut TestContext<'_>, library: Library) -> Result<()>
         let is_record = |it: &&TimedEvent<Event>| matches!(it.event, Event::Record(_));
         member.with_events(|events| events.iter().filter(is_record).count() as u64)
     };
-    wait_until("the member has committed all", MEMBER_TIMEOUT, || {
+    wait_until("the member has committed all records", MEMBER_TIMEOUT, || {
         Ok(broker_lag(ctx).is_ok_and(|lag| lag == 0).then_some(()))
     })?;
     let before = read();
@@ -224,7 +224,7 @@ fn reset_with_fencing(ctx: &mut TestContext<'_>, library: Library) -> Result<()>
     // kafka-go may commit a stale offset when it rejoins. The operator must detect that, and the
     // test then repeats the reset.
     if phase == "Overwritten" {
-        ensure!(library == Library::KafkaGo, "an old position was committed over the target");
+        ensure!(library == Library::KafkaGo, "a stale offset overwrote the reset");
         ctx.record("kafka-go_overwrote", 1.0);
         ctx.apply(&reset(
             &format!("{token}-again"),
@@ -235,7 +235,7 @@ fn reset_with_fencing(ctx: &mut TestContext<'_>, library: Library) -> Result<()>
         Ok((read() >= before + total).then_some(()))
     })?;
     ctx.record(&format!("{}_reads_again_s", library.name()), started_at.elapsed().as_secs_f64());
-    wait_until("the member has committed all again", MEMBER_TIMEOUT, || {
+    wait_until("the member has committed all records again", MEMBER_TIMEOUT, || {
         Ok((broker_lag(ctx)? == 0).then_some(()))
     })?;
     member.stop()?;
@@ -282,14 +282,14 @@ fn check_reset_once(ctx: &TestContext<'_>) -> Result<()> {
     ctx.apply(&reset_yaml)?;
     ctx.kill_operator()?;
     wait_for_reset(ctx, "again", "Complete", Duration::from_secs(60))?;
-    ensure!(consume(ctx)? == RECORDS, "the reset moved nothing");
+    ensure!(consume(ctx)? == RECORDS, "the reset changed no offset");
     // Apply the same token again, with a new operator and a second replica.
     ctx.scale_operator(2)?;
     ctx.apply(&reset_yaml)?;
     ctx.kubectl(&["annotate", KIND, GROUP, "touched=yes"])?;
     ctx.kill_operator()?;
     std::thread::sleep(Duration::from_secs(20));
-    ensure!(consume(ctx)? == 0, "the token moved the group once more");
+    ensure!(consume(ctx)? == 0, "the same token reset the group again");
     let completed = last_reset(ctx)?;
     ensure!(completed["token"] == "again" && completed["phase"] == "Complete", "{completed}");
     // If the status is lost, the operator restores it from the coordinator's journal.
@@ -300,9 +300,9 @@ fn check_reset_once(ctx: &TestContext<'_>) -> Result<()> {
     let restored = wait_for_reset(ctx, "again", "Complete", Duration::from_secs(60))?;
     ensure!(
         previous_offsets(&restored) == previous_offsets(&completed),
-        "{restored}, and before {completed}"
+        "the status is {restored}, but was {completed}"
     );
-    ensure!(consume(ctx)? == 0, "the token moved the group once more");
+    ensure!(consume(ctx)? == 0, "the same token reset the group again");
     Ok(())
 }
 
@@ -322,7 +322,7 @@ fn report_lag(ctx: &mut TestContext<'_>) -> Result<()> {
     ctx.apply(&fresh)?;
     ctx.wait_for_ready(KIND, "fresh", "True GroupNotFound", SHORT_TIMEOUT)?;
     ctx.kubectl(&["delete", "topic.klamm.io", TOPIC, "--timeout=20s"])?;
-    wait_until("nothing is said of the topic that is gone", Duration::from_secs(45), || {
+    wait_until("the status no longer lists the deleted topic", Duration::from_secs(45), || {
         let status = ctx.get(KIND, GROUP)?["status"].clone();
         let topics = status["topics"].as_array().map_or(0, Vec::len);
         Ok((topics == 0 && status["lag"]["total"].as_i64().unwrap_or(0) == 0).then_some(()))

@@ -11,7 +11,7 @@ use super::super::{Environment, Scenario, TestContext};
 pub(super) const ALL: &[Scenario] = &[
     Scenario {
         number: 1,
-        name: "plain manifests are applied by kubectl from the client, again, and by the server",
+        name: "the plain manifests can be applied client-side, repeatedly, and server-side",
         time_limit: Duration::from_secs(60),
         is_smoke: true,
         needs_testbed: false,
@@ -19,7 +19,7 @@ pub(super) const ALL: &[Scenario] = &[
     },
     Scenario {
         number: 2,
-        name: "the chart installs, refuses an unknown value and passes its own test",
+        name: "the chart installs, rejects an unknown value and passes its Helm test",
         time_limit: Duration::from_secs(120),
         is_smoke: true,
         needs_testbed: false,
@@ -49,7 +49,7 @@ fn charts(ctx: &mut TestContext<'_>) -> Result<()> {
     let chart = format!("{ROOT}/charts/klamm-operator");
     let result = env.helm(&["template", "klamm", &chart, "--set", "replicaz=2"]);
     let error = result.err().map(|error| format!("{error:#}")).unwrap_or_default();
-    ensure!(error.contains("replicaz"), "an unknown value was taken: {error}");
+    ensure!(error.contains("replicaz"), "an unknown value was accepted: {error}");
     let linted = env.helm(&["lint", &chart])?;
     ensure!(linted.contains("0 chart(s) failed"), "{linted}");
     let monitored = env.helm(&["template", "klamm", &chart, "--set", "monitoring.enabled=true"])?;
@@ -60,7 +60,10 @@ fn charts(ctx: &mut TestContext<'_>) -> Result<()> {
     for part in
         ["podTargetLabels: [klamm.io/cluster, app.kubernetes.io/instance]", "instance=\"klamm\"}"]
     {
-        ensure!(monitored.contains(part), "the loss of one release is not told: no {part}");
+        ensure!(
+            monitored.contains(part),
+            "the loss of one release would not be detected: no {part}"
+        );
     }
     let digest = format!("sha256:{}", "0".repeat(64));
     let values = format!(
@@ -82,7 +85,7 @@ fn charts(ctx: &mut TestContext<'_>) -> Result<()> {
     let namespaced_lease = lease_name(env, &[&chart, "--set", "watchNamespaces={shop,billing}"])?;
     ensure!(
         cluster_wide_lease != namespaced_lease,
-        "two releases wait for one lease: {cluster_wide_lease}"
+        "two releases share a lease: {cluster_wide_lease}"
     );
     env.helm(&["test", "klamm-operator", "--namespace", OPERATOR_NAMESPACE])?;
     check_plain_manifests(env, &chart)
@@ -96,9 +99,9 @@ fn lease_name(env: &Environment, chart: &[&str]) -> Result<String> {
     for marker in ["--lease, ", "resourceNames: ["] {
         names.extend(rendered.split(marker).skip(1).filter_map(|it| it.split(']').next()));
     }
-    ensure!(names.len() == 5, "somebody is told no lease, or has no rights for it: {names:?}");
+    ensure!(names.len() == 5, "a lease argument or permission is missing: {names:?}");
     names.dedup();
-    ensure!(names.len() == 1, "who is told one lease has rights for another: {names:?}");
+    ensure!(names.len() == 1, "the lease arguments and permissions differ: {names:?}");
     Ok(names[0].to_owned())
 }
 
@@ -119,7 +122,7 @@ fn check_plain_manifests(env: &Environment, chart: &str) -> Result<()> {
     let checked_in = std::fs::read_to_string(&file)?;
     ensure!(
         checked_in == rendered,
-        "{} is not what the chart gives; hint: KLAMM_UPDATE=1 cargo xtask e2e 2",
+        "{} differs from the rendered chart; hint: KLAMM_UPDATE=1 cargo xtask e2e 2",
         file.display()
     );
     let dry_run = ["apply", "--dry-run=server", "--force-conflicts", "--server-side", "-k"];

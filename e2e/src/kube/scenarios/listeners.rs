@@ -14,7 +14,7 @@ use crate::kube::context::wait_until;
 pub(super) const ALL: &[Scenario] = &[
     Scenario {
         number: 52,
-        name: "clients outside reach each broker on a port of its node, and brokers know their racks",
+        name: "external clients reach each broker through a NodePort, and brokers know their racks",
         time_limit: Duration::from_secs(120),
         is_smoke: false,
         needs_testbed: true,
@@ -22,7 +22,7 @@ pub(super) const ALL: &[Scenario] = &[
     },
     Scenario {
         number: 53,
-        name: "brokers wait for the addresses of their load balancers, and tell them",
+        name: "brokers wait for the addresses of their load balancers, and advertise them",
         time_limit: Duration::from_secs(120),
         is_smoke: false,
         needs_testbed: false,
@@ -30,7 +30,7 @@ pub(super) const ALL: &[Scenario] = &[
     },
     Scenario {
         number: 62,
-        name: "a listener is opened to the outside under brokers that run, and clients come in there",
+        name: "a listener of a running Cluster is made external, and clients connect through it",
         time_limit: Duration::from_secs(300),
         is_smoke: false,
         needs_testbed: true,
@@ -72,7 +72,7 @@ fn node_ports(ctx: &mut TestContext<'_>) -> Result<()> {
     let output = super::klamm_internal(ctx, &["cluster", "brokers", "-o", "json"])?;
     let brokers: Vec<Value> = serde_json::from_str(&output).context("klamm cluster brokers")?;
     let racks: BTreeSet<&str> = brokers.iter().filter_map(|it| it["rack"].as_str()).collect();
-    ensure!(racks.len() == 3, "three brokers in three zones: {output}");
+    ensure!(racks.len() == 3, "expected three brokers in three zones: {output}");
     Ok(())
 }
 
@@ -131,7 +131,7 @@ fn expose_listener(ctx: &mut TestContext<'_>) -> Result<()> {
 /// Produces and consumes through the listener `listener` of three brokers.
 fn check_external_clients(ctx: &TestContext<'_>) -> Result<()> {
     let external = bootstrap(ctx, "far")?;
-    ensure!(external.split(',').count() == 3, "an address for each broker: {external}");
+    ensure!(external.split(',').count() == 3, "expected an address for each broker: {external}");
     let klamm = |arguments: &[&str]| run(ctx.klamm()?.args(arguments).args(["-b", &external]));
     klamm(&["topic", "create", "tried", "--partitions", "6", "--replicas", "3"])?;
     let input: String = (0..60).map(|n| format!("{n}\n")).collect();

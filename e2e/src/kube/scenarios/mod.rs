@@ -152,7 +152,7 @@ fn brokers(ctx: &TestContext<'_>) -> Result<Vec<Value>> {
 fn active_controller(ctx: &TestContext<'_>) -> Result<String> {
     let brokers_json = brokers(ctx)?;
     let active =
-        brokers_json.iter().find(|it| it["controller"] == true).context("one is active")?;
+        brokers_json.iter().find(|it| it["controller"] == true).context("no active controller")?;
     Ok(format!("demo-{}", active["id"]))
 }
 

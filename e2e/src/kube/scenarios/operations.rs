@@ -17,7 +17,7 @@ use super::{cluster, klamm_internal, topic, wait_until_healthy};
 pub(super) const ALL: &[Scenario] = &[
     Scenario {
         number: 64,
-        name: "a broker gets an empty disk, which the others fill; not if records are nowhere else",
+        name: "a broker's disk is replaced and refilled, unless it has the only replica of a partition",
         time_limit: Duration::from_secs(300),
         is_smoke: false,
         needs_testbed: true,
@@ -25,7 +25,7 @@ pub(super) const ALL: &[Scenario] = &[
     },
     Scenario {
         number: 65,
-        name: "the first of four brokers is taken away, then another one gives way to a new last one",
+        name: "the first of four brokers is removed, and then the ordinals are shifted by one",
         time_limit: Duration::from_secs(500),
         is_smoke: false,
         needs_testbed: true,
@@ -33,7 +33,7 @@ pub(super) const ALL: &[Scenario] = &[
     },
     Scenario {
         number: 66,
-        name: "a new feature level is final after a while, and a person can say that it is not",
+        name: "a new feature level is finalized after the soak time, unless finalization is manual",
         time_limit: Duration::from_secs(240),
         is_smoke: false,
         needs_testbed: true,
@@ -41,7 +41,7 @@ pub(super) const ALL: &[Scenario] = &[
     },
     Scenario {
         number: 67,
-        name: "a broker is kept stopped, with its disk to be looked at, and nobody else goes meanwhile",
+        name: "a fenced broker stays stopped for disk inspection, and blocks other restarts",
         time_limit: Duration::from_secs(300),
         is_smoke: false,
         needs_testbed: true,
@@ -61,13 +61,14 @@ fn replace_disk(ctx: &mut TestContext<'_>) -> Result<()> {
     // Each of these partitions has a single replica.
     ctx.apply(&topic("alone", "partitions: 6, replicas: 1"))?;
     ctx.wait_for_ready("topic.klamm.io", "alone", "True", SHORT_TIMEOUT)?;
-    let error = session.run("kubectl klamm replace 1").err().context("it was done")?;
+    let error =
+        session.run("kubectl klamm replace 1").err().context("the replacement was not rejected")?;
     ensure!(format!("{error:#}").contains("no other complete replica"), "{error:#}");
-    ensure!(claim()? == before, "the disk is another one");
+    ensure!(claim()? == before, "the disk was replaced");
     ctx.kubectl(&["delete", "topic.klamm.io", "alone"])?;
     let workload = Workload::start(ctx)?;
     session.run("kubectl klamm replace 1 --wait --within 3m")?;
-    ensure!(claim()? != before, "the disk is the same");
+    ensure!(claim()? != before, "the disk was not replaced");
     let elapsed = wait_until_healthy(ctx, 3)?;
     drop(session);
     ctx.record("whole_s", elapsed.as_secs_f64());
@@ -79,19 +80,20 @@ fn remove_first_broker(ctx: &mut TestContext<'_>) -> Result<()> {
     workload::prepare(ctx, 4)?;
     let workload = Workload::start(ctx)?;
     let session = KubectlSession::new(ctx)?;
-    let error = session.run("kubectl klamm remove 2").err().context("it was done")?;
+    let error =
+        session.run("kubectl klamm remove 2").err().context("the removal was not rejected")?;
     ensure!(format!("{error:#}").contains("only 0 and 3 can be removed"), "{error:#}");
     let remaining_pods = ctx.pod_uids("demo")?.split_off(1);
     session.run("kubectl klamm remove 0")?;
     wait_for_brokers(ctx, &[1, 2, 3])?;
-    ensure!(ctx.pod_uids("demo")? == remaining_pods, "somebody else was restarted");
+    ensure!(ctx.pod_uids("demo")? == remaining_pods, "another broker was restarted");
     let shifted = "{\"spec\":{\"ordinals\":{\"start\":2}}}";
     ctx.kubectl(&["patch", KIND, "demo", "--type=merge", "-p", shifted])?;
     wait_for_brokers(ctx, &[2, 3, 4])?;
     let counts = replica_counts(ctx)?;
     ensure!(
         counts.iter().all(|(_, replicas)| *replicas > 0),
-        "the new one has no share: {counts:?}"
+        "the new broker has no replicas: {counts:?}"
     );
     drop(session);
     workload.finish_within(ctx, PAUSE_MAX)
@@ -99,7 +101,7 @@ fn remove_first_broker(ctx: &mut TestContext<'_>) -> Result<()> {
 
 /// Waits until exactly these brokers exist, and checks that all are voters.
 fn wait_for_brokers(ctx: &TestContext<'_>, ids: &[i64]) -> Result<()> {
-    wait_until(&format!("{ids:?} are left"), LONG_TIMEOUT, || {
+    wait_until(&format!("the brokers are {ids:?}"), LONG_TIMEOUT, || {
         let current: Vec<i64> =
             replica_counts(ctx).unwrap_or_default().iter().map(|it| it.0).collect();
         Ok((current == ids).then_some(()))
@@ -126,23 +128,21 @@ fn finalize_after_soak(ctx: &mut TestContext<'_>) -> Result<()> {
     workload::prepare_with(ctx, &cluster_yaml("Manual"))?;
     let workload = Workload::start(ctx)?;
     let newest = finalized_level(ctx)?;
-    wait_until("there is something to be final", SHORT_TIMEOUT, || {
+    wait_until("the feature level is downgraded", SHORT_TIMEOUT, || {
         // Retry, because the downgrade is rejected while a rebalance needs the higher level.
         Ok(klamm_internal(ctx, &["cluster", "finalize", "--level", "1", "--downgrade"]).ok())
     })?;
-    wait_until("people are told", SHORT_TIMEOUT, || {
+    wait_until("the Cluster reports the pending finalization", SHORT_TIMEOUT, || {
         let pending = ctx.condition(KIND, "demo", "FinalizePending")?;
         Ok((pending == "True Soaking").then_some(()))
     })?;
     std::thread::sleep(Duration::from_secs(20));
-    ensure!(finalized_level(ctx)? == 1, "nobody has said that it is final");
+    ensure!(finalized_level(ctx)? == 1, "the level was finalized despite the Manual policy");
     ctx.apply(&cluster_yaml("40s"))?;
-    wait_until(
-        "it is final",
-        LONG_TIMEOUT,
-        || Ok((finalized_level(ctx)? == newest).then_some(())),
-    )?;
-    wait_until("nothing is pending", SHORT_TIMEOUT, || {
+    wait_until("the level is finalized", LONG_TIMEOUT, || {
+        Ok((finalized_level(ctx)? == newest).then_some(()))
+    })?;
+    wait_until("no finalization is pending", SHORT_TIMEOUT, || {
         Ok(ctx.condition(KIND, "demo", "FinalizePending")?.is_empty().then_some(()))
     })?;
     workload.finish_within(ctx, PAUSE_MAX)
@@ -161,14 +161,14 @@ fn fence_broker(ctx: &mut TestContext<'_>) -> Result<()> {
     // With one broker fenced, no other may be restarted.
     let before = ctx.pod_uids("demo")?;
     session.run("kubectl klamm restart 2")?;
-    wait_until("the restart is held up", SHORT_TIMEOUT, || {
+    wait_until("the restart is blocked", SHORT_TIMEOUT, || {
         let blocked = ctx.condition(KIND, "demo", "RolloutBlocked")?;
         Ok(blocked.starts_with("True").then_some(()))
     })?;
     std::thread::sleep(Duration::from_secs(10));
-    ensure!(ctx.pod_uids("demo")? == before, "somebody was restarted");
+    ensure!(ctx.pod_uids("demo")? == before, "a broker was restarted");
     session.run("kubectl klamm unfence --wait --within 2m")?;
-    wait_until("the restart is made up for", LONG_TIMEOUT, || {
+    wait_until("the blocked restart is done", LONG_TIMEOUT, || {
         let pending = ctx.condition(KIND, "demo", "RestartPending")?;
         Ok((pending.is_empty() && ready_pods(ctx)?.len() == 3).then_some(()))
     })?;

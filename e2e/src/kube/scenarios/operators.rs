@@ -16,7 +16,7 @@ use crate::process::send_signal;
 pub(super) const ALL: &[Scenario] = &[
     Scenario {
         number: 11,
-        name: "a namespace goes with the operator there, uninstalled, and removed",
+        name: "a namespace can be deleted with the operator running, uninstalled or removed",
         time_limit: Duration::from_secs(400),
         is_smoke: false,
         needs_testbed: false,
@@ -24,7 +24,7 @@ pub(super) const ALL: &[Scenario] = &[
     },
     Scenario {
         number: 41,
-        name: "another operator takes over from one that is killed or paused, and one that wakes writes nothing",
+        name: "a standby operator replaces a killed or paused leader, and the resumed one writes nothing",
         time_limit: Duration::from_secs(240),
         is_smoke: false,
         needs_testbed: true,
@@ -32,7 +32,7 @@ pub(super) const ALL: &[Scenario] = &[
     },
     Scenario {
         number: 43,
-        name: "an operator of one namespace has no right outside of it, and does its work",
+        name: "a namespaced operator works, and has no permissions outside its namespace",
         time_limit: Duration::from_secs(180),
         is_smoke: false,
         needs_testbed: false,
@@ -40,7 +40,7 @@ pub(super) const ALL: &[Scenario] = &[
     },
     Scenario {
         number: 46,
-        name: "an uninstalled operator leaves brokers at work, and a new one takes them up without a restart",
+        name: "brokers keep running without the operator, and a new operator adopts them without a restart",
         time_limit: Duration::from_secs(180),
         is_smoke: false,
         needs_testbed: false,
@@ -56,7 +56,7 @@ pub(super) const ALL: &[Scenario] = &[
     },
     Scenario {
         number: 54,
-        name: "an operator by kubectl, by Helm over that, and by a release of another name: no broker restarts",
+        name: "the operator is installed with kubectl, with Helm over that, and under another release name, without broker restarts",
         time_limit: Duration::from_secs(240),
         is_smoke: false,
         needs_testbed: false,
@@ -153,7 +153,7 @@ fn leader_failover(ctx: &mut TestContext<'_>) -> Result<()> {
 
 fn check_leader_failover(ctx: &mut TestContext<'_>) -> Result<()> {
     ctx.scale_operator(2)?;
-    let first = wait_until("somebody holds the lease", FAILOVER_TIMEOUT, || {
+    let first = wait_until("an operator holds the lease", FAILOVER_TIMEOUT, || {
         Ok(Some(ctx.lease_holder()?).filter(|it| !it.is_empty()))
     })?;
     // A killed operator does not release the lease. Delete its pod too, or it would restart with
@@ -174,7 +174,7 @@ fn check_leader_failover(ctx: &mut TestContext<'_>) -> Result<()> {
     ctx.wait_for_ready("topic.klamm.io", "meanwhile", "True", SHORT_TIMEOUT)?;
     std::thread::sleep(Duration::from_secs(60).saturating_sub(started_at.elapsed()));
     signal(ctx, &second, "CONT")?;
-    wait_until("the one that was paused answers", SHORT_TIMEOUT, || {
+    wait_until("the resumed operator responds", SHORT_TIMEOUT, || {
         Ok(write_counters(ctx, &second).ok())
     })?;
     ctx.apply(&topic("later", "partitions: 1"))?;
@@ -182,10 +182,10 @@ fn check_leader_failover(ctx: &mut TestContext<'_>) -> Result<()> {
     std::thread::sleep(SHORT_TIMEOUT);
     let (current, leader) = (write_counters(ctx, &second)?, ctx.lease_holder()?);
     ensure!(current == before, "the one that was paused wrote:\n{before}\nand then\n{current}");
-    ensure!(leader == third, "{leader} leads, and not {third}");
+    ensure!(leader == third, "the leader is {leader} instead of {third}");
     let paused = ctx.env().json(&["-n", OPERATOR_NAMESPACE, "get", "pod", &second])?;
     let restarts = &paused["status"]["containerStatuses"][0]["restartCount"];
-    ensure!(*restarts == 0, "it was restarted, and not paused: {restarts}");
+    ensure!(*restarts == 0, "the paused operator was restarted: {restarts}");
     Ok(())
 }
 
@@ -209,7 +209,10 @@ fn check_namespaced_rbac(ctx: &mut TestContext<'_>) -> Result<()> {
         let output = env.kubectl(&["auth", "can-i", verb, resource, "-n", namespace, &impersonate]);
         output.is_ok_and(|output| output.trim() == "yes")
     };
-    ensure!(can("patch", "topics.klamm.io", ctx.namespace()), "it may not do its work");
+    ensure!(
+        can("patch", "topics.klamm.io", ctx.namespace()),
+        "the operator lacks permissions in its own namespace"
+    );
     for (verb, resource) in [
         ("list", "topics.klamm.io"),
         ("get", "pods"),
@@ -218,11 +221,14 @@ fn check_namespaced_rbac(ctx: &mut TestContext<'_>) -> Result<()> {
         ("list", "nodes"),
         ("list", "namespaces"),
     ] {
-        ensure!(!can(verb, resource, "default"), "it may {verb} {resource} elsewhere");
+        ensure!(
+            !can(verb, resource, "default"),
+            "the operator can {verb} {resource} in another namespace"
+        );
     }
     let roles = env.json(&["get", "clusterrolebindings", "-l", "app.kubernetes.io/name=klamm"])?;
     let has_no_bindings = roles["items"].as_array().is_some_and(Vec::is_empty);
-    ensure!(has_no_bindings, "it has rights in the whole cluster: {roles}");
+    ensure!(has_no_bindings, "the operator has cluster-wide permissions: {roles}");
     set_up(ctx)
 }
 
@@ -238,7 +244,7 @@ fn reinstall(ctx: &mut TestContext<'_>) -> Result<()> {
     ctx.wait_for_ready("cluster.klamm.io", "demo", "True", SHORT_TIMEOUT)?;
     let after = ctx.pod_uids("demo")?;
     ensure!(after == before, "brokers were restarted: {before:?}, {after:?}");
-    wait_until("the topic is held again", SHORT_TIMEOUT, || {
+    wait_until("the Topic has its finalizer again", SHORT_TIMEOUT, || {
         let orders = ctx.get("topic.klamm.io", "orders")?;
         Ok(orders["metadata"]["finalizers"].as_array().filter(|it| !it.is_empty()).map(drop))
     })
@@ -250,7 +256,10 @@ fn check_without_operator(ctx: &TestContext<'_>, before: &[(String, String)]) ->
     }
     let operators =
         ctx.env().json(&["-n", OPERATOR_NAMESPACE, "get", "pods", "-l", OPERATOR_SELECTOR])?;
-    ensure!(operators["items"].as_array().is_some_and(Vec::is_empty), "it still runs: {operators}");
+    ensure!(
+        operators["items"].as_array().is_some_and(Vec::is_empty),
+        "the operator is still running: {operators}"
+    );
     let file = tempfile::NamedTempFile::new()?;
     std::fs::write(file.path(), "without an operator\n")?;
     klamm(ctx, &["produce", "orders", "--file", &file.path().display().to_string()])?;
@@ -259,7 +268,11 @@ fn check_without_operator(ctx: &TestContext<'_>, before: &[(String, String)]) ->
     let orders = ctx.get("topic.klamm.io", "orders")?;
     let has_finalizer =
         orders["metadata"]["finalizers"].as_array().is_some_and(|it| !it.is_empty());
-    ensure!(!has_finalizer, "nobody is left who lets the topic go: {}", orders["metadata"]);
+    ensure!(
+        !has_finalizer,
+        "the Topic has a finalizer that no operator will remove: {}",
+        orders["metadata"]
+    );
     let current = ctx.pod_uids("demo")?;
     ensure!(current == before, "brokers were restarted: {before:?}, {current:?}");
     Ok(())
@@ -298,7 +311,7 @@ fn check_installation_methods(ctx: &TestContext<'_>, before: &[(String, String)]
     env.kubectl(&["apply", "--server-side", "--force-conflicts", "-k", manifests])?;
     check("by-kubectl").context("installed by kubectl")?;
     env.install_operator(&["--take-ownership"])?;
-    check("by-helm").context("installed by Helm, over kubectl's")?;
+    check("by-helm").context("installed by Helm over the kubectl installation")?;
     env.uninstall_operator()?;
     let chart = concat!(env!("CARGO_MANIFEST_DIR"), "/../charts/klamm-operator");
     let other = [
@@ -348,7 +361,7 @@ fn deletion_protection(ctx: &mut TestContext<'_>) -> Result<()> {
     let error = result.err().map(|error| format!("{error:#}")).unwrap_or_default();
     ensure!(
         error.contains("klamm.io/deletion=allowed"),
-        "it was deleted, or nothing was said: {error:?}"
+        "the CRD deletion was not rejected with a hint: {error:?}"
     );
     Ok(())
 }

@@ -14,7 +14,7 @@ use super::{brokers, cluster, klamm, topic, wait_until_healthy};
 pub(super) const ALL: &[Scenario] = &[
     Scenario {
         number: 7,
-        name: "a topic gets two replicas and three again, and no client notices",
+        name: "a topic changes to two replicas and back to three without disrupting clients",
         time_limit: Duration::from_secs(240),
         is_smoke: false,
         needs_testbed: true,
@@ -22,7 +22,7 @@ pub(super) const ALL: &[Scenario] = &[
     },
     Scenario {
         number: 22,
-        name: "three brokers become five, and the new ones get their share, no faster than a throttle lets them",
+        name: "scaling from three to five brokers rebalances replicas within the throttle",
         time_limit: Duration::from_secs(300),
         is_smoke: false,
         needs_testbed: true,
@@ -30,7 +30,7 @@ pub(super) const ALL: &[Scenario] = &[
     },
     Scenario {
         number: 23,
-        name: "five brokers become three while topics are made: nothing is lost, their volumes go",
+        name: "scaling from five to three brokers while topics are created loses nothing and deletes the unused volumes",
         time_limit: Duration::from_secs(400),
         is_smoke: false,
         needs_testbed: true,
@@ -38,7 +38,7 @@ pub(super) const ALL: &[Scenario] = &[
     },
     Scenario {
         number: 24,
-        name: "five brokers that were to be three are five after all, and none of them went",
+        name: "a scale-down from five to three brokers is cancelled, and no broker is removed",
         time_limit: Duration::from_secs(300),
         is_smoke: false,
         needs_testbed: true,
@@ -46,7 +46,7 @@ pub(super) const ALL: &[Scenario] = &[
     },
     Scenario {
         number: 25,
-        name: "fewer brokers than a topic has replicas are refused, and nothing is moved",
+        name: "scaling below a topic's replication factor is rejected, and nothing is moved",
         time_limit: Duration::from_secs(180),
         is_smoke: false,
         needs_testbed: false,
@@ -62,7 +62,7 @@ pub(super) const ALL: &[Scenario] = &[
     },
     Scenario {
         number: 55,
-        name: "a broker leaves, its volume is kept, and it comes back on it",
+        name: "a removed broker's volume is retained, and reused when the broker is added again",
         time_limit: Duration::from_secs(180),
         is_smoke: false,
         needs_testbed: true,
@@ -70,7 +70,7 @@ pub(super) const ALL: &[Scenario] = &[
     },
     Scenario {
         number: 45,
-        name: "a cluster hibernates, and is there again with all that it had",
+        name: "a cluster hibernates, and resumes with all its data",
         time_limit: Duration::from_secs(300),
         is_smoke: false,
         needs_testbed: false,
@@ -78,7 +78,7 @@ pub(super) const ALL: &[Scenario] = &[
     },
     Scenario {
         number: 63,
-        name: "the pool whose brokers vote is taken away: the other one has the votes, and nothing is lost",
+        name: "the node pool with the voters is removed: the other pool takes over the quorum, and nothing is lost",
         time_limit: Duration::from_secs(400),
         is_smoke: false,
         needs_testbed: true,
@@ -141,7 +141,7 @@ pub(super) fn replica_counts(ctx: &TestContext<'_>) -> Result<Vec<(i64, i64)>> {
 /// Waits until the Cluster is available and reconciled with `pods` pods.
 pub(super) fn wait_until_stable(ctx: &TestContext<'_>, pods: usize) -> Result<Duration> {
     let started_at = Instant::now();
-    wait_until(&format!("{pods} brokers are at rest"), REASSIGN_TIMEOUT, || {
+    wait_until(&format!("the Cluster is stable with {pods} brokers"), REASSIGN_TIMEOUT, || {
         let ready = ctx.condition(KIND, "demo", "Ready")?;
         let reconciling = ctx.condition(KIND, "demo", "Reconciling")?;
         let is_done = ctx.pod_uids("demo")?.len() == pods && reconciling.is_empty();
@@ -159,7 +159,7 @@ fn change_replication_factor(ctx: &mut TestContext<'_>) -> Result<()> {
     for count in [2, 3] {
         let patch = format!("{{\"spec\":{{\"replicas\":{count}}}}}");
         ctx.kubectl(&["patch", "topic.klamm.io", TOPIC, "--type=merge", "-p", &patch])?;
-        wait_until(&format!("it has {count} replicas"), REASSIGN_TIMEOUT, || {
+        wait_until(&format!("the topic has {count} replicas"), REASSIGN_TIMEOUT, || {
             let all = isrs(ctx, TOPIC)?;
             Ok((!all.is_empty() && all.iter().all(|it| it.len() == count)).then_some(()))
         })?;
@@ -175,7 +175,7 @@ fn scale_up(ctx: &mut TestContext<'_>) -> Result<()> {
     set_broker_count(ctx, 5)?;
     let started_at = Instant::now();
     let mut fastest: f64 = 0.0;
-    wait_until("the new brokers have their share", REASSIGN_TIMEOUT, || {
+    wait_until("the new brokers have enough replicas", REASSIGN_TIMEOUT, || {
         let all = isrs(ctx, BALLAST).unwrap_or_default();
         let counts = [3, 4].map(|id| all.iter().filter(|it| it.contains(&id.into())).count());
         // A throttle holds only on average, because the first fetch response is sent in full.
@@ -192,7 +192,7 @@ fn scale_up(ctx: &mut TestContext<'_>) -> Result<()> {
     let after = ctx.pod_uids("demo")?;
     ensure!(
         before.iter().all(|pod| after.contains(pod)),
-        "somebody was restarted: {before:?}, {after:?}"
+        "a broker was restarted: {before:?}, {after:?}"
     );
     workload.finish_within(ctx, PAUSE_MAX)
 }
@@ -224,7 +224,7 @@ fn wait_for_three_brokers(ctx: &TestContext<'_>) -> Result<Duration> {
     let elapsed = wait_until_stable(ctx, 3)?;
     let ids: Vec<i64> = replica_counts(ctx)?.into_iter().map(|(id, _)| id).collect();
     ensure!(ids == [0, 1, 2], "{ids:?} are registered");
-    wait_until("the volumes of those that left are gone", SHORT_TIMEOUT, || {
+    wait_until("the volumes of the removed brokers are deleted", SHORT_TIMEOUT, || {
         let output = ctx.kubectl(&["get", "pvc", "-o", "name"])?;
         Ok((output.lines().count() == 3).then_some(()))
     })?;
@@ -244,7 +244,7 @@ fn cancel_scale_down(ctx: &mut TestContext<'_>) -> Result<()> {
 /// Scales back to five brokers once the last ones have started to drain. All pods of `before` must
 /// remain.
 fn cancel(ctx: &TestContext<'_>, before: &[(String, String)]) -> Result<()> {
-    wait_until("they have given some replicas away", REASSIGN_TIMEOUT, || {
+    wait_until("the leaving brokers are partly drained", REASSIGN_TIMEOUT, || {
         let counts: Vec<i64> =
             replica_counts(ctx).unwrap_or_default().iter().map(|it| it.1).collect();
         let object = ctx.get(KIND, "demo")?;
@@ -254,7 +254,7 @@ fn cancel(ctx: &TestContext<'_>, before: &[(String, String)]) -> Result<()> {
         Ok((is_uneven && brokers.any(|it| it["state"] == "Leaving")).then_some(()))
     })?;
     set_broker_count(ctx, 5)?;
-    wait_until("all of them take more, and have equal shares", REASSIGN_TIMEOUT, || {
+    wait_until("all brokers are uncordoned and balanced", REASSIGN_TIMEOUT, || {
         let all = brokers(ctx).unwrap_or_default();
         let uncordoned = all.iter().filter(|it| it["cordoned"] == false);
         let counts: Vec<i64> = uncordoned.filter_map(|it| it["replicas"].as_i64()).collect();
@@ -268,7 +268,7 @@ fn cancel(ctx: &TestContext<'_>, before: &[(String, String)]) -> Result<()> {
     ensure!(!events.iter().any(|it| it.starts_with("ScaleDownRefused")), "{events:#?}");
     wait_until_stable(ctx, 5)?;
     let after = ctx.pod_uids("demo")?;
-    ensure!(before == after, "somebody went: {before:?}, {after:?}");
+    ensure!(before == after, "a broker was removed or restarted: {before:?}, {after:?}");
     Ok(())
 }
 
@@ -281,14 +281,14 @@ fn reject_scale_down(ctx: &mut TestContext<'_>) -> Result<()> {
     std::thread::sleep(Duration::from_secs(10));
     ensure!(
         ctx.pod_uids("demo")? == before && replica_counts(ctx)? == counts,
-        "something was moved"
+        "a pod or replica changed"
     );
     set_broker_count(ctx, 3)?;
     ctx.wait_for_ready(KIND, "demo", "True Available", SHORT_TIMEOUT).map(drop)
 }
 
 fn wait_until_rejected(ctx: &TestContext<'_>) -> Result<()> {
-    wait_until("it is refused", SHORT_TIMEOUT, || {
+    wait_until("the scale-down is rejected", SHORT_TIMEOUT, || {
         let stalled = ctx.condition(KIND, "demo", "Stalled")?;
         Ok((stalled == "True ScaleDownRefused").then_some(()))
     })
@@ -302,9 +302,9 @@ fn reuse_retained_volume(ctx: &mut TestContext<'_>) -> Result<()> {
     let workload = Workload::start(ctx)?;
     set_broker_count(ctx, 3)?;
     wait_until_stable(ctx, 3)?;
-    ensure!(requested_sizes(ctx)?.len() == 4, "its volume is gone");
+    ensure!(requested_sizes(ctx)?.len() == 4, "the retained volume was deleted");
     set_broker_count(ctx, 4)?;
-    wait_until("it has its share", REASSIGN_TIMEOUT, || {
+    wait_until("the added broker has replicas", REASSIGN_TIMEOUT, || {
         let counts = replica_counts(ctx).unwrap_or_default();
         Ok((counts.len() == 4 && counts.iter().all(|(_, replicas)| *replicas > 0)).then_some(()))
     })?;
@@ -355,19 +355,19 @@ fn resize_volumes(ctx: &mut TestContext<'_>) -> Result<()> {
         ctx.kubectl(&["patch", KIND, "demo", "--type=merge", "-p", &patch])
     };
     size("2Gi")?;
-    wait_until("each claim asks for more", SHORT_TIMEOUT, || {
+    wait_until("every claim requests the new size", SHORT_TIMEOUT, || {
         Ok((requested_sizes(ctx)? == ["2Gi"; 3]).then_some(()))
     })?;
     // Imitate another tool that expands volumes.
     let grown = "{\"spec\":{\"resources\":{\"requests\":{\"storage\":\"3Gi\"}}}}";
     ctx.kubectl(&["patch", "pvc", "data-demo-1", "-p", grown])?;
-    ensure!(size("1Gi").is_err(), "it was let shrink");
+    ensure!(size("1Gi").is_err(), "shrinking the volumes was accepted");
     // Give the operator time to shrink the larger claim or restart a broker. It must do neither.
     std::thread::sleep(Duration::from_secs(10));
     let current = requested_sizes(ctx)?;
     ensure!(current == ["2Gi", "3Gi", "2Gi"], "{current:?}");
     ctx.wait_for_ready(KIND, "demo", "True Available", SHORT_TIMEOUT)?;
-    ensure!(ctx.pod_uids("demo")? == before, "somebody was restarted");
+    ensure!(ctx.pod_uids("demo")? == before, "a broker was restarted");
     workload.finish_within(ctx, PAUSE_MAX)
 }
 
@@ -395,10 +395,13 @@ fn hibernate(ctx: &mut TestContext<'_>) -> Result<()> {
     set_hibernated(false)?;
     let elapsed = ctx.wait_for_ready(KIND, "demo", "True", READY_TIMEOUT)?;
     ctx.record("resumed_s", elapsed.as_secs_f64());
-    ensure!(elapsed <= Duration::from_secs(30), "it took {elapsed:?}");
+    ensure!(elapsed <= Duration::from_secs(30), "too slow: {elapsed:?}");
     let read = klamm(ctx, &["consume", TOPIC, "--exit-at-end"])?;
     ensure!(read == "in autumn\nbefore the winter\n", "{read:?}");
     let read = klamm(ctx, &group_consume)?;
-    ensure!(read == "before the winter\n", "the group did not go on where it was: {read:?}");
+    ensure!(
+        read == "before the winter\n",
+        "the group did not resume at its committed offset: {read:?}"
+    );
     Ok(())
 }

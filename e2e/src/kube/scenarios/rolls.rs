@@ -13,7 +13,7 @@ use super::{active_controller, topic};
 pub(super) const ALL: &[Scenario] = &[
     Scenario {
         number: 16,
-        name: "a changed setting restarts three brokers one after the other, and no client notices",
+        name: "a changed setting restarts three brokers in turn without disrupting clients",
         time_limit: Duration::from_secs(900),
         is_smoke: false,
         needs_testbed: true,
@@ -21,7 +21,7 @@ pub(super) const ALL: &[Scenario] = &[
     },
     Scenario {
         number: 19,
-        name: "a setting that is refused restarts nobody, an image that does not exist one, and mending the spec heals",
+        name: "an invalid setting restarts no broker, a missing image only one, and correcting the spec recovers",
         time_limit: Duration::from_secs(300),
         is_smoke: false,
         needs_testbed: true,
@@ -29,7 +29,7 @@ pub(super) const ALL: &[Scenario] = &[
     },
     Scenario {
         number: 20,
-        name: "topics with no replica to spare hold no roll up, and a warning names their partitions",
+        name: "topics without a spare replica do not block a roll, and a warning names their partitions",
         time_limit: Duration::from_secs(180),
         is_smoke: false,
         needs_testbed: true,
@@ -104,7 +104,10 @@ fn repeated_rolls(ctx: &mut TestContext<'_>) -> Result<()> {
         let elapsed = wait_until_rolled(ctx, &before).with_context(|| format!("roll {roll}"))?;
         let by_age = ["get", "pods", "--sort-by=.metadata.creationTimestamp", "-o", "name"];
         let pods = ctx.kubectl(&by_age)?;
-        ensure!(pods.trim().ends_with(&active), "{active} was active, and not the last: {pods}");
+        ensure!(
+            pods.trim().ends_with(&active),
+            "the active controller {active} was not restarted last: {pods}"
+        );
         slowest = slowest.max(elapsed);
     }
     ctx.record("slowest_roll_s", slowest.as_secs_f64());
@@ -122,16 +125,16 @@ fn invalid_specs(ctx: &mut TestContext<'_>) -> Result<()> {
     patch("{\"config\":{\"metadata.log.max.record.bytes.between.snapshots\":\"many\"}}")?;
     ctx.wait_for_ready("cluster.klamm.io", "demo", "False InvalidConfig", SHORT_TIMEOUT)?;
     std::thread::sleep(Duration::from_secs(8));
-    ensure!(ctx.pod_uids("demo")? == before, "somebody was restarted");
+    ensure!(ctx.pod_uids("demo")? == before, "a broker was restarted");
     patch("{\"config\":{\"metadata.log.max.record.bytes.between.snapshots\":null}}")?;
     ctx.wait_for_ready("cluster.klamm.io", "demo", "True", SHORT_TIMEOUT)?;
-    ensure!(ctx.pod_uids("demo")? == before, "somebody was restarted");
+    ensure!(ctx.pod_uids("demo")? == before, "a broker was restarted");
     patch("{\"image\":\"klamm:none\"}")?;
     ctx.wait_for_ready("cluster.klamm.io", "demo", "False BrokerDown", READY_TIMEOUT)?;
     std::thread::sleep(Duration::from_secs(15));
     let current = ctx.pod_uids("demo")?;
     let unchanged = before.iter().filter(|pod| current.contains(pod)).count();
-    ensure!(unchanged == 2, "{unchanged} of three were left alone: {before:?}, {current:?}");
+    ensure!(unchanged == 2, "{unchanged} of three pods are unchanged: {before:?}, {current:?}");
     patch("{\"image\":null}")?;
     wait_until_recovered(ctx)?;
     let before = ctx.pod_uids("demo")?;
@@ -140,7 +143,7 @@ fn invalid_specs(ctx: &mut TestContext<'_>) -> Result<()> {
     std::thread::sleep(Duration::from_secs(10));
     let current = ctx.pod_uids("demo")?;
     let unchanged = before.iter().filter(|pod| current.contains(pod)).count();
-    ensure!(unchanged == 2, "{unchanged} of three were left alone: {before:?}, {current:?}");
+    ensure!(unchanged == 2, "{unchanged} of three pods are unchanged: {before:?}, {current:?}");
     patch("{\"template\":null}")?;
     wait_until_recovered(ctx)?;
     workload.finish_within(ctx, UNRESPONSIVE_PAUSE_MAX)
@@ -148,7 +151,7 @@ fn invalid_specs(ctx: &mut TestContext<'_>) -> Result<()> {
 
 fn wait_until_recovered(ctx: &TestContext<'_>) -> Result<()> {
     ctx.wait_for_ready("cluster.klamm.io", "demo", "True", READY_TIMEOUT)?;
-    wait_until("nobody is to be restarted", ROLL_TIMEOUT, || {
+    wait_until("no restart is pending", ROLL_TIMEOUT, || {
         let pending = ctx.condition("cluster.klamm.io", "demo", "RestartPending")?;
         Ok((pending.is_empty() && ready_pods(ctx)?.len() == 3).then_some(()))
     })
@@ -168,7 +171,7 @@ fn single_replica(ctx: &mut TestContext<'_>) -> Result<()> {
     ctx.record("roll_s", elapsed.as_secs_f64());
     let events = ctx.events("demo")?;
     let warning = events.iter().find(|it| it.starts_with("AcceptedRisk: "));
-    let warning = warning.with_context(|| format!("nobody is warned: {events:#?}"))?;
+    let warning = warning.with_context(|| format!("no warning Event: {events:#?}"))?;
     let mentions = |topic: &str| warning.contains(&format!(" {topic}-"));
     ensure!(mentions("alone") && mentions("tight") && !mentions(workload::TOPIC), "{warning}");
     workload.finish_within(ctx, PAUSE_MAX)

@@ -14,7 +14,7 @@ use crate::cache::run;
 
 pub(super) const ALL: &[Scenario] = &[Scenario {
     number: 60,
-    name: "whoever does what the pages on operating say comes to what they say",
+    name: "the commands on the operations pages work as documented",
     time_limit: Duration::from_secs(900),
     is_smoke: false,
     needs_testbed: true,
@@ -111,7 +111,7 @@ fn run_runbooks(stage: &mut TestContext<'_>) -> Result<()> {
         session.run_page("restart.md", &[])?;
         wait_until_healthy(stage, 3)?;
         let current = stage.pod_uids("demo")?;
-        ensure!(before.iter().all(|pod| !current.contains(pod)), "somebody was not restarted");
+        ensure!(before.iter().all(|pod| !current.contains(pod)), "a broker was not restarted");
         session.run_page("drain.md", &[("NODE", "n2")])?;
         wait_until_healthy(stage, 3)?;
         session.run_page("replace-a-disk.md", &[])?;
@@ -136,9 +136,11 @@ fn lose_node(stage: &TestContext<'_>, session: &KubectlSession<'_>) -> Result<()
     let node = format!("n{node_number}");
     stage.env().run_testbed(&["node", &node_number, "cut"])?;
     let result = session.run_page("node-failure.md", &[("NODE", &node)]).and_then(|()| {
-        super::super::context::wait_until("its broker runs elsewhere", READY_TIMEOUT * 2, || {
-            Ok(pod_nodes(stage)?.get(&pod).filter(|it| **it != node_number).map(drop))
-        })?;
+        super::super::context::wait_until(
+            "the broker runs on another node",
+            READY_TIMEOUT * 2,
+            || Ok(pod_nodes(stage)?.get(&pod).filter(|it| **it != node_number).map(drop)),
+        )?;
         wait_until_healthy(stage, 3)
     });
     stage.env().run_testbed(&["node", &node_number, "boot"])?;

@@ -15,7 +15,7 @@ use crate::process::{memory_bytes, wait_until_every};
 pub(super) const ALL: &[Scenario] = &[
     Scenario {
         number: 12,
-        name: "a thousand topics by thirty-two requests at once are ready in twenty seconds",
+        name: "a thousand topics, created with 32 concurrent requests, are ready in twenty seconds",
         time_limit: Duration::from_secs(240),
         is_smoke: false,
         needs_testbed: true,
@@ -23,7 +23,7 @@ pub(super) const ALL: &[Scenario] = &[
     },
     Scenario {
         number: 75,
-        name: "ten thousand topics become ready, and then the operator is quiet",
+        name: "ten thousand topics become ready, and then the operator is idle",
         time_limit: Duration::from_secs(1800),
         is_smoke: false,
         needs_testbed: true,
@@ -31,7 +31,7 @@ pub(super) const ALL: &[Scenario] = &[
     },
     Scenario {
         number: 76,
-        name: "a hundred Clusters whose brokers cannot run get their objects, and say what they lack",
+        name: "a hundred Clusters with unschedulable brokers get their objects and report their state",
         time_limit: Duration::from_secs(600),
         is_smoke: false,
         needs_testbed: true,
@@ -63,7 +63,7 @@ const RECONCILES: &str = "klamm_operator_reconciles_total";
 fn thousand_topics(ctx: &mut TestContext<'_>) -> Result<()> {
     let elapsed = create_topics(ctx, 1)?;
     check_peak_memory(ctx, MEMORY_MAX)?;
-    ensure!(elapsed <= READY_LIMIT, "it took {elapsed:?}");
+    ensure!(elapsed <= READY_LIMIT, "too slow: {elapsed:?}");
     Ok(())
 }
 
@@ -82,7 +82,7 @@ fn check_topic_recreated(ctx: &mut TestContext<'_>, name: &str) -> Result<()> {
     let id = || anyhow::Ok(ctx.get("topic.klamm.io", name)?["status"]["topicId"].take());
     let (before, started_at) = (id()?, Instant::now());
     klamm(ctx, &["topic", "delete", name])?;
-    wait_until("it is there again", READY_LIMIT, || {
+    wait_until("the topic is recreated", READY_LIMIT, || {
         Ok(Some(id()?).filter(|it| it.is_string() && *it != before))
     })?;
     ctx.record("made_again_s", started_at.elapsed().as_secs_f64());
@@ -102,19 +102,24 @@ fn hundred_clusters(ctx: &mut TestContext<'_>) -> Result<()> {
         );
         anyhow::Ok(items(ctx, &url)?.len())
     };
-    wait_until_every(Duration::from_secs(2), "all have their objects", WAIT_TIMEOUT, || {
-        let is_complete = count("apis/apps/v1", "statefulsets")? == CLUSTERS
-            && count("apis/policy/v1", "poddisruptionbudgets")? == CLUSTERS
-            && count("api/v1", "services")? >= 2 * CLUSTERS
-            && count_by_ready(ctx, "clusters", "reason", "Creating")? == CLUSTERS;
-        Ok(is_complete.then_some(()))
-    })?;
+    wait_until_every(
+        Duration::from_secs(2),
+        "all Clusters have their objects",
+        WAIT_TIMEOUT,
+        || {
+            let is_complete = count("apis/apps/v1", "statefulsets")? == CLUSTERS
+                && count("apis/policy/v1", "poddisruptionbudgets")? == CLUSTERS
+                && count("api/v1", "services")? >= 2 * CLUSTERS
+                && count_by_ready(ctx, "clusters", "reason", "Creating")? == CLUSTERS;
+            Ok(is_complete.then_some(()))
+        },
+    )?;
     let applied = started_at.elapsed();
     // Kubernetes creates about twenty pods per second, and the operator reports each in the status.
     let mut before = 0;
     wait_until_every(
         Duration::from_secs(20),
-        "all pods wait, and that is told",
+        "all pods exist and the statuses are stable",
         2 * WAIT_TIMEOUT,
         || {
             let write_count = operator_writes(ctx)?.len();
@@ -127,7 +132,7 @@ fn hundred_clusters(ctx: &mut TestContext<'_>) -> Result<()> {
     check_peak_memory(ctx, MEMORY_MAX)?;
     delete_all(ctx, "clusters")?;
     let pods = format!("/api/v1/namespaces/{}/pods?limit=1", ctx.namespace());
-    wait_until_every(Duration::from_secs(2), "their pods are gone", WAIT_TIMEOUT, || {
+    wait_until_every(Duration::from_secs(2), "all pods are gone", WAIT_TIMEOUT, || {
         Ok(items(ctx, &pods)?.is_empty().then_some(()))
     })
 }
@@ -198,16 +203,16 @@ fn check_idle(ctx: &mut TestContext<'_>, holder: &str) -> Result<()> {
     ensure!(restarts == "0", "the operator was restarted {restarts} times");
     let log = ctx.env().kubectl(&["-n", OPERATOR_NAMESPACE, "logs", holder])?;
     let terms = log.matches("acquired the leader lease").count();
-    ensure!(terms == 1, "the operator began to lead {terms} times");
+    ensure!(terms == 1, "the operator became the leader {terms} times");
     ctx.record("requests", requests);
     ctx.record("quiet_requests", requests_after - requests);
     ctx.record("quiet_looks", reconciles_after - reconciles);
     ctx.record("quiet_cpu_s", cpu_s_after - cpu_s);
-    ensure!(cpu_s_after - cpu_s <= IDLE_CPU_SECONDS_MAX, "it is busy with nothing");
+    ensure!(cpu_s_after - cpu_s <= IDLE_CPU_SECONDS_MAX, "the idle operator uses too much CPU");
     let new_writes = operator_writes(ctx)?.split_off(write_count);
     ensure!(
         new_writes.is_empty(),
-        "it has written {} times more, first {:?}",
+        "the idle operator made {} writes, first {:?}",
         new_writes.len(),
         new_writes.first()
     );
@@ -217,7 +222,7 @@ fn check_idle(ctx: &mut TestContext<'_>, holder: &str) -> Result<()> {
 fn check_peak_memory(ctx: &mut TestContext<'_>, bytes: u64) -> Result<()> {
     let peak = memory_bytes(ctx.pid(OPERATOR_NAMESPACE, &ctx.lease_holder()?)?, "VmHWM")?;
     ctx.record("operator_bytes", peak as f64);
-    ensure!(peak <= bytes, "the operator took {peak} bytes");
+    ensure!(peak <= bytes, "the operator's peak memory was {peak} bytes");
     Ok(())
 }
 
@@ -251,12 +256,15 @@ fn for_each_concurrently<T: Sync>(all: &[T], send: impl Fn(&T) -> Result<()> + S
 fn delete_all(ctx: &mut TestContext<'_>, kind: &str) -> Result<()> {
     let (started_at, api, path) = (Instant::now(), ctx.api(), path(ctx, kind));
     for_each_concurrently(&items(ctx, &path)?, |resource| {
-        let name = resource["metadata"]["name"].as_str().context("it has a name")?;
+        let name = resource["metadata"]["name"].as_str().context("a resource has a name")?;
         api.delete(&format!("{path}/{name}"))
     })?;
-    wait_until_every(Duration::from_secs(2), "all are gone", 5 * WAIT_TIMEOUT, || {
-        Ok(items(ctx, &format!("{path}?limit=1"))?.is_empty().then_some(()))
-    })?;
+    wait_until_every(
+        Duration::from_secs(2),
+        "all resources are deleted",
+        5 * WAIT_TIMEOUT,
+        || Ok(items(ctx, &format!("{path}?limit=1"))?.is_empty().then_some(())),
+    )?;
     ctx.record("deleted_s", started_at.elapsed().as_secs_f64());
     Ok(())
 }

@@ -15,7 +15,7 @@ use crate::process::memory_bytes;
 
 pub(super) const ALL: &[Scenario] = &[Scenario {
     number: 48,
-    name: "an hour of kills, rolls, other sizes and resets: nothing is lost, and nobody takes more and more memory",
+    name: "an hour of kills, rolls, scaling and resets loses no records and leaks no memory",
     time_limit: Duration::from_secs(5400),
     is_smoke: false,
     needs_testbed: true,
@@ -76,7 +76,7 @@ fn soak(ctx: &mut TestContext<'_>) -> Result<()> {
         let mean = |window: &[Memory]| window.iter().map(field).sum::<f64>() / window.len() as f64;
         let (first, last) = (mean(&samples[..third]), mean(&samples[samples.len() - third..]));
         ctx.record(&format!("{name}_bytes"), last);
-        ensure!(last <= first * MEMORY_GROWTH_MAX, "a {name} took {first} bytes, and later {last}");
+        ensure!(last <= first * MEMORY_GROWTH_MAX, "the {name} grew from {first} to {last} bytes");
     }
     workload.finish_within(ctx, PAUSE_MAX)
 }
@@ -96,11 +96,11 @@ fn run_round(ctx: &TestContext<'_>, round: usize) -> Result<&'static str> {
             let before = ctx.pod_uids("demo")?;
             change_static_config(ctx, 4_000_000 + round)?;
             wait_until_rolled(ctx, &before)?;
-            "all were restarted"
+            "all brokers were restarted"
         }
         2 => {
             scale(4)?;
-            "a fourth broker came"
+            "a fourth broker was added"
         }
         3 => {
             ctx.kill_operator()?;
@@ -108,7 +108,7 @@ fn run_round(ctx: &TestContext<'_>, round: usize) -> Result<&'static str> {
         }
         4 => {
             scale(3)?;
-            "the fourth broker left"
+            "the fourth broker was removed"
         }
         5 => {
             let pod = active_controller(ctx)?;
@@ -130,7 +130,7 @@ fn reset(ctx: &TestContext<'_>, round: usize) -> Result<()> {
         "apiVersion: klamm.io/v1alpha1\nkind: ConsumerGroup\nmetadata: {{name: {GROUP}}}\nspec: {{clusterRef: {{name: \
          demo}}, reset: {{token: round-{round}, to: {{position: Earliest}}}}}}\n"
     ))?;
-    wait_until("the reset is carried out", SHORT_TIMEOUT, || {
+    wait_until("the reset is complete", SHORT_TIMEOUT, || {
         let last = ctx.get("consumergroup.klamm.io", GROUP)?["status"]["lastReset"].clone();
         let is_done = last["token"] == *format!("round-{round}") && last["phase"] == "Complete";
         Ok(is_done.then_some(()))

@@ -12,7 +12,7 @@ use super::{cluster, klamm, topic};
 pub(super) const ALL: &[Scenario] = &[
     Scenario {
         number: 5,
-        name: "a topic is created, grows, and is not let shrink",
+        name: "a topic is created and gains partitions, and a decrease is rejected",
         time_limit: Duration::from_secs(60),
         is_smoke: true,
         needs_testbed: false,
@@ -20,7 +20,7 @@ pub(super) const ALL: &[Scenario] = &[
     },
     Scenario {
         number: 6,
-        name: "a setting that somebody else changes is put right, and told",
+        name: "an externally changed setting is corrected and reported",
         time_limit: Duration::from_secs(60),
         is_smoke: false,
         needs_testbed: false,
@@ -28,7 +28,7 @@ pub(super) const ALL: &[Scenario] = &[
     },
     Scenario {
         number: 8,
-        name: "a topic that exists is adopted, and one with more partitions is left alone",
+        name: "an existing topic is adopted, and one with more partitions is left unchanged",
         time_limit: Duration::from_secs(60),
         is_smoke: false,
         needs_testbed: false,
@@ -44,7 +44,7 @@ pub(super) const ALL: &[Scenario] = &[
     },
     Scenario {
         number: 10,
-        name: "a topic goes by its policy, and never waits for a Cluster that is gone",
+        name: "deletion follows the Topic's policy, and never waits for a deleted Cluster",
         time_limit: Duration::from_secs(120),
         is_smoke: true,
         needs_testbed: false,
@@ -82,7 +82,7 @@ fn add_partitions(ctx: &mut TestContext<'_>) -> Result<()> {
     let elapsed = ctx.wait_for_ready(KIND, "orders", "True", SHORT_TIMEOUT)?;
     ctx.record("created_s", elapsed.as_secs_f64());
     ctx.apply(&topic("orders", "partitions: 12"))?;
-    wait_until("it has grown", SHORT_TIMEOUT, || {
+    wait_until("the topic has more partitions", SHORT_TIMEOUT, || {
         let object = ctx.get(KIND, "orders")?;
         Ok((object["status"]["partitions"] == 12).then_some(()))
     })?;
@@ -113,14 +113,14 @@ fn correct_drift(ctx: &mut TestContext<'_>) -> Result<()> {
         ],
     )?;
     let started_at = Instant::now();
-    wait_until("it is put right", DRIFT_TIMEOUT, || {
+    wait_until("the drift is corrected", DRIFT_TIMEOUT, || {
         let object = ctx.get(KIND, "orders")?;
         Ok((object["status"]["drift"]["count"] == 1).then_some(()))
     })?;
     ctx.record("put_right_s", started_at.elapsed().as_secs_f64());
     let events = ctx.events("orders")?;
     ensure!(events.iter().any(|it| it.starts_with("DriftCorrected")), "{events:?}");
-    let object = describe(ctx, "orders")?.context("the topic is there")?.to_string();
+    let object = describe(ctx, "orders")?.context("the topic does not exist")?.to_string();
     ensure!(object.contains("1048576") && object.contains("1000000"), "{object}");
     Ok(())
 }
@@ -142,7 +142,10 @@ fn conflict(ctx: &mut TestContext<'_>) -> Result<()> {
     ctx.apply(&topic("second", "topicName: orders, partitions: 3"))?;
     ctx.wait_for_ready(KIND, "second", "False Conflict", SHORT_TIMEOUT)?;
     ctx.kubectl(&["delete", KIND, "second", "--timeout=10s"])?;
-    ensure!(describe(ctx, "orders")?.is_some(), "the loser deleted the topic");
+    ensure!(
+        describe(ctx, "orders")?.is_some(),
+        "deleting the conflicting resource deleted the topic"
+    );
     let id = ctx.get(KIND, "first")?["status"]["topicId"].take();
     ctx.apply(&topic("renamed", "topicName: orders, partitions: 3"))?;
     ctx.kubectl(&["delete", KIND, "first", "--timeout=10s"])?;
@@ -182,13 +185,21 @@ fn check_deletion_waits(ctx: &TestContext<'_>) -> Result<()> {
     let result = (|| {
         ctx.kubectl(&["delete", KIND, "waits", "--wait=false"])?;
         std::thread::sleep(SHORT_TIMEOUT);
-        let object = ctx.get(KIND, "waits").context("it was let go, and its topic is there")?;
-        ensure!(object["metadata"]["deletionTimestamp"].is_string(), "it is not being deleted");
+        let object = ctx
+            .get(KIND, "waits")
+            .context("the finalizer was removed before the topic was deleted")?;
+        ensure!(
+            object["metadata"]["deletionTimestamp"].is_string(),
+            "the Topic is not being deleted"
+        );
         Ok(())
     })();
     ctx.signal("demo-0", "CONT")?;
     result?;
     ctx.kubectl(&["wait", "--for=delete", &format!("{KIND}/waits"), "--timeout=45s"])?;
-    ensure!(describe(ctx, "waits")?.is_none(), "it was let go, and its topic is there");
+    ensure!(
+        describe(ctx, "waits")?.is_none(),
+        "the finalizer was removed before the topic was deleted"
+    );
     Ok(())
 }

@@ -50,7 +50,7 @@ pub(super) fn from_release(
 ) -> Result<()> {
     let (env, release) = (ctx.env(), build_release(commit)?);
     let image = release.join("klamm.tar");
-    env.run_testbed(&["load", image.to_str().context("the archive's path is not text")?])?;
+    env.run_testbed(&["load", image.to_str().context("the archive's path is not UTF-8")?])?;
     let installed =
         env.install_charts(&release.join("charts"), &["--set", &format!("image.tag={commit}")]);
     let result = installed.and_then(|()| run(ctx));
@@ -64,7 +64,7 @@ fn documented_steps() -> Result<[String; 4]> {
     let replacements =
         [("klamm:0.1.0", previous.as_str()), ("--reset-then-reuse-values", "--reset-values")];
     let steps = commands("upgrade.md", &replacements)?;
-    steps.try_into().map_err(|steps| anyhow!("the page has other steps: {steps:#?}"))
+    steps.try_into().map_err(|steps| anyhow!("the page has unexpected steps: {steps:#?}"))
 }
 
 /// Installs this version's operator, and returns the broker image that it offers.
@@ -136,9 +136,9 @@ fn upgrade_only_the_operator(ctx: &TestContext<'_>) -> Result<String> {
     let offered = upgrade_operator(ctx)?;
     sleep(RECONCILE_TIME);
     let after = state()?;
-    ensure!(before == after, "something changed: {before:#?}, {after:#?}");
+    ensure!(before == after, "pods or specs changed: {before:#?}, {after:#?}");
     let pending = ctx.condition(KIND, "demo", "RestartPending")?;
-    ensure!(pending.is_empty(), "brokers are to be restarted: {pending}");
+    ensure!(pending.is_empty(), "a broker restart is pending: {pending}");
     ctx.wait_for_ready(KIND, "demo", "True Available", SHORT_TIMEOUT)?;
     Ok(offered)
 }
@@ -167,8 +167,8 @@ fn upgrade_brokers(
         wait_until_rolled(ctx, &pods).with_context(|| next.to_owned())?;
         let images =
             ctx.kubectl(&["get", "pods", "-o", "jsonpath={.items[*].spec.containers[0].image}"])?;
-        ensure!(images.split(' ').all(|it| it == next), "not all run {next}: {images}");
-        ensure!(finalized(&levels(ctx)?)? == before, "nobody has ended the upgrade");
+        ensure!(images.split(' ').all(|it| it == next), "not all pods run {next}: {images}");
+        ensure!(finalized(&levels(ctx)?)? == before, "the upgrade was finalized without a request");
         check(ctx).with_context(|| next.to_owned())?;
     }
     session.run(&finalize)?;

@@ -110,13 +110,17 @@ impl GroupHistory {
                             let before = commits.iter().rfind(|(at, _)| *at < assigned_at);
                             let expected = before.map_or(0, |(_, offset)| *offset);
                             if first < expected {
-                                let text =
-                                    format!("{} began at {first}, committed {expected}", subject());
+                                let text = format!(
+                                    "{} started at {first}, below the committed offset {expected}",
+                                    subject()
+                                );
                                 violations.push((Violation::CommitBack, text));
                             }
                             if first > *position {
-                                let text =
-                                    format!("{} began at {first}, read {position}", subject());
+                                let text = format!(
+                                    "{} started at {first}, beyond the group's position {position}",
+                                    subject()
+                                );
                                 violations.push((Violation::PollSkip, text));
                             }
                         }

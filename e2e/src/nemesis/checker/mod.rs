@@ -171,7 +171,7 @@ impl Checker {
             (_, HistoryEvent::Loss { partition, detail }) => {
                 self.report_violation(
                     Violation::Lost,
-                    format!("partition {partition}: a client says: {detail}"),
+                    format!("partition {partition}: a client reports: {detail}"),
                 );
             }
             _ => {}

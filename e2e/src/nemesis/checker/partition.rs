@@ -129,7 +129,10 @@ impl PartitionHistory {
         let position = self.readers.get(&ClientId::FinalReader).copied().unwrap_or(0);
         if self.end.is_none_or(|end| position < end) {
             // The log was not read completely, so its content is unknown.
-            violations.push((Violation::Stuck, format!("read to {position} of {:?}", self.end)));
+            violations.push((
+                Violation::Stuck,
+                format!("read up to {position}, but the end offset is {:?}", self.end),
+            ));
             return PartitionSummary { stored: 0, unknown: 0, violations };
         }
         // A record that was acknowledged or read beyond the final end is lost.
@@ -139,7 +142,7 @@ impl PartitionHistory {
                 let value = Value(value - 1);
                 violations.push((
                     Violation::Lost,
-                    format!("{value:?} at {offset}: it ends at {position}"),
+                    format!("{value:?} at {offset}, but the log ends at {position}"),
                 ));
             }
         }

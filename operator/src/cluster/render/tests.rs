@@ -15,7 +15,7 @@ fn cluster(spec: &Value) -> Cluster {
         "metadata": { "name": "demo", "namespace": "shop", "uid": "u-1" },
         "spec": spec,
     });
-    serde_json::from_value(text).expect("the test's Cluster reads")
+    serde_json::from_value(text).expect("the Cluster is valid")
 }
 
 fn default_inputs() -> RenderInputs {
@@ -40,15 +40,17 @@ fn config_hash(cluster: &Cluster, inputs: &RenderInputs) -> String {
     let objects = render(cluster, inputs).objects;
     let set = find(&objects, "StatefulSet", "demo");
     let annotations = &set["spec"]["template"]["metadata"]["annotations"];
-    annotations[SETTINGS_ANNOTATION].as_str().expect("a hash").to_owned()
+    annotations[SETTINGS_ANNOTATION].as_str().expect("the hash is set").to_owned()
 }
 
 /// A snapshot of all objects of a minimal Cluster. `KLAMM_UPDATE=1` regenerates it.
 #[test]
 fn minimal_cluster_matches_the_snapshot() {
     let objects = render(&three_brokers(), &default_inputs()).objects;
-    let text: Vec<String> =
-        objects.iter().map(|it| serde_json::to_string_pretty(it).expect("it is JSON")).collect();
+    let text: Vec<String> = objects
+        .iter()
+        .map(|it| serde_json::to_string_pretty(it).expect("the object serializes"))
+        .collect();
     expect_test::expect_file!["snapshots/three.json"].assert_eq(&(text.join("\n") + "\n"));
 }
 
@@ -59,7 +61,7 @@ fn minimal_cluster_matches_the_snapshot() {
 fn pod_template_is_identical_to_the_previous_version() {
     let objects = render(&three_brokers(), &default_inputs()).objects;
     let pod = &find(&objects, "StatefulSet", "demo")["spec"]["template"];
-    let text = serde_json::to_string_pretty(pod).expect("it is JSON") + "\n";
+    let text = serde_json::to_string_pretty(pod).expect("the object serializes") + "\n";
     assert_eq!(text, include_str!("snapshots/previous-pod.json"));
 }
 
@@ -76,9 +78,9 @@ fn each_node_has_a_valid_properties_file() {
     let objects = render(&three_brokers(), &default_inputs()).objects;
     let files = &find(&objects, "ConfigMap", "demo-brokers")["data"];
     for (id, name) in ["demo-0", "demo-1", "demo-2"].iter().enumerate() {
-        let text = files[format!("{name}.properties")].as_str().expect("a file");
-        let properties = config::properties::parse(text).expect("it parses");
-        let settings = config::Settings::resolve(properties).expect("the broker takes it");
+        let text = files[format!("{name}.properties")].as_str().expect("the file exists");
+        let properties = config::properties::parse(text).expect("the file parses");
+        let settings = config::Settings::resolve(properties).expect("the configuration is valid");
         assert_eq!(settings.broker.node_id, i32::try_from(id).unwrap_or(-1));
         assert_eq!(settings.broker.controller_quorum_voters.len(), 3);
     }
@@ -90,10 +92,14 @@ fn only_static_settings_change_the_config_hash() {
     let before = config_hash(&three_brokers(), &default_inputs());
     let formed =
         RenderInputs { is_formed: true, cluster_id: "another".to_owned(), ..default_inputs() };
-    assert_eq!(config_hash(&three_brokers(), &formed), before, "a cluster that was formed");
+    assert_eq!(
+        config_hash(&three_brokers(), &formed),
+        before,
+        "forming the cluster needs no restart"
+    );
     let mut scaled = three_brokers();
     scaled.spec.replicas = Some(5);
-    assert_eq!(config_hash(&scaled, &default_inputs()), before, "brokers that come");
+    assert_eq!(config_hash(&scaled, &default_inputs()), before, "adding brokers needs no restart");
     let hash_with = |key: &str, value: &str| {
         let mut other = three_brokers();
         other.spec.config.insert(key.to_owned(), value.to_owned());
@@ -102,12 +108,12 @@ fn only_static_settings_change_the_config_hash() {
     assert_eq!(
         hash_with("log.retention.ms", "60000"),
         before,
-        "a setting that is taken up at once"
+        "a dynamic setting needs no restart"
     );
     assert_ne!(
         hash_with("auto.create.topics.enable", "false"),
         before,
-        "one that is read at the start"
+        "a static setting needs a restart"
     );
 }
 
@@ -125,7 +131,7 @@ fn per_broker_dynamic_settings_are_in_the_properties_files() {
     assert_eq!(dynamic, [("log.cleanup.policy".to_owned(), "compact,delete".to_owned())]);
     let objects = render(&declared, &default_inputs()).objects;
     let files = &find(&objects, "ConfigMap", "demo-brokers")["data"];
-    let file = files["demo-0.properties"].as_str().expect("a file");
+    let file = files["demo-0.properties"].as_str().expect("the file exists");
     assert!(file.contains("\nfollower.replication.throttled.rate=1000000\n"), "{file}");
     assert!(!file.contains("log.cleanup.policy"), "{file}");
 }
@@ -187,12 +193,12 @@ fn ordinals_can_start_above_zero() {
     let files = &find(&objects, "ConfigMap", "demo-brokers")["data"];
     let names: Vec<&String> = files.as_object().expect("files").keys().collect();
     assert_eq!(names, ["demo-2.properties", "demo-3.properties", "demo-4.properties"]);
-    let file = files["demo-4.properties"].as_str().expect("a file");
+    let file = files["demo-4.properties"].as_str().expect("the file exists");
     assert!(file.contains("node.id=4\n") && file.contains("voters=2@demo-2."), "{file}");
     assert_eq!(
         config_hash(&shifted, &default_inputs()),
         config_hash(&three_brokers(), &default_inputs()),
-        "nobody is restarted for it"
+        "shifting ordinals needs no restart"
     );
 }
 
@@ -219,14 +225,14 @@ fn only_the_fenced_broker_gets_the_fenced_setting() {
     let objects = render(&fenced, &default_inputs()).objects;
     let files = &find(&objects, "ConfigMap", "demo-brokers")["data"];
     let is_fenced = |id: i32| {
-        let file = files[format!("demo-{id}.properties")].as_str().expect("a file");
+        let file = files[format!("demo-{id}.properties")].as_str().expect("the file exists");
         file.contains("klamm.fenced=true\n")
     };
     assert_eq!([0, 1, 2].map(is_fenced), [false, true, false]);
     assert_eq!(
         config_hash(&fenced, &default_inputs()),
         config_hash(&three_brokers(), &default_inputs()),
-        "the others stay as they are"
+        "the other brokers are not restarted"
     );
 }
 
@@ -262,13 +268,14 @@ fn stateful_set_waits_for_external_addresses() {
         let rendered = render(&external, &resolved);
         assert_eq!(rendered.pending_listeners, [""; 0]);
         let files = &find(&rendered.objects, "ConfigMap", "demo-brokers")["data"];
-        let file = files["demo-1.properties"].as_str().expect("a file");
+        let file = files["demo-1.properties"].as_str().expect("the file exists");
         assert!(file.contains(&format!("FAR://{advertised_host}:30000")), "{file}");
         // The pod substitutes its node's address.
         for address in ["10.0.0.7", "fd00::7"] {
             let pod = [("NODE_ADDRESS".to_owned(), address.to_owned())];
-            let properties = config::sources::merge(file, pod, &[]).expect("it parses");
-            let settings = config::Settings::resolve(properties).expect("the broker takes it");
+            let properties = config::sources::merge(file, pod, &[]).expect("the file parses");
+            let settings =
+                config::Settings::resolve(properties).expect("the configuration is valid");
             let advertised = settings.broker.advertised_listeners.iter().flatten();
             let listener = advertised.into_iter().find(|it| it.name == "FAR");
             let expected = if host.is_some() { "10.0.0.1" } else { address };
@@ -286,7 +293,10 @@ fn rack_sets_the_broker_rack_and_a_topology_spread() {
     let spread = &pod["topologySpreadConstraints"][0];
     assert_eq!(spread["topologyKey"], "topology.kubernetes.io/zone");
     let variables = pod["containers"][0]["env"].as_array().expect("variables");
-    let rack = variables.iter().find(|it| it["name"] == "KLAMM_BROKER_RACK").expect("the rack's");
+    let rack = variables
+        .iter()
+        .find(|it| it["name"] == "KLAMM_BROKER_RACK")
+        .expect("the rack variable is set");
     let path = &rack["valueFrom"]["fieldRef"]["fieldPath"];
     assert_eq!(path, "metadata.labels['topology.kubernetes.io/zone']");
 }
@@ -306,7 +316,10 @@ fn rendered_hash_changes_with_the_desired_object() {
     let rendered_hash = |cluster: &Cluster, inputs: &RenderInputs| {
         let objects = render(cluster, inputs).objects;
         let set = find(&objects, "StatefulSet", "demo");
-        set["metadata"]["annotations"][RENDERED_ANNOTATION].as_str().expect("a hash").to_owned()
+        set["metadata"]["annotations"][RENDERED_ANNOTATION]
+            .as_str()
+            .expect("the hash is set")
+            .to_owned()
     };
     let before = rendered_hash(&three_brokers(), &default_inputs());
     let mut other = three_brokers();
@@ -337,7 +350,7 @@ fn storage_limit_follows_each_brokers_volume() {
     let files = &find(&objects, "ConfigMap", "demo-brokers")["data"];
     for (pod, gibibytes) in [("demo-0", 10_i64), ("demo-1", 20)] {
         let limit = (gibibytes << 30) - (gibibytes << 30) / 20;
-        let file = files[format!("{pod}.properties")].as_str().expect("a file");
+        let file = files[format!("{pod}.properties")].as_str().expect("the file exists");
         assert!(file.contains(&format!("klamm.storage.limit.bytes={limit}\n")), "{file}");
     }
 }

@@ -42,7 +42,7 @@ fn metrics_report_reconciles_and_unhealthy_resources() {
         }
         assert!(page.contains("klamm_operator_reconciles_total{kind=\"Cluster\""), "{page}");
         assert!(page.contains("klamm_operator_reconcile_duration_seconds_count"), "{page}");
-        assert!(!page.contains("operator_reconcile_start_time"), "no look takes long: {page}");
+        assert!(!page.contains("operator_reconcile_start_time"), "no reconcile is slow: {page}");
     });
 }
 

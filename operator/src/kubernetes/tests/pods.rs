@@ -25,7 +25,7 @@ fn status(is_running: bool) -> Value {
 fn restart_requested(fixture: &Fixture) -> Vec<i32> {
     let is_annotated = |id: &i32| {
         let pod = fixture.server.object(WatchedKind::Pod, &format!("demo-{id}"));
-        !pod.expect("it is there")["metadata"]["annotations"]["klamm.io/restart"].is_null()
+        !pod.expect("the object exists")["metadata"]["annotations"]["klamm.io/restart"].is_null()
     };
     (0..3).filter(is_annotated).collect()
 }
@@ -36,9 +36,13 @@ fn template_changes_by_other_managers_are_kept_and_rolled_out() {
     run(async |mut fixture| {
         fixture.declare(&three_brokers());
         fixture.settle().await;
-        let mut set = fixture.server.remove(WatchedKind::StatefulSet, "demo").expect("it is there");
+        let mut set =
+            fixture.server.remove(WatchedKind::StatefulSet, "demo").expect("the object exists");
         let variables = &mut set["spec"]["template"]["spec"]["containers"][0]["env"];
-        variables.as_array_mut().expect("a list").push(json!({ "name": "ADDED", "value": "yes" }));
+        variables
+            .as_array_mut()
+            .expect("env is a list")
+            .push(json!({ "name": "ADDED", "value": "yes" }));
         set["status"] = json!({ "updateRevision": "new" });
         fixture.server.put(WatchedKind::StatefulSet, set);
         let mut old = pod("demo-1", &json!({}));
@@ -58,7 +62,8 @@ fn changes_by_a_mutating_webhook_are_not_reverted() {
         fixture.server.mirror_images();
         fixture.declare(&spec_with(json!({ "image": "klamm:1" })));
         fixture.settle().await;
-        let set = fixture.server.object(WatchedKind::StatefulSet, "demo").expect("it is there");
+        let set =
+            fixture.server.object(WatchedKind::StatefulSet, "demo").expect("the object exists");
         assert_eq!(set["spec"]["template"]["spec"]["containers"][0]["image"], "mirror/klamm:1");
         assert_eq!(fixture.condition("UpgradeAvailable"), "");
     });
@@ -74,7 +79,7 @@ fn broker_is_restarted_when_its_advertised_address_changes() {
         let assign_address = |fixture: &Fixture, id: i32, ip: &str| {
             let name = format!("demo-far-{id}");
             let mut service =
-                fixture.server.remove(WatchedKind::Service, &name).expect("it is there");
+                fixture.server.remove(WatchedKind::Service, &name).expect("the object exists");
             service["status"] = json!({ "loadBalancer": { "ingress": [{ "ip": ip }] } });
             fixture.server.put(WatchedKind::Service, service);
         };
@@ -131,7 +136,7 @@ fn fenced_broker_that_is_ready_is_restarted_again() {
             fixture.server.put(WatchedKind::Pod, pod("demo-1", &status));
             fixture.sync_cache();
             let running =
-                fixture.kubernetes.brokers(&fixture.cluster()).expect("they were asked for");
+                fixture.kubernetes.brokers(&fixture.cluster()).expect("the brokers exist");
             running.nodes[1].clone()
         };
         assert!(node(&fixture, "True").is_outdated);
@@ -149,7 +154,8 @@ fn only_the_first_or_last_pod_of_a_stateful_set_can_be_removed() {
             let result = fixture.kubernetes.remove_node(&fixture.cluster(), &node).await;
             assert_eq!(result, Ok(()));
             fixture.sync_cache();
-            let set = fixture.server.object(WatchedKind::StatefulSet, "demo").expect("it is there");
+            let set =
+                fixture.server.object(WatchedKind::StatefulSet, "demo").expect("the object exists");
             assert_eq!(set["spec"]["ordinals"]["start"], start, "{pod}");
             assert_eq!(set["spec"]["replicas"], replicas, "{pod}");
         }
@@ -161,7 +167,8 @@ fn only_the_first_or_last_pod_of_a_stateful_set_can_be_removed() {
 fn ordinal_range_with_a_gap_is_rejected_without_disruption() {
     run(async |mut fixture| {
         let pods = |fixture: &Fixture| {
-            let set = fixture.server.object(WatchedKind::StatefulSet, "demo").expect("it is there");
+            let set =
+                fixture.server.object(WatchedKind::StatefulSet, "demo").expect("the object exists");
             (set["spec"]["ordinals"]["start"].clone(), set["spec"]["replicas"].clone())
         };
         fixture.declare(&three_brokers());
@@ -185,7 +192,8 @@ fn ordinal_range_with_a_gap_is_rejected_without_disruption() {
 fn ordinal_shift_of_two_brokers_keeps_the_replication_defaults() {
     run(async |mut fixture| {
         let replicas_and_hash = |fixture: &Fixture| {
-            let set = fixture.server.object(WatchedKind::StatefulSet, "demo").expect("it is there");
+            let set =
+                fixture.server.object(WatchedKind::StatefulSet, "demo").expect("the object exists");
             let annotations = &set["spec"]["template"]["metadata"]["annotations"];
             (set["spec"]["replicas"].clone(), annotations["klamm.io/settings"].clone())
         };
@@ -229,7 +237,7 @@ fn unbound_claim_does_not_count_as_a_lost_volume() {
                 .put(WatchedKind::Pod, pod("demo-0", &json!({ "conditions": [unschedulable] })));
             fixture.sync_cache();
             let running =
-                fixture.kubernetes.brokers(&fixture.cluster()).expect("they were asked for");
+                fixture.kubernetes.brokers(&fixture.cluster()).expect("the brokers exist");
             assert_eq!(running.nodes[0].stuck_for.is_some(), is_stuck, "{message}");
         }
     });
@@ -258,7 +266,7 @@ fn pod_that_still_mounts_a_deleted_claim_is_not_restarted() {
             fixture.server.put(WatchedKind::Pod, pod);
             fixture.sync_cache();
             let running =
-                fixture.kubernetes.brokers(&fixture.cluster()).expect("they were asked for");
+                fixture.kubernetes.brokers(&fixture.cluster()).expect("the brokers exist");
             let node = &running.nodes[0];
             assert_eq!((node.is_outdated, node.is_losing_volume), (is_pending, !is_pending));
         }

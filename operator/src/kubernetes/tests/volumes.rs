@@ -23,8 +23,10 @@ fn pods_wait_for_terminating_volumes() {
         assert!(ready.contains("volumes of an earlier Cluster"), "{ready}");
         fixture.server.remove(WatchedKind::Claim, "data-demo-0");
         fixture.settle().await;
-        let files =
-            fixture.server.object(WatchedKind::ConfigMap, "demo-brokers").expect("it is there");
+        let files = fixture
+            .server
+            .object(WatchedKind::ConfigMap, "demo-brokers")
+            .expect("the object exists");
         assert!(files["data"].to_string().contains("klamm.formation=initial"), "{files}");
     });
 }
@@ -75,7 +77,7 @@ fn volumes_are_expanded_and_rejected_expansions_are_reported_and_retried() {
         fixture.declare(&declared("2Gi"));
         fixture.settle().await;
         let expanded =
-            fixture.server.object(WatchedKind::Claim, "data-demo-0").expect("it is there");
+            fixture.server.object(WatchedKind::Claim, "data-demo-0").expect("the object exists");
         assert_eq!(expanded["spec"]["resources"]["requests"]["storage"], "2Gi");
         assert_eq!(fixture.condition("StoragePending"), "");
         let with_capacity = |size: &str| {
@@ -103,7 +105,7 @@ fn volumes_are_expanded_and_rejected_expansions_are_reported_and_retried() {
         fixture.server.forbid(&[]);
         let before = fixture.server.writes();
         fixture.settle().await;
-        assert_eq!(fixture.server.writes(), before, "it was asked again at once");
+        assert_eq!(fixture.server.writes(), before, "the expansion was retried without a backoff");
         fixture
             .kubernetes
             .rejected_expansions
@@ -112,7 +114,7 @@ fn volumes_are_expanded_and_rejected_expansions_are_reported_and_retried() {
             .for_each(|it| it.1 = Duration::ZERO);
         fixture.settle().await;
         let expanded =
-            fixture.server.object(WatchedKind::Claim, "data-demo-0").expect("it is there");
+            fixture.server.object(WatchedKind::Claim, "data-demo-0").expect("the object exists");
         assert_eq!(expanded["spec"]["resources"]["requests"]["storage"], "3Gi");
     });
 }
@@ -132,7 +134,7 @@ fn volumes_are_deleted_with_the_cluster_unless_it_is_paused_or_orphans_them() {
                 .declare(&spec_with(json!({ "storage": { "size": "1Gi", "onDelete": "Delete" } })));
             fixture.settle().await;
             let mut set =
-                fixture.server.remove(WatchedKind::StatefulSet, "demo").expect("it is there");
+                fixture.server.remove(WatchedKind::StatefulSet, "demo").expect("the object exists");
             if !is_owned {
                 set["metadata"]["ownerReferences"] = json!([]);
             }
@@ -140,7 +142,7 @@ fn volumes_are_deleted_with_the_cluster_unless_it_is_paused_or_orphans_them() {
             let mut terminating = fixture
                 .server
                 .remove(WatchedKind::Resource(Kind::Cluster), "demo")
-                .expect("it is there");
+                .expect("the object exists");
             terminating["metadata"]["finalizers"] = json!([finalizer, FINALIZER]);
             terminating["metadata"]["deletionTimestamp"] = json!("2026-01-01T00:00:00Z");
             terminating["spec"]["paused"] = json!(is_paused);
@@ -164,7 +166,7 @@ fn webhook_that_denies_expansion_blocks_nothing_else() {
         fixture.server.reject(StatusCode::BAD_REQUEST, &["persistentvolumeclaims"]);
         fixture.declare(&spec_with(json!({ "storage": { "size": "2Gi" } })));
         fixture.settle().await;
-        let running = fixture.kubernetes.brokers(&fixture.cluster()).expect("they were asked for");
+        let running = fixture.kubernetes.brokers(&fixture.cluster()).expect("the brokers exist");
         assert!(running.is_synced, "{running:?}");
         let condition = fixture.condition("StoragePending");
         assert!(condition.starts_with("True NotYetGrown"), "{condition}");
@@ -181,7 +183,7 @@ fn unbound_claim_is_not_expanded() {
         fixture.declare(&spec_with(json!({ "storage": { "size": "2Gi" } })));
         fixture.settle().await;
         let unchanged =
-            fixture.server.object(WatchedKind::Claim, "data-demo-0").expect("it is there");
+            fixture.server.object(WatchedKind::Claim, "data-demo-0").expect("the object exists");
         assert_eq!(unchanged["spec"]["resources"]["requests"]["storage"], "1Gi");
         assert_eq!(fixture.condition("StoragePending"), "");
     });

@@ -39,7 +39,7 @@ fn queued_writes_are_dropped_if_the_lease_expires() {
             is_last = received.load(Ordering::Relaxed) >= MAX_IN_FLIGHT;
             tokio::select! {
                 biased;
-                _ = &mut writes => panic!("nothing was answered"),
+                _ = &mut writes => panic!("the writes finished without a response"),
                 () = clock.sleep(Duration::from_millis(20)) => {}
             }
         }

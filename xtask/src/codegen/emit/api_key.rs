@@ -14,7 +14,8 @@ pub(super) fn api_key(specs: &[Spec]) -> anyhow::Result<String> {
     let (mut variants, mut all_keys, mut metadata_arms) =
         (String::new(), String::new(), String::new());
     for spec in requests {
-        let name = spec.name.strip_suffix("Request").context("a request's name ends so")?;
+        let name =
+            spec.name.strip_suffix("Request").context("a request's name must end with Request")?;
         let key = spec.key.context("a request has an API key")?;
         let (first, last) = (spec.valid.first, spec.valid.last);
         let _ =

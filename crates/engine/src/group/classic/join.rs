@@ -112,7 +112,7 @@ impl JoinRequest {
             if matches!(index, 0 | 8 | 12 | 16 | 20) {
                 id.push('-');
             }
-            write!(id, "{digit}").expect("a String takes all");
+            write!(id, "{digit}").expect("writing to a String cannot fail");
         }
         id.into()
     }
@@ -138,7 +138,7 @@ impl ClassicGroup {
         let immediate_reply = if !self.can_accept_member(&target_id, step.config) {
             let removed = self.remove_member(&target_id);
             let was_awaiting_join = removed.is_some_and(|member| member.awaiting_join.is_some());
-            assert!(!was_awaiting_join, "a member that waits has its place");
+            assert!(!was_awaiting_join, "a member that is awaiting a join is always accepted");
             // The rebalance no longer waits for this member, even if it was only pending.
             self.maybe_complete_join(step);
             Some(JoinReply::error(GroupError::GroupMaxSizeReached, Arc::from("")))
@@ -266,7 +266,7 @@ impl ClassicGroup {
         if let Err(error) = self.check_member(id, request.instance_id.as_deref(), None) {
             return Some(JoinReply::error(error, Arc::clone(id)));
         }
-        let member = self.members.get_mut(id).expect("it was checked");
+        let member = self.members.get_mut(id).expect("the member was checked above");
         let protocols_unchanged = member.protocols == protocols;
         // The request has the member's full list of protocols.
         member.is_restored = false;
@@ -327,7 +327,7 @@ impl ClassicGroup {
         step: &mut StepContext<'_>,
     ) {
         self.set_protocols(id, protocols);
-        let member = self.members.get_mut(id).expect("the caller has looked it up");
+        let member = self.members.get_mut(id).expect("the caller checked that the member exists");
         member.session_timeout = millis(request.session_timeout_ms);
         member.rebalance_timeout = millis(request.rebalance_timeout_ms);
         self.set_awaiting_join(id, token, step);
@@ -346,7 +346,7 @@ impl ClassicGroup {
         let previous_leader = self.leader.clone();
         let fenced = GroupError::FencedInstanceId;
         self.reply_to_join(old_id, JoinReply::error(fenced, Arc::clone(old_id)), step);
-        let old_member = self.members.get_mut(old_id).expect("the instance id names a member");
+        let old_member = self.members.get_mut(old_id).expect("the instance ID maps to a member");
         if let Some(sync_token) = old_member.awaiting_sync.take() {
             step.reply(sync_token, Reply::Sync(Err(fenced)));
         }

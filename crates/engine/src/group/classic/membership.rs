@@ -45,7 +45,7 @@ impl ClassicGroup {
 
     /// Restarts a member's session timeout.
     pub(in crate::group) fn renew_session(&mut self, id: &str, now: Now) {
-        let member = self.members.get_mut(id).expect("the caller has looked it up");
+        let member = self.members.get_mut(id).expect("the caller checked that the member exists");
         member.deadline = now.after(member.session_timeout);
         let deadline = member.deadline;
         self.header.schedule_wakeup(deadline);

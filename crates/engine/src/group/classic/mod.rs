@@ -183,7 +183,7 @@ impl ClassicGroup {
                     | (PreparingRebalance, CompletingRebalance | Empty)
                     | (CompletingRebalance, Stable)
             ),
-            "a group goes from {} to {to} never",
+            "invalid group state transition from {} to {to}",
             self.state
         );
         self.is_initial_rebalance = self.state == Empty;
@@ -200,7 +200,7 @@ impl ClassicGroup {
         }
         if let Some(instance) = &member.instance_id {
             let previous = self.static_members.insert(Arc::clone(instance), Arc::clone(&member.id));
-            assert!(previous.is_none(), "an instance id names one member");
+            assert!(previous.is_none(), "instance IDs are unique");
         }
         if self.leader.is_none() {
             self.leader = Some(Arc::clone(&member.id));
@@ -213,7 +213,7 @@ impl ClassicGroup {
         self.next_join_order += 1;
         self.header.schedule_wakeup(member.deadline);
         let previous = self.members.insert(Arc::clone(&member.id), member);
-        assert!(previous.is_none(), "a member id names one member");
+        assert!(previous.is_none(), "member IDs are unique");
     }
 
     /// Removes a member and returns it, with any waiting requests. If it was the leader, the oldest
@@ -238,10 +238,10 @@ impl ClassicGroup {
     /// Changes a static member's ID when another process replaces it. Its assignment and leadership
     /// are kept.
     pub(super) fn replace_member_id(&mut self, old_id: &str, new_id: &Arc<str>) {
-        let mut member = self.members.remove(old_id).expect("the instance id names a member");
+        let mut member = self.members.remove(old_id).expect("the instance ID maps to a member");
         assert!(
             member.awaiting_join.is_none() && member.awaiting_sync.is_none(),
-            "the old holder was answered"
+            "the old member has no waiting request"
         );
         self.member_bytes = self.member_bytes - old_id.len() + new_id.len();
         member.id = Arc::clone(new_id);
@@ -254,13 +254,13 @@ impl ClassicGroup {
         if self.pending_sync_members.remove(old_id) {
             self.pending_sync_members.insert(Arc::clone(new_id));
         }
-        let instance = member.instance_id.clone().expect("only static members are renamed");
+        let instance = member.instance_id.clone().expect("only static members are replaced");
         self.static_members.insert(instance, Arc::clone(new_id));
         self.members.insert(Arc::clone(new_id), member);
     }
 
     pub(super) fn set_protocols(&mut self, id: &str, protocols: Vec<(Arc<str>, Bytes)>) {
-        let member = self.members.get_mut(id).expect("the caller has looked it up");
+        let member = self.members.get_mut(id).expect("the caller checked that the member exists");
         let old_protocols = std::mem::replace(&mut member.protocols, protocols);
         let new_protocols = member.protocols.clone();
         self.member_bytes =
@@ -357,7 +357,7 @@ impl ClassicGroup {
             JoinReply::error(GroupError::RebalanceInProgress, Arc::from(id)),
             step,
         );
-        let member = self.members.get_mut(id).expect("the caller has looked it up");
+        let member = self.members.get_mut(id).expect("the caller checked that the member exists");
         member.awaiting_join = Some(token);
         self.joining += 1;
     }
@@ -426,17 +426,17 @@ impl ClassicGroup {
         for member in self.members.values() {
             let preferred =
                 member.protocols.iter().find(|(name, _)| self.is_supported_by_all(name));
-            let (name, _) = preferred.expect("members were let in with a common protocol");
+            let (name, _) = preferred.expect("all members share a protocol");
             *votes.entry(name).or_default() += 1;
         }
         let max_votes = votes.values().max().copied().unwrap_or_default();
         let oldest = self.members.values().min_by_key(|member| member.join_order);
-        let oldest = oldest.expect("a protocol is chosen among members");
+        let oldest = oldest.expect("the group has members");
         let selected =
             oldest.protocols.iter().find(|(name, _)| votes.get(name) == Some(&max_votes));
         match selected {
             Some((name, _)) => Arc::clone(name),
-            None => unreachable!("what all know, the oldest knows"),
+            None => unreachable!("the oldest member supports every common protocol"),
         }
     }
 

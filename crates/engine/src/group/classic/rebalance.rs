@@ -89,7 +89,11 @@ impl ClassicGroup {
     /// Completes the join phase: removes the dynamic members that did not rejoin, and starts the
     /// next generation.
     pub(in crate::group) fn complete_join(&mut self, step: &mut StepContext<'_>) {
-        assert_eq!(self.state, GroupState::PreparingRebalance, "only a join phase can end");
+        assert_eq!(
+            self.state,
+            GroupState::PreparingRebalance,
+            "the group must be in the join phase"
+        );
         self.join_timer = None;
         let absent: Vec<_> = self
             .members
@@ -145,7 +149,7 @@ impl ClassicGroup {
         for id in &ids {
             let reply = self.join_reply(id);
             self.reply_to_join(id, reply, step);
-            self.members.get_mut(id).expect("it was listed").is_new = false;
+            self.members.get_mut(id).expect("the ID was taken from the member map").is_new = false;
             self.renew_session(id, step.now);
         }
         self.pending_sync_members.extend(ids);

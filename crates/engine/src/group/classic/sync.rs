@@ -28,7 +28,7 @@ impl ClassicGroup {
             }
             GroupState::CompletingRebalance => {
                 self.mark_synced(&id);
-                let member = self.members.get_mut(&id).expect("it was checked");
+                let member = self.members.get_mut(&id).expect("the member was checked above");
                 if let Some(stale_token) = member.awaiting_sync.replace(token) {
                     // The client has abandoned its earlier request.
                     step.reply(stale_token, Reply::Sync(Err(GroupError::RebalanceInProgress)));
@@ -98,7 +98,7 @@ impl ClassicGroup {
         let ids: Vec<_> = self.members.keys().cloned().collect();
         for id in ids {
             let reply = self.sync_reply(&id);
-            let member = self.members.get_mut(&id).expect("it was listed");
+            let member = self.members.get_mut(&id).expect("the ID was taken from the member map");
             if let Some(sync_token) = member.awaiting_sync.take() {
                 step.reply(sync_token, Reply::Sync(Ok(reply)));
                 self.renew_session(&id, step.now);
@@ -120,11 +120,15 @@ impl ClassicGroup {
         error: GroupError,
         step: &mut StepContext<'_>,
     ) {
-        assert_eq!(self.state, GroupState::CompletingRebalance, "syncs are parked only then");
+        assert_eq!(
+            self.state,
+            GroupState::CompletingRebalance,
+            "SyncGroup requests wait only in this state"
+        );
         self.assign(BTreeMap::new());
         let ids: Vec<_> = self.members.keys().cloned().collect();
         for id in ids {
-            let member = self.members.get_mut(&id).expect("it was listed");
+            let member = self.members.get_mut(&id).expect("the ID was taken from the member map");
             if let Some(sync_token) = member.awaiting_sync.take() {
                 step.reply(sync_token, Reply::Sync(Err(error)));
                 self.renew_session(&id, step.now);

@@ -283,7 +283,7 @@ impl<P: Stored> Membership<P> {
         if existing.is_none() {
             self.bump_epoch();
         } else if id != replaced {
-            let old = self.take_member(replaced).expect("it is known");
+            let old = self.take_member(replaced).expect("the member exists");
             self.records.extend(self.member_tombstones(replaced));
             self.member_mut(id).target = old.target;
             self.set_current(id, Current { epoch: JOIN_EPOCH, ..old.current });

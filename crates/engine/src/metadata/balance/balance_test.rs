@@ -73,7 +73,7 @@ fn balance(cluster: &mut Cluster, sizes: &PartitionSizes, max_moves: usize) -> u
         moved += added;
         cluster.catch_up();
     }
-    panic!("it goes on for ever");
+    panic!("balancing does not terminate");
 }
 
 fn usage(cluster: &Cluster, sizes: &PartitionSizes) -> BTreeMap<BrokerId, BrokerUsage> {
@@ -122,7 +122,7 @@ fn new_broker_gets_its_share_with_the_fewest_moves() {
         let partitions = &cluster.image.topic(name).unwrap().partitions;
         partitions.iter().filter(|it| it.replicas.contains(&BrokerId(4))).count()
     });
-    assert_eq!(per_topic, [6, 6], "of both topics");
+    assert_eq!(per_topic, [6, 6], "replicas come from both topics");
 }
 
 #[test]
@@ -150,7 +150,7 @@ fn large_partitions_are_swapped_with_small_ones() {
     let mut cluster = Cluster::with_brokers(2);
     create_assigned(&mut cluster, "t", "1/1/1/2/2/2");
     let sizes = sizes(&cluster, &[40, 40, 40, 0, 0, 20]);
-    assert_eq!(balance(&mut cluster, &sizes, 2), 2, "one exchange");
+    assert_eq!(balance(&mut cluster, &sizes, 2), 2, "one swap");
     let usage = usage(&cluster, &sizes);
     assert_eq!((spread_of(&usage, count), spread_of(&usage, |it| it.bytes)), (0, 20 * GIB));
     // A difference within the tolerance causes no move.
@@ -180,7 +180,7 @@ fn preferred_leadership_moves_along_a_chain_of_brokers() {
     // Broker 1 leads two more partitions than broker 3, and shares none with it.
     let mut cluster = Cluster::with_brokers(4);
     create_assigned(&mut cluster, "t", "1,2/1,2/1,4/4,1/4,3/3,4/2,3/2,3");
-    assert_eq!(balance(&mut cluster, &PartitionSizes::new(), 2), 0, "no replica moves for it");
+    assert_eq!(balance(&mut cluster, &PartitionSizes::new(), 2), 0, "no replica is moved");
     assert_eq!(spread_of(&usage(&cluster, &PartitionSizes::new()), preferred), 0);
 }
 
@@ -209,7 +209,7 @@ fn balancing_is_blocked_by_leases_drains_reassignments_and_lag() {
         let BalanceRound { blocker, started } =
             cluster.run(|c| c.advance_balance(&PartitionSizes::new(), 9));
         assert_eq!((started, &before), (0, &cluster.image));
-        blocker.expect("it waits").to_string()
+        blocker.expect("balancing is blocked").to_string()
     };
     let mut cluster = uneven();
     let lease = Lease { broker: BrokerId(3), holder: "me".into(), ttl_ms: 1000 };
@@ -267,7 +267,11 @@ fn preferred_leaders_are_restored_above_the_imbalance_percentage() {
         partitions.iter().filter(|it| it.leader == Some(BrokerId(1))).count()
     };
     bounce(&mut cluster);
-    assert_eq!(cluster.run(|c| c.restore_preferred_leaders(10)), 0, "it is not in sync");
+    assert_eq!(
+        cluster.run(|c| c.restore_preferred_leaders(10)),
+        0,
+        "the preferred leader is not in sync"
+    );
     let in_sync = |cluster: &mut Cluster, count: usize| {
         let topic = cluster.image.topic("t").unwrap().clone();
         for (index, it) in (0..).zip(&topic.partitions).take(count) {
@@ -284,7 +288,11 @@ fn preferred_leaders_are_restored_above_the_imbalance_percentage() {
     in_sync(&mut cluster, 9);
     let lease = Lease { broker: BrokerId(1), holder: "me".into(), ttl_ms: 1000 };
     cluster.run(|c| c.acquire_lease(lease, true, &[])).unwrap();
-    assert_eq!(cluster.run(|c| c.restore_preferred_leaders(10)), 0, "it is about to be disrupted");
+    assert_eq!(
+        cluster.run(|c| c.restore_preferred_leaders(10)),
+        0,
+        "the preferred leader has the disruption lease"
+    );
     cluster.run(|c| c.release_lease(BrokerId(1), "me")).unwrap();
     assert_eq!(cluster.run(|c| c.restore_preferred_leaders(100)), 0);
     assert_eq!((cluster.run(|c| c.restore_preferred_leaders(10)), leader_count(&cluster)), (9, 9));
@@ -293,9 +301,13 @@ fn preferred_leaders_are_restored_above_the_imbalance_percentage() {
     bounce(&mut cluster);
     in_sync(&mut cluster, 10);
     cluster.run(|c| c.drain_broker(BrokerId(1), Some(Drain::Leadership))).unwrap();
-    assert_eq!(cluster.run(|c| c.restore_preferred_leaders(0)), 0, "it is drained");
+    assert_eq!(
+        cluster.run(|c| c.restore_preferred_leaders(0)),
+        0,
+        "the preferred leader is drained"
+    );
     cluster.run(|c| c.drain_broker(BrokerId(1), None)).unwrap();
-    assert_eq!(leader_count(&cluster), 10, "the end of a drain returns them as well");
+    assert_eq!(leader_count(&cluster), 10, "canceling a drain restores leadership too");
     // One partition in ten does not exceed 10%.
     let first_partition = Some(vec![("t".to_owned(), 0)]);
     cluster.run(|c| c.fence_broker(BrokerId(1), 1, true)).unwrap();
@@ -319,7 +331,7 @@ fn ten_thousand_partitions_are_planned_in_milliseconds() {
     let sizes: PartitionSizes =
         keys.map(|key| (key, u64::from(key.1.unsigned_abs() % 97) << 24)).collect();
     let timed_plan = |cluster: &Cluster, max_moves: usize| {
-        #[expect(clippy::disallowed_methods, reason = "it is the speed that is tried")]
+        #[expect(clippy::disallowed_methods, reason = "this test measures real time")]
         let started_at = std::time::Instant::now();
         let plan = controller(cluster).plan_balance(&sizes, max_moves);
         (plan.move_count(), started_at.elapsed())

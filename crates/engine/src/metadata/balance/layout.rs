@@ -73,7 +73,10 @@ impl Layout {
             candidates.iter().map(|candidate| candidate.id).collect();
         let layout_broker = |id: BrokerId| LayoutBroker {
             id,
-            rack: racks.iter().position(|rack| *rack == rack_of(id)).expect("it is one of them"),
+            rack: racks
+                .iter()
+                .position(|rack| *rack == rack_of(id))
+                .expect("every broker's rack was collected"),
             accepts_replicas: candidate_ids.contains(&id),
             can_move_replicas: is_active(image, id),
             may_lead: accepts_leadership(image, id),
@@ -157,8 +160,10 @@ impl Layout {
     ) -> Move {
         let LayoutPartition { topic_id, index, bytes, replicas, leader, .. } =
             &mut self.partitions[partition_index];
-        let position =
-            replicas.iter().position(|broker| *broker == from).expect("it holds the partition");
+        let position = replicas
+            .iter()
+            .position(|broker| *broker == from)
+            .expect("the source broker has a replica");
         replicas[position] = to;
         if *leader == Some(from) {
             // When the leader's replica is removed, the preferred replica is elected.
@@ -187,8 +192,11 @@ impl Layout {
         to: BrokerIndex,
     ) {
         let partition = &mut self.partitions[partition_index];
-        let position =
-            partition.replicas.iter().position(|broker| *broker == to).expect("it is a replica");
+        let position = partition
+            .replicas
+            .iter()
+            .position(|broker| *broker == to)
+            .expect("the broker has a replica");
         self.brokers[partition.replicas[0]].preferred -= 1;
         partition.replicas.swap(0, position);
         partition.is_reordered = true;

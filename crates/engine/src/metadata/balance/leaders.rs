@@ -13,7 +13,7 @@ pub(super) fn plan(layout: &mut Layout) -> Vec<LeaderChange> {
     while let Some(path) = find_path(layout, &graph) {
         for pair in path.windows(2) {
             let partition =
-                graph.any_partition(pair[0], pair[1]).expect("the path goes along links");
+                graph.any_partition(pair[0], pair[1]).expect("the path follows edges of the graph");
             graph.set(layout, partition, false);
             layout.set_preferred_leader(partition, pair[1]);
             graph.set(layout, partition, true);

@@ -212,7 +212,7 @@ fn version_0_registration_has_no_features() {
     bytes.extend([0, 0, 0, 0]);
     bytes.extend([0, 1, 0, 1]);
     let Ok(Record::RegisterBroker { id, broker }) = Record::decode(&bytes) else {
-        panic!("it is one: {:?}", Record::decode(&bytes));
+        panic!("expected a registration: {:?}", Record::decode(&bytes));
     };
     assert_eq!((id, broker.epoch, broker.fenced, broker.cordoned), (BrokerId(4), 9, true, true));
     assert_eq!(broker.features, []);

@@ -577,7 +577,7 @@ mod tests {
         ] {
             let parsed = Resource::parse(code, name);
             assert_eq!(parsed, expected);
-            let parsed = parsed.expect("just compared");
+            let parsed = parsed.expect("the result was checked above");
             assert_eq!((parsed.code(), parsed.name().as_str()), (code, name));
         }
         for (code, name) in [(2, ""), (32, ""), (4, "-1"), (4, "x"), (8, "1"), (16, ""), (0, "")] {

@@ -100,7 +100,7 @@ impl Image {
     pub(super) fn remove_topic(&mut self, id: TopicId) {
         let Some(name) = self.names.remove(&id) else { return };
         let removed = self.topics.remove(&name);
-        self.partitions -= removed.expect("every id's name is a topic").partitions.len();
+        self.partitions -= removed.expect("every indexed name has a topic").partitions.len();
         self.similar_names.remove(&collision_entry(&name));
         let resource = Resource::Topic(name);
         if self.configs.contains_key(&resource) {

@@ -112,7 +112,7 @@ fn await_unclean_recovery(mut partition: Partition, lost_brokers: &[BrokerId]) -
 }
 
 pub(super) fn skip_epochs(epoch: i32) -> i32 {
-    epoch.checked_add(EPOCHS_SKIPPED).expect("epochs outlast the recoveries")
+    epoch.checked_add(EPOCHS_SKIPPED).expect("epochs last for over a thousand recoveries")
 }
 
 #[cfg(test)]

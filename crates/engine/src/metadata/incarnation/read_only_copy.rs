@@ -143,19 +143,22 @@ mod tests {
             let topics = vec![new_topic(name, 1, 1)];
             copy.run(|c| c.create_topics(topics, false)).remove(0).1.is_ok()
         };
-        assert!(!create(&mut copy, CONSUMER_OFFSETS), "with a topic it would be no new cluster");
+        assert!(
+            !create(&mut copy, CONSUMER_OFFSETS),
+            "a cluster with a topic could not become a copy"
+        );
         let sync = |copy: &mut Cluster, source: &Cluster| {
             copy.run(|c| c.sync_read_only_copy(&source.image)).unwrap();
             let records = copy.log.len();
             copy.run(|c| c.sync_read_only_copy(&source.image)).unwrap();
-            assert_eq!(copy.log.len(), records, "there is nothing new");
+            assert_eq!(copy.log.len(), records, "a repeated sync writes no records");
             copy.image.topics().map(|topic| topic.name.to_string()).collect::<Vec<_>>()
         };
         assert_eq!(sync(&mut copy, &source), ["old", "orders"]);
         copy.run(|c| c.start_first_incarnation(wire::Uuid([1; 16])));
         assert!(
             copy.image.is_read_only_copy() && copy.image.incarnation().is_none(),
-            "the bucket is another's"
+            "another cluster owns the bucket"
         );
         let epoch = |copy: &Cluster| copy.image.partition("orders", 1).unwrap().leader_epoch.0;
         let epoch_before = epoch(&copy);
@@ -169,8 +172,11 @@ mod tests {
         assert_eq!(sync(&mut copy, &source), ["orders"]);
         let topic = copy.image.topic("orders").unwrap();
         assert_eq!((topic.partitions.len(), topic.manifest_pointers.get(&1)), (3, Some(&pointer)));
-        assert_eq!(epoch(&copy), epoch_before + 1, "its leader looks again");
-        assert!(topic.partitions[2].leader_epoch > LeaderEpoch(3), "it was led before");
+        assert_eq!(epoch(&copy), epoch_before + 1, "a new epoch makes the leader check the bucket");
+        assert!(
+            topic.partitions[2].leader_epoch > LeaderEpoch(3),
+            "the epoch exceeds those of the source cluster"
+        );
         assert!(!create(&mut copy, "mine") && create(&mut copy, CONSUMER_OFFSETS));
         assert_eq!(sync(&mut copy, &source), [CONSUMER_OFFSETS, "orders"]);
 

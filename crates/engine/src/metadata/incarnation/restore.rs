@@ -256,7 +256,10 @@ mod tests {
             assert_eq!((partition.replicas.len(), partition.isr.len()), (2, 2));
             assert!(partition.leader.is_some() && partition.leader_epoch > LeaderEpoch(1000));
         }
-        assert!(topic.partitions[1].leader_epoch > epoch, "none of its objects is of a later one");
+        assert!(
+            topic.partitions[1].leader_epoch > epoch,
+            "no object has a later epoch than the new leader"
+        );
         let reused = topic.partitions.iter().map(|it| it.truncated_since(None));
         assert_eq!(reused.collect::<Vec<_>>(), [0, 9, 0, 0].map(Some));
         assert_eq!(new.image.incarnation(), Some(incarnation(2)));

@@ -16,7 +16,7 @@ fn drain(cluster: &mut Cluster, id: i32, drain: impl Into<Option<Drain>>) {
 
 fn progress(cluster: &Cluster, id: i32) -> super::DrainProgress {
     let controller = Controller { image: &cluster.image, settings: &cluster.settings };
-    controller.drain_progress(BrokerId(id)).expect("it is drained")
+    controller.drain_progress(BrokerId(id)).expect("the broker has a drain")
 }
 
 /// Advances drains until no progress is possible, with at most `max_moves` partitions moving at
@@ -34,7 +34,7 @@ fn run_drains(cluster: &mut Cluster, max_moves: usize) {
         }
         cluster.catch_up();
     }
-    panic!("it goes on for ever");
+    panic!("the drain does not terminate");
 }
 
 #[test]
@@ -42,7 +42,7 @@ fn leaderships_move_immediately_and_return_when_the_drain_is_canceled() {
     let mut cluster = Cluster::with_brokers(3);
     cluster.set_partition("1/1,2,3/1,2,3");
     drain(&mut cluster, 1, Drain::Leadership);
-    assert_eq!(cluster.partition_state(), "2/1,2,3/1,2,3", "it stays in sync");
+    assert_eq!(cluster.partition_state(), "2/1,2,3/1,2,3", "the broker stays in the ISR");
     assert!(progress(&cluster, 1).is_done);
     drain(&mut cluster, 2, Drain::Leadership);
     assert_eq!(cluster.partition_state(), "3/1,2,3/1,2,3");
@@ -77,7 +77,7 @@ fn drained_broker_leads_only_if_no_other_replica_can() {
     cluster.run(|c| c.fence_broker(BrokerId(3), 3, true)).unwrap();
     assert_eq!(cluster.partition_state(), "2/1,2,3/1,2");
     cluster.run(|c| c.fence_broker(BrokerId(2), 2, true)).unwrap();
-    assert_eq!(cluster.partition_state(), "1/1,2,3/1", "rather it than nobody");
+    assert_eq!(cluster.partition_state(), "1/1,2,3/1", "a drained leader is better than none");
 }
 
 #[test]
@@ -152,7 +152,10 @@ fn concurrent_moves_are_limited() {
         "{replica_counts:?}"
     );
     cluster.create("b", 4, 3);
-    assert!(!broker_loads(&cluster.image).contains_key(&BrokerId(1)), "it takes no new ones");
+    assert!(
+        !broker_loads(&cluster.image).contains_key(&BrokerId(1)),
+        "a drained broker gets no new replicas"
+    );
 }
 
 #[test]
@@ -167,7 +170,7 @@ fn move_to_a_failed_broker_gets_a_new_target() {
     assert_eq!(cluster.partition_state(), "1/3,2,1/1//3,2/2,1");
     cluster.run(|c| c.fence_broker(BrokerId(3), 3, true)).unwrap();
     cluster.run(|c| c.advance_drains(1));
-    assert_eq!(cluster.partition_state(), "1/3,2,1/1//3,2/2,1", "there is nobody else");
+    assert_eq!(cluster.partition_state(), "1/3,2,1/1//3,2/2,1", "there is no other broker");
     assert!(progress(&cluster, 1).blockers.contains_key(&DrainBlocker::NoTargetBroker));
     // A reassignment that an administrator requested is left unchanged.
     cluster.set_partition("1/2,1/1//2");

@@ -38,7 +38,7 @@ fn lease_is_exclusive_and_its_holder_can_acquire_it_again() {
     cluster.run(|c| c.fence_broker(BrokerId(1), 1, true)).unwrap();
     let before = cluster.log.len();
     assert_eq!(acquire(&mut cluster, lease(1, "a"), false), Ok(()));
-    assert_eq!(cluster.log.len(), before, "the same again is no news");
+    assert_eq!(cluster.log.len(), before, "a repeated request writes no record");
     let longer = Lease { ttl_ms: 9000, ..lease(1, "a") };
     assert_eq!(acquire(&mut cluster, longer.clone(), false), Ok(()));
     assert_eq!(cluster.image.lease().map(|held| &**held), Some(&longer));
@@ -51,7 +51,7 @@ fn lease_is_denied_if_the_restart_check_fails() {
     let result = acquire(&mut cluster, lease(1, "a"), false);
     assert!(matches!(result, Err(E::Unsafe { id: BrokerId(1), check }) if !check.is_ok()));
     assert_eq!(cluster.image.lease(), None);
-    assert_eq!(acquire(&mut cluster, lease(3, "a"), false), Ok(()), "it is away");
+    assert_eq!(acquire(&mut cluster, lease(3, "a"), false), Ok(()), "the broker is already down");
     let unknown = acquire(&mut cluster, lease(9, "a"), true);
     assert!(matches!(unknown, Err(E::UnknownBroker(_))));
 }

@@ -126,7 +126,11 @@ fn leader_being_reassigned_is_replaced_but_stays_in_the_isr() {
     assert_eq!(run(&mut cluster, last), Err(E::NewLeaderElected));
     assert_eq!(cluster.partition_state(), "3/3,2,1/1,2,3//3/1");
     cluster.propose_isr(3, &[1, 2, 3]).unwrap();
-    assert_eq!(cluster.partition_state(), "3/3,2,1/1,2,3//3/1", "it may not know yet who leads");
+    assert_eq!(
+        cluster.partition_state(),
+        "3/3,2,1/1,2,3//3/1",
+        "the old leader may not know of the change yet"
+    );
 }
 
 #[test]
@@ -195,7 +199,11 @@ fn damaged_leader_leaves_the_isr_after_learning_of_its_successor() {
     cluster.set_partition("1/1,2,3/1,2,3");
     let as_leader = proposal(&cluster, &[]);
     assert_eq!(run(&mut cluster, as_leader.clone()), Ok(()));
-    assert_eq!(cluster.partition_state(), "2/1,2,3/1,2,3", "it may tell its watermark still");
+    assert_eq!(
+        cluster.partition_state(),
+        "2/1,2,3/1,2,3",
+        "the old leader may still report its high watermark"
+    );
     // The response is lost, and the broker retries.
     let current = LeaderEpoch(as_leader.leader_epoch.0 + 1);
     assert_eq!(run(&mut cluster, as_leader), Err(E::FencedLeaderEpoch { current }));

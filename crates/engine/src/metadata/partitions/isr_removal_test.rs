@@ -53,7 +53,7 @@ fn removal_from_an_older_leader_epoch_is_ignored() {
     cluster.run(|c| c.fence_broker(BrokerId(1), 1, true)).unwrap();
     assert_eq!(cluster.partition_state(), "2/1,2,3/2,3");
     cluster.run(|c| c.remove_from_isr(&removals));
-    assert_eq!(cluster.partition_state(), "2/1,2,3/2,3", "it may have led in between");
+    assert_eq!(cluster.partition_state(), "2/1,2,3/2,3", "the broker may have led in between");
     cluster.apply_isr_removals();
     assert_eq!(cluster.partition_state(), "2/1,2,3/2");
 }

@@ -39,7 +39,7 @@ fn leader_advances_the_manifest_pointer() {
         assert_eq!(run(&mut cluster, request), Ok(()));
         assert_eq!(current_pointer(&cluster), Some(request.pointer));
         let records = cluster.log.len();
-        assert_eq!(run(&mut cluster, request), Ok(()), "the answer may have been lost");
+        assert_eq!(run(&mut cluster, request), Ok(()), "a retry succeeds");
         assert_eq!(cluster.log.len(), records);
     }
 }
@@ -123,7 +123,7 @@ fn deleted_topic_has_a_pending_remote_deletion_until_it_completes() {
     assert!(!is_unknown(&mut cluster));
     assert!(
         cluster.image.pending_remote_deletions().eq([request.topic_id]),
-        "the other one had nothing there"
+        "the other topic had no remote data"
     );
     for _ in 0..2 {
         cluster.run(|c| c.complete_remote_deletion(request.topic_id));

@@ -65,7 +65,7 @@ fn canceled_reassignment_restores_the_original_replicas() {
         assert_eq!(run(&mut cluster, None), Ok(()));
         assert_eq!(cluster.partition_state(), cancelled, "{before}");
         if cluster.image.reassignments().count() > 0 {
-            assert_eq!(run(&mut cluster, None), Ok(()), "once more is nothing more");
+            assert_eq!(run(&mut cluster, None), Ok(()), "canceling again changes nothing");
             assert_eq!(cluster.partition_state(), cancelled, "{before}");
         }
         cluster.catch_up();

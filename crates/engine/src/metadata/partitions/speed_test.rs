@@ -32,7 +32,7 @@ fn cluster(topics: u32) -> Cluster {
 /// Returns the fastest of three runs, because other load on the machine can only slow them down.
 fn fastest(mut work: impl FnMut()) -> Duration {
     let durations = (0..3).map(|_| {
-        #[expect(clippy::disallowed_methods, reason = "it is the speed that is tried")]
+        #[expect(clippy::disallowed_methods, reason = "this test measures real time")]
         let started_at = std::time::Instant::now();
         work();
         started_at.elapsed()
@@ -74,10 +74,10 @@ fn decision_times(topics: u32) -> [(&'static str, Duration); 4] {
         assert_eq!(controller.heartbeat(request).reply, Ok(reply));
     };
     [
-        ("in-sync replicas", fastest(alter)),
-        ("an election", fastest(elect)),
-        ("a fence", fastest(fence)),
-        ("a stop", fastest(stop)),
+        ("ISR change", fastest(alter)),
+        ("leader election", fastest(elect)),
+        ("fencing", fastest(fence)),
+        ("controlled shutdown", fastest(stop)),
     ]
 }
 
@@ -109,5 +109,8 @@ fn check_min_isr_is_faster_than_reading_all_settings() {
             black_box(cluster.settings.topic_lenient(&overrides));
         }
     });
-    assert!(min_isr_only * 3 < all_settings, "{min_isr_only:?}, and {all_settings:?} for all");
+    assert!(
+        min_isr_only * 3 < all_settings,
+        "{min_isr_only:?} for the minimum ISR, {all_settings:?} for all settings"
+    );
 }

@@ -189,8 +189,9 @@ impl Controller<'_> {
         let name: Arc<str> = topic.name.as_str().into();
         let created = CreatedTopic {
             id,
-            partitions: i32::try_from(replicas.len()).expect("below the limit of a request"),
-            replication_factor: i16::try_from(replicas[0].len()).expect("counted as 16 bits"),
+            partitions: i32::try_from(replicas.len()).expect("within the per-request limit"),
+            replication_factor: i16::try_from(replicas[0].len())
+                .expect("replica counts fit in 16 bits"),
             configs: self.settings.describe_topic(&overrides),
         };
         let mut records = vec![Record::Topic { id, name: name.clone() }];

@@ -311,7 +311,7 @@ fn partition_count_can_only_increase() {
     cluster.run(fence(broker.epoch)).unwrap();
     let reply = cluster
         .run(|controller| controller.create_partitions(vec![request("wide", 2, None)], false));
-    assert_eq!(reply[0].1, Ok(()), "it may be back soon");
+    assert_eq!(reply[0].1, Ok(()), "a fenced broker still gets replicas");
     cluster.run(|c| c.cordon_broker(BrokerId(2), broker.epoch, true)).unwrap();
     let reply = cluster
         .run(|controller| controller.create_partitions(vec![request("wide", 3, None)], false));
@@ -340,7 +340,7 @@ fn topic_gets_all_its_replicas_while_a_broker_is_offline() {
     let unreplicated = cluster.image.topic("one").unwrap();
     assert!(
         unreplicated.partitions.iter().all(|it| it.replicas != [BrokerId(3)]),
-        "others are there"
+        "active brokers are preferred"
     );
     for id in 1..=2 {
         cluster.run(|c| c.fence_broker(BrokerId(id), i64::from(id), true)).unwrap();

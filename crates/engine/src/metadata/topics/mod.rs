@@ -157,7 +157,7 @@ impl Controller<'_> {
         first: usize,
         replicas: Vec<Vec<BrokerId>>,
     ) -> Vec<Record> {
-        let first = i32::try_from(first).expect("partitions are counted as 32 bits");
+        let first = i32::try_from(first).expect("partition counts fit in 32 bits");
         let record = |(index, replicas): (i32, Vec<BrokerId>)| {
             let isr: Vec<BrokerId> =
                 replicas.iter().copied().filter(|id| is_active(self.image, *id)).collect();

@@ -7,7 +7,9 @@ use wire::embedded::{self, ConsumerProtocolAssignment, ConsumerProtocolSubscript
 use super::*;
 
 fn encode(message: &impl Message) -> Bytes {
-    [&[0, 1][..], &message.to_bytes(1).expect("it is small")].concat().into()
+    [&[0, 1][..], &message.to_bytes(1).expect("the message is small enough to encode")]
+        .concat()
+        .into()
 }
 
 fn join_request(member: &MemberRef, owned: &[i32]) -> JoinRequest {

@@ -66,7 +66,7 @@ impl Run {
         for broker in brokers {
             let (disk, mut next) = (self.simulation.disk(self.host(*broker)), None);
             'log: for (path, _) in self.segments(*broker, VIEWS) {
-                for batch in Batches::new(&disk.read(&path).expect("it was listed")) {
+                for batch in Batches::new(&disk.read(&path).expect("the file was listed")) {
                     let batch = batch.ok().filter(|it| it.verify().is_ok());
                     let is_contiguous = |base| next.is_none_or(|next| next == base);
                     let Some(batch) = batch.filter(|it| is_contiguous(it.header().base_offset))
@@ -74,7 +74,8 @@ impl Run {
                         break 'log;
                     };
                     next = Some(batch.header().next_offset());
-                    let decoded = batch.records(Limits::default()).expect("it is not compressed");
+                    let decoded =
+                        batch.records(Limits::default()).expect("the batch is not compressed");
                     let values = decoded.iter().flatten().filter_map(|it| it.value);
                     records.extend(values.flat_map(|it| parse_value(it.to_vec().into())));
                 }
@@ -186,7 +187,7 @@ impl Run {
         let segments = self.segments(SPARE, ORDERS);
         let (path, len) = &segments[self.draw("segment", segments.len() as u64) as usize];
         let (position, bit) = (self.draw("position", *len), self.draw("bit", 8) as u8);
-        self.simulation.disk(host).corrupt(path, position, bit).expect("it was listed");
+        self.simulation.disk(host).corrupt(path, position, bit).expect("the file was listed");
         let (disk, dir) =
             (self.simulation.world(host).disk, path.parent().expect("it is in a folder"));
         let repair = Repair::plan(&*disk, dir).expect("the broker has stopped");

@@ -26,7 +26,7 @@ mod report;
 pub(super) const ALL: &[Scenario] = &[
     Scenario {
         number: 68,
-        name: "Prometheus' operator takes what the chart gives it, and each panel shows something",
+        name: "the chart's monitoring resources are valid, and every dashboard panel has data",
         time_limit: Duration::from_secs(600),
         is_smoke: false,
         needs_testbed: true,
@@ -34,7 +34,7 @@ pub(super) const ALL: &[Scenario] = &[
     },
     Scenario {
         number: 77,
-        name: "a report has none of the secrets that were planted",
+        name: "a report contains none of the planted secrets",
         time_limit: Duration::from_secs(240),
         is_smoke: false,
         needs_testbed: true,
@@ -42,7 +42,7 @@ pub(super) const ALL: &[Scenario] = &[
     },
     Scenario {
         number: 78,
-        name: "nobody is woken in an hour of load, with a roll and one more broker",
+        name: "no alert fires during an hour of load with a roll and a scale-up",
         time_limit: Duration::from_secs(4000),
         is_smoke: false,
         needs_testbed: true,
@@ -77,7 +77,7 @@ fn chart_monitoring(ctx: &mut TestContext<'_>) -> Result<()> {
     let env = ctx.env();
     for [module, dir, group, kind] in EXTERNAL_CRDS {
         let file = download_go_module(module)?.join(dir).join(format!("{group}_{kind}.yaml"));
-        let file = file.to_str().context("the module's path is not text")?;
+        let file = file.to_str().context("the module's path is not UTF-8")?;
         env.kubectl(&["apply", "--server-side", "-f", file])?;
         let crd = format!("crd/{kind}.{group}");
         env.kubectl(&["wait", "--for=condition=Established", &crd, "--timeout=20s"])?;
@@ -95,7 +95,7 @@ fn chart_monitoring(ctx: &mut TestContext<'_>) -> Result<()> {
 fn download_go_module(module: &str) -> Result<PathBuf> {
     let output = cache::run(Command::new("go").args(["mod", "download", "-json", module]))?;
     let output: Value = serde_json::from_str(&output)?;
-    Ok(output["Dir"].as_str().context("the module has a folder")?.into())
+    Ok(output["Dir"].as_str().context("the module has no directory")?.into())
 }
 
 fn check_monitoring(ctx: &mut TestContext<'_>) -> Result<()> {
@@ -125,7 +125,7 @@ fn check_monitoring(ctx: &mut TestContext<'_>) -> Result<()> {
 /// Generates data for every panel and checks the dashboards.
 fn check_dashboards(ctx: &TestContext<'_>, monitor: &Value) -> Result<()> {
     let targets = targets(ctx, monitor)?;
-    ensure!(targets.len() == 4, "{} pods are found", targets.len());
+    ensure!(targets.len() == 4, "{} pods are selected", targets.len());
     let prometheus = Prometheus::start(ctx.env().prefix(), &targets, Rules::AsShipped)?;
     prometheus.wait_for_targets(targets.len())?;
     let started_at = Instant::now();
@@ -144,8 +144,8 @@ fn check_dashboards(ctx: &TestContext<'_>, monitor: &Value) -> Result<()> {
     )?;
     let scaled = ctx.get("scaledobject", LAGGING_GROUP)?;
     let query = scaled["spec"]["triggers"][0]["metadata"]["query"].as_str();
-    let lag = prometheus.value(query.context("KEDA is told what to ask")?)?;
-    ensure!(lag > 0.0, "KEDA is told a lag of {lag}");
+    let lag = prometheus.value(query.context("the ScaledObject has no query")?)?;
+    ensure!(lag > 0.0, "KEDA's query returns a lag of {lag}");
     Alerts::new(&prometheus).wait(Duration::ZERO)
 }
 
@@ -194,7 +194,7 @@ fn targets(ctx: &TestContext<'_>, monitor: &Value) -> Result<Vec<Target>> {
                 continue;
             }
             let name = meta["name"].as_str().context("a pod has a name")?;
-            let address = pod["status"]["podIP"].as_str().context("it has an address")?;
+            let address = pod["status"]["podIP"].as_str().context("the pod has no address")?;
             let target_labels = monitor["spec"]["podTargetLabels"].as_array().into_iter().flatten();
             let labels = target_labels
                 .filter_map(Value::as_str)

@@ -27,11 +27,11 @@ pub(super) fn run(ctx: &mut TestContext<'_>) -> Result<()> {
     Store::set_credentials(ctx, OWNER)?;
     ctx.apply(&tiered_cluster("demo", 1, &store.spec_fields(), COPY_LAG))?;
     ctx.wait_for_ready(KIND, "demo", "True", READY_TIMEOUT)?;
-    wrong_bucket(ctx, &store).context("a bucket that is not there")?;
+    wrong_bucket(ctx, &store).context("a missing bucket")?;
     wrong_keys(ctx).context("wrong keys")?;
-    untrusted_ca(ctx, &store).context("a store that is not trusted")?;
+    untrusted_ca(ctx, &store).context("an untrusted certificate")?;
     let sibling = ctx.sibling("full")?;
-    let result = full_disk(&sibling, &store).context("a disk without room for a cache");
+    let result = full_disk(&sibling, &store).context("no disk space for the read cache");
     sibling.close()?;
     result?;
 

@@ -24,7 +24,7 @@ mod web_identity;
 pub(super) const ALL: &[Scenario] = &[
     Scenario {
         number: 34,
-        name: "records that only the bucket has are read like others, while its keys are replaced and a disk is lost",
+        name: "remote records stay readable while the credentials are rotated and a disk is lost",
         time_limit: Duration::from_secs(500),
         is_smoke: false,
         needs_testbed: true,
@@ -32,7 +32,7 @@ pub(super) const ALL: &[Scenario] = &[
     },
     Scenario {
         number: 35,
-        name: "the bucket is away for ten minutes: producers go on until disks are full, and nothing is lost",
+        name: "the bucket is down for ten minutes: producers continue until the disks are full, and nothing is lost",
         time_limit: Duration::from_secs(1200),
         is_smoke: false,
         needs_testbed: true,
@@ -40,7 +40,7 @@ pub(super) const ALL: &[Scenario] = &[
     },
     Scenario {
         number: 36,
-        name: "all disks are lost, and the cluster comes back from the bucket; one that lives on leaves it to the next",
+        name: "a cluster that lost all disks is restored from the bucket, and a running one yields the bucket to its successor",
         time_limit: Duration::from_secs(1200),
         is_smoke: false,
         needs_testbed: true,
@@ -48,7 +48,7 @@ pub(super) const ALL: &[Scenario] = &[
     },
     Scenario {
         number: 69,
-        name: "whatever is wrong with a bucket, a condition and a log line say what, and what to do, which helps",
+        name: "each bucket problem is reported with its cause and a working remedy, in a condition and the log",
         time_limit: Duration::from_secs(1200),
         is_smoke: false,
         needs_testbed: true,
@@ -56,7 +56,7 @@ pub(super) const ALL: &[Scenario] = &[
     },
     Scenario {
         number: 70,
-        name: "brokers without keys are who their machine is",
+        name: "brokers without keys use the instance role of their node",
         time_limit: Duration::from_secs(240),
         is_smoke: false,
         needs_testbed: true,
@@ -64,7 +64,7 @@ pub(super) const ALL: &[Scenario] = &[
     },
     Scenario {
         number: 74,
-        name: "brokers without keys get some for the token of their ServiceAccount",
+        name: "brokers without keys exchange their ServiceAccount token for credentials",
         time_limit: Duration::from_secs(240),
         is_smoke: false,
         needs_testbed: true,
@@ -123,7 +123,7 @@ pub(super) fn wait_for_remote_only(
     topic: &str,
     more_than: i64,
 ) -> Result<i64> {
-    wait_until("old records are in the bucket alone", PROPAGATION_TIMEOUT, || {
+    wait_until("old records are only in the bucket", PROPAGATION_TIMEOUT, || {
         // The queried broker may be down at the moment.
         Ok(remote_only_records(ctx, topic).ok().filter(|count| *count > more_than))
     })
@@ -136,9 +136,9 @@ fn wait_for_bucket_condition(
     expected: &[&str],
 ) -> Result<()> {
     let condition = || ctx.condition_with_message(KIND, cluster, "TieredStorageReady");
-    wait_until(&format!("{cluster} says {expected:?}"), PROPAGATION_TIMEOUT, || {
+    wait_until(&format!("{cluster} reports {expected:?}"), PROPAGATION_TIMEOUT, || {
         let condition = condition()?;
         Ok(expected.iter().all(|text| condition.contains(*text)).then_some(()))
     })
-    .with_context(|| format!("it says {:?}", condition()))
+    .with_context(|| format!("the condition is {:?}", condition()))
 }

@@ -52,15 +52,15 @@ pub(super) fn run(ctx: &mut TestContext<'_>) -> Result<()> {
     ensure!(names_cause, "{error}");
     sleep(OUTAGE.saturating_sub(started_at.elapsed()));
     let lag = metric(ctx, "klamm_bucket_lag_seconds")?;
-    ensure!(lag > OUTAGE.as_secs_f64() / 2.0, "the bucket is said to lack {lag} s");
+    ensure!(lag > OUTAGE.as_secs_f64() / 2.0, "the reported bucket lag is only {lag} s");
 
     store.proxy.heal();
     let healed = Instant::now();
-    wait_until("records are taken again", RECOVERY_TIMEOUT, || {
+    wait_until("records are accepted again", RECOVERY_TIMEOUT, || {
         Ok(produce(ctx, BALLAST, &ballast).ok())
     })?;
     ctx.record("taken_again_s", healed.elapsed().as_secs_f64());
-    wait_until("disks have room again", RECOVERY_TIMEOUT, || {
+    wait_until("the disks have free space again", RECOVERY_TIMEOUT, || {
         Ok((disk_usage(ctx)? < 0.5).then_some(()))
     })?;
     ctx.record("caught_up_s", healed.elapsed().as_secs_f64());

@@ -56,21 +56,21 @@ pub(super) fn run(ctx: &mut TestContext<'_>) -> Result<()> {
     ctx.apply(&restored_cluster(&store, &id))?;
     let elapsed = ctx.wait_for_ready(KIND, "demo", "True", RESTORE_TIMEOUT)?;
     wait_for_topics(ctx)?;
-    ensure!(cluster_id(ctx)? == id, "it is another cluster");
+    ensure!(cluster_id(ctx)? == id, "the cluster ID changed");
     let lost = loss_window(&written, &read_ledger(ctx)?)?;
     check_consumed(ctx, 10, &["--exit-at-end"])?;
     let logs = ctx.kubectl(&["logs", "-l", "klamm.io/cluster=demo", "--tail=-1"])?;
-    ensure!(logs.contains("restored a topic from the bucket"), "nobody says what is back");
+    ensure!(logs.contains("restored a topic from the bucket"), "no broker logged the restore");
     ctx.record("restored_s", elapsed.as_secs_f64());
     ctx.record("lost_s", lost.as_secs_f64());
-    ensure!(lost <= COPY_LAG + UPLOAD_TIME, "what had come within {lost:?} is lost");
+    ensure!(lost <= COPY_LAG + UPLOAD_TIME, "the last {lost:?} of records are lost");
 
     let workload = Workload::start(ctx)?;
     sleep(BACKUP_TIME);
     let other = ctx.sibling("other")?;
     let result = check_takeover(ctx, &other, &restored_cluster(&store, &id));
     other.close()?;
-    result.context("by another cluster")?;
+    result.context("takeover by another cluster")?;
     workload.finish_within(ctx, PAUSE_MAX)
 }
 
@@ -89,7 +89,7 @@ fn wait_for_topics(ctx: &TestContext<'_>) -> Result<()> {
 
 fn cluster_id(ctx: &TestContext<'_>) -> Result<String> {
     let object = ctx.get(KIND, "demo")?;
-    Ok(object["status"]["clusterId"].as_str().context("it has an id")?.to_owned())
+    Ok(object["status"]["clusterId"].as_str().context("the Cluster has no ID")?.to_owned())
 }
 
 /// Checks that the group consumes `count` orders, which also commits them.
@@ -109,7 +109,7 @@ fn check_takeover(
     Store::set_credentials(other, OWNER)?;
     other.apply(cluster_yaml)?;
     other.wait_for_ready(KIND, "demo", "True", RESTORE_TIMEOUT)?;
-    ensure!(read_ledger(other)? == read_ledger(ctx)?, "it has other records");
+    ensure!(read_ledger(other)? == read_ledger(ctx)?, "the second cluster has different records");
     wait_for_bucket_condition(
         ctx,
         "demo",
@@ -118,7 +118,7 @@ fn check_takeover(
     let logs = ctx.kubectl(&["logs", "-l", "klamm.io/cluster=demo", "--tail=-1"])?;
     ensure!(
         logs.contains("deletions from the bucket are suspended"),
-        "no broker says so in its log"
+        "no broker logged the takeover"
     );
     Ok(())
 }
@@ -195,9 +195,12 @@ mod tests {
         let written = [acked(1_000_000, 0), acked(2_000_000, 1), acked(5_500_000, 2)];
         assert_eq!(loss_window(&written, &log_of(&[0, 1, 2])).unwrap(), Duration::ZERO);
         assert_eq!(loss_window(&written, &log_of(&[0])).unwrap(), Duration::from_millis(3500));
-        assert!(loss_window(&written, &log_of(&[0, 2])).is_err(), "there is a hole");
+        assert!(loss_window(&written, &log_of(&[0, 2])).is_err(), "a gap is an error");
         let mut foreign = log_of(&[0]);
         foreign.insert((3, 1), Value::new(1, 3, 7));
-        assert!(loss_window(&written, &foreign).is_err(), "nobody has sent it");
+        assert!(
+            loss_window(&written, &foreign).is_err(),
+            "a record that was never sent is an error"
+        );
     }
 }

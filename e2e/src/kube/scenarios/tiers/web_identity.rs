@@ -58,14 +58,14 @@ fn check_credentials(ctx: &TestContext<'_>, store: &Store) -> Result<()> {
     })?;
     wait_for_bucket_condition(ctx, "demo", &["True BucketAnswers"])?;
 
-    let token = token_rx.try_recv().context("nobody has asked for keys")?;
+    let token = token_rx.try_recv().context("no broker requested credentials")?;
     let review = json!({
         "apiVersion": "authentication.k8s.io/v1", "kind": "TokenReview",
         "spec": { "token": token, "audiences": [AUDIENCE] },
     });
     let username = create(ctx, &review, "--dry-run=none")?["status"]["user"]["username"].clone();
     let expected = format!("system:serviceaccount:{}:{ACCOUNT}", ctx.namespace());
-    ensure!(username == *expected, "the token is that of {username}");
+    ensure!(username == *expected, "the token belongs to {username}");
     Ok(())
 }
 
@@ -150,7 +150,7 @@ fn serve_sts_request(mut client: &TcpStream, token_tx: &Sender<String>) -> Resul
     let mut form = String::new();
     request.take(len).read_to_string(&mut form)?;
     let token = form.split('&').find_map(|field| field.strip_prefix("WebIdentityToken="));
-    token_tx.send(token.context("it has no token")?.to_owned())?;
+    token_tx.send(token.context("the request has no token")?.to_owned())?;
     // The store does not support sessions and would reject a session token.
     let (id, secret) = OWNER;
     let response = format!(
