@@ -52,7 +52,7 @@ pub struct Span {
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Outcome {
     /// The processing time, excluding `wait_time`.
-    pub took: Duration,
+    pub duration: Duration,
     /// The time spent in intended waits, such as for records or for other members to join a group.
     pub wait_time: Duration,
     /// The most severe error code in the response.
@@ -129,13 +129,14 @@ impl Tracer {
         collector: Option<&mpsc::Sender<Span>>,
         span: impl FnOnce() -> Span,
     ) {
-        let is_slow = self.slow_threshold.get().is_some_and(|threshold| outcome.took >= threshold);
+        let is_slow =
+            self.slow_threshold.get().is_some_and(|threshold| outcome.duration >= threshold);
         let collector = collector.filter(|_| is_slow || outcome.is_failed || trace.is_sampled);
         if !is_slow && collector.is_none() && !tracing::enabled!(Level::TRACE) {
             return;
         }
         let span = span();
-        let now = span.started_at + outcome.took + outcome.wait_time;
+        let now = span.started_at + outcome.duration + outcome.wait_time;
         log(&span, is_slow.then(|| self.log_limiter.try_acquire(now)).flatten());
         if let Some(collector) = collector {
             // Drop the span if the queue is full: requests never wait for the collector.
@@ -146,7 +147,7 @@ impl Tracer {
 
 /// Logs a request. If `suppressed` is set, logs a slow request warning with the number of warnings
 /// suppressed before it.
-fn log(span: &Span, left_out: Option<u64>) {
+fn log(span: &Span, suppressed: Option<u64>) {
     macro_rules! line {
         ($level:expr, $message:literal) => {
             tracing::event!(
@@ -154,17 +155,17 @@ fn log(span: &Span, left_out: Option<u64>) {
                 request = %format_args!("{:032x}", span.trace.trace_id),
                 api = span.api.name(),
                 version = span.version,
-                took_ms = span.outcome.took.as_micros() as f64 / 1000.0,
+                took_ms = span.outcome.duration.as_micros() as f64 / 1000.0,
                 error = span.outcome.error.map(ErrorCode::name),
                 client_id = span.client_id,
                 correlation_id = span.correlation_id,
                 peer = %span.peer,
-                left_out = left_out.filter(|count| *count > 0),
+                left_out = suppressed.filter(|count| *count > 0),
                 $message
             )
         };
     }
-    match left_out {
+    match suppressed {
         Some(_) => line!(Level::WARN, "slow request"),
         None => line!(Level::TRACE, "request"),
     }
@@ -233,7 +234,7 @@ mod tests {
         for (every, outcome, expected) in [
             (0, normal, 0),
             (0, Outcome { wait_time: long, error: Some(ErrorCode::InvalidTopic), ..normal }, 0),
-            (0, Outcome { took: long, ..normal }, 2),
+            (0, Outcome { duration: long, ..normal }, 2),
             (0, Outcome { is_failed: true, ..normal }, 2),
             (1, normal, 2),
         ] {

@@ -110,7 +110,7 @@ fn to_span_data(span: Span, clock_origin: SystemTime) -> SpanData {
         span_kind: SpanKind::Server,
         name: span.api.name().into(),
         start_time,
-        end_time: start_time + outcome.took + outcome.wait_time,
+        end_time: start_time + outcome.duration + outcome.wait_time,
         attributes,
         dropped_attributes_count: 0,
         events: SpanEvents::default(),

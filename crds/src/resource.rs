@@ -53,15 +53,15 @@ macro_rules! resource_kinds {
 
             /// The validation rules, as a Markdown list.
             pub(crate) fn describe_rules(self) -> String {
-                match self { $(Self::$kind => crate::yaml::rules::<$kind>(),)+ }
+                match self { $(Self::$kind => crate::yaml::format_rules::<$kind>(),)+ }
             }
 
             /// Validates and reads a document that a user wrote.
             pub(crate) fn parse(self, document: &Value) -> Result<Resource, Vec<FieldError>> {
                 match self {
                     $(Self::$kind => {
-                        static SCHEMA: LazyLock<Value> = LazyLock::new(crate::schema::of::<$kind>);
-                        crate::parse::typed(&SCHEMA, document).map(|it| Resource::$kind(Box::new(it)))
+                        static SCHEMA: LazyLock<Value> = LazyLock::new(crate::schema::for_kind::<$kind>);
+                        crate::parse::parse_typed(&SCHEMA, document).map(|it| Resource::$kind(Box::new(it)))
                     })+
                 }
             }

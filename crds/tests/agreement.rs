@@ -16,10 +16,10 @@ struct Case {
     case: String,
     kind: String,
     #[serde(default)]
-    was: Option<Value>,
+    old_spec: Option<Value>,
     spec: Value,
     #[serde(default)]
-    blames: Vec<String>,
+    errors: Vec<String>,
 }
 
 fn object(kind: &str, spec: &Value) -> Value {
@@ -103,9 +103,9 @@ fn check<T>(case: &Case)
 where
     T: HasRules + DeserializeOwned,
 {
-    let old = case.was.as_ref().map(|spec| object(&case.kind, spec));
+    let old = case.old_spec.as_ref().map(|spec| object(&case.kind, spec));
     let new = object(&case.kind, &case.spec);
-    let expected: BTreeSet<String> = case.blames.iter().cloned().collect();
+    let expected: BTreeSet<String> = case.errors.iter().cloned().collect();
     let from_crd: BTreeSet<String> = crd_errors::<T>(old.as_ref(), &new).into_iter().collect();
     let from_validate: BTreeSet<String> =
         local_errors::<T>(old.as_ref(), &new).into_iter().collect();
@@ -135,9 +135,9 @@ fn local_validation_and_crd_agree_on_every_object() {
 fn every_rule_is_violated_by_some_object() {
     let mut violated: BTreeSet<(String, &str)> = BTreeSet::new();
     for case in cases() {
-        let old = case.was.as_ref().map(|spec| object(&case.kind, spec));
+        let old = case.old_spec.as_ref().map(|spec| object(&case.kind, spec));
         let new = object(&case.kind, &case.spec);
-        if !case.blames.is_empty() {
+        if !case.errors.is_empty() {
             violated.extend(match case.kind.as_str() {
                 "Cluster" => violated_rules::<Cluster>(old.as_ref(), &new),
                 "Topic" => violated_rules::<Topic>(old.as_ref(), &new),

@@ -114,7 +114,9 @@ impl<E: Send + 'static> Process<E> {
     pub fn write(&mut self, line: &str) -> Result<()> {
         let input = self.input.as_ref().context("standard input is closed")?;
         let result = input.send(line.to_owned() + "\n");
-        result.map_err(|_| anyhow!("{} reads no more\n{}", self.name, self.recent_output()))
+        result.map_err(|_| {
+            anyhow!("{} closed its standard input\n{}", self.name, self.recent_output())
+        })
     }
 
     /// Closes standard input.

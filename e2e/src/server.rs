@@ -188,7 +188,11 @@ impl Server {
     /// If the server is not running.
     pub fn kill(&mut self) -> Result<()> {
         let mut process = self.process.take().context("the server is not running")?;
-        ensure!(process.is_running()?, "the server ended by itself\n{}", process.recent_output());
+        ensure!(
+            process.is_running()?,
+            "the server exited unexpectedly\n{}",
+            process.recent_output()
+        );
         process.kill().map(drop)
     }
 
@@ -201,7 +205,7 @@ impl Server {
         let status = process.stop()?;
         // The JVM exits with 143 on SIGTERM.
         let is_clean = status.success() || is_control();
-        ensure!(is_clean, "the server ended with {status}\n{}", process.recent_output());
+        ensure!(is_clean, "the server exited with {status}\n{}", process.recent_output());
         Ok(())
     }
 

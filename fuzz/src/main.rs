@@ -6,7 +6,7 @@ use std::sync::LazyLock;
 
 use auth::sasl::oauth::{Expected, KeySet, Token};
 use auth::sasl::scram::{Challenge, ClientFirst, Hash, Verifier};
-use wire::frame::Head;
+use wire::frame::RequestHead;
 use wire::record::{Batch, scan};
 use wire::visit::{Fetch, Produce};
 use wire::{ApiKey, Message, Reader};
@@ -42,7 +42,7 @@ fn sasl(message: &[u8]) {
 
 fn request(frame: &[u8]) {
     let reader = &mut Reader::new(bytes::Bytes::copy_from_slice(frame));
-    let Ok(Head { key, version, .. }) = Head::decode(reader) else { return };
+    let Ok(RequestHead { key, version, .. }) = RequestHead::decode(reader) else { return };
     if !key.versions().contains(&version) {
         return;
     }

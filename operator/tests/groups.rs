@@ -282,7 +282,7 @@ fn deletion_follows_the_policy_and_waits_for_the_members() {
     assert!(platform.model.state.borrow().groups.is_empty());
     assert_eq!(platform.group("inventory"), None);
 
-    let retained = self::setup("paused: false", 1);
+    let retained = setup("paused: false", 1);
     let now = settle(&retained, 0);
     retained.delete("inventory");
     settle(&retained, now);

@@ -514,7 +514,7 @@ fn idle_topics_are_reconciled_only_after_a_change() {
     let mut reconciled = |seconds| {
         [seconds, 5, 5, 5].map(|seconds| {
             now += seconds;
-            run(reconciler.reconcile_due(at(now))).looked_at - 1
+            run(reconciler.reconcile_due(at(now))).reconciled - 1
         })
     };
     assert_eq!(reconciled(5), [10, 10, 0, 0]);
@@ -549,7 +549,7 @@ fn new_resource_does_not_wait_for_the_backlog() {
     // and whether the next pass is due.
     let mut passes = |now, count| {
         let passes = (0..count).map(|_| run(reconciler.reconcile_due(at(now))));
-        passes.map(|it| (it.looked_at, it.left, it.next.is_zero())).collect::<Vec<_>>()
+        passes.map(|it| (it.reconciled, it.left, it.next.is_zero())).collect::<Vec<_>>()
     };
     let expected = [
         (MAX_RECONCILES_PER_PASS + 1, 2 * MAX_RECONCILES_PER_PASS, true),

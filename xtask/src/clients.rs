@@ -49,7 +49,7 @@ pub(crate) fn run(root: &Path, args: &Args) -> Result<()> {
     let filters: Vec<String> = args
         .clients
         .iter()
-        .map(|name| format!("clients::{}_tells", name.replace('-', "_")))
+        .map(|name| format!("clients::{}_passes", name.replace('-', "_")))
         .collect();
     let mut result = Ok(());
     if args.kills == 0 || !args.clients.is_empty() {

@@ -83,7 +83,7 @@ impl BrokerProcess {
     /// Starts the process without waiting for it to be ready.
     pub(crate) fn start(&mut self) -> Result<()> {
         ensure!(self.child.is_none(), "{} is already running", self.name);
-        let output = self.dir.join("said.txt");
+        let output = self.dir.join("output.txt");
         let output = std::fs::OpenOptions::new().create(true).append(true).open(output)?;
         let command = self.command.stdin(Stdio::null()).stdout(output.try_clone()?).stderr(output);
         let child = command.spawn().with_context(|| format!("cannot start {}", self.name))?;
@@ -142,7 +142,7 @@ impl BrokerProcess {
     }
 
     fn output_tail(&self) -> String {
-        let output = std::fs::read_to_string(self.dir.join("said.txt")).unwrap_or_default();
+        let output = std::fs::read_to_string(self.dir.join("output.txt")).unwrap_or_default();
         let lines: Vec<&str> = output.lines().collect();
         lines[lines.len().saturating_sub(20)..].join("\n")
     }

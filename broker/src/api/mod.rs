@@ -35,7 +35,7 @@ use crate::net::Reply;
 use crate::node::Node;
 use authorize::Rule;
 use context::RequestContext;
-use response::Codes;
+use response::ErrorCodes;
 
 pub use settings::LogLevels;
 
@@ -49,10 +49,10 @@ pub(crate) use pipeline::start;
 /// served only on internal listeners and never advertised.
 macro_rules! api_table {
     (
-        raw { $($raw_api:ident => $raw_room:ident::$raw_file:ident,)* }
-        decoded { $($api:ident => $room:ident::$file:ident,)* }
-        controller { $($controller_api:ident => $controller_room:ident::$controller_file:ident,)* }
-        brokers { $($broker_api:ident => $broker_room:ident::$broker_file:ident,)* }
+        raw { $($raw_api:ident => $raw_module:ident::$raw_file:ident,)* }
+        decoded { $($api:ident => $module:ident::$file:ident,)* }
+        controller { $($controller_api:ident => $controller_module:ident::$controller_file:ident,)* }
+        brokers { $($broker_api:ident => $broker_module:ident::$broker_file:ident,)* }
     ) => {
         /// The APIs that are served to clients, and so advertised.
         pub(crate) const SERVED: &[ApiKey] =
@@ -62,17 +62,17 @@ macro_rules! api_table {
         /// The APIs that only the active controller serves.
         const CONTROLLER: &[ApiKey] = &[$(ApiKey::$controller_api,)*];
 
-        fn dispatch(call: RequestContext, body: Body) -> LocalFuture<Reply> {
-            match call.key {
-                $(ApiKey::$raw_api => Box::pin($raw_room::$raw_file::handle(call, body)),)*
-                $(ApiKey::$api => decoded(call, body, $room::$file::handle),)*
+        fn dispatch(ctx: RequestContext, body: Body) -> LocalFuture<Reply> {
+            match ctx.key {
+                $(ApiKey::$raw_api => Box::pin($raw_module::$raw_file::handle(ctx, body)),)*
+                $(ApiKey::$api => handle_decoded(ctx, body, $module::$file::handle),)*
                 $(ApiKey::$controller_api => {
-                    let node = Arc::clone(call.node());
-                    let answer = decoded(call, body, $controller_room::$controller_file::handle);
-                    Box::pin(after_metadata_applied(node, answer))
+                    let node = Arc::clone(ctx.node());
+                    let reply = handle_decoded(ctx, body, $controller_module::$controller_file::handle);
+                    Box::pin(after_metadata_applied(node, reply))
                 })*
-                $(ApiKey::$broker_api => decoded(call, body, $broker_room::$broker_file::handle),)*
-                other => reject(&call, format!("{} is not supported", other.name())),
+                $(ApiKey::$broker_api => handle_decoded(ctx, body, $broker_module::$broker_file::handle),)*
+                other => reject(&ctx, format!("{} is not supported", other.name())),
             }
         }
     };
@@ -205,14 +205,14 @@ pub(crate) fn advertised(key: ApiKey) -> std::ops::RangeInclusive<i16> {
 }
 
 /// Decodes and authorizes a request, runs its handler, and encodes the response.
-fn decoded<R, F>(
+fn handle_decoded<R, F>(
     ctx: RequestContext,
     body: Body,
     handle: fn(RequestContext, R) -> F,
 ) -> LocalFuture<Reply>
 where
     R: Rule + 'static,
-    R::Response: Codes,
+    R::Response: ErrorCodes,
     F: Future<Output = R::Response> + 'static,
 {
     let mut bytes = body.frame.freeze();

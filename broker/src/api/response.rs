@@ -24,14 +24,14 @@ impl RequestContext {
     }
 
     /// Like [`Self::encode_response`], with the throttle time set.
-    pub(super) fn respond<R: Response + Codes>(&self, mut response: R) -> Reply {
+    pub(super) fn respond<R: Response + ErrorCodes>(&self, mut response: R) -> Reply {
         response.set_throttle_time(self.throttle_time_ms());
         self.encode_response(&response, Duration::ZERO)
     }
 
     /// Records and encodes a response. `wait_time` is how long the request waited intentionally, as
     /// in a long poll.
-    pub(super) fn encode_response<R: Response + Codes>(
+    pub(super) fn encode_response<R: Response + ErrorCodes>(
         &self,
         response: &R,
         wait_time: Duration,
@@ -60,16 +60,16 @@ impl RequestContext {
             outcome.is_failed = failure == FailureClass::Failed;
         }
         if !LONG_WAIT_APIS.contains(&self.key) {
-            (outcome.took, outcome.wait_time) =
+            (outcome.duration, outcome.wait_time) =
                 (outcome.wait_time.saturating_sub(wait_time), wait_time);
-            requests.record_duration(self.key, outcome.took);
+            requests.record_duration(self.key, outcome.duration);
         }
         self.end_trace(outcome);
     }
 
     /// Ends the trace of a forwarded request, which the other broker has counted in its metrics.
     pub(super) fn record_forwarded(&self) {
-        self.end_trace(Outcome { took: self.elapsed(), ..Outcome::default() });
+        self.end_trace(Outcome { duration: self.elapsed(), ..Outcome::default() });
     }
 
     fn elapsed(&self) -> Duration {
@@ -113,7 +113,7 @@ fn classify_error(code: i16) -> Option<FailureClass> {
 }
 
 /// Access to the error codes of a response.
-pub(super) trait Codes {
+pub(super) trait ErrorCodes {
     /// Returns all error codes, including `NONE`.
     fn codes(&self) -> impl Iterator<Item = i16>;
 
@@ -138,10 +138,10 @@ macro_rules! throttle_time {
     (no_throttle_time) => {};
 }
 
-/// Implements [`Codes`] from the paths to each response's error codes. `[]` is the top level.
+/// Implements [`ErrorCodes`] from the paths to each response's error codes. `[]` is the top level.
 macro_rules! codes {
     ($($response:ident { $([$($field:ident)*])+ $($flag:ident)? })*) => {
-        $(impl Codes for wire::$response {
+        $(impl ErrorCodes for wire::$response {
             fn codes(&self) -> impl Iterator<Item = i16> {
                 empty()$(.chain(along!(self; $($field)*)))+
             }
@@ -245,7 +245,7 @@ codes! {
     SchemaRegistryResponse { [] no_throttle_time }
 }
 
-impl Codes for wire::AddPartitionsToTxnResponse {
+impl ErrorCodes for wire::AddPartitionsToTxnResponse {
     fn codes(&self) -> impl Iterator<Item = i16> {
         let batched = self.results_by_transaction.iter().flat_map(|it| &it.topic_results);
         let topics = batched.chain(&self.results_by_topic_v3_and_below);
@@ -256,7 +256,7 @@ impl Codes for wire::AddPartitionsToTxnResponse {
     throttle_time!();
 }
 
-impl Codes for wire::ShareFetchResponse {
+impl ErrorCodes for wire::ShareFetchResponse {
     fn codes(&self) -> impl Iterator<Item = i16> {
         let partitions = self.responses.iter().flat_map(|topic| &topic.partitions);
         once(self.error_code)
@@ -269,7 +269,7 @@ mod tests {
     use wire::offset_commit::response::{OffsetCommitResponsePartition, OffsetCommitResponseTopic};
     use wire::{ErrorCode, OffsetCommitResponse};
 
-    use super::{Codes, FailureClass, classify_error};
+    use super::{ErrorCodes, FailureClass, classify_error};
 
     #[test]
     fn response_is_classified_by_its_most_severe_code() {

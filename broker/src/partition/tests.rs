@@ -10,7 +10,7 @@ use bytes::{Bytes, BytesMut};
 use config::Durability;
 use engine::log::LogConfig;
 use engine::log::admit::Origin;
-use engine::metadata::Partition as Place;
+use engine::metadata::Partition as PartitionMetadata;
 use engine::replication::replica::TruncationKind;
 use engine::tier::{ManifestPointer, ObjectId};
 use engine::{BrokerId, LeaderEpoch, Now, Offset, TopicPartition};
@@ -40,7 +40,7 @@ fn follower(dir: &Path) -> Partition {
 fn follower_on(disk: Arc<dyn Disk>, dir: &Path) -> Partition {
     let id = PartitionId { topic: Uuid([7; 16]), index: 0 };
     let replicas = vec![BrokerId(1), BrokerId(2)];
-    let partition_state = Place {
+    let partition_state = PartitionMetadata {
         leader: Some(BrokerId(1)),
         leader_epoch: LeaderEpoch(0),
         partition_epoch: 0,

@@ -33,7 +33,11 @@ pub(super) fn run_doctor(
     cluster: &Value,
     args: &ExamineArgs,
 ) -> Result<(), Failure> {
-    doctor::print_findings(&gather(kubectl, cluster, &args.look).facts, args.output, &args.ignore)
+    doctor::print_findings(
+        &gather(kubectl, cluster, &args.collect).facts,
+        args.output,
+        &args.ignore,
+    )
 }
 
 /// Collects all available diagnostics for a Cluster.

@@ -48,7 +48,7 @@ pub(super) fn run(
     args: &KubernetesReportArgs,
 ) -> Result<(), Failure> {
     let Diagnostics { facts, resources, pods, pages } =
-        diagnostics::gather(kubectl, cluster, &args.report.look);
+        diagnostics::gather(kubectl, cluster, &args.report.collect);
     let mut bundle = args.report.new_bundle(&facts);
     for (pod, page) in &pages {
         bundle.add_text(&format!("metrics/{pod}.txt"), page)?;

@@ -105,10 +105,10 @@ pub struct Section<S: 'static> {
 /// ```
 #[macro_export]
 macro_rules! rows {
-    ($seen:ty; $(
+    ($snapshot:ty; $(
         $(#[doc = $help:literal])+ $kind:ident $name:ident($($label:ident),*) = $read:expr;
     )*) => {
-        &[$($crate::Row::<$seen> {
+        &[$($crate::Row::<$snapshot> {
             metric: $crate::Metric {
                 name: stringify!($name),
                 kind: $crate::Kind::$kind,

@@ -28,7 +28,7 @@ macro_rules! settings {
                 let mut rows = Self::ROWS.iter();
                 $( let $field = {
                     let row = rows.next().expect("one row per field");
-                    $crate::value::field::<$type>(row, lookup(row).as_deref())?
+                    $crate::value::parse_field::<$type>(row, lookup(row).as_deref())?
                 }; )+
                 Ok(Self { $( $field, )+ })
             }

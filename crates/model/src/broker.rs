@@ -1,8 +1,7 @@
 //! A broker in the model: its process, and the state that survives a process, machine or disk
 //! failure.
 //!
-//! It executes the decisions of [`LeaderState`] and [`FollowerState`], as `broker/src/partition/`
-//! does.
+//! It executes the decisions of [`Replica`], as `broker/src/partition/` does.
 
 use std::ops::RangeInclusive;
 use std::sync::Arc;

@@ -1,6 +1,7 @@
 //! An exhaustive model checker for the replication protocol of one partition on three brokers.
 //!
-//! The rules are the engine's own code: [`LeaderState`](engine::replication::leader::LeaderState),
+//! The rules are the engine's own code: [`Replica`](engine::replication::replica::Replica),
+//! [`LeaderState`](engine::replication::leader::LeaderState),
 //! [`FollowerState`](engine::replication::follower::FollowerState), [`Epochs`](engine::log::Epochs)
 //! and [`Controller`](engine::metadata::Controller) make the same decisions here as in a broker.
 //! The model supplies their environment: failing processes, machines and disks, delayed metadata,

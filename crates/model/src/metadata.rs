@@ -50,7 +50,7 @@ impl Metadata {
         }
         image.apply(&Record::Topic { id: TOPIC, name: TOPIC_NAME.into() });
         let mut metadata = Self { image, partition: Arc::new(partition.clone()) };
-        metadata.partition(partition.clone());
+        metadata.set_partition(partition.clone());
         metadata
     }
 
@@ -116,7 +116,7 @@ impl Metadata {
                     } else if mutant == Some(Mutant::ReusesLeaderEpoch) {
                         partition.leader_epoch = self.partition.leader_epoch;
                     }
-                    self.partition(partition);
+                    self.set_partition(partition);
                 }
                 record => self.image.apply(&record),
             }
@@ -137,17 +137,17 @@ impl Metadata {
         let reply = self.decide(settings, mutant, |c| c.register_broker(registration));
         let epoch = reply.expect("the address is known and the id is unique");
         if mutant == Some(Mutant::KeepsLeadingAfterRestart) && previous.leader == Some(node.id) {
-            self.partition(previous);
+            self.set_partition(previous);
         } else if mutant == Some(Mutant::KeepsElrAfterPowerLoss) && previous.elr.contains(&node.id)
         {
             let mut partition = Partition::clone(&self.partition);
             partition.elr = previous.elr;
-            self.partition(partition);
+            self.set_partition(partition);
         }
         epoch
     }
 
-    fn partition(&mut self, partition: Partition) {
+    fn set_partition(&mut self, partition: Partition) {
         self.partition = Arc::new(partition.clone());
         self.image.apply(&Record::Partition { topic_id: TOPIC, index: 0, partition });
     }

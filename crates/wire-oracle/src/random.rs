@@ -57,7 +57,7 @@ impl Rng {
 /// Generates an encoded `entry` message at `version`. The result is deterministic for a given
 /// `seed`.
 pub fn value(entry: &Entry, version: i16, style: Style, seed: u64) -> Vec<u8> {
-    let flexible = version >= entry.twins.ours.flexible_from;
+    let flexible = version >= entry.codecs.wire_codec.flexible_from;
     let salt = entry.name().bytes().fold(seed, |h, b| h.wrapping_mul(31) ^ u64::from(b));
     let mut generator = Generator {
         structs: &entry.structs,

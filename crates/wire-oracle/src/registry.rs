@@ -4,10 +4,10 @@ use std::fmt::Debug;
 use std::ops::RangeInclusive;
 
 use bytes::{Bytes, BytesMut};
-use kafka_protocol::protocol::{Decodable, Encodable, Message as TheirMessage};
+use kafka_protocol::protocol::{Decodable, Encodable, Message as ReferenceMessage};
 use wire::{DecodeError, EncodeError, Message};
 
-use crate::generated::{SCHEMAS, TWINS};
+use crate::generated::{CODECS, SCHEMAS};
 use crate::schema::{self, Struct};
 
 /// A function that decodes bytes at a version and encodes the result again.
@@ -39,11 +39,11 @@ pub struct KafkaProtocolCodec {
 
 /// All implementations of one message.
 #[derive(Clone, Debug)]
-pub struct Twins {
+pub struct Codecs {
     /// The implementation in `wire`.
-    pub ours: WireCodec,
+    pub wire_codec: WireCodec,
     /// The implementation in `kafka-protocol`, if any.
-    pub theirs: Option<KafkaProtocolCodec>,
+    pub reference_codec: Option<KafkaProtocolCodec>,
     /// The name of the Java class, if any.
     pub java: Option<&'static str>,
 }
@@ -52,7 +52,7 @@ pub struct Twins {
 #[derive(Clone, Debug)]
 pub struct Entry {
     /// The message's implementations.
-    pub twins: &'static Twins,
+    pub codecs: &'static Codecs,
     /// The struct definitions; the first is the message itself.
     pub structs: Vec<Struct>,
 }
@@ -60,12 +60,12 @@ pub struct Entry {
 impl Entry {
     /// Returns the message's name in Kafka.
     pub fn name(&self) -> &'static str {
-        self.twins.ours.name
+        self.codecs.wire_codec.name
     }
 
     /// Returns the versions that `wire` supports.
     pub fn versions(&self) -> RangeInclusive<i16> {
-        self.twins.ours.versions.clone()
+        self.codecs.wire_codec.versions.clone()
     }
 
     /// Decodes and re-encodes `bytes` with `wire`.
@@ -74,22 +74,22 @@ impl Entry {
         bytes: Bytes,
         version: i16,
     ) -> Result<Result<Bytes, EncodeError>, DecodeError> {
-        (self.twins.ours.round_trip)(bytes, version)
+        (self.codecs.wire_codec.round_trip)(bytes, version)
     }
 }
 
 /// Returns an entry for every message.
 pub fn messages() -> Vec<Entry> {
     let schemas = schema::parse(SCHEMAS);
-    assert!(schemas.len() == TWINS.len(), "one schema per message");
-    let entries = TWINS.iter().zip(schemas).map(|(twins, (name, structs))| {
-        assert!(name == twins.ours.name, "schemas and messages are in the same order");
-        Entry { twins, structs }
+    assert!(schemas.len() == CODECS.len(), "one schema per message");
+    let entries = CODECS.iter().zip(schemas).map(|(codecs, (name, structs))| {
+        assert!(name == codecs.wire_codec.name, "schemas and messages are in the same order");
+        Entry { codecs, structs }
     });
     entries.collect()
 }
 
-pub(crate) const fn ours<M: Message + Debug>() -> WireCodec {
+pub(crate) const fn wire_codec<M: Message + Debug>() -> WireCodec {
     fn round_trip<M: Message>(
         bytes: Bytes,
         version: i16,
@@ -108,7 +108,8 @@ pub(crate) const fn ours<M: Message + Debug>() -> WireCodec {
     }
 }
 
-pub(crate) const fn theirs<M: TheirMessage + Encodable + Decodable>() -> KafkaProtocolCodec {
+pub(crate) const fn reference_codec<M: ReferenceMessage + Encodable + Decodable>()
+-> KafkaProtocolCodec {
     fn round_trip<M: Encodable + Decodable>(
         mut bytes: Bytes,
         version: i16,

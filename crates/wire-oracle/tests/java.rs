@@ -38,7 +38,7 @@ fn java(temp_dir: &Path) -> Option<Java> {
 
 /// Lists every version of every message that has a Java class.
 fn message_versions(entries: &[Entry]) -> Vec<(&Entry, &'static str, i16)> {
-    let classes = entries.iter().filter_map(|entry| Some((entry, entry.twins.java?)));
+    let classes = entries.iter().filter_map(|entry| Some((entry, entry.codecs.java?)));
     classes.flat_map(|(entry, class)| entry.versions().map(move |v| (entry, class, v))).collect()
 }
 
@@ -67,8 +67,8 @@ fn check(entry: &Entry, version: i16, bytes: &Bytes, json: &str) -> Result<(), S
     if reencoded != *bytes {
         return Err(format!("{context}: re-encoded as {}", hex(&reencoded)));
     }
-    let debug =
-        (entry.twins.ours.debug)(bytes.clone(), version).map_err(|error| error.to_string())?;
+    let debug = (entry.codecs.wire_codec.debug)(bytes.clone(), version)
+        .map_err(|error| error.to_string())?;
     let json: Value = serde_json::from_str(json).map_err(|error| format!("{context}: {error}"))?;
     let tree = Tree::parse(&debug).map_err(|error| format!("{context}: {error:#}: {debug}"))?;
     tree.check_matches(&json).map_err(|error| format!("{context}: {error:#}\n{debug}\n{json}"))
@@ -113,7 +113,7 @@ fn java_round_trips_generated_messages() {
             check(entry, *version, bytes, json)
         } else {
             let wire_hex = hex(bytes);
-            Err(format!("{} v{version}: ours\n{wire_hex}\nJava\n{line}", entry.name()))
+            Err(format!("{} v{version}: Klamm\n{wire_hex}\nJava\n{line}", entry.name()))
         };
         failures.extend(result.err());
     }

@@ -17,7 +17,7 @@ const UNSUPPORTED: [&str; 1] = ["LeaderChangeMessage"];
 fn messages_round_trip_between_wire_and_kafka_protocol() {
     let (mut pairs, mut values, mut failures) = (0, 0, Vec::new());
     for entry in &messages() {
-        let Some(reference) = &entry.twins.theirs else { continue };
+        let Some(reference) = &entry.codecs.reference_codec else { continue };
         let is_comparable = |version: &i16| {
             reference.versions.contains(version) && !UNSUPPORTED.contains(&entry.name())
         };
@@ -34,7 +34,7 @@ fn messages_round_trip_between_wire_and_kafka_protocol() {
                             "wire cannot round-trip the output of kafka-protocol: {other:?}"
                         ),
                     },
-                    Ok(written) => format!("theirs\n{written:02x?}\nours\n{bytes:02x?}"),
+                    Ok(written) => format!("kafka-protocol\n{written:02x?}\nKlamm\n{bytes:02x?}"),
                     Err(error) => format!("{error:#}"),
                 };
                 failures.push(format!("{} v{version} value {n}: {result}", entry.name()));

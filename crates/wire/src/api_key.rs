@@ -24,7 +24,7 @@ impl ApiKey {
 
     /// Returns the API's name in Kafka, such as `Fetch`.
     pub const fn name(self) -> &'static str {
-        self.facts().name
+        self.info().name
     }
 
     /// Whether this is one of Klamm's private APIs.
@@ -35,19 +35,19 @@ impl ApiKey {
     /// Returns the versions that are stable in Kafka 4.4. A broker may advertise them once it
     /// implements them fully.
     pub const fn versions(self) -> RangeInclusive<i16> {
-        let spec = self.facts();
+        let spec = self.info();
         spec.first..=(spec.last - spec.latest_unstable as i16)
     }
 
     /// Returns all versions that the codec supports, including one that Kafka marks as unstable.
     pub const fn all_versions(self) -> RangeInclusive<i16> {
-        let spec = self.facts();
+        let spec = self.info();
         spec.first..=spec.last
     }
 
     /// Whether bodies of this version have compact lengths and tagged fields (KIP-482).
     pub const fn is_flexible(self, version: i16) -> bool {
-        version >= self.facts().flexible_from
+        version >= self.info().flexible_from
     }
 
     /// Returns the request header version for an API version.

@@ -12,7 +12,7 @@ use tokio::sync::Notify;
 
 /// All senders were dropped, so the value will not change again.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("nobody is left to change the value")]
+#[error("all senders were dropped")]
 pub struct Closed;
 
 struct Shared<T> {

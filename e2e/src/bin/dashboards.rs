@@ -25,14 +25,14 @@ struct Args {
     #[arg(long, default_value_t = 90)]
     seconds: u64,
     /// The directory for the rendered pages, and for screenshots if Chromium is installed.
-    #[arg(long, value_name = "FOLDER", default_value = "target/dashboards")]
+    #[arg(long, value_name = "DIR", default_value = "target/dashboards")]
     to: PathBuf,
     /// Only validate the rules and run their unit tests.
     #[arg(long)]
     rules: bool,
     /// Instead, run these fault scenarios, or all, until every alert has fired. This takes 40
     /// minutes.
-    #[arg(long, value_name = "MISHAP", num_args = 0.., value_parser = alert_scenarios::names(), conflicts_with = "rules")]
+    #[arg(long, value_name = "SCENARIO", num_args = 0.., value_parser = alert_scenarios::names(), conflicts_with = "rules")]
     alerts: Option<Vec<String>>,
 }
 

@@ -51,7 +51,7 @@ struct Args {
     #[arg(long, value_name = "FILE")]
     resume: Option<PathBuf>,
     /// The directory for the diagnostics of failed scenarios.
-    #[arg(long, value_name = "FOLDER", default_value = "target/e2e-evidence")]
+    #[arg(long, value_name = "DIR", default_value = "target/e2e-evidence")]
     evidence: PathBuf,
 }
 

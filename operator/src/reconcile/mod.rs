@@ -50,7 +50,7 @@ pub const MAX_RECONCILES_PER_PASS: usize = 256;
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Pass {
     /// The number of resources that were reconciled.
-    pub looked_at: usize,
+    pub reconciled: usize,
     /// The number of steps that were applied.
     pub steps: usize,
     /// The number of statuses that were written.
@@ -202,7 +202,7 @@ impl Reconciler {
         now: Now,
         pass: &mut Pass,
     ) {
-        pass.looked_at += 1;
+        pass.reconciled += 1;
         pass.steps += result.steps;
         pass.written += usize::from(result.written);
         schedule.failures =

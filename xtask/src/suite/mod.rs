@@ -103,9 +103,9 @@ pub(crate) fn timings(root: &Path) -> Result<()> {
     let tests = [
         "speed_test::",
         "ten_thousand_partitions_are_planned",
-        "tells_the_story",
+        "passes_the_order_scenario",
         "the_lag_in_time",
-        "a_store_in_trouble",
+        "store_faults_are_retried",
     ];
     command(root, "env", &[&cargo[..], &tests].concat())
 }

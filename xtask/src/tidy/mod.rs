@@ -44,9 +44,9 @@ pub(crate) fn run(root: &Path) -> Result<()> {
         ("links", links::check(root, &sources)),
         ("layers", layers::check(&sources)?),
         ("modules", modules::check(&sources)),
-        ("rooms", files::check(&sources)),
+        ("files", files::check(&sources)),
         ("handlers", handlers::check(&sources)),
-        ("words", banned::check(&sources)),
+        ("banned", banned::check(&sources)),
         ("dependencies", dependencies::check(&sources)?),
     ];
     let mut count = 0;

@@ -2,7 +2,7 @@
 
 use wire::acl::Operation::{Alter, AlterConfigs, Describe, DescribeConfigs};
 
-use super::{CLUSTER_DENIED, Rule, Verdict, each, require};
+use super::{AuthorizationResult, CLUSTER_DENIED, Rule, each, require};
 use crate::api::context::RequestContext;
 use crate::api::security::{
     alter_client_quotas, alter_user_scram_credentials, create_acls, delete_acls,
@@ -12,7 +12,7 @@ use crate::api::security::{
 macro_rules! open {
     ($($request:ident),*) => {$(
         impl Rule for wire::$request {
-            fn authorize(&mut self, _: &RequestContext) -> Verdict<Self::Response> {
+            fn authorize(&mut self, _: &RequestContext) -> AuthorizationResult<Self::Response> {
                 Ok(None)
             }
         }
@@ -37,8 +37,8 @@ open!(SchemaRegistryRequest);
 macro_rules! brokers {
     ($($request:ident),*) => {$(
         impl Rule for wire::$request {
-            fn authorize(&mut self, call: &RequestContext) -> Verdict<Self::Response> {
-                require(call.is_broker(), || Self::Response {
+            fn authorize(&mut self, ctx: &RequestContext) -> AuthorizationResult<Self::Response> {
+                require(ctx.is_broker(), || Self::Response {
                     error_code: CLUSTER_DENIED,
                     ..Default::default()
                 })
@@ -64,9 +64,9 @@ brokers!(
 macro_rules! cluster {
     ($($request:ident: |$it:pat_param| $operation:expr;)*) => {$(
         impl Rule for wire::$request {
-            fn authorize(&mut self, call: &RequestContext) -> Verdict<Self::Response> {
+            fn authorize(&mut self, ctx: &RequestContext) -> AuthorizationResult<Self::Response> {
                 let $it = self;
-                require(call.allows_on_cluster($operation), || Self::Response {
+                require(ctx.allows_on_cluster($operation), || Self::Response {
                     error_code: CLUSTER_DENIED,
                     ..Default::default()
                 })
@@ -107,7 +107,7 @@ cluster! {
 }
 
 impl Rule for wire::ElectLeadersRequest {
-    fn authorize(&mut self, ctx: &RequestContext) -> Verdict<Self::Response> {
+    fn authorize(&mut self, ctx: &RequestContext) -> AuthorizationResult<Self::Response> {
         use wire::elect_leaders::response::{PartitionResult, ReplicaElectionResult};
         require(ctx.allows_on_cluster(Alter), || Self::Response {
             error_code: if ctx.version >= 1 { CLUSTER_DENIED } else { 0 },
@@ -133,7 +133,7 @@ impl Rule for wire::ElectLeadersRequest {
 }
 
 impl Rule for wire::AlterReplicaLogDirsRequest {
-    fn authorize(&mut self, ctx: &RequestContext) -> Verdict<Self::Response> {
+    fn authorize(&mut self, ctx: &RequestContext) -> AuthorizationResult<Self::Response> {
         use wire::alter_replica_log_dirs::response::{
             AlterReplicaLogDirPartitionResult as Partition, AlterReplicaLogDirTopicResult as Topic,
         };
@@ -154,7 +154,7 @@ impl Rule for wire::AlterReplicaLogDirsRequest {
 }
 
 impl Rule for wire::CreateAclsRequest {
-    fn authorize(&mut self, ctx: &RequestContext) -> Verdict<Self::Response> {
+    fn authorize(&mut self, ctx: &RequestContext) -> AuthorizationResult<Self::Response> {
         require(ctx.allows_on_cluster(Alter), || {
             create_acls::response(each(&self.creations, denied))
         })
@@ -166,7 +166,7 @@ impl Rule for wire::CreateAclsRequest {
 }
 
 impl Rule for wire::DeleteAclsRequest {
-    fn authorize(&mut self, ctx: &RequestContext) -> Verdict<Self::Response> {
+    fn authorize(&mut self, ctx: &RequestContext) -> AuthorizationResult<Self::Response> {
         require(ctx.allows_on_cluster(Alter), || delete_acls::response(each(&self.filters, denied)))
     }
 
@@ -176,7 +176,7 @@ impl Rule for wire::DeleteAclsRequest {
 }
 
 impl Rule for wire::AlterClientQuotasRequest {
-    fn authorize(&mut self, ctx: &RequestContext) -> Verdict<Self::Response> {
+    fn authorize(&mut self, ctx: &RequestContext) -> AuthorizationResult<Self::Response> {
         require(ctx.allows_on_cluster(AlterConfigs), || {
             alter_client_quotas::response(self, each(&self.entries, denied))
         })
@@ -194,7 +194,7 @@ impl Rule for wire::AlterClientQuotasRequest {
 }
 
 impl Rule for wire::AlterUserScramCredentialsRequest {
-    fn authorize(&mut self, ctx: &RequestContext) -> Verdict<Self::Response> {
+    fn authorize(&mut self, ctx: &RequestContext) -> AuthorizationResult<Self::Response> {
         require(ctx.allows_on_cluster(Alter), || {
             alter_user_scram_credentials::response(
                 self,

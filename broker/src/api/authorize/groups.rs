@@ -6,7 +6,8 @@ use wire::acl::Operation::{ClusterAction, Delete, Describe, Read};
 use wire::acl::ResourceType::{Cluster, Group, Topic, TransactionalId};
 
 use super::{
-    GROUP_DENIED, Rule, TOPIC_DENIED, Verdict, amend, denied_code, each, remove_denied, require,
+    AuthorizationResult, GROUP_DENIED, Rule, TOPIC_DENIED, amend, denied_code, each, remove_denied,
+    require,
 };
 use crate::api::context::RequestContext;
 
@@ -14,8 +15,8 @@ use crate::api::context::RequestContext;
 macro_rules! members {
     ($($request:ident),*) => {$(
         impl Rule for wire::$request {
-            fn authorize(&mut self, call: &RequestContext) -> Verdict<Self::Response> {
-                require(call.allows(Read, Group, &self.group_id), || Self::Response {
+            fn authorize(&mut self, ctx: &RequestContext) -> AuthorizationResult<Self::Response> {
+                require(ctx.allows(Read, Group, &self.group_id), || Self::Response {
                     error_code: GROUP_DENIED,
                     ..Default::default()
                 })
@@ -27,7 +28,7 @@ macro_rules! members {
 members!(JoinGroupRequest, SyncGroupRequest, HeartbeatRequest, LeaveGroupRequest);
 
 impl Rule for wire::FindCoordinatorRequest {
-    fn authorize(&mut self, ctx: &RequestContext) -> Verdict<Self::Response> {
+    fn authorize(&mut self, ctx: &RequestContext) -> AuthorizationResult<Self::Response> {
         use wire::find_coordinator::response::Coordinator;
         let kind = match self.key_type {
             0 => Group,
@@ -61,7 +62,7 @@ impl Rule for wire::FindCoordinatorRequest {
 }
 
 impl Rule for wire::DescribeGroupsRequest {
-    fn authorize(&mut self, ctx: &RequestContext) -> Verdict<Self::Response> {
+    fn authorize(&mut self, ctx: &RequestContext) -> AuthorizationResult<Self::Response> {
         use wire::describe_groups::response::DescribedGroup;
         let denied = remove_denied(&mut self.groups, |id| {
             (!ctx.allows(Describe, Group, id)).then(|| DescribedGroup {
@@ -75,7 +76,7 @@ impl Rule for wire::DescribeGroupsRequest {
 }
 
 impl Rule for wire::ListGroupsRequest {
-    fn authorize(&mut self, ctx: &RequestContext) -> Verdict<Self::Response> {
+    fn authorize(&mut self, ctx: &RequestContext) -> AuthorizationResult<Self::Response> {
         if ctx.would_allow_on_cluster(Describe) {
             return Ok(None);
         }
@@ -86,7 +87,7 @@ impl Rule for wire::ListGroupsRequest {
 }
 
 impl Rule for wire::DeleteGroupsRequest {
-    fn authorize(&mut self, ctx: &RequestContext) -> Verdict<Self::Response> {
+    fn authorize(&mut self, ctx: &RequestContext) -> AuthorizationResult<Self::Response> {
         use wire::delete_groups::response::DeletableGroupResult;
         let denied = remove_denied(&mut self.groups_names, |id| {
             (!ctx.allows(Delete, Group, id)).then(|| DeletableGroupResult {
@@ -104,7 +105,7 @@ impl Rule for wire::DeleteGroupsRequest {
 }
 
 impl Rule for wire::ResetGroupOffsetsRequest {
-    fn authorize(&mut self, ctx: &RequestContext) -> Verdict<Self::Response> {
+    fn authorize(&mut self, ctx: &RequestContext) -> AuthorizationResult<Self::Response> {
         let denied = |error_code| Self::Response { error_code, ..Default::default() };
         require(ctx.allows(Read, Group, &self.group_id), || denied(GROUP_DENIED))?;
         // A reset is atomic, so one denied topic denies all of it.
@@ -119,7 +120,7 @@ impl Rule for wire::ResetGroupOffsetsRequest {
 }
 
 impl Rule for wire::OffsetCommitRequest {
-    fn authorize(&mut self, ctx: &RequestContext) -> Verdict<Self::Response> {
+    fn authorize(&mut self, ctx: &RequestContext) -> AuthorizationResult<Self::Response> {
         use wire::offset_commit::response::{
             OffsetCommitResponsePartition, OffsetCommitResponseTopic,
         };
@@ -155,7 +156,7 @@ impl Rule for wire::OffsetCommitRequest {
 }
 
 impl Rule for wire::OffsetDeleteRequest {
-    fn authorize(&mut self, ctx: &RequestContext) -> Verdict<Self::Response> {
+    fn authorize(&mut self, ctx: &RequestContext) -> AuthorizationResult<Self::Response> {
         use wire::offset_delete::response::{
             OffsetDeleteResponsePartition, OffsetDeleteResponseTopic,
         };

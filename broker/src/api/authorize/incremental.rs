@@ -3,7 +3,7 @@
 use wire::acl::Operation::{Describe, Read};
 use wire::acl::ResourceType::{Group, Topic};
 
-use super::{GROUP_DENIED, Rule, TOPIC_DENIED, Verdict, amend, remove_denied, require};
+use super::{AuthorizationResult, GROUP_DENIED, Rule, TOPIC_DENIED, amend, remove_denied, require};
 use crate::api::context::RequestContext;
 
 /// The names of all topics in a subtopology.
@@ -16,7 +16,7 @@ macro_rules! topics_of {
 }
 
 impl Rule for wire::ConsumerGroupHeartbeatRequest {
-    fn authorize(&mut self, ctx: &RequestContext) -> Verdict<Self::Response> {
+    fn authorize(&mut self, ctx: &RequestContext) -> AuthorizationResult<Self::Response> {
         let denied = |error_code| Self::Response { error_code, ..Default::default() };
         require(ctx.allows(Read, Group, &self.group_id), || denied(GROUP_DENIED))?;
         let mut topics = self.subscribed_topic_names.iter().flatten();
@@ -25,7 +25,7 @@ impl Rule for wire::ConsumerGroupHeartbeatRequest {
 }
 
 impl Rule for wire::StreamsGroupHeartbeatRequest {
-    fn authorize(&mut self, ctx: &RequestContext) -> Verdict<Self::Response> {
+    fn authorize(&mut self, ctx: &RequestContext) -> AuthorizationResult<Self::Response> {
         let denied = |error_code| Self::Response { error_code, ..Default::default() };
         require(ctx.allows(Read, Group, &self.group_id), || denied(GROUP_DENIED))?;
         let mut topics =
@@ -38,18 +38,18 @@ impl Rule for wire::StreamsGroupHeartbeatRequest {
 macro_rules! describe {
     ($request:ident, $module:ident, |$group:ident| $topics:expr) => {
         impl Rule for wire::$request {
-            fn authorize(&mut self, call: &RequestContext) -> Verdict<Self::Response> {
+            fn authorize(&mut self, ctx: &RequestContext) -> AuthorizationResult<Self::Response> {
                 let failed = |id: &wire::Str, error_code| wire::$module::response::DescribedGroup {
                     group_id: id.clone(),
                     error_code,
                     ..Default::default()
                 };
                 let denied = remove_denied(&mut self.group_ids, |id| {
-                    (!call.allows(Describe, Group, id)).then(|| failed(id, GROUP_DENIED))
+                    (!ctx.allows(Describe, Group, id)).then(|| failed(id, GROUP_DENIED))
                 });
-                amend(move |response: &mut Self::Response, call| {
+                amend(move |response: &mut Self::Response, ctx| {
                     for $group in &mut response.groups {
-                        if !$topics.all(|it| call.allows(Describe, Topic, it)) {
+                        if !$topics.all(|it| ctx.allows(Describe, Topic, it)) {
                             *$group = failed(&$group.group_id, TOPIC_DENIED);
                         }
                     }

@@ -27,12 +27,12 @@ const TRANSACTION_DENIED: i16 = ErrorCode::TransactionalIdAuthorizationFailed as
 type Amend<R> = Box<dyn FnOnce(&mut R, &RequestContext)>;
 
 /// `Err` is the response to a denied request. With `Ok`, the handler runs.
-type Verdict<R> = Result<Option<Amend<R>>, R>;
+type AuthorizationResult<R> = Result<Option<Amend<R>>, R>;
 
 /// How requests of one API are authorized and audited.
 pub(super) trait Rule: Request {
     /// Called only for clients that ACLs apply to.
-    fn authorize(&mut self, ctx: &RequestContext) -> Verdict<Self::Response>;
+    fn authorize(&mut self, ctx: &RequestContext) -> AuthorizationResult<Self::Response>;
 
     /// The administrative changes that the request asks for, one per audit line. Must contain no secret.
     fn changes(&self) -> Vec<String> {
@@ -45,16 +45,19 @@ pub(super) trait Rule: Request {
     }
 }
 
-pub(super) fn check<R: Rule>(ctx: &RequestContext, request: &mut R) -> Verdict<R::Response> {
+pub(super) fn check<R: Rule>(
+    ctx: &RequestContext,
+    request: &mut R,
+) -> AuthorizationResult<R::Response> {
     if ctx.is_unrestricted() { Ok(None) } else { request.authorize(ctx) }
 }
 
 /// Allows or denies the whole request.
-fn require<R>(is_allowed: bool, denied: impl FnOnce() -> R) -> Verdict<R> {
+fn require<R>(is_allowed: bool, denied: impl FnOnce() -> R) -> AuthorizationResult<R> {
     if is_allowed { Ok(None) } else { Err(denied()) }
 }
 
-fn amend<R>(edit: impl FnOnce(&mut R, &RequestContext) + 'static) -> Verdict<R> {
+fn amend<R>(edit: impl FnOnce(&mut R, &RequestContext) + 'static) -> AuthorizationResult<R> {
     Ok(Some(Box::new(edit)))
 }
 

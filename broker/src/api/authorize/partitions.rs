@@ -4,13 +4,13 @@ use wire::acl::Operation::{ClusterAction, Delete, Describe, IdempotentWrite, Rea
 use wire::acl::ResourceType::{Topic, TransactionalId};
 
 use super::{
-    CLUSTER_DENIED, Rule, TOPIC_DENIED, TRANSACTION_DENIED, Verdict, amend, each, remove_denied,
-    require,
+    AuthorizationResult, CLUSTER_DENIED, Rule, TOPIC_DENIED, TRANSACTION_DENIED, amend, each,
+    remove_denied, require,
 };
 use crate::api::context::RequestContext;
 
 impl Rule for wire::ListOffsetsRequest {
-    fn authorize(&mut self, ctx: &RequestContext) -> Verdict<Self::Response> {
+    fn authorize(&mut self, ctx: &RequestContext) -> AuthorizationResult<Self::Response> {
         use wire::list_offsets::response::{
             ListOffsetsPartitionResponse, ListOffsetsTopicResponse,
         };
@@ -30,7 +30,7 @@ impl Rule for wire::ListOffsetsRequest {
 }
 
 impl Rule for wire::ListTimestampsRequest {
-    fn authorize(&mut self, ctx: &RequestContext) -> Verdict<Self::Response> {
+    fn authorize(&mut self, ctx: &RequestContext) -> AuthorizationResult<Self::Response> {
         use wire::list_timestamps::response::{
             ListTimestampsPartitionResponse, ListTimestampsTopicResponse,
         };
@@ -51,7 +51,7 @@ impl Rule for wire::ListTimestampsRequest {
 }
 
 impl Rule for wire::OffsetForLeaderEpochRequest {
-    fn authorize(&mut self, ctx: &RequestContext) -> Verdict<Self::Response> {
+    fn authorize(&mut self, ctx: &RequestContext) -> AuthorizationResult<Self::Response> {
         use wire::offset_for_leader_epoch::response::{EpochEndOffset, OffsetForLeaderTopicResult};
         if ctx.would_allow_on_cluster(ClusterAction) {
             return Ok(None);
@@ -72,7 +72,7 @@ impl Rule for wire::OffsetForLeaderEpochRequest {
 }
 
 impl Rule for wire::DeleteRecordsRequest {
-    fn authorize(&mut self, ctx: &RequestContext) -> Verdict<Self::Response> {
+    fn authorize(&mut self, ctx: &RequestContext) -> AuthorizationResult<Self::Response> {
         use wire::delete_records::response::{
             DeleteRecordsPartitionResult, DeleteRecordsTopicResult,
         };
@@ -103,7 +103,7 @@ impl Rule for wire::DeleteRecordsRequest {
 }
 
 impl Rule for wire::DescribeProducersRequest {
-    fn authorize(&mut self, ctx: &RequestContext) -> Verdict<Self::Response> {
+    fn authorize(&mut self, ctx: &RequestContext) -> AuthorizationResult<Self::Response> {
         use wire::describe_producers::response::{PartitionResponse, TopicResponse};
         let denied = remove_denied(&mut self.topics, |topic| {
             (!ctx.allows(Read, Topic, &topic.name)).then(|| TopicResponse {
@@ -121,7 +121,7 @@ impl Rule for wire::DescribeProducersRequest {
 }
 
 impl Rule for wire::InitProducerIdRequest {
-    fn authorize(&mut self, ctx: &RequestContext) -> Verdict<Self::Response> {
+    fn authorize(&mut self, ctx: &RequestContext) -> AuthorizationResult<Self::Response> {
         let (is_allowed, error_code) = match &self.transactional_id {
             Some(id) => (ctx.allows(Write, TransactionalId, id), TRANSACTION_DENIED),
             None => (

@@ -3,11 +3,11 @@
 use wire::acl::Operation::{Delete, Describe, Read};
 use wire::acl::ResourceType::{Group, Topic};
 
-use super::{GROUP_DENIED, Rule, TOPIC_DENIED, Verdict, each, require};
+use super::{AuthorizationResult, GROUP_DENIED, Rule, TOPIC_DENIED, each, require};
 use crate::api::context::RequestContext;
 
 impl Rule for wire::ShareGroupHeartbeatRequest {
-    fn authorize(&mut self, ctx: &RequestContext) -> Verdict<Self::Response> {
+    fn authorize(&mut self, ctx: &RequestContext) -> AuthorizationResult<Self::Response> {
         let denied = |error_code| Self::Response { error_code, ..Default::default() };
         require(ctx.allows(Read, Group, &self.group_id), || denied(GROUP_DENIED))?;
         let mut topics = self.subscribed_topic_names.iter().flatten();
@@ -19,8 +19,8 @@ impl Rule for wire::ShareGroupHeartbeatRequest {
 macro_rules! offsets {
     ($($request:ident: $operation:ident),*) => {$(
         impl Rule for wire::$request {
-            fn authorize(&mut self, call: &RequestContext) -> Verdict<Self::Response> {
-                require(call.allows($operation, Group, &self.group_id), || Self::Response {
+            fn authorize(&mut self, ctx: &RequestContext) -> AuthorizationResult<Self::Response> {
+                require(ctx.allows($operation, Group, &self.group_id), || Self::Response {
                     error_code: GROUP_DENIED,
                     ..Default::default()
                 })

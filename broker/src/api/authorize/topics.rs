@@ -10,11 +10,11 @@ use wire::delete_topics::response::DeletableTopicResult;
 use wire::describe_configs::response::DescribeConfigsResult;
 use wire::{ErrorCode, Str, Uuid};
 
-use super::{Rule, TOPIC_DENIED, Verdict, amend, denied_code, each, remove_denied};
+use super::{AuthorizationResult, Rule, TOPIC_DENIED, amend, denied_code, each, remove_denied};
 use crate::api::context::{RequestContext, topic_by_name_or_id};
 
 impl Rule for wire::CreateTopicsRequest {
-    fn authorize(&mut self, ctx: &RequestContext) -> Verdict<Self::Response> {
+    fn authorize(&mut self, ctx: &RequestContext) -> AuthorizationResult<Self::Response> {
         let denied = remove_denied(&mut self.topics, |topic| {
             let error_message = match ctx.may_create_topic(&topic.name) {
                 true => Some(ctx.check_new_topic(topic).err()?.1.into()),
@@ -53,7 +53,7 @@ impl Rule for wire::CreateTopicsRequest {
 }
 
 impl Rule for wire::DeleteTopicsRequest {
-    fn authorize(&mut self, ctx: &RequestContext) -> Verdict<Self::Response> {
+    fn authorize(&mut self, ctx: &RequestContext) -> AuthorizationResult<Self::Response> {
         if ctx.would_allow_on_cluster(Delete) {
             return Ok(None);
         }
@@ -103,7 +103,7 @@ fn deny_deletion(
 }
 
 impl Rule for wire::CreatePartitionsRequest {
-    fn authorize(&mut self, ctx: &RequestContext) -> Verdict<Self::Response> {
+    fn authorize(&mut self, ctx: &RequestContext) -> AuthorizationResult<Self::Response> {
         let denied = remove_denied(&mut self.topics, |topic| {
             (!ctx.allows(Alter, Topic, &topic.name)).then(|| CreatePartitionsTopicResult {
                 name: topic.name.clone(),
@@ -124,7 +124,7 @@ impl Rule for wire::CreatePartitionsRequest {
 }
 
 impl Rule for wire::DescribeConfigsRequest {
-    fn authorize(&mut self, ctx: &RequestContext) -> Verdict<Self::Response> {
+    fn authorize(&mut self, ctx: &RequestContext) -> AuthorizationResult<Self::Response> {
         let denied = remove_denied(&mut self.resources, |it| {
             Some(DescribeConfigsResult {
                 error_code: deny_config(ctx, DescribeConfigs, it.resource_type, &it.resource_name)?,
@@ -141,16 +141,16 @@ impl Rule for wire::DescribeConfigsRequest {
 macro_rules! alter_configs {
     ($request:ident, $module:ident, |$config:ident| $operation:expr) => {
         impl Rule for wire::$request {
-            fn authorize(&mut self, call: &RequestContext) -> Verdict<Self::Response> {
+            fn authorize(&mut self, ctx: &RequestContext) -> AuthorizationResult<Self::Response> {
                 let denied = remove_denied(&mut self.resources, |it| {
                     let (resource_type, name) = (it.resource_type, &it.resource_name);
                     let settings = it.configs.iter().map(|it| (&*it.name, it.value.as_deref()));
                     let (error_code, error_message) =
-                        match deny_config(call, AlterConfigs, resource_type, name) {
+                        match deny_config(ctx, AlterConfigs, resource_type, name) {
                             Some(code) => (code, None),
                             None => {
                                 let (code, message) =
-                                    call.check_references(resource_type, name, settings).err()?;
+                                    ctx.check_references(resource_type, name, settings).err()?;
                                 (code, Some(message.into()))
                             }
                         };

@@ -15,14 +15,14 @@ use wire::write_txn_markers::response::{
 };
 
 use super::{
-    CLUSTER_DENIED, GROUP_DENIED, Rule, TOPIC_DENIED, TRANSACTION_DENIED, Verdict, amend, each,
-    remove_denied, require,
+    AuthorizationResult, CLUSTER_DENIED, GROUP_DENIED, Rule, TOPIC_DENIED, TRANSACTION_DENIED,
+    amend, each, remove_denied, require,
 };
 use crate::api::context::RequestContext;
 use crate::api::txn::add_partitions_to_txn::BROKERS_SINCE;
 
 impl Rule for wire::AddPartitionsToTxnRequest {
-    fn authorize(&mut self, ctx: &RequestContext) -> Verdict<Self::Response> {
+    fn authorize(&mut self, ctx: &RequestContext) -> AuthorizationResult<Self::Response> {
         if ctx.version >= BROKERS_SINCE {
             return require(ctx.is_broker(), || Self::Response {
                 error_code: CLUSTER_DENIED,
@@ -65,7 +65,7 @@ fn deny_offsets(ctx: &RequestContext, transactional_id: &str, group: &str) -> Op
 }
 
 impl Rule for wire::AddOffsetsToTxnRequest {
-    fn authorize(&mut self, ctx: &RequestContext) -> Verdict<Self::Response> {
+    fn authorize(&mut self, ctx: &RequestContext) -> AuthorizationResult<Self::Response> {
         match deny_offsets(ctx, &self.transactional_id, &self.group_id) {
             Some(error_code) => Err(Self::Response { error_code, ..Default::default() }),
             None => Ok(None),
@@ -74,7 +74,7 @@ impl Rule for wire::AddOffsetsToTxnRequest {
 }
 
 impl Rule for wire::TxnOffsetCommitRequest {
-    fn authorize(&mut self, ctx: &RequestContext) -> Verdict<Self::Response> {
+    fn authorize(&mut self, ctx: &RequestContext) -> AuthorizationResult<Self::Response> {
         let (state, request_error) =
             (ctx.state(), deny_offsets(ctx, &self.transactional_id, &self.group_id));
         let denied = remove_denied(&mut self.topics, |topic| {
@@ -103,7 +103,7 @@ impl Rule for wire::TxnOffsetCommitRequest {
 }
 
 impl Rule for wire::EndTxnRequest {
-    fn authorize(&mut self, ctx: &RequestContext) -> Verdict<Self::Response> {
+    fn authorize(&mut self, ctx: &RequestContext) -> AuthorizationResult<Self::Response> {
         require(ctx.allows(Write, TransactionalId, &self.transactional_id), || Self::Response {
             error_code: TRANSACTION_DENIED,
             ..Default::default()
@@ -112,7 +112,7 @@ impl Rule for wire::EndTxnRequest {
 }
 
 impl Rule for wire::WriteTxnMarkersRequest {
-    fn authorize(&mut self, ctx: &RequestContext) -> Verdict<Self::Response> {
+    fn authorize(&mut self, ctx: &RequestContext) -> AuthorizationResult<Self::Response> {
         if ctx.would_allow_on_cluster(Alter) || ctx.is_broker() {
             return Ok(None);
         }
@@ -141,7 +141,7 @@ impl Rule for wire::WriteTxnMarkersRequest {
 }
 
 impl Rule for wire::DescribeTransactionsRequest {
-    fn authorize(&mut self, ctx: &RequestContext) -> Verdict<Self::Response> {
+    fn authorize(&mut self, ctx: &RequestContext) -> AuthorizationResult<Self::Response> {
         let denied = remove_denied(&mut self.transactional_ids, |id| {
             (!ctx.allows(Describe, TransactionalId, id)).then(|| TransactionState {
                 transactional_id: id.clone(),
@@ -159,7 +159,7 @@ impl Rule for wire::DescribeTransactionsRequest {
 }
 
 impl Rule for wire::ListTransactionsRequest {
-    fn authorize(&mut self, _: &RequestContext) -> Verdict<Self::Response> {
+    fn authorize(&mut self, _: &RequestContext) -> AuthorizationResult<Self::Response> {
         amend(|response: &mut Self::Response, ctx| {
             let listed = &mut response.transaction_states;
             listed.retain(|it| ctx.would_allow(Describe, TransactionalId, &it.transactional_id));

@@ -56,7 +56,7 @@ impl RequestedTopics {
 
 /// The cluster as one client sees it.
 struct ClientView<'s> {
-    call: &'s RequestContext,
+    ctx: &'s RequestContext,
     state: &'s State,
     /// The brokers that the client can reach.
     brokers: BTreeSet<BrokerId>,
@@ -76,7 +76,7 @@ pub(crate) async fn handle(ctx: RequestContext, request: MetadataRequest) -> Met
     let brokers = live_brokers(&ctx, &state);
     let ids = brokers.iter().map(|broker| BrokerId(broker.node_id));
     let view =
-        ClientView { call: &ctx, state: &state, brokers: ids.collect(), version: ctx.version };
+        ClientView { ctx: &ctx, state: &state, brokers: ids.collect(), version: ctx.version };
     let topics = match requested {
         RequestedTopics::All => state
             .image
@@ -176,7 +176,7 @@ fn by_name(
     name: Str,
     failed: &BTreeMap<String, ErrorCode>,
 ) -> MetadataResponseTopic {
-    let is_allowed = view.call.allows(Operation::Describe, ResourceType::Topic, &name);
+    let is_allowed = view.ctx.allows(Operation::Describe, ResourceType::Topic, &name);
     if is_allowed && let Some(topic) = view.state.image.topic(&name) {
         return describe(view, topic);
     }
@@ -195,7 +195,7 @@ fn by_name(
 
 fn by_id(view: &ClientView<'_>, id: Uuid) -> MetadataResponseTopic {
     match view.state.image.topic_by_id(id) {
-        Some(topic) if view.call.allows(Operation::Describe, ResourceType::Topic, &topic.name) => {
+        Some(topic) if view.ctx.allows(Operation::Describe, ResourceType::Topic, &topic.name) => {
             describe(view, topic)
         }
         topic => MetadataResponseTopic {

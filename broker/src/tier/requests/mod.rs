@@ -163,7 +163,7 @@ impl BucketClient {
         let health = self.health();
         operations
             .iter()
-            .find_map(|operation| health[*operation as usize].trouble().map(str::to_owned))
+            .find_map(|operation| health[*operation as usize].failure().map(str::to_owned))
     }
 
     /// Whether any of these operations is backing off.
@@ -331,7 +331,7 @@ impl BucketClient {
     fn backoff_reason(&self, operation: BucketOperation, now: Duration) -> Option<String> {
         let health = self.health();
         let health = &health[operation as usize];
-        health.rests_until(now).and(health.trouble()).map(str::to_owned)
+        health.backoff_until(now).and(health.failure()).map(str::to_owned)
     }
 
     /// Updates the operation's backoff state and failure count.
@@ -345,7 +345,7 @@ impl BucketClient {
         let failure = error
             .filter(|error| matches!(error, BucketError::Unavailable(_) | BucketError::Refused(_)));
         let Some(error) = failure else {
-            let outage = self.health()[operation as usize].answered(now);
+            let outage = self.health()[operation as usize].on_success(now);
             if let Some(time) = outage {
                 tracing::info!(right = ?operation, ?time, "bucket requests are succeeding again");
             }
@@ -353,8 +353,12 @@ impl BucketClient {
         };
         self.failed[operation as usize].inc();
         let jitter = self.rng.next_u64("bucket-pause");
-        let is_new_error =
-            self.health()[operation as usize].failed(started_at, now, jitter, &error.to_string());
+        let is_new_error = self.health()[operation as usize].on_failure(
+            started_at,
+            now,
+            jitter,
+            &error.to_string(),
+        );
         if is_new_error {
             tracing::warn!(
                 %error, "bucket requests are failing: {}; retrying", operation.impact()

@@ -52,7 +52,7 @@ pub(crate) struct ExamineArgs {
     #[arg(long, value_name = "NAME", value_delimiter = ',')]
     pub(crate) ignore: Vec<String>,
     #[command(flatten)]
-    pub(crate) look: CollectArgs,
+    pub(crate) collect: CollectArgs,
 }
 
 /// Collects the facts and prints the findings.
@@ -62,7 +62,7 @@ pub(crate) fn run(args: &DoctorArgs) -> Result<(), Failure> {
     }
     let facts = match &args.report {
         Some(path) => report::read_facts(path)?,
-        None => args.examine.look.collect_all()?.0,
+        None => args.examine.collect.collect_all()?.0,
     };
     print_findings(&facts, args.examine.output, &args.examine.ignore)
 }

@@ -36,12 +36,12 @@ pub(crate) struct ReportArgs {
     #[arg(long)]
     redact_names: bool,
     #[command(flatten)]
-    pub(crate) look: CollectArgs,
+    pub(crate) collect: CollectArgs,
 }
 
 /// Creates a bundle for a cluster that is known only by its bootstrap servers.
 pub(crate) fn run(args: &ReportArgs) -> Result<(), Failure> {
-    let (facts, pages) = args.look.collect_all()?;
+    let (facts, pages) = args.collect.collect_all()?;
     let mut bundle = args.new_bundle(&facts);
     for (id, page) in pages {
         bundle.add_text(&format!("metrics/broker-{id}.txt"), &page)?;

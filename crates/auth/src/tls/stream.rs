@@ -159,12 +159,12 @@ macro_rules! delegate {
                 self.socket().local()
             }
 
-            fn move_here(&mut self) -> io::Result<()> {
-                self.socket_mut().move_here()
+            fn move_to_current_shard(&mut self) -> io::Result<()> {
+                self.socket_mut().move_to_current_shard()
             }
 
-            fn reset_when_dropped(&self, resets: bool) {
-                self.socket().reset_when_dropped(resets);
+            fn set_reset_on_close(&self, resets: bool) {
+                self.socket().set_reset_on_close(resets);
             }
         }
     };

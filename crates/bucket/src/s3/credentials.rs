@@ -27,7 +27,7 @@ pub(super) struct CredentialFiles {
 
 impl fmt::Debug for CredentialFiles {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "KeyFiles({})", self.dir.display())
+        write!(f, "CredentialFiles({})", self.dir.display())
     }
 }
 

@@ -34,7 +34,7 @@ const BORROWED_REFERENCES_MAX: usize = 4;
 struct Candidate {
     definition: Definition,
     parsed: Schema,
-    stated: RequestedContract,
+    requested: RequestedContract,
     normalizes: bool,
     /// Whether it was sent as a serialized Protobuf descriptor.
     is_descriptor: bool,
@@ -118,7 +118,7 @@ impl Call<'_> {
         let mut message = "Schema not found".to_owned();
         for (number, version) in self.state.versions_of(subject, self.with_deleted()).rev() {
             let stored = self.state.definition(subject, version.id)?;
-            if !candidate.has_hash_of(stored) || !candidate.stated.matches(&stored.contract) {
+            if !candidate.has_hash_of(stored) || !candidate.requested.matches(&stored.contract) {
                 continue;
             }
             // Earlier releases stored this descriptor as its canonical text, and its producers rely on that id.
@@ -311,7 +311,7 @@ impl Call<'_> {
                         true => candidate.has_schema_of(self.state, it),
                         false => candidate.is_equivalent(self.state, it, is_lookup),
                     };
-                    matches && candidate.stated.matches(&it.contract)
+                    matches && candidate.requested.matches(&it.contract)
                 })
             })
         })
@@ -363,7 +363,7 @@ impl Call<'_> {
             |name| matches!(name, "schemaTagsToAdd" | "schemaTagsToRemove"),
             INVALID_SCHEMA,
         )?;
-        let stated = RequestedContract::take(&mut body)?;
+        let requested = RequestedContract::take(&mut body)?;
         let mut format: Format =
             body.take_constant("schemaType", INVALID_SCHEMA)?.unwrap_or_default();
         let mut text: String = body.take("schema", INVALID_SCHEMA)?.unwrap_or_default();
@@ -374,11 +374,11 @@ impl Call<'_> {
         // An imported version is complete, and inherits nothing.
         let latest = self.state.versions_of(subject, false).next_back().filter(|_| id.is_none());
         let latest = latest.map(|(_, it)| self.state.definition(subject, it.id)).transpose()?;
-        if let Some(latest) = latest.filter(|_| text.is_empty() && !stated.is_empty()) {
+        if let Some(latest) = latest.filter(|_| text.is_empty() && !requested.is_empty()) {
             (format, text) = (latest.schema_type, latest.schema.clone());
             references.clone_from(&latest.references);
         }
-        let contract = stated.merge_with(latest.map(|it| &it.contract));
+        let contract = requested.merge_with(latest.map(|it| &it.contract));
         let normalizes = self.target.flag("normalize")
             || (id.is_none() && self.state.settings(subject).normalize == Some(true));
         let mut parsed = match self.state.parse(format, &text, &references) {
@@ -419,7 +419,7 @@ impl Call<'_> {
         Ok(Candidate {
             definition,
             parsed,
-            stated,
+            requested,
             normalizes,
             is_descriptor,
             has_two_numberings,

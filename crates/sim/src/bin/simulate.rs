@@ -131,7 +131,7 @@ fn run_seed(seed: u64, args: &Args) -> Result<()> {
         println!("BROKEN {property}: {message}");
     }
     if let Some((index, left, right)) = outcome.trace.first_difference(&run().trace) {
-        bail!("the seed has two stories; they part at event {index}:\n  {left}\n  {right}");
+        bail!("two runs of the seed differ at event {index}:\n  {left}\n  {right}");
     }
     if !outcome.violations.is_empty() {
         bail!("seed {seed} failed");
@@ -226,7 +226,7 @@ fn report(trials: &[Trial], args: &Args) -> Result<()> {
     for seed in &totals.failed_seeds {
         let workload = format!(" --workload {:?}", args.workload).to_lowercase();
         let options = format!("--brokers {}{workload} --seed {seed}", args.brokers);
-        println!("see it again: cargo run -p sim --bin simulate -- {options} --trace");
+        println!("to reproduce: cargo run -p sim --bin simulate -- {options} --trace");
     }
     if let Some(property) = &args.until {
         let caught = trials.iter().filter(|trial| trial.violates(property)).map(|trial| trial.seed);

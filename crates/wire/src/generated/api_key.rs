@@ -226,7 +226,7 @@ pub enum ApiKey {
 
 /// The name and versions of one API.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Facts {
+pub(crate) struct ApiInfo {
     pub(crate) name: &'static str,
     pub(crate) first: i16,
     pub(crate) last: i16,
@@ -348,761 +348,765 @@ impl ApiKey {
         Self::DescribeReplicaLogs,
     ];
 
-    pub(crate) const fn facts(self) -> Facts {
+    pub(crate) const fn info(self) -> ApiInfo {
         match self {
-            Self::Produce => Facts {
+            Self::Produce => ApiInfo {
                 name: "Produce",
                 first: 3,
                 last: 13,
                 latest_unstable: false,
                 flexible_from: 9,
             },
-            Self::Fetch => Facts {
+            Self::Fetch => ApiInfo {
                 name: "Fetch",
                 first: 4,
                 last: 18,
                 latest_unstable: false,
                 flexible_from: 12,
             },
-            Self::ListOffsets => Facts {
+            Self::ListOffsets => ApiInfo {
                 name: "ListOffsets",
                 first: 1,
                 last: 11,
                 latest_unstable: false,
                 flexible_from: 6,
             },
-            Self::Metadata => Facts {
+            Self::Metadata => ApiInfo {
                 name: "Metadata",
                 first: 0,
                 last: 13,
                 latest_unstable: false,
                 flexible_from: 9,
             },
-            Self::OffsetCommit => Facts {
+            Self::OffsetCommit => ApiInfo {
                 name: "OffsetCommit",
                 first: 2,
                 last: 10,
                 latest_unstable: false,
                 flexible_from: 8,
             },
-            Self::OffsetFetch => Facts {
+            Self::OffsetFetch => ApiInfo {
                 name: "OffsetFetch",
                 first: 1,
                 last: 10,
                 latest_unstable: false,
                 flexible_from: 6,
             },
-            Self::FindCoordinator => Facts {
+            Self::FindCoordinator => ApiInfo {
                 name: "FindCoordinator",
                 first: 0,
                 last: 6,
                 latest_unstable: false,
                 flexible_from: 3,
             },
-            Self::JoinGroup => Facts {
+            Self::JoinGroup => ApiInfo {
                 name: "JoinGroup",
                 first: 0,
                 last: 9,
                 latest_unstable: false,
                 flexible_from: 6,
             },
-            Self::Heartbeat => Facts {
+            Self::Heartbeat => ApiInfo {
                 name: "Heartbeat",
                 first: 0,
                 last: 4,
                 latest_unstable: false,
                 flexible_from: 4,
             },
-            Self::LeaveGroup => Facts {
+            Self::LeaveGroup => ApiInfo {
                 name: "LeaveGroup",
                 first: 0,
                 last: 5,
                 latest_unstable: false,
                 flexible_from: 4,
             },
-            Self::SyncGroup => Facts {
+            Self::SyncGroup => ApiInfo {
                 name: "SyncGroup",
                 first: 0,
                 last: 5,
                 latest_unstable: false,
                 flexible_from: 4,
             },
-            Self::DescribeGroups => Facts {
+            Self::DescribeGroups => ApiInfo {
                 name: "DescribeGroups",
                 first: 0,
                 last: 6,
                 latest_unstable: false,
                 flexible_from: 5,
             },
-            Self::ListGroups => Facts {
+            Self::ListGroups => ApiInfo {
                 name: "ListGroups",
                 first: 0,
                 last: 5,
                 latest_unstable: false,
                 flexible_from: 3,
             },
-            Self::SaslHandshake => Facts {
+            Self::SaslHandshake => ApiInfo {
                 name: "SaslHandshake",
                 first: 0,
                 last: 1,
                 latest_unstable: false,
                 flexible_from: i16::MAX,
             },
-            Self::ApiVersions => Facts {
+            Self::ApiVersions => ApiInfo {
                 name: "ApiVersions",
                 first: 0,
                 last: 5,
                 latest_unstable: false,
                 flexible_from: 3,
             },
-            Self::CreateTopics => Facts {
+            Self::CreateTopics => ApiInfo {
                 name: "CreateTopics",
                 first: 2,
                 last: 7,
                 latest_unstable: false,
                 flexible_from: 5,
             },
-            Self::DeleteTopics => Facts {
+            Self::DeleteTopics => ApiInfo {
                 name: "DeleteTopics",
                 first: 1,
                 last: 6,
                 latest_unstable: false,
                 flexible_from: 4,
             },
-            Self::DeleteRecords => Facts {
+            Self::DeleteRecords => ApiInfo {
                 name: "DeleteRecords",
                 first: 0,
                 last: 2,
                 latest_unstable: false,
                 flexible_from: 2,
             },
-            Self::InitProducerId => Facts {
+            Self::InitProducerId => ApiInfo {
                 name: "InitProducerId",
                 first: 0,
                 last: 6,
                 latest_unstable: true,
                 flexible_from: 2,
             },
-            Self::OffsetForLeaderEpoch => Facts {
+            Self::OffsetForLeaderEpoch => ApiInfo {
                 name: "OffsetForLeaderEpoch",
                 first: 2,
                 last: 4,
                 latest_unstable: false,
                 flexible_from: 4,
             },
-            Self::AddPartitionsToTxn => Facts {
+            Self::AddPartitionsToTxn => ApiInfo {
                 name: "AddPartitionsToTxn",
                 first: 0,
                 last: 5,
                 latest_unstable: false,
                 flexible_from: 3,
             },
-            Self::AddOffsetsToTxn => Facts {
+            Self::AddOffsetsToTxn => ApiInfo {
                 name: "AddOffsetsToTxn",
                 first: 0,
                 last: 4,
                 latest_unstable: false,
                 flexible_from: 3,
             },
-            Self::EndTxn => Facts {
+            Self::EndTxn => ApiInfo {
                 name: "EndTxn",
                 first: 0,
                 last: 5,
                 latest_unstable: false,
                 flexible_from: 3,
             },
-            Self::WriteTxnMarkers => Facts {
+            Self::WriteTxnMarkers => ApiInfo {
                 name: "WriteTxnMarkers",
                 first: 1,
                 last: 2,
                 latest_unstable: false,
                 flexible_from: 1,
             },
-            Self::TxnOffsetCommit => Facts {
+            Self::TxnOffsetCommit => ApiInfo {
                 name: "TxnOffsetCommit",
                 first: 0,
                 last: 6,
                 latest_unstable: false,
                 flexible_from: 3,
             },
-            Self::DescribeAcls => Facts {
+            Self::DescribeAcls => ApiInfo {
                 name: "DescribeAcls",
                 first: 1,
                 last: 3,
                 latest_unstable: false,
                 flexible_from: 2,
             },
-            Self::CreateAcls => Facts {
+            Self::CreateAcls => ApiInfo {
                 name: "CreateAcls",
                 first: 1,
                 last: 3,
                 latest_unstable: false,
                 flexible_from: 2,
             },
-            Self::DeleteAcls => Facts {
+            Self::DeleteAcls => ApiInfo {
                 name: "DeleteAcls",
                 first: 1,
                 last: 3,
                 latest_unstable: false,
                 flexible_from: 2,
             },
-            Self::DescribeConfigs => Facts {
+            Self::DescribeConfigs => ApiInfo {
                 name: "DescribeConfigs",
                 first: 1,
                 last: 4,
                 latest_unstable: false,
                 flexible_from: 4,
             },
-            Self::AlterConfigs => Facts {
+            Self::AlterConfigs => ApiInfo {
                 name: "AlterConfigs",
                 first: 0,
                 last: 2,
                 latest_unstable: false,
                 flexible_from: 2,
             },
-            Self::AlterReplicaLogDirs => Facts {
+            Self::AlterReplicaLogDirs => ApiInfo {
                 name: "AlterReplicaLogDirs",
                 first: 1,
                 last: 2,
                 latest_unstable: false,
                 flexible_from: 2,
             },
-            Self::DescribeLogDirs => Facts {
+            Self::DescribeLogDirs => ApiInfo {
                 name: "DescribeLogDirs",
                 first: 1,
                 last: 5,
                 latest_unstable: false,
                 flexible_from: 2,
             },
-            Self::SaslAuthenticate => Facts {
+            Self::SaslAuthenticate => ApiInfo {
                 name: "SaslAuthenticate",
                 first: 0,
                 last: 2,
                 latest_unstable: false,
                 flexible_from: 2,
             },
-            Self::CreatePartitions => Facts {
+            Self::CreatePartitions => ApiInfo {
                 name: "CreatePartitions",
                 first: 0,
                 last: 3,
                 latest_unstable: false,
                 flexible_from: 2,
             },
-            Self::CreateDelegationToken => Facts {
+            Self::CreateDelegationToken => ApiInfo {
                 name: "CreateDelegationToken",
                 first: 1,
                 last: 3,
                 latest_unstable: false,
                 flexible_from: 2,
             },
-            Self::RenewDelegationToken => Facts {
+            Self::RenewDelegationToken => ApiInfo {
                 name: "RenewDelegationToken",
                 first: 1,
                 last: 2,
                 latest_unstable: false,
                 flexible_from: 2,
             },
-            Self::ExpireDelegationToken => Facts {
+            Self::ExpireDelegationToken => ApiInfo {
                 name: "ExpireDelegationToken",
                 first: 1,
                 last: 2,
                 latest_unstable: false,
                 flexible_from: 2,
             },
-            Self::DescribeDelegationToken => Facts {
+            Self::DescribeDelegationToken => ApiInfo {
                 name: "DescribeDelegationToken",
                 first: 1,
                 last: 3,
                 latest_unstable: false,
                 flexible_from: 2,
             },
-            Self::DeleteGroups => Facts {
+            Self::DeleteGroups => ApiInfo {
                 name: "DeleteGroups",
                 first: 0,
                 last: 3,
                 latest_unstable: false,
                 flexible_from: 2,
             },
-            Self::ElectLeaders => Facts {
+            Self::ElectLeaders => ApiInfo {
                 name: "ElectLeaders",
                 first: 0,
                 last: 2,
                 latest_unstable: false,
                 flexible_from: 2,
             },
-            Self::IncrementalAlterConfigs => Facts {
+            Self::IncrementalAlterConfigs => ApiInfo {
                 name: "IncrementalAlterConfigs",
                 first: 0,
                 last: 1,
                 latest_unstable: false,
                 flexible_from: 1,
             },
-            Self::AlterPartitionReassignments => Facts {
+            Self::AlterPartitionReassignments => ApiInfo {
                 name: "AlterPartitionReassignments",
                 first: 0,
                 last: 1,
                 latest_unstable: false,
                 flexible_from: 0,
             },
-            Self::ListPartitionReassignments => Facts {
+            Self::ListPartitionReassignments => ApiInfo {
                 name: "ListPartitionReassignments",
                 first: 0,
                 last: 0,
                 latest_unstable: false,
                 flexible_from: 0,
             },
-            Self::OffsetDelete => Facts {
+            Self::OffsetDelete => ApiInfo {
                 name: "OffsetDelete",
                 first: 0,
                 last: 0,
                 latest_unstable: false,
                 flexible_from: i16::MAX,
             },
-            Self::DescribeClientQuotas => Facts {
+            Self::DescribeClientQuotas => ApiInfo {
                 name: "DescribeClientQuotas",
                 first: 0,
                 last: 1,
                 latest_unstable: false,
                 flexible_from: 1,
             },
-            Self::AlterClientQuotas => Facts {
+            Self::AlterClientQuotas => ApiInfo {
                 name: "AlterClientQuotas",
                 first: 0,
                 last: 1,
                 latest_unstable: false,
                 flexible_from: 1,
             },
-            Self::DescribeUserScramCredentials => Facts {
+            Self::DescribeUserScramCredentials => ApiInfo {
                 name: "DescribeUserScramCredentials",
                 first: 0,
                 last: 0,
                 latest_unstable: false,
                 flexible_from: 0,
             },
-            Self::AlterUserScramCredentials => Facts {
+            Self::AlterUserScramCredentials => ApiInfo {
                 name: "AlterUserScramCredentials",
                 first: 0,
                 last: 0,
                 latest_unstable: false,
                 flexible_from: 0,
             },
-            Self::Vote => {
-                Facts { name: "Vote", first: 0, last: 2, latest_unstable: false, flexible_from: 0 }
-            }
-            Self::BeginQuorumEpoch => Facts {
+            Self::Vote => ApiInfo {
+                name: "Vote",
+                first: 0,
+                last: 2,
+                latest_unstable: false,
+                flexible_from: 0,
+            },
+            Self::BeginQuorumEpoch => ApiInfo {
                 name: "BeginQuorumEpoch",
                 first: 0,
                 last: 1,
                 latest_unstable: false,
                 flexible_from: 1,
             },
-            Self::EndQuorumEpoch => Facts {
+            Self::EndQuorumEpoch => ApiInfo {
                 name: "EndQuorumEpoch",
                 first: 0,
                 last: 1,
                 latest_unstable: false,
                 flexible_from: 1,
             },
-            Self::DescribeQuorum => Facts {
+            Self::DescribeQuorum => ApiInfo {
                 name: "DescribeQuorum",
                 first: 0,
                 last: 2,
                 latest_unstable: false,
                 flexible_from: 0,
             },
-            Self::AlterPartition => Facts {
+            Self::AlterPartition => ApiInfo {
                 name: "AlterPartition",
                 first: 2,
                 last: 3,
                 latest_unstable: false,
                 flexible_from: 2,
             },
-            Self::UpdateFeatures => Facts {
+            Self::UpdateFeatures => ApiInfo {
                 name: "UpdateFeatures",
                 first: 0,
                 last: 2,
                 latest_unstable: false,
                 flexible_from: 0,
             },
-            Self::Envelope => Facts {
+            Self::Envelope => ApiInfo {
                 name: "Envelope",
                 first: 0,
                 last: 0,
                 latest_unstable: false,
                 flexible_from: 0,
             },
-            Self::FetchSnapshot => Facts {
+            Self::FetchSnapshot => ApiInfo {
                 name: "FetchSnapshot",
                 first: 0,
                 last: 1,
                 latest_unstable: false,
                 flexible_from: 0,
             },
-            Self::DescribeCluster => Facts {
+            Self::DescribeCluster => ApiInfo {
                 name: "DescribeCluster",
                 first: 0,
                 last: 2,
                 latest_unstable: false,
                 flexible_from: 0,
             },
-            Self::DescribeProducers => Facts {
+            Self::DescribeProducers => ApiInfo {
                 name: "DescribeProducers",
                 first: 0,
                 last: 0,
                 latest_unstable: false,
                 flexible_from: 0,
             },
-            Self::BrokerRegistration => Facts {
+            Self::BrokerRegistration => ApiInfo {
                 name: "BrokerRegistration",
                 first: 0,
                 last: 4,
                 latest_unstable: false,
                 flexible_from: 0,
             },
-            Self::BrokerHeartbeat => Facts {
+            Self::BrokerHeartbeat => ApiInfo {
                 name: "BrokerHeartbeat",
                 first: 0,
                 last: 2,
                 latest_unstable: false,
                 flexible_from: 0,
             },
-            Self::UnregisterBroker => Facts {
+            Self::UnregisterBroker => ApiInfo {
                 name: "UnregisterBroker",
                 first: 0,
                 last: 0,
                 latest_unstable: false,
                 flexible_from: 0,
             },
-            Self::DescribeTransactions => Facts {
+            Self::DescribeTransactions => ApiInfo {
                 name: "DescribeTransactions",
                 first: 0,
                 last: 0,
                 latest_unstable: false,
                 flexible_from: 0,
             },
-            Self::ListTransactions => Facts {
+            Self::ListTransactions => ApiInfo {
                 name: "ListTransactions",
                 first: 0,
                 last: 2,
                 latest_unstable: false,
                 flexible_from: 0,
             },
-            Self::AllocateProducerIds => Facts {
+            Self::AllocateProducerIds => ApiInfo {
                 name: "AllocateProducerIds",
                 first: 0,
                 last: 0,
                 latest_unstable: false,
                 flexible_from: 0,
             },
-            Self::ConsumerGroupHeartbeat => Facts {
+            Self::ConsumerGroupHeartbeat => ApiInfo {
                 name: "ConsumerGroupHeartbeat",
                 first: 0,
                 last: 1,
                 latest_unstable: false,
                 flexible_from: 0,
             },
-            Self::ConsumerGroupDescribe => Facts {
+            Self::ConsumerGroupDescribe => ApiInfo {
                 name: "ConsumerGroupDescribe",
                 first: 0,
                 last: 1,
                 latest_unstable: false,
                 flexible_from: 0,
             },
-            Self::ControllerRegistration => Facts {
+            Self::ControllerRegistration => ApiInfo {
                 name: "ControllerRegistration",
                 first: 0,
                 last: 0,
                 latest_unstable: false,
                 flexible_from: 0,
             },
-            Self::GetTelemetrySubscriptions => Facts {
+            Self::GetTelemetrySubscriptions => ApiInfo {
                 name: "GetTelemetrySubscriptions",
                 first: 0,
                 last: 0,
                 latest_unstable: false,
                 flexible_from: 0,
             },
-            Self::PushTelemetry => Facts {
+            Self::PushTelemetry => ApiInfo {
                 name: "PushTelemetry",
                 first: 0,
                 last: 0,
                 latest_unstable: false,
                 flexible_from: 0,
             },
-            Self::AssignReplicasToDirs => Facts {
+            Self::AssignReplicasToDirs => ApiInfo {
                 name: "AssignReplicasToDirs",
                 first: 0,
                 last: 0,
                 latest_unstable: false,
                 flexible_from: 0,
             },
-            Self::ListConfigResources => Facts {
+            Self::ListConfigResources => ApiInfo {
                 name: "ListConfigResources",
                 first: 0,
                 last: 1,
                 latest_unstable: false,
                 flexible_from: 0,
             },
-            Self::DescribeTopicPartitions => Facts {
+            Self::DescribeTopicPartitions => ApiInfo {
                 name: "DescribeTopicPartitions",
                 first: 0,
                 last: 0,
                 latest_unstable: false,
                 flexible_from: 0,
             },
-            Self::ShareGroupHeartbeat => Facts {
+            Self::ShareGroupHeartbeat => ApiInfo {
                 name: "ShareGroupHeartbeat",
                 first: 1,
                 last: 1,
                 latest_unstable: false,
                 flexible_from: 1,
             },
-            Self::ShareGroupDescribe => Facts {
+            Self::ShareGroupDescribe => ApiInfo {
                 name: "ShareGroupDescribe",
                 first: 1,
                 last: 1,
                 latest_unstable: false,
                 flexible_from: 1,
             },
-            Self::ShareFetch => Facts {
+            Self::ShareFetch => ApiInfo {
                 name: "ShareFetch",
                 first: 1,
                 last: 2,
                 latest_unstable: false,
                 flexible_from: 1,
             },
-            Self::ShareAcknowledge => Facts {
+            Self::ShareAcknowledge => ApiInfo {
                 name: "ShareAcknowledge",
                 first: 1,
                 last: 2,
                 latest_unstable: false,
                 flexible_from: 1,
             },
-            Self::AddRaftVoter => Facts {
+            Self::AddRaftVoter => ApiInfo {
                 name: "AddRaftVoter",
                 first: 0,
                 last: 1,
                 latest_unstable: false,
                 flexible_from: 0,
             },
-            Self::RemoveRaftVoter => Facts {
+            Self::RemoveRaftVoter => ApiInfo {
                 name: "RemoveRaftVoter",
                 first: 0,
                 last: 0,
                 latest_unstable: false,
                 flexible_from: 0,
             },
-            Self::UpdateRaftVoter => Facts {
+            Self::UpdateRaftVoter => ApiInfo {
                 name: "UpdateRaftVoter",
                 first: 0,
                 last: 0,
                 latest_unstable: false,
                 flexible_from: 0,
             },
-            Self::InitializeShareGroupState => Facts {
+            Self::InitializeShareGroupState => ApiInfo {
                 name: "InitializeShareGroupState",
                 first: 0,
                 last: 0,
                 latest_unstable: false,
                 flexible_from: 0,
             },
-            Self::ReadShareGroupState => Facts {
+            Self::ReadShareGroupState => ApiInfo {
                 name: "ReadShareGroupState",
                 first: 0,
                 last: 0,
                 latest_unstable: false,
                 flexible_from: 0,
             },
-            Self::WriteShareGroupState => Facts {
+            Self::WriteShareGroupState => ApiInfo {
                 name: "WriteShareGroupState",
                 first: 0,
                 last: 1,
                 latest_unstable: false,
                 flexible_from: 0,
             },
-            Self::DeleteShareGroupState => Facts {
+            Self::DeleteShareGroupState => ApiInfo {
                 name: "DeleteShareGroupState",
                 first: 0,
                 last: 0,
                 latest_unstable: false,
                 flexible_from: 0,
             },
-            Self::ReadShareGroupStateSummary => Facts {
+            Self::ReadShareGroupStateSummary => ApiInfo {
                 name: "ReadShareGroupStateSummary",
                 first: 0,
                 last: 1,
                 latest_unstable: false,
                 flexible_from: 0,
             },
-            Self::StreamsGroupHeartbeat => Facts {
+            Self::StreamsGroupHeartbeat => ApiInfo {
                 name: "StreamsGroupHeartbeat",
                 first: 0,
                 last: 1,
                 latest_unstable: false,
                 flexible_from: 0,
             },
-            Self::StreamsGroupDescribe => Facts {
+            Self::StreamsGroupDescribe => ApiInfo {
                 name: "StreamsGroupDescribe",
                 first: 0,
                 last: 1,
                 latest_unstable: false,
                 flexible_from: 0,
             },
-            Self::DescribeShareGroupOffsets => Facts {
+            Self::DescribeShareGroupOffsets => ApiInfo {
                 name: "DescribeShareGroupOffsets",
                 first: 0,
                 last: 1,
                 latest_unstable: false,
                 flexible_from: 0,
             },
-            Self::AlterShareGroupOffsets => Facts {
+            Self::AlterShareGroupOffsets => ApiInfo {
                 name: "AlterShareGroupOffsets",
                 first: 0,
                 last: 0,
                 latest_unstable: false,
                 flexible_from: 0,
             },
-            Self::DeleteShareGroupOffsets => Facts {
+            Self::DeleteShareGroupOffsets => ApiInfo {
                 name: "DeleteShareGroupOffsets",
                 first: 0,
                 last: 0,
                 latest_unstable: false,
                 flexible_from: 0,
             },
-            Self::StreamsGroupTopologyDescriptionUpdate => Facts {
+            Self::StreamsGroupTopologyDescriptionUpdate => ApiInfo {
                 name: "StreamsGroupTopologyDescriptionUpdate",
                 first: 0,
                 last: 0,
                 latest_unstable: false,
                 flexible_from: 0,
             },
-            Self::UnregisterController => Facts {
+            Self::UnregisterController => ApiInfo {
                 name: "UnregisterController",
                 first: 0,
                 last: 0,
                 latest_unstable: false,
                 flexible_from: 0,
             },
-            Self::ResetGroupOffsets => Facts {
+            Self::ResetGroupOffsets => ApiInfo {
                 name: "ResetGroupOffsets",
                 first: 0,
                 last: 0,
                 latest_unstable: false,
                 flexible_from: 0,
             },
-            Self::QuorumMessage => Facts {
+            Self::QuorumMessage => ApiInfo {
                 name: "QuorumMessage",
                 first: 0,
                 last: 0,
                 latest_unstable: false,
                 flexible_from: 0,
             },
-            Self::FetchMetadata => Facts {
+            Self::FetchMetadata => ApiInfo {
                 name: "FetchMetadata",
                 first: 0,
                 last: 0,
                 latest_unstable: false,
                 flexible_from: 0,
             },
-            Self::RestartCheck => Facts {
+            Self::RestartCheck => ApiInfo {
                 name: "RestartCheck",
                 first: 0,
                 last: 0,
                 latest_unstable: false,
                 flexible_from: 0,
             },
-            Self::DisruptionLease => Facts {
+            Self::DisruptionLease => ApiInfo {
                 name: "DisruptionLease",
                 first: 0,
                 last: 0,
                 latest_unstable: false,
                 flexible_from: 0,
             },
-            Self::DrainBroker => Facts {
+            Self::DrainBroker => ApiInfo {
                 name: "DrainBroker",
                 first: 0,
                 last: 0,
                 latest_unstable: false,
                 flexible_from: 0,
             },
-            Self::CordonBroker => Facts {
+            Self::CordonBroker => ApiInfo {
                 name: "CordonBroker",
                 first: 0,
                 last: 0,
                 latest_unstable: false,
                 flexible_from: 0,
             },
-            Self::DescribeBrokers => Facts {
+            Self::DescribeBrokers => ApiInfo {
                 name: "DescribeBrokers",
                 first: 0,
                 last: 1,
                 latest_unstable: false,
                 flexible_from: 0,
             },
-            Self::ForgetBroker => Facts {
+            Self::ForgetBroker => ApiInfo {
                 name: "ForgetBroker",
                 first: 0,
                 last: 0,
                 latest_unstable: false,
                 flexible_from: 0,
             },
-            Self::ValidateConfig => Facts {
+            Self::ValidateConfig => ApiInfo {
                 name: "ValidateConfig",
                 first: 0,
                 last: 0,
                 latest_unstable: false,
                 flexible_from: 0,
             },
-            Self::WatchMetadata => Facts {
+            Self::WatchMetadata => ApiInfo {
                 name: "WatchMetadata",
                 first: 0,
                 last: 0,
                 latest_unstable: false,
                 flexible_from: 0,
             },
-            Self::BalanceCluster => Facts {
+            Self::BalanceCluster => ApiInfo {
                 name: "BalanceCluster",
                 first: 0,
                 last: 0,
                 latest_unstable: false,
                 flexible_from: 0,
             },
-            Self::ListTimestamps => Facts {
+            Self::ListTimestamps => ApiInfo {
                 name: "ListTimestamps",
                 first: 0,
                 last: 0,
                 latest_unstable: false,
                 flexible_from: 0,
             },
-            Self::CommitTier => Facts {
+            Self::CommitTier => ApiInfo {
                 name: "CommitTier",
                 first: 0,
                 last: 0,
                 latest_unstable: false,
                 flexible_from: 0,
             },
-            Self::TendTier => Facts {
+            Self::TendTier => ApiInfo {
                 name: "TendTier",
                 first: 0,
                 last: 0,
                 latest_unstable: false,
                 flexible_from: 0,
             },
-            Self::SchemaRegistry => Facts {
+            Self::SchemaRegistry => ApiInfo {
                 name: "SchemaRegistry",
                 first: 0,
                 last: 0,
                 latest_unstable: false,
                 flexible_from: 0,
             },
-            Self::FetchSchemas => Facts {
+            Self::FetchSchemas => ApiInfo {
                 name: "FetchSchemas",
                 first: 0,
                 last: 0,
                 latest_unstable: false,
                 flexible_from: 0,
             },
-            Self::DescribeReplicaLogs => Facts {
+            Self::DescribeReplicaLogs => ApiInfo {
                 name: "DescribeReplicaLogs",
                 first: 0,
                 last: 0,

@@ -145,7 +145,7 @@ impl Simulation {
 
     /// Adds an event of the driver to the trace.
     pub fn record(&self, event: std::fmt::Arguments<'_>) {
-        self.inner.core.record("storm", event);
+        self.inner.core.record("simulation", event);
     }
 
     /// Returns the trace so far.

@@ -181,7 +181,7 @@ fn check_leader_failover(ctx: &mut TestContext<'_>) -> Result<()> {
     ctx.wait_for_ready("topic.klamm.io", "later", "True", SHORT_TIMEOUT)?;
     std::thread::sleep(SHORT_TIMEOUT);
     let (current, leader) = (write_counters(ctx, &second)?, ctx.lease_holder()?);
-    ensure!(current == before, "the one that was paused wrote:\n{before}\nand then\n{current}");
+    ensure!(current == before, "the paused operator changed\n{before}\nto\n{current}");
     ensure!(leader == third, "the leader is {leader} instead of {third}");
     let paused = ctx.env().json(&["-n", OPERATOR_NAMESPACE, "get", "pod", &second])?;
     let restarts = &paused["status"]["containerStatuses"][0]["restartCount"];

@@ -29,7 +29,7 @@ pub(super) fn api_key(specs: &[Spec]) -> anyhow::Result<String> {
         let unstable = spec.latest_unstable;
         let _ = writeln!(
             metadata_arms,
-            "Self::{name} => Facts {{ name: \"{name}\", first: {first}, last: {last}, \
+            "Self::{name} => ApiInfo {{ name: \"{name}\", first: {first}, last: {last}, \
              latest_unstable: {unstable}, flexible_from: {flexible} }},"
         );
     }
@@ -40,11 +40,11 @@ pub(super) fn api_key(specs: &[Spec]) -> anyhow::Result<String> {
          #[repr(i16)]\npub enum ApiKey {{\n{variants}}}\n\n\
          /// The name and versions of one API.\n\
          #[derive(Clone, Copy, Debug, PartialEq, Eq)]\n\
-         pub(crate) struct Facts {{\n\
+         pub(crate) struct ApiInfo {{\n\
          pub(crate) name: &'static str,\npub(crate) first: i16,\npub(crate) last: i16,\n\
          pub(crate) latest_unstable: bool,\npub(crate) flexible_from: i16,\n}}\n\n\
          impl ApiKey {{\n\
          /// Every API, by number.\npub const ALL: &[Self] = &[\n{all_keys}];\n\n\
-         pub(crate) const fn facts(self) -> Facts {{\nmatch self {{\n{metadata_arms}}}\n}}\n}}\n"
+         pub(crate) const fn info(self) -> ApiInfo {{\nmatch self {{\n{metadata_arms}}}\n}}\n}}\n"
     ))
 }

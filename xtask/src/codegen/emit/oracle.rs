@@ -42,11 +42,11 @@ pub(crate) fn oracle(modules: &[Module<'_>]) -> anyhow::Result<Files> {
     }
     let mod_rs = format!(
         "//! Every message, and its twins. {GENERATED}\n\n\
-         use crate::registry::{{Twins, ours, theirs}};\n\n\
+         use crate::registry::{{Codecs, wire_codec, reference_codec}};\n\n\
          /// The shape of every message: see `schema.rs`.\n\
          pub(crate) const SCHEMAS: &str = include_str!(\"schemas.txt\");\n\n\
          /// Every message, in the order of [`SCHEMAS`].\n\
-         pub(crate) const TWINS: &[Twins] = &[\n{entries}];\n"
+         pub(crate) const CODECS: &[Codecs] = &[\n{entries}];\n"
     );
     let files = [("mod.rs", mod_rs), ("schemas.txt", schemas)];
     Ok(files.map(|(path, text)| (path.into(), text)).into())
@@ -55,7 +55,7 @@ pub(crate) fn oracle(modules: &[Module<'_>]) -> anyhow::Result<Files> {
 fn entry(module: &Module<'_>, spec: &Spec) -> String {
     let path = super::path(module, spec);
     let reference_codec = if in_kafka_protocol(spec) {
-        format!("Some(theirs::<kafka_protocol::messages::{}>())", spec.name)
+        format!("Some(reference_codec::<kafka_protocol::messages::{}>())", spec.name)
     } else {
         "None".to_owned()
     };
@@ -63,7 +63,9 @@ fn entry(module: &Module<'_>, spec: &Spec) -> String {
         Some(class) => format!("Some(\"{class}\")"),
         None => "None".to_owned(),
     };
-    format!("Twins {{ ours: ours::<{path}>(), theirs: {reference_codec}, java: {java} }},\n")
+    format!(
+        "Codecs {{ wire_codec: wire_codec::<{path}>(), reference_codec: {reference_codec}, java: {java} }},\n"
+    )
 }
 
 fn in_kafka_protocol(spec: &Spec) -> bool {
