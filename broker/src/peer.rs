@@ -77,9 +77,14 @@ impl PeerConnector {
     ) -> Result<Connection, client::Error> {
         let (prefix, suffix) = purpose.client_id();
         let client_id = format!("{prefix}{}{suffix}", self.node);
-        let result =
-            Connection::open_with(&self.world, host, port, &client_id, &self.security.for_peers())
-                .await;
+        let result = Connection::open_with(
+            &self.world,
+            host,
+            port,
+            &client_id,
+            &self.security.inter_node_security(),
+        )
+        .await;
         if let Err(error @ client::Error::Authentication { .. }) = &result {
             // Callers retry quietly, but this does not fix itself.
             let period = self.world.clock.tick().as_secs() / WARNING_INTERVAL_SECONDS + 1;

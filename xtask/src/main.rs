@@ -48,6 +48,7 @@ enum Command {
     Tidy,
     Codegen(codegen::Args),
     /// Run many simulator seeds with an optimized build. The first build is slow.
+    #[command(alias = "storm")]
     Simulate(ProgramArgs),
     Mutants(mutants::Args),
     Clients(clients::Args),

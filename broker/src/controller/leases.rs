@@ -76,8 +76,8 @@ impl ControllerRequest for DisruptionLeaseRequest {
         let response = DisruptionLeaseResponse {
             error_code: code.number(),
             error_message: message,
-            refusal: rejection_kind,
-            everybody_stops: stopping_brokers::all_are_stopping(active),
+            rejection: rejection_kind,
+            all_brokers_stopping: stopping_brokers::all_are_stopping(active),
             ..Default::default()
         };
         with_lease(active, response)

@@ -1,5 +1,5 @@
 //! Broker liveness tracking. It runs on the control thread, and acts only while this node is the
-//! active controller. [`engine::sessions`] decides when a session expires.
+//! active controller. [`engine::broker_sessions`] decides when a session expires.
 
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;

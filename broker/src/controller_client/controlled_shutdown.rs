@@ -62,8 +62,9 @@ pub(crate) async fn wait_until_safe(node: &Node, channel: &ControllerChannel) {
             // Another holder acquired the lease for this shutdown.
             Ok(response) if response.broker_id == node.id.0 => return,
             Ok(response) => {
-                stalled_since =
-                    response.everybody_stops.then(|| stalled_since.unwrap_or_else(|| clock.tick()));
+                stalled_since = response
+                    .all_brokers_stopping
+                    .then(|| stalled_since.unwrap_or_else(|| clock.tick()));
                 response.error_message.map(|reason| reason.to_string()).unwrap_or_default()
             }
             Err(error) => {

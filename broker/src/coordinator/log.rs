@@ -134,7 +134,7 @@ impl InternalPartition {
                 |code: wire::ErrorCode| format!("cannot read offset {first}: {}", code.name());
             let mut result = reader.read_partition(*id, first, CHUNK_BYTES).await;
             result.check().map_err(failed)?;
-            let aborted = result.aborted_batches(replicas).await.map_err(failed)?;
+            let aborted = result.aborted_ranges(replicas).await.map_err(failed)?;
             for chunk in result.records.chunks() {
                 from = replay(&mut state, chunk, &aborted, &open)?.max(from);
             }

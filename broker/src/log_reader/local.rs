@@ -70,10 +70,10 @@ fn read_one(
     now: Now,
 ) -> LogReadResult {
     let ShardRead { budget, at_least_one, ref reader, zero_copy_min, .. } = *batch;
-    let PartitionRead { slot, id, params } = request;
+    let PartitionRead { plan_index, id, params } = request;
     let partition = match replicas.partition(*id) {
         Ok(partition) => partition,
-        Err(error) => return LogReadResult::with_error(*slot, error.code()),
+        Err(error) => return LogReadResult::with_error(*plan_index, error.code()),
     };
     let mut partition = partition.borrow_mut();
     let is_follower_read = match reader {
@@ -89,12 +89,12 @@ fn read_one(
         _ => check_leader_read(replicas, &partition, params.current_leader_epoch),
     };
     if let Some(code) = error {
-        return LogReadResult::with_error(*slot, code);
+        return LogReadResult::with_error(*plan_index, code);
     }
     if let Reader::Replica { id, dirty_partitions: dirty, .. } = reader {
         if !partition.assignment().replicas.contains(id) {
             // The broker is not a replica, and will learn that from the metadata.
-            return LogReadResult::with_error(*slot, ErrorCode::NotLeaderOrFollower);
+            return LogReadResult::with_error(*plan_index, ErrorCode::NotLeaderOrFollower);
         }
         // Register before reading, so that any later append marks the partition dirty.
         partition.watch_session(dirty);
@@ -113,7 +113,7 @@ fn read_one(
             log_start: offsets.start,
             last_stable: reported(offsets.last_stable),
             preferred_read_replica: Some(preferred),
-            ..LogReadResult::with_error(*slot, ErrorCode::None)
+            ..LogReadResult::with_error(*plan_index, ErrorCode::None)
         };
     }
     let max_bytes = budget.min(request.max_bytes());
@@ -139,12 +139,12 @@ fn read_one(
         log_start: offsets.start,
         visible_end: offsets.watched(reader.isolation()),
         readable: params.fetch_offset..offsets.limit(reader.isolation()),
-        had_turn: at_least_one,
+        was_read: at_least_one,
         id: Some(*id),
         aborted: outcome.aborted,
         throttle: throttle.map(|requested| requested.map(|_| ())),
         metrics_slot: partition.topic_counters(),
-        ..LogReadResult::with_error(*slot, ErrorCode::None)
+        ..LogReadResult::with_error(*plan_index, ErrorCode::None)
     };
     if is_follower_read && outcome.result.is_ok() && params.fetch_offset > offsets.high_watermark {
         // The leader may have reported this offset as committed before this follower learned of it.
@@ -160,7 +160,7 @@ fn read_one(
                 Some((epoch, end))
             }
             None if !reader.is_replica() && requested > partition.leader_epoch() => {
-                return LogReadResult::with_error(*slot, ErrorCode::OffsetOutOfRange);
+                return LogReadResult::with_error(*plan_index, ErrorCode::OffsetOutOfRange);
             }
             Some(_) | None => None,
         };
@@ -182,7 +182,7 @@ fn read_one(
         // round trip.
         result.high_watermark = partition.offsets().high_watermark;
         let is_at_end = params.fetch_offset == offsets.end;
-        result.is_quiet = is_at_end && partition.is_in_sync(*id);
+        result.is_idle_follower = is_at_end && partition.is_in_sync(*id);
     }
     match outcome.result {
         Ok(Location::Memory(chunks)) => result.set_records(replicas, *id, Ok(chunks)),
@@ -209,7 +209,7 @@ fn read_one(
             let has_budget = max_bytes > 0 || at_least_one;
             result.remote_read = tier.filter(|_| has_budget).map(|tier| (tier, remote_request));
             // The partition has had its turn only once the bucket returns data.
-            result.had_turn &= result.remote_read.is_none();
+            result.was_read &= result.remote_read.is_none();
         }
         Err(error) => result.set_records(replicas, *id, Err(error)),
     }

@@ -18,7 +18,7 @@ use world::tasks::PeriodicYield;
 
 use self::empty_batches::has_only_empty_batches;
 use self::local::{ShardRead, read_on_shard};
-use self::result::NOT_WATCHED;
+use self::result::IGNORE_APPENDS;
 use crate::ids::PartitionId;
 use crate::partition::FetchWait;
 use crate::replica_manager::ReplicaManager;
@@ -41,7 +41,7 @@ const EMPTY_READS_MAX: usize = 256;
 #[derive(Clone)]
 pub(crate) struct PartitionRead {
     /// The partition's index in the fetch plan.
-    pub(crate) slot: usize,
+    pub(crate) plan_index: usize,
     pub(crate) id: PartitionId,
     pub(crate) params: PartitionFetch,
 }
@@ -94,7 +94,8 @@ impl LogReader<'_> {
             log_start_offset: -1,
         };
         let mut results = Vec::new();
-        self.read(&[PartitionRead { slot: 0, id, params }], &mut results, max_bytes, None).await;
+        self.read(&[PartitionRead { plan_index: 0, id, params }], &mut results, max_bytes, None)
+            .await;
         results
             .pop()
             .unwrap_or_else(|| LogReadResult::with_error(0, ErrorCode::NotLeaderOrFollower))
@@ -134,7 +135,7 @@ impl LogReader<'_> {
         let mut results: Vec<_> =
             join_all(shard_reads).await.into_iter().flatten().flatten().collect();
         for result in &mut results {
-            result.had_turn = true;
+            result.was_read = true;
         }
         results
             .iter()
@@ -183,7 +184,7 @@ impl LogReader<'_> {
                 else {
                     continue;
                 };
-                let request = reads.iter().find(|request| request.slot == result.slot);
+                let request = reads.iter().find(|request| request.plan_index == result.plan_index);
                 let id = request.expect("every result belongs to a requested partition").id;
                 let max_bytes = remote_request.max_bytes.min(budget);
                 let at_least_one = remote_request.at_least_one || is_empty;
@@ -195,8 +196,8 @@ impl LogReader<'_> {
                     Reader::Loader { .. } => self.tiers.read(id, tier, remote_request).await,
                     _ => self.tiers.fetch(id, tier, remote_request).await,
                 };
-                result.take_remote(self.replicas, self.tiers, id, shard_results);
-                loads += usize::from(result.load.is_some());
+                result.set_remote_result(self.replicas, self.tiers, id, shard_results);
+                loads += usize::from(result.pending_download.is_some());
                 budget = budget.saturating_sub(result.bytes);
                 is_empty &= result.bytes == 0;
             }
@@ -219,7 +220,7 @@ impl LogReader<'_> {
             }) {
                 let request = reads
                     .iter()
-                    .find(|request| request.slot == empty.slot)
+                    .find(|request| request.plan_index == empty.plan_index)
                     .expect("every result belongs to a requested partition");
                 // The first read has checked the epoch.
                 let params = PartitionFetch {
@@ -271,9 +272,9 @@ impl LogReader<'_> {
     ) {
         let view = self.reader.isolation();
         let shards = self.replicas.router.len();
-        let mut visible_ends = vec![-1; reads.last().map_or(0, |request| request.slot + 1)];
+        let mut visible_ends = vec![-1; reads.last().map_or(0, |request| request.plan_index + 1)];
         for result in results {
-            if let Some(visible_ends) = visible_ends.get_mut(result.slot) {
+            if let Some(visible_ends) = visible_ends.get_mut(result.plan_index) {
                 *visible_ends = result.visible_end;
             }
         }
@@ -281,16 +282,17 @@ impl LogReader<'_> {
             let owned: Vec<(PartitionId, usize, i64)> = reads
                 .iter()
                 .filter(|request| {
-                    request.id.shard(shards) == owner && visible_ends[request.slot] != NOT_WATCHED
+                    request.id.shard(shards) == owner
+                        && visible_ends[request.plan_index] != IGNORE_APPENDS
                 })
-                .map(|request| (request.id, request.slot, visible_ends[request.slot]))
+                .map(|request| (request.id, request.plan_index, visible_ends[request.plan_index]))
                 .collect();
             if owned.is_empty() {
                 continue;
             }
             let wait = Arc::clone(wait);
             let work = move |replicas: &Rc<ReplicaManager>| {
-                for (id, slot, visible_ends) in owned {
+                for (id, plan_index, visible_ends) in owned {
                     let Ok(partition) = replicas.partition(id) else {
                         wait.wake();
                         continue;
@@ -299,7 +301,7 @@ impl LogReader<'_> {
                     if partition.offsets().watched(view) > visible_ends {
                         wait.wake();
                     } else {
-                        partition.watch(view, &wait, slot);
+                        partition.watch(view, &wait, plan_index);
                     }
                 }
             };

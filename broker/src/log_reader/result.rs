@@ -24,29 +24,29 @@ use crate::replica_manager::ReplicaManager;
 use crate::tier::{self, Load, RemoteReadError, TieredStorage};
 
 /// The `visible_end` of a read that waits for remote storage instead of for appends.
-pub(crate) const NOT_WATCHED: i64 = i64::MAX;
+pub(crate) const IGNORE_APPENDS: i64 = i64::MAX;
 
 /// The result of reading one partition on its owning shard.
 pub(crate) struct LogReadResult {
     /// The partition's index in the fetch plan.
-    pub(crate) slot: usize,
+    pub(crate) plan_index: usize,
     pub(crate) error: i16,
     pub(crate) high_watermark: i64,
     pub(crate) last_stable: i64,
     pub(crate) log_start: i64,
     /// The end offset that the reader may see. There is more to read when it advances.
-    /// [`NOT_WATCHED`] if appends make no difference.
+    /// [`IGNORE_APPENDS`] if appends make no difference.
     pub(crate) visible_end: i64,
     /// The offsets that the reader may read, starting at its fetch offset.
     pub(crate) readable: Range<i64>,
-    /// Whether no earlier partition had used up the budget, and the read is not waiting for the
-    /// bucket.
-    pub(crate) had_turn: bool,
+    /// False if the partition was skipped because the fetch had reached its byte limit, or if the
+    /// read is waiting for remote storage.
+    pub(crate) was_read: bool,
     pub(crate) records: Records,
     /// Replaces `records` in a zero-copy read.
-    pub(crate) range: Option<FileRange>,
+    pub(crate) file_range: Option<FileRange>,
     /// The offset after that range.
-    pub(super) range_end: Option<i64>,
+    pub(super) file_range_next_offset: Option<i64>,
     /// Set when records were read.
     pub(super) id: Option<PartitionId>,
     pub(crate) bytes: usize,
@@ -58,8 +58,9 @@ pub(crate) struct LogReadResult {
     pub(crate) disk_read: Option<Box<FileRead>>,
     /// A read from remote storage, for the caller to run.
     pub(crate) remote_read: Option<(ManifestPointer, ReadRequest)>,
-    /// The remote load in progress, if any.
-    pub(crate) load: Option<Arc<Load>>,
+    /// The download from remote storage that this read is waiting for, if any.
+    pub(crate) pending_download: Option<Arc<Load>>,
+    /// The epoch and end offset to which the fetcher must truncate.
     pub(crate) diverging: Option<(LeaderEpoch, i64)>,
     /// The follower that the consumer should fetch from instead.
     pub(crate) preferred_read_replica: Option<BrokerId>,
@@ -71,38 +72,38 @@ pub(crate) struct LogReadResult {
     pub(crate) throttle: Option<Result<(), Duration>>,
     /// Whether the follower is in sync and at the log end, so that the partition can be skipped
     /// until it changes.
-    pub(crate) is_quiet: bool,
+    pub(crate) is_idle_follower: bool,
     /// Whether the error is expected to clear soon, so that the Fetch keeps waiting.
     pub(crate) is_transient: bool,
 }
 
 impl LogReadResult {
-    pub(crate) fn with_error(slot: usize, code: ErrorCode) -> Self {
+    pub(crate) fn with_error(plan_index: usize, code: ErrorCode) -> Self {
         Self {
-            slot,
+            plan_index,
             error: code.number(),
             high_watermark: -1,
             last_stable: -1,
             log_start: -1,
             visible_end: -1,
             readable: 0..0,
-            had_turn: true,
+            was_read: true,
             records: Records::EMPTY,
-            range: None,
-            range_end: None,
+            file_range: None,
+            file_range_next_offset: None,
             id: None,
             bytes: 0,
             source: ReadOrigin::Memory,
             metrics_slot: 0,
             disk_read: None,
             remote_read: None,
-            load: None,
+            pending_download: None,
             diverging: None,
             preferred_read_replica: None,
             aborted: None,
             known_aborted: Vec::new(),
             throttle: None,
-            is_quiet: false,
+            is_idle_follower: false,
             is_transient: false,
         }
     }
@@ -114,22 +115,22 @@ impl LogReadResult {
             || (self.error != 0 && !self.is_transient)
     }
 
-    /// Whether the reader is at the end, so that this result holds until the partition reports a change.
+    /// Whether the reader is at the end, so that this result is valid until the partition changes.
     pub(crate) fn is_caught_up(&self) -> bool {
         self.error == 0 && self.high_watermark >= 0 && self.readable.is_empty()
     }
 
-    /// Whether the byte budget left readable records out. Records that are still being loaded from
-    /// the bucket do not count.
+    /// Whether the byte budget left readable records out. Records that are still being downloaded
+    /// from remote storage do not count.
     pub(crate) fn has_more(&self) -> bool {
-        self.visible_end != NOT_WATCHED && self.next_offset() < self.readable.end
+        self.visible_end != IGNORE_APPENDS && self.next_offset() < self.readable.end
     }
 
     /// Returns the offset after the records that were read.
     pub(crate) fn next_offset(&self) -> i64 {
         let last = self.records.chunks().last().and_then(|chunk| Batches::new(chunk).last());
         let offset = last.and_then(Result::ok).map(|batch| batch.header().next_offset());
-        offset.or(self.range_end).unwrap_or(self.readable.start)
+        offset.or(self.file_range_next_offset).unwrap_or(self.readable.start)
     }
 
     /// Records the metrics of a result that is about to be sent.
@@ -145,8 +146,8 @@ impl LogReadResult {
 
     pub(super) fn set_range(&mut self, range: FileRange) {
         self.source = ReadOrigin::PageCache;
-        (self.bytes, self.range_end) = (range.remaining(), Some(range.next_offset()));
-        self.range = Some(range);
+        (self.bytes, self.file_range_next_offset) = (range.remaining(), Some(range.next_offset()));
+        self.file_range = Some(range);
     }
 
     /// Stores the records or the error of a read.
@@ -195,8 +196,8 @@ impl LogReadResult {
         self.set_records(replicas, id, read);
     }
 
-    /// Takes the result of a remote read. Remote records are committed and stable.
-    pub(super) fn take_remote(
+    /// Stores the result of a remote read. Remote records are committed and stable.
+    pub(super) fn set_remote_result(
         &mut self,
         replicas: &ReplicaManager,
         tiers: &TieredStorage,
@@ -210,8 +211,8 @@ impl LogReadResult {
                 self.known_aborted = aborted;
             }
             Err(RemoteReadError::Loading(load)) => {
-                self.load = Some(load);
-                self.visible_end = NOT_WATCHED;
+                self.pending_download = Some(load);
+                self.visible_end = IGNORE_APPENDS;
             }
             Err(RemoteReadError::Segment(error)) => self.set_records(replicas, id, Err(error)),
             Err(error @ (RemoteReadError::Bucket(_) | RemoteReadError::TimedOut)) => {
@@ -219,16 +220,16 @@ impl LogReadResult {
                 // The error may be transient, so the read is retried until the Fetch completes.
                 self.error = error.code().number();
                 self.is_transient = true;
-                self.visible_end = NOT_WATCHED;
+                self.visible_end = IGNORE_APPENDS;
             }
         }
     }
 
     /// Returns the summary that the fetch session needs.
-    pub(crate) fn outcome(&self) -> ReadSummary {
+    pub(crate) fn summary(&self) -> ReadSummary {
         ReadSummary {
             has_records: self.bytes > 0,
-            had_turn: self.had_turn || self.bytes > 0 || self.error != 0,
+            was_read: self.was_read || self.bytes > 0 || self.error != 0,
             error: self.error,
             high_watermark: self.high_watermark,
             last_stable_offset: self.last_stable,
@@ -270,7 +271,7 @@ impl LogReadResult {
     }
 
     /// Like [`Self::aborted_transactions`], for a reader that skips the aborted batches itself.
-    pub(crate) async fn aborted_batches(
+    pub(crate) async fn aborted_ranges(
         &mut self,
         replicas: &ReplicaManager,
     ) -> Result<AbortedTransactions, ErrorCode> {

@@ -67,8 +67,8 @@ impl Partition {
         }
     }
 
-    /// Queues one batch for the end of the poll round. `reply_tx` receives the acknowledgement or
-    /// the rejection. Returns whether the caller must add the partition to the round's write list.
+    /// Queues one batch for the end of the event loop iteration. `reply_tx` receives the acknowledgement or
+    /// the rejection. Returns whether the caller must add the partition to the shard's write list.
     pub(crate) fn append(
         &mut self,
         batch: BytesMut,
@@ -86,7 +86,7 @@ impl Partition {
                     Acks::All => &mut self.isr_acks,
                     Acks::Leader => &mut self.leader_acks,
                 };
-                // A duplicate may repeat a batch of this same round, so it waits for all queued
+                // A duplicate may repeat a batch that is still queued, so it waits for all queued
                 // batches.
                 let required_offset = match pending.back() {
                     Some(last) => last.required_offset.max(append_info.last_offset + 1),
@@ -108,17 +108,18 @@ impl Partition {
         self.log.record_rejected(header, now);
     }
 
-    /// Takes the queue for a write in the pool, unless it is smaller than `min_bytes` and can be written at once.
+    /// Returns a job that writes the queued batches on the write thread pool, or `None` if they are
+    /// smaller than `min_bytes` and can be written inline.
     pub(crate) fn write_job(&mut self, min_bytes: usize, now: Now) -> Option<WriteJob> {
         self.log.write_job(min_bytes, now)
     }
 
-    /// Whether admitted batches wait for a write.
+    /// Whether queued batches are waiting for a write.
     pub(crate) fn has_queued(&self) -> bool {
         self.log.queued_bytes() > 0
     }
 
-    /// The offset that the next admitted record gets.
+    /// The offset that the next appended record gets.
     pub(crate) fn next_offset(&self) -> Offset {
         self.log.queued_end()
     }
@@ -142,12 +143,12 @@ impl Partition {
             Ok(written) => {
                 self.start_epoch_after_write(written.end);
                 self.uncommitted.record_write(written.end, written.bytes);
-                self.follower_waiters.credit(written.bytes);
+                self.follower_waiters.add_available_bytes(written.bytes);
                 self.follower_sessions.notify(self.id, true);
-                // Needed with `fsync` too: a round of only duplicates may already be committed.
+                // Needed with `fsync` too: a write of only duplicates may already be committed.
                 self.advance();
-                if let Some(follow) = self.replica.fetching() {
-                    follow.on_appended();
+                if let Some(fetcher) = self.replica.fetching() {
+                    fetcher.on_appended();
                     self.commit(self.leader_offsets.high_watermark);
                 }
                 match self.settings.durability {
@@ -169,8 +170,8 @@ impl Partition {
                     self.wake_all();
                     self.advance();
                 }
-                if let Some(follow) = self.replica.fetching() {
-                    follow.on_failure(now);
+                if let Some(fetcher) = self.replica.fetching() {
+                    fetcher.on_failure(now);
                 }
                 FlushSchedule::Later
             }
@@ -218,14 +219,14 @@ impl Partition {
             // watermark.
             self.follower_sessions.notify(self.id, self.settings.follower_fetch_enabled);
             match self.uncommitted.take_committed(previous_watermark, watermark) {
-                // A marker releases earlier records, whose size is unknown.
+                // A transaction marker advanced the last stable offset by an unknown number of bytes.
                 Some(_)
                     if previous_stable < previous_watermark
                         && previous_stable < self.log.last_stable_offset() =>
                 {
                     self.consumer_waiters.wake_all();
                 }
-                Some(bytes) => self.consumer_waiters.credit(bytes),
+                Some(bytes) => self.consumer_waiters.add_available_bytes(bytes),
                 // The committed size is unknown, so each fetch must read again.
                 None => self.consumer_waiters.wake_all(),
             }
@@ -242,7 +243,8 @@ impl Partition {
         let end = self.log.state().end();
         for pending in [&mut self.isr_acks, &mut self.leader_acks] {
             while pending.back().is_some_and(|ack| ack.required_offset > end) {
-                let PendingAck { reply_tx, .. } = pending.pop_back().expect("looked at it above");
+                let PendingAck { reply_tx, .. } =
+                    pending.pop_back().expect("the queue is not empty");
                 let rejection = match error {
                     AppendError::DiskFull { path } => AppendError::DiskFull { path: path.clone() },
                     other => AppendError::Failed(other.to_string()),
@@ -274,7 +276,7 @@ impl Partition {
 fn acknowledge(pending: &mut VecDeque<PendingAck>, to: Offset, log_start: Offset) {
     while pending.front().is_some_and(|ack| ack.required_offset <= to) {
         let PendingAck { append_info, reply_tx, .. } =
-            pending.pop_front().expect("looked at it above");
+            pending.pop_front().expect("the queue is not empty");
         let _ = reply_tx.send(Ok(AppendResult {
             base_offset: append_info.base_offset,
             append_time_ms: append_info.append_time_ms.unwrap_or(-1),

@@ -1,7 +1,7 @@
 //! One replica of a partition on the shard that owns it: its log, its role, and the requests that wait for it.
 //!
 //! ```text
-//! append ──► log.admit ──► log.write at the end of the poll round ──► replicated: stored
+//! append ──► log.admit ──► log.write at the end of the event loop iteration ──► replicated: stored
 //!                                                               └───► fsync: flush job ──► stored
 //! stored by the whole ISR ──► committed ──► producers are acknowledged, fetches are woken
 //! ```

@@ -63,7 +63,7 @@ pub(crate) enum Location {
     Remote(Option<ManifestPointer>),
 }
 
-/// The result of [`Partition::on_read`].
+/// The result of [`Partition::read`].
 pub(crate) struct ReadOutcome {
     pub(crate) result: Result<Location, ReadError>,
     pub(crate) offsets: Offsets,

@@ -4,7 +4,7 @@ use super::Partition;
 
 #[derive(Default)]
 pub(super) struct Scheduled {
-    /// It is written at the end of this poll round.
+    /// It is written at the end of this event loop iteration.
     pub(super) write: bool,
     /// A task writes its queue through the write pool.
     pub(super) write_task: bool,

@@ -29,7 +29,7 @@ impl FetchWait {
     }
 
     /// Records that `bytes` have become readable in the partition in `slot`.
-    fn credit(&self, slot: usize, bytes: usize) {
+    fn add_available_bytes(&self, slot: usize, bytes: usize) {
         self.changed.fetch_or(bit(slot), Ordering::Release);
         let bytes = i64::try_from(bytes).unwrap_or(i64::MAX);
         let needed = self.bytes_needed.fetch_sub(bytes, Ordering::AcqRel);
@@ -94,10 +94,10 @@ impl FetchWaiters {
     }
 
     /// Credits `bytes` of newly readable data to every waiting fetch.
-    pub(crate) fn credit(&mut self, bytes: usize) {
+    pub(crate) fn add_available_bytes(&mut self, bytes: usize) {
         self.waiting.retain(|(wait, slot)| match wait.upgrade() {
             Some(wait) => {
-                wait.credit(*slot, bytes);
+                wait.add_available_bytes(*slot, bytes);
                 true
             }
             None => false,
@@ -220,7 +220,7 @@ mod tests {
     fn long_poll_tracks_which_partitions_changed() {
         let (wait, mut waiters) = (FetchWait::new(1), FetchWaiters::default());
         waiters.watch_slot(&wait, 70);
-        waiters.credit(1);
+        waiters.add_available_bytes(1);
         assert!(wait.has_changed(70) && !wait.has_changed(71));
         waiters.wake_all();
         assert!(wait.has_changed(71));
@@ -233,9 +233,9 @@ mod tests {
         waiters.watch(&wait);
         let mut ready = Box::pin(wait.ready());
         let mut cx = std::task::Context::from_waker(std::task::Waker::noop());
-        waiters.credit(99);
+        waiters.add_available_bytes(99);
         assert!(ready.as_mut().poll(&mut cx).is_pending());
-        waiters.credit(1);
+        waiters.add_available_bytes(1);
         assert!(ready.as_mut().poll(&mut cx).is_ready());
     }
 }

@@ -2,7 +2,7 @@
 //! which order.
 //!
 //! ```text
-//! ControlRef::decide ─► Control ─► Quorum::propose ─► openraft ─► log_store (vote, log)
+//! controller event queue ───────► Quorum::propose ─► openraft ─► log_store (vote, log)
 //!                                                       │   └───► transport ─► other voters
 //!                  Arc<State> ◄── state_machine ◄───────┘  committed
 //!                             ◄── observer ◄── FetchMetadata ◄── a voter

@@ -1,6 +1,6 @@
 //! The partition table of one shard, and the append path.
 //!
-//! A partition belongs to exactly one shard ([`PartitionId::shard`]). Each poll round ends with one write per
+//! A partition belongs to exactly one shard ([`PartitionId::shard`]). Each event loop iteration ends with one write per
 //! partition that was appended to: the first append wakes the writer, which runs after all ready connections.
 //!
 //! Replica fetchers, coordinators and remote storage are built on this module, and learn of changes through
@@ -83,7 +83,7 @@ pub(crate) struct ReplicaManager {
     shortened_logs: RefCell<Vec<(PartitionId, LogDamage)>>,
     /// Notified when a log is corrupt and must be refetched.
     pub(crate) corruption_found: Notify,
-    /// The partitions that were appended to in this poll round.
+    /// The partitions that were appended to in this event loop iteration.
     pending_writes: RefCell<Vec<PartitionRef>>,
     writes_due: Notify,
     /// The partitions with possibly unflushed writes, queued for the periodic flush.
@@ -281,7 +281,7 @@ impl ReplicaManager {
         partition.check_min_isr(acks)
     }
 
-    /// Writes the pending partitions at the end of each poll round. Never returns.
+    /// Writes the pending partitions at the end of each event loop iteration. Never returns.
     pub(crate) async fn run_writer(self: Rc<Self>) {
         loop {
             self.writes_due.notified().await;

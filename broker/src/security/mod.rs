@@ -40,7 +40,7 @@ pub(crate) struct Security {
     /// Also signalled whenever open connections must check their credentials again.
     migration: watch::Sender<Migration>,
     /// Has one more reference for each open plaintext connection of a migrating listener.
-    pub(crate) plaintext_peers: Arc<()>,
+    pub(crate) plaintext_connections: Arc<()>,
 }
 
 impl Security {
@@ -65,7 +65,7 @@ impl Security {
             quotas: QuotaManager::default(),
             migration: watch::channel(Migration::read(&config, &*world.disk)?).0,
             peer_login: None,
-            plaintext_peers: Arc::default(),
+            plaintext_connections: Arc::default(),
             config,
             listeners,
             inter_broker,
@@ -93,9 +93,10 @@ impl Security {
         };
         let during_migration = (self.migration() != Migration::Require).then_some(ANONYMOUS);
         for user in during_migration.into_iter().map(UserName::from).chain([user]) {
-            let mut for_peers = self.listeners.iter().filter(|it| it.settings.is_inter_node);
+            let mut inter_node_security =
+                self.listeners.iter().filter(|it| it.settings.is_inter_node);
             if let Some(listener) =
-                for_peers.find(|it| self.identity(it, &user).privilege == Privilege::Acls)
+                inter_node_security.find(|it| self.identity(it, &user).privilege == Privilege::Acls)
             {
                 let (name, user) = (&listener.settings.name, &user.name);
                 return Err(Error::new(format!(
@@ -154,7 +155,7 @@ impl Security {
     }
 
     /// How to connect to another node now.
-    pub(crate) fn for_peers(&self) -> ClientSecurity {
+    pub(crate) fn inter_node_security(&self) -> ClientSecurity {
         let tls = self.inter_broker.tls().filter(|_| self.migration() != Migration::Accept);
         ClientSecurity { tls, login: self.peer_login.clone(), server_name: None }
     }

@@ -32,7 +32,7 @@ impl Security {
         });
         let status = json!({
             "migration": self.migration().name(),
-            "plaintextPeers": Arc::strong_count(&self.plaintext_peers) - 1,
+            "plaintextPeers": Arc::strong_count(&self.plaintext_connections) - 1,
             "authorization": self.config.has_authorizer(),
             "listeners": listeners.collect::<Vec<_>>(),
         });

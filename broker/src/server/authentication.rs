@@ -192,8 +192,8 @@ pub(super) async fn revocation(
     if matches!(transport, Transport::Fixed) && !session.listener.settings.protocol.sasl {
         return std::future::pending().await;
     }
-    let _counted =
-        matches!(transport, Transport::Migrating).then(|| Arc::clone(&security.plaintext_peers));
+    let _counted = matches!(transport, Transport::Migrating)
+        .then(|| Arc::clone(&security.plaintext_connections));
     let (mut changes, plaintext_until) = (security.changes(), clock.tick() + PLAINTEXT_AGE_MAX);
     let reason = loop {
         let stage = *changes.borrow_and_update();

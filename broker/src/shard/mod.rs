@@ -205,7 +205,7 @@ impl PartitionListener for Shard {
 
     fn on_topics_deleted(&self, topics: &[(Arc<str>, TopicId)]) {
         self.groups.topics_deleted(topics);
-        self.remote_log.tiers.forget_topics(topics.iter().map(|(_, id)| *id));
+        self.remote_log.tiers.evict_topics(topics.iter().map(|(_, id)| *id));
     }
 
     fn on_settings(&self, broker: &BrokerConfig) {

@@ -128,7 +128,7 @@ impl ShareRead {
                 committed,
             )
             .await;
-            result.load.iter().for_each(|load| load.watch(&self.wait));
+            result.pending_download.iter().for_each(|load| load.watch(&self.wait));
             if result.error == ErrorCode::OffsetOutOfRange.number() {
                 // Retention ran during the read.
                 continue;
@@ -142,7 +142,7 @@ impl ShareRead {
             share.replicas.counters().reads[result.source as usize].inc();
             sizes.update(&result.records);
             let aborted = if committed {
-                result.aborted_batches(&share.replicas).await?
+                result.aborted_ranges(&share.replicas).await?
             } else {
                 AbortedTransactions::default()
             };

@@ -201,7 +201,7 @@ impl Cache {
     }
 
     /// Evicts all entries of deleted topics.
-    pub(super) fn forget_topics(&self, topics: &BTreeSet<TopicId>) {
+    pub(super) fn evict_topics(&self, topics: &BTreeSet<TopicId>) {
         let mut inner = self.lock();
         let keys = inner.entries.keys().filter(|key| topics.contains(&key.partition.topic));
         keys.copied().collect::<Vec<_>>().iter().for_each(|key| inner.remove(key));
@@ -303,9 +303,9 @@ mod tests {
     fn deleted_topic_is_evicted() {
         let cache = Cache::default();
         (0..3).for_each(|at| load(&cache, at));
-        cache.forget_topics(&[wire::Uuid([2; 16])].into());
+        cache.evict_topics(&[wire::Uuid([2; 16])].into());
         assert_eq!(cache.bytes(), 3 * MIB);
-        cache.forget_topics(&[key(0).partition.topic].into());
+        cache.evict_topics(&[key(0).partition.topic].into());
         assert_eq!(cache.bytes(), 0);
     }
 

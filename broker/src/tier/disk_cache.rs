@@ -54,7 +54,7 @@ struct Inner {
 }
 
 impl DiskCache {
-    /// Creates an empty cache of at most `bytes_max` in the data directory. Blocks.
+    /// Creates an empty cache of at most `bytes_max` in the data directory. Performs blocking I/O.
     pub(super) fn new(
         disk: &Arc<dyn Disk>,
         clock: &Arc<dyn Clock>,
@@ -73,7 +73,7 @@ impl DiskCache {
         self.inner().disabled.as_ref().map(|(reason, _)| reason.clone())
     }
 
-    /// Returns a cached part. Blocks.
+    /// Returns a cached part. Performs blocking I/O.
     pub(super) fn get(&self, key: &Key) -> Option<Bytes> {
         let (file, location) = {
             let inner = self.inner();
@@ -86,7 +86,7 @@ impl DiskCache {
         (self.inner().parts.get(key) == Some(&location)).then(|| bytes.into())
     }
 
-    /// Stores a part. Blocks.
+    /// Stores a part. Performs blocking I/O.
     pub(super) fn put(&self, key: Key, part: &Bytes) {
         let written = self.reserve(&key).and_then(|location| {
             let Some((file, slot)) = location else { return Ok(()) };

@@ -242,8 +242,8 @@ impl TieredStorage {
     }
 
     /// Frees the cache's memory for deleted topics.
-    pub(crate) fn forget_topics(&self, topics: impl Iterator<Item = engine::TopicId>) {
-        self.cache.forget_topics(&topics.collect());
+    pub(crate) fn evict_topics(&self, topics: impl Iterator<Item = engine::TopicId>) {
+        self.cache.evict_topics(&topics.collect());
     }
 
     /// Returns an object ID that is greater than all earlier ones, even if the clock goes back.

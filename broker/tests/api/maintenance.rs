@@ -16,10 +16,10 @@ fn single_broker_may_restart_and_the_impact_is_reported() {
         let request = RestartCheckRequest { broker_ids: vec![0], ..Default::default() };
         let response = peer.call_latest(request).await;
         assert_eq!((response.error_code, response.is_ok), (0, true));
-        assert!(response.harms.iter().all(|impact| impact.is_accepted));
-        let kinds: Vec<i8> = response.harms.iter().map(|impact| impact.kind).collect();
+        assert!(response.impacts.iter().all(|impact| impact.is_accepted));
+        let kinds: Vec<i8> = response.impacts.iter().map(|impact| impact.kind).collect();
         assert_eq!(kinds, [0, 1, 3], "data loss, unavailable partitions and quorum loss");
-        let partitions = &response.harms[1].topics[0];
+        let partitions = &response.impacts[1].topics[0];
         assert_eq!((&*partitions.name, &*partitions.partitions), ("orders", &[0, 1][..]));
     });
 }
@@ -74,11 +74,14 @@ fn single_broker_is_already_balanced() {
         for operation in [0, 1, 2] {
             let request = BalanceClusterRequest { operation, ..Default::default() };
             let response = peer.call_latest(request).await;
-            assert_eq!((response.error_code, response.hold), (0, None));
-            assert_eq!((response.moves.len(), response.leaders.len(), response.moving), (0, 0, 0));
+            assert_eq!((response.error_code, response.paused_reason), (0, None));
+            assert_eq!(
+                (response.moves.len(), response.leaders.len(), response.active_reassignments),
+                (0, 0, 0)
+            );
             let broker = &response.brokers[0];
-            assert_eq!((broker.broker_id, broker.replicas, broker.replicas_then), (0, 3, 3));
-            assert_eq!((broker.preferred, broker.preferred_then), (3, 3));
+            assert_eq!((broker.broker_id, broker.replicas, broker.planned_replicas), (0, 3, 3));
+            assert_eq!((broker.preferred, broker.planned_preferred), (3, 3));
         }
     });
 }

@@ -89,7 +89,8 @@ fn every_defined_metric_is_reported() {
             for metric in chapter.metrics {
                 let type_line = format!("# TYPE klamm_{} {}\n", metric.name, metric.kind);
                 // Process resource usage is available only on Linux.
-                let is_linux = cfg!(target_os = "linux") || !metric.name.starts_with("process_");
+                let is_supported =
+                    cfg!(target_os = "linux") || !metric.name.starts_with("process_");
                 let is_missing = match metric.name {
                     // No broker is restarting.
                     "disruption_lease" => true,
@@ -103,7 +104,7 @@ fn every_defined_metric_is_reported() {
                     // No client has pushed metrics.
                     "client_gauge" | "client_counter_total" | "client_metrics_pushes_total" => true,
                     "process_start_time_seconds" => false,
-                    _ => ["Bucket", "Schemas"].contains(&chapter.title) || !is_linux,
+                    _ => ["Bucket", "Schemas"].contains(&chapter.title) || !is_supported,
                 };
                 assert_eq!(page.contains(&type_line), !is_missing, "{}", metric.name);
             }

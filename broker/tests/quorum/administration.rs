@@ -225,7 +225,7 @@ fn leaderless_partitions_do_not_count_as_lagging() {
         topics::create_on(cluster, via, "orders", &[down, last]).await;
         topics::wait_for_isr(cluster, via, "orders", 2).await;
         cluster.kill(down);
-        wait_for_broker(cluster, (via, down), "the broker is lagging", |it| it.behind == 1).await;
+        wait_for_broker(cluster, (via, down), "the broker is lagging", |it| it.lagging == 1).await;
         cluster.kill(last);
         wait_for_broker(cluster, (via, last), "the last replica is fenced", |it| it.is_fenced)
             .await;
@@ -233,7 +233,7 @@ fn leaderless_partitions_do_not_count_as_lagging() {
         let restarted =
             wait_for_broker(cluster, (via, down), "the broker is unfenced", |it| !it.is_fenced)
                 .await;
-        assert_eq!((restarted.replicas, restarted.in_sync, restarted.behind), (1, 0, 0));
+        assert_eq!((restarted.replicas, restarted.in_sync, restarted.lagging), (1, 0, 0));
     });
 }
 

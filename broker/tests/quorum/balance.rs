@@ -35,7 +35,10 @@ async fn wait_until_balanced(cluster: &Cluster, via: i32) -> BalanceClusterRespo
     let mut response = BalanceClusterResponse::default();
     for _ in 0..400 {
         response = balance(cluster, via, DESCRIBE).await;
-        if response.moves.is_empty() && response.leaders.is_empty() && response.moving == 0 {
+        if response.moves.is_empty()
+            && response.leaders.is_empty()
+            && response.active_reassignments == 0
+        {
             return response;
         }
         cluster.simulation.sleep(Duration::from_millis(100)).await;
@@ -62,7 +65,10 @@ fn plan_can_be_described_before_it_is_executed() {
         let leader = add_empty_broker(cluster).await;
         let other = others(leader, leader)[0];
         let response = balance(cluster, other, DESCRIBE).await;
-        assert_eq!((response.is_running, &response.hold, response.moving), (false, &None, 0));
+        assert_eq!(
+            (response.is_running, &response.paused_reason, response.active_reassignments),
+            (false, &None, 0)
+        );
         assert_eq!(response.moves.len(), 6);
         assert!(
             response.moves.iter().all(|it| it.to == 4 && &*it.topic == "orders"),
@@ -70,7 +76,7 @@ fn plan_can_be_described_before_it_is_executed() {
         );
         let added =
             response.brokers.iter().find(|it| it.broker_id == 4).expect("broker 4 is registered");
-        assert_eq!((added.replicas, added.replicas_then, added.preferred_then), (0, 6, 3));
+        assert_eq!((added.replicas, added.planned_replicas, added.planned_preferred), (0, 6, 3));
         cluster.simulation.sleep(Duration::from_secs(10)).await;
         assert_eq!(describe(cluster, leader, 4).await.replicas, 0, "balancing was not requested");
         assert!(balance(cluster, other, START).await.is_running);
@@ -89,7 +95,9 @@ fn balancing_waits_for_the_lease_and_stops_on_request() {
         assert_eq!(lease(cluster, leader, 0, (leader, "a", 60_000)).await.error_code, 0);
         let response = balance(cluster, leader, START).await;
         assert!(
-            response.hold.is_some_and(|reason| reason.contains("a holds the disruption lease"))
+            response
+                .paused_reason
+                .is_some_and(|reason| reason.contains("a holds the disruption lease"))
         );
         wait().await;
         assert_eq!(describe(cluster, leader, 4).await.replicas, 0);

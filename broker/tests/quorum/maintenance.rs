@@ -113,19 +113,19 @@ fn broker_may_restart_only_while_the_others_can_cover_for_it() {
         create(cluster, leader, 3, 3).await;
         for via in NODES {
             let response = restart_check(cluster, via, &[via]).await;
-            assert_eq!((response.error_code, response.is_ok, response.harms.len()), (0, true, 0));
+            assert_eq!((response.error_code, response.is_ok, response.impacts.len()), (0, true, 0));
         }
         let [down, survivor] = others(leader, leader)[..] else {
             unreachable!("there are two other brokers")
         };
         let both = restart_check(cluster, survivor, &[down, survivor]).await;
         assert!(!both.is_ok);
-        assert_eq!(both.harms.iter().map(|it| it.kind).collect::<Vec<_>>(), [2, 3], "{both:?}");
+        assert_eq!(both.impacts.iter().map(|it| it.kind).collect::<Vec<_>>(), [2, 3], "{both:?}");
         cluster.kill(down);
         wait_for_broker(cluster, (survivor, down), "the broker is fenced", |it| it.is_fenced).await;
         let response = restart_check(cluster, survivor, &[survivor]).await;
         assert!(
-            !response.is_ok && response.harms[0].topics[0].partitions.len() == 3,
+            !response.is_ok && response.impacts[0].topics[0].partitions.len() == 3,
             "{response:?}"
         );
         assert!(
@@ -148,7 +148,7 @@ fn second_lease_is_rejected_while_one_is_held() {
         assert_eq!((first.error_code, first.broker_id, &*first.holder), (0, other, "a"));
         assert!((4000..=5000).contains(&first.remaining_ms), "{first:?}");
         let second = lease(cluster, third, ACQUIRE, (third, "b", 5000)).await;
-        assert_eq!((second.error_code != 0, second.refusal), (true, HELD));
+        assert_eq!((second.error_code != 0, second.rejection), (true, HELD));
         assert_eq!(
             (second.broker_id, &*second.holder),
             (other, "a"),
@@ -156,7 +156,7 @@ fn second_lease_is_rejected_while_one_is_held() {
         );
         assert!(second.remaining_ms > 0 && second.error_message.is_some());
         let wrong_holder = lease(cluster, third, RELEASE, (other, "b", 0)).await;
-        assert_eq!((wrong_holder.error_code != 0, wrong_holder.refusal), (true, NOT_HELD));
+        assert_eq!((wrong_holder.error_code != 0, wrong_holder.rejection), (true, NOT_HELD));
         assert_eq!(lease(cluster, third, RELEASE, (other, "a", 0)).await.error_code, 0);
         let second = lease(cluster, third, ACQUIRE, (third, "b", 5000)).await;
         assert_eq!(second.error_code, 0, "{second:?}");
@@ -178,7 +178,7 @@ fn a_lease_lasts_as_long_as_it_is_renewed() {
         pause(200).await;
         assert_eq!(lease(cluster, leader, DESCRIBE, (-1, "", 0)).await.broker_id, -1);
         let late = lease(cluster, leader, RENEW, (leader, "a", 0)).await;
-        assert_eq!(late.refusal, NOT_HELD);
+        assert_eq!(late.rejection, NOT_HELD);
     });
 }
 
@@ -199,7 +199,7 @@ fn lease_survives_controller_failover_and_is_not_shortened() {
         cluster.simulation.sleep(Duration::from_secs(6)).await;
         assert_eq!(lease(cluster, survivor, DESCRIBE, (-1, "", 0)).await.broker_id, -1);
         let rejected = lease(cluster, survivor, ACQUIRE, (survivor, "b", 5000)).await;
-        assert_eq!(rejected.refusal, UNSAFE, "the first broker is still down: {rejected:?}");
+        assert_eq!(rejected.rejection, UNSAFE, "the first broker is still down: {rejected:?}");
     });
 }
 
@@ -218,7 +218,7 @@ fn leadership_drain_moves_leaders_and_undrain_restores_them() {
         assert_eq!(describe(cluster, leader, victim).await.leaders, 2);
         drain(cluster, victim, victim, 1).await;
         let drained = describe(cluster, leader, victim).await;
-        assert!(drained.is_drained && drained.leaders == 0 && drained.obstacles.is_empty());
+        assert!(drained.is_drained && drained.leaders == 0 && drained.drain_blockers.is_empty());
         assert_eq!((drained.in_sync, drained.replicas), (6, 6), "the broker stays in sync");
         drain(cluster, leader, victim, 0).await;
         let restored = describe(cluster, leader, victim).await;
@@ -292,8 +292,11 @@ fn drain_blockers_are_reported() {
                 it.leaders == 0
             })
             .await;
-        assert!(!blocked.is_drained && blocked.obstacles.len() == 1, "{blocked:?}");
-        assert!(blocked.obstacles[0].contains("3 partition(s), including orders-0"), "{blocked:?}");
+        assert!(!blocked.is_drained && blocked.drain_blockers.len() == 1, "{blocked:?}");
+        assert!(
+            blocked.drain_blockers[0].contains("3 partition(s), including orders-0"),
+            "{blocked:?}"
+        );
     });
 }
 
@@ -394,7 +397,7 @@ fn second_shutdown_waits_until_the_first_broker_has_recovered() {
         cluster.stop_when_safe(second);
         cluster.simulation.sleep(Duration::from_secs(60)).await;
         assert!(!is_stopped(second), "the first broker holds the lease and is still down");
-        assert_eq!(restart_check(cluster, leader, &[leader]).await.harms[0].kind, 2);
+        assert_eq!(restart_check(cluster, leader, &[leader]).await.impacts[0].kind, 2);
         cluster.start(first);
         let elapsed = cluster
             .wait_until(Duration::from_secs(20), "the second broker stops", |_| is_stopped(second))
@@ -526,13 +529,13 @@ fn watch_metadata_reports_changed_resources() {
             send_to(cluster, via, request).await
         };
         let first = watch(0, 0).await;
-        assert!(first.is_whole && first.version > 0, "{first:?}");
+        assert!(first.needs_full_resync && first.version > 0, "{first:?}");
         create(cluster, leader, 2, 3).await;
         let second = watch(first.version, 500).await;
         let changed_names = |it: &WatchMetadataResponse| -> Vec<(i8, String)> {
             it.changed.iter().map(|it| (it.r#type, it.name.to_string())).collect()
         };
-        assert!(!second.is_whole && second.version > first.version);
+        assert!(!second.needs_full_resync && second.version > first.version);
         // One entry is for the topic, and one for its settings.
         assert_eq!(changed_names(&second), [(2, "orders".to_owned()), (2, "orders".to_owned())]);
         assert!(!second.changed[0].topic_id.is_zero());

@@ -62,7 +62,7 @@ fn rpk_command_aliases_work() {
 }
 
 #[test]
-fn a_group_id_cannot_control_the_terminal() {
+fn control_characters_in_group_ids_are_escaped() {
     let up = Up::with(ONE_BROKER);
     up.ok_with("produce t", "a\n");
     up.ok("consume t -e -g a\x1b[2J\nb");

@@ -151,7 +151,7 @@ pub struct ReadSummary {
     pub has_records: bool,
     /// Whether the partition returned records, or could have because the byte budget was not yet
     /// used up.
-    pub had_turn: bool,
+    pub was_read: bool,
     /// Kafka's error code, 0 for none.
     pub error: i16,
     /// The high watermark in the response.
@@ -243,7 +243,7 @@ impl Session {
         let reported = ReportedOffsets::from_outcome(outcome);
         let changed = entry.reported != reported;
         entry.reported = reported;
-        if outcome.had_turn {
+        if outcome.was_read {
             self.read_order.remove(&entry.position);
             entry.position = self.next_position;
             self.next_position += 1;

@@ -12,7 +12,7 @@ const PARAMS: PartitionFetch = PartitionFetch {
 
 const IDLE: ReadSummary = ReadSummary {
     has_records: false,
-    had_turn: true,
+    was_read: true,
     error: 0,
     high_watermark: 5,
     last_stable_offset: 5,
@@ -196,7 +196,7 @@ fn served_partitions_move_to_the_back_of_the_read_order() {
     let outcome = |partition| match partition {
         0 => IDLE,
         2 => RECORDS,
-        _ => ReadSummary { had_turn: false, ..IDLE },
+        _ => ReadSummary { was_read: false, ..IDLE },
     };
     fetch(&mut sessions, request_for(7, 1, &[]), outcome, at(0)).unwrap();
     let plan = sessions.begin(request_for(7, 2, &[]), at(0)).unwrap();

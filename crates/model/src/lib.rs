@@ -43,5 +43,5 @@ mod transitions;
 pub use model::Replication;
 pub use mutant::Mutant;
 pub use scenario::{Budget, DEEP_SCENARIOS, Durability, SCENARIOS, Scenario};
-pub use search::{SearchStats, Violation, counter_example, search};
+pub use search::{SearchStats, Violation, counterexample, search};
 pub use state::{Action, State};

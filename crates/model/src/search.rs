@@ -51,7 +51,7 @@ pub fn search(scenario: &Scenario) -> Result<SearchStats, Violation> {
 }
 
 /// Returns a history in which `mutant` violates `property`, if there is one.
-pub fn counter_example(
+pub fn counterexample(
     scenario: &Scenario,
     mutant: Mutant,
     property: &'static str,

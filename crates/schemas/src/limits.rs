@@ -78,16 +78,16 @@ impl Budget {
 
 /// Returns `depth + 1`, or fails at the nesting limit.
 #[inline]
-pub(crate) fn deeper(depth: usize) -> Result<usize> {
+pub(crate) fn increment_depth(depth: usize) -> Result<usize> {
     ensure!(depth < DEPTH_MAX, "nested more than {DEPTH_MAX} levels deep");
     Ok(depth + 1)
 }
 
 /// Counts the elements of a schema.
 #[derive(Default)]
-pub(crate) struct Elements(usize);
+pub(crate) struct ElementCounter(usize);
 
-impl Elements {
+impl ElementCounter {
     /// Counts an element whose qualified name has `name_bytes` bytes.
     pub(crate) fn add(&mut self, name_bytes: usize) -> Result {
         self.0 += 1;
@@ -116,7 +116,7 @@ pub(crate) fn measure_json(text: &[u8]) -> Result<usize> {
     let (mut depth, mut values) = (0, 1);
     for byte in mark_strings(text) {
         match byte {
-            (b'{' | b'[', false) => (depth, values) = (deeper(depth)?, values + 1),
+            (b'{' | b'[', false) => (depth, values) = (increment_depth(depth)?, values + 1),
             (b'}' | b']', false) => depth = depth.saturating_sub(1),
             (b',', false) => values += 1,
             _ => {}

@@ -179,8 +179,8 @@ impl Schema {
     }
 
     /// The Protobuf messages whose position counts a declared map entry. The canonical text does not show them.
-    pub(crate) fn shifted_messages(&self) -> Vec<(String, usize)> {
-        self.descriptor.as_ref().map(Compiled::shifted_messages).unwrap_or_default()
+    pub(crate) fn indexes_after_map_entries(&self) -> Vec<(String, usize)> {
+        self.descriptor.as_ref().map(Compiled::indexes_after_map_entries).unwrap_or_default()
     }
 
     /// Returns two forms of a Protobuf schema with its imported types: as declared, and with its
@@ -191,14 +191,16 @@ impl Schema {
         Some([&self.canonical, &compiled.with_messages_first()].map(|it| format!("{imports}{it}")))
     }
 
-    /// Whether Java and other clients give this Protobuf message different positions.
-    pub fn has_two_positions(&self, message: &str) -> bool {
-        self.descriptor.as_ref().is_some_and(|it| protobuf::has_two_positions(it, message))
+    /// Whether Java and other clients give this Protobuf message different message indexes.
+    pub fn has_ambiguous_message_index(&self, message: &str) -> bool {
+        self.descriptor
+            .as_ref()
+            .is_some_and(|it| protobuf::has_ambiguous_message_index(it, message))
     }
 
     /// Whether another text of this schema could number its messages differently.
     pub(crate) fn has_two_numberings(&self) -> bool {
-        self.descriptor.as_ref().is_some_and(|it| protobuf::depends_on_entries(&it.file))
+        self.descriptor.as_ref().is_some_and(|it| protobuf::indexes_depend_on_map_entries(&it.file))
     }
 
     pub(crate) fn source_bytes(&self) -> usize {

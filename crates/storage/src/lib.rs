@@ -7,7 +7,7 @@
 //!
 //! | Path | Steps |
 //! | --- | --- |
-//! | Produce | Admit each batch, write once per poll round, then acknowledge |
+//! | Produce | Admit each batch, write once per event loop iteration, then acknowledge |
 //! | Fetch | Read from memory, or try the file inline and fall back to `Pool::ReadSource` |
 //! | Every second | Run a flush job in `Pool::Flush`, apply its result, and write the checkpoints |
 

@@ -143,7 +143,7 @@ pub struct TruncatedTail {
 impl LogDir {
     /// Reads the checkpoints and lists the partition directories, without opening any log.
     /// Completes interrupted deletions. Durably removes the clean shutdown marker before it
-    /// returns. Blocks.
+    /// returns. Performs blocking I/O.
     ///
     /// # Errors
     /// Fails if the directory or a checkpoint file cannot be read.
@@ -469,7 +469,7 @@ impl LogDir {
 
     /// Records the current boot ID. Call it once all logs are open and their torn tails are
     /// truncated. Until the machine reboots, the next startup can then trust unflushed data.
-    /// Blocks.
+    /// Performs blocking I/O.
     pub fn record_boot_id(&self) {
         let Inner { disk, root, is_same_boot, .. } = &*self.inner;
         if let Some(boot_id) = disk.boot_id(root).filter(|_| !is_same_boot)
@@ -494,7 +494,7 @@ impl LogDir {
     }
 
     /// Writes the final checkpoints and then the clean shutdown marker. All logs must have been
-    /// closed without failure. Blocks.
+    /// closed without failure. Performs blocking I/O.
     ///
     /// # Errors
     /// Fails if a file cannot be written or synced.

@@ -75,7 +75,7 @@ pub struct Repair<'a> {
 }
 
 impl<'a> Repair<'a> {
-    /// Verifies every batch in `dir`, which must be an absolute path. Changes nothing. Blocks.
+    /// Verifies every batch in `dir`, which must be an absolute path. Changes nothing. Performs blocking I/O.
     ///
     /// # Errors
     /// See [`RepairError`].
@@ -192,7 +192,7 @@ impl<'a> Repair<'a> {
     }
 
     /// Rewrites the damaged segments. Each original is kept beside its replacement as
-    /// `*.log.damaged`. Blocks.
+    /// `*.log.damaged`. Performs blocking I/O.
     ///
     /// # Errors
     /// Fails if a file cannot be written. It is safe to run the repair again.
@@ -321,7 +321,7 @@ impl<'a> Repair<'a> {
         Ok(bytes)
     }
 
-    /// Advances the log start offset past [`Repair::missing_start`]. Blocks.
+    /// Advances the log start offset past [`Repair::missing_start`]. Performs blocking I/O.
     ///
     /// # Errors
     /// Fails if the checkpoints cannot be read or written.

@@ -1,7 +1,7 @@
 //! The file system interface: files by path, positional reads and writes, and explicit syncs.
 //!
 //! Calls are synchronous and vectored: a shard makes one call for everything that a partition
-//! received in a poll round, without boxing a future. Calls that may block for long (sync, uncached
+//! received in an event loop iteration, without boxing a future. Calls that may block for long (sync, uncached
 //! read, open, unlink) belong inside [`crate::tasks::blocking`].
 //!
 //! This module defines the crash model. File content is durable after [`File::sync_data`]. A

@@ -19,7 +19,7 @@ pub fn report(trials: &[TrialResult]) -> String {
         }
     }
     let mut text =
-        "| gap, ms | brokers | trials | of them the controller | p50 | p95 | p99 | worst |\n\
+        "| event | brokers | trials | on the controller | p50 ms | p95 ms | p99 ms | worst ms |\n\
                     | --- | --- | --- | --- | --- | --- | --- | --- |\n"
             .to_owned();
     for ((event, target), gaps) in &mut rows {

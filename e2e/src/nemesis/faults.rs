@@ -12,7 +12,7 @@ use crate::network::Isolation;
 use crate::volume::Volume;
 
 /// The range of pauses between steps.
-const PAUSE: Range<Duration> = Duration::from_millis(300)..Duration::from_millis(3000);
+const STEP_INTERVAL: Range<Duration> = Duration::from_millis(300)..Duration::from_millis(3000);
 /// The range of injected network delays.
 const DELAY: Range<Duration> = Duration::from_millis(20)..Duration::from_millis(500);
 
@@ -27,8 +27,8 @@ pub enum Fault {
     Pause,
     /// A network partition.
     Isolate(Isolation),
-    /// A partition from the other brokers but not from clients. The broker is killed before it
-    /// heals.
+    /// A network partition from the other brokers but not from clients. The broker is killed before
+    /// the network is restored.
     IsolateThenKill,
     /// Added latency on connections to other brokers.
     Delay,
@@ -53,12 +53,24 @@ pub const ALL: [Fault; 11] = [
     Fault::KillAll,
 ];
 
+/// Other accepted names of faults.
+const ALIASES: [(&str, &str); 6] = [
+    ("halt", "pause"),
+    ("cut", "isolate"),
+    ("cut-peers", "isolate-peers"),
+    ("cut-from-peers", "isolate-from-peers"),
+    ("cut-to-peers", "isolate-to-peers"),
+    ("severed", "isolate-then-kill"),
+];
+
 impl Fault {
     /// Returns the fault with this name.
     ///
     /// # Errors
     /// If the name is unknown.
     pub fn from_name(name: &str) -> Result<Self> {
+        let alias = ALIASES.iter().find(|(alias, _)| *alias == name);
+        let name = alias.map_or(name, |(_, name)| name);
         let names = || ALL.map(Self::name).join(", ");
         let matching = ALL.into_iter().find(|fault| fault.name() == name);
         matching.with_context(|| format!("unknown fault {name}; expected one of {}", names()))
@@ -69,12 +81,12 @@ impl Fault {
         match self {
             Self::Kill => "kill",
             Self::Stop => "stop",
-            Self::Pause => "halt",
-            Self::Isolate(Isolation::All) => "cut",
-            Self::Isolate(Isolation::Peers) => "cut-peers",
-            Self::Isolate(Isolation::FromPeers) => "cut-from-peers",
-            Self::Isolate(Isolation::ToPeers) => "cut-to-peers",
-            Self::IsolateThenKill => "severed",
+            Self::Pause => "pause",
+            Self::Isolate(Isolation::All) => "isolate",
+            Self::Isolate(Isolation::Peers) => "isolate-peers",
+            Self::Isolate(Isolation::FromPeers) => "isolate-from-peers",
+            Self::Isolate(Isolation::ToPeers) => "isolate-to-peers",
+            Self::IsolateThenKill => "isolate-then-kill",
             Self::Delay => "delay",
             Self::FullDisk => "full-disk",
             Self::KillAll => "kill-all",
@@ -110,7 +122,7 @@ impl Nemesis {
     /// If a system command fails.
     pub fn step(&mut self, cluster: &mut Cluster) -> Result<Duration> {
         if self.enabled.is_empty() {
-            return Ok(PAUSE.end);
+            return Ok(STEP_INTERVAL.end);
         }
         let healthy: Vec<i32> =
             cluster.ids().into_iter().filter(|id| self.is_healthy(*id)).collect();
@@ -121,7 +133,7 @@ impl Nemesis {
             _ => true,
         };
         if should_heal || healthy.is_empty() {
-            self.undo_first(cluster)?;
+            self.heal_oldest(cluster)?;
         } else {
             let victim = healthy[self.rng.index(healthy.len())];
             let fault = self.draw();
@@ -129,7 +141,7 @@ impl Nemesis {
             self.inject(cluster, victim, fault)
                 .with_context(|| format!("injecting {} into broker {victim}", fault.name()))?;
         }
-        Ok(self.rng.duration(&PAUSE))
+        Ok(self.rng.duration(&STEP_INTERVAL))
     }
 
     /// Heals all faults.
@@ -138,7 +150,7 @@ impl Nemesis {
     /// If a broker does not recover.
     pub fn heal(&mut self, cluster: &mut Cluster) -> Result<()> {
         while !self.active.is_empty() {
-            self.undo_first(cluster)?;
+            self.heal_oldest(cluster)?;
         }
         for id in cluster.ids() {
             cluster.wait_until_ready(id)?;
@@ -179,7 +191,7 @@ impl Nemesis {
 
     fn kill_all(&mut self, cluster: &mut Cluster) -> Result<()> {
         while !self.active.is_empty() {
-            self.undo_first(cluster)?;
+            self.heal_oldest(cluster)?;
         }
         // Kill all brokers first. Later steps restart them one by one.
         for id in cluster.ids() {
@@ -189,7 +201,7 @@ impl Nemesis {
         Ok(())
     }
 
-    fn undo_first(&mut self, cluster: &mut Cluster) -> Result<()> {
+    fn heal_oldest(&mut self, cluster: &mut Cluster) -> Result<()> {
         let (id, fault) = self.active.remove(0);
         self.undo(cluster, id, fault)
             .with_context(|| format!("healing {} on broker {id}", fault.name()))

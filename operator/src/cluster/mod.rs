@@ -57,7 +57,7 @@ pub struct KafkaState {
     /// replicas.
     pub imbalance: usize,
     /// The newest feature level that all brokers support, if it is not finalized yet.
-    pub pending_level: Option<i16>,
+    pub pending_feature_level: Option<i16>,
 }
 
 /// The availability of a Cluster, as seen by the reconcilers of its Topics and ConsumerGroups.

@@ -1,4 +1,4 @@
-//! Handles brokers on unreachable Kubernetes nodes. Pure.
+//! Handles brokers on unreachable Kubernetes nodes. Performs no I/O.
 //!
 //! Kubernetes recreates a pod only once it knows that the old one has terminated. It cannot know
 //! that for an unreachable node, which may be powered off, or partitioned and still running.

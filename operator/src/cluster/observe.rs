@@ -50,20 +50,26 @@ async fn observe_kafka(
 ) -> Result<KafkaState, AdminError> {
     let Some(running) = running.filter(|it| !it.nodes.is_empty()) else {
         return Ok(KafkaState {
-            pending_level: admin.pending_level().await?,
+            pending_feature_level: admin.pending_feature_level().await?,
             ..KafkaState::default()
         });
     };
     // First, because only this request recognizes a lost quorum.
     let quorum = admin.quorum_status().await?;
-    let pending_level = admin.pending_level().await?;
+    let pending_feature_level = admin.pending_feature_level().await?;
     let is_scale_down_pending = scale::has_pending_drain(running, &quorum);
     let most_replicated_topic =
         if is_scale_down_pending { admin.most_replicated_topic().await? } else { None };
     let imbalance =
         if scale::has_empty_broker(running, &quorum) { admin.imbalance().await? } else { 0 };
     let dynamic_config = admin.dynamic_config().await?;
-    Ok(KafkaState { quorum, dynamic_config, most_replicated_topic, imbalance, pending_level })
+    Ok(KafkaState {
+        quorum,
+        dynamic_config,
+        most_replicated_topic,
+        imbalance,
+        pending_feature_level,
+    })
 }
 
 /// Returns the state of the Cluster `key`, and an admin client if its brokers respond. A Cluster

@@ -1,4 +1,4 @@
-//! Computes the steps that reconcile a Cluster's brokers. Pure.
+//! Computes the steps that reconcile a Cluster's brokers. Performs no I/O.
 
 use std::collections::BTreeMap;
 

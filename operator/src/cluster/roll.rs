@@ -1,4 +1,4 @@
-//! Rolling restart of outdated pods, one at a time. Pure.
+//! Rolling restart of outdated pods, one at a time. Performs no I/O.
 //!
 //! The operator stores no progress. The next step follows from which pods are outdated and who
 //! holds the quorum's disruption lease, so a new operator can resume the restart from any point:

@@ -65,7 +65,7 @@ impl Model {
             is_controller: node.id == 0,
             drain: DrainMode::None,
             is_drained: false,
-            obstacles: Vec::new(),
+            drain_blockers: Vec::new(),
             leaders: 10 - node.id,
             replicas: 30,
             in_sync: if self.is_down(node.id) { 0 } else { 30 },

@@ -1,4 +1,4 @@
-//! Scaling a Cluster up and down. Pure.
+//! Scaling a Cluster up and down. Performs no I/O.
 //!
 //! Surplus nodes are drained, stopped and unregistered one at a time, so their replicas have moved
 //! before their pods are deleted. A StatefulSet's ordinals are contiguous, so the surplus nodes are

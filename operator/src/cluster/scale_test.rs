@@ -46,7 +46,7 @@ fn with_nodes(count: i32, declared: i32, replicas: i32) -> Observed {
         is_controller: id == 0,
         drain: DrainMode::None,
         is_drained: false,
-        obstacles: Vec::new(),
+        drain_blockers: Vec::new(),
         leaders: 0,
         replicas: if id < declared { 30 } else { replicas },
         in_sync: 30,

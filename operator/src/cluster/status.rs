@@ -1,4 +1,4 @@
-//! Computes the status of a Cluster. Pure.
+//! Computes the status of a Cluster. Performs no I/O.
 
 use crds::cluster::{
     BrokerState, BrokerStatus, ClusterReason, FINALIZE_PENDING, RACK_UNKNOWN, RESTART_PENDING,

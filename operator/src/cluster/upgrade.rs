@@ -1,4 +1,4 @@
-//! Finalizes an upgrade after the new version has run for a soak period. Pure.
+//! Finalizes an upgrade after the new version has run for a soak period. Performs no I/O.
 //!
 //! The finalized feature level, not the running build, determines which formats brokers may write
 //! (`docs/internals/features.md`). Until it is raised, the user can roll back to the previous
@@ -24,14 +24,14 @@ pub(super) fn pending(cluster: &Cluster, observed: &Observed, now: Now) -> Optio
     }
     let recorded = cluster.status.as_ref().and_then(|status| status.upgrade.clone());
     let Ok(kafka) = &observed.kafka else { return recorded };
-    let level = i32::from(kafka.pending_level?);
+    let level = i32::from(kafka.pending_feature_level?);
     let recorded = recorded.filter(|it| it.level == level);
     Some(recorded.unwrap_or_else(|| UpgradeStatus { level, since: now.rfc3339() }))
 }
 
 /// Returns the feature level to finalize now, if any.
 pub(super) fn level_to_finalize(cluster: &Cluster, observed: &Observed, now: Now) -> Option<i16> {
-    let level = observed.kafka.as_ref().ok()?.pending_level?;
+    let level = observed.kafka.as_ref().ok()?.pending_feature_level?;
     let deadline_ms = finalize_at(cluster, &pending(cluster, observed, now)?)?;
     (deadline_ms <= now.wall_ms && is_healthy(observed)).then_some(level)
 }

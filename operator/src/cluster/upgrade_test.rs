@@ -11,9 +11,9 @@ use crate::platform::{Limits, RunningBrokers, RunningNode};
 
 const HOUR_MS: i64 = 3_600_000;
 
-/// Returns the state of one ready broker. `pending_level` is its feature level, if that is newer
+/// Returns the state of one ready broker. `pending_feature_level` is its feature level, if that is newer
 /// than the finalized one.
-fn one_broker(pending_level: Option<i16>) -> Observed {
+fn one_broker(pending_feature_level: Option<i16>) -> Observed {
     let node = RunningNode { is_ready: true, is_running: true, ..RunningNode::default() };
     let limits = Limits {
         max_brokers: 9,
@@ -28,7 +28,7 @@ fn one_broker(pending_level: Option<i16>) -> Observed {
         ..RunningBrokers::default()
     };
     let description = ClusterDescription { cluster_id: "one".to_owned(), brokers: vec![0] };
-    let kafka = KafkaState { pending_level, ..KafkaState::default() };
+    let kafka = KafkaState { pending_feature_level, ..KafkaState::default() };
     Observed {
         bucket: None,
         limits,

@@ -59,8 +59,8 @@ async fn execute(
                 .await
                 .map_err(|e| to_failure(&e))
         }
-        Step::CreateQueue => {
-            admin.create_queue(group.group_id()).await.map_err(|e| retry(e.to_string()))
+        Step::CreateShareGroup => {
+            admin.create_share_group(group.group_id()).await.map_err(|e| retry(e.to_string()))
         }
         Step::Reset(reset) => {
             let result =

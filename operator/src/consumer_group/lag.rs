@@ -1,4 +1,4 @@
-//! Computes consumer lag. Pure.
+//! Computes consumer lag. Performs no I/O.
 
 use std::collections::BTreeMap;
 

@@ -135,7 +135,7 @@ pub enum Step {
     /// Change the group's settings.
     Configure(BTreeMap<String, Option<String>>),
     /// Create an empty share group.
-    CreateQueue,
+    CreateShareGroup,
     /// Reset the committed offsets.
     Reset(GroupReset),
     /// Delete the group and its offsets.

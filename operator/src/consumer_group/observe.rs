@@ -40,7 +40,7 @@ pub async fn observe(
     observed.queue = queue::observe(group, admin.as_ref()).await?;
     let mut share_offsets = BTreeMap::new();
     let committed = if observed.group.as_ref().is_some_and(|it| it.kind == GroupType::Share) {
-        share_offsets = admin.queue_offsets(id).await?;
+        share_offsets = admin.share_group_offsets(id).await?;
         share_offsets.iter().map(|(partition, it)| (partition.clone(), it.start)).collect()
     } else {
         admin.committed_offsets(id).await?

@@ -1,4 +1,4 @@
-//! Decides whether a group's reset may run, and plans its deletion. Pure.
+//! Decides whether a group's reset may run, and plans its deletion. Performs no I/O.
 
 use crds::ConsumerGroup;
 use crds::consumer_group::WhenActive;

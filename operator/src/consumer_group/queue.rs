@@ -83,7 +83,7 @@ pub(super) fn plan(group: &ConsumerGroup, observed: &Observed) -> Result<Vec<Ste
     let mut steps = Vec::from_iter(observed.queue.as_ref().and_then(|it| it.configure(queue)));
     match (queue, observed.group.as_ref().map(|it| it.kind)) {
         (None, _) | (_, Some(GroupType::Share)) => {}
-        (Some(_), None) => steps.push(Step::CreateQueue),
+        (Some(_), None) => steps.push(Step::CreateShareGroup),
         (Some(_), Some(kind)) => {
             let message = format!(
                 "the group has the type {kind:?}; hint: declare the queue with another group id"

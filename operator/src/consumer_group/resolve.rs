@@ -1,4 +1,4 @@
-//! Resolves a reset's target to one offset per partition. Pure.
+//! Resolves a reset's target to one offset per partition. Performs no I/O.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,4 +1,4 @@
-//! Computes the status of a ConsumerGroup, and whether it needs to be written. Pure.
+//! Computes the status of a ConsumerGroup, and whether it needs to be written. Performs no I/O.
 
 use std::time::Duration;
 

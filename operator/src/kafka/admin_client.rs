@@ -173,21 +173,25 @@ impl Admin for client::Admin {
         )
     }
 
-    fn pending_level(&self) -> AdminFuture<'_, Option<i16>> {
+    fn pending_feature_level(&self) -> AdminFuture<'_, Option<i16>> {
         Box::pin(async move {
             let features = self.features().await.map_err(admin_error)?;
             // An upgrade is identified by its metadata level, even if only another feature is behind.
-            let is_pending = features.values().any(|feature| pending_level(feature).is_some());
+            let is_pending =
+                features.values().any(|feature| pending_feature_level(feature).is_some());
             let metadata = features.get(METADATA_VERSION).filter(|_| is_pending);
-            Ok(metadata.map(|it| pending_level(it).unwrap_or(it.finalized)))
+            Ok(metadata.map(|it| pending_feature_level(it).unwrap_or(it.finalized)))
         })
     }
 
     fn finalize(&self, level: i16) -> AdminFuture<'_, ()> {
         Box::pin(async move {
             for (name, feature) in self.features().await.map_err(admin_error)? {
-                let target =
-                    if name == METADATA_VERSION { Some(level) } else { pending_level(&feature) };
+                let target = if name == METADATA_VERSION {
+                    Some(level)
+                } else {
+                    pending_feature_level(&feature)
+                };
                 if let Some(target) = target {
                     self.update_feature(&name, target, UpgradeType::Upgrade, false)
                         .await
@@ -414,14 +418,17 @@ impl Admin for client::Admin {
         })
     }
 
-    fn queue_offsets(&self, group: String) -> AdminFuture<'_, BTreeMap<Partition, ShareOffset>> {
+    fn share_group_offsets(
+        &self,
+        group: String,
+    ) -> AdminFuture<'_, BTreeMap<Partition, ShareOffset>> {
         Box::pin(async move {
             let response = self.share_offsets(&group).await.map_err(admin_error)?;
             Ok(response.into_iter().map(|(tp, it)| (from_client_partition(tp), it)).collect())
         })
     }
 
-    fn create_queue(&self, group: String) -> AdminFuture<'_, ()> {
+    fn create_share_group(&self, group: String) -> AdminFuture<'_, ()> {
         Box::pin(async move {
             let created = self.alter_share_offsets(&group, &BTreeMap::new()).await;
             ignore_error(created.map_err(admin_error), RejectionKind::GroupNotEmpty)
@@ -536,7 +543,7 @@ impl Admin for client::Admin {
 
 /// Returns the brokers' newest supported level, if it is the same for all of them and not
 /// finalized.
-fn pending_level(feature: &FeatureDescription) -> Option<i16> {
+fn pending_feature_level(feature: &FeatureDescription) -> Option<i16> {
     let newest = feature.max_common_level()?;
     let is_same = feature.brokers.values().all(|it| it.is_some_and(|(_, max)| max == newest));
     (is_same && newest > feature.finalized).then_some(newest)

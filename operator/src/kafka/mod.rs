@@ -44,15 +44,16 @@ pub trait Admin {
     fn restart_check(&self, broker: i32) -> AdminFuture<'_, RestartCheckResult>;
 
     /// Drains the `leaving` brokers, and removes them as voters once they are empty and all
-    /// `new_voters` vote. Returns a progress message until they can be stopped.
+    /// `new_voters` have joined the quorum. Returns a progress message, or `None` once they can be
+    /// stopped.
     fn drain(
         &self,
         leaving: BTreeSet<i32>,
         new_voters: BTreeSet<i32>,
     ) -> AdminFuture<'_, Option<String>>;
 
-    /// Adds brokers as voters, one at a time. A broker that votes with a replaced disk is removed
-    /// as a voter first. Succeeds if each one votes or is unavailable.
+    /// Adds brokers as voters, one at a time. A voter whose disk was replaced is removed
+    /// first. Succeeds if each broker is a voter or is unavailable.
     fn add_voters(&self, brokers: BTreeSet<i32>) -> AdminFuture<'_, ()>;
 
     /// Cancels a broker's drain.
@@ -79,7 +80,7 @@ pub trait Admin {
 
     /// Returns the newest feature level that all registered brokers support, if it is not finalized
     /// yet.
-    fn pending_level(&self) -> AdminFuture<'_, Option<i16>>;
+    fn pending_feature_level(&self) -> AdminFuture<'_, Option<i16>>;
 
     /// Finalizes a feature level. Succeeds if it is already finalized.
     fn finalize(&self, level: i16) -> AdminFuture<'_, ()>;
@@ -150,10 +151,13 @@ pub trait Admin {
     fn committed_offsets(&self, group: String) -> AdminFuture<'_, BTreeMap<Partition, i64>>;
 
     /// Returns the start offsets and lags of a share group.
-    fn queue_offsets(&self, group: String) -> AdminFuture<'_, BTreeMap<Partition, ShareOffset>>;
+    fn share_group_offsets(
+        &self,
+        group: String,
+    ) -> AdminFuture<'_, BTreeMap<Partition, ShareOffset>>;
 
     /// Creates an empty share group. Succeeds if it exists.
-    fn create_queue(&self, group: String) -> AdminFuture<'_, ()>;
+    fn create_share_group(&self, group: String) -> AdminFuture<'_, ()>;
 
     /// Returns the settings that a group overrides. The group need not exist.
     fn group_config(&self, group: String) -> AdminFuture<'_, BTreeMap<String, String>>;

@@ -64,10 +64,10 @@ pub async fn drain(admin: &Admin, leaving: &BTreeSet<i32>) -> Result<Option<Stri
 
 fn progress_message(leaving: &BTreeSet<i32>, replicas: i32, draining: &[&BrokerDetails]) -> String {
     let ids = leaving.iter().map(i32::to_string).collect::<Vec<_>>().join(", ");
-    let obstacles: BTreeSet<&String> =
-        draining.iter().flat_map(|broker| &broker.obstacles).collect();
+    let drain_blockers: BTreeSet<&String> =
+        draining.iter().flat_map(|broker| &broker.drain_blockers).collect();
     let summary = format!("brokers {ids} are being drained: {replicas} replicas are left");
-    match obstacles.first() {
+    match drain_blockers.first() {
         None => summary,
         Some(obstacle) => format!(
             "{summary}; {obstacle}; hint: if a topic has more replicas than the remaining brokers, \

@@ -1,4 +1,4 @@
-//! Derives a Cluster's state from its cached pods, PersistentVolumeClaims and StatefulSets. Pure.
+//! Derives a Cluster's state from its cached pods, PersistentVolumeClaims and StatefulSets. Performs no I/O.
 
 use std::collections::BTreeMap;
 use std::ops::Range;

@@ -1,4 +1,4 @@
-//! Checks whether a live object matches the desired one. Pure.
+//! Checks whether a live object matches the desired one. Performs no I/O.
 //!
 //! The API server adds defaults and normalizes some values, so an object matches if every desired
 //! field is present with an equivalent value. Lists of named items may also contain items of other

@@ -1,4 +1,4 @@
-//! Decides what to do with a Schema's subject. Pure.
+//! Decides what to do with a Schema's subject. Performs no I/O.
 
 use crds::Schema;
 use crds::registry::{SchemaDeletionPolicy, SchemaReason};

@@ -1,4 +1,4 @@
-//! The broker settings that follow from a Cluster's security fields. Pure.
+//! The broker settings that follow from a Cluster's security fields. Performs no I/O.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,4 +1,4 @@
-//! The security part of a Cluster's status. Pure.
+//! The security part of a Cluster's status. Performs no I/O.
 
 use crds::cluster::ClusterReason;
 use crds::conditions::{self, ConditionStatus, READY};

@@ -1,4 +1,4 @@
-//! Checks a `secretTemplate`. Pure.
+//! Checks a `secretTemplate`. Performs no I/O.
 //!
 //! Kubernetes rejects a whole Secret for one invalid label. That must not stop a rotation or a revocation, so invalid
 //! entries are left out and reported.

@@ -1,4 +1,4 @@
-//! Decides what a resource may do in a cluster shared between namespaces (ADR 0025). Pure.
+//! Decides what a resource may do in a cluster shared between namespaces (ADR 0025). Performs no I/O.
 //!
 //! The operator is a super user on the brokers. Before it acts for a resource, [`admit`] checks
 //! that the Cluster accepts the resource's namespace, that the namespace's grant covers every name

@@ -1,4 +1,4 @@
-//! Computes the steps that reconcile a topic. Pure.
+//! Computes the steps that reconcile a topic. Performs no I/O.
 //!
 //! A part of the spec that cannot be applied becomes a rejection, and the rest proceeds. For
 //! example, a topic whose partition count cannot be lowered still gets its configuration.

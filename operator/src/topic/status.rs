@@ -1,4 +1,4 @@
-//! Computes the status of a Topic. Pure.
+//! Computes the status of a Topic. Performs no I/O.
 
 use crds::conditions::{self, Condition, ConditionStatus, READY, RECONCILING, STALLED};
 use crds::topic::{CONFIG_LEFTOVER, Drift, ExistingPolicy, RECORDS_LOST, TopicReason};

@@ -1,4 +1,4 @@
-//! The ACLs and quotas that a User gets. Pure.
+//! The ACLs and quotas that a User gets. Performs no I/O.
 
 use std::collections::{BTreeMap, BTreeSet};
 

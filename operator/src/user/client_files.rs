@@ -1,4 +1,4 @@
-//! The files of a User's Secret: single values, and complete settings for Java and librdkafka. Pure.
+//! The files of a User's Secret: single values, and complete settings for Java and librdkafka. Performs no I/O.
 
 use super::credential::Credential;
 use crate::security::secret::Data;

@@ -1,4 +1,4 @@
-//! Decides how to reconcile a User. Pure.
+//! Decides how to reconcile a User. Performs no I/O.
 
 use crds::security::NamespaceGrant;
 use crds::user::{CredentialType, UserReason};

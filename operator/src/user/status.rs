@@ -1,4 +1,4 @@
-//! The conditions of a User. Pure.
+//! The conditions of a User. Performs no I/O.
 
 use crds::conditions::{self, READY, RECONCILING, STALLED};
 use crds::user::UserReason;

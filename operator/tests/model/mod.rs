@@ -170,7 +170,7 @@ impl Admin for Model {
         self.call(|_| Ok(()))
     }
 
-    fn pending_level(&self) -> AdminFuture<'_, Option<i16>> {
+    fn pending_feature_level(&self) -> AdminFuture<'_, Option<i16>> {
         self.call(|_| Ok(None))
     }
 
@@ -353,7 +353,10 @@ impl Admin for Model {
         })
     }
 
-    fn queue_offsets(&self, group: String) -> AdminFuture<'_, BTreeMap<Partition, ShareOffset>> {
+    fn share_group_offsets(
+        &self,
+        group: String,
+    ) -> AdminFuture<'_, BTreeMap<Partition, ShareOffset>> {
         self.call(move |state| {
             let starts = state.groups[&group].committed.clone().into_iter();
             Ok(starts
@@ -364,7 +367,7 @@ impl Admin for Model {
         })
     }
 
-    fn create_queue(&self, group: String) -> AdminFuture<'_, ()> {
+    fn create_share_group(&self, group: String) -> AdminFuture<'_, ()> {
         self.call(move |state| {
             state
                 .groups

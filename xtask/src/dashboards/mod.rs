@@ -1,5 +1,5 @@
-//! The dashboards of the chart, made from the tables here: `KLAMM_UPDATE=1 cargo test -p xtask check dashboards`.
-//! `cargo xtask check dashboards` asks a real Prometheus what they ask.
+//! Generates the chart's dashboards: `KLAMM_UPDATE=1 cargo test -p xtask dashboards`.
+//! `cargo xtask check dashboards` runs their queries against a real Prometheus.
 
 mod cluster;
 mod operator;

@@ -38,7 +38,7 @@ fn dashboards_are_up_to_date() {
             std::fs::write(&path, &expected).expect("the repository is writable");
         }
         let actual = std::fs::read_to_string(&path).unwrap_or_default();
-        let hint = "KLAMM_UPDATE=1 cargo test -p xtask check dashboards";
+        let hint = "KLAMM_UPDATE=1 cargo test -p xtask dashboards";
         assert!(actual == expected, "{file} is stale; hint: {hint}");
     }
 }

@@ -14,6 +14,7 @@ use std::sync::LazyLock;
 use std::time::Instant;
 
 use anyhow::{Context, Result, bail, ensure};
+use clap::builder::{PossibleValue, PossibleValuesParser, TypedValueParser};
 
 use jobs::Jobs;
 use queue::Job;
@@ -32,6 +33,13 @@ const STAGES: [&str; 10] = [
     "kubernetes",
 ];
 
+/// Accepts the names in [`STAGES`], and `storm` as an alias of `simulate`.
+fn stage_parser() -> impl TypedValueParser<Value = String> {
+    let names = STAGES.map(PossibleValue::new).into_iter();
+    PossibleValuesParser::new(names.chain([PossibleValue::new("storm").hide(true)]))
+        .map(|name| if name == "storm" { "simulate".to_owned() } else { name })
+}
+
 /// In a list of required tools, stands for root privileges.
 const ROOT: &str = "root";
 
@@ -39,7 +47,7 @@ const ROOT: &str = "root";
 #[derive(clap::Args)]
 pub(crate) struct Args {
     /// Run only these stages.
-    #[arg(value_parser = STAGES)]
+    #[arg(value_parser = stage_parser())]
     stages: Vec<String>,
     /// Number of simulator seeds to run.
     #[arg(long, default_value_t = 60)]

@@ -23,7 +23,7 @@ const HINTS: &[(&[&str], &str)] = &[
 
 #[derive(Default)]
 pub(super) struct Report {
-    skips_fail: bool,
+    fail_on_skip: bool,
     /// The stage, start and end of each job.
     times: Vec<(&'static str, Instant, Instant)>,
     passed: usize,
@@ -32,8 +32,8 @@ pub(super) struct Report {
 }
 
 impl Report {
-    pub(super) fn new(skips_fail: bool) -> Self {
-        Self { skips_fail, ..Self::default() }
+    pub(super) fn new(fail_on_skip: bool) -> Self {
+        Self { fail_on_skip, ..Self::default() }
     }
 
     pub(super) fn has_passed(&self) -> bool {
@@ -45,7 +45,7 @@ impl Report {
         let name = format!("{stage}: {name}");
         let skips: Vec<&str> =
             output.lines().filter_map(|it| it.strip_prefix("skipped: ")).collect();
-        let status = if !succeeded || (self.skips_fail && !skips.is_empty()) {
+        let status = if !succeeded || (self.fail_on_skip && !skips.is_empty()) {
             output.lines().for_each(|line| println!("    {line}"));
             self.failed.push(name.clone());
             "FAILED"

@@ -1,5 +1,5 @@
 //! Handles Fetch (API key 1): reads the partitions of a session, and waits and reads again if there
-//! is too little data. The partition decides what is readable, and [`engine::session`] decides
+//! is too little data. The partition decides what is readable, and [`engine::fetch_session`] decides
 //! which partitions the response includes.
 //!
 //! The handler begins the session and then reads in rounds. A round ends the request if it yields
@@ -150,7 +150,10 @@ async fn fetch(
         // Release the memory while waiting. The records are read again afterwards.
         drop(reservation);
         let wait = FetchWait::new(params.min_bytes - bytes);
-        results.iter().filter_map(|it| it.load.as_ref()).for_each(|load| load.watch(&wait));
+        results
+            .iter()
+            .filter_map(|it| it.pending_download.as_ref())
+            .for_each(|load| load.watch(&wait));
         let throttled_until = results.iter().filter_map(|it| it.throttle?.err()).min();
         let retry_at = throttled_until.map_or(deadline, |until| until.min(deadline));
         let dirty = params.reader.dirty_partitions().filter(|_| plan.is_incremental());
@@ -164,7 +167,7 @@ async fn fetch(
             tokio::select! {
                 biased;
                 () = wait.ready() => if !params.reader.is_replica() {
-                    results.retain(|it| it.is_caught_up() && !wait.has_changed(it.slot));
+                    results.retain(|it| it.is_caught_up() && !wait.has_changed(it.plan_index));
                     unchanged = results;
                 },
                 // A follower sends another request when its set of partitions has changed.
@@ -197,10 +200,10 @@ fn reuse_results<'a>(
     // Without errors, every slot of the plan is in `reads`.
     let mut is_reused = vec![false; reads.len()];
     for it in &unchanged {
-        is_reused[it.slot] = true;
+        is_reused[it.plan_index] = true;
     }
     *results = unchanged;
-    reads.iter().filter(|read| !is_reused[read.slot]).cloned().collect()
+    reads.iter().filter(|read| !is_reused[read.plan_index]).cloned().collect()
 }
 
 /// Whether a follower has yet to learn offsets, such as the high watermark, that consumers fetching
@@ -218,7 +221,7 @@ fn has_watermark_update(
     }
     let sessions = ctx.shard().sessions.borrow();
     let has_changed =
-        |it: &LogReadResult| sessions.has_changed_offsets(plan, it.slot, &it.outcome());
+        |it: &LogReadResult| sessions.has_changed_offsets(plan, it.plan_index, &it.summary());
     results.iter().any(|it| it.error == 0 && has_changed(it))
 }
 
@@ -236,7 +239,7 @@ fn resolve(
     };
     let mut reads = Vec::with_capacity(plan.partitions.len());
     let mut results = Vec::new();
-    for (slot, ((topic, index), fetch_partition)) in plan.partitions.iter().enumerate() {
+    for (plan_index, ((topic, index), fetch_partition)) in plan.partitions.iter().enumerate() {
         let requested = if let TopicKey::Name(name) = topic { Some(&**name) } else { None };
         let (topic, unknown) = match topic {
             TopicKey::Id(id) => (state.image.topic_by_id(*id), ErrorCode::UnknownTopicId),
@@ -246,15 +249,21 @@ fn resolve(
             _ if params.is_denied
                 || !topic.map(|it| &*it.name).or(requested).is_none_or(may_read) =>
             {
-                results.push(LogReadResult::with_error(slot, ErrorCode::TopicAuthorizationFailed));
+                results.push(LogReadResult::with_error(
+                    plan_index,
+                    ErrorCode::TopicAuthorizationFailed,
+                ));
             }
-            None => results.push(LogReadResult::with_error(slot, unknown)),
+            None => results.push(LogReadResult::with_error(plan_index, unknown)),
             Some(topic) if topic.partition(*index).is_none() => {
-                results.push(LogReadResult::with_error(slot, ErrorCode::UnknownTopicOrPartition));
+                results.push(LogReadResult::with_error(
+                    plan_index,
+                    ErrorCode::UnknownTopicOrPartition,
+                ));
             }
             Some(topic) => {
                 let id = PartitionId { topic: topic.id, index: *index };
-                reads.push(PartitionRead { slot, id, params: *fetch_partition });
+                reads.push(PartitionRead { plan_index, id, params: *fetch_partition });
             }
         }
     }
@@ -269,9 +278,9 @@ async fn finish(
     params: &FetchParams,
     ranges: &mut Vec<FileRange>,
 ) -> FetchResponse {
-    results.sort_unstable_by_key(|result| result.slot);
+    results.sort_unstable_by_key(|result| result.plan_index);
     let outcomes: Vec<(usize, ReadSummary)> =
-        results.iter().map(|result| (result.slot, result.outcome())).collect();
+        results.iter().map(|result| (result.plan_index, result.summary())).collect();
     let keys: Vec<PartitionKey> = plan.partitions.iter().map(|(key, _)| key.clone()).collect();
     let session_response =
         ctx.shard().sessions.borrow_mut().finish(plan, &outcomes, new_session_id, ctx.now());
@@ -280,8 +289,10 @@ async fn finish(
         Err(error) => return FetchResponse { error_code: error.code(), ..Default::default() },
     };
     if let Some(dirty) = params.reader.dirty_partitions() {
-        let quiet =
-            results.iter().filter(|result| result.is_quiet).map(|result| &keys[result.slot]);
+        let quiet = results
+            .iter()
+            .filter(|result| result.is_idle_follower)
+            .map(|result| &keys[result.plan_index]);
         mark_quiet(ctx.shard(), session_response.session_id, dirty, quiet);
     }
     let mut responses: Vec<FetchableTopicResponse> = Vec::new();
@@ -294,13 +305,13 @@ async fn finish(
         if !params.reader.is_replica() {
             result.records = without_empty_batches(result.records);
         }
-        let (topic, index) = &keys[result.slot];
+        let (topic, index) = &keys[result.plan_index];
         let (name, id) = match topic {
             TopicKey::Id(id) => (Str::default(), *id),
             TopicKey::Name(name) => (Str::from(&**name), Uuid::ZERO),
         };
         let read_committed = params.reader.isolation() == FetchIsolation::TxnCommitted;
-        let range = result.range.take();
+        let range = result.file_range.take();
         let mut partition =
             result.into_partition_data(ctx.replicas(), *index, read_committed).await;
         if let Some(range) = range.filter(|_| partition.error_code == 0) {

@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use engine::group::{HeartbeatRequest as Alive, MemberRef};
+use engine::group::{HeartbeatRequest as GroupHeartbeat, MemberRef};
 use wire::{ErrorCode, HeartbeatRequest, HeartbeatResponse};
 
 use super::super::context::RequestContext;
@@ -12,7 +12,7 @@ use crate::coordinator::Unavailable;
 use crate::errors::KafkaCode;
 
 pub(crate) async fn handle(ctx: RequestContext, request: HeartbeatRequest) -> HeartbeatResponse {
-    let heartbeat = Alive {
+    let heartbeat = GroupHeartbeat {
         group: Arc::from(&*request.group_id),
         member: MemberRef {
             member_id: Arc::from(&*request.member_id),

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use engine::metadata::Controller;
 use engine::metadata::balance::{BalanceBlocker, Plan};
 use engine::{BrokerId, TopicId};
-use wire::balance_cluster::response::{BrokerShare, PlannedLeader, PlannedMove};
+use wire::balance_cluster::response::{BrokerLoad, PlannedLeader, PlannedMove};
 use wire::{BalanceClusterRequest, BalanceClusterResponse, ErrorCode, Str};
 use world::tasks::{Pool, blocking};
 
@@ -33,7 +33,7 @@ pub(crate) async fn handle(
         error_message: error_message(&reason),
         ..Default::default()
     };
-    let is_requested = match request.operation {
+    let should_run = match request.operation {
         DESCRIBE => None,
         START => Some(true),
         STOP => Some(false),
@@ -42,8 +42,8 @@ pub(crate) async fn handle(
             return error_response(ErrorCode::InvalidRequest, &reason);
         }
     };
-    if let Some(is_requested) = is_requested {
-        match ctx.controller().control.decide(move |c| c.request_balance(is_requested)).await {
+    if let Some(should_run) = should_run {
+        match ctx.controller().control.decide(move |c| c.request_balance(should_run)).await {
             Ok(Ok(())) => {}
             Ok(Err(error)) => return error_response(error.code(), &error),
             Err(error) => return error_response(error.code(), &error),
@@ -83,21 +83,21 @@ fn to_response(
         to: it.replicas.first().map_or(-1, |BrokerId(id)| *id),
         ..Default::default()
     });
-    let brokers = plan.usage.iter().map(|(id, (current, planned))| BrokerShare {
+    let brokers = plan.usage.iter().map(|(id, (current, planned))| BrokerLoad {
         broker_id: id.0,
         replicas: count(current.replicas),
-        replicas_then: count(planned.replicas),
+        planned_replicas: count(planned.replicas),
         bytes: bytes(current.bytes),
-        bytes_then: bytes(planned.bytes),
+        planned_bytes: bytes(planned.bytes),
         preferred: count(current.preferred),
-        preferred_then: count(planned.preferred),
+        planned_preferred: count(planned.preferred),
         ..Default::default()
     });
     BalanceClusterResponse {
         error_message: None,
         is_running: state.image.is_balance_requested() || state.settings.broker.balance_enable,
-        hold: blocker.map(|blocker| Str::from(blocker.to_string())),
-        moving: count(state.image.reassignments().count()),
+        paused_reason: blocker.map(|blocker| Str::from(blocker.to_string())),
+        active_reassignments: count(state.image.reassignments().count()),
         moves: moves.collect(),
         leaders: leaders.collect(),
         brokers: brokers.collect(),

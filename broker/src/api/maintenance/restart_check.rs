@@ -2,7 +2,7 @@
 
 use engine::metadata::{Decision, RestartCheck, RestartImpact};
 use engine::{BrokerId, TopicPartition};
-use wire::restart_check::response::{Harm as HarmTold, HarmedTopic};
+use wire::restart_check::response::{AffectedTopic, RestartImpact as WireImpact};
 use wire::{ErrorCode, RestartCheckRequest, RestartCheckResponse};
 
 use super::super::context::RequestContext;
@@ -39,15 +39,15 @@ fn to_response(check: RestartCheck) -> RestartCheckResponse {
     let is_ok = check.is_ok();
     let mut impacts = describe_impact(check.impact, false);
     impacts.extend(describe_impact(check.accepted, true));
-    RestartCheckResponse { error_message: None, is_ok, harms: impacts, ..Default::default() }
+    RestartCheckResponse { error_message: None, is_ok, impacts, ..Default::default() }
 }
 
-fn describe_impact(impact: RestartImpact, is_accepted: bool) -> Vec<HarmTold> {
+fn describe_impact(impact: RestartImpact, is_accepted: bool) -> Vec<WireImpact> {
     let RestartImpact { data_loss, unavailable, under_min_isr, loses_quorum } = impact;
     let lists = [(0, data_loss), (1, unavailable), (2, under_min_isr)];
     let lists = lists.into_iter().filter(|(_, list)| !list.is_empty());
-    let mut impacts: Vec<HarmTold> = lists
-        .map(|(kind, list)| HarmTold {
+    let mut impacts: Vec<WireImpact> = lists
+        .map(|(kind, list)| WireImpact {
             kind,
             is_accepted,
             topics: topics(list),
@@ -55,14 +55,14 @@ fn describe_impact(impact: RestartImpact, is_accepted: bool) -> Vec<HarmTold> {
         })
         .collect();
     if loses_quorum {
-        impacts.push(HarmTold { kind: 3, is_accepted, ..Default::default() });
+        impacts.push(WireImpact { kind: 3, is_accepted, ..Default::default() });
     }
     impacts
 }
 
-fn topics(partitions: Vec<TopicPartition>) -> Vec<HarmedTopic> {
+fn topics(partitions: Vec<TopicPartition>) -> Vec<AffectedTopic> {
     let keyed = partitions.into_iter().map(|it| ((it.topic.to_string(), it.partition), ()));
-    let topics = by_topic(keyed).into_iter().map(|(name, partitions)| HarmedTopic {
+    let topics = by_topic(keyed).into_iter().map(|(name, partitions)| AffectedTopic {
         name,
         partitions: partitions.into_iter().map(|(index, ())| index).collect(),
         ..Default::default()

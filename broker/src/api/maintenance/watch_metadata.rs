@@ -34,7 +34,8 @@ pub(crate) async fn handle(
     if state.version <= known_version {
         return response(known_version);
     }
-    let full_resync = || WatchMetadataResponse { is_whole: true, ..response(state.version) };
+    let full_resync =
+        || WatchMetadataResponse { needs_full_resync: true, ..response(state.version) };
     let Some(entries) =
         ctx.node().recent.entries_after(known_version, BYTES_MAX).filter(|_| known_version > 0)
     else {

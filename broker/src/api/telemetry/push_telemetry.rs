@@ -9,10 +9,10 @@ use super::assignment;
 use crate::api::context::RequestContext;
 
 /// An error code, and the result that the push is counted under.
-type Refusal = (ErrorCode, &'static str);
+type Rejection = (ErrorCode, &'static str);
 
-const TOO_LARGE: Refusal = (ErrorCode::TelemetryTooLarge, "too_large");
-const MALFORMED: Refusal = (ErrorCode::InvalidRecord, "invalid");
+const TOO_LARGE: Rejection = (ErrorCode::TelemetryTooLarge, "too_large");
+const MALFORMED: Rejection = (ErrorCode::InvalidRecord, "invalid");
 
 pub(crate) async fn handle(
     ctx: RequestContext,
@@ -23,9 +23,9 @@ pub(crate) async fn handle(
     PushTelemetryResponse { error_code: code.number(), ..Default::default() }
 }
 
-fn accept(ctx: &RequestContext, request: &PushTelemetryRequest) -> Result<(), Refusal> {
+fn accept(ctx: &RequestContext, request: &PushTelemetryRequest) -> Result<(), Rejection> {
     if request.client_instance_id.is_zero() {
-        return Err(refusal(&PushError::InvalidInstance));
+        return Err(rejection(&PushError::InvalidInstance));
     }
     let assignment = assignment(ctx, request.client_instance_id);
     if assignment.id != request.subscription_id {
@@ -52,7 +52,7 @@ fn accept(ctx: &RequestContext, request: &PushTelemetryRequest) -> Result<(), Re
         is_terminating: request.terminating,
     };
     let (telemetry, now) = (&ctx.context.apis.telemetry, ctx.received_at);
-    telemetry.metrics().check(&push, now).map_err(|it| refusal(&it))?;
+    telemetry.metrics().check(&push, now).map_err(|it| rejection(&it))?;
     // Clients do not compress an empty message.
     let codec = if request.metrics.is_empty() { Codec::None } else { codec };
     let message = decompress(codec, &request.metrics, Limits { output_max }).map_err(|error| {
@@ -66,10 +66,10 @@ fn accept(ctx: &RequestContext, request: &PushTelemetryRequest) -> Result<(), Re
     telemetry
         .metrics()
         .store(&push, series, limits.series_max as usize, now)
-        .map_err(|it| refusal(&it))
+        .map_err(|it| rejection(&it))
 }
 
-fn refusal(error: &PushError) -> Refusal {
+fn rejection(error: &PushError) -> Rejection {
     match error {
         PushError::InvalidInstance => (ErrorCode::InvalidRequest, "invalid"),
         PushError::TooEarly => (ErrorCode::ThrottlingQuotaExceeded, "too_early"),

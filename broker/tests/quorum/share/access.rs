@@ -42,7 +42,7 @@ async fn copies(cluster: &Cluster) -> String {
 
 #[test]
 fn each_write_needs_current_permissions_of_the_user_who_set_the_topic() {
-    with_queue(6401, &SASL, async |cluster, admin| {
+    with_share_group(6401, &SASL, async |cluster, admin| {
         let user = tenant(cluster, admin).await;
         allow(cluster, Operation::AlterConfigs, ResourceType::Group, GROUP).await;
         // The group has no topics yet, and an administrator enables the copies.
@@ -66,7 +66,7 @@ fn each_write_needs_current_permissions_of_the_user_who_set_the_topic() {
 
 #[test]
 fn copies_are_authorized_as_the_user_who_last_enabled_them() {
-    with_queue(6402, &SASL, async |cluster, admin| {
+    with_share_group(6402, &SASL, async |cluster, admin| {
         let user = tenant(cluster, admin).await;
         allow(cluster, Operation::AlterConfigs, ResourceType::Group, GROUP).await;
         configure(cluster, &COPY[..1]).await;
@@ -80,7 +80,7 @@ fn copies_are_authorized_as_the_user_who_last_enabled_them() {
 
 #[test]
 fn settings_without_an_author_copy_records_unless_a_reader_can_alter_the_group() {
-    with_queue(6403, &SASL, async |cluster, admin| {
+    with_share_group(6403, &SASL, async |cluster, admin| {
         tenant(cluster, admin).await;
         configure(cluster, &COPY).await;
         allow(cluster, Operation::Read, ResourceType::Topic, DLQ).await;

@@ -18,7 +18,7 @@ pub(super) async fn dead_letters(cluster: &Cluster) -> Vec<ConsumedRecord> {
 
 #[test]
 fn failed_writes_are_retried_after_a_restart_without_any_member() {
-    with_queue(5421, &[], async |cluster, admin| {
+    with_share_group(5421, &[], async |cluster, admin| {
         configure(cluster, &COPY).await;
         produce(cluster, "ab").await;
         let mut worker = Worker::new(cluster);
@@ -66,7 +66,7 @@ fn failed_writes_are_retried_after_a_restart_without_any_member() {
 
 #[test]
 fn the_topic_can_be_created_automatically_and_a_deleted_record_leaves_its_headers() {
-    with_queue(
+    with_share_group(
         5422,
         &[("errors.deadletterqueue.auto.create.topics.enable", "true")],
         async |cluster, admin| {
@@ -90,7 +90,7 @@ fn the_topic_can_be_created_automatically_and_a_deleted_record_leaves_its_header
 
 #[test]
 fn a_copy_that_compression_makes_too_large_is_omitted() {
-    with_queue(6314, &[], async |cluster, admin| {
+    with_share_group(6314, &[], async |cluster, admin| {
         create(admin, DLQ).await;
         let settings =
             [("errors.deadletterqueue.group.enable", "true"), ("compression.type", "gzip")];
@@ -114,7 +114,7 @@ fn a_copy_that_compression_makes_too_large_is_omitted() {
 fn the_offsets_of_a_redrive_outlast_the_retention() {
     let settings =
         [("offsets.retention.minutes", "1"), ("offsets.retention.check.interval.ms", "1000")];
-    with_queue(6315, &settings, async |cluster, admin| {
+    with_share_group(6315, &settings, async |cluster, admin| {
         let offsets = [(
             partition(),
             client::admin::CommittedOffset { leader_epoch: -1, ..Default::default() },
@@ -131,7 +131,7 @@ fn the_offsets_of_a_redrive_outlast_the_retention() {
 
 #[test]
 fn a_reset_does_not_repeat_pending_dead_letters() {
-    with_queue(5429, &[], async |cluster, admin| {
+    with_share_group(5429, &[], async |cluster, admin| {
         configure(cluster, &COPY).await;
         produce(cluster, "ab").await;
         let mut worker = Worker::new(cluster);

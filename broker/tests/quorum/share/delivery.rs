@@ -7,7 +7,7 @@ use super::*;
 
 #[test]
 fn locks_are_renewed_expire_and_end_with_the_connection() {
-    with_queue(5401, &[], async |cluster, admin| {
+    with_share_group(5401, &[], async |cluster, admin| {
         produce(cluster, "abcd").await;
         let (mut first, mut second) = (Worker::new(cluster), Worker::new(cluster));
         assert_eq!(first.poll().await, [(0, 3, 1)]);
@@ -38,7 +38,7 @@ fn locks_are_renewed_expire_and_end_with_the_connection() {
 
 #[test]
 fn resets_reach_the_leader_and_run_once() {
-    with_queue(5402, &[], async |cluster, admin| {
+    with_share_group(5402, &[], async |cluster, admin| {
         produce(cluster, "abcd").await;
         let (mut worker, offsets_at) =
             (Worker::new(cluster), |offset| [(partition(), offset)].into());
@@ -83,7 +83,7 @@ fn resets_reach_the_leader_and_run_once() {
 
 #[test]
 fn session_and_group_errors_have_kafkas_codes() {
-    with_queue(
+    with_share_group(
         5403,
         &[("group.share.max.share.sessions", "1"), ("group.share.max.size", "1")],
         async |cluster, admin| {
@@ -130,7 +130,7 @@ fn session_and_group_errors_have_kafkas_codes() {
 
 #[test]
 fn the_consumer_quota_slows_a_worker() {
-    with_queue(5404, &[], async |cluster, admin| {
+    with_share_group(5404, &[], async |cluster, admin| {
         admin
             .alter_quotas(
                 &[("client-id".into(), None)].into(),
@@ -147,7 +147,7 @@ fn the_consumer_quota_slows_a_worker() {
 
 #[test]
 fn workers_that_disconnect_while_they_wait_use_up_no_attempt() {
-    with_queue(6311, &[], async |cluster, _| {
+    with_share_group(6311, &[], async |cluster, _| {
         let mut workers: Vec<_> = (0..7).map(|_| Worker::new(cluster)).collect();
         for worker in &mut workers {
             assert_eq!(worker.poll().await, []);
@@ -167,8 +167,8 @@ fn workers_that_disconnect_while_they_wait_use_up_no_attempt() {
 }
 
 #[test]
-fn locks_outlast_the_stop_of_a_follower() {
-    with_queue(6312, &[], async |cluster, admin| {
+fn record_locks_survive_follower_shutdown() {
+    with_share_group(6312, &[], async |cluster, admin| {
         produce(cluster, "ab").await;
         let (mut first, mut second) = (Worker::new(cluster), Worker::new(cluster));
         assert_eq!(first.poll().await, [(0, 1, 1)]);

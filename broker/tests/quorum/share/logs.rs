@@ -7,7 +7,7 @@ use super::*;
 
 #[test]
 fn compacted_and_deleted_records_are_skipped() {
-    with_queue(5411, &[], async |cluster, admin| {
+    with_share_group(5411, &[], async |cluster, admin| {
         let settings = [
             ("cleanup.policy", "compact,delete"),
             ("segment.ms", "1000"),
@@ -39,7 +39,7 @@ async fn begin(cluster: &Cluster) -> TransactionalProducer {
 #[test]
 fn isolation_applies_to_local_and_tiered_records() {
     let extra = [("transaction.state.log.num.partitions", "1"), ("klamm.tail.cache.bytes", "0")];
-    with_queue(5412, &[&bucket::SETTINGS[..], &extra].concat(), async |cluster, admin| {
+    with_share_group(5412, &[&bucket::SETTINGS[..], &extra].concat(), async |cluster, admin| {
         bucket::alter(admin, &bucket::MINIMAL_LOCAL_RETENTION).await;
         configure(cluster, &[("share.isolation.level", "read_committed")]).await;
         begin(cluster).await.abort().await.unwrap();

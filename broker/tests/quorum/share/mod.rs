@@ -24,7 +24,7 @@ const SETTINGS: [(&str, &str); 4] = [
 ];
 
 /// Runs a test with a topic of one partition, which the group reads from its start.
-fn with_queue(
+fn with_share_group(
     seed: u64,
     extra_settings: &[(&'static str, &'static str)],
     test: impl AsyncFnOnce(&Cluster, &Admin),

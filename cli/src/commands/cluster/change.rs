@@ -88,7 +88,7 @@ async fn wait(admin: &Admin, args: &DrainArgs, mode: DrainMode) -> Result<(), Fa
             ));
         }
         if clock.tick() >= deadline {
-            let obstacles = details.obstacles.join("; ");
+            let drain_blockers = details.drain_blockers.join("; ");
             let failure = Failure::new(format!(
                 "timed out with {} partitions remaining: {obstacles}",
                 remaining(&details)
@@ -97,7 +97,7 @@ async fn wait(admin: &Admin, args: &DrainArgs, mode: DrainMode) -> Result<(), Fa
                 "the drain continues in the background; cancel it with `klamm cluster undrain`",
             ));
         }
-        bar.set_message(details.obstacles.join("; "));
+        bar.set_message(details.drain_blockers.join("; "));
         clock.sleep(POLL_INTERVAL).await;
     }
 }

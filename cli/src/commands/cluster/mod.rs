@@ -132,13 +132,13 @@ async fn internal_admin(connect: &crate::options::Connect) -> Result<client::Adm
         ..session::options(connect)?
     };
     let probe = client::Admin::new(client::Cluster::new(session::world(), options));
-    let refusal = async || {
+    let rejection = async || {
         probe.topics(Some(&[])).await.ok()?;
         let error = probe.describe_brokers().await.err()?;
         matches!(error, client::Error::Disconnected { is_private: true, .. }).then_some(error)
     };
-    if refusal().await.is_some()
-        && let Some(error) = refusal().await
+    if rejection().await.is_some()
+        && let Some(error) = rejection().await
     {
         return Err(error.into());
     }

@@ -170,7 +170,7 @@ impl From<BrokerDetails> for BrokerRow {
                 DrainMode::All => "all",
             },
             drained: broker.is_drained,
-            obstacles: broker.obstacles,
+            obstacles: broker.drain_blockers,
             leaders: broker.leaders,
             replicas: broker.replicas,
             storage_limit_bytes: broker.storage_limit.filter(|limit| *limit > 0),

@@ -188,7 +188,7 @@ mod tests {
     }
 
     #[test]
-    fn other_json_never_becomes_a_tombstone() {
+    fn unrecognized_json_is_not_sent_as_a_tombstone() {
         for line in [
             r#"{"id":1}"#,
             r#"{"key":"k","Value":"v"}"#,

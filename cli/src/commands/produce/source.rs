@@ -49,7 +49,7 @@ impl Source {
         self.bom_policy.is_some()
     }
 
-    /// The next bytes, or `None` at the end. Blocks.
+    /// The next bytes, or `None` at the end. Performs blocking I/O.
     pub(super) fn next_chunk(&mut self) -> io::Result<Option<Vec<u8>>> {
         let mut chunk = self.read()?;
         let is_end = chunk.is_empty();

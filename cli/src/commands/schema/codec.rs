@@ -79,7 +79,7 @@ impl Encoder {
             ));
         }
         if let (Some((_, schema)), Some(message)) = (&schemas[1], &args.message)
-            && schema.has_two_positions(message)
+            && schema.has_ambiguous_message_index(message)
         {
             output::warning(format_args!(
                 "only Java consumers will read these records as {message}, because a map field precedes \

@@ -10,7 +10,7 @@ use std::time::Duration;
 use client::admin::DrainMode;
 use client::{Cluster, ClusterOptions};
 use crds::cluster::ListenerStatus;
-use crds::{Cluster as Declared, Key, Kind, Resource};
+use crds::{Cluster as ClusterResource, Key, Kind, Resource};
 use operator::kafka::scale_down as leaving_brokers;
 use operator::platform::{
     BrokerFailure, Event, Limits, PlatformError, PlatformFuture, RunningBrokers,
@@ -615,7 +615,7 @@ impl Platform for LocalPlatform {
         Rc::new(self.state.borrow().resources.managed().into_iter().collect())
     }
 
-    fn brokers(&self, cluster: &Declared) -> Option<RunningBrokers> {
+    fn brokers(&self, cluster: &ClusterResource) -> Option<RunningBrokers> {
         let key = key_of(cluster);
         let state = self.state.borrow();
         let local = state.local.as_ref().filter(|local| local.cluster == key)?;
@@ -629,14 +629,18 @@ impl Platform for LocalPlatform {
         })
     }
 
-    fn run_brokers<'a>(&'a self, cluster: &'a Declared, count: i32) -> PlatformFuture<'a, ()> {
+    fn run_brokers<'a>(
+        &'a self,
+        cluster: &'a ClusterResource,
+        count: i32,
+    ) -> PlatformFuture<'a, ()> {
         Box::pin(async move {
             let desired = self.desired_brokers(cluster, count)?;
             self.run(&key_of(cluster), &desired).await
         })
     }
 
-    fn stop_brokers<'a>(&'a self, cluster: &'a Declared) -> PlatformFuture<'a, ()> {
+    fn stop_brokers<'a>(&'a self, cluster: &'a ClusterResource) -> PlatformFuture<'a, ()> {
         Box::pin(async move {
             let key = key_of(cluster);
             let is_this_cluster =
@@ -683,7 +687,7 @@ impl Platform for LocalPlatform {
     }
 }
 
-fn key_of(cluster: &Declared) -> Key {
+fn key_of(cluster: &ClusterResource) -> Key {
     crds::resource::key(Kind::Cluster, &cluster.metadata)
 }
 

@@ -187,29 +187,30 @@ impl Store {
     }
 
     fn map_tls_error(&self, error: &rustls::Error) -> BucketError {
-        use CertificateError as Bad;
         let (cause, hint) = match error {
-            rustls::Error::InvalidCertificate(Bad::UnknownIssuer | Bad::BadSignature) => (
+            rustls::Error::InvalidCertificate(
+                CertificateError::UnknownIssuer | CertificateError::BadSignature,
+            ) => (
                 "its certificate is not signed by a trusted authority".to_owned(),
                 "put its CA certificate in klamm.tier.ca.file",
             ),
             rustls::Error::InvalidCertificate(
-                Bad::NotValidForName | Bad::NotValidForNameContext { .. },
+                CertificateError::NotValidForName | CertificateError::NotValidForNameContext { .. },
             ) => (
                 "its certificate does not match the host name".to_owned(),
                 "use a name from the certificate in klamm.tier.endpoint",
             ),
             rustls::Error::InvalidCertificate(
-                Bad::Expired
-                | Bad::ExpiredContext { .. }
-                | Bad::NotValidYet
-                | Bad::NotValidYetContext { .. },
+                CertificateError::Expired
+                | CertificateError::ExpiredContext { .. }
+                | CertificateError::NotValidYet
+                | CertificateError::NotValidYetContext { .. },
             ) => (
                 "its certificate is expired or not yet valid".to_owned(),
                 "renew it, or correct the clock of this machine",
             ),
             // rustls has no variant for this error of its verifier.
-            rustls::Error::InvalidCertificate(Bad::Other(other))
+            rustls::Error::InvalidCertificate(CertificateError::Other(other))
                 if other.to_string().contains("CaUsedAsEndEntity") =>
             {
                 (

@@ -97,7 +97,7 @@ pub struct BrokerDetails {
     /// Whether the drain is complete.
     pub is_drained: bool,
     /// The reasons that the drain cannot currently finish.
-    pub obstacles: Vec<String>,
+    pub drain_blockers: Vec<String>,
     /// The number of partitions that the broker leads.
     pub leaders: i32,
     /// The number of replicas on the broker.
@@ -212,7 +212,7 @@ impl Admin {
             .retry(async || {
                 let response = self.cluster.send_to_any(&body).await?;
                 Error::check(response.error_code, context, response.error_message.as_ref())?;
-                let impacts = response.harms.iter().map(|impact| RestartImpact {
+                let impacts = response.impacts.iter().map(|impact| RestartImpact {
                     kind: match impact.kind {
                         0 => ImpactKind::DataLoss,
                         1 => ImpactKind::Unavailable,
@@ -446,14 +446,14 @@ fn parse_balance_plan(response: &BalanceClusterResponse) -> BalancePlan {
     });
     let loads = response.brokers.iter().map(|entry| PlannedLoad {
         broker: entry.broker_id,
-        replicas: (entry.replicas, entry.replicas_then),
-        bytes: (entry.bytes, entry.bytes_then),
-        preferred: (entry.preferred, entry.preferred_then),
+        replicas: (entry.replicas, entry.planned_replicas),
+        bytes: (entry.bytes, entry.planned_bytes),
+        preferred: (entry.preferred, entry.planned_preferred),
     });
     BalancePlan {
         is_running: response.is_running,
-        paused_reason: response.hold.as_ref().map(ToString::to_string),
-        moving: response.moving,
+        paused_reason: response.paused_reason.as_ref().map(ToString::to_string),
+        moving: response.active_reassignments,
         moves: moves.collect(),
         leaders: leaders.collect(),
         loads: loads.collect(),
@@ -489,13 +489,13 @@ fn parse_broker_details(
             _ => DrainMode::All,
         },
         is_drained: broker.is_drained,
-        obstacles: broker.obstacles.iter().map(ToString::to_string).collect(),
+        drain_blockers: broker.drain_blockers.iter().map(ToString::to_string).collect(),
         leaders: broker.leaders,
         replicas: broker.replicas,
         in_sync: broker.in_sync,
         preferred: broker.preferred,
         preferred_led: broker.preferred_led,
-        lagging: Some(broker.behind).filter(|lagging| *lagging >= 0),
+        lagging: Some(broker.lagging).filter(|lagging| *lagging >= 0),
         storage_limit: Some(broker.storage_limit).filter(|limit| *limit >= 0),
     }
 }

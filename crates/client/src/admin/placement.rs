@@ -92,7 +92,7 @@ mod tests {
             is_controller: false,
             drain: DrainMode::None,
             is_drained: false,
-            obstacles: Vec::new(),
+            drain_blockers: Vec::new(),
             leaders: 0,
             replicas,
             in_sync: replicas,

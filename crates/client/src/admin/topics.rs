@@ -72,7 +72,7 @@ impl Admin {
         let names = others.iter().map(|it| (it.r#type == TOPIC).then(|| it.name.to_string()));
         Ok(ChangedTopics {
             version: response.version,
-            names: if response.is_whole { None } else { names.collect() },
+            names: if response.needs_full_resync { None } else { names.collect() },
             deleted: deleted.iter().map(|it| it.topic_id.to_string()).collect(),
         })
     }

@@ -364,8 +364,8 @@ settings! {
             row("remote.log.manager.fetch.max.bytes.per.second", Kind::Long, "9223372036854775807")
                 .valid(Validator::AtLeast(1))
                 .cluster_wide();
-        /// The period over which every remote segment is read once to detect corruption; -1
-/// disables verification, including the read-back of each upload.
+        /// The period over which every remote segment is read once to detect corruption; 0 or
+        /// -1 disables verification, including the read-back of each upload.
         tier_verify_interval_ms: i64 =
             row("klamm.tier.verify.interval.ms", Kind::Long, "2592000000").valid(Validator::AtLeast(-1));
         /// Whether a new cluster is restored from the bucket. `true` restores the cluster id,

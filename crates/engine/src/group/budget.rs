@@ -54,7 +54,7 @@ impl Groups {
     pub(super) fn refuse_growth(&self, request: &Request) -> Option<Reply> {
         const FULL: GroupError = GroupError::CoordinatorNotAvailable;
         let explained =
-            || FULL.because("the coordinator's memory for groups and offsets is exhausted");
+            || FULL.with_message("the coordinator's memory for groups and offsets is exhausted");
         match request {
             Request::ConsumerHeartbeat(it, _)
                 if it.member_epoch == 0 && !self.admits_group(&it.group_id) =>

@@ -31,7 +31,7 @@ impl GroupHeader {
     }
 
     /// Takes the part that outlives the members: the id, the generation and the reset journal.
-    pub(super) fn take_durable(&mut self) -> Self {
+    pub(super) fn take_persistent_state(&mut self) -> Self {
         let resets = std::mem::take(&mut self.resets);
         Self { generation: self.generation, resets, ..Self::new(Arc::clone(&self.id)) }
     }

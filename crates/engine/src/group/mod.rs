@@ -566,7 +566,8 @@ impl Groups {
         let group = self.group_mut(id);
         let bytes_before = group.member_bytes();
         if group.as_share().is_none() {
-            let restored = ClassicGroup::restore(group.header_mut().take_durable(), snapshot);
+            let restored =
+                ClassicGroup::restore(group.header_mut().take_persistent_state(), snapshot);
             *group = Group::Classic(Box::new(restored));
         }
         let bytes_after = group.member_bytes();
@@ -586,7 +587,7 @@ impl Groups {
                 group.run_timers(step);
             }
             group.flush(step);
-            group.downgrade_if_due(step);
+            group.maybe_downgrade(step);
             result
         })
     }

@@ -181,8 +181,8 @@ fn applicable<'a>(
     operation: Operation,
 ) -> impl Iterator<Item = &'a Arc<Acl>> {
     let principals = [requester.principal, "User:*"].into_iter().chain(requester.alias);
-    let own = principals.filter_map(|it| entries.get(it)).flatten();
-    own.filter(move |acl| covers(acl, operation) && matches_host(&acl.host, requester.address))
+    let stored = principals.filter_map(|it| entries.get(it)).flatten();
+    stored.filter(move |acl| covers(acl, operation) && matches_host(&acl.host, requester.address))
 }
 
 fn covers(acl: &Acl, operation: Operation) -> bool {
@@ -193,7 +193,7 @@ fn covers(acl: &Acl, operation: Operation) -> bool {
         (Read | Write | Delete | Alter, Describe) | (AlterConfigs, DescribeConfigs) => {
             acl.permission == Permission::Allow
         }
-        (own, _) => own == operation,
+        (stored, _) => stored == operation,
     }
 }
 
@@ -284,7 +284,7 @@ mod tests {
     }
 
     #[test]
-    fn a_denial_must_cover_a_whole_permission_to_rule_out_every_topic() {
+    fn only_a_deny_that_covers_the_allowed_prefix_excludes_every_topic() {
         for (denial, expected) in [
             ("literal ab", true),
             ("prefixed abc", true),

@@ -10,7 +10,7 @@ use serde_json::{Map, Value};
 use super::decimal::Decimal;
 use super::definitions::Definitions;
 use crate::error::{bail, ensure};
-use crate::limits::{Elements, check_name, deeper};
+use crate::limits::{ElementCounter, check_name, increment_depth};
 use crate::{Error, Result};
 
 const PRIMITIVES: [&str; 8] =
@@ -50,7 +50,7 @@ pub(super) struct Canonicalizer<'a> {
     /// The definitions that were written early, by their address.
     moved: BTreeMap<*const Value, String>,
     depth: usize,
-    elements: Elements,
+    elements: ElementCounter,
 }
 
 impl<'a> Canonicalizer<'a> {
@@ -135,7 +135,7 @@ impl<'a> Canonicalizer<'a> {
         declared_in: &str,
         enclosing: &str,
     ) -> Result<Value> {
-        self.depth = deeper(self.depth)?;
+        self.depth = increment_depth(self.depth)?;
         let is_record = matches!(kind, "record" | "error");
         let is_named = is_record || matches!(kind, "enum" | "fixed");
         let full = if is_named { self.define(object, declared_in)? } else { String::new() };

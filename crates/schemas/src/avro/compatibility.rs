@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::canonical::split;
 use super::{Field, Name, Plan, Type};
 use crate::error::{bail, ensure};
-use crate::limits::deeper;
+use crate::limits::increment_depth;
 use crate::{Budget, Error, Result};
 
 pub(crate) fn can_read(reader: &Plan, writer: &Plan, budget: &mut Budget) -> Result {
@@ -49,7 +49,8 @@ impl Resolution<'_> {
                 bail!("{} cannot be read as {}", writer.name(), reader.name())
             }
             (Type::Array(read) | Type::Map(read), Type::Array(written) | Type::Map(written)) => {
-                self.check(*read, *written, deeper(depth)?).map_err(|error| error.at("[]"))?;
+                self.check(*read, *written, increment_depth(depth)?)
+                    .map_err(|error| error.at("[]"))?;
             }
             (Type::Fixed(_, read), Type::Fixed(_, written)) => {
                 ensure!(read == written, "{written} fixed bytes cannot be read as {read}");
@@ -92,7 +93,7 @@ impl Resolution<'_> {
                 .chain(&field.aliases)
                 .find_map(|name| writer_fields.get(name))
             {
-                Some(written) => self.check(field.kind, *written, deeper(depth)?),
+                Some(written) => self.check(field.kind, *written, increment_depth(depth)?),
                 None if field.default.is_some() => Ok(()),
                 None => Err(Error::new("the writer lacks it, and the reader has no default")),
             }

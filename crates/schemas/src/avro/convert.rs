@@ -9,7 +9,7 @@ use super::validate::next_block;
 use super::{Field, Plan, Type};
 use crate::error::{bail, ensure};
 use crate::input::{Input, write_zigzag};
-use crate::limits::{DECODED_BYTES_MAX, deeper, parse_json};
+use crate::limits::{DECODED_BYTES_MAX, increment_depth, parse_json};
 use crate::{Budget, Error, Result};
 
 impl Plan {
@@ -240,7 +240,7 @@ impl<'a> Encoder<'a> {
             (Type::Array(kind), Value::Array(items)) => {
                 self.size(items.len());
                 for (index, item) in items.iter().enumerate() {
-                    self.value(*kind, item, deeper(depth)?)
+                    self.value(*kind, item, increment_depth(depth)?)
                         .map_err(|error| error.at_index(index))?;
                 }
                 self.out.extend((!items.is_empty()).then_some(0));
@@ -250,7 +250,8 @@ impl<'a> Encoder<'a> {
                 for (key, item) in members {
                     self.budget.spend(key.len() / 16)?;
                     self.length_prefixed(key.as_bytes());
-                    self.value(*kind, item, deeper(depth)?).map_err(|error| error.at(key))?;
+                    self.value(*kind, item, increment_depth(depth)?)
+                        .map_err(|error| error.at(key))?;
                 }
                 self.out.extend((!members.is_empty()).then_some(0));
             }
@@ -265,8 +266,8 @@ impl<'a> Encoder<'a> {
                 }
                 for field in fields {
                     match members.get(&field.name) {
-                        Some(value) => self.value(field.kind, value, deeper(depth)?),
-                        None => self.default(field, deeper(depth)?),
+                        Some(value) => self.value(field.kind, value, increment_depth(depth)?),
+                        None => self.default(field, increment_depth(depth)?),
                     }
                     .map_err(|error| error.at(&field.name))?;
                 }

@@ -3,7 +3,7 @@
 use super::{Plan, Type};
 use crate::error::{bail, ensure};
 use crate::input::{Input, check_utf8};
-use crate::limits::deeper;
+use crate::limits::increment_depth;
 use crate::{Budget, Result};
 
 /// Items such as `null` take no bytes, so a short payload could make a consumer allocate billions of them.
@@ -82,15 +82,15 @@ impl Walker<'_> {
                 self.value(*branch, depth)
             }
             Type::Record(_, fields) => {
-                let depth = deeper(depth)?;
+                let depth = increment_depth(depth)?;
                 self.budget.spend(fields.len())?;
                 for field in fields {
                     self.value(field.kind, depth).map_err(|error| error.at(&field.name))?;
                 }
                 Ok(())
             }
-            Type::Array(item) => self.blocks(*item, false, deeper(depth)?),
-            Type::Map(item) => self.blocks(*item, true, deeper(depth)?),
+            Type::Array(item) => self.blocks(*item, false, increment_depth(depth)?),
+            Type::Map(item) => self.blocks(*item, true, increment_depth(depth)?),
             _ => unreachable!("the caller handles simple types"),
         }
     }

@@ -9,7 +9,7 @@ use serde_json::{Map, Value, json};
 use super::BASE;
 use super::pattern::Pattern;
 use crate::error::{bail, ensure};
-use crate::limits::Elements;
+use crate::limits::ElementCounter;
 use crate::{Error, Result};
 
 /// The longest chain of references and combinators that applies to one value.
@@ -126,7 +126,7 @@ impl Graph {
             draft,
         )];
         let mut indexes = BTreeMap::from([(std::ptr::from_ref(root), 0)]);
-        let (mut nodes, mut elements) = (Vec::new(), Elements::default());
+        let (mut nodes, mut elements) = (Vec::new(), ElementCounter::default());
         while let Some((schema, resolver, draft)) = discovered.get(nodes.len()).cloned() {
             elements.add(0)?;
             let (mut node, subschemas) = read(schema, draft)?;

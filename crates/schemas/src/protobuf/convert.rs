@@ -10,7 +10,7 @@ use super::{Compiled, Plan};
 use crate::error::{bail, ensure};
 use crate::framing::Payload;
 use crate::input::write_zigzag;
-use crate::limits::{DECODED_BYTES_MAX, deeper};
+use crate::limits::{DECODED_BYTES_MAX, increment_depth};
 use crate::{Budget, Error, Result};
 
 fn find_message(file: &FileDescriptor, name: Option<&str>) -> Result<MessageDescriptor> {
@@ -30,7 +30,10 @@ fn find_message(file: &FileDescriptor, name: Option<&str>) -> Result<MessageDesc
 }
 
 /// Whether a message's indexes in the text differ from those in the descriptor.
-pub(crate) fn has_two_positions(Compiled { file, numbering }: &Compiled, name: &str) -> bool {
+pub(crate) fn has_ambiguous_message_index(
+    Compiled { file, numbering }: &Compiled,
+    name: &str,
+) -> bool {
     find_message(file, Some(name)).is_ok_and(|message| {
         // A descriptor's path alternates between field numbers and positions.
         let in_descriptor = message.path().iter().skip(1).step_by(2).map(|it| *it as usize);
@@ -111,7 +114,9 @@ impl io::Write for Output {
     fn write(&mut self, token: &[u8]) -> io::Result<usize> {
         match token {
             b"\"" => self.is_quoted = !self.is_quoted,
-            b"{" if !self.is_quoted => self.depth = deeper(self.depth).map_err(io::Error::other)?,
+            b"{" if !self.is_quoted => {
+                self.depth = increment_depth(self.depth).map_err(io::Error::other)?
+            }
             b"}" if !self.is_quoted => self.depth = self.depth.saturating_sub(1),
             _ => {}
         }

@@ -24,14 +24,14 @@ use prost_reflect::{DynamicMessage, FileDescriptor, ReflectMessage};
 use protox::file::{File, FileResolver, GoogleFileResolver};
 
 pub(crate) use self::compatibility::can_read;
-pub(crate) use self::convert::{decode, encode, has_two_positions};
+pub(crate) use self::convert::{decode, encode, has_ambiguous_message_index};
 pub(crate) use self::imports::describe_imports;
-pub(crate) use self::numbering::depends_on_entries;
-use self::numbering::{Numbering, has_groups};
+pub(crate) use self::numbering::indexes_depend_on_map_entries;
+use self::numbering::{MessageIndexes, has_groups};
 pub(crate) use self::print::{Style, print};
 pub(crate) use self::validate::Plan;
 use crate::error::ensure;
-use crate::limits::{Elements, SCHEMA_BYTES_MAX, deeper};
+use crate::limits::{ElementCounter, SCHEMA_BYTES_MAX, increment_depth};
 use crate::{Dependency, Error, Result};
 
 /// The file name of the schema itself, as in Confluent's registry.
@@ -40,13 +40,13 @@ const ROOT: &str = "default";
 /// A compiled schema.
 pub(crate) struct Compiled {
     pub(crate) file: FileDescriptor,
-    numbering: Numbering,
+    numbering: MessageIndexes,
 }
 
 impl Compiled {
-    /// Returns the messages that follow a declared map entry, with their positions. Two texts of
-    /// one schema give the same result if they number its messages alike.
-    pub(crate) fn shifted_messages(&self) -> Vec<(String, usize)> {
+    /// Returns the name and message index of each message that follows a declared map entry.
+    /// Equivalent schemas return the same list if they have the same message indexes.
+    pub(crate) fn indexes_after_map_entries(&self) -> Vec<(String, usize)> {
         self.numbering.shifted(&self.file)
     }
 
@@ -69,7 +69,7 @@ pub(crate) fn parse(text: &str, dependencies: &[Dependency<'_>]) -> Result<(Comp
             string::encode(1, &ROOT.to_owned(), &mut encoded);
             let file = File::decode_file_descriptor_proto(&encoded[..]).map_err(Error::new)?;
             let file = compile(file, dependencies)?;
-            let style = match (depends_on_entries(&file), has_groups(&file)) {
+            let style = match (indexes_depend_on_map_entries(&file), has_groups(&file)) {
                 (false, _) => Style::Plain,
                 (true, false) => Style::Placeholders,
                 (true, true) => Style::DeclaredEntries,
@@ -81,9 +81,9 @@ pub(crate) fn parse(text: &str, dependencies: &[Dependency<'_>]) -> Result<(Comp
     ensure!(text.len() <= SCHEMA_BYTES_MAX, "the schema is larger than {SCHEMA_BYTES_MAX} bytes");
     check_nesting(&text)?;
     let source = File::from_source(ROOT, &text).map_err(|it| with_position(&it))?;
-    // Finding placeholders takes quadratic time.
-    count_file(&mut Elements::default(), source.file_descriptor_proto())?;
-    let numbering = Numbering::from_source(source.file_descriptor_proto());
+    // Check the limits first, because `placeholder::resolve` takes quadratic time.
+    check_file_limits(&mut ElementCounter::default(), source.file_descriptor_proto())?;
+    let numbering = MessageIndexes::from_source(source.file_descriptor_proto());
     let mut error = match compile(placeholder::resolve(&source), dependencies) {
         Ok(file) => return Ok((Compiled { file, numbering }, text)),
         Err(error) => error,
@@ -131,7 +131,7 @@ fn with_position(error: &protox::Error) -> Error {
 struct Resolver {
     root: File,
     sources: BTreeMap<String, String>,
-    elements: RefCell<Elements>,
+    elements: RefCell<ElementCounter>,
 }
 
 impl FileResolver for Resolver {
@@ -145,7 +145,7 @@ impl FileResolver for Resolver {
             Some(source) => File::from_source(name, &source)?,
             None => return Err(protox::Error::file_not_found(name)),
         };
-        count_file(&mut self.elements.borrow_mut(), file.file_descriptor_proto())
+        check_file_limits(&mut self.elements.borrow_mut(), file.file_descriptor_proto())
             .map_err(protox::Error::new)?;
         Ok(file)
     }
@@ -172,10 +172,10 @@ fn check_nesting(text: &str) -> Result {
                 let length = rest[1..].windows(2).take_while(|it| it != b"*/").count();
                 rest = rest.get(length + 3..).unwrap_or_default();
             }
-            (b'{', _) => (depth, dots) = (deeper(depth)?, 0),
-            (b'<' | b'[', _) => depth = deeper(depth)?,
+            (b'{', _) => (depth, dots) = (increment_depth(depth)?, 0),
+            (b'<' | b'[', _) => depth = increment_depth(depth)?,
             (b'}' | b'>' | b']', _) => depth = depth.saturating_sub(1),
-            (b'.', _) => dots = deeper(dots)?,
+            (b'.', _) => dots = increment_depth(dots)?,
             (b';' | b',' | b':' | b'=', _) => dots = 0,
             _ => {}
         }
@@ -183,7 +183,7 @@ fn check_nesting(text: &str) -> Result {
     Ok(())
 }
 
-fn count_file(elements: &mut Elements, file: &FileDescriptorProto) -> Result {
+fn check_file_limits(elements: &mut ElementCounter, file: &FileDescriptorProto) -> Result {
     let scope = file.package().len();
     elements.add(scope)?;
     check_options(file.options.as_ref().map(|it| &it.uninterpreted_option))?;
@@ -196,13 +196,13 @@ fn count_file(elements: &mut Elements, file: &FileDescriptorProto) -> Result {
             check_options(method.options.as_ref().map(|it| &it.uninterpreted_option))?;
         }
     }
-    count_fields(elements, scope, &file.extension)?;
-    count_types(elements, scope, &file.message_type, &file.enum_type)
+    check_field_limits(elements, scope, &file.extension)?;
+    check_type_limits(elements, scope, &file.message_type, &file.enum_type)
 }
 
 /// Counts messages and enums against the limits. `scope` is the length of the enclosing name.
-fn count_types(
-    elements: &mut Elements,
+fn check_type_limits(
+    elements: &mut ElementCounter,
     scope: usize,
     messages: &[DescriptorProto],
     enums: &[EnumDescriptorProto],
@@ -231,14 +231,18 @@ fn count_types(
             let is_pair = message.field.iter().map(FieldDescriptorProto::number).eq([1, 2]);
             ensure!(is_pair, "the map entry {} must have the fields 1 and 2", message.name());
         }
-        count_fields(elements, scope, &message.field)?;
-        count_fields(elements, scope, &message.extension)?;
-        count_types(elements, scope, &message.nested_type, &message.enum_type)?;
+        check_field_limits(elements, scope, &message.field)?;
+        check_field_limits(elements, scope, &message.extension)?;
+        check_type_limits(elements, scope, &message.nested_type, &message.enum_type)?;
     }
     Ok(())
 }
 
-fn count_fields(elements: &mut Elements, scope: usize, fields: &[FieldDescriptorProto]) -> Result {
+fn check_field_limits(
+    elements: &mut ElementCounter,
+    scope: usize,
+    fields: &[FieldDescriptorProto],
+) -> Result {
     for field in fields {
         elements.add(scope + field.name().len())?;
         check_options(field.options.as_ref().map(|it| &it.uninterpreted_option))?;
@@ -246,11 +250,11 @@ fn count_fields(elements: &mut Elements, scope: usize, fields: &[FieldDescriptor
     Ok(())
 }
 
-/// A serialized descriptor can contain option text that has not been checked as source.
+/// Checks the nesting depth of options, which a serialized descriptor can contain as unchecked text.
 fn check_options(options: Option<&Vec<UninterpretedOption>>) -> Result {
     for option in options.into_iter().flatten() {
         ensure!(!option.name.is_empty(), "an option has no name");
-        deeper(option.name.len())?;
+        increment_depth(option.name.len())?;
         check_nesting(option.aggregate_value())?;
     }
     Ok(())

@@ -12,12 +12,12 @@ use prost_reflect::{FileDescriptor, MessageDescriptor};
 use super::placeholder::position_of_placeholder;
 
 /// How the text of one schema numbers its nested messages.
-pub(crate) struct Numbering {
+pub(crate) struct MessageIndexes {
     /// The full names of the entries for which the text has neither a declaration nor a placeholder.
     implied: BTreeSet<String>,
 }
 
-impl Numbering {
+impl MessageIndexes {
     /// Computes the numbering. `source` is parsed but not compiled, so the `map_entry` option of a
     /// declared entry is not interpreted yet.
     pub(super) fn from_source(source: &FileDescriptorProto) -> Self {
@@ -70,7 +70,7 @@ impl Numbering {
 }
 
 /// Whether the position of any message depends on whether entries are counted.
-pub(crate) fn depends_on_entries(file: &FileDescriptor) -> bool {
+pub(crate) fn indexes_depend_on_map_entries(file: &FileDescriptor) -> bool {
     messages_of(file).any(|parent| {
         parent.child_messages().skip_while(|it| !it.is_map_entry()).any(|it| !it.is_map_entry())
     })

@@ -8,7 +8,7 @@ use super::Compiled;
 use crate::error::{bail, ensure};
 use crate::framing::Payload;
 use crate::input::{Input, check_utf8};
-use crate::limits::deeper;
+use crate::limits::increment_depth;
 use crate::{Budget, Error, Result};
 
 const VARINT: u8 = 0;
@@ -170,7 +170,7 @@ impl Plan {
         depth: usize,
         budget: &mut Budget,
     ) -> Result {
-        let depth = deeper(depth)?;
+        let depth = increment_depth(depth)?;
         // Only a message with more than 64 required fields allocates.
         let (mut inline_bits, mut heap_bits) = ([0u64], Vec::new());
         let present = if message.required <= 64 {

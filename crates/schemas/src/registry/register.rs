@@ -99,11 +99,11 @@ impl Candidate {
         if stored.schema_type != Format::Protobuf || stored.schema == self.definition.schema {
             return true;
         }
-        let shifted = self.parsed.shifted_messages();
+        let shifted = self.parsed.indexes_after_map_entries();
         if !stored.schema.contains("map_entry") {
             return shifted.is_empty();
         }
-        state.parse_stored(stored).is_ok_and(|it| it.shifted_messages() == shifted)
+        state.parse_stored(stored).is_ok_and(|it| it.indexes_after_map_entries() == shifted)
     }
 }
 
@@ -399,7 +399,8 @@ impl Call<'_> {
         // Schemas with one canonical hash can differ in these, and then need different GUIDs.
         let computed_guid = match has_two_numberings || !contract.is_empty() {
             true => {
-                let identity = json!([parsed.canonical, parsed.shifted_messages(), contract]);
+                let identity =
+                    json!([parsed.canonical, parsed.indexes_after_map_entries(), contract]);
                 hash(format, &identity.to_string(), &references)
             }
             false => canonical_hash,

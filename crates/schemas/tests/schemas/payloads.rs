@@ -241,5 +241,5 @@ fn a_nested_message_after_a_map_is_not_decoded_as_its_neighbour() {
     assert_eq!(decode(&[0x08, 7]), r#"{"a":7}"#);
     assert_eq!(decode(&[0x10, 7]), r#"{"b":7}"#);
     assert_contains(&decode(&[]), "it is M.B if a Java producer wrote it, and M.A otherwise");
-    assert_eq!(["M", "M.A"].map(|it| schema.has_two_positions(it)), [false, true]);
+    assert_eq!(["M", "M.A"].map(|it| schema.has_ambiguous_message_index(it)), [false, true]);
 }

@@ -73,7 +73,7 @@ pub(crate) struct FlushedSegment {
 }
 
 impl FlushJob {
-    /// Runs the flush. Blocks. Pass the receipt to [`crate::PartitionLog::complete_flush`].
+    /// Runs the flush. Performs blocking I/O. Pass the receipt to [`crate::PartitionLog::complete_flush`].
     ///
     /// # Errors
     /// An error is fatal unless the disk was full ([`FlushError::is_full`]). The caller must then
@@ -245,7 +245,7 @@ pub struct CloseJob {
 }
 
 impl CloseJob {
-    /// Runs the final flush. Blocks. Pass the checkpoint to [`crate::LogDir::close`].
+    /// Runs the final flush. Performs blocking I/O. Pass the checkpoint to [`crate::LogDir::close`].
     ///
     /// # Errors
     /// Fails like [`FlushJob::run`], or if the log had already failed. The shutdown is then not

@@ -93,7 +93,7 @@ impl FileRange {
         self.next_offset
     }
 
-    /// Reads and verifies the batches, and returns the bytes that are left to send. Blocks.
+    /// Reads and verifies the batches, and returns the bytes that are left to send. Performs blocking I/O.
     ///
     /// # Errors
     /// Fails if the batches are corrupt or were truncated. The caller must then close the

@@ -99,7 +99,7 @@ impl FileRead {
         Ok(Vec::new())
     }
 
-    /// Reads complete batches and verifies each. Blocks.
+    /// Reads complete batches and verifies each. Performs blocking I/O.
     ///
     /// # Errors
     /// See [`ReadError`].
@@ -201,7 +201,7 @@ pub(crate) struct SearchSegment {
 }
 
 impl TimestampSearch {
-    /// Returns the matching record, if any. Blocks. The caller must check that the client may see
+    /// Returns the matching record, if any. Performs blocking I/O. The caller must check that the client may see
     /// the offset, against the high watermark or the last stable offset.
     ///
     /// # Errors
@@ -355,7 +355,7 @@ impl AbortedSearch {
         self.indexes.iter().all(|(_, view)| view.is_in_memory())
     }
 
-    /// Returns the transactions in the order of their abort markers. Blocks.
+    /// Returns the transactions in the order of their abort markers. Performs blocking I/O.
     ///
     /// # Errors
     /// See [`ReadError`].

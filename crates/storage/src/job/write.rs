@@ -38,7 +38,7 @@ impl WriteJob {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Blocks. Does nothing if the job has run or was cancelled.
+    /// Performs blocking I/O. Does nothing if the job has run or was cancelled.
     pub fn run(&self) {
         let mut state = self.state();
         let Some(Append { open, position, buffers }) = state.pending.take() else { return };

@@ -11,7 +11,7 @@ use crate::repair::append_range;
 use crate::segment::name;
 
 impl PartitionLog {
-    /// Moves the files with offsets from `to` on into `aside`. The truncation must follow. Blocks.
+    /// Moves the files with offsets from `to` on into `aside`. The truncation must follow. Performs blocking I/O.
     ///
     /// The segment that the truncation shortens is replaced by a copy. Zero-copy responses in socket buffers still refer
     /// to the pages of the original, which therefore must not change.

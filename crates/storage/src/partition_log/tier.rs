@@ -257,7 +257,7 @@ impl PartitionLog {
         Some(NextUpload { segment: first + next.segment, ..next })
     }
 
-    /// Discards the local log and continues at the remote end offset. Blocks.
+    /// Discards the local log and continues at the remote end offset. Performs blocking I/O.
     ///
     /// The caller must first write [`Self::checkpoint_before_start_at`] for the new start offset,
     /// and must write the checkpoints again before appending.

@@ -47,7 +47,7 @@ impl PartitionLog {
     }
 
     /// Truncates the log to `to`, or to the start of the batch that contains `to`, and returns the
-    /// new log end offset. Blocks. The caller must first write
+    /// new log end offset. Performs blocking I/O. The caller must first write
     /// [`Self::checkpoint_before_truncation`] for `to`.
     ///
     /// # Errors
@@ -76,7 +76,7 @@ impl PartitionLog {
         }
     }
 
-    /// Deletes all records, and continues the log at `start`. Blocks.
+    /// Deletes all records, and continues the log at `start`. Performs blocking I/O.
     ///
     /// The caller must first write [`Self::checkpoint_before_start_at`], and must write the
     /// checkpoints again before appending. Otherwise, if older segments are still awaiting

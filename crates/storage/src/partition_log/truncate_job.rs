@@ -46,7 +46,7 @@ impl TruncateJob {
         Self { stray_dir: Some(stray_dir), ..self }
     }
 
-    /// Runs the truncation. Blocks.
+    /// Runs the truncation. Performs blocking I/O.
     pub fn run(self) -> TruncateOutcome {
         let Self { mut log, truncation, stray_dir } = self;
         let from = if let Truncation::To(offset) = truncation { offset } else { 0 };

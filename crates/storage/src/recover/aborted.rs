@@ -15,7 +15,7 @@ use super::producers::{LoadedProducers, for_each_header, load_producers};
 use crate::segment::index::{AbortedEntry, Entry, Index};
 use crate::segment::{Segment, name};
 
-/// Sets the abort entries of every segment. Blocks.
+/// Sets the abort entries of every segment. Performs blocking I/O.
 pub(super) fn restore(
     params: &LoadParams<'_>,
     listing: &DirListing,

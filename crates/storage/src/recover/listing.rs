@@ -25,7 +25,7 @@ pub(super) struct DirListing {
 
 impl DirListing {
     /// Lists the directory, completes interrupted swaps and deletes leftover files, whose names are
-    /// added to `removed`. Blocks.
+    /// added to `removed`. Performs blocking I/O.
     pub(super) fn list(disk: &dyn Disk, dir: &Path, removed: &mut Vec<String>) -> io::Result<Self> {
         let mut listing = Self {
             logs: Vec::new(),
@@ -77,7 +77,7 @@ impl DirListing {
 
     /// Deletes the segments that lie entirely below the log start offset. They remain after an
     /// interrupted deletion or reappear after a power loss, possibly with gaps between them.
-    /// Blocks.
+    /// Performs blocking I/O.
     pub(super) fn remove_below(
         &mut self,
         disk: &dyn Disk,
@@ -129,7 +129,7 @@ fn finish_swaps(disk: &dyn Disk, dir: &Path, entries: &[DirEntry]) -> io::Result
 }
 
 /// Deletes a segment's files. The log file is renamed first, so that an interruption leaves only
-/// leftover files and never a log without its indexes. Blocks.
+/// leftover files and never a log without its indexes. Performs blocking I/O.
 pub(crate) fn remove_segment(disk: &dyn Disk, dir: &Path, base: Offset) -> io::Result<()> {
     let log = name::file(dir, base, name::LOG);
     let deleted_path = name::file(dir, base, &format!("{}.{}", name::LOG, name::DELETED));
@@ -140,7 +140,7 @@ pub(crate) fn remove_segment(disk: &dyn Disk, dir: &Path, base: Offset) -> io::R
     ignore_not_found(disk.remove_file(&deleted_path))
 }
 
-/// Returns the offsets of the producer snapshots in a directory, in ascending order. Blocks.
+/// Returns the offsets of the producer snapshots in a directory, in ascending order. Performs blocking I/O.
 pub(crate) fn list_snapshots(disk: &dyn Disk, dir: &Path) -> io::Result<Vec<Offset>> {
     let entries = match disk.read_dir(dir) {
         Ok(entries) => entries,
@@ -158,7 +158,7 @@ pub(crate) fn list_snapshots(disk: &dyn Disk, dir: &Path) -> io::Result<Vec<Offs
     Ok(offsets)
 }
 
-/// Deletes the producer snapshots that are unusable or redundant. Blocks.
+/// Deletes the producer snapshots that are unusable or redundant. Performs blocking I/O.
 ///
 /// - Snapshots outside the segments' offset range are unusable. The batches between such a snapshot
 ///   and the first segment are unknown, so a producer's next batch would be rejected or mistaken
@@ -190,7 +190,7 @@ pub(crate) fn prune_snapshots(
     Ok(())
 }
 
-/// Deletes the producer snapshots whose offsets satisfy `is_stale`. Blocks.
+/// Deletes the producer snapshots whose offsets satisfy `is_stale`. Performs blocking I/O.
 pub(crate) fn remove_snapshots(
     disk: &dyn Disk,
     dir: &Path,

@@ -127,7 +127,7 @@ pub(crate) fn empty(
     }
 }
 
-/// Recovers the log in a partition directory. Blocks.
+/// Recovers the log in a partition directory. Performs blocking I/O.
 pub(crate) fn open(mut params: LoadParams<'_>) -> Result<(LoadedLog, RecoveryReport), OpenError> {
     let mut report = RecoveryReport::default();
     let io_error = |path: &Path, source: io::Error| OpenError::Io { path: path.to_owned(), source };

@@ -35,7 +35,7 @@ pub(crate) struct LoadedProducers {
 }
 
 /// Loads the newest valid snapshot in `snapshots`, skipping corrupt ones, and replays the batches
-/// after it. Blocks.
+/// after it. Performs blocking I/O.
 pub(crate) fn load_producers(
     disk: &dyn Disk,
     dir: &Path,

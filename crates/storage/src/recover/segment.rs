@@ -51,7 +51,7 @@ impl TrustedIndexes {
 }
 
 /// Opens the segment with the base offset `base` and the file size `len`. Data below
-/// `flushed_offset` was flushed. Blocks.
+/// `flushed_offset` was flushed. Performs blocking I/O.
 pub(super) fn open(
     params: &LoadParams<'_>,
     listing: &DirListing,

@@ -282,7 +282,7 @@ impl PendingWrite {
         self.position == 0 && self.bytes.is_empty()
     }
 
-    /// Applies the write to `file`. Blocks.
+    /// Applies the write to `file`. Performs blocking I/O.
     pub(crate) fn write(&self, file: &dyn File) -> io::Result<()> {
         if self.truncate_first {
             file.set_len(self.position)?;
@@ -299,7 +299,7 @@ pub(crate) struct IndexView<T> {
 }
 
 impl<T: Entry> IndexView<T> {
-    /// Returns the last entry whose key is at most `key`. Blocks.
+    /// Returns the last entry whose key is at most `key`. Performs blocking I/O.
     pub(crate) fn floor(&self, disk: &dyn Disk, path: &Path, key: i64) -> io::Result<Option<T>> {
         if let Some(found) = floor(&self.cached, key) {
             return Ok(Some(found));
@@ -331,7 +331,7 @@ impl<T: Entry> IndexView<T> {
         self.file_entries == 0
     }
 
-    /// Visits the entries with a key of at least `key` until `is_last` holds, and returns whether it did. Blocks.
+    /// Visits the entries with a key of at least `key` until `is_last` holds, and returns whether it did. Performs blocking I/O.
     pub(crate) fn scan_from(
         &self,
         disk: &dyn Disk,
@@ -362,7 +362,7 @@ impl<T: Entry> IndexView<T> {
         Ok(self.cached.iter().copied().filter(|entry| entry.key() >= key).any(is_last))
     }
 
-    /// Returns all entries. Blocks.
+    /// Returns all entries. Performs blocking I/O.
     pub(crate) fn read_entries(&self, disk: &dyn Disk, path: &Path) -> io::Result<Vec<T>> {
         let mut entries = Vec::with_capacity(self.file_entries + self.cached.len());
         if self.file_entries > 0 {

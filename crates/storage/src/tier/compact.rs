@@ -68,7 +68,7 @@ impl RemoteCompaction {
         self.plan
     }
 
-    /// Writes downloaded bytes of a segment to its temporary file at `position`. Blocks.
+    /// Writes downloaded bytes of a segment to its temporary file at `position`. Performs blocking I/O.
     ///
     /// # Errors
     /// Fails if the file cannot be written, for example because the disk is full.
@@ -90,7 +90,7 @@ impl RemoteCompaction {
     }
 
     /// Adds the keys of a downloaded segment to the offset map, and returns whether all of them
-    /// fit. If not, the pass ends before the first offset that did not fit. Blocks.
+    /// fit. If not, the pass ends before the first offset that did not fit. Performs blocking I/O.
     ///
     /// # Errors
     /// See [`CompactError`].
@@ -118,7 +118,7 @@ impl RemoteCompaction {
     }
 
     /// Rewrites a group of downloaded segments into one, and returns the job that uploads it.
-    /// `epochs` come from the manifest. Blocks.
+    /// `epochs` come from the manifest. Performs blocking I/O.
     ///
     /// # Errors
     /// See [`CompactError`].
@@ -161,7 +161,7 @@ impl RemoteCompaction {
         Ok(job.with_state(last.producer_snapshot(), aborted))
     }
 
-    /// Deletes the temporary files of the segments with these base offsets. Blocks.
+    /// Deletes the temporary files of the segments with these base offsets. Performs blocking I/O.
     pub fn remove_temp_files(&self, bases: impl IntoIterator<Item = Offset>) {
         for base in bases {
             for path in [EXTENSIONS.input, EXTENSIONS.output]

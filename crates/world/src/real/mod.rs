@@ -31,7 +31,7 @@ pub use clock::RealClock;
 pub use disk::RealDisk;
 pub use net::RealNet;
 pub use rng::RealRng;
-pub use tasks::{POOL_QUEUE_MAX, POOL_THREADS_MAX, RealTasks};
+pub use tasks::{POOL_QUEUE_MAX, POOL_THREADS_MIN, RealTasks};
 
 /// The options of a real world. [`Default`] suits a dedicated machine.
 #[derive(Clone, Debug)]

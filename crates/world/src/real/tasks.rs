@@ -1,5 +1,5 @@
-//! Real threads: one per shard, and a few per pool. A pool starts its threads on demand, so an idle
-//! process has none.
+//! Real threads: one per shard, and the thread pools. A pool starts its threads on demand and keeps
+//! them until shutdown.
 
 use std::any::Any;
 use std::collections::VecDeque;
@@ -11,8 +11,8 @@ use super::platform;
 use crate::clock::LocalFuture;
 use crate::tasks::{Pool, ResourceUsage, ShardHandle, Tasks};
 
-/// Threads of one pool, on a machine with up to this many cores.
-pub const POOL_THREADS_MAX: usize = 4;
+/// The lowest thread limit of a pool. Machines with more cores get one thread per core.
+pub const POOL_THREADS_MIN: usize = 4;
 
 /// The capacity of a pool's queue. When it is full, the submitter runs the work itself, which
 /// applies backpressure without dropping work.
@@ -28,13 +28,13 @@ pub struct RealTasks {
 impl RealTasks {
     /// Creates the pools for a machine with `cores` cores, counted as at least one.
     pub fn new(cores: usize) -> Self {
-        let threads = cores.max(POOL_THREADS_MAX);
+        let threads = cores.max(POOL_THREADS_MIN);
         let pools = [
             // Flushes wait for the disk, which merges those that arrive together.
             ThreadPool::new("flush", 4 * threads, || {}),
             ThreadPool::new("read", threads, || {}),
             ThreadPool::new("files", threads, || {}),
-            ThreadPool::new("clean", POOL_THREADS_MAX, platform::lower_thread_priority),
+            ThreadPool::new("clean", POOL_THREADS_MIN, platform::lower_thread_priority),
             ThreadPool::new("write", threads, || {}),
             ThreadPool::new("schemas", threads, || {}),
             ThreadPool::new("codecs", threads, || {}),
@@ -251,7 +251,7 @@ mod tests {
     #[test]
     fn pool_keeps_working_after_a_panic() {
         let tasks = RealTasks::new(1);
-        for _ in 0..2 * POOL_THREADS_MAX {
+        for _ in 0..2 * POOL_THREADS_MIN {
             tasks.run(Pool::Read, Box::new(|| panic!("on purpose")));
         }
         let runtime = tokio::runtime::Builder::new_current_thread().build().unwrap();
@@ -263,13 +263,13 @@ mod tests {
         let tasks = RealTasks::new(1);
         let (gate_tx, gate) = mpsc::channel::<()>();
         let gate = Arc::new(Mutex::new(gate));
-        for _ in 0..POOL_THREADS_MAX {
+        for _ in 0..POOL_THREADS_MIN {
             let gate = Arc::clone(&gate);
             // Each job blocks until `gate_tx` is dropped.
             tasks.run(Pool::Files, Box::new(move || assert!(locked(&gate).recv().is_err())));
         }
         let (thread_id_tx, thread_id_rx) = mpsc::channel();
-        for _ in 0..POOL_QUEUE_MAX + POOL_THREADS_MAX + 1 {
+        for _ in 0..POOL_QUEUE_MAX + POOL_THREADS_MIN + 1 {
             let thread_id_tx = thread_id_tx.clone();
             tasks.run(
                 Pool::Files,
@@ -282,6 +282,6 @@ mod tests {
         drop(gate_tx);
         drop(tasks);
         drop(thread_id_tx);
-        assert_eq!(thread_id_rx.into_iter().count(), POOL_QUEUE_MAX + POOL_THREADS_MAX);
+        assert_eq!(thread_id_rx.into_iter().count(), POOL_QUEUE_MAX + POOL_THREADS_MIN);
     }
 }

@@ -1,4 +1,4 @@
-//! The Services, Ingresses and TLSRoutes of an external listener: one for the bootstrap and one per broker. Pure.
+//! The Services, Ingresses and TLSRoutes of an external listener: one for the bootstrap and one per broker. Performs no I/O.
 
 use crds::cluster::{Listener, ListenerType};
 use serde_json::{Value, json};

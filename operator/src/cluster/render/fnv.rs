@@ -1,4 +1,4 @@
-//! A hash function whose output is stable across compiler and library versions. Pure.
+//! A hash function whose output is stable across compiler and library versions. Performs no I/O.
 
 use std::fmt;
 

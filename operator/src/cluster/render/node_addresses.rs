@@ -1,4 +1,4 @@
-//! How a pod learns the node addresses that `nodeAddressTypes` selects. Pure.
+//! How a pod learns the node addresses that `nodeAddressTypes` selects. Performs no I/O.
 
 use crds::cluster::Listener;
 use serde_json::{Value, json};

@@ -1,4 +1,4 @@
-//! Derives a Cluster's nodes from its spec. Pure.
+//! Derives a Cluster's nodes from its spec. Performs no I/O.
 
 use std::ops::Range;
 

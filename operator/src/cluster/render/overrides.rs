@@ -1,4 +1,4 @@
-//! Adds the user's containers, volumes, variables and metadata to generated pods and claims. Pure.
+//! Adds the user's containers, volumes, variables and metadata to generated pods and claims. Performs no I/O.
 
 use crds::ClusterSpec;
 use crds::template::Template;

@@ -1,4 +1,4 @@
-//! Renders the PodDisruptionBudget and the NetworkPolicy. Pure.
+//! Renders the PodDisruptionBudget and the NetworkPolicy. Performs no I/O.
 
 use crds::registry::REGISTRY_PORT;
 use serde_json::{Value, json};

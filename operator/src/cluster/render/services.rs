@@ -1,4 +1,4 @@
-//! Renders the Services and the connection ConfigMap. Pure.
+//! Renders the Services and the connection ConfigMap. Performs no I/O.
 
 use std::collections::BTreeMap;
 

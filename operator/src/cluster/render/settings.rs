@@ -1,4 +1,4 @@
-//! Renders the properties file of each node. Pure.
+//! Renders the properties file of each node. Performs no I/O.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;

@@ -1,4 +1,4 @@
-//! Renders the StatefulSets, with their pod and volume claim templates. Pure.
+//! Renders the StatefulSets, with their pod and volume claim templates. Performs no I/O.
 //!
 //! A StatefulSet only creates pods (`docs/internals/operator.md`). It never restarts them
 //! (`OnDelete`), starts them in parallel, and always retains their volumes.
@@ -28,7 +28,7 @@ const CONFIG_DIR: &str = "/etc/klamm";
 const STARTUP_FAILURE_THRESHOLD: i32 = 3600;
 /// How many seconds before the end of its grace period a stopping broker gives up waiting for the
 /// lease and the restart check.
-const SHUTDOWN_RESERVE_S: i64 = 20;
+const SHUTDOWN_MARGIN_SECONDS: i64 = 20;
 
 pub(super) fn render(ctx: &RenderContext<'_>) -> Vec<Value> {
     let mut sets: BTreeMap<String, Vec<&Node>> = BTreeMap::new();
@@ -145,8 +145,9 @@ fn pod_template(
         add("topologySpreadConstraints", json!([topology_spread(ctx, rack)]));
     }
     let storage = ctx.cluster.spec.tiered_storage.as_ref();
-    let identity = storage.and_then(|it| it.credentials.as_ref()?.service_account_name.as_ref());
-    if let Some(account) = identity {
+    let service_account =
+        storage.and_then(|it| it.credentials.as_ref()?.service_account_name.as_ref());
+    if let Some(account) = service_account {
         add("serviceAccountName", json!(account));
     }
     if let Some(class) = &template.priority_class_name {
@@ -304,7 +305,7 @@ fn container(ctx: &RenderContext<'_>, template: &Template, roles: PoolRoles) -> 
         })
     };
     let grace = template.termination_grace_period_seconds;
-    let wait_ms = (grace - SHUTDOWN_RESERVE_S).max(grace / 2) * 1000;
+    let wait_ms = (grace - SHUTDOWN_MARGIN_SECONDS).max(grace / 2) * 1000;
     json!({
         "name": "broker",
         "image": image,

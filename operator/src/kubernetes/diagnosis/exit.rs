@@ -1,4 +1,4 @@
-//! The cause of a broker's crash loop, from the last lines of its log. Pure.
+//! The cause of a broker's crash loop, from the last lines of its log. Performs no I/O.
 
 use crate::platform::BrokerFailure;
 

@@ -215,7 +215,7 @@ impl Membership<Consumer> {
             let patterns = others.filter_map(|(_, it)| pattern_of(&it.metadata)).chain([pattern]);
             if BTreeSet::from_iter(patterns).len() > MAX_PATTERNS {
                 let message = format!("a group may use at most {MAX_PATTERNS} different patterns");
-                return Err(GroupError::InvalidRegularExpression.because(message));
+                return Err(GroupError::InvalidRegularExpression.with_message(message));
             }
         }
         let members = step.cluster.settings().groups.consumer_max_size;

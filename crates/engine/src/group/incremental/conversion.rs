@@ -22,7 +22,7 @@ use crate::group::{GroupError, GroupState, GroupType, JoinReply};
 
 fn not_convertible(cause: &str) -> HeartbeatError {
     GroupError::GroupIdNotFound
-        .because(format!("cannot convert the classic group while it has members: {cause}"))
+        .with_message(format!("cannot convert the classic group while it has members: {cause}"))
 }
 
 impl Group {
@@ -41,7 +41,7 @@ impl Group {
                     "the id belongs to a {} group; hint: stop all of its members first",
                     group.kind().name()
                 );
-                return Err(GroupError::GroupIdNotFound.because(message));
+                return Err(GroupError::GroupIdNotFound.with_message(message));
             }
         };
         if let Self::Classic(group) = self {
@@ -50,7 +50,7 @@ impl Group {
                 .push(GroupRecord::Encoded(GroupRecord::group_tombstone(self.id()).encode()));
         }
         step.records.extend(self.tombstones());
-        let header = self.header_mut().take_durable();
+        let header = self.header_mut().take_persistent_state();
         *self = match members {
             Some(membership) => Self::Consumer(Box::new(IncrementalGroup { header, membership })),
             None => Self::new(kind, header),
@@ -79,7 +79,7 @@ impl Group {
 
     /// Converts a consumer group whose members are all classic. It waits until they have reconciled, so that they share
     /// a generation and the stored assignment is complete.
-    pub(in crate::group) fn downgrade_if_due(&mut self, step: &mut StepContext<'_>) {
+    pub(in crate::group) fn maybe_downgrade(&mut self, step: &mut StepContext<'_>) {
         let Self::Consumer(consumer) = self else { return };
         let group = &consumer.membership;
         let is_due = step.cluster.settings().groups.migration_policy.downgrade
@@ -93,7 +93,8 @@ impl Group {
             GroupRecord::Group { group: Arc::clone(&group.id), value: Some(snapshot.clone()) };
         if record.fits(step.config) {
             step.records.extend(consumer.tombstones().into_iter().chain([record]));
-            let mut classic = ClassicGroup::restore(consumer.header.take_durable(), snapshot);
+            let mut classic =
+                ClassicGroup::restore(consumer.header.take_persistent_state(), snapshot);
             classic.start_timers(step);
             // The leader learns its role only from a join.
             classic.prepare_rebalance(step);

@@ -61,7 +61,7 @@ pub struct HeartbeatError {
 impl HeartbeatError {
     pub(super) fn out_of_memory() -> Self {
         GroupError::CoordinatorNotAvailable
-            .because("the broker's memory for group members is used up")
+            .with_message("the broker's memory for group members is used up")
     }
 }
 
@@ -72,7 +72,7 @@ impl From<GroupError> for HeartbeatError {
 }
 
 impl GroupError {
-    pub(in crate::group) fn because(self, message: impl Into<String>) -> HeartbeatError {
+    pub(in crate::group) fn with_message(self, message: impl Into<String>) -> HeartbeatError {
         let mut message = message.into();
         // It may quote the request, and must fit the response.
         message.truncate(message.floor_char_boundary(1024));
@@ -81,7 +81,7 @@ impl GroupError {
 }
 
 fn require(condition: bool, message: &str) -> Result<(), HeartbeatError> {
-    if condition { Ok(()) } else { Err(GroupError::InvalidRequest.because(message)) }
+    if condition { Ok(()) } else { Err(GroupError::InvalidRequest.with_message(message)) }
 }
 
 /// The fields that both requests have.
@@ -111,7 +111,7 @@ impl Header<'_> {
             // librdkafka can send a partial heartbeat right after leaving. This error makes it send a full one.
             JOIN_EPOCH if self.rebalance_timeout_ms < 0 && self.owned.is_none() => {
                 Err(GroupError::UnknownMemberId
-                    .because("a joining member must send a full heartbeat"))
+                    .with_message("a joining member must send a full heartbeat"))
             }
             JOIN_EPOCH => {
                 require(
@@ -194,7 +194,9 @@ impl Groups {
                 .topology
                 .as_ref()
                 .map(|it| Topology::from_request(it, self.config.max_batch_bytes));
-            parsed.transpose().map_err(|cause| GroupError::StreamsInvalidTopology.because(cause))
+            parsed
+                .transpose()
+                .map_err(|cause| GroupError::StreamsInvalidTopology.with_message(cause))
         });
         match topology {
             Err(error) => (Err(error), StepOutput::default()),
@@ -225,7 +227,7 @@ impl Groups {
             Some(name) if !enabled().any(|it| *name == it) => {
                 let supported = enabled().collect::<Vec<_>>().join(", ");
                 Err(GroupError::UnsupportedAssignor
-                    .because(format!("unsupported assignor {name:?}; supported: {supported}")))
+                    .with_message(format!("unsupported assignor {name:?}; supported: {supported}")))
             }
             _ => Ok(()),
         }
@@ -238,17 +240,17 @@ impl Groups {
         if self.cluster.image().feature(feature).is_none() {
             let message =
                 format!("the feature {feature} is disabled; hint: run `klamm cluster finalize`");
-            return Err(GroupError::UnsupportedVersion.because(message));
+            return Err(GroupError::UnsupportedVersion.with_message(message));
         }
         if !list(&self.cluster.settings().groups.protocols).any(|it| it == name) {
             let message = format!("group.coordinator.rebalance.protocols does not include {name}");
-            return Err(GroupError::UnsupportedVersion.because(message));
+            return Err(GroupError::UnsupportedVersion.with_message(message));
         }
         header.check()?;
         if self.groups.get(header.group_id).is_some_and(|it| it.kind() == header.kind) {
             Ok(())
         } else if self.is_share_group(header.group_id) {
-            Err(GroupError::GroupIdNotFound.because("the id belongs to a share group"))
+            Err(GroupError::GroupIdNotFound.with_message("the id belongs to a share group"))
         } else if header.epoch != JOIN_EPOCH {
             // The group was deleted or converted after this member's session expired. This error makes it rejoin.
             Err(GroupError::UnknownMemberId.into())

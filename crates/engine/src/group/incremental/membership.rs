@@ -261,8 +261,10 @@ impl<P: Stored> Membership<P> {
         }
         let encoded = metadata.to_bytes(0).ok().filter(|it| it.len() <= capacity.record_bytes);
         let encoded = encoded.ok_or_else(|| {
-            GroupError::InvalidRequest
-                .because(format!("the member's metadata exceeds {} bytes", capacity.record_bytes))
+            GroupError::InvalidRequest.with_message(format!(
+                "the member's metadata exceeds {} bytes",
+                capacity.record_bytes
+            ))
         })?;
         let growth = self
             .size_of(id, metadata, encoded.len())
@@ -270,12 +272,12 @@ impl<P: Stored> Membership<P> {
         if existing.is_none() && self.members.len() >= capacity.members as usize {
             let message =
                 format!("the group has reached its limit of {} members", capacity.members);
-            return Err(GroupError::GroupMaxSizeReached.because(message));
+            return Err(GroupError::GroupMaxSizeReached.with_message(message));
         }
         if growth > 0 && self.member_bytes + growth > MAX_GROUP_BYTES {
             let message =
                 format!("the group's members would use more than {MAX_GROUP_BYTES} bytes");
-            return Err(GroupError::GroupMaxSizeReached.because(message));
+            return Err(GroupError::GroupMaxSizeReached.with_message(message));
         }
         if growth > capacity.available_bytes {
             return Err(HeartbeatError::out_of_memory());

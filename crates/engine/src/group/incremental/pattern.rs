@@ -35,7 +35,7 @@ impl Pattern {
     pub(super) fn new(pattern: &str) -> Result<Self, HeartbeatError> {
         let invalid = |cause: String| {
             GroupError::InvalidRegularExpression
-                .because(format!("invalid subscription pattern: {cause}"))
+                .with_message(format!("invalid subscription pattern: {cause}"))
         };
         if pattern.len() > MAX_PATTERN_BYTES {
             return Err(invalid(format!("it is longer than {MAX_PATTERN_BYTES} bytes")));

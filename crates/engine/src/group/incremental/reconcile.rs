@@ -41,7 +41,7 @@ impl<P: Stored> Membership<P> {
                 member.current.epoch == STATIC_LEAVE_EPOCH || P::is_classic(&member.metadata);
             if !is_released || self.members.contains_key(&sender.id) {
                 return Err(GroupError::UnreleasedInstanceId
-                    .because("another member uses this instance id"));
+                    .with_message("another member uses this instance id"));
             }
             return Ok(holder);
         }
@@ -55,7 +55,7 @@ impl<P: Stored> Membership<P> {
                 .is_none_or(|owned| owned.iter().all(|it| current.assignment_epoch(it).is_some()));
         if sender.epoch != current.epoch && !is_retry {
             let message = format!("the member's epoch is {}, not {}", current.epoch, sender.epoch);
-            return Err(GroupError::FencedMemberEpoch.because(message));
+            return Err(GroupError::FencedMemberEpoch.with_message(message));
         }
         Ok(Arc::clone(&sender.id))
     }

@@ -201,7 +201,7 @@ impl Groups {
         let group = self.group_mut(&id);
         let before = group.member_bytes();
         if group.kind() != protocol && group.as_share().is_none() {
-            let mut header = group.header_mut().take_durable();
+            let mut header = group.header_mut().take_persistent_state();
             header.generation = 0;
             *group = Group::new(protocol, header);
         }

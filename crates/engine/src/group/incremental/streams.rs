@@ -236,7 +236,7 @@ impl Membership<Streams> {
             } else {
                 GroupError::StreamsInvalidTopologyEpoch
             };
-            return Err(error.because(
+            return Err(error.with_message(
                 "the topology differs from the group's; hint: stop all members before changing it",
             ));
         }

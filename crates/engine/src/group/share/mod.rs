@@ -267,7 +267,8 @@ impl Groups {
             self.mutate_group(id, now, |group, step| {
                 // A replay can find an empty group of another type, whose records have been deleted but not compacted.
                 if group.as_share().is_none() {
-                    *group = Group::new(GroupType::Share, group.header_mut().take_durable());
+                    *group =
+                        Group::new(GroupType::Share, group.header_mut().take_persistent_state());
                 }
                 let Group::Share(group) = group else { unreachable!("the group was converted") };
                 step.records = std::mem::take(records);

@@ -42,15 +42,15 @@ pub mod response {
         /// In every version.
         pub is_running: bool,
         /// In every version; may be null.
-        pub hold: Option<Str>,
+        pub paused_reason: Option<Str>,
         /// In every version.
-        pub moving: i32,
+        pub active_reassignments: i32,
         /// In every version.
         pub moves: Vec<PlannedMove>,
         /// In every version.
         pub leaders: Vec<PlannedLeader>,
         /// In every version.
-        pub brokers: Vec<BrokerShare>,
+        pub brokers: Vec<BrokerLoad>,
         /// Tagged fields that this build does not know.
         pub unknown: TaggedFields,
     }
@@ -61,11 +61,11 @@ pub mod response {
                 error_code: r.i16()?,
                 error_message: r.str_opt(true)?,
                 is_running: r.bool()?,
-                hold: r.str_opt(true)?,
-                moving: r.i32()?,
+                paused_reason: r.str_opt(true)?,
+                active_reassignments: r.i32()?,
                 moves: r.array(true, 22, |r| PlannedMove::read(r, v))?,
                 leaders: r.array(true, 14, |r| PlannedLeader::read(r, v))?,
-                brokers: r.array(true, 37, |r| BrokerShare::read(r, v))?,
+                brokers: r.array(true, 37, |r| BrokerLoad::read(r, v))?,
                 unknown: r.tags(true)?,
             })
         }
@@ -74,8 +74,8 @@ pub mod response {
             w.i16(self.error_code);
             w.str_opt(true, self.error_message.as_ref())?;
             w.bool(self.is_running);
-            w.str_opt(true, self.hold.as_ref())?;
-            w.i32(self.moving);
+            w.str_opt(true, self.paused_reason.as_ref())?;
+            w.i32(self.active_reassignments);
             w.array(true, &self.moves, |w, x| x.write(w, v))?;
             w.array(true, &self.leaders, |w, x| x.write(w, v))?;
             w.array(true, &self.brokers, |w, x| x.write(w, v))?;
@@ -157,37 +157,37 @@ pub mod response {
         }
     }
 
-    /// `BrokerShare` of [`BalanceClusterResponse`].
+    /// `BrokerLoad` of [`BalanceClusterResponse`].
     #[derive(Clone, Debug, Default, PartialEq)]
-    pub struct BrokerShare {
+    pub struct BrokerLoad {
         /// In every version.
         pub broker_id: i32,
         /// In every version.
         pub replicas: i32,
         /// In every version.
-        pub replicas_then: i32,
+        pub planned_replicas: i32,
         /// In every version.
         pub bytes: i64,
         /// In every version.
-        pub bytes_then: i64,
+        pub planned_bytes: i64,
         /// In every version.
         pub preferred: i32,
         /// In every version.
-        pub preferred_then: i32,
+        pub planned_preferred: i32,
         /// Tagged fields that this build does not know.
         pub unknown: TaggedFields,
     }
 
-    impl BrokerShare {
+    impl BrokerLoad {
         fn read(r: &mut Reader, _v: i16) -> Result<Self, DecodeError> {
             Ok(Self {
                 broker_id: r.i32()?,
                 replicas: r.i32()?,
-                replicas_then: r.i32()?,
+                planned_replicas: r.i32()?,
                 bytes: r.i64()?,
-                bytes_then: r.i64()?,
+                planned_bytes: r.i64()?,
                 preferred: r.i32()?,
-                preferred_then: r.i32()?,
+                planned_preferred: r.i32()?,
                 unknown: r.tags(true)?,
             })
         }
@@ -195,12 +195,12 @@ pub mod response {
         fn write(&self, w: &mut Writer, v: i16) -> Result<(), EncodeError> {
             w.i32(self.broker_id);
             w.i32(self.replicas);
-            w.i32(self.replicas_then);
+            w.i32(self.planned_replicas);
             w.i64(self.bytes);
-            w.i64(self.bytes_then);
+            w.i64(self.planned_bytes);
             w.i32(self.preferred);
-            w.i32(self.preferred_then);
-            w.tags(true, &self.unknown, "BrokerShare", v)
+            w.i32(self.planned_preferred);
+            w.tags(true, &self.unknown, "BrokerLoad", v)
         }
     }
 

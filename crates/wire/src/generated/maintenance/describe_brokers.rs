@@ -91,7 +91,7 @@ pub mod response {
         /// In every version.
         pub is_drained: bool,
         /// In every version.
-        pub obstacles: Vec<Str>,
+        pub drain_blockers: Vec<Str>,
         /// In every version.
         pub leaders: i32,
         /// In every version.
@@ -105,7 +105,7 @@ pub mod response {
         /// Since version 1; default `-1`; dropped where absent.
         pub storage_limit: i64,
         /// In every version; tag 0; default `-1`.
-        pub behind: i32,
+        pub lagging: i32,
         /// In every version.
         pub features: Vec<SupportedFeature>,
         /// Tagged fields that this build does not know.
@@ -127,14 +127,14 @@ pub mod response {
                 is_controller: false,
                 drain: 0,
                 is_drained: false,
-                obstacles: Vec::new(),
+                drain_blockers: Vec::new(),
                 leaders: 0,
                 replicas: 0,
                 in_sync: 0,
                 preferred: 0,
                 preferred_led: 0,
                 storage_limit: -1,
-                behind: -1,
+                lagging: -1,
                 features: Vec::new(),
                 unknown: TaggedFields::EMPTY,
             }
@@ -156,14 +156,14 @@ pub mod response {
                 is_controller: r.bool()?,
                 drain: r.i8()?,
                 is_drained: r.bool()?,
-                obstacles: r.array(true, 1, |r| r.str(true))?,
+                drain_blockers: r.array(true, 1, |r| r.str(true))?,
                 leaders: r.i32()?,
                 replicas: r.i32()?,
                 in_sync: r.i32()?,
                 preferred: r.i32()?,
                 preferred_led: r.i32()?,
                 storage_limit: if v >= 1 { r.i64()? } else { -1 },
-                behind: -1,
+                lagging: -1,
                 features: r.array(true, 6, |r| SupportedFeature::read(r, v))?,
                 unknown: TaggedFields::EMPTY,
             };
@@ -172,7 +172,7 @@ pub mod response {
                 match tag {
                     0 => {
                         let r = &mut field;
-                        this.behind = r.i32()?;
+                        this.lagging = r.i32()?;
                         r.finish()?;
                     }
                     _ => this.unknown.push(tag, field.take_rest()),
@@ -194,7 +194,7 @@ pub mod response {
             w.bool(self.is_controller);
             w.i8(self.drain);
             w.bool(self.is_drained);
-            w.array(true, &self.obstacles, |w, x| w.str(true, x))?;
+            w.array(true, &self.drain_blockers, |w, x| w.str(true, x))?;
             w.i32(self.leaders);
             w.i32(self.replicas);
             w.i32(self.in_sync);
@@ -204,12 +204,12 @@ pub mod response {
                 w.i64(self.storage_limit);
             }
             w.array(true, &self.features, |w, x| x.write(w, v))?;
-            let tag_0 = self.behind != -1;
+            let tag_0 = self.lagging != -1;
             let mut unknown = self.unknown.as_slice();
             w.tag_count(usize::from(tag_0), &self.unknown)?;
             if tag_0 {
                 w.tag(&mut unknown, 0, |w| {
-                    w.i32(self.behind);
+                    w.i32(self.lagging);
                     Ok(())
                 })?;
             }

@@ -55,7 +55,7 @@ pub mod response {
         /// In every version; may be null.
         pub error_message: Option<Str>,
         /// In every version.
-        pub refusal: i8,
+        pub rejection: i8,
         /// In every version; default `-1`.
         pub broker_id: i32,
         /// In every version.
@@ -65,7 +65,7 @@ pub mod response {
         /// In every version.
         pub remaining_ms: i64,
         /// In every version.
-        pub everybody_stops: bool,
+        pub all_brokers_stopping: bool,
         /// Tagged fields that this build does not know.
         pub unknown: TaggedFields,
     }
@@ -75,12 +75,12 @@ pub mod response {
             Self {
                 error_code: 0,
                 error_message: None,
-                refusal: 0,
+                rejection: 0,
                 broker_id: -1,
                 holder: Str::EMPTY,
                 ttl_ms: 0,
                 remaining_ms: 0,
-                everybody_stops: false,
+                all_brokers_stopping: false,
                 unknown: TaggedFields::EMPTY,
             }
         }
@@ -91,12 +91,12 @@ pub mod response {
             Ok(Self {
                 error_code: r.i16()?,
                 error_message: r.str_opt(true)?,
-                refusal: r.i8()?,
+                rejection: r.i8()?,
                 broker_id: r.i32()?,
                 holder: r.str(true)?,
                 ttl_ms: r.i64()?,
                 remaining_ms: r.i64()?,
-                everybody_stops: r.bool()?,
+                all_brokers_stopping: r.bool()?,
                 unknown: r.tags(true)?,
             })
         }
@@ -104,12 +104,12 @@ pub mod response {
         fn write(&self, w: &mut Writer, v: i16) -> Result<(), EncodeError> {
             w.i16(self.error_code);
             w.str_opt(true, self.error_message.as_ref())?;
-            w.i8(self.refusal);
+            w.i8(self.rejection);
             w.i32(self.broker_id);
             w.str(true, &self.holder)?;
             w.i64(self.ttl_ms);
             w.i64(self.remaining_ms);
-            w.bool(self.everybody_stops);
+            w.bool(self.all_brokers_stopping);
             w.tags(true, &self.unknown, "DisruptionLeaseResponse", v)
         }
     }

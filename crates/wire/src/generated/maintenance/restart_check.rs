@@ -42,7 +42,7 @@ pub mod response {
         /// In every version.
         pub is_ok: bool,
         /// In every version.
-        pub harms: Vec<Harm>,
+        pub impacts: Vec<RestartImpact>,
         /// Tagged fields that this build does not know.
         pub unknown: TaggedFields,
     }
@@ -53,7 +53,7 @@ pub mod response {
                 error_code: r.i16()?,
                 error_message: r.str_opt(true)?,
                 is_ok: r.bool()?,
-                harms: r.array(true, 4, |r| Harm::read(r, v))?,
+                impacts: r.array(true, 4, |r| RestartImpact::read(r, v))?,
                 unknown: r.tags(true)?,
             })
         }
@@ -62,30 +62,30 @@ pub mod response {
             w.i16(self.error_code);
             w.str_opt(true, self.error_message.as_ref())?;
             w.bool(self.is_ok);
-            w.array(true, &self.harms, |w, x| x.write(w, v))?;
+            w.array(true, &self.impacts, |w, x| x.write(w, v))?;
             w.tags(true, &self.unknown, "RestartCheckResponse", v)
         }
     }
 
-    /// `Harm` of [`RestartCheckResponse`].
+    /// `RestartImpact` of [`RestartCheckResponse`].
     #[derive(Clone, Debug, Default, PartialEq)]
-    pub struct Harm {
+    pub struct RestartImpact {
         /// In every version.
         pub kind: i8,
         /// In every version.
         pub is_accepted: bool,
         /// In every version.
-        pub topics: Vec<HarmedTopic>,
+        pub topics: Vec<AffectedTopic>,
         /// Tagged fields that this build does not know.
         pub unknown: TaggedFields,
     }
 
-    impl Harm {
+    impl RestartImpact {
         fn read(r: &mut Reader, v: i16) -> Result<Self, DecodeError> {
             Ok(Self {
                 kind: r.i8()?,
                 is_accepted: r.bool()?,
-                topics: r.array(true, 3, |r| HarmedTopic::read(r, v))?,
+                topics: r.array(true, 3, |r| AffectedTopic::read(r, v))?,
                 unknown: r.tags(true)?,
             })
         }
@@ -94,13 +94,13 @@ pub mod response {
             w.i8(self.kind);
             w.bool(self.is_accepted);
             w.array(true, &self.topics, |w, x| x.write(w, v))?;
-            w.tags(true, &self.unknown, "Harm", v)
+            w.tags(true, &self.unknown, "RestartImpact", v)
         }
     }
 
-    /// `HarmedTopic` of [`RestartCheckResponse`].
+    /// `AffectedTopic` of [`RestartCheckResponse`].
     #[derive(Clone, Debug, Default, PartialEq)]
-    pub struct HarmedTopic {
+    pub struct AffectedTopic {
         /// In every version.
         pub name: Str,
         /// In every version.
@@ -109,7 +109,7 @@ pub mod response {
         pub unknown: TaggedFields,
     }
 
-    impl HarmedTopic {
+    impl AffectedTopic {
         fn read(r: &mut Reader, _v: i16) -> Result<Self, DecodeError> {
             Ok(Self {
                 name: r.str(true)?,
@@ -121,7 +121,7 @@ pub mod response {
         fn write(&self, w: &mut Writer, v: i16) -> Result<(), EncodeError> {
             w.str(true, &self.name)?;
             w.plain(true, &self.partitions, Writer::i32)?;
-            w.tags(true, &self.unknown, "HarmedTopic", v)
+            w.tags(true, &self.unknown, "AffectedTopic", v)
         }
     }
 

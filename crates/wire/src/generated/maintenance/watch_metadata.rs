@@ -43,7 +43,7 @@ pub mod response {
         /// In every version.
         pub version: i64,
         /// In every version.
-        pub is_whole: bool,
+        pub needs_full_resync: bool,
         /// In every version.
         pub changed: Vec<ChangedResource>,
         /// Tagged fields that this build does not know.
@@ -55,7 +55,7 @@ pub mod response {
             Ok(Self {
                 error_code: r.i16()?,
                 version: r.i64()?,
-                is_whole: r.bool()?,
+                needs_full_resync: r.bool()?,
                 changed: r.array(true, 19, |r| ChangedResource::read(r, v))?,
                 unknown: r.tags(true)?,
             })
@@ -64,7 +64,7 @@ pub mod response {
         fn write(&self, w: &mut Writer, v: i16) -> Result<(), EncodeError> {
             w.i16(self.error_code);
             w.i64(self.version);
-            w.bool(self.is_whole);
+            w.bool(self.needs_full_resync);
             w.array(true, &self.changed, |w, x| x.write(w, v))?;
             w.tags(true, &self.unknown, "WatchMetadataResponse", v)
         }
