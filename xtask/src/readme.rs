@@ -124,7 +124,7 @@ fn check_all_orders_arrived(output: &str) -> Result<()> {
         let matches =
             output.lines().filter(|line| line.contains(group) && line.contains("saw 1000 orders"));
         let count = matches.count();
-        ensure!(count == 1, "{group} saw all orders {count} times,  not once");
+        ensure!(count == 1, "{group} saw all orders {count} times, not once");
     }
     println!("README: every order arrived in three groups");
     Ok(())

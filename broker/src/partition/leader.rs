@@ -102,7 +102,7 @@ impl Partition {
         may_join: &dyn Fn(BrokerId) -> bool,
     ) -> Option<IsrProposal> {
         let end = self.log.state().end();
-        let Some(progress) = self.replica.progress_mut() else { return None };
+        let progress = self.replica.progress_mut()?;
         let was_waiting = progress.has_joining_follower();
         let proposal = progress.propose_isr(end, now, lag_max, may_join);
         if was_waiting && !progress.has_joining_follower() {

@@ -136,10 +136,10 @@ impl Partition {
     pub(crate) fn watch(&mut self, view: FetchIsolation, wait: &Arc<FetchWait>, slot: usize) {
         match view {
             FetchIsolation::HighWatermark | FetchIsolation::TxnCommitted => {
-                self.consumer_waiters.watch_slot(wait, slot)
+                self.consumer_waiters.watch_slot(wait, slot);
             }
             FetchIsolation::LogEnd | FetchIsolation::Replay => {
-                self.follower_waiters.watch_slot(wait, slot)
+                self.follower_waiters.watch_slot(wait, slot);
             }
         }
     }

@@ -269,7 +269,7 @@ impl RemoteLogManager {
         } else if let Some(job) = upload {
             draft.upload_segment(job).await?;
             self.with_task_state(id, |task_state| {
-                task_state.next_compaction_at = task_state.next_compaction_at.min(now)
+                task_state.next_compaction_at = task_state.next_compaction_at.min(now);
             });
             // Check ownership again, because the upload may have taken a long time.
             tiers.claim(&replicas.node).await?;
@@ -315,7 +315,7 @@ impl RemoteLogManager {
         );
         let (now, grace) = (replicas.node.now().tick, self.tiers.grace + POLL_INTERVAL);
         self.with_task_state(partition.id(), |task_state| {
-            task_state.on_possible_orphans(now, grace)
+            task_state.on_possible_orphans(now, grace);
         });
     }
 
@@ -350,7 +350,7 @@ impl RemoteLogManager {
         };
         let (result, now) = (result.map(|(count, _)| count), replicas.node.now().tick);
         self.with_task_state(partition.id(), |task_state| {
-            task_state.on_cleanup_done(&result, now, delay)
+            task_state.on_cleanup_done(&result, now, delay);
         });
     }
 
@@ -386,7 +386,7 @@ impl RemoteLogManager {
                 let Ok(permit) = Arc::clone(&self.tiers.compaction_permit).try_acquire_owned()
                 else {
                     self.with_task_state(id, |task_state| {
-                        task_state.next_compaction_at = now + COMPACTION_PERMIT_RETRY
+                        task_state.next_compaction_at = now + COMPACTION_PERMIT_RETRY;
                     });
                     return Ok(false);
                 };

@@ -238,7 +238,7 @@ pub fn validate_broker_config(config: &Properties, scope: Scope) -> Result<(), C
                 return Err(ConfigError::ReadOnly { key: key.clone(), scope });
             }
             (UpdateMode::PerBroker, Scope::OneBroker) | (UpdateMode::ClusterWide, _) => {
-                row.check(value)?
+                row.check(value)?;
             }
         }
     }

@@ -120,13 +120,13 @@ impl BrokerSessions {
                 }
             }
             Event::HeartbeatReceived { id, epoch } => {
-                self.extend(id, epoch, expires_at, |in_flight| in_flight + 1)
+                self.extend(id, epoch, expires_at, |in_flight| in_flight + 1);
             }
             Event::HeartbeatCompleted { id, epoch } => {
                 self.extend(id, epoch, expires_at, |in_flight| in_flight.saturating_sub(1));
             }
             Event::Contact { id, epoch } => {
-                self.extend(id, epoch, expires_at, |in_flight| in_flight)
+                self.extend(id, epoch, expires_at, |in_flight| in_flight);
             }
             Event::ConnectionRefused { id } => self.shorten(id, now.after(config.refused_grace)),
             // Keep a session that was renewed meanwhile. The broker may be unfenced again before

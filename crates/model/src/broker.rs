@@ -553,7 +553,7 @@ impl Node {
         match is_accepted {
             Some(is_accepted) => state.on_proposal_response(is_accepted),
             None if mutant == Some(Mutant::TreatsTimeoutAsRejection) => {
-                state.on_proposal_response(false)
+                state.on_proposal_response(false);
             }
             None => state.on_proposal_outcome_unknown(),
         }

@@ -602,7 +602,7 @@ mod tests {
         let partition = TopicPartition::new("t".repeat(249), 10_000);
         let partition_dir = dir.path().join(partition.to_string());
         let create_dir = || {
-            std::fs::create_dir(&partition_dir).expect("create a directory with the longest name")
+            std::fs::create_dir(&partition_dir).expect("create a directory with the longest name");
         };
         let id = wire::Uuid([7; 16]);
         create_dir();

@@ -220,7 +220,7 @@ fn mutate_body(bytes: &mut Vec<u8>, body: &Range<usize>, mutation: Mutation, rng
             bytes.splice(offset..offset, chunk);
         }
         Mutation::Remove => {
-            drop(bytes.drain(offset..offset + (1 + rng.below(CHUNK_MAX)).min(rest)))
+            drop(bytes.drain(offset..offset + (1 + rng.below(CHUNK_MAX)).min(rest)));
         }
         Mutation::Repeat => {
             let chunk = bytes[offset..offset + rng.below(4 * CHUNK_MAX).min(rest)].to_vec();

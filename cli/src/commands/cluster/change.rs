@@ -90,7 +90,7 @@ async fn wait(admin: &Admin, args: &DrainArgs, mode: DrainMode) -> Result<(), Fa
         if clock.tick() >= deadline {
             let drain_blockers = details.drain_blockers.join("; ");
             let failure = Failure::new(format!(
-                "timed out with {} partitions remaining: {obstacles}",
+                "timed out with {} partitions remaining: {drain_blockers}",
                 remaining(&details)
             ));
             return Err(failure.hint(

@@ -44,7 +44,7 @@ pub async fn load(admin: &Admin, max_groups: usize) -> Result<Facts, Error> {
     // lost.
     add_groups(admin, max_groups, &mut facts).await;
     add_offsets(admin, OffsetSpec::Latest, &mut facts, |partition_facts, end| {
-        partition_facts.end = Some(end)
+        partition_facts.end = Some(end);
     })
     .await;
     super::transactions::add_markers(admin, &mut facts).await;

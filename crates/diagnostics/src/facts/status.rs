@@ -47,7 +47,7 @@ pub async fn gather(
         facts.compare(&before);
     }
     add_offsets(admin, OffsetSpec::Earliest, &mut facts, |partition, start| {
-        partition.start = Some(start)
+        partition.start = Some(start);
     })
     .await;
     add_reassignments(admin, &mut facts).await;

@@ -192,7 +192,7 @@ impl Groups {
         }
         match GroupRecord::decode(record)? {
             Some(GroupRecord::Group { group, value: Some(snapshot) }) => {
-                self.restore(&group, snapshot)
+                self.restore(&group, snapshot);
             }
             Some(GroupRecord::Encoded(record)) => self.replay_incremental(&record)?,
             Some(record) => self.apply_record(record),
@@ -423,7 +423,7 @@ impl Groups {
             match group {
                 Group::Classic(group) => group.sync(token, request, step),
                 Group::Consumer(group) => {
-                    step.reply(token, Reply::Sync(group.membership.classic_sync(&request, step)))
+                    step.reply(token, Reply::Sync(group.membership.classic_sync(&request, step)));
                 }
                 Group::Streams(_) | Group::Share(_) => return Err(GroupError::UnknownMemberId),
             }

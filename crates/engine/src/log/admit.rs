@@ -126,7 +126,7 @@ impl Origin {
         };
         let is_valid = check_framing(codec, batch.payload()).is_ok()
             && scan_decompressed(header, payload, |record| {
-                max_timestamp = max_timestamp.max(record.timestamp)
+                max_timestamp = max_timestamp.max(record.timestamp);
             })
             .is_ok();
         if is_valid && max_timestamp == header.max_timestamp {

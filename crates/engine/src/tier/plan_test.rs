@@ -220,7 +220,7 @@ fn expiry_stops_at_the_pending_deletion_limit() {
             match action {
                 RetentionAction::AdvanceStart(to) => manifest.truncate_start(to, 0),
                 RetentionAction::ExpandChunk(_) => {
-                    manifest.expand_first_chunk(objects.next().unwrap(), 0).unwrap()
+                    manifest.expand_first_chunk(objects.next().unwrap(), 0).unwrap();
                 }
             }
         }

@@ -211,7 +211,7 @@ impl Cluster {
                 }
             }
             Event::ApplyMetadata(node_index, decisions) => {
-                self.apply_metadata(node_index, decisions)
+                self.apply_metadata(node_index, decisions);
             }
             Event::Propose(node_index) => self.propose(node_index),
             Event::HandleProposal(slot, is_delivered) => self.handle_proposal(slot, is_delivered),
@@ -416,7 +416,7 @@ impl Cluster {
             match response {
                 Some(is_applied) => leader_state.on_proposal_response(is_applied),
                 None if self.fault == Fault::TreatsTimeoutAsRejection => {
-                    leader_state.on_proposal_response(false)
+                    leader_state.on_proposal_response(false);
                 }
                 None => leader_state.on_proposal_outcome_unknown(),
             }

@@ -115,7 +115,7 @@ impl io::Write for Output {
         match token {
             b"\"" => self.is_quoted = !self.is_quoted,
             b"{" if !self.is_quoted => {
-                self.depth = increment_depth(self.depth).map_err(io::Error::other)?
+                self.depth = increment_depth(self.depth).map_err(io::Error::other)?;
             }
             b"}" if !self.is_quoted => self.depth = self.depth.saturating_sub(1),
             _ => {}

@@ -36,7 +36,7 @@ impl Registry {
         }
         let mut replayed = State::default();
         self.log.iter().rev().for_each(|(key, value)| {
-            replayed.apply(key, Some(value)).expect("the record is valid")
+            replayed.apply(key, Some(value)).expect("the record is valid");
         });
         assert_eq!(replayed.bytes(), self.state.bytes());
         if decision.response.status == 204 {

@@ -339,7 +339,7 @@ impl<S: System> Injector<'_, S> {
             FaultKind::SlowNet => simulation.set_net_faults(NetFaults::default()),
             FaultKind::Bucket => simulation.set_bucket_faults(BucketFaults::default()),
             FaultKind::DiskError | FaultKind::ReadError | FaultKind::DiskFull => {
-                self.repair_disk(host)
+                self.repair_disk(host);
             }
         }
         let flush_tracker = self.flush_tracker.entry(host).or_default();

@@ -176,7 +176,7 @@ pub fn with_chunks<T>(
         };
         match operation(&read) {
             Err(ReadError::WouldBlock) => {
-                is_loaded[missing.get().expect("the read requested a missing chunk")] = true
+                is_loaded[missing.get().expect("the read requested a missing chunk")] = true;
             }
             result => return result.unwrap(),
         }

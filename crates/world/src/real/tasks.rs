@@ -274,7 +274,7 @@ mod tests {
             tasks.run(
                 Pool::Files,
                 Box::new(move || {
-                    thread_id_tx.send(thread::current().id()).expect("the receiver is alive")
+                    thread_id_tx.send(thread::current().id()).expect("the receiver is alive");
                 }),
             );
         }

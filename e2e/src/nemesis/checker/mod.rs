@@ -133,7 +133,7 @@ impl Checker {
                 self.report_all(violations);
             }
             (ClientId::OversizedProducer(_), HistoryEvent::Refused { .. }) => {
-                self.report.rejected += 1
+                self.report.rejected += 1;
             }
             (
                 ClientId::OversizedProducer(producer),

@@ -214,6 +214,10 @@ impl Groups {
         now: Now,
     ) -> (Result<(), GroupError>, StepOutput) {
         let mut records = Vec::new();
+        #[expect(
+            clippy::redundant_closure_for_method_calls,
+            reason = "the lifetime must be generic"
+        )]
         let result = self.with_share_group(id, now, &mut records, |step| step.delete());
         (result, (records, Vec::new()))
     }

@@ -1,5 +1,7 @@
 //! The list of resource kinds, the operations that work on any of them, and the key that names a resource.
 
+pub(crate) mod kinds;
+
 use std::fmt;
 use std::sync::LazyLock;
 
@@ -9,7 +11,7 @@ use kube::core::ObjectMeta;
 use kube::{CustomResourceExt as _, Resource as _};
 use serde_json::Value;
 
-use crate::kinds::ResourceType;
+use crate::resource::kinds::ResourceType;
 use crate::{Cluster, ClusterRef, Condition, ConsumerGroup, FieldError, Schema, Topic, User};
 
 /// Defines [`Kind`] and [`Resource`], with every operation that needs a case for each kind.
