@@ -166,9 +166,9 @@ impl DataDir {
             }
             (identity.cluster_id, identity.directory)
         } else {
-            let fresh = || fresh_id(world).to_string();
+            let fresh = || random_id(world).to_string();
             let cluster_id = cluster_id.map_or_else(fresh, str::to_owned);
-            let directory = fresh_id(world);
+            let directory = random_id(world);
             let text = format!(
                 "# Whose directory this is. Do not edit.\nversion=1\nklamm.format={FORMAT}\n\
                  cluster.id={cluster_id}\nnode.id={node}\ndirectory.id={directory}\n"
@@ -248,7 +248,7 @@ fn lock(disk: &dyn Disk, path: &Path) -> Result<Box<dyn LockGuard>, DataDirError
     })
 }
 
-fn fresh_id(world: &World) -> Uuid {
+fn random_id(world: &World) -> Uuid {
     let mut id = [0; 16];
     world.rng.fill("cluster-id", &mut id);
     Uuid(id)
@@ -281,7 +281,8 @@ impl Identity {
             let value = properties.get(key).cloned();
             value.ok_or_else(|| corrupt(format!("{key} is missing")))
         };
-        // Java starts a properties file with an empty comment or the date.
+        // Recognize Kafka's file by its first line: Java writes an empty comment or the date,
+        // whereas Klamm writes `# ` and a sentence.
         if !properties.contains_key("klamm.format")
             && properties.contains_key("version")
             && !text.starts_with("# ")

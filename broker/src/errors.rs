@@ -1,5 +1,6 @@
-//! Maps errors of other crates to Kafka error codes, without wildcard arms. The broker's own error types
-//! implement [`KafkaCode`] next to their definitions.
+//! Maps errors of other crates to Kafka error codes. The matches have no wildcard arms, so that
+//! every new variant must be given a code. The broker's own error types implement [`KafkaCode`]
+//! next to their definitions.
 
 use engine::group::GroupError;
 use engine::log::{AdmitError, SequenceError};

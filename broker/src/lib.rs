@@ -1,7 +1,8 @@
 //! The Kafka-compatible server: networking, request handlers, shards, coordinators and the metadata quorum.
 //!
-//! The modules form layers and import only from lower ones. ARCHITECTURE.md describes the layers, and
-//! `cargo xtask tidy` enforces them. Decisions are made in `crates/engine`; this crate executes them.
+//! The modules form layers and import only from lower ones. ARCHITECTURE.md describes the layers,
+//! and `cargo xtask tidy` enforces them. `crates/engine` has the protocol logic; this crate does
+//! the I/O.
 
 mod admission;
 mod api;

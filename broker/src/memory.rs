@@ -80,7 +80,7 @@ pub(crate) fn cleaner_budget(broker: &BrokerConfig, disk: &dyn Disk) -> usize {
     usize::try_from(total_budget(broker, disk) / 8 / tables).unwrap_or(usize::MAX)
 }
 
-/// Bytes for the state of idempotent producers, over all logs.
+/// Returns the budget for the state of idempotent producers, over all logs.
 pub(crate) fn producer_budget(broker: &BrokerConfig, disk: &dyn Disk) -> usize {
     usize::try_from(total_budget(broker, disk) / 8).unwrap_or(usize::MAX)
 }
@@ -117,7 +117,8 @@ impl MetadataBudget {
 fn cgroup_limit(disk: &dyn Disk) -> Option<i64> {
     let read = |path: &Path| String::from_utf8(disk.read(path).ok()?).ok();
     let cgroups = read(Path::new("/proc/self/cgroup")).unwrap_or_default();
-    // A container sees its cgroup at the mount point. A service has one further down, and any parent may set the limit.
+    // A container's cgroup is at the mount point. A system service's cgroup is in a subdirectory,
+    // and any parent cgroup may set the limit.
     let files = CGROUPS.iter().flat_map(|(controller, mount, file)| {
         let path = cgroups
             .lines()
@@ -175,7 +176,8 @@ impl MemoryPool {
         Self { produce, non_produce: non_produce(), internal: non_produce(), waits: Arc::default() }
     }
 
-    /// Returns the view of this pool for internal listeners.
+    /// Returns the pool for internal listeners. It shares the Produce sub-pool, and has its own
+    /// sub-pool for other requests.
     pub(crate) fn internal(&self) -> Self {
         Self { non_produce: self.internal.clone(), ..self.clone() }
     }

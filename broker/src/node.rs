@@ -1,4 +1,5 @@
-//! This node's identity and its read-only view of the cluster. It holds no service of a higher layer.
+//! This node's identity and its read-only view of the cluster. It does not depend on higher layers
+//! of the broker, such as the replica manager.
 
 use std::sync::Arc;
 
@@ -7,7 +8,7 @@ use world::{World, watch};
 
 use crate::ids::PartitionId;
 use crate::lifecycle::Lifecycle;
-use crate::metadata::{AppliedMetadataOffset, RecentDecisions, State};
+use crate::metadata::{AppliedMetadataOffset, RecentChanges, State};
 use crate::peer::PeerConnector;
 use crate::quorum::Leadership;
 use crate::security::Security;
@@ -24,7 +25,7 @@ pub(crate) struct Node {
     pub(crate) leaderships: watch::Receiver<Leadership>,
     pub(crate) applied: AppliedMetadataOffset,
     /// The latest metadata records, for nodes that fetch them from this one.
-    pub(crate) recent: Arc<RecentDecisions>,
+    pub(crate) recent: Arc<RecentChanges>,
 }
 
 impl Node {

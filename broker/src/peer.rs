@@ -40,8 +40,8 @@ impl Purpose {
         Self::Transactions,
     ];
 
-    /// The text before and after the node id.
-    fn client_id(self) -> (&'static str, &'static str) {
+    /// Returns the prefix and suffix that surround the node id in the client id.
+    fn client_id_affixes(self) -> (&'static str, &'static str) {
         match self {
             Self::Controller => ("broker-", ""),
             Self::Replication => ("replica-", ""),
@@ -75,7 +75,7 @@ impl PeerConnector {
         port: u16,
         purpose: Purpose,
     ) -> Result<Connection, client::Error> {
-        let (prefix, suffix) = purpose.client_id();
+        let (prefix, suffix) = purpose.client_id_affixes();
         let client_id = format!("{prefix}{}{suffix}", self.node);
         let result = Connection::open_with(
             &self.world,
@@ -86,7 +86,8 @@ impl PeerConnector {
         )
         .await;
         if let Err(error @ client::Error::Authentication { .. }) = &result {
-            // Callers retry quietly, but this does not fix itself.
+            // Callers retry without logging, but an authentication failure needs an administrator,
+            // so warn periodically.
             let period = self.world.clock.tick().as_secs() / WARNING_INTERVAL_SECONDS + 1;
             if self.last_warning_period.swap(period, Ordering::Relaxed) != period {
                 tracing::warn!(%error, "cannot connect to a node of this cluster");
@@ -102,10 +103,11 @@ impl PeerConnector {
     }
 }
 
-/// The node that a client id names, if [`PeerConnector::connect`] could have made it. It proves nothing by itself.
+/// Parses the node id from a client id in the format of [`PeerConnector::connect`]. Any client can
+/// send such an id, so this does not authenticate the node.
 pub(crate) fn node_of_client_id(id: &str) -> Option<BrokerId> {
     Purpose::ALL.into_iter().find_map(|purpose| {
-        let (prefix, suffix) = purpose.client_id();
+        let (prefix, suffix) = purpose.client_id_affixes();
         id.strip_prefix(prefix)?.strip_suffix(suffix)?.parse().ok().map(BrokerId)
     })
 }

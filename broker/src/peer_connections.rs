@@ -18,7 +18,8 @@ use crate::peer::Purpose;
 /// How often a waiting caller checks that its destination is still the leader.
 const LEADER_CHECK_INTERVAL: Duration = Duration::from_millis(250);
 
-/// Selects a connection. A request that waits delays the later ones on its connection, so callers separate their traffic.
+/// Identifies a cached connection. A slow request delays later ones on the same connection, so
+/// callers use different keys for unrelated traffic.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct ConnectionKey {
     pub(crate) broker: BrokerId,
@@ -45,13 +46,13 @@ pub(crate) enum PeerError {
     Client(#[from] client::Error),
 }
 
-/// Locked while connecting.
-type Slot = Rc<Mutex<Option<Connection>>>;
+/// A cached connection, if one was opened. The lock is held while connecting.
+type CachedConnection = Rc<Mutex<Option<Connection>>>;
 
 /// Connections that are opened on first use, and again after they close.
 pub(crate) struct PeerConnections {
     node: Arc<Node>,
-    slots: RefCell<BTreeMap<ConnectionKey, Slot>>,
+    slots: RefCell<BTreeMap<ConnectionKey, CachedConnection>>,
 }
 
 impl PeerConnections {
@@ -79,7 +80,8 @@ impl PeerConnections {
         timeout: Duration,
     ) -> Result<R::Response, PeerError> {
         let connection = self.get(key).await?;
-        // Some APIs between brokers are not advertised.
+        // Some inter-broker APIs are not advertised in ApiVersions, so fall back to the oldest
+        // version.
         let version = connection.version::<R>(i16::MAX).unwrap_or(*R::VERSIONS.start());
         let response = connection.send_with_version(request, version, timeout).await;
         if response.is_err() {
@@ -88,7 +90,8 @@ impl PeerConnections {
         Ok(response?)
     }
 
-    /// Drops the other connections. Each closes when its requests have ended.
+    /// Drops the connections for which `keep` returns `false`. Each closes when its requests have
+    /// ended.
     pub(crate) fn retain(&self, keep: impl Fn(&ConnectionKey) -> bool) {
         self.slots.borrow_mut().retain(|key, _| keep(key));
     }

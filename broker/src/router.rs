@@ -8,10 +8,10 @@ use std::sync::Arc;
 
 use tokio::sync::{mpsc, oneshot};
 
-/// Work for a shard's `T`.
+/// A closure that runs on a shard's thread, with that shard's instance of the component `T`.
 pub(crate) type Job<T> = Box<dyn FnOnce(&Rc<T>) + Send>;
 
-/// Reaches the `T` of one shard.
+/// Sends jobs to the component `T` of one shard.
 pub(crate) struct Mailbox<T>(Box<dyn Fn(Job<T>) + Send + Sync>);
 
 impl<T> Mailbox<T> {
@@ -36,7 +36,7 @@ impl<T> Mailbox<T> {
     }
 }
 
-/// Reaches the `T` of every shard.
+/// Holds a [`Mailbox`] for the component `T` of each shard.
 pub(crate) struct Router<T>(Arc<[Mailbox<T>]>);
 
 impl<T> Clone for Router<T> {

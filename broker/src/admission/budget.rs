@@ -3,28 +3,29 @@
 use std::cell::Cell;
 use std::rc::Rc;
 
-/// The most that writes may hold while they wait for the schema registry, or for a transaction coordinator. Both can be
-/// unavailable for long.
+/// The maximum memory of writes that wait for the schema registry. The same limit applies to writes
+/// that wait for a transaction coordinator. Either can be unavailable for a long time.
 const REMOTE_STAGE_BYTES: usize = 64 << 20;
-/// Charged for each waiting write, in addition to its data.
+/// The estimated memory overhead of a waiting write, excluding its data.
 const WRITE_OVERHEAD: usize = 1024;
 
 /// The check that makes a write wait.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Stage {
     Schemas,
-    /// Decompression, or an earlier write in the same queue.
+    /// The write waits for decompression, or for an earlier write in the same queue.
     Records,
     Transaction,
 }
 
-/// One budget, of which no single stage can use all.
+/// The memory budget for waiting writes. Each stage also has its own limit, so that no stage can
+/// use the whole budget.
 pub(super) struct Budget {
     limit: usize,
     used: Rc<[Cell<usize>; 3]>,
 }
 
-/// The bytes of one waiting write.
+/// The memory reserved for one waiting write. Dropping the reservation releases it.
 pub(super) struct Reservation {
     used: Rc<[Cell<usize>; 3]>,
     stage: Stage,
@@ -32,14 +33,15 @@ pub(super) struct Reservation {
 }
 
 impl Budget {
-    /// Writes also hold the memory of their requests, so the budget fills only after requests have timed out.
+    /// Creates a budget larger than `request_bytes`, the memory limit for requests. Waiting writes
+    /// also count against that limit, so this budget fills only after requests have timed out.
     pub(super) fn new(request_bytes: usize) -> Self {
         let records = request_bytes.saturating_add(request_bytes / 4).max(REMOTE_STAGE_BYTES);
         Self { limit: records.saturating_add(REMOTE_STAGE_BYTES), used: Rc::default() }
     }
 
-    /// Returns `None` if the write must be rejected. The first write of a queue has twice the limits, so that long queues
-    /// cannot starve other clients.
+    /// Reserves memory for a write, or returns `None` if the write must be rejected. The limits are
+    /// doubled for the first write of a queue, so that long queues cannot starve other clients.
     pub(super) fn reserve(
         &self,
         stage: Stage,
@@ -50,11 +52,11 @@ impl Budget {
             Stage::Schemas | Stage::Transaction => REMOTE_STAGE_BYTES,
             Stage::Records => self.limit - REMOTE_STAGE_BYTES,
         };
-        let (own, factor) = (&self.used[stage as usize], if is_first { 2 } else { 1 });
+        let (stage_used, factor) = (&self.used[stage as usize], if is_first { 2 } else { 1 });
         let total: usize = self.used.iter().map(Cell::get).sum();
-        (own.get() / factor < stage_limit && total / factor < self.limit).then(|| {
+        (stage_used.get() / factor < stage_limit && total / factor < self.limit).then(|| {
             let bytes = bytes + WRITE_OVERHEAD;
-            own.set(own.get() + bytes);
+            stage_used.set(stage_used.get() + bytes);
             Reservation { used: Rc::clone(&self.used), stage, bytes }
         })
     }
@@ -62,8 +64,8 @@ impl Budget {
 
 impl Drop for Reservation {
     fn drop(&mut self) {
-        let own = &self.used[self.stage as usize];
-        own.set(own.get() - self.bytes);
+        let stage_used = &self.used[self.stage as usize];
+        stage_used.set(stage_used.get() - self.bytes);
     }
 }
 

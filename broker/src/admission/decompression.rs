@@ -1,7 +1,8 @@
-//! Checks compressed batches without holding a shard for long (ADR 0030).
+//! Validates compressed batches without blocking a shard for long (ADR 0030).
 //!
-//! A small batch can expand to 2 GiB, and a request can hold thousands of batches. So each connection has a budget on the
-//! shards, and at most one batch in the pool.
+//! A small batch can expand to 2 GiB, and a request can hold thousands of batches. So each
+//! connection may do only limited work on a shard before it yields, and may have at most one batch
+//! in the codec thread pool. Work is measured in decompressed bytes.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -17,9 +18,10 @@ use crate::registry::ValidationOutcome;
 
 /// After this much work, in decompressed bytes, a connection lets the shard's other tasks run.
 const TURN_WORK: usize = 4 << 20;
-/// A batch that takes more work moves from the shard to the pool.
+/// A batch that takes more work moves from the shard to the codec thread pool.
 const INLINE_WORK_MAX: usize = 8 << 20;
-/// A broker checks one larger batch at a time, which also bounds the memory of zstd's windows.
+/// A broker validates only one batch above this size at a time. That also bounds the memory of
+/// zstd's windows.
 const CONCURRENT_WORK_MAX: usize = 32 << 20;
 
 /// The work that a connection has done on shards since it last yielded.
@@ -36,7 +38,7 @@ impl TurnBudget {
     }
 
     /// Yields to the shard's other tasks if the budget is spent.
-    pub(super) async fn renew(&self) {
+    pub(super) async fn yield_if_spent(&self) {
         if self.is_spent() {
             tokio::task::yield_now().await;
             self.0.store(0, Ordering::Relaxed);
@@ -72,7 +74,7 @@ impl Decompressor {
         verdict(result)
     }
 
-    /// Checks a batch in the pool.
+    /// Validates a batch in the codec thread pool.
     pub(super) async fn check(
         &self,
         batch: BytesMut,

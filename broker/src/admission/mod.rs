@@ -1,12 +1,14 @@
-//! Admits clients' writes to a partition, in order, on the shard that owns it (ADR 0034).
+//! Validates produced batches and transactional offset commits before they are appended. The checks
+//! run in order, on the shard that owns the partition (ADR 0034).
 //!
 //! ```text
 //! submit ──► schemas ──► decompression ──► transaction ──► append
 //!               └──────────────┴────────────────┴────────► reject
 //! ```
 //!
-//! A write that passes every stage without waiting is appended at once. Otherwise it starts a queue, and later writes from
-//! the same source to the same partition wait behind it. Other sources do not wait.
+//! A write that passes every stage without waiting is appended at once. Otherwise it starts a
+//! queue, and later writes from the same source (a connection, or a producer ID for offset commits)
+//! to the same partition wait behind it. Other sources do not wait.
 
 mod budget;
 mod decompression;
@@ -50,7 +52,8 @@ pub(crate) struct Admission {
     router: Router<Self>,
     validator: Validator,
     budget: Budget,
-    /// A queue exists for as long as its task runs, so it may be empty.
+    /// The waiting writes by partition and source. A queue exists for as long as its task runs, so
+    /// it may be empty.
     queues: RefCell<BTreeMap<QueueKey, VecDeque<(Write, Reservation)>>>,
 }
 
@@ -75,7 +78,8 @@ impl Admission {
         })
     }
 
-    /// Passes a write to the shard that owns its partition. Writes from one source take effect in call order.
+    /// Passes a write to the shard that owns its partition. Writes from one source take effect in
+    /// call order.
     fn submit(self: &Rc<Self>, id: PartitionId, write: Write) {
         self.replicas.send_to_owner(self, &self.router, id, move |owner| owner.admit(id, write));
     }
@@ -133,7 +137,7 @@ impl Admission {
             );
             batch.progress = Progress::Valid(checked.await?);
         }
-        // This stage is last, because its result does not survive a wait.
+        // Verify the transaction last, because the result could become stale during a later wait.
         match write.writer() {
             Some(writer) => self.transactions.verify(id, writer).await,
             None => Ok(()),
@@ -168,7 +172,8 @@ impl Admission {
         while let Some((mut write, _reservation)) = next() {
             let result = self.check(key.0, &mut write).await;
             self.finish(key.0, write, result);
-            // The queue ends with its last write, so that a new connection never finds one that is not its own.
+            // Remove an empty queue before yielding. Otherwise a new connection that reuses the
+            // `Source` address could find the old connection's queue.
             if self.queues.borrow()[&key].is_empty() {
                 break;
             }

@@ -24,7 +24,7 @@ use crate::registry::{Policy, Registry, ValidationOutcome};
 #[derive(Default)]
 pub(crate) struct ConnectionWork {
     budget: TurnBudget,
-    /// Held by the queue that decompresses.
+    /// Lets only one of the connection's queues decompress at a time.
     turn: Mutex<()>,
 }
 
@@ -34,13 +34,13 @@ struct Rules {
     schemas: Option<(Arc<Registry>, Arc<Policy>)>,
 }
 
-/// How far a batch has come.
+/// The next validation step of a batch, or `Valid` if none remains.
 #[derive(Clone, Copy)]
 pub(super) enum Progress {
     Unchecked,
-    /// Its schemas cannot be checked on the shard.
+    /// The schema check could not finish on the shard, so the schema registry must run it.
     NeedsSchemas,
-    /// It has passed the schema check, and is too large to decompress on the shard.
+    /// The batch needs no further schema check, but is too large to decompress on the shard.
     NeedsPool(Origin),
     Valid(Origin),
 }
@@ -51,7 +51,7 @@ pub(super) struct Validator {
     /// `None` while the schema registry is off.
     registry: Option<Arc<Registry>>,
     decompressor: Arc<Decompressor>,
-    /// With the metadata version that they were read from.
+    /// The cached rules of each topic, and the metadata version that they were read from.
     rules: RefCell<(u64, BTreeMap<TopicId, Rc<Rules>>)>,
 }
 
@@ -86,7 +86,7 @@ impl Validator {
         }
     }
 
-    /// Completes the checks, and returns what the log has left to check.
+    /// Completes the checks. The returned origin tells the log which checks it still has to run.
     pub(super) async fn check(
         &self,
         id: PartitionId,
@@ -100,7 +100,7 @@ impl Validator {
                 Progress::Valid(origin) => return Ok(origin),
                 Progress::Unchecked => {
                     let _turn = connection.turn.lock().await;
-                    connection.budget.renew().await;
+                    connection.budget.yield_if_spent().await;
                     self.check_on_shard(&rules, batch, &connection.budget)?
                 }
                 // The registry schedules this work itself, and may have to wait for another broker.
@@ -109,7 +109,7 @@ impl Validator {
                     Some((registry, policy)) => {
                         let verdict;
                         (*batch, verdict) = registry.validate(policy, std::mem::take(batch)).await;
-                        let origin = accepted(verdict)?;
+                        let origin = into_result(verdict)?;
                         if needs_codec(batch, &rules.log) {
                             Progress::NeedsPool(origin)
                         } else {
@@ -122,7 +122,7 @@ impl Validator {
                     let verdict;
                     (*batch, verdict) =
                         self.decompressor.check(std::mem::take(batch), origin, &rules.log).await;
-                    Progress::Valid(accepted(verdict)?)
+                    Progress::Valid(into_result(verdict)?)
                 }
             };
         }
@@ -139,10 +139,10 @@ impl Validator {
             let (verdict, work) = registry.validate_now(policy, batch);
             budget.charge(work);
             let Some(verdict) = verdict else { return Ok(Progress::NeedsSchemas) };
-            origin = accepted(verdict)?;
+            origin = into_result(verdict)?;
         }
         match self.decompressor.check_now(batch, origin, &rules.log, budget) {
-            Some(verdict) => accepted(verdict).map(Progress::Valid),
+            Some(verdict) => into_result(verdict).map(Progress::Valid),
             None => Ok(Progress::NeedsPool(origin)),
         }
     }
@@ -153,7 +153,7 @@ impl Validator {
             *cache = (state.version, BTreeMap::new());
         }
         let read = || {
-            // The log rejects the batch of a topic that was just deleted.
+            // A topic that was just deleted gets the default rules. The log then rejects the batch.
             let name = state.image.topic_by_id(id.topic).map(|it| &it.name);
             let overrides = name.map(|it| state.image.config(&Resource::Topic(Arc::clone(it))));
             let config = state.settings.topic_lenient(&overrides.unwrap_or_default());
@@ -169,7 +169,7 @@ impl Validator {
     }
 }
 
-fn accepted(verdict: ValidationOutcome) -> Result<Origin, AppendRejection> {
+fn into_result(verdict: ValidationOutcome) -> Result<Origin, AppendRejection> {
     match verdict {
         ValidationOutcome::Append(origin) => Ok(origin),
         ValidationOutcome::Reject(error) => Err(AppendError::Rejected(error).into()),

@@ -1,4 +1,5 @@
-//! The two kinds of write that pass through admission, and how each is executed or rejected.
+//! Produced batches and transactional offset commits in the admission queues, and how each is
+//! appended or rejected.
 
 use std::rc::Rc;
 use std::sync::Arc;
@@ -25,7 +26,7 @@ use crate::transactions::Writer;
 pub(crate) struct ProducedBatch {
     pub(crate) batch: BytesMut,
     pub(crate) acks: Acks,
-    /// Set for a transactional batch.
+    /// The transactional producer, if the batch is transactional.
     pub(crate) writer: Option<Writer>,
     /// An earlier batch of the same producer that was rejected because its topic was not known yet.
     pub(crate) missed: Option<Header>,
@@ -52,10 +53,11 @@ pub(super) struct OffsetsWrite {
 
 type PendingCommit = BoxFuture<'static, Result<CommitReply, Unavailable>>;
 
-/// The sender whose writes keep their order.
+/// Identifies the sender of a write. Writes from one source to one partition stay in order.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Source {
-    /// The address of a [`ConnectionWork`]. It is reused only after all of that connection's writes have finished.
+    /// The address of a [`ConnectionWork`]. It is reused only after all of that connection's writes
+    /// have finished.
     Connection(usize),
     /// A producer id. Offset commits have no sequence numbers to order them across connections.
     Producer(i64),
@@ -84,14 +86,14 @@ impl Write {
                 write.request.offsets.iter().map(|it| size_of_val(it) + it.metadata.len()).sum()
             }
         };
-        // A pending verification has a copy of the id.
+        // Count the transactional ID twice, because a pending verification holds a copy.
         data + self.writer().map_or(0, |writer| 2 * writer.transactional_id.len())
     }
 }
 
 impl ProducedBatch {
-    /// Whether the producer's first batch must have sequence 0. In transaction version 2, each transaction has its own epoch,
-    /// so this holds even for a producer that the log does not know.
+    /// Whether the producer's first batch must have sequence 0. In transaction version 2, each
+    /// transaction has its own epoch, so this holds even for a producer that the log does not know.
     fn starts_at_zero(&self) -> bool {
         self.writer.as_ref().is_some_and(|writer| writer.adds_partition)
     }
@@ -104,7 +106,8 @@ impl ProducedBatch {
 }
 
 impl Admission {
-    /// Checks a batch, and appends it after the connection's earlier batches for the same partition.
+    /// Checks a batch, and appends it after the connection's earlier batches for the same
+    /// partition.
     pub(crate) fn produce(
         self: &Rc<Self>,
         id: PartitionId,
@@ -172,7 +175,8 @@ impl Admission {
         self.replicas.append(id, produced.batch, origin, produced.acks, reply);
     }
 
-    /// Rejects a batch for any stage. A retriable rejection is recorded, so that later batches cannot overtake the retry.
+    /// Rejects a batch that failed any stage. A retriable rejection is recorded, so that later
+    /// batches cannot overtake the retry.
     fn reject(&self, id: PartitionId, write: BatchWrite, mut error: AppendRejection) {
         let BatchWrite { produced, reply, .. } = write;
         if !matches!(
@@ -184,7 +188,8 @@ impl Admission {
                 .check_writable(id, Origin::Client, produced.acks)
                 .err()
                 .unwrap_or(error);
-            // The retry of a stored batch must succeed even if the schemas have changed since. It is not stored again.
+            // The retry of a stored batch must succeed even if the schemas have changed since. It
+            // is not stored again.
             if self.is_duplicate(id, &produced.batch) {
                 return self.replicas.append(
                     id,

@@ -1,4 +1,4 @@
-//! The state that a handler receives: of the broker, of the connection and of the request.
+//! The broker, connection and request state that is passed to request handlers.
 
 use std::cell::{Cell, OnceCell, RefCell};
 use std::net::{IpAddr, SocketAddr};
@@ -83,7 +83,8 @@ pub(crate) struct ConnectionContext {
     /// The connection's entry in the client software metrics, once ApiVersions has named the
     /// software.
     pub(crate) client: OnceCell<ClientGuard>,
-    /// The name and version of that software, unless they are very long. Metrics may count it under another name.
+    /// The client software's name and version, unless they are very long. Metrics may count the
+    /// client under another name.
     pub(super) software: OnceCell<(Box<str>, Box<str>)>,
     /// The connection's entry in the old client metrics, once it has used an old API version.
     pub(crate) old_client: OnceCell<ClientGuard>,
@@ -91,7 +92,7 @@ pub(crate) struct ConnectionContext {
     /// yet.
     pub(crate) early_rejections: RefCell<EarlyRejections>,
     pub(crate) validation_work: Arc<ConnectionWork>,
-    /// Set by the first ShareFetch.
+    /// The owner of this connection's share sessions, created by the first ShareFetch.
     pub(super) share_sessions: OnceCell<SessionOwner>,
     /// Whether the transport supports zero-copy sends. TLS does not.
     pub(crate) sends_files: Cell<bool>,
@@ -125,7 +126,8 @@ impl ConnectionContext {
         }
     }
 
-    /// The context of a forwarded request, whose client has this IPv4 or IPv6 address.
+    /// Creates the context for a forwarded request. `identity` and `address` (IPv4 or IPv6) are
+    /// those of the original client.
     pub(crate) fn on_behalf_of(&self, identity: Identity, address: &[u8]) -> Rc<Self> {
         let ip = <[u8; 4]>::try_from(address)
             .map(IpAddr::from)
@@ -148,7 +150,8 @@ impl ConnectionContext {
         self.session.authenticate(&node.security, image.as_ref(), message).await
     }
 
-    /// Whether the client is trusted like a broker: it uses an internal listener, and no ACLs apply to it.
+    /// Whether the client is trusted like a broker: it uses an internal listener, and no ACLs apply
+    /// to it.
     pub(crate) fn is_privileged(&self) -> bool {
         self.session.privilege() != Privilege::Acls && self.is_internal()
     }

@@ -1,7 +1,9 @@
-//! The API table, which maps each API key to its handler. `pipeline` runs the stages before the handler.
+//! The API table, which maps each API key to its handler. `pipeline` runs the stages before the
+//! handler.
 //!
-//! A row does not compile unless its request has an authorization [`Rule`]. Produce and Fetch receive the raw frame,
-//! which they parse without copying, and authorize each partition themselves. So does ShareFetch.
+//! An entry compiles only if its request has an authorization [`Rule`]. The exceptions are Produce,
+//! Fetch and ShareFetch, which receive the raw frame and authorize each partition themselves.
+//! Produce and Fetch parse the frame without copying.
 
 mod authorize;
 mod cluster;
@@ -43,7 +45,7 @@ pub(crate) use context::{Apis, ConnectionContext};
 pub(crate) use forward::framed;
 pub(crate) use pipeline::start;
 
-/// Declares the APIs that this broker serves, with one handler file per row.
+/// Declares the APIs that this broker serves, with one handler file per API.
 ///
 /// Klamm's private APIs ([`ApiKey::is_private`]) and the inter-broker APIs are privileged: they are
 /// served only on internal listeners and never advertised.
@@ -230,7 +232,7 @@ where
             Box::pin(async move {
                 let mut response = response_future.await;
                 if is_audited {
-                    ctx.audit_result(&mut response.codes());
+                    ctx.audit_first_error(&mut response.codes());
                 }
                 if let Some(amend) = amend {
                     amend(&mut response, &ctx);

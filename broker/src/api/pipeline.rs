@@ -49,7 +49,7 @@ fn run(context: &Rc<ConnectionContext>, frame: BytesMut) -> Result<LocalFuture<R
     Ok(ctx.metered(body, |ctx, body| {
         match CONTROLLER.contains(&ctx.key)
             && !ctx.context.is_forwarded
-            && !loggers::is_local(&ctx, &body)
+            && !loggers::is_logger_request(&ctx, &body)
         {
             true => Box::pin(forward::to_controller(ctx, body)),
             false => dispatch(ctx, body),
@@ -64,7 +64,8 @@ fn parse(
     let (header, body_start) = parse_header(&frame)
         .map_err(|error| Reply::Close(format!("cannot read the request's header: {error}")))?;
     let RequestHead { key, version, correlation_id, client_id, trace: client_trace } = header;
-    // A forwarded request continues the trace of its Envelope. Ordinary clients cannot choose what is traced.
+    // A forwarded request continues the trace of its Envelope. Ordinary clients cannot choose what
+    // is traced.
     let parent = trace::current().or_else(|| client_trace.filter(|_| context.is_privileged()));
     let (trace, parent_id) = (context.shard.tracer.begin(parent), parent.map(|it| it.span_id));
     let received_at = context.shard.replicas.node.world.clock.tick();
@@ -87,7 +88,7 @@ fn check_version(ctx: &RequestContext) -> Result<(), Reply> {
     let (key, version) = (ctx.key, ctx.version);
     if !versions(key).contains(&version) {
         if key == ApiKey::ApiVersions {
-            // Newer clients start this way, so it is not counted as a failure.
+            // Newer clients start with an unsupported version, so this is not counted as a failure.
             return Err(cluster::api_versions::unsupported(ctx));
         }
         return Err(ctx.reject(format!("version {version} of {} is not supported", key.name())));
@@ -118,8 +119,9 @@ fn authenticate(ctx: &RequestContext) -> Result<(), Reply> {
     }
 }
 
-/// Only controller APIs may be forwarded. Inter-broker APIs need an internal listener. So do private ones, unless ACLs
-/// protect them. The schema registry is for all clients.
+/// Checks that the API is allowed on this connection. Only controller APIs may be forwarded.
+/// Inter-broker APIs need an internal listener. So do Klamm's private APIs, unless ACLs protect
+/// them. The schema registry API is open to all clients.
 fn check_listener(ctx: &RequestContext) -> Result<(), Reply> {
     let (key, context) = (ctx.key, &ctx.context);
     if context.is_forwarded && !CONTROLLER.contains(&key) {
@@ -138,7 +140,8 @@ fn check_listener(ctx: &RequestContext) -> Result<(), Reply> {
     Ok(())
 }
 
-/// A starting broker serves only logins and other brokers.
+/// Rejects requests while the broker is starting, except for logins and requests from other
+/// brokers.
 fn check_available(ctx: &RequestContext) -> Result<(), Reply> {
     if ctx.context.is_forwarded || LOGIN.contains(&ctx.key) || BETWEEN_BROKERS.contains(&ctx.key) {
         return Ok(());

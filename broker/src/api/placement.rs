@@ -1,7 +1,8 @@
 //! Moves a follower's connection to the shard that owns its partitions (ADR 0007).
 //!
-//! Each shard of a follower has its own connections. If the leader has as many shards, all partitions of such a
-//! connection belong to one of them, and replication then sends no messages between shards.
+//! Each shard of a follower has its own connections. If the leader has the same number of shards,
+//! all partitions of such a connection belong to one leader shard. Once the connection is on that
+//! shard, replication sends no messages between shards.
 
 use std::cell::OnceCell;
 use std::rc::Rc;
@@ -19,7 +20,7 @@ use crate::net::Placement;
 use crate::security::Session;
 use crate::shard::Shard;
 
-/// The state of a connection that moves with it.
+/// The connection state that is carried over to the new shard.
 pub(crate) struct DetachedContext {
     apis: Arc<Apis>,
     listener: Arc<str>,
@@ -29,8 +30,9 @@ pub(crate) struct DetachedContext {
 }
 
 impl ConnectionContext {
-    /// Places the connection at its first Fetch, before it has a fetch session. Clients stay where they are, so that
-    /// those of one busy partition do not crowd its shard.
+    /// Returns a callback that picks the connection's shard at its first Fetch, before it has a
+    /// fetch session. Client connections never move, so that the clients of one busy partition do
+    /// not overload its shard.
     pub(crate) fn placement(self: &Rc<Self>) -> Option<Placement> {
         let (current_shard, shards) = (self.shard.replicas.index, self.shard.replicas.router.len());
         if shards == 1 || !self.is_privileged() {
@@ -38,7 +40,8 @@ impl ConnectionContext {
         }
         let mut is_new = true;
         Some(Box::new(move |api, frame| {
-            // Other APIs may leave state behind on this shard.
+            // Only the first request after ApiVersions can move the connection, because other
+            // requests may leave state on this shard.
             if api == ApiKey::ApiVersions.number() || !std::mem::take(&mut is_new) {
                 return None;
             }
@@ -63,7 +66,8 @@ impl DetachedContext {
     }
 }
 
-/// The shard of all partitions in `frame`, if it is a follower's Fetch.
+/// Returns the owning shard, if `frame` is a follower's Fetch whose partitions all belong to one
+/// shard.
 fn owner(frame: &[u8], shards: usize) -> Option<usize> {
     let (head, body_start) = pipeline::parse_header(frame).ok()?;
     if head.key != ApiKey::Fetch || !versions(head.key).contains(&head.version) {

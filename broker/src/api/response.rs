@@ -38,7 +38,8 @@ impl RequestContext {
     ) -> Reply {
         let is_not_controller = |code: i16| code == error_number(ErrorCode::NotController);
         if CONTROLLER.contains(&self.key) && response.codes().any(is_not_controller) {
-            // The request is forwarded, and is recorded when it gets its final response.
+            // The request will be retried on the active controller, and is recorded when it gets
+            // its final response.
             return Reply::NotController;
         }
         self.record_completion(response.codes(), wait_time);
@@ -122,10 +123,10 @@ pub(super) trait ErrorCodes {
 }
 
 /// Iterates over the error codes at the end of a path of list fields.
-macro_rules! along {
+macro_rules! error_codes_at_path {
     ($it:expr;) => { once($it.error_code) };
     ($it:expr; $field:ident $($rest:ident)*) => {
-        $it.$field.iter().flat_map(|it| along!(it; $($rest)*))
+        $it.$field.iter().flat_map(|it| error_codes_at_path!(it; $($rest)*))
     };
 }
 
@@ -143,7 +144,7 @@ macro_rules! codes {
     ($($response:ident { $([$($field:ident)*])+ $($flag:ident)? })*) => {
         $(impl ErrorCodes for wire::$response {
             fn codes(&self) -> impl Iterator<Item = i16> {
-                empty()$(.chain(along!(self; $($field)*)))+
+                empty()$(.chain(error_codes_at_path!(self; $($field)*)))+
             }
 
             throttle_time!($($flag)?);

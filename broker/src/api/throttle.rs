@@ -1,4 +1,5 @@
-//! Applies quotas to requests. A response is sent at once and carries the time for which the connection is muted.
+//! Applies quotas to requests. A response is sent at once and carries the time for which the
+//! connection is muted.
 
 use std::future::poll_fn;
 
@@ -53,12 +54,14 @@ impl RequestContext {
         !is_exempt
     }
 
-    /// On a listener that clients share with brokers, only the client id and the software tell them apart.
+    /// Whether the client identifies itself as another broker. On a listener that clients share
+    /// with brokers, only the client ID and the software name tell them apart.
     fn claims_to_be_peer(&self) -> bool {
         let Some(node) = self.client_id.as_deref().and_then(crate::peer::node_of_client_id) else {
             return false;
         };
-        // The first request names the software, and a new node sends it before it has registered.
+        // ApiVersions needs only the client ID: the software name is not known yet, and a new node
+        // sends this request before it has registered.
         self.key == ApiKey::ApiVersions
             || (self.context.software().0 == client::connection::SOFTWARE_NAME
                 && self.state().image.broker(node).is_some())

@@ -1,6 +1,7 @@
 //! The active controller's tasks for partition balancing and preferred leader election. They
 //! schedule the work and gather its inputs, and [`engine::metadata::Controller::advance_balance`]
-//! and `restore_preferred_leaders` make the decisions.
+//! and `restore_preferred_leaders` choose the changes. Balancing runs in rounds, each of which
+//! starts a limited number of partition moves.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -148,7 +149,7 @@ pub(crate) async fn run_preferred_leader_election(active: Arc<ActiveController>)
         let state = active.node.state();
         let percentage = state.settings.broker.leader_imbalance_per_broker_percentage;
         let is_enabled = state.settings.broker.auto_leader_rebalance_enable;
-        // Each decision moves some of the leaderships. Repeat until one moves none.
+        // Each call moves some of the leaderships. Repeat until a call moves none.
         while is_enabled && active.node.leadership().is_active {
             match active.control.decide(move |c| c.restore_preferred_leaders(percentage)).await {
                 Ok(0) => break,

@@ -1,9 +1,10 @@
-//! The controller's event queue. Decides requests in order, proposes their records to the quorum,
-//! and replies once the records are committed and published.
+//! The controller's event queue. It processes events in order, proposes their metadata records to
+//! the quorum, and replies once the records are committed and published. To decide an event is to
+//! compute its [`Decision`]: the records to append and the reply, like Kafka's `ControllerResult`.
 //!
-//! Only the active controller decides; other nodes reply with an error that names it. Requests that
-//! queue up are decided together and share one proposal. Read events do not wait for a proposal in
-//! flight.
+//! Only the active controller processes events; other nodes reply with an error that names it.
+//! Events that queue up are processed together and share one Raft proposal. Read events do not wait
+//! for a proposal in flight.
 
 use std::sync::{Arc, Mutex};
 
@@ -30,8 +31,8 @@ type WriteEvent = Box<
         + Send,
 >;
 
-/// A read-only event. It evaluates every state that may currently be the committed one, and replies
-/// to its caller.
+/// A read-only event. It is given the published state and, while a proposal is in flight, also the
+/// proposed state, since either may be the committed one. It replies to its caller.
 type ReadEvent = Box<dyn FnOnce(&[&State]) + Send>;
 
 /// A handle for submitting events to the controller. Cheap to clone.
@@ -80,8 +81,9 @@ impl EventQueueRef {
         reply_rx.await.map_err(|_| CommitError::Stopping)?
     }
 
-    /// Returns the reply of `decide` without waiting for the disk, if it writes no records and is
-    /// the same whether or not the proposal in flight commits. Otherwise returns `None`.
+    /// Runs `decide` as a read-only event, without waiting for the disk. Returns its reply only if
+    /// it produces no records, and the reply is the same whether or not the proposal in flight
+    /// commits. Otherwise returns `None`.
     pub(crate) async fn try_read<R: PartialEq + Send + 'static>(
         &self,
         decide: impl Fn(&Controller<'_>) -> Decision<R> + Send + 'static,
@@ -137,15 +139,16 @@ fn assert_readable(records: &[Record], image: &Image) {
 fn warn_of_ignored_settings(records: &[Record]) {
     for record in records {
         let Record::Config { resource, key, value: Some(value) } = record else { continue };
-        let row = match resource {
+        let definition = match resource {
             Resource::Topic(_) => config::rows::topic::find(key),
             Resource::Broker(_) | Resource::AllBrokers => config::rows::broker::find(key),
             Resource::Group(_) => config::rows::group::find(key),
             Resource::ClientMetrics(_) | Resource::GroupAuthors(_) => continue,
         };
-        // Many tools send every default with each new topic.
-        for warning in config::ignored::warnings(row.ok().filter(|row| row.default != Some(value)))
-        {
+        // Do not warn about default values, because many tools send them with each new topic.
+        for warning in config::ignored::warnings(
+            definition.ok().filter(|definition| definition.default != Some(value)),
+        ) {
             tracing::warn!(resource = resource.name(), "{warning}");
         }
     }

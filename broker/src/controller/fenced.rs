@@ -2,8 +2,8 @@
 //! report each broker's applied version.
 //!
 //! An isolated broker may still consider itself a leader until it applies the metadata that fenced
-//! it and moved its leaderships. Later changes are not required, or no broker could be unfenced
-//! while topics are created continuously.
+//! it and moved its leaderships. It need not apply later changes; otherwise no broker could be
+//! unfenced while topics are created continuously.
 
 use std::collections::BTreeMap;
 use std::sync::PoisonError;
@@ -40,7 +40,7 @@ impl FencedBrokers {
 }
 
 /// Whether the broker is fenced and has applied the metadata that fenced it. Uses the published
-/// state, because no broker can know a pending decision.
+/// state, because no broker can have seen uncommitted records.
 pub(super) fn has_applied_fencing(
     active: &ActiveController,
     id: BrokerId,

@@ -1,6 +1,6 @@
-//! The disruption lease on the active controller: acquisition, renewal, release and expiry. The
-//! rules are in [`engine::metadata::LeaseClock`] and the engine's lease decisions; this module
-//! supplies the time.
+//! Handles acquisition, renewal, release and expiry of the disruption lease, the cluster-wide lock
+//! for stopping a broker. The rules are in [`engine::metadata::LeaseClock`] and the engine's
+//! [`Controller`]; this module supplies the time.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -43,13 +43,13 @@ impl<'a> LeaseContext<'a> {
     }
 
     fn is_expired(&mut self, controller: &Controller<'_>) -> bool {
-        let (term, lock) = (self.term(), self.active.node.now());
-        self.clock.is_expired(controller.image, term, lock)
+        let (term, now) = (self.term(), self.active.node.now());
+        self.clock.is_expired(controller.image, term, now)
     }
 
     fn restart(&mut self, ttl_ms: i64) {
-        let (term, lock) = (self.term(), self.active.node.now());
-        self.clock.restart(ttl_ms, term, lock);
+        let (term, now) = (self.term(), self.active.node.now());
+        self.clock.restart(ttl_ms, term, now);
     }
 }
 
@@ -80,12 +80,12 @@ impl ControllerRequest for DisruptionLeaseRequest {
             all_brokers_stopping: stopping_brokers::all_are_stopping(active),
             ..Default::default()
         };
-        with_lease(active, response)
+        add_lease_details(active, response)
     }
 }
 
 /// Adds the lease's holder and remaining time to a response.
-fn with_lease(
+fn add_lease_details(
     active: &ActiveController,
     response: DisruptionLeaseResponse,
 ) -> DisruptionLeaseResponse {
@@ -152,7 +152,7 @@ async fn release(active: &Arc<ActiveController>, requested: Lease) -> Rejection 
     to_rejection(active.control.decide(release).await)
 }
 
-/// Runs a no-op decision, to confirm that this node's view of the lease is current.
+/// Runs a no-op controller event, to confirm that this node's copy of the lease is current.
 async fn confirm_leadership(active: &Arc<ActiveController>) -> Rejection {
     let no_op = |_: &Controller<'_>| Decision { records: Vec::new(), reply: () };
     let error = active.control.decide(no_op).await.err()?;

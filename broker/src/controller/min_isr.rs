@@ -1,5 +1,6 @@
-//! Re-evaluates partitions after `min.insync.replicas` changes. The setting and its effect are
-//! separate decisions, so a newly elected controller repeats the second one.
+//! Re-evaluates partitions after `min.insync.replicas` changes. The config change and the resulting
+//! partition changes are committed separately, so a newly elected controller repeats the
+//! re-evaluation.
 
 use std::sync::Arc;
 use std::time::Duration;

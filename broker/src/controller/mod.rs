@@ -1,7 +1,9 @@
-//! The active controller: its event queue, its in-memory state, the requests it answers and its background tasks.
+//! The active controller: its event queue, its in-memory state, the requests it answers and its
+//! background tasks.
 //!
-//! Every node has an [`ActiveController`], which acts only while the node leads the metadata quorum. The engine
-//! makes the decisions. Brokers send their requests through `controller_client`.
+//! Every node has an [`ActiveController`], which acts only while the node leads the metadata
+//! quorum. The `engine` crate computes the metadata changes. Brokers send their requests through
+//! `controller_client`.
 
 mod balance;
 mod create_topics;
@@ -95,8 +97,8 @@ impl ActiveController {
         })
     }
 
-    /// Starts the background tasks. `longest_session` returns the longest session timeout that an earlier
-    /// controller may have granted.
+    /// Starts the background tasks. `longest_session` returns the longest session timeout that an
+    /// earlier controller may have granted.
     pub(crate) fn spawn_tasks(
         self: &Arc<Self>,
         longest_session: impl Fn() -> Duration + 'static,

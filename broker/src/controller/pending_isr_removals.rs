@@ -1,5 +1,6 @@
-//! Tracks replicas that leave the ISR once their heartbeats show that they know the new leader.
-//! [`engine::metadata::Controller::pending_isr_removals`] decides which removals are due.
+//! Delays the ISR removal of a replica that is stopping or being reassigned away, until its
+//! broker's heartbeats show that it knows the new leader.
+//! [`engine::metadata::Controller::pending_isr_removals`] lists the removals that are due.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, PoisonError};

@@ -1,5 +1,5 @@
 //! The active controller's handlers for broker requests. They translate between wire messages and
-//! the engine's decisions.
+//! the engine's controller operations.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -65,7 +65,7 @@ impl ControllerRequest for BrokerRegistrationRequest {
             let predecessor_is_alive = registered.is_some_and(|registered| !registered.fenced);
             let registration = Registration { predecessor_is_alive, ..registration };
             let unclean = controller.count_unclean_leaderships(&registration);
-            let decision = controller.register_in(&cluster_id, registration);
+            let decision = controller.register_and_bootstrap(&cluster_id, registration);
             if decision.reply.is_ok() {
                 changes.unclean_elections += unclean;
             }

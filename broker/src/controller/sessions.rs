@@ -17,10 +17,11 @@ use super::ActiveController;
 const RETRY_BACKOFF: Duration = Duration::from_millis(100);
 /// The delays between successive probes of a broker's port after its heartbeat connection closes.
 const PROBE_DELAYS_MS: [u64; 4] = [0, 30, 100, 300];
-/// A broker that does not respond to a probe within this time may be partitioned, so its session
-/// runs to its end.
+/// A broker that does not respond to a probe within this time may be partitioned, so it is fenced
+/// only when its session expires.
 const PROBE_TIMEOUT: Duration = Duration::from_millis(400);
-/// A longer delay after the end of a session means that this node was stalled.
+/// If the expiry check runs later than this after a session's deadline, this node counts as having
+/// stalled.
 const STALL_MIN: Duration = Duration::from_millis(100);
 
 /// The shards that read the heartbeats of other brokers.
@@ -97,7 +98,8 @@ pub(crate) async fn run_session_expiry(
 /// unfenced broker a new session.
 fn reset_sessions(active: &ActiveController, longest_session: Duration) {
     let mut config = session_config(active);
-    // The previous controller may have had a longer session timeout, and its leases still run.
+    // The previous controller may have had a longer session timeout, and the leader leases that it
+    // granted may still be valid.
     config.timeout = config.timeout.max(longest_session);
     // Lock before reading the state, so that the event of a broker that is unfenced concurrently is
     // applied after the reset.
@@ -151,8 +153,8 @@ async fn probe(active: &Arc<ActiveController>, id: BrokerId) -> bool {
     is_refused
 }
 
-/// Fences all brokers whose sessions have expired, and returns whether every decision succeeded.
-/// The requests are submitted together, so that they share a proposal.
+/// Fences all brokers whose sessions have expired, and returns whether every attempt succeeded. The
+/// requests are submitted together, so that they share a proposal.
 async fn fence_expired(active: &Arc<ActiveController>, term: u64) -> bool {
     let expired = step(active, Event::Tick).into_iter();
     let fences = expired.map(|Effect::Fence { id, epoch }| fence(active, term, id, epoch));

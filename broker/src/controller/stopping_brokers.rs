@@ -10,7 +10,8 @@ use super::ActiveController;
 /// A broker that requested shutdown within this window counts as stopping.
 const REQUEST_WINDOW: Duration = Duration::from_secs(3);
 
-/// Records that a broker has requested the disruption lease in order to stop.
+/// Records that a broker has requested the disruption lease (the cluster-wide lock for stopping a
+/// broker).
 pub(super) fn record_request(active: &ActiveController, broker: BrokerId) {
     let mut requests = active.stopping_brokers.lock().unwrap_or_else(PoisonError::into_inner);
     requests.insert(broker, active.node.world.clock.tick());

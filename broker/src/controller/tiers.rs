@@ -1,5 +1,5 @@
 //! Handles CommitTier on the controller: a compare-and-set of the manifest pointer that a
-//! partition's leader sends.
+//! partition's leader sends. The manifest lists the partition's segments in remote storage.
 
 use std::sync::Arc;
 

@@ -1,5 +1,6 @@
-//! Queries replicas for their logs when no live one is in the ISR or ELR.
-//! [`engine::metadata::Controller::recover`] and `elect_unclean` choose among them.
+//! Unclean recovery (KIP-966): when no live replica is in the ISR or ELR, asks the replicas for
+//! their log offsets and epochs. [`engine::metadata::Controller::recover`] and `elect_unclean`
+//! choose the new leader.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -28,7 +29,7 @@ const STARTING_WAIT: Duration = Duration::from_secs(300);
 /// How long a requested election keeps asking replicas that have not caught up with the metadata.
 const REPORT_WAIT: Duration = Duration::from_secs(1);
 
-type Key = (TopicId, i32);
+type PartitionKey = (TopicId, i32);
 
 /// Describes this node's own logs, which needs no connection.
 pub(crate) trait LocalLogs {
@@ -42,13 +43,13 @@ pub(crate) trait LocalLogs {
 /// Runs the automatic elections while this node is the active controller.
 pub(super) async fn run(active: Arc<ActiveController>, local: impl LocalLogs) {
     let (mut leaderships, mut states) = (active.node.leaderships(), active.node.states());
-    let mut pending = Pending::default();
+    let mut pending = PendingElections::default();
     loop {
         let state = Arc::clone(&states.borrow_and_update());
         if leaderships.borrow_and_update().is_active {
             pending.update(&state, active.node.now().tick);
         } else {
-            pending = Pending::default();
+            pending = PendingElections::default();
         }
         drop(state);
         if !pending.since.is_empty() {
@@ -65,14 +66,15 @@ pub(super) async fn run(active: Arc<ActiveController>, local: impl LocalLogs) {
 
 /// The partitions that wait for an automatic election.
 #[derive(Default)]
-struct Pending {
+struct PendingElections {
     image: Image,
-    /// The topics in `image` that have a last known ELR, so that an update need not visit all partitions.
+    /// The topics in `image` that have a last known ELR, so that an update need not visit all
+    /// partitions.
     topics: BTreeSet<TopicId>,
-    since: BTreeMap<Key, Duration>,
+    since: BTreeMap<PartitionKey, Duration>,
 }
 
-impl Pending {
+impl PendingElections {
     fn update(&mut self, state: &State, now: Duration) {
         for change in state.image.changed_topics(&self.image) {
             match change {
@@ -102,9 +104,10 @@ impl Pending {
 async fn recover(
     active: &Arc<ActiveController>,
     local: &impl LocalLogs,
-    since: BTreeMap<Key, Duration>,
+    since: BTreeMap<PartitionKey, Duration>,
 ) {
-    // Read before the requests, so that a slow one does not use up the time of the other replicas.
+    // Read the clock before sending, so that a slow request does not use up the wait time of the
+    // other replicas.
     let now = active.node.now().tick;
     let ((reports, _), running) = tokio::join!(biased; collect(active, local, since.keys().copied()), running_brokers(active, local));
     let decision = active.control.decide(move |controller| {
@@ -129,7 +132,8 @@ async fn recover(
     }
 }
 
-/// The brokers that are live or starting. One that loads its logs sends no heartbeats yet, but answers requests.
+/// Returns the brokers that are live or starting. A broker that is loading its logs sends no
+/// heartbeats yet, but answers requests.
 async fn running_brokers(active: &ActiveController, local: &impl LocalLogs) -> BTreeSet<BrokerId> {
     let (state, probe) = (active.node.state(), DescribeReplicaLogsRequest::default());
     let probes = state.image.brokers().map(async |(id, broker)| {
@@ -146,7 +150,7 @@ pub(crate) async fn elect_unclean(
     validate_only: bool,
 ) -> Result<UncleanElectionReply, CommitError> {
     let (clock, image) = (&active.node.world.clock, active.node.state().image.clone());
-    let keys: BTreeSet<Key> = match &requested {
+    let keys: BTreeSet<PartitionKey> = match &requested {
         Some(requested) => requested
             .iter()
             .filter_map(|(name, index)| Some((image.topic(name)?.id, *index)))
@@ -176,14 +180,15 @@ pub(crate) async fn elect_unclean(
     Ok(reply)
 }
 
-/// Asks each live replica once. Also returns whether all of them reported for the current leader epoch.
+/// Requests a log report from each live replica once. Returns the reports, and whether all replicas
+/// reported for the current leader epoch.
 async fn collect(
     active: &ActiveController,
     local: &impl LocalLogs,
-    keys: impl Iterator<Item = Key>,
+    keys: impl Iterator<Item = PartitionKey>,
 ) -> (LogReports, bool) {
     let state = active.node.state();
-    let find = |(topic, index): Key| state.image.topic_by_id(topic)?.partition(index);
+    let find = |(topic, index): PartitionKey| state.image.topic_by_id(topic)?.partition(index);
     let mut requests: BTreeMap<BrokerId, DescribeReplicaLogsRequest> = BTreeMap::new();
     for key @ (topic_id, index) in keys {
         for broker in
@@ -220,7 +225,7 @@ async fn request_logs(
         }
         let (host, port) = active.node.address_of(broker)?;
         let connection = active.node.peers.connect(&host, port, Purpose::Controller).await.ok()?;
-        // APIs between brokers are not advertised.
+        // Use a fixed version, because inter-broker APIs are not advertised in ApiVersions.
         connection.send_with_version(request, 0, REQUEST_TIMEOUT).await.ok()
     };
     let response = tokio::select! {
@@ -234,7 +239,8 @@ async fn request_logs(
     response
 }
 
-/// `None` if the log's epochs or offsets are inconsistent.
+/// Converts a replica's response to a report. Returns `None` if its epochs or offsets are
+/// inconsistent.
 fn report(broker: BrokerId, log: &ReplicaLog) -> Option<LogReport> {
     let starts = log
         .epochs

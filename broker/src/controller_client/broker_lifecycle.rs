@@ -1,6 +1,7 @@
 //! Registers this broker with the controller and sends its heartbeats.
 //!
-//! Heartbeat responses also renew the leader lease. A leader without responses may have been replaced, so it
+//! Heartbeat responses also renew the leader lease: the period in which the controller cannot have
+//! fenced this broker. Once the lease expires, another broker may have taken over, so this one
 //! rejects writes.
 
 use std::io;

@@ -23,7 +23,8 @@ pub(crate) enum ChannelError {
     Client(#[from] client::Error),
 }
 
-/// Calls the controller directly if it is active on this node, and otherwise over a cached connection.
+/// Calls the controller directly if it is active on this node, and otherwise over a cached
+/// connection.
 pub(crate) struct ControllerChannel {
     local: Arc<ActiveController>,
     connections: PeerConnections,
@@ -34,8 +35,8 @@ impl ControllerChannel {
         Self { local: Arc::clone(local), connections: PeerConnections::new(&local.node) }
     }
 
-    /// Sends a request without retrying. The caller checks the response's error code, because the controller may
-    /// have changed.
+    /// Sends a request without retrying. The caller checks the response's error code, because the
+    /// controller may have changed.
     pub(crate) async fn send<R: ControllerRequest>(
         &self,
         request: R,

@@ -1,7 +1,9 @@
-//! Waits until this broker can stop safely and acquires the disruption lease. The broker releases the lease when it
-//! is back in sync; otherwise the lease expires.
+//! Waits until this broker can stop safely and acquires the disruption lease, the cluster-wide lock
+//! for stopping a broker. The broker releases the lease when it is back in sync; otherwise the
+//! lease expires.
 //!
-//! The wait ends early if, for some time, all remaining brokers are stopping or no controller is available.
+//! The wait ends early if, for some time, all remaining brokers are stopping or no controller is
+//! available.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -50,8 +52,8 @@ pub(crate) async fn wait_until_safe(node: &Node, channel: &ControllerChannel) {
     // controller responds.
     let mut stalled_since = None;
     while clock.tick() < started_at.saturating_add(wait_limit()) {
-        // A local controller that has lost its majority never completes a decision, so the timeout
-        // is enforced here.
+        // A local controller that has lost its majority never responds, so the timeout is enforced
+        // here.
         let result = tokio::select! {
             biased;
             response = channel.send(request(node, ACQUIRE), REQUEST_TIMEOUT) => response,

@@ -9,12 +9,13 @@ use crate::node::Node;
 
 const TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Call this before a permanent decision that depends on a setting. Returns `false` if the caller has to retry.
+/// Waits until this node has the controller's latest metadata. Call it before an irreversible
+/// action that depends on a config. Returns `false` if the caller has to retry.
 pub(crate) async fn catch_up_with_controller(node: &Node, channel: &ControllerChannel) -> bool {
     if node.leadership().is_active {
         return true;
     }
-    // No version is newer than this one, so the response has no records.
+    // Request the highest possible version, so that the response has no records.
     let request = FetchMetadataRequest {
         cluster_id: (*node.cluster_id).into(),
         broker_id: node.id.0,

@@ -1,4 +1,5 @@
-//! The broker's side of the controller protocol: registration, heartbeats, controlled shutdown and producer ids.
+//! The broker's side of the controller protocol: registration, heartbeats, controlled shutdown and
+//! producer ids.
 
 mod broker_lifecycle;
 mod channel;

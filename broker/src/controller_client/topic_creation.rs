@@ -14,7 +14,8 @@ use crate::metadata::State;
 const TIMEOUT: Duration = Duration::from_secs(10);
 
 impl ControllerChannel {
-    /// Creates topics with their default settings. Returns those that still do not exist, with the reason.
+    /// Creates topics with their default settings. Returns those that still do not exist, with the
+    /// reason.
     pub(crate) async fn create_topics(
         &self,
         state: &State,

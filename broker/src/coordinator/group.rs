@@ -126,14 +126,16 @@ impl CoordinatorShard for Groups {
     }
 }
 
-/// How long a share group's write may take to be replicated before its sender gets a retriable error.
+/// How long a share group's write may take to be replicated before its sender gets a retriable
+/// error.
 pub(crate) const SHARE_WRITE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The group coordinators of one shard.
 pub(crate) type GroupCoordinator = Coordinator<Groups>;
 
 impl GroupCoordinator {
-    /// Creates the group coordinators of a shard. `offset_memory` is the budget for state that outlives its clients.
+    /// Creates the group coordinators of a shard. `offset_memory` is the budget for state that
+    /// outlives its clients.
     pub(crate) fn for_groups(
         replicas: &Rc<ReplicaManager>,
         tiers: Arc<TieredStorage>,
@@ -154,7 +156,8 @@ impl GroupCoordinator {
         Rc::new(Self { retained_memory: offset_memory, ..coordinator })
     }
 
-    /// Sends a request to the group's coordinator on this broker. The reply comes once its records are committed.
+    /// Sends a request to the group's coordinator on this broker. The reply comes once its records
+    /// are committed.
     pub(crate) async fn request<R: TypedRequest>(
         self: &Rc<Self>,
         group: &str,
@@ -176,7 +179,8 @@ impl GroupCoordinator {
         committed(pending.await?).await
     }
 
-    /// Starts a verified transactional offset commit on a partition of this shard. The future waits for replication.
+    /// Starts a verified transactional offset commit on a partition of this shard. The future waits
+    /// for replication.
     pub(crate) fn commit_in_transaction(
         &self,
         id: PartitionId,
@@ -196,7 +200,8 @@ impl GroupCoordinator {
         group: &str,
         operation: impl FnOnce(&mut ShareStep<'_>) -> Result<T, ShareError> + Send + 'static,
     ) -> Result<T, ShareError> {
-        // Share groups do not expire, so they leave a quarter of the budget to other groups.
+        // Share groups do not expire, so stop their growth when only a quarter of the memory budget
+        // is free. That leaves room for other groups.
         let (id, may_grow) = (Arc::from(group), self.memory.free() > self.memory.total() / 4);
         let result = async {
             let started = self.on_runtime(group, move |runtime| {
@@ -218,7 +223,8 @@ impl GroupCoordinator {
         with_timeout(clock, SHARE_WRITE_TIMEOUT, result).await.map_err(|error| error.code())?
     }
 
-    /// The share partitions with pending dead letters, of the groups in one partition. Empty while it is loading.
+    /// Returns the share partitions with records waiting for a dead-letter topic, for the groups in
+    /// one `__consumer_offsets` partition. Returns none while that partition is loading.
     pub(crate) fn archiving(&self, id: PartitionId) -> Vec<(Arc<str>, PartitionKey)> {
         let runtime = self.runtimes.borrow().get(&id).cloned();
         runtime
@@ -226,7 +232,8 @@ impl GroupCoordinator {
             .unwrap_or_default()
     }
 
-    /// The committed offsets of the groups in one partition. Empty while it is loading.
+    /// Returns the committed offsets of the groups in one `__consumer_offsets` partition. Returns
+    /// none while that partition is loading.
     pub(crate) fn progress(&self, id: PartitionId) -> Vec<GroupProgress> {
         let runtime = self.runtimes.borrow().get(&id).cloned();
         runtime

@@ -29,7 +29,7 @@ use crate::tier::TieredStorage;
 /// The number of bytes to read from the log at a time.
 const CHUNK_BYTES: usize = 1 << 20;
 
-/// Everything that a runtime needs from its broker.
+/// The log, clock and metadata that a coordinator runtime uses.
 pub(super) trait CoordinatorLog<S> {
     fn clock(&self) -> &dyn Clock;
     fn metadata(&self) -> Arc<State>;
@@ -49,7 +49,7 @@ pub(super) trait CoordinatorLog<S> {
     }
 }
 
-/// A partition of this shard.
+/// A partition of an internal topic that this shard owns.
 pub(super) struct InternalPartition {
     pub(super) replicas: Rc<ReplicaManager>,
     pub(super) tiers: Arc<TieredStorage>,
@@ -94,7 +94,7 @@ impl<S: CoordinatorShard> CoordinatorLog<S> for InternalPartition {
     }
 
     fn watch_commit(&self, end: Offset, wait: &Arc<FetchWait>) -> bool {
-        // The runtime of a partition that is gone is about to be closed.
+        // The partition has left this broker, so its runtime is about to be closed.
         let Ok(partition) = self.replicas.partition(self.id) else { return false };
         let mut partition = partition.borrow_mut();
         let is_pending = partition.offsets().high_watermark < end;
@@ -106,15 +106,17 @@ impl<S: CoordinatorShard> CoordinatorLog<S> for InternalPartition {
 }
 
 impl InternalPartition {
-    /// A record that does not decode is logged and skipped: losing one is better than losing the coordinator.
+    /// Rebuilds the state from the whole log. A record that does not decode is logged and skipped:
+    /// losing one record is better than losing the coordinator.
     async fn replay_log<S: CoordinatorShard>(&self) -> Result<(S, Offset), String> {
         let Self { replicas, tiers, id } = self;
         let partition = replicas.partition(*id).map_err(|error| error.to_string())?;
         let mut state =
             S::empty(&replicas.node.state().settings.broker, partition.borrow().log_config());
         let mut from = partition.borrow().offsets().start;
-        // No marker is appended during the load.
-        let open: BTreeMap<i64, Offset> = partition
+        // The first offset of each open transaction, by producer ID. These do not change during the
+        // load, because no transaction marker is appended.
+        let open_transactions: BTreeMap<i64, Offset> = partition
             .borrow()
             .producers()
             .open_transactions()
@@ -136,7 +138,7 @@ impl InternalPartition {
             result.check().map_err(failed)?;
             let aborted = result.aborted_ranges(replicas).await.map_err(failed)?;
             for chunk in result.records.chunks() {
-                from = replay(&mut state, chunk, &aborted, &open)?.max(from);
+                from = replay(&mut state, chunk, &aborted, &open_transactions)?.max(from);
             }
             if from == first {
                 return Err(format!("offset {from} is in neither local nor remote storage"));
@@ -151,7 +153,7 @@ fn replay<S: CoordinatorShard>(
     state: &mut S,
     chunk: &[u8],
     aborted: &AbortedTransactions,
-    open: &BTreeMap<i64, Offset>,
+    open_transactions: &BTreeMap<i64, Offset>,
 ) -> Result<i64, String> {
     let mut next = 0;
     for batch in Batches::new(chunk) {
@@ -161,12 +163,12 @@ fn replay<S: CoordinatorShard>(
         if header.is_control() || aborted.contains(header) {
             continue;
         }
-        let is_open = open.get(&header.producer_id).is_some_and(|first| *first < next);
-        let pending = is_open.then_some(header.producer_id);
+        let is_open = open_transactions.get(&header.producer_id).is_some_and(|first| *first < next);
+        let open_txn_producer_id = is_open.then_some(header.producer_id);
         let records = batch.records(Limits::default()).map_err(|error| error.to_string())?;
         for record in &records {
             let record = record.map_err(|error| error.to_string())?;
-            if let Err(error) = state.replay(&record, pending) {
+            if let Err(error) = state.replay(&record, open_txn_producer_id) {
                 tracing::warn!(%error, offset = record.offset, "skipping an invalid {} record", S::NOUN);
             }
         }

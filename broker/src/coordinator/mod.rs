@@ -1,7 +1,9 @@
 //! Coordinators, which keep their state in the partitions of an internal topic.
 //!
-//! A shard has one [`Coordinator`] per kind of state machine, with one [`CoordinatorRuntime`] for each partition
-//! that it leads. A new kind implements [`CoordinatorShard`], as `group` does.
+//! A shard (a thread that owns some of the broker's partitions) has one [`Coordinator`] for groups
+//! and one for transactions. Each has a [`CoordinatorRuntime`] for every partition of its internal
+//! topic that the shard leads. To add a kind of coordinator, implement [`CoordinatorShard`], as
+//! `group` does.
 
 mod group;
 mod log;
@@ -78,7 +80,8 @@ pub(crate) struct Coordinator<S: CoordinatorShard> {
 }
 
 impl<S: CoordinatorShard> Coordinator<S> {
-    /// `on_action` must not call the coordinator synchronously.
+    /// Creates a coordinator. `on_action` starts each [`CoordinatorShard::Action`] once its records
+    /// are committed. It must not call the coordinator synchronously.
     pub(crate) fn new(
         replicas: Rc<ReplicaManager>,
         tiers: Arc<TieredStorage>,
@@ -172,7 +175,7 @@ impl<S: CoordinatorShard> Coordinator<S> {
         }
     }
 
-    fn all(&self) -> Vec<Rc<CoordinatorRuntime<S>>> {
+    fn all_runtimes(&self) -> Vec<Rc<CoordinatorRuntime<S>>> {
         self.runtimes.borrow().values().cloned().collect()
     }
 
@@ -184,7 +187,7 @@ impl<S: CoordinatorShard> Coordinator<S> {
     }
 
     /// Whether this shard leads a partition of the internal topic that it cannot read.
-    pub(crate) fn has_unreadable(&self) -> bool {
+    pub(crate) fn has_unreadable_partition(&self) -> bool {
         let state = self.replicas.node.state();
         let Some(topic) = state.image.topic(S::TOPIC) else { return false };
         let is_local_leader = |id: &PartitionId| {
@@ -199,7 +202,7 @@ impl<S: CoordinatorShard> Coordinator<S> {
 
     /// Reports deleted topics to every runtime.
     pub(crate) fn topics_deleted(&self, topics: &[(Arc<str>, TopicId)]) {
-        for runtime in self.all() {
+        for runtime in self.all_runtimes() {
             runtime.topics_deleted(topics);
         }
     }
@@ -222,8 +225,8 @@ impl<S: CoordinatorShard> Coordinator<S> {
     ///
     /// Fails if a runtime is still loading.
     pub(crate) fn read_all<R>(&self, read: impl Fn(&S) -> R) -> Result<Vec<R>, Unavailable> {
-        let all = self.all();
-        let results = all.iter().map(|runtime| runtime.read(|state| read(state)));
+        let runtimes = self.all_runtimes();
+        let results = runtimes.iter().map(|runtime| runtime.read(|state| read(state)));
         results.filter(|results| !matches!(results, Err(Unavailable::NotCoordinator))).collect()
     }
 }

@@ -4,7 +4,8 @@
 //! While the log cannot accept writes, requests that may change the state are rejected and timers are paused.
 //! Reads are still served, unless the broker has lost its leader lease.
 //!
-//! Memory is ahead of the log between a step and its commit. If a write fails, all pending requests get
+//! A step is one call of the state machine, for a request or a timer. It changes the in-memory
+//! state before its records are committed. If a write fails, all pending requests get
 //! `NOT_COORDINATOR` and the state is reloaded from the log.
 
 use std::cell::{Cell, RefCell};
@@ -35,10 +36,11 @@ const SETTINGS_INTERVAL: Duration = Duration::from_secs(30);
 
 type CoordinatorResult<T> = Result<T, Unavailable>;
 
-/// Starts the actions of committed decisions.
+/// Starts an action, such as writing transaction markers, once its records are committed.
 pub(super) type ActionHandler<S> = Rc<dyn Fn(Term, <S as CoordinatorShard>::Action)>;
 
-/// Identifies one loaded state of a partition. Actions must stop when it is dropped, because the next load restarts them.
+/// The period from loading a partition's state until unloading it. An action must stop when its
+/// term is no longer current, because the next load starts the action again.
 #[derive(Clone)]
 pub(crate) struct Term {
     pub(crate) partition: PartitionId,
@@ -61,13 +63,14 @@ pub(crate) struct CoordinatorRuntime<S: CoordinatorShard> {
     /// The loaded state, or `None` while loading.
     active: RefCell<Option<Active<S>>>,
     load_state: Cell<LoadState>,
-    /// Since when timers are paused because the log rejects writes.
+    /// The time at which the timers were paused because the log rejects writes.
     paused_since: Cell<Option<Duration>>,
     /// Deleted topics that the state machine has not processed yet.
-    deleted: RefCell<Vec<(Arc<str>, TopicId)>>,
+    deleted_topics: RefCell<Vec<(Arc<str>, TopicId)>>,
     closed: Cell<bool>,
     /// Wakes the timer task to recompute its deadline.
     wakeup: Notify,
+    /// Wakes the task that sends the pending replies.
     replies_due: Notify,
 }
 
@@ -81,12 +84,14 @@ enum LoadState {
     Failed,
 }
 
+/// The loaded state machine and its pending requests.
 struct Active<S: CoordinatorShard> {
     state: S,
     /// The state's share of the memory budget.
     memory: Reservation,
+    /// The state's share of the budget for [`CoordinatorShard::retained_bytes`].
     retained: Reservation,
-    /// When a full budget may be logged again.
+    /// The earliest time at which to warn again that a memory budget is almost full.
     memory_warning_at: Duration,
     /// Keeps the [`Term`] current.
     alive: Rc<()>,
@@ -119,7 +124,7 @@ impl<S: CoordinatorShard> CoordinatorRuntime<S> {
             active: RefCell::new(None),
             load_state: Cell::new(LoadState::NotLoaded),
             paused_since: Cell::new(None),
-            deleted: RefCell::default(),
+            deleted_topics: RefCell::default(),
             closed: Cell::new(false),
             wakeup: Notify::new(),
             replies_due: Notify::new(),
@@ -149,7 +154,7 @@ impl<S: CoordinatorShard> CoordinatorRuntime<S> {
     }
 
     /// Checks that the log accepts writes, and pauses the timers if it does not.
-    fn check_log(&self) -> CoordinatorResult<()> {
+    fn check_writable_or_pause(&self) -> CoordinatorResult<()> {
         self.log.check_writable().inspect_err(|_| self.pause_timers(self.log.now()))
     }
 
@@ -157,7 +162,7 @@ impl<S: CoordinatorShard> CoordinatorRuntime<S> {
     pub(super) fn pause_timers(&self, now: Now) {
         if self.paused_since.get().is_none() {
             self.paused_since.set(Some(now.tick));
-            // Wake the timer task so that it notices when this ends.
+            // Wake the timer task, which checks when the log accepts writes again.
             self.wakeup.notify_one();
         }
     }
@@ -177,14 +182,15 @@ impl<S: CoordinatorShard> CoordinatorRuntime<S> {
         self.step(|state, token, now| state.on_request(token, request, now))
     }
 
-    /// Runs an operation that may write records, and that replies to the token.
+    /// Runs a step that may write records. The step is given a [`Token`] that identifies this
+    /// request. The returned receiver gets the reply to that token.
     pub(crate) fn step(
         &self,
         step: impl FnOnce(&mut S, Token, Now) -> Effects<S>,
     ) -> CoordinatorResult<oneshot::Receiver<CoordinatorResult<S::Reply>>> {
         let mut active = self.active.borrow_mut();
         let active = active.as_mut().ok_or_else(|| self.unavailable())?;
-        self.check_log()?;
+        self.check_writable_or_pause()?;
         let now = self.log.now();
         active.state.on_metadata(&self.log.metadata());
         self.resume_timers(&mut active.state, now);
@@ -207,14 +213,14 @@ impl<S: CoordinatorShard> CoordinatorRuntime<S> {
     ) -> CoordinatorResult<oneshot::Receiver<CoordinatorResult<()>>> {
         let mut active = self.active.borrow_mut();
         let active = active.as_mut().ok_or_else(|| self.unavailable())?;
-        self.check_log()?;
+        self.check_writable_or_pause()?;
         apply(&mut active.state);
         let committed = self.log.append(marker);
         let (sender, receiver) = oneshot::channel();
         let send = Box::new(move |result| {
             let _ = sender.send(result);
         });
-        self.queue(active, Some(committed), send);
+        self.queue_reply(active, Some(committed), send);
         Ok(receiver)
     }
 
@@ -247,14 +253,14 @@ impl<S: CoordinatorShard> CoordinatorRuntime<S> {
         if is_stable(&active.state) {
             send(Ok(()));
         } else {
-            self.queue(active, None, send);
+            self.queue_reply(active, None, send);
         }
         Ok(reply_rx)
     }
 
     /// Queues deleted topics until the log accepts writes.
     pub(super) fn topics_deleted(&self, topics: &[(Arc<str>, TopicId)]) {
-        self.deleted.borrow_mut().extend_from_slice(topics);
+        self.deleted_topics.borrow_mut().extend_from_slice(topics);
         self.wakeup.notify_one();
     }
 
@@ -315,13 +321,13 @@ impl<S: CoordinatorShard> CoordinatorRuntime<S> {
                     }
                 }
             });
-            self.queue(active, committed, send);
+            self.queue_reply(active, committed, send);
         }
         self.wakeup.notify_one();
     }
 
     /// Queues a reply behind the pending appends, or sends it immediately if there are none.
-    fn queue(
+    fn queue_reply(
         &self,
         active: &mut Active<S>,
         committed: Option<oneshot::Receiver<AppendOutcome>>,
@@ -475,11 +481,11 @@ impl<S: CoordinatorShard> CoordinatorRuntime<S> {
                 () = clock.sleep_until(wake_at.min(self.log.now().after(SETTINGS_INTERVAL))) => {}
             }
             let now = self.log.now();
-            let is_due = now.tick >= wake_at || !self.deleted.borrow().is_empty();
+            let is_due = now.tick >= wake_at || !self.deleted_topics.borrow().is_empty();
             if !is_due && self.paused_since.get().is_none() {
                 continue;
             }
-            if self.check_log().is_err() {
+            if self.check_writable_or_pause().is_err() {
                 clock.sleep(RETRY_BACKOFF).await;
                 self.wakeup.notify_one();
                 continue;
@@ -488,10 +494,10 @@ impl<S: CoordinatorShard> CoordinatorRuntime<S> {
             let Some(active) = active.as_mut() else { return };
             active.state.on_metadata(&self.log.metadata());
             self.resume_timers(&mut active.state, now);
-            let deleted = self.deleted.take();
-            let mut more = !deleted.is_empty();
+            let deleted_topics = self.deleted_topics.take();
+            let mut more = !deleted_topics.is_empty();
             while more {
-                let (effects, has_more) = active.state.on_topics_deleted(&deleted);
+                let (effects, has_more) = active.state.on_topics_deleted(&deleted_topics);
                 self.execute(active, effects);
                 more = has_more;
             }

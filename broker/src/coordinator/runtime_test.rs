@@ -25,11 +25,11 @@ enum Request {
     WaitFor(Duration),
 }
 
-/// Counts the records of its log.
+/// A state machine that counts the records in its log.
 #[derive(Default)]
 struct Counter {
     count: i64,
-    parked: Option<(Token, Duration)>,
+    waiting: Option<(Token, Duration)>,
     deleted_topics: usize,
 }
 
@@ -79,7 +79,7 @@ impl CoordinatorShard for Counter {
             }
             Request::Get => self.effects(Some(token), false),
             Request::WaitFor(delay) => {
-                self.parked = Some((token, now.after(delay)));
+                self.waiting = Some((token, now.after(delay)));
                 self.effects(None, false)
             }
         }
@@ -88,16 +88,16 @@ impl CoordinatorShard for Counter {
     fn on_committed(&mut self) {}
 
     fn deadline(&self) -> Option<Duration> {
-        Some(self.parked?.1)
+        Some(self.waiting?.1)
     }
 
     fn on_tick(&mut self, _: Now) -> Effects<Self> {
-        let token = self.parked.take().map(|(token, _)| token);
+        let token = self.waiting.take().map(|(token, _)| token);
         self.effects(token, false)
     }
 
     fn on_resumed(&mut self, pause: Duration, _: Now) {
-        self.parked = self.parked.map(|(token, at)| (token, at + pause));
+        self.waiting = self.waiting.map(|(token, at)| (token, at + pause));
     }
 
     fn on_topics_deleted(&mut self, topics: &[(Arc<str>, TopicId)]) -> (Effects<Self>, bool) {
@@ -184,7 +184,7 @@ impl CoordinatorLog<Counter> for Rc<MemoryLog> {
 
 struct Fixture {
     runtime: Rc<CoordinatorRuntime<Counter>>,
-    load_state: Rc<MemoryLog>,
+    log: Rc<MemoryLog>,
     memory: MemoryBudget,
     actions: Rc<RefCell<Vec<(Term, i64)>>>,
 }
@@ -199,7 +199,7 @@ impl Fixture {
     }
 
     async fn sleep(&self, time: Duration) {
-        self.load_state.clock.sleep(time).await;
+        self.log.clock.sleep(time).await;
     }
 
     async fn run_tasks(&self) {
@@ -233,7 +233,7 @@ fn with_runtime(end: Offset, test: impl AsyncFnOnce(&Fixture)) {
             &on_action,
             id,
         );
-        test(&Fixture { runtime, load_state: log, memory, actions }).await;
+        test(&Fixture { runtime, log, memory, actions }).await;
     });
 }
 
@@ -249,7 +249,7 @@ fn replies_and_actions_wait_for_all_earlier_writes() {
             (Err(TryRecvError::Empty), Err(TryRecvError::Empty))
         );
         assert!(it.actions.borrow().is_empty());
-        it.load_state.commit_next();
+        it.log.commit_next();
         it.run_tasks().await;
         assert_eq!((first.try_recv(), read.try_recv()), (Ok(Ok(1)), Ok(Ok(1))));
         assert_eq!((second.try_recv(), it.actions.borrow().len()), (Err(TryRecvError::Empty), 1));
@@ -260,12 +260,12 @@ fn replies_and_actions_wait_for_all_earlier_writes() {
 fn failed_write_fails_all_requests_and_reloads_the_state() {
     with_runtime(0, async |it| {
         let committed = it.send(Request::Increment);
-        it.load_state.commit_next();
+        it.log.commit_next();
         assert_eq!(committed.await, Ok(Ok(1)));
         let pending = [Request::Increment, Request::Get, Request::WaitFor(60 * SECOND)]
             .map(|request| it.send(request));
         assert_eq!(it.memory.used(), 20);
-        it.load_state.fail_appends();
+        it.log.fail_appends();
         for reply in pending {
             assert_eq!(reply.await, Ok(Err(Unavailable::NotCoordinator)));
         }
@@ -282,8 +282,8 @@ fn replayed_state_is_not_served_until_it_is_committed() {
     with_runtime(3, async |it| {
         it.sleep(60 * SECOND).await;
         assert_eq!(it.count(), Err(Unavailable::Loading));
-        it.load_state.high_watermark.set(3);
-        it.load_state.commit_wait.take().unwrap().wake();
+        it.log.high_watermark.set(3);
+        it.log.commit_wait.take().unwrap().wake();
         it.run_tasks().await;
         assert_eq!(it.count(), Ok(3));
     });
@@ -292,13 +292,13 @@ fn replayed_state_is_not_served_until_it_is_committed() {
 #[test]
 fn unreadable_log_redirects_clients_and_is_retried() {
     with_runtime(3, async |it| {
-        it.load_state.is_readable.set(false);
-        it.load_state.high_watermark.set(3);
+        it.log.is_readable.set(false);
+        it.log.high_watermark.set(3);
         assert!(it.runtime.is_first_load());
         it.run_tasks().await;
         assert_eq!(it.count(), Err(Unavailable::NotCoordinator));
         assert!(it.runtime.is_unreadable() && !it.runtime.is_first_load());
-        it.load_state.is_readable.set(true);
+        it.log.is_readable.set(true);
         it.sleep(2 * RETRY_BACKOFF).await;
         assert_eq!(it.count(), Ok(3));
     });
@@ -307,18 +307,18 @@ fn unreadable_log_redirects_clients_and_is_retried() {
 #[test]
 fn unwritable_log_rejects_requests_serves_reads_and_pauses_timers() {
     with_runtime(0, async |it| {
-        let mut parked = it.send(Request::WaitFor(10 * SECOND));
-        it.load_state.is_writable.set(false);
+        let mut waiting = it.send(Request::WaitFor(10 * SECOND));
+        it.log.is_writable.set(false);
         assert_eq!(it.runtime.submit(Request::Increment).err(), Some(Unavailable::TooFewReplicas));
         it.runtime.topics_deleted(&[("orders".into(), TopicId::ZERO)]);
         it.sleep(60 * SECOND).await;
         assert_eq!(it.runtime.read(|it| (it.count, it.deleted_topics)), Ok((0, 0)));
-        it.load_state.is_writable.set(true);
+        it.log.is_writable.set(true);
         it.sleep(8 * SECOND).await;
         assert_eq!(it.runtime.read(|it| it.deleted_topics), Ok(1));
-        assert_eq!(parked.try_recv(), Err(TryRecvError::Empty));
+        assert_eq!(waiting.try_recv(), Err(TryRecvError::Empty));
         it.sleep(4 * SECOND).await;
-        assert_eq!(parked.try_recv(), Ok(Ok(0)));
+        assert_eq!(waiting.try_recv(), Ok(Ok(0)));
     });
 }
 
@@ -328,7 +328,7 @@ fn closing_fails_pending_requests_and_frees_the_memory() {
         let pending = it.send(Request::Increment);
         it.runtime.close();
         assert_eq!(pending.await, Ok(Err(Unavailable::NotCoordinator)));
-        it.load_state.commit_next();
+        it.log.commit_next();
         it.sleep(2 * RETRY_BACKOFF).await;
         assert!(it.count().is_err() && it.actions.borrow().is_empty());
         assert_eq!(it.memory.used(), 0);

@@ -12,11 +12,12 @@ use wire::record::{NewRecord, Record};
 
 use crate::metadata::State;
 
-/// The records of one step, appended as one batch, and the replies to send once that batch is committed.
+/// The result of one call of the state machine: records to append as one batch, and the replies to
+/// send once that batch is committed.
 pub(crate) struct Effects<S: CoordinatorShard> {
     pub(crate) records: Vec<S::Record>,
     pub(crate) replies: Vec<(Token, S::Reply)>,
-    /// Started together with the replies.
+    /// The actions to start when the replies are sent.
     pub(crate) actions: Vec<S::Action>,
     /// The producer whose transaction the records belong to.
     pub(crate) producer: Option<ProducerEpoch>,
@@ -27,7 +28,8 @@ pub(crate) trait CoordinatorShard: Sized + 'static {
     type Request;
     type Reply;
     type Record;
-    /// Work outside the state machine that a committed decision requires.
+    /// Work to start outside the state machine once a batch is committed, such as writing
+    /// transaction markers.
     type Action;
     type ReplayError: std::fmt::Display;
 
@@ -40,12 +42,12 @@ pub(crate) trait CoordinatorShard: Sized + 'static {
     fn empty(broker: &BrokerConfig, log: &LogConfig) -> Self;
     /// Converts a record for appending.
     fn encode(record: Self::Record, timestamp: i64) -> NewRecord;
-    /// Applies one record while loading. `pending` is the producer id if the record's transaction is still open.
-    /// Aborted records and markers are not replayed.
+    /// Applies one record while loading. `open_txn_producer_id` is set if the record's transaction
+    /// is still open. Aborted records and markers are not replayed.
     fn replay(
         &mut self,
         record: &Record<'_>,
-        pending: Option<i64>,
+        open_txn_producer_id: Option<i64>,
     ) -> Result<(), Self::ReplayError>;
     /// Provides the current metadata, before loading completes and before each request, read and timer.
     fn on_metadata(&mut self, _state: &Arc<State>) {}
@@ -74,10 +76,10 @@ pub(crate) trait CoordinatorShard: Sized + 'static {
     fn retained_bytes(&self) -> usize {
         0
     }
-    /// Takes the actions of the last step that are not part of its [`Effects`].
+    /// Takes the actions of the last call that are not part of its [`Effects`].
     fn take_actions(&mut self) -> Vec<Self::Action> {
         Vec::new()
     }
-    /// Provides the usage of that budget before each request.
+    /// Provides the usage of the budget for [`Self::retained_bytes`] before each request.
     fn on_retained_memory(&mut self, _used: usize, _limit: usize) {}
 }

@@ -1,6 +1,7 @@
 //! Measures the lag of the groups that this broker coordinates, in the background.
 //!
-//! [`engine::group::Lag`] defines which records count as lag.
+//! [`engine::group::Lag`] defines which records count as lag. A [`Position`] is a group's offset in
+//! one partition.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -129,15 +130,15 @@ async fn measure(exporter: &Exporter) -> GroupLag {
     let requests = by_leader
         .iter()
         .map(|(leader, positions)| LeaderOffsets::fetch(exporter, *leader, positions));
-    let mut logs = LeaderOffsets::default();
+    let mut offsets = LeaderOffsets::default();
     for mut response in join_all(requests).await {
-        logs.readable.append(&mut response.readable);
-        logs.timestamps.append(&mut response.timestamps);
+        offsets.readable.append(&mut response.readable);
+        offsets.timestamps.append(&mut response.timestamps);
     }
     let mut lags = Vec::with_capacity(groups.len());
     for group in &groups {
         group_yielder.step().await;
-        lags.push(group.lags(|position| logs.lag(position)));
+        lags.push(group.lags(|position| offsets.lag(position)));
     }
     let max = usize::try_from(state.settings.broker.metrics_groups_max).unwrap_or(0);
     GroupLag { at_ms, unknown: unmeasured, ..GroupLag::default() }.with_groups(groups, lags, max)
@@ -217,11 +218,11 @@ struct LeaderOffsets {
 impl LeaderOffsets {
     /// Queries one leader. After an error, returns the results so far.
     async fn fetch(exporter: &Exporter, leader: BrokerId, positions: &[&Position]) -> Self {
-        let mut logs = Self::default();
-        if let Err(error) = logs.query(exporter, leader, positions).await {
+        let mut offsets = Self::default();
+        if let Err(error) = offsets.query(exporter, leader, positions).await {
             tracing::debug!(%leader, %error, "cannot determine the lag of some groups");
         }
-        logs
+        offsets
     }
 
     async fn query(

@@ -10,8 +10,8 @@ const INTERVAL: Duration = Duration::from_secs(10);
 const IDLE_TIMEOUT: Duration = Duration::from_secs(300);
 /// How much earlier than predicted a scrape may arrive.
 const MARGIN: Duration = Duration::from_millis(250);
-/// However frequent the scrapes, the pause after a refresh is this many times its duration, up to
-/// [`INTERVAL`].
+/// The minimum pause after a refresh, as a multiple of the time that the refresh took. This minimum
+/// is capped at [`INTERVAL`].
 const IDLE_FACTOR: u32 = 10;
 
 /// The recent scrapes and the last refresh. All times come from [`world::Clock::tick`].

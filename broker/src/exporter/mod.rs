@@ -1,6 +1,7 @@
 //! Serves `/metrics` from the counters and the current state of the other components.
 //!
-//! Each metric is a row in `rows`. Topic and group labels are bounded; the excess is reported under one label.
+//! The metrics are defined in `rows`. The number of topic and group labels is limited, and further
+//! topics and groups are combined under the label `(others)`.
 
 mod group_lag;
 mod lag_refresh_schedule;

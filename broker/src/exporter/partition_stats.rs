@@ -10,7 +10,7 @@ use crate::replica_manager::ReplicaManager;
 /// Totals over the partitions that this broker leads, and lists of its unhealthy logs.
 #[derive(Debug, Default)]
 pub(super) struct PartitionStats {
-    /// By the index of their topic in the counters.
+    /// The totals of each topic, by the index of the topic's metric counters.
     pub(super) topics: BTreeMap<usize, LogTotals>,
     /// The maximum follower lag, in records.
     pub(super) replica_lag: i64,
@@ -64,7 +64,7 @@ impl PartitionStats {
             start: offsets.start,
             end: offsets.end,
         };
-        self.topics.entry(partition.topic_counters()).or_default().add(logs);
+        self.topics.entry(partition.topic_metrics_index()).or_default().add(logs);
         if let Some((_, producer_id)) = producers.open_transactions().next()
             && let Some(producer) = producers.get(producer_id)
         {

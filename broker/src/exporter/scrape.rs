@@ -116,7 +116,8 @@ fn topics(metrics: &Metrics, logs: &PartitionStats) -> Vec<TopicStats> {
     topics.filter(should_report).collect()
 }
 
-/// The share partitions of all shards by group, with at most `klamm.metrics.groups.max` labels.
+/// Returns the share partition statistics of each group, summed over all shards. Groups beyond
+/// `klamm.metrics.groups.max` are combined.
 async fn share_groups(exporter: &Exporter) -> BTreeMap<Arc<str>, ShareStats> {
     let max =
         usize::try_from(exporter.node.state().settings.broker.metrics_groups_max).unwrap_or(0);

@@ -34,7 +34,7 @@ pub(crate) struct LogManager {
     pub(crate) metrics: Arc<Metrics>,
     pub(crate) log_dir: storage::LogDir,
     pub(crate) corrupt_reads: CorruptReads,
-    /// Offsets below the high watermark that followers have truncated.
+    /// The number of committed offsets that followers on this broker have truncated.
     pub(crate) truncated_committed: Counter,
     /// Bytes that the background verification has read.
     pub(crate) verified_bytes: Counter,
@@ -44,10 +44,11 @@ pub(crate) struct LogManager {
     pub(crate) cleaner_permit: Semaphore,
     /// The memory budget for compaction.
     cleaner_budget: usize,
-    /// The size of each shard's tail cache, in bytes.
+    /// The size in bytes of each shard's tail cache, which holds the most recently appended
+    /// batches.
     pub(crate) tail_budget: usize,
     pub(crate) write_offload_min_bytes: usize,
-    /// All bytes that leaders and followers have appended.
+    /// The total bytes that leaders and followers have appended.
     pub(crate) appended_bytes: AtomicU64,
     /// The topic that owns each partition directory. A recreated topic may be on another shard, and must not write
     /// into a directory that is about to be deleted.
@@ -109,7 +110,7 @@ impl LogManager {
         *owners.entry(self.dir_key(name)).or_insert(topic) == topic
     }
 
-    /// Equal for partitions that would share a directory.
+    /// Returns the key in `dir_owners`. Partitions that would share a directory have the same key.
     fn dir_key(&self, name: &TopicPartition) -> TopicPartition {
         match self.ignores_case {
             true => TopicPartition::new(name.topic.to_ascii_lowercase(), name.partition),
@@ -117,7 +118,8 @@ impl LogManager {
         }
     }
 
-    /// Blocks a directory that is about to be deleted, even for a new replica of the same topic.
+    /// Prevents claims on a directory that is about to be deleted, even by a new replica of the
+    /// same topic.
     pub(crate) fn block_dir(&self, name: &TopicPartition) {
         let mut owners = self.dir_owners.lock().expect("the lock is not poisoned");
         owners.insert(self.dir_key(name), Uuid::ZERO);

@@ -1,11 +1,13 @@
 //! Hides empty batches from consumers.
 //!
-//! Compaction leaves them so that replicas learn leader epochs and producer sequences. kafka-go fails on a run of them.
+//! Compaction leaves batches without records, so that replicas learn leader epochs and producer
+//! sequences. The kafka-go client fails on consecutive empty batches.
 
 use wire::Records;
 use wire::record::Batches;
 
-/// Removes the empty batches. If there are no others, the last one stays: it moves the consumer past the gap.
+/// Removes the empty batches. If all batches are empty, the last one is kept, so that the consumer
+/// advances past them.
 pub(crate) fn without_empty_batches(records: Records) -> Records {
     if emptiness(&records).all(|is_empty| !is_empty) {
         return records;

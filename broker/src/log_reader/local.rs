@@ -30,46 +30,47 @@ pub(super) struct ShardRead {
     pub(super) budget: usize,
     /// The part of the budget that remote reads may still reserve.
     pub(super) remote_budget: usize,
+    /// Whether to return the first batch even if it exceeds the byte limit (KIP-74).
     pub(super) at_least_one: bool,
-    /// The smallest read that may be returned as a file range.
+    /// The minimum size of a read that may be returned as a file range, for a zero-copy send.
     pub(super) zero_copy_min: Option<usize>,
 }
 
 /// Reads on the owning shard until all partitions are done or it must yield. Disk and remote reads
 /// are left to the caller. Remote reads reserve at most half of the budget, so that other
 /// partitions are still served if the bucket is unavailable.
-pub(super) fn read_on_shard(replicas: &Rc<ReplicaManager>, mut batch: ShardRead) -> ShardRead {
+pub(super) fn read_on_shard(replicas: &Rc<ReplicaManager>, mut shard_read: ShardRead) -> ShardRead {
     let (mut file_bytes, now) = (0, replicas.now());
-    for request in &batch.reads[batch.results.len()..] {
-        let result = read_one(replicas, request, &batch, now);
+    for request in &shard_read.reads[shard_read.results.len()..] {
+        let result = read_one(replicas, request, &shard_read, now);
         let reserved = match (&result.disk_read, &result.remote_read) {
-            (Some(_), _) => batch.budget.min(request.max_bytes()),
-            (None, Some(_)) => batch.remote_budget.min(request.max_bytes()),
+            (Some(_), _) => shard_read.budget.min(request.max_bytes()),
+            (None, Some(_)) => shard_read.remote_budget.min(request.max_bytes()),
             (None, None) => result.bytes,
         };
         if result.remote_read.is_some() {
-            batch.remote_budget -= reserved;
+            shard_read.remote_budget -= reserved;
         }
         if result.source == ReadOrigin::PageCache {
             file_bytes += result.records.len();
         }
-        batch.at_least_one &= result.bytes == 0 && result.disk_read.is_none();
-        batch.budget = batch.budget.saturating_sub(reserved);
-        batch.results.push(result);
+        shard_read.at_least_one &= result.bytes == 0 && result.disk_read.is_none();
+        shard_read.budget = shard_read.budget.saturating_sub(reserved);
+        shard_read.results.push(result);
         if file_bytes >= FILE_BYTES_PER_STEP {
             break;
         }
     }
-    batch
+    shard_read
 }
 
 fn read_one(
     replicas: &Rc<ReplicaManager>,
     request: &PartitionRead,
-    batch: &ShardRead,
+    shard_read: &ShardRead,
     now: Now,
 ) -> LogReadResult {
-    let ShardRead { budget, at_least_one, ref reader, zero_copy_min, .. } = *batch;
+    let ShardRead { budget, at_least_one, ref reader, zero_copy_min, .. } = *shard_read;
     let PartitionRead { plan_index, id, params } = request;
     let partition = match replicas.partition(*id) {
         Ok(partition) => partition,
@@ -137,13 +138,13 @@ fn read_one(
         high_watermark: reported(offsets.high_watermark),
         last_stable: reported(offsets.last_stable),
         log_start: offsets.start,
-        visible_end: offsets.watched(reader.isolation()),
+        visible_end: offsets.wakeup_offset(reader.isolation()),
         readable: params.fetch_offset..offsets.limit(reader.isolation()),
         was_read: at_least_one,
         id: Some(*id),
         aborted: outcome.aborted,
-        throttle: throttle.map(|requested| requested.map(|_| ())),
-        metrics_slot: partition.topic_counters(),
+        throttle: throttle.map(|quota| quota.map(|_| ())),
+        metrics_slot: partition.topic_metrics_index(),
         ..LogReadResult::with_error(*plan_index, ErrorCode::None)
     };
     if is_follower_read && outcome.result.is_ok() && params.fetch_offset > offsets.high_watermark {
@@ -152,7 +153,8 @@ fn read_one(
         result.is_transient = true;
         return result;
     }
-    // A follower cannot detect divergence, because it may simply be lagging.
+    // Only the leader checks whether the reader's log has diverged, because a follower may simply
+    // be lagging.
     if params.last_fetched_epoch >= 0 && !is_follower_read {
         let requested = LeaderEpoch(params.last_fetched_epoch);
         result.diverging = match partition.end_offset_for_epoch(requested) {
@@ -208,7 +210,7 @@ fn read_one(
             let remote_request = ReadRequest { from, limit, max_bytes, at_least_one };
             let has_budget = max_bytes > 0 || at_least_one;
             result.remote_read = tier.filter(|_| has_budget).map(|tier| (tier, remote_request));
-            // The partition has had its turn only once the bucket returns data.
+            // A remote read counts as read only once remote storage returns data.
             result.was_read &= result.remote_read.is_none();
         }
         Err(error) => result.set_records(replicas, *id, Err(error)),

@@ -30,12 +30,12 @@ pub(crate) use self::reader::{
 };
 pub(crate) use self::result::LogReadResult;
 
-/// The maximum number of remote loads that one Fetch starts at a time. With more, the loads would
-/// evict each other from the cache.
-const REMOTE_LOADS_MAX: usize = 8;
+/// The maximum number of downloads from remote storage that one Fetch starts at a time. With more,
+/// they would evict each other from the cache.
+const REMOTE_DOWNLOADS_MAX: usize = 8;
 
-/// Reads of one Fetch that may follow ones that found only empty batches.
-const EMPTY_READS_MAX: usize = 256;
+/// The maximum number of times that one Fetch reads again after getting only empty batches.
+const EMPTY_READ_RETRIES_MAX: usize = 256;
 
 /// The read of one partition, which is sent to its owning shard.
 #[derive(Clone)]
@@ -52,11 +52,12 @@ impl PartitionRead {
     }
 }
 
-/// Reads for one consumer or follower.
+/// Reads partitions on behalf of one consumer, follower or internal reader.
 pub(crate) struct LogReader<'a> {
     /// The replica manager of the calling shard.
     pub(crate) replicas: &'a Rc<ReplicaManager>,
     pub(crate) tiers: &'a Arc<TieredStorage>,
+    /// Who requests the records.
     pub(crate) reader: &'a Reader,
 }
 
@@ -72,14 +73,15 @@ impl LogReader<'_> {
     ) {
         match self.read_shards_concurrently(reads, max_bytes, zero_copy_min).await {
             Some(shard_results) => results.extend(shard_results),
-            None => self.read_round(reads, results, max_bytes, zero_copy_min).await,
+            None => self.read_shards_in_sequence(reads, results, max_bytes, zero_copy_min).await,
         }
         if matches!(self.reader, Reader::Consumer { .. } | Reader::Debugging) {
             self.skip_empty_segments(reads, results, max_bytes).await;
         }
     }
 
-    /// Reads at least one batch of a single partition, unless it has none or a consumer has to wait for remote storage.
+    /// Reads one partition. Returns at least one batch, unless there are no records at `from` or a
+    /// consumer's read is waiting for remote storage.
     pub(crate) async fn read_partition(
         &self,
         id: PartitionId,
@@ -121,7 +123,7 @@ impl LogReader<'_> {
             let reads: Vec<_> =
                 reads.iter().filter(|it| it.id.shard(shards) == owner).cloned().collect();
             let id = reads.first()?.id;
-            let batch = ShardRead {
+            let shard_read = ShardRead {
                 results: Vec::with_capacity(reads.len()),
                 reads,
                 reader: self.reader.clone(),
@@ -130,7 +132,7 @@ impl LogReader<'_> {
                 at_least_one: false,
                 zero_copy_min,
             };
-            Some(self.read_on_owner(id, batch))
+            Some(self.read_on_owner(id, shard_read))
         });
         let mut results: Vec<_> =
             join_all(shard_reads).await.into_iter().flatten().flatten().collect();
@@ -144,7 +146,7 @@ impl LogReader<'_> {
     }
 
     /// Reads every partition once, shard by shard, within the request's byte budget.
-    async fn read_round(
+    async fn read_shards_in_sequence(
         &self,
         reads: &[PartitionRead],
         results: &mut Vec<LogReadResult>,
@@ -154,14 +156,15 @@ impl LogReader<'_> {
     ) {
         let shards = self.replicas.router.len();
         let used: usize = results.iter().map(|result| result.bytes).sum();
-        let (mut budget, mut is_empty, mut loads) = (max_bytes.saturating_sub(used), used == 0, 0);
-        // Start with the shard of the partition that has waited longest.
+        let (mut budget, mut is_empty, mut downloads) =
+            (max_bytes.saturating_sub(used), used == 0, 0);
+        // The first partition in `reads` has waited longest, so start with its shard.
         let first = reads.first().map_or(0, |request| request.id.shard(shards));
         for owner in (0..shards).map(|step| (first + step) % shards) {
             let owned: Vec<PartitionRead> =
                 reads.iter().filter(|request| request.id.shard(shards) == owner).cloned().collect();
             let Some(id) = owned.first().map(|request| request.id) else { continue };
-            let batch = ShardRead {
+            let shard_read = ShardRead {
                 results: Vec::with_capacity(owned.len()),
                 reads: owned,
                 reader: self.reader.clone(),
@@ -170,7 +173,7 @@ impl LogReader<'_> {
                 at_least_one: is_empty,
                 zero_copy_min,
             };
-            let Some(shard_results) = self.read_on_owner(id, batch).await else { continue };
+            let Some(shard_results) = self.read_on_owner(id, shard_read).await else { continue };
             let first_new = results.len();
             for result in shard_results {
                 budget = budget.saturating_sub(result.bytes);
@@ -180,7 +183,7 @@ impl LogReader<'_> {
             // Remote reads get the budget that the local reads have left.
             for result in &mut results[first_new..] {
                 let Some((tier, remote_request)) =
-                    result.remote_read.take().filter(|_| loads < REMOTE_LOADS_MAX)
+                    result.remote_read.take().filter(|_| downloads < REMOTE_DOWNLOADS_MAX)
                 else {
                     continue;
                 };
@@ -192,12 +195,13 @@ impl LogReader<'_> {
                     continue;
                 }
                 let remote_request = ReadRequest { max_bytes, at_least_one, ..remote_request };
-                let shard_results = match self.reader {
+                // An internal reader waits for the download. A Fetch may return while it is pending.
+                let remote_result = match self.reader {
                     Reader::Loader { .. } => self.tiers.read(id, tier, remote_request).await,
                     _ => self.tiers.fetch(id, tier, remote_request).await,
                 };
-                result.set_remote_result(self.replicas, self.tiers, id, shard_results);
-                loads += usize::from(result.pending_download.is_some());
+                result.set_remote_result(self.replicas, self.tiers, id, remote_result);
+                downloads += usize::from(result.pending_download.is_some());
                 budget = budget.saturating_sub(result.bytes);
                 is_empty &= result.bytes == 0;
             }
@@ -213,7 +217,7 @@ impl LogReader<'_> {
 
         max_bytes: usize,
     ) {
-        for _ in 0..EMPTY_READS_MAX {
+        for _ in 0..EMPTY_READ_RETRIES_MAX {
             let mut retries = Vec::new();
             for empty in results.extract_if(.., |result| {
                 has_only_empty_batches(&result.records) && result.has_more()
@@ -233,7 +237,7 @@ impl LogReader<'_> {
             if retries.is_empty() {
                 return;
             }
-            self.read_round(&retries, results, max_bytes, None).await;
+            self.read_shards_in_sequence(&retries, results, max_bytes, None).await;
         }
     }
 
@@ -242,27 +246,28 @@ impl LogReader<'_> {
     async fn read_on_owner(
         &self,
         id: PartitionId,
-        mut batch: ShardRead,
+        mut shard_read: ShardRead,
     ) -> Option<Vec<LogReadResult>> {
         let mut yielder = PeriodicYield::every(1);
         loop {
-            let work = move |replicas: &Rc<ReplicaManager>| read_on_shard(replicas, batch);
-            batch = self.replicas.on_owner(id, work).await?;
-            if batch.results.len() == batch.reads.len() {
-                let disk_reads =
-                    batch.results.iter_mut().zip(&batch.reads).filter_map(|(result, request)| {
+            let work = move |replicas: &Rc<ReplicaManager>| read_on_shard(replicas, shard_read);
+            shard_read = self.replicas.on_owner(id, work).await?;
+            if shard_read.results.len() == shard_read.reads.len() {
+                let disk_reads = shard_read.results.iter_mut().zip(&shard_read.reads).filter_map(
+                    |(result, request)| {
                         let file = result.disk_read.take()?;
                         Some(result.read_from_disk(self.replicas, request.id, *file))
-                    });
+                    },
+                );
                 join_all(disk_reads).await;
-                return Some(batch.results);
+                return Some(shard_read.results);
             }
             yielder.step().await;
         }
     }
 
-    /// Registers `wait` with every partition, to be woken when it grows. A partition that has grown
-    /// since it was read wakes it immediately.
+    /// Registers `wait` with each partition. It is woken when a partition has new records, or at
+    /// once if some have arrived since the read.
     pub(crate) fn watch(
         &self,
         reads: &[PartitionRead],
@@ -270,12 +275,12 @@ impl LogReader<'_> {
 
         wait: &Arc<FetchWait>,
     ) {
-        let view = self.reader.isolation();
+        let isolation = self.reader.isolation();
         let shards = self.replicas.router.len();
         let mut visible_ends = vec![-1; reads.last().map_or(0, |request| request.plan_index + 1)];
         for result in results {
-            if let Some(visible_ends) = visible_ends.get_mut(result.plan_index) {
-                *visible_ends = result.visible_end;
+            if let Some(visible_end) = visible_ends.get_mut(result.plan_index) {
+                *visible_end = result.visible_end;
             }
         }
         for owner in 0..shards {
@@ -292,16 +297,16 @@ impl LogReader<'_> {
             }
             let wait = Arc::clone(wait);
             let work = move |replicas: &Rc<ReplicaManager>| {
-                for (id, plan_index, visible_ends) in owned {
+                for (id, plan_index, visible_end) in owned {
                     let Ok(partition) = replicas.partition(id) else {
                         wait.wake();
                         continue;
                     };
                     let mut partition = partition.borrow_mut();
-                    if partition.offsets().watched(view) > visible_ends {
+                    if partition.offsets().wakeup_offset(isolation) > visible_end {
                         wait.wake();
                     } else {
-                        partition.watch(view, &wait, plan_index);
+                        partition.watch(isolation, &wait, plan_index);
                     }
                 }
             };

@@ -18,12 +18,14 @@ pub(crate) enum Reader {
         /// from followers.
         rack: Option<Arc<str>>,
     },
-    /// A tool that compares replicas (replica id -2). Any replica serves it the records that it knows to be committed.
+    /// A tool that compares replicas (replica id -2). It may read from any replica, and gets the
+    /// records that this replica knows to be committed.
     Debugging,
     /// The broker itself, rebuilding state from an internal topic. It needs no leader lease, and waits for remote storage.
     Loader {
+        /// How far the log is read.
         view: FetchIsolation,
-        /// The read fails in any other epoch, unless this is -1.
+        /// The expected leader epoch, or -1 for any. The read fails if the epoch differs.
         leader_epoch: i32,
     },
     /// A follower, with its broker epoch.
@@ -77,7 +79,7 @@ impl Reader {
 /// The replica id of [`Reader::Debugging`].
 pub(crate) const DEBUGGING_REPLICA_ID: i32 = -2;
 
-/// Whether [`Reader::Debugging`] reads this replica as a follower.
+/// Whether this replica is a follower that can serve [`Reader::Debugging`].
 pub(crate) fn is_readable_follower(partition: &Partition) -> bool {
     !partition.is_leader() && !partition.is_truncating()
 }

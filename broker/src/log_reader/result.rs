@@ -34,8 +34,9 @@ pub(crate) struct LogReadResult {
     pub(crate) high_watermark: i64,
     pub(crate) last_stable: i64,
     pub(crate) log_start: i64,
-    /// The end offset that the reader may see. There is more to read when it advances.
-    /// [`IGNORE_APPENDS`] if appends make no difference.
+    /// The high watermark or log end offset at the time of the read, depending on the reader. A
+    /// waiting fetch reads again when that offset advances. It is [`IGNORE_APPENDS`] if appends
+    /// make no difference.
     pub(crate) visible_end: i64,
     /// The offsets that the reader may read, starting at its fetch offset.
     pub(crate) readable: Range<i64>,
@@ -45,14 +46,14 @@ pub(crate) struct LogReadResult {
     pub(crate) records: Records,
     /// Replaces `records` in a zero-copy read.
     pub(crate) file_range: Option<FileRange>,
-    /// The offset after that range.
+    /// The offset after the last record in `file_range`.
     pub(super) file_range_next_offset: Option<i64>,
-    /// Set when records were read.
+    /// The partition, if its log was read.
     pub(super) id: Option<PartitionId>,
     pub(crate) bytes: usize,
     /// Where the records were read from.
     pub(crate) source: ReadOrigin,
-    /// The index of its topic's counters.
+    /// The index of the topic's metric counters.
     pub(crate) metrics_slot: usize,
     /// A file read that would block, for the caller to run.
     pub(crate) disk_read: Option<Box<FileRead>>,
@@ -64,8 +65,9 @@ pub(crate) struct LogReadResult {
     pub(crate) diverging: Option<(LeaderEpoch, i64)>,
     /// The follower that the consumer should fetch from instead.
     pub(crate) preferred_read_replica: Option<BrokerId>,
+    /// The search for aborted transactions that overlap the records. It has not run yet.
     pub(super) aborted: Option<AbortedSearch>,
-    /// Aborted transactions that need no search.
+    /// The aborted transactions that a remote read returned with its records.
     pub(super) known_aborted: Vec<storage::AbortedTransaction>,
     /// Set if the follower is throttled. An error means that its quota is used up, and holds the
     /// time at which it may read again.

@@ -1,10 +1,11 @@
-//! The metadata offset that each shard has applied to its partitions.
+//! Tracks the metadata offset ([`super::State::version`]) that each shard has applied to its
+//! partitions.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use tokio::sync::Notify;
 
-/// The metadata version that each shard has applied.
+/// The metadata offset that each shard has applied.
 pub(crate) struct AppliedMetadataOffset {
     versions: Vec<AtomicU64>,
     advanced: Notify,

@@ -21,7 +21,7 @@ pub(crate) enum CommitError {
     /// The event queue has stopped.
     #[error("the broker is stopping")]
     Stopping,
-    /// Nothing was changed.
+    /// The change was rejected because the metadata would exceed its memory limit.
     #[error(
         "the cluster's metadata would exceed its memory limit of {limit} bytes; hint: delete unused topics, group \
          settings, ACLs, users or quotas, or raise the brokers' memory limit or klamm.metadata.memory.bytes"

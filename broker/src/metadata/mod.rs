@@ -9,6 +9,6 @@ mod state;
 pub(crate) use applied_offset::AppliedMetadataOffset;
 pub(crate) use commit_error::CommitError;
 pub(crate) use publisher::Publisher;
-pub(crate) use recent::RecentDecisions;
+pub(crate) use recent::RecentChanges;
 
 pub(crate) use state::{RecordsError, State, decode_records, encode_records};

@@ -6,20 +6,20 @@ use std::sync::Arc;
 
 use world::watch;
 
-use super::{RecentDecisions, State};
+use super::{RecentChanges, State};
 
 /// Publishes states in increasing version order.
 #[derive(Clone)]
 pub(crate) struct Publisher {
     states: Rc<watch::Sender<Arc<State>>>,
-    recent: Arc<RecentDecisions>,
+    recent: Arc<RecentChanges>,
 }
 
 impl Publisher {
     /// Creates a publisher whose initial state is `state`.
-    pub(crate) fn new(state: State) -> (Self, watch::Receiver<Arc<State>>, Arc<RecentDecisions>) {
+    pub(crate) fn new(state: State) -> (Self, watch::Receiver<Arc<State>>, Arc<RecentChanges>) {
         let (states, receiver) = watch::channel(Arc::new(state));
-        let recent = Arc::new(RecentDecisions::default());
+        let recent = Arc::new(RecentChanges::default());
         (Self { states: Rc::new(states), recent: Arc::clone(&recent) }, receiver, recent)
     }
 

@@ -1,4 +1,5 @@
-//! A buffer of the latest metadata decisions, from which `FetchMetadata` serves observers.
+//! A buffer of the latest metadata changes, from which `FetchMetadata` serves observers. Each entry
+//! holds the records of one change, and the state version that they produced.
 
 use std::collections::VecDeque;
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -8,9 +9,9 @@ use bytes::Bytes;
 /// The size of the buffer. An observer that is further behind gets a snapshot.
 const BYTES_MAX: usize = 1 << 20;
 
-/// Consecutive decisions, oldest first.
+/// Consecutive metadata changes, oldest first.
 #[derive(Default)]
-pub(crate) struct RecentDecisions(Mutex<Inner>);
+pub(crate) struct RecentChanges(Mutex<Inner>);
 
 #[derive(Default)]
 struct Inner {
@@ -18,7 +19,7 @@ struct Inner {
     bytes: usize,
 }
 
-impl RecentDecisions {
+impl RecentChanges {
     /// Adds the records that produced `version`. Ignores a version that is already present.
     pub(crate) fn push(&self, version: u64, records: &[u8]) {
         let mut inner = self.lock();
@@ -37,7 +38,7 @@ impl RecentDecisions {
         }
     }
 
-    /// Returns the decisions after `version`: at least one, and more up to `bytes_max`. Returns
+    /// Returns the changes after `version`: at least one, and more up to `bytes_max`. Returns
     /// `None` if the next one has been evicted or does not exist yet.
     pub(crate) fn entries_after(
         &self,
@@ -67,16 +68,16 @@ impl RecentDecisions {
 
 #[cfg(test)]
 mod tests {
-    use super::{BYTES_MAX, RecentDecisions};
+    use super::{BYTES_MAX, RecentChanges};
 
-    fn versions(recent: &RecentDecisions, after: u64, bytes_max: usize) -> Option<Vec<u64>> {
+    fn versions(recent: &RecentChanges, after: u64, bytes_max: usize) -> Option<Vec<u64>> {
         let entries = recent.entries_after(after, bytes_max)?;
         Some(entries.into_iter().map(|(version, _)| version).collect())
     }
 
     #[test]
     fn returns_the_entries_after_a_version() {
-        let recent = RecentDecisions::default();
+        let recent = RecentChanges::default();
         assert_eq!(versions(&recent, 0, 100), None);
         (5..9).for_each(|version| recent.push(version, &[0; 10]));
         assert_eq!(versions(&recent, 3, 100), None, "version 4 is not retained");
@@ -90,7 +91,7 @@ mod tests {
 
     #[test]
     fn duplicates_are_ignored_and_a_gap_resets_the_buffer() {
-        let recent = RecentDecisions::default();
+        let recent = RecentChanges::default();
         (1..5).for_each(|version| recent.push(version, &[0; 10]));
         recent.push(2, &[0; 10]);
         assert_eq!(versions(&recent, 0, 100), Some(vec![1, 2, 3, 4]));
@@ -101,7 +102,7 @@ mod tests {
 
     #[test]
     fn buffer_stays_within_its_size_limit() {
-        let recent = RecentDecisions::default();
+        let recent = RecentChanges::default();
         (1..11).for_each(|version| recent.push(version, &vec![0; BYTES_MAX / 4]));
         assert_eq!(versions(&recent, 6, BYTES_MAX), Some(vec![7, 8, 9, 10]));
         assert_eq!(versions(&recent, 5, BYTES_MAX), None);

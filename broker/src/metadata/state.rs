@@ -14,7 +14,8 @@ pub(crate) struct State {
     pub(crate) image: Image,
     /// This broker's settings, including the dynamic ones.
     pub(crate) settings: Settings,
-    /// The number of decisions applied. Brokers report it as their metadata offset.
+    /// Increases by one with each applied metadata change, which may have several records. Brokers
+    /// report it as their metadata offset. It is unrelated to `metadata.version`.
     pub(crate) version: u64,
 }
 
@@ -29,17 +30,17 @@ impl ClusterView for State {
 }
 
 impl State {
-    /// Returns the state before the first decision.
+    /// Returns the state before the first metadata change.
     pub(crate) fn new(settings: &Settings) -> Self {
         Self { image: Image::default(), settings: settings.clone(), version: 0 }
     }
 
-    /// Returns a controller that decides on this state.
+    /// Returns the controller logic, with this state as its input.
     pub(crate) fn controller(&self) -> Controller<'_> {
         Controller { image: &self.image, settings: &self.settings }
     }
 
-    /// Applies the records of one decision. `node` selects the per-broker settings.
+    /// Applies the records of one metadata change. `node` selects the per-broker settings.
     pub(crate) fn apply(&mut self, records: &[Record], node: BrokerId) {
         for record in records {
             self.image.apply(record);

@@ -18,7 +18,7 @@ pub(crate) struct FlushMetrics {
     /// The start time of each flush in progress, oldest first. There are few: those on the pool's
     /// threads, and those queued for one.
     running: Mutex<Vec<Duration>>,
-    /// In monotonic seconds.
+    /// The monotonic time, in seconds, until which the disk counts as congested.
     congested_until: AtomicU64,
 }
 
@@ -27,7 +27,7 @@ impl FlushMetrics {
     pub(crate) fn on_start(&self, now: Duration) {
         let mut running = self.running();
         running.push(now);
-        self.note_duration(running[0], now);
+        self.mark_congested_if_slow(running[0], now);
     }
 
     /// Whether a flush was slow recently.
@@ -35,7 +35,7 @@ impl FlushMetrics {
         now.as_secs() < self.congested_until.load(Ordering::Relaxed)
     }
 
-    fn note_duration(&self, started_at: Duration, now: Duration) {
+    fn mark_congested_if_slow(&self, started_at: Duration, now: Duration) {
         if now >= started_at + SLOW_THRESHOLD {
             self.congested_until.store(now.as_secs() + CONGESTED_SECONDS, Ordering::Relaxed);
         }
@@ -43,7 +43,7 @@ impl FlushMetrics {
 
     /// Records the end of the flush that started at `started_at`.
     pub(crate) fn on_end(&self, started_at: Duration, now: Duration) {
-        self.note_duration(started_at, now);
+        self.mark_congested_if_slow(started_at, now);
         self.duration.observe(now.saturating_sub(started_at));
         let mut running = self.running();
         if let Some(index) = running.iter().position(|it| *it == started_at) {

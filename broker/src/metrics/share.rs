@@ -8,9 +8,10 @@ use super::Counter;
 #[derive(Debug, Default)]
 pub(crate) struct ShareCounts {
     pub(crate) delivered: Counter,
-    /// By [`Self::OUTCOMES`].
+    /// Ended delivery attempts, in the order of [`Self::OUTCOMES`].
     pub(crate) outcomes: [Counter; 4],
     pub(crate) dead_lettered: Counter,
+    /// Dead letters written without a copy of the record, because ACLs did not allow one.
     pub(crate) copies_withheld: Counter,
     pub(crate) discarded: Counter,
 }

@@ -28,7 +28,7 @@ use super::output::Output;
 use super::{FrameBuffers, NextRequest};
 use crate::memory::{MemoryPermit, MemoryPool};
 
-/// The rate, in bytes per second, at which a Produce frame never times out.
+/// The minimum rate, in bytes per second, at which a Produce frame must arrive to avoid a timeout.
 const MIN_PRODUCE_RATE: u32 = 16 << 10;
 /// The minimum rate for other requests. They are small, and share a part of the memory budget with
 /// all heartbeats and fetches. A few that announce a large size and arrive slowly would otherwise
@@ -52,7 +52,8 @@ const PIPELINED: [i16; 5] = [
 pub(crate) enum Reply {
     /// Send a response. The chunks include its length prefix.
     Send(Vec<Bytes>),
-    /// Send a response in which an empty chunk stands for each file range.
+    /// Send a response with zero-copy file ranges. Each empty chunk is a placeholder for the next
+    /// range.
     SendFiles(Vec<Bytes>, Vec<storage::FileRange>, Arc<dyn world::tasks::Tasks>),
     /// Send no response (acks=0).
     NoResponse,
@@ -106,7 +107,8 @@ pub(crate) enum CloseReason {
     Io(#[from] io::Error),
 }
 
-/// Decides whether a connection continues on another shard, given its next request.
+/// Given the API key and bytes of the next request, returns the shard that the connection must move
+/// to, or `None` if it stays.
 pub(crate) type Placement = Box<dyn FnMut(i16, &[u8]) -> Option<usize>>;
 
 /// A connection that is moving to another shard. No request is running, and all responses have been
@@ -130,10 +132,11 @@ struct Connection<F> {
     /// disconnect.
     queued: VecDeque<Frame>,
     output: Output,
-    /// Whether no response has been sent yet. Clients read an orderly close at that point as a TLS
-    /// mismatch, so the connection is reset instead, unless this client is closed on purpose.
+    /// Whether no response has been sent yet. Clients mistake an orderly close at that point for a
+    /// TLS mismatch, so the connection is reset instead, unless the broker closes it for a timeout
+    /// or an invalid request.
     awaits_first_response: bool,
-    start: F,
+    handler: F,
     limits: Limits,
     /// Whether reading has stopped. The connection closes once the remaining requests have their
     /// responses.
@@ -161,7 +164,8 @@ pub(crate) struct AcceptedConnection {
     pub(crate) limits: Limits,
     /// Becomes `true` when the broker stops. Reading then ends, and running requests complete.
     pub(crate) stopping: watch::Receiver<bool>,
-    /// Set by handlers when a quota is exceeded: no request is read or started before then. Otherwise zero.
+    /// The time until which no request is read or started. Handlers set it when a quota is
+    /// exceeded. Zero means that the connection is not muted.
     pub(crate) muted_until: Rc<Cell<Duration>>,
     pub(crate) next_request: Rc<NextRequest>,
 }
@@ -170,7 +174,7 @@ pub(crate) struct AcceptedConnection {
 pub(crate) async fn serve<F>(
     accepted: AcceptedConnection,
     clock: &dyn Clock,
-    start: F,
+    handler: F,
 ) -> Result<Migration, CloseReason>
 where
     F: Fn(BytesMut) -> LocalFuture<Reply>,
@@ -197,7 +201,7 @@ where
         queued: VecDeque::new(),
         output: Output::default(),
         awaits_first_response: true,
-        start,
+        handler,
         limits,
         draining: false,
         is_peer_closed: false,
@@ -266,13 +270,13 @@ where
                 Ok(responded) => responded,
                 Err(reason) => return Poll::Ready(Err(reason)),
             };
-            let (was_full, deadline) = (self.is_full(), self.output.bytes());
+            let (was_full, unsent_before) = (self.is_full(), self.output.bytes());
             // A TLS stream may still hold bytes that have left the output.
             let is_flushed = match self.output.poll_flush(&mut *self.stream, cx) {
                 Poll::Ready(Err(error)) => return Poll::Ready(Err(CloseReason::Io(error))),
                 flushed => flushed.is_ready(),
             };
-            if self.output.bytes() < deadline {
+            if self.output.bytes() < unsent_before {
                 // A client that reads responses is not idle, however long its request took.
                 self.last_active_at = clock.tick();
             }
@@ -380,7 +384,7 @@ where
                 .pop_front_if(|next| self.running.is_empty() || self.pipelined == Some(next.api))
         {
             self.pipelined = PIPELINED.contains(&api).then_some(api);
-            let reply = (self.start)(bytes);
+            let reply = (self.handler)(bytes);
             let permit = (!RELEASES_MEMORY_EARLY.contains(&api)).then_some(permit);
             self.running.push_back(Box::pin(async move { (reply.await, permit) }));
             self.last_active_at = clock.tick();

@@ -11,28 +11,29 @@ use bytes::BytesMut;
 /// The number of bytes to read at a time while the frame's length is unknown.
 const SCRATCH_BYTES: usize = 16 << 10;
 /// The lengths of the frames whose buffers are reused.
-const POOLED: RangeInclusive<usize> = 64 << 10..=4 << 20;
+const POOLED_FRAME_SIZES: RangeInclusive<usize> = 64 << 10..=4 << 20;
 /// The maximum size of a shard's pool, including buffers in use.
 const POOL_BYTES_MAX: usize = 24 << 20;
 
 pub(crate) struct FrameBuffers {
     pub(super) scratch: Vec<u8>,
-    /// With their capacities; the most recently used is last.
+    /// The capacity of each pooled buffer and an empty handle to it. The most recently used is
+    /// last.
     handles: VecDeque<(usize, BytesMut)>,
     bytes: usize,
     bytes_max: usize,
 }
 
 impl FrameBuffers {
-    /// Keeps at most `budget` bytes.
+    /// Creates a pool of at most `budget` bytes.
     pub(crate) fn new(budget: usize) -> Self {
         let bytes_max = budget.min(POOL_BYTES_MAX);
         Self { scratch: vec![0; SCRATCH_BYTES], handles: VecDeque::new(), bytes: 0, bytes_max }
     }
 
-    /// An empty buffer for `len` bytes, and at most an eighth more.
+    /// Returns an empty buffer with a capacity of `len` bytes, or up to an eighth more.
     pub(super) fn take(&mut self, len: usize) -> BytesMut {
-        if !POOLED.contains(&len) {
+        if !POOLED_FRAME_SIZES.contains(&len) {
             return BytesMut::with_capacity(len);
         }
         let capacity = len.next_multiple_of(len.next_power_of_two() / 16);
@@ -52,7 +53,8 @@ impl FrameBuffers {
         buffer
     }
 
-    /// Frees the unused buffers and forgets the others. Call it periodically, so that the pool follows the load.
+    /// Empties the pool. Unused buffers are freed now, and the others when their requests are
+    /// dropped. Call it periodically, so that the pool shrinks when traffic drops.
     pub(crate) fn clear(&mut self) {
         self.handles.clear();
         self.bytes = 0;

@@ -4,6 +4,7 @@ use std::cell::Cell;
 use std::future::poll_fn;
 use std::task::{Poll, Waker};
 
+/// Whether a connection has a queued request or was closed by the client.
 #[derive(Default)]
 pub(crate) struct NextRequest {
     is_waiting: Cell<bool>,
@@ -31,6 +32,7 @@ impl NextRequest {
         self.is_closed.get()
     }
 
+    /// Completes when the client has closed its side.
     pub(crate) async fn closed(&self) {
         poll_fn(|cx| {
             self.waker.set(Some(cx.waker().clone()));
@@ -39,6 +41,7 @@ impl NextRequest {
         .await;
     }
 
+    /// Completes when another request is waiting on the connection.
     pub(crate) async fn arrived(&self) {
         poll_fn(|cx| {
             self.waker.set(Some(cx.waker().clone()));

@@ -47,6 +47,7 @@ pub(crate) enum FlushSchedule {
     Later,
 }
 
+/// An append that has not been acknowledged yet.
 pub(super) struct PendingAck {
     /// The batch is acknowledged once all records below this offset are committed.
     required_offset: Offset,
@@ -145,8 +146,9 @@ impl Partition {
                 self.uncommitted.record_write(written.end, written.bytes);
                 self.follower_waiters.add_available_bytes(written.bytes);
                 self.follower_sessions.notify(self.id, true);
-                // Needed with `fsync` too: a write of only duplicates may already be committed.
-                self.advance();
+                // Do this even for `fsync` topics: a write of only duplicates may already be
+                // committed.
+                self.maybe_advance_high_watermark();
                 if let Some(fetcher) = self.replica.fetching() {
                     fetcher.on_appended();
                     self.commit(self.leader_offsets.high_watermark);
@@ -168,7 +170,7 @@ impl Partition {
                 self.fail_unwritten(&error);
                 if end > before {
                     self.wake_all();
-                    self.advance();
+                    self.maybe_advance_high_watermark();
                 }
                 if let Some(fetcher) = self.replica.fetching() {
                     fetcher.on_failure(now);
@@ -178,8 +180,9 @@ impl Partition {
         }
     }
 
-    /// Starts this leader's epoch at `end` if the log lacks it. That happens when batches queued
-    /// under the previous epoch were written at the offset where this epoch was to start.
+    /// Records that this leader's epoch starts at `end`, unless the log already has that epoch. The
+    /// epoch is missing if batches queued under the previous epoch were written at its start
+    /// offset.
     fn start_epoch_after_write(&mut self, end: Offset) {
         let epoch = self.settings.partition_state.leader_epoch;
         let has_epoch = self.log.epochs().latest().is_some_and(|latest| latest.epoch >= epoch);
@@ -215,8 +218,8 @@ impl Partition {
         let watermark = self.log.state().high_watermark();
         acknowledge(&mut self.isr_acks, watermark, self.log.state().start());
         if advanced {
-            // Urgent if consumers fetch from followers: they wait until the follower learns the
-            // watermark.
+            // Wake the followers at once if consumers fetch from them, because those consumers wait
+            // until the follower learns the new high watermark.
             self.follower_sessions.notify(self.id, self.settings.follower_fetch_enabled);
             match self.uncommitted.take_committed(previous_watermark, watermark) {
                 // A transaction marker advanced the last stable offset by an unknown number of bytes.

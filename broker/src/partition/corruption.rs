@@ -23,9 +23,9 @@ impl Partition {
     /// Returns the offset from which records have a leader epoch greater than the current one, if
     /// any do.
     ///
-    /// Such an epoch is corrupt: the batch checksum does not cover it, so log recovery accepted it.
-    /// The leader does not know that epoch and treats the log as a prefix of its own, and the
-    /// batches that it then sends appear to be older.
+    /// Such an epoch is corrupt. The batch checksum does not cover the epoch, so log recovery
+    /// accepted it. The leader does not know that epoch, and treats this log as a prefix of its
+    /// own. The leader's batches then appear to be from an older epoch, and replication stalls.
     pub(super) fn future_epoch_offset(&self) -> Option<Offset> {
         let (_, end) = self.log.end_offset_for_epoch(self.settings.partition_state.leader_epoch)?;
         (end < self.log.state().end()).then_some(end)
@@ -42,8 +42,8 @@ impl Partition {
             || self.corrupt_segment.is_some_and(|base| self.log.has_segment_at(base))
     }
 
-    /// Whether to ask the controller to stop relying on this corrupt replica. A leader stays while
-    /// no other in-sync replica could take over.
+    /// Whether to ask the controller to remove this corrupt replica from the ISR or the eligible
+    /// leader replicas (ELR). A leader stays while no other in-sync replica could take over.
     pub(crate) fn should_resign(&self) -> bool {
         let partition_state = &self.settings.partition_state;
         partition_state.relies_on(self.settings.broker_id)

@@ -15,10 +15,10 @@ pub(crate) struct FetcherKey {
 /// Whether a follower must flush records before its next fetch offset acknowledges them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum FlushPolicy {
-    /// Written records count. Like the other in-sync replicas, this one has flushed everything
-    /// older than one flush interval.
+    /// Records count as replicated once they are written. Like the other in-sync replicas, this one
+    /// has flushed everything older than one flush interval.
     NoFlush,
-    /// Only flushed records count. Used for `fsync` topics.
+    /// Records count as replicated once they are flushed. Used for `fsync` topics.
     BeforeEachFetch,
     /// An out-of-sync replica flushes once it has caught up enough to join the ISR. The records
     /// that it fetched may be old, and only recent records may be exposed to a power loss. It has a

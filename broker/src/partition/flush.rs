@@ -51,7 +51,8 @@ impl Partition {
         self.jobs.is_flushing
     }
 
-    /// Whether a flush is running that may have much to write. An `fsync` partition is flushed all the time, but in small steps.
+    /// Whether a flush is running that may have much to write. This excludes `fsync` partitions,
+    /// which are flushed constantly but in small amounts.
     pub(crate) fn is_flushing_in_bulk(&self) -> bool {
         self.jobs.is_flushing && self.settings.durability == config::Durability::Replicated
     }
@@ -86,8 +87,8 @@ fn spawn_flush(logs: &Arc<LogManager>, partition: &PartitionRef, mut job: FlushJ
             let (returned_job, result) = run_timed(&logs, work).await;
             job = returned_job;
             match result {
-                Ok(ticket) => {
-                    if !complete_flush(&partition, ticket) {
+                Ok(receipt) => {
+                    if !complete_flush(&partition, receipt) {
                         return;
                     }
                     match begin_flush(&partition) {
@@ -123,9 +124,9 @@ async fn run_timed<T: Send + 'static>(
     let clock = &logs.node.world.clock;
     let started_at = clock.tick();
     logs.metrics.flushes.on_start(started_at);
-    let jobs_done = blocking(&*logs.node.world.tasks, Pool::Flush, work).await;
+    let result = blocking(&*logs.node.world.tasks, Pool::Flush, work).await;
     logs.metrics.flushes.on_end(started_at, clock.tick());
-    jobs_done
+    result
 }
 
 /// Flushes partitions: a few individually, without waiting, or many in bulk.
@@ -154,9 +155,9 @@ async fn flush_in_bulk(logs: &Arc<LogManager>, partitions: Vec<PartitionRef>) {
         (jobs, result)
     };
     match run_timed(logs, work).await {
-        (_, Ok(tickets)) => {
-            for (partition, ticket) in started.iter().zip(tickets) {
-                if complete_flush(partition, ticket) {
+        (_, Ok(receipts)) => {
+            for (partition, receipt) in started.iter().zip(receipts) {
+                if complete_flush(partition, receipt) {
                     flush(logs, partition);
                 }
                 yielder.step().await;
@@ -175,16 +176,16 @@ async fn flush_in_bulk(logs: &Arc<LogManager>, partitions: Vec<PartitionRef>) {
 }
 
 /// Applies the result of a flush. Returns whether another flush is needed.
-pub(super) fn complete_flush(partition: &PartitionRef, ticket: FlushReceipt) -> bool {
+pub(super) fn complete_flush(partition: &PartitionRef, receipt: FlushReceipt) -> bool {
     let mut partition = partition.borrow_mut();
     partition.jobs.flush_ended();
     if !partition.is_attached() {
         return false;
     }
-    let flushed_offset = partition.log.complete_flush(ticket);
+    let flushed_offset = partition.log.complete_flush(receipt);
     let is_fsync = partition.settings.durability == config::Durability::Fsync;
     if is_fsync {
-        partition.advance();
+        partition.maybe_advance_high_watermark();
     }
     // Flush even if no producer waits any more: the next leader cannot commit unflushed records.
     let has_unflushed = flushed_offset < partition.log.state().end();

@@ -103,7 +103,7 @@ impl Partition {
         let is_current = request.fetch_offset == self.log.state().end()
             && !self.scheduled.write_task
             && request.current_leader_epoch == self.settings.partition_state.leader_epoch.0;
-        let Some(follow) = self.replica.fetching().filter(|_| is_current) else {
+        let Some(follower_state) = self.replica.fetching().filter(|_| is_current) else {
             return FetchOutcome::NoRecords;
         };
         self.last_used_at = now.tick;
@@ -113,17 +113,18 @@ impl Partition {
             ErrorCode::from_number(data.error_code).unwrap_or(ErrorCode::UnknownServerError);
         let response =
             follower::PartitionResponse { error, diverging, log_start: data.log_start_offset };
-        let mut step = follow.on_response(&response, self.log.state(), self.log.epochs(), now);
-        if step == follower::FollowerAction::Append
+        let mut action =
+            follower_state.on_response(&response, self.log.state(), self.log.epochs(), now);
+        if action == follower::FollowerAction::Append
             && response.log_start >= 0
-            && self.must_restart(data.high_watermark)
+            && self.must_refetch_whole_log(data.high_watermark)
         {
-            step = follower::FollowerAction::ResetLog {
+            action = follower::FollowerAction::ResetLog {
                 at: response.log_start,
                 loses_committed: false,
             };
         }
-        match step {
+        match action {
             follower::FollowerAction::Retry => {
                 tracing::debug!(
                     partition = %self.name(),
@@ -137,17 +138,17 @@ impl Partition {
                 if self.jobs.is_flushing =>
             {
                 // The running flush would record offsets that the truncation removes. Retry later.
-                if let Some(follow) = self.replica.fetching() {
-                    follow.on_failure(now);
+                if let Some(follower_state) = self.replica.fetching() {
+                    follower_state.on_failure(now);
                 }
                 FetchOutcome::NoRecords
             }
-            follower::FollowerAction::Truncate { to, loses_committed: removes_committed } => {
-                self.plan_truncation(to, TruncationKind::Suffix, removes_committed);
+            follower::FollowerAction::Truncate { to, loses_committed } => {
+                self.plan_truncation(to, TruncationKind::Suffix, loses_committed);
                 FetchOutcome::Truncate
             }
-            follower::FollowerAction::ResetLog { at, loses_committed: removes_committed } => {
-                self.plan_truncation(at, TruncationKind::Full, removes_committed);
+            follower::FollowerAction::ResetLog { at, loses_committed } => {
+                self.plan_truncation(at, TruncationKind::Full, loses_committed);
                 FetchOutcome::Truncate
             }
             follower::FollowerAction::ResetToRemoteEnd => {
@@ -174,8 +175,8 @@ impl Partition {
                     %error,
                     "cannot append records fetched from the leader"
                 );
-                if let Some(follow) = self.replica.fetching() {
-                    follow.on_failure(now);
+                if let Some(follower_state) = self.replica.fetching() {
+                    follower_state.on_failure(now);
                 }
                 break;
             }

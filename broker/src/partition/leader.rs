@@ -24,7 +24,7 @@ impl Partition {
 
     /// On the leader, recomputes the high watermark and sends due acknowledgements. Call it when
     /// the log or a follower's progress changes.
-    pub(super) fn advance(&mut self) {
+    pub(super) fn maybe_advance_high_watermark(&mut self) {
         let stored_offset = self.stored_offset();
         let Some(progress) = self.replica.progress_mut() else { return };
         let watermark = progress.high_watermark(stored_offset, self.settings.min_isr());
@@ -52,7 +52,7 @@ impl Partition {
                 may_join,
                 now,
             });
-            self.advance();
+            self.maybe_advance_high_watermark();
         }
     }
 
@@ -107,7 +107,7 @@ impl Partition {
         let proposal = progress.propose_isr(end, now, lag_max, may_join);
         if was_waiting && !progress.has_joining_follower() {
             // The joining follower no longer holds back the high watermark.
-            self.advance();
+            self.maybe_advance_high_watermark();
         }
         proposal
     }
@@ -116,19 +116,19 @@ impl Partition {
     pub(crate) fn on_proposal_response(&mut self, accepted: bool) {
         if let Some(progress) = self.replica.progress_mut() {
             progress.on_proposal_response(accepted);
-            self.advance();
+            self.maybe_advance_high_watermark();
         }
     }
 
     /// Handles an ISR proposal whose outcome is unknown. It will be sent again.
-    pub(crate) fn on_proposal_unknown(&mut self) {
+    pub(crate) fn on_proposal_outcome_unknown(&mut self) {
         if let Some(progress) = self.replica.progress_mut() {
             progress.on_proposal_outcome_unknown();
         }
     }
 
     /// Whether this leader knows that the log of every in-sync replica starts at or after `to`.
-    pub(crate) fn isr_starts_at(&self, to: Offset) -> bool {
+    pub(crate) fn isr_log_start_reached(&self, to: Offset) -> bool {
         match self.replica.progress() {
             Some(progress) => self.log.state().start() >= to && progress.all_start_at_or_after(to),
             None => false,

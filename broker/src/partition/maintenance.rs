@@ -16,7 +16,7 @@ pub(crate) struct LeaderStats {
 }
 
 impl Partition {
-    /// Returns `None` unless this replica leads.
+    /// Returns the log size and follower lag, or `None` if this replica is not the leader.
     pub(crate) fn leader_stats(&self) -> Option<LeaderStats> {
         let replica_lag = self.replica.progress()?.lag(self.log.state().end());
         Some(LeaderStats {
@@ -68,13 +68,16 @@ impl Partition {
         self.settings.delete_delay
     }
 
-    /// Registers a job that deletes segments, without the files that the log uses again. Returns `None` if the partition is
-    /// closed. Otherwise, [`Self::file_job_ended`] must follow.
+    /// Registers a job that deletes segments, and excludes any files that the log has started to
+    /// use again. Returns `None` if the partition is closed. Otherwise, the caller must call
+    /// [`Self::file_job_ended`] afterwards.
     pub(crate) fn begin_removal(&mut self, job: RemoveJob) -> Option<RemoveJob> {
         self.begin_file_job().then(|| job.excluding_live_segments(&self.log))
     }
 
-    /// Registers the next step of a compaction, unless it was interrupted. [`Self::file_job_ended`] must follow.
+    /// Registers the next step of a compaction. Returns `false` if the compaction was interrupted
+    /// or the partition is closed. Otherwise, the caller must call [`Self::file_job_ended`]
+    /// afterwards.
     pub(crate) fn begin_compaction_step(&mut self, job: &CompactJob) -> bool {
         self.log.is_compaction_active(job) && self.begin_file_job()
     }
@@ -97,8 +100,12 @@ impl Partition {
 
     /// Starts a compaction pass if the log is dirty enough. The offset map may use up to
     /// `offset_map_bytes_max`.
-    pub(crate) fn compact_job(&mut self, now: Now, keys_bytes_max: usize) -> Option<CompactJob> {
-        let job = self.log.compact_job(now, keys_bytes_max)?;
+    pub(crate) fn compact_job(
+        &mut self,
+        now: Now,
+        offset_map_bytes_max: usize,
+    ) -> Option<CompactJob> {
+        let job = self.log.compact_job(now, offset_map_bytes_max)?;
         let partition_state = &self.settings.partition_state;
         let all_in_sync =
             partition_state.replicas.iter().all(|id| partition_state.isr.contains(id));
@@ -116,7 +123,7 @@ impl Partition {
         self.log.finish_compaction(job);
     }
 
-    /// The size of the tail cache.
+    /// The size of the tail cache, which holds the most recently appended batches.
     pub(crate) fn tail_bytes(&self) -> usize {
         self.log.tail_bytes()
     }
@@ -126,7 +133,8 @@ impl Partition {
         self.log.trim_tail(keep)
     }
 
-    /// Ages the record of which batches were recently verified.
+    /// Expires the cached results of batch verification. A batch counts as verified until the
+    /// second call after it was written or read.
     pub(crate) fn expire_read_caches(&mut self) {
         self.log.expire_read_caches();
     }

@@ -79,17 +79,19 @@ pub(crate) struct Partition {
     follower_waiters: FetchWaiters,
     /// The fetch sessions of followers.
     follower_sessions: FollowerSessions,
-    /// The bytes to credit to waiting consumers as the high watermark advances.
+    /// The sizes of uncommitted writes. They count towards the `min_bytes` of waiting consumer
+    /// fetches once the high watermark passes them.
     uncommitted: UncommittedWrites,
     leader_offsets: LeaderOffsets,
     remote_check: tier::RemoteCheck,
     /// The newest segment with a corrupt batch, if there is no other replica to copy it from.
     corrupt_segment: Option<Offset>,
-    /// Whether the log may date from an earlier assignment to this broker.
+    /// Whether this replica may have been removed from the assignment and added again since its log
+    /// was written.
     may_be_readded: bool,
     jobs: flush::Jobs,
     scheduled: scheduling::Scheduled,
-    /// The index of its topic's counters.
+    /// The index of the topic's metric counters.
     metrics_index: usize,
     /// Monotonic time of the last append or read.
     last_used_at: Duration,
@@ -154,12 +156,12 @@ impl Partition {
         self.log.failure()
     }
 
-    /// The index of its topic's counters.
-    pub(crate) fn topic_counters(&self) -> usize {
+    /// The index of the topic's metric counters.
+    pub(crate) fn topic_metrics_index(&self) -> usize {
         self.metrics_index
     }
 
-    pub(crate) fn set_topic_counters(&mut self, index: usize) {
+    pub(crate) fn set_topic_metrics_index(&mut self, index: usize) {
         self.metrics_index = index;
     }
 
@@ -167,17 +169,18 @@ impl Partition {
         self.replica.progress().is_some()
     }
 
-    /// Whether the partition still has its log.
+    /// Whether the partition is still open, that is, [`Self::detach_log`] has not been called.
     pub(crate) fn is_attached(&self) -> bool {
         !matches!(self.replica.state(), State::Closed)
     }
 
-    /// Whether a write from an earlier role is still running.
+    /// Whether a write that started before the last leader or follower transition is still running.
     pub(crate) fn is_finishing_write(&self) -> bool {
         matches!(self.replica.state(), State::FinishingWrite)
     }
 
-    /// Whether a truncation, or a write from an earlier role, has yet to complete.
+    /// Whether the log end offset may still change because of a truncation, or a write that started
+    /// before the last leader or follower transition.
     pub(crate) fn is_end_changing(&self) -> bool {
         self.replica.is_end_changing()
     }
@@ -198,7 +201,7 @@ impl Partition {
         if self.is_leader() {
             // Re-evaluate followers that left the ISR.
             self.follower_sessions.notify(self.id, true);
-            self.advance();
+            self.maybe_advance_high_watermark();
         }
     }
 
@@ -217,12 +220,12 @@ impl Partition {
         std::mem::replace(&mut self.log, placeholder)
     }
 
-    /// Applies an event other than a new assignment.
+    /// Applies an event other than a new assignment to the replica state machine.
     fn step(&mut self, event: Event) {
         let was_leader = self.is_leader();
         self.step_from(event, None);
         if !was_leader {
-            self.advance();
+            self.maybe_advance_high_watermark();
         }
     }
 

@@ -36,18 +36,19 @@ pub(crate) enum FetchIsolation {
 }
 
 impl Offsets {
-    /// The end of the records in a view.
-    pub(crate) fn limit(&self, view: FetchIsolation) -> Offset {
-        match view {
+    /// Returns the offset up to which a reader with this isolation may read.
+    pub(crate) fn limit(&self, isolation: FetchIsolation) -> Offset {
+        match isolation {
             FetchIsolation::HighWatermark => self.high_watermark,
             FetchIsolation::TxnCommitted => self.last_stable,
             FetchIsolation::LogEnd | FetchIsolation::Replay => self.end,
         }
     }
 
-    /// The offset whose advance wakes the readers of a view.
-    pub(crate) fn watched(&self, view: FetchIsolation) -> Offset {
-        match view {
+    /// Returns the offset that a waiting fetch with this isolation depends on. The fetch may have
+    /// more to read when this offset advances.
+    pub(crate) fn wakeup_offset(&self, isolation: FetchIsolation) -> Offset {
+        match isolation {
             FetchIsolation::HighWatermark | FetchIsolation::TxnCommitted => self.high_watermark,
             FetchIsolation::LogEnd | FetchIsolation::Replay => self.end,
         }
@@ -56,10 +57,11 @@ impl Offsets {
 
 /// Where the requested records are.
 pub(crate) enum Location {
-    /// In the tail cache. Empty at the end of the view.
+    /// The records are in the tail cache. The list is empty if there is nothing to read yet.
     Memory(Vec<bytes::Bytes>),
     File(FileRead),
-    /// Below the local start offset. There is no manifest while the metadata lags behind the log.
+    /// The records are below the local start offset, in remote storage. The pointer to the manifest
+    /// of remote segments is `None` while the metadata lags behind the log.
     Remote(Option<ManifestPointer>),
 }
 
@@ -67,7 +69,8 @@ pub(crate) enum Location {
 pub(crate) struct ReadOutcome {
     pub(crate) result: Result<Location, ReadError>,
     pub(crate) offsets: Offsets,
-    /// Set if the view includes aborted transactions, and the local records may have some.
+    /// The search for aborted transactions, if the isolation needs them and the local records may
+    /// have some.
     pub(crate) aborted: Option<AbortedSearch>,
 }
 
@@ -98,7 +101,8 @@ impl Partition {
         }
         let offsets = self.offsets();
         let limit = offsets.limit(isolation);
-        // A consumer's position may be between the limit and the end of the log. It waits there.
+        // A consumer's fetch offset may be between its limit and the log end. That is not out of
+        // range, and returns no records.
         let result = if (limit..=offsets.end).contains(&from) {
             Ok(Location::Memory(Vec::new()))
         } else {
@@ -132,9 +136,10 @@ impl Partition {
         (self.log.search_timestamp(query), self.settings.tier.filter(|_| has_remote))
     }
 
-    /// Credits `wait` with the bytes that become readable in a view. `slot` identifies this partition to it.
-    pub(crate) fn watch(&mut self, view: FetchIsolation, wait: &Arc<FetchWait>, slot: usize) {
-        match view {
+    /// Registers a waiting fetch, which is told of the bytes that become readable with this
+    /// isolation. `slot` is this partition's index in the fetch.
+    pub(crate) fn watch(&mut self, isolation: FetchIsolation, wait: &Arc<FetchWait>, slot: usize) {
+        match isolation {
             FetchIsolation::HighWatermark | FetchIsolation::TxnCommitted => {
                 self.consumer_waiters.watch_slot(wait, slot);
             }
@@ -144,7 +149,7 @@ impl Partition {
         }
     }
 
-    /// Reports all later changes to a follower's fetch session.
+    /// Subscribes a follower's fetch session to all later changes of this partition.
     pub(crate) fn watch_session(&mut self, session: &Arc<DirtyPartitions>) {
         self.follower_sessions.add(session);
     }

@@ -2,15 +2,16 @@
 
 use super::Partition;
 
+/// The work that is scheduled for a partition.
 #[derive(Default)]
 pub(super) struct Scheduled {
-    /// It is written at the end of this event loop iteration.
+    /// The queued batches will be written at the end of this event loop iteration.
     pub(super) write: bool,
-    /// A task writes its queue through the write pool.
+    /// A task is writing the queued batches on the write thread pool.
     pub(super) write_task: bool,
-    /// The next periodic flush includes it.
+    /// The next periodic flush includes the partition.
     flush: bool,
-    /// It counts against the open-file limit.
+    /// The partition counts against the open-file limit.
     open_files: bool,
 }
 

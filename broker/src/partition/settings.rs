@@ -32,7 +32,8 @@ pub(crate) struct Settings {
     pub(crate) partition_state: engine::metadata::Partition,
     /// How long the files of a deleted segment are kept (`file.delete.delay.ms`).
     pub(crate) delete_delay: Duration,
-    /// The committed manifest pointer, if the partition has remote data.
+    /// The committed pointer to the manifest that lists the partition's remote segments, if it has
+    /// any.
     pub(crate) tier: Option<ManifestPointer>,
     /// The record age at which the active segment is rolled so that it can be uploaded.
     pub(crate) copy_lag_max_ms: i64,

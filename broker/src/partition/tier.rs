@@ -1,4 +1,6 @@
-//! Keeps a tiered partition's local log consistent with its remote data.
+//! Keeps a tiered partition's local log consistent with its remote data. A manifest in the bucket
+//! (remote storage) lists the partition's remote segments, and the manifest pointer in the cluster
+//! metadata identifies the current manifest.
 //!
 //! All remote data is committed. A leader whose log ends below the remote end offset would reuse
 //! offsets, so it does not lead until its log is reset to that offset. A follower is reset when the
@@ -21,7 +23,7 @@ use super::{Partition, Settings};
 /// The progress of a comparison of the log with remote storage.
 #[derive(Default)]
 pub(super) struct RemoteCheck {
-    /// A task is running it.
+    /// Whether a task is running the check.
     has_task: bool,
     /// The leader epoch in which the bucket had no manifest that could replace an outdated pointer.
     searched_in_epoch: Option<LeaderEpoch>,
@@ -34,9 +36,9 @@ pub(super) struct RemoteCheck {
 pub(crate) struct UploadBacklog {
     pub(crate) bytes: u64,
     pub(crate) segments: usize,
-    /// When their first record was written.
+    /// When the first record of these segments was written.
     pub(crate) since_ms: Option<i64>,
-    /// By how long the oldest has missed the deadline that its topic's settings imply.
+    /// How long the oldest segment is past the upload deadline that its topic's settings imply.
     pub(crate) overdue_ms: i64,
 }
 
@@ -54,18 +56,18 @@ impl Partition {
     /// the election.
     pub(super) fn may_lack_remote_data(&self, previous: Option<&Settings>) -> bool {
         let Settings { broker_id, partition_state, tier, .. } = &self.settings;
-        let Some(tier) = tier else { return self.is_pointer_suspect() };
+        let Some(tier) = tier else { return self.may_have_stale_manifest_pointer() };
         // A replica that was neither in sync nor eligible was elected uncleanly.
         let was_candidate = |it: &Settings| it.partition_state.relies_on(*broker_id);
         let is_unclean = previous.is_some_and(|previous| !was_candidate(previous));
         let may_differ = partition_state.isr == [*broker_id]
             && (is_unclean || !self.is_known_to_match_remote(tier));
-        may_differ || self.log.state().end() < tier.end || self.is_pointer_suspect()
+        may_differ || self.log.state().end() < tier.end || self.may_have_stale_manifest_pointer()
     }
 
     /// Whether this broker is the elected leader and a quorum recovery may have lost an update to
     /// the manifest pointer, or its creation.
-    pub(crate) fn is_pointer_suspect(&self) -> bool {
+    pub(crate) fn may_have_stale_manifest_pointer(&self) -> bool {
         let Settings { broker_id, partition_state, tier, is_read_only, log, .. } = &self.settings;
         let is_elected = partition_state.leader == Some(*broker_id) && !is_read_only;
         let was_searched =
@@ -84,7 +86,9 @@ impl Partition {
     /// Records that, in `epoch`, the bucket had no intact manifest that covers at least as much as
     /// the pointer. Waiting would not produce one.
     pub(crate) fn on_no_manifest_found(&mut self, epoch: LeaderEpoch) {
-        if self.is_pointer_suspect() && self.settings.partition_state.leader_epoch == epoch {
+        if self.may_have_stale_manifest_pointer()
+            && self.settings.partition_state.leader_epoch == epoch
+        {
             self.remote_check.searched_in_epoch = Some(epoch);
             self.step(Event::RemoteChecked);
         }
@@ -132,7 +136,7 @@ impl Partition {
         producers: Producers,
     ) {
         let is_pointer_current =
-            self.settings.tier.as_ref() == Some(tier) && !self.is_pointer_suspect();
+            self.settings.tier.as_ref() == Some(tier) && !self.may_have_stale_manifest_pointer();
         if *self.replica.state() != State::ResettingToRemote
             || !self.needs_remote_check()
             || !is_pointer_current
@@ -164,15 +168,16 @@ impl Partition {
     }
 
     /// Whether the leader uploads segments.
-    fn is_uploaded(&self) -> bool {
+    fn is_upload_enabled(&self) -> bool {
         self.settings.log.tiering.is_some_and(|tiering| tiering.copy_enabled)
             && !self.settings.is_read_only
     }
 
-    /// Returns `None` unless this replica uploads segments.
+    /// Returns the data that has not been uploaded yet, or `None` unless this replica is a leader
+    /// that uploads segments.
     pub(crate) fn upload_backlog(&self, now: Now) -> Option<UploadBacklog> {
         let (log, lag_max_ms) = (&self.log, self.settings.copy_lag_max_ms);
-        (self.is_leader() && self.is_uploaded()).then(|| {
+        (self.is_leader() && self.is_upload_enabled()).then(|| {
             let since_ms = log.oldest_local_only_ms();
             UploadBacklog {
                 bytes: log.local_only_bytes(),
@@ -186,15 +191,16 @@ impl Partition {
 
     /// Makes the uploads of a replicated partition wait for local compaction, if `is_compacted`.
     pub(crate) fn compact_before_upload(&mut self, is_compacted: bool, now: Now) {
-        let is_needed =
-            is_compacted && self.is_uploaded() && self.settings.partition_state.replicas.len() > 1;
+        let is_needed = is_compacted
+            && self.is_upload_enabled()
+            && self.settings.partition_state.replicas.len() > 1;
         self.log.compact_before_copy(is_needed, now);
     }
 
     /// Whether the active segment has reached the maximum upload lag. Followers roll too, because they can delete only closed
     /// segments.
     pub(crate) fn is_upload_roll_due(&self, now: Now) -> bool {
-        self.is_uploaded() && self.log.is_roll_due(self.settings.copy_lag_max_ms, now)
+        self.is_upload_enabled() && self.log.is_roll_due(self.settings.copy_lag_max_ms, now)
     }
 
     /// Whether a segment is ready for upload.
@@ -214,7 +220,8 @@ impl Partition {
         offsets: Range<Offset>,
         remote_cleaned: Offset,
     ) -> Option<CopyJob> {
-        // Local records that the bucket's compaction has removed must not return: their tombstones may be gone.
+        // Do not upload records that remote compaction has already removed, because their
+        // tombstones may be gone.
         let is_less_compacted =
             self.log.checkpoint().cleaned_offset.is_some_and(|it| it < remote_cleaned);
         if is_less_compacted && offsets.start < remote_cleaned {
@@ -228,13 +235,14 @@ impl Partition {
         &self,
         plan: CompactionPlan,
         now: Now,
-        keys_bytes_max: usize,
+        offset_map_bytes_max: usize,
     ) -> RemoteCompaction {
-        self.log.start_remote_compaction(plan, now, keys_bytes_max)
+        self.log.start_remote_compaction(plan, now, offset_map_bytes_max)
     }
 
-    /// The offset below which remote segments may be deleted. If tiering was disabled with deletion, those that are also on
-    /// local disk stay until the local copies are deleted, because tiering may be enabled again.
+    /// Returns the offset below which remote segments may be deleted. With
+    /// `remote.log.delete.on.disable`, a remote segment is kept as long as its local copy exists,
+    /// because tiering may be enabled again.
     pub(crate) fn remote_start(&self) -> Offset {
         if self.settings.delete_remote_data {
             self.log.local_start()

@@ -12,7 +12,7 @@ impl Partition {
         self.step(Event::PlanTruncation(Truncation { leader_epoch, to, kind, is_committed }));
     }
 
-    /// The truncation that waits for the checkpoint files, if any.
+    /// Returns the planned truncation, if any. It starts once the checkpoint files allow it.
     pub(crate) fn planned_truncation(&self) -> Option<Truncation> {
         if let State::TruncationPlanned(plan) = self.replica.state() { Some(*plan) } else { None }
     }
@@ -22,12 +22,13 @@ impl Partition {
         matches!(self.replica.state(), State::Truncating(_))
     }
 
-    /// Whether a stored checkpoint stays valid during a truncation, because it claims no record that is removed.
+    /// Whether a stored checkpoint stays valid during a truncation. This requires that some local
+    /// records remain, and that none of the checkpoint's offsets is beyond the truncation point.
     pub(crate) fn checkpoint_allows(&self, stored: &Checkpoint, plan: Truncation) -> bool {
         let Checkpoint { recovery_point, high_watermark, cleaned_offset: cleaned, .. } = stored;
-        let claimed = [*recovery_point, *high_watermark, cleaned.unwrap_or(0)];
+        let checkpointed_offsets = [*recovery_point, *high_watermark, cleaned.unwrap_or(0)];
         let keeps_records = !plan.is_full() && plan.to > self.log.local_start();
-        keeps_records && claimed.iter().all(|claimed| *claimed <= plan.to)
+        keeps_records && checkpointed_offsets.iter().all(|offset| *offset <= plan.to)
     }
 
     /// Starts a truncation unless it is obsolete. The checkpoints must allow it, and no job may be running.
@@ -52,12 +53,12 @@ impl Partition {
         Some(self.log.truncate_job(kind))
     }
 
-    pub(crate) fn complete_truncation(&mut self, ticket: TruncateOutcome) {
+    pub(crate) fn complete_truncation(&mut self, outcome: TruncateOutcome) {
         self.jobs.flush_ended();
         // The partition may have been closed during the job.
         let State::Truncating(plan) = *self.replica.state() else { return };
         let (previous_end, watermark) = (self.log.state().end(), self.log.state().high_watermark());
-        if let Err(error) = self.log.complete_truncation(ticket) {
+        if let Err(error) = self.log.complete_truncation(outcome) {
             tracing::error!(partition = %self.name(), %error, "cannot truncate the log");
             return self.step(Event::TruncationFailed);
         }

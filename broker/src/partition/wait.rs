@@ -1,8 +1,9 @@
 //! Long polling: a Fetch that waits until enough bytes have arrived on any shard.
 //!
 //! All partitions of a Fetch share one [`FetchWait`]. They hold weak references, so a Fetch that
-//! has completed or lost its client costs nothing more. [`UncommittedWrites`] tracks the bytes that
-//! each partition will credit to its waiters.
+//! has completed or lost its client costs nothing more. A slot is a partition's index in the Fetch.
+//! When records become readable, the partition credits their size towards the Fetch's `min_bytes`.
+//! [`UncommittedWrites`] tracks the bytes that are not readable by consumers yet.
 
 use std::collections::VecDeque;
 use std::future::poll_fn;
@@ -16,7 +17,7 @@ use futures_util::task::AtomicWaker;
 /// A Fetch that waits for a minimum number of bytes.
 pub(crate) struct FetchWait {
     bytes_needed: AtomicI64,
-    /// The slots of the partitions that have changed, modulo 64.
+    /// A bit set of the partitions that have changed, indexed by slot modulo 64.
     changed: AtomicU64,
     waker: AtomicWaker,
 }
@@ -45,7 +46,7 @@ impl FetchWait {
         self.waker.wake();
     }
 
-    /// Whether the partition in `slot` may have changed since it was watched.
+    /// Whether the partition in `slot` may have changed since this wait was registered with it.
     pub(crate) fn has_changed(&self, slot: usize) -> bool {
         self.changed.load(Ordering::Acquire) & bit(slot) != 0
     }

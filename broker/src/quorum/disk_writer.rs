@@ -28,7 +28,8 @@ impl DiskWriter {
         Self { world, waiting: Rc::default(), is_closing: Rc::default() }
     }
 
-    /// Whether any write waits for space. Meanwhile this node applies no later entries.
+    /// Whether any write is waiting for disk space. While one is, this node applies no later log
+    /// entries.
     pub(super) fn is_waiting(&self) -> bool {
         self.waiting.get() > 0
     }

@@ -9,8 +9,9 @@
 //! entry            length u32 │ index u64 │ synced u64 │ crc32c u32 │ payload
 //! ```
 //!
-//! All files but the log are replaced as a whole, and replacing the vote needs no free space. When
-//! an entry was written, all entries below its `synced` index were known to be synced.
+//! All files but the log are replaced as a whole, and replacing the vote needs no free space. An
+//! entry's `synced` field is an index: all entries below it were known to be synced when the entry
+//! was written. The lineage identifies the last quorum recovery (`lineage.rs`).
 //!
 //! A power loss can tear only unsynced data. An invalid entry is therefore truncated with
 //! everything after it, unless a valid later entry shows that it had been synced. In that case it
@@ -221,7 +222,8 @@ pub(super) fn scan(bytes: &Bytes, path: &Path) -> Result<Scan, StoreError> {
     Ok(scan)
 }
 
-/// The consecutive intact entries from the index `first` on, even if something before them is corrupt.
+/// Returns the consecutive intact entries from index `first` on, even if an earlier part of the
+/// file is corrupt.
 pub(super) fn salvage(bytes: &Bytes, path: &Path, first: u64) -> Result<Vec<Entry>, StoreError> {
     if let Err(error @ StoreError::UnsupportedVersion { .. }) = header(FileKind::Log, bytes, path) {
         return Err(error);

@@ -1,6 +1,9 @@
-//! Forms a new quorum. All initial voters must respond, be empty and have the same voter list, and
-//! the one with the lowest ID then initializes it. In any other case some node may have data, so no
-//! empty cluster is created.
+//! Forms a new quorum. The voter with the lowest ID initializes it once all initial voters have
+//! responded, have no metadata (are "empty") and have the same voter list. In any other case some
+//! node may have data, so no empty cluster is created.
+//!
+//! A lineage is the history of the metadata log since the quorum was formed or last recovered
+//! (`lineage.rs`).
 //!
 //! | This node | Other voters | Action |
 //! | --- | --- | --- |
@@ -77,7 +80,7 @@ impl Codec for Hello {
 enum FormationAction {
     /// Initialize the quorum with these directory IDs.
     Initialize(BTreeMap<u64, Uuid>),
-    /// This node is a voter, and openraft does the rest.
+    /// This node is already a voter, so openraft can elect a leader.
     Continue,
     /// Poll again. The reason is logged if it persists.
     Wait(String),
@@ -242,6 +245,7 @@ pub(super) async fn form(core: Core) {
 /// The reason why there is no leader yet.
 struct BlockedReason {
     reason: String,
+    /// Whether metadata may be lost, so that an administrator must act.
     is_lost: bool,
 }
 

@@ -30,8 +30,8 @@ pub(crate) struct Leadership {
     pub(crate) is_active: bool,
     /// The monotonic time of the last change.
     pub(crate) since: Duration,
-    /// The reason why this node has stopped participating: a disk failure or a superseded lineage.
-    /// It does not recover without a restart.
+    /// The reason why this node has stopped participating: its disk failed, or the quorum was
+    /// recovered without it. It does not recover without a restart.
     pub(crate) failure: Option<Arc<str>>,
 }
 
@@ -61,7 +61,7 @@ impl Leadership {
         Self { leader, term: metrics.current_term, is_active, since, failure }
     }
 
-    fn is_same(&self, other: &Self) -> bool {
+    fn eq_ignoring_since(&self, other: &Self) -> bool {
         let since = self.since;
         *self == Self { since, ..other.clone() }
     }
@@ -83,7 +83,7 @@ pub(super) fn watch(core: &Core) -> watch::Receiver<Leadership> {
             }
             let next = Leadership::read(&core, &metrics.borrow_and_update());
             let last = sender.borrow().clone();
-            if next.is_same(&last) {
+            if next.eq_ignoring_since(&last) {
                 continue;
             }
             if next.leader != last.leader {
@@ -105,11 +105,11 @@ pub(super) fn watch(core: &Core) -> watch::Receiver<Leadership> {
 /// Whether there is a leader that reaches a majority, as far as this node can tell.
 pub(super) fn has_live_leader(core: &Core) -> bool {
     let is_leader = core.raft.metrics().borrow_watched().current_leader == Some(core.identity.id());
-    if is_leader { has_lease(core) } else { core.has_leader_contact() }
+    if is_leader { has_leader_lease(core) } else { core.has_leader_contact() }
 }
 
 /// Whether a majority acknowledged this leader so recently that no other can have been elected.
-pub(super) fn has_lease(core: &Core) -> bool {
+pub(super) fn has_leader_lease(core: &Core) -> bool {
     is_acked_within(core, Duration::from_millis(ELECTION_TIMEOUT_MS.end))
 }
 
@@ -125,7 +125,7 @@ pub(super) fn is_acked_within(core: &Core, window: Duration) -> bool {
 /// Returns the most up-to-date other voter, if this node is the leader and holds the lease.
 pub(super) fn successor(core: &Core) -> Option<u64> {
     // No successor can be elected without a majority.
-    if !has_lease(core) {
+    if !has_leader_lease(core) {
         return None;
     }
     let metrics = core.raft.metrics();
@@ -147,7 +147,8 @@ pub(crate) struct Progress {
     /// The end of the committed entries.
     pub(crate) high_watermark: u64,
     pub(crate) voters: Vec<VoterProgress>,
-    /// Nodes that an unfinished voter change adds or removes. A removed one may already be missing from `voters`.
+    /// The nodes being added or removed by a voter change in progress. A removed node may already
+    /// be missing from `voters`.
     pub(crate) changing: BTreeSet<BrokerId>,
 }
 

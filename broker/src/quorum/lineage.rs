@@ -1,9 +1,10 @@
-//! Tracks the lineage of a node's metadata.
+//! Tracks the lineage of a node's metadata: the history of the metadata log since the quorum was
+//! formed or last recovered.
 //!
-//! The first lineage starts when the quorum is formed, and each recovery from a lost majority
-//! starts another (`recover.rs`), which excludes anything that only that majority had committed.
-//! Voters of different lineages reject each other's messages. A voter whose lineage is superseded
-//! rejoins as if its disk were new.
+//! Each recovery from a lost majority of voters starts a new lineage (`recover.rs`), which lacks
+//! any entries that only the lost voters had. Voters of different lineages reject each other's
+//! messages. A voter that learns of a newer lineage is superseded, and rejoins as if its disk were
+//! new.
 
 use std::cell::Cell;
 use std::io;
@@ -28,8 +29,8 @@ const RECOVERING_MARKER: &str = "quorum.recovering";
 /// Exists when the node's lineage is superseded. Its files must be moved aside before they are
 /// opened.
 const SUPERSEDED_MARKER: &str = "quorum.over";
-/// The low bits of a metadata version that count decisions. The higher bits count recoveries, so
-/// all versions of a lineage exceed those of earlier lineages.
+/// The number of low bits of a state version that count metadata changes. The higher bits count
+/// recoveries, so all versions of a lineage exceed those of earlier lineages.
 const VERSION_BITS: u32 = 40;
 
 /// Identifies the quorum log since its formation or last recovery.
@@ -63,7 +64,7 @@ impl Lineage {
         }
     }
 
-    /// Returns the metadata version at which this lineage starts.
+    /// Returns the state version at which this lineage starts.
     pub(super) fn first_version(self) -> u64 {
         u64::from(self.recoveries) << VERSION_BITS
     }

@@ -45,7 +45,7 @@ struct Inner {
     /// Held during disk operations, to serialize them.
     io_lock: Mutex<()>,
     writer: DiskWriter,
-    /// The marker file of the [`synced`] module.
+    /// The `quorum.synced` file, which records how far the log is known to be synced ([`synced`]).
     marker: Arc<dyn File>,
 }
 
@@ -153,8 +153,8 @@ impl LogStore {
             failure: None,
         };
         let (dir, state) = (dir.to_owned(), RefCell::new(state));
-        let (disk, writer) = (Mutex::default(), DiskWriter::new(world.clone()));
-        Ok(Self(Rc::new(Inner { world, dir, state, io_lock: disk, writer, marker })))
+        let (io_lock, writer) = (Mutex::default(), DiskWriter::new(world.clone()));
+        Ok(Self(Rc::new(Inner { world, dir, state, io_lock, writer, marker })))
     }
 
     /// Whether this node has never voted or stored an entry.

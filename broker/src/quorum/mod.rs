@@ -21,7 +21,7 @@
 //! | `disk_writer`, `synced` | Writes on a full disk; the synced index marker |
 //! | `transport`, `serve` | Outgoing and incoming Raft messages |
 //! | `formation` | Forming a new quorum |
-//! | `lineage`, `recover` | Manual recovery from a minority |
+//! | `lineage`, `recover` | Manual recovery after a majority of voters is lost |
 //! | `voters` | Adding and removing voters |
 //! | `observer` | Following the metadata without a vote |
 //! | `leadership` | Tracking the active controller |
@@ -84,9 +84,9 @@ pub(crate) use self::voters::{VoterChange, VoterError};
 
 /// The leader's heartbeat interval.
 const HEARTBEAT_MS: u64 = 100;
-/// After contact with a leader, a voter votes for no other candidate for the upper bound of this
-/// range (the lease). It then waits a random time in the range before starting an election: 600 to
-/// 800 ms in total.
+/// The election timeout. After contact with a leader, a voter rejects other candidates for the
+/// upper bound of this range, which is the leader lease. It then waits a random time in the range
+/// before starting an election: 600 to 800 ms in total.
 const ELECTION_TIMEOUT_MS: std::ops::Range<u64> = 200..400;
 /// The backoff for reconnecting to a peer. It is short, because the peer may just have restarted.
 const BACKOFF: &str = "50ms 100ms 200ms ...400ms";
@@ -143,7 +143,7 @@ struct Core {
     /// Reports a lost quorum through the readiness check.
     not_ready: NotReadyReason,
     /// When this node last heard from a leader.
-    last_leader_contact: Rc<Cell<Option<Duration>>>,
+    last_leader_contact_at: Rc<Cell<Option<Duration>>>,
     /// The leader that other nodes report, while this node has no contact with one.
     observed_leader: Rc<Cell<Option<BrokerId>>>,
     /// Notified when the known leader may have changed.
@@ -162,20 +162,20 @@ impl Core {
     fn has_leader_contact(&self) -> bool {
         let now = self.world.clock.tick();
         leadership::is_acked_within(self, LEADER_CONTACT_TIMEOUT)
-            || self.last_leader_contact.get().is_some_and(|at| now < at + LEADER_CONTACT_TIMEOUT)
+            || self.last_leader_contact_at.get().is_some_and(|at| now < at + LEADER_CONTACT_TIMEOUT)
     }
 
     /// Records contact from a leader.
-    fn last_leader_contact(&self) {
+    fn record_leader_contact(&self) {
         let had_no_contact = !self.has_leader_contact();
-        self.last_leader_contact.set(Some(self.world.clock.tick()));
+        self.last_leader_contact_at.set(Some(self.world.clock.tick()));
         if had_no_contact {
             self.leadership_changed.notify_one();
         }
     }
 
     /// Records the leader that another node reported.
-    fn observed_leader(&self, leader: Option<BrokerId>) {
+    fn set_observed_leader(&self, leader: Option<BrokerId>) {
         if self.observed_leader.replace(leader) != leader {
             self.leadership_changed.notify_one();
         }
@@ -300,7 +300,7 @@ impl Quorum {
             publisher,
             lineage_store,
             not_ready,
-            last_leader_contact: Rc::default(),
+            last_leader_contact_at: Rc::default(),
             observed_leader: Rc::default(),
             leadership_changed: Rc::default(),
         };
@@ -330,10 +330,11 @@ impl Quorum {
 
     /// Whether this node is the active controller and holds the leader lease. Does not wait.
     pub(crate) fn is_active_controller(&self) -> bool {
-        self.leaderships.borrow().active_term().is_some() && leadership::has_lease(&self.core)
+        self.leaderships.borrow().active_term().is_some()
+            && leadership::has_leader_lease(&self.core)
     }
 
-    /// Confirms that this node may make decisions: it is the leader, has applied all earlier
+    /// Confirms that this node may change the metadata: it is the leader, has applied all earlier
     /// entries, and a majority acknowledged it so recently that there can be no other leader.
     pub(crate) async fn confirm_leadership(&self) -> Result<(), CommitError> {
         let mut leaderships = self.leaderships();
@@ -346,7 +347,7 @@ impl Quorum {
             }
             if leadership.active_term().is_some() {
                 let no_leader = Err(CommitError::NotController { leader: None });
-                return if leadership::has_lease(&self.core) { Ok(()) } else { no_leader };
+                return if leadership::has_leader_lease(&self.core) { Ok(()) } else { no_leader };
             }
             tokio::select! {
                 biased;
@@ -358,8 +359,8 @@ impl Quorum {
         }
     }
 
-    /// Replicates records that were decided against `base_version` of the state, and waits until
-    /// they are applied.
+    /// Replicates records that the controller generated from version `base_version` of the state,
+    /// and waits until they are applied.
     pub(crate) async fn propose(
         &self,
         base_version: u64,
@@ -389,8 +390,8 @@ impl Quorum {
         }
     }
 
-    /// Submits a proposal to openraft. If the leader lease expired while the decision was made,
-    /// retries until a heartbeat renews it.
+    /// Submits a proposal to openraft. If the leader lease has expired since the controller
+    /// generated the records, retries until a heartbeat renews it.
     async fn write(
         &self,
         proposal: Proposal,

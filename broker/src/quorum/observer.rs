@@ -24,7 +24,8 @@ const POLL_INTERVAL: Duration = Duration::from_millis(250);
 const VOTER_START_DELAY: Duration = Duration::from_secs(2);
 /// How long the peer may hold a fetch while there are no new records.
 const MAX_WAIT_MS: i32 = 500;
-/// The wait after a peer has failed to respond, so that the others report a new leader quickly.
+/// The maximum fetch wait after a peer has failed to respond. It is short, so that the other peers
+/// report a new leader quickly.
 const DISCOVERY_WAIT_MS: i32 = 100;
 /// The initial timeout of a fetch. A dead host sends no error, and a broker that does not find the
 /// new leader in time is fenced.
@@ -80,7 +81,7 @@ pub(super) async fn observe(core: Core) {
         // deletions in order to free some.
         if core.has_leader_contact() && !core.log.writer().is_waiting() {
             fetcher = MetadataFetcher::default();
-            core.observed_leader(None);
+            core.set_observed_leader(None);
             clock.sleep(POLL_INTERVAL).await;
             continue;
         }
@@ -96,7 +97,7 @@ pub(super) async fn observe(core: Core) {
                 // Try another peer if this one knows no leader or only a skipped one, because a
                 // different peer may already know the new leader.
                 fetcher.round_robin += usize::from(fetcher.target(&core) != leader);
-                core.observed_leader(leader.map(broker_id_of));
+                core.set_observed_leader(leader.map(broker_id_of));
             }
             Err(error) => {
                 tracing::debug!(%error, "cannot fetch metadata; will retry");
@@ -105,7 +106,7 @@ pub(super) async fn observe(core: Core) {
                 fetcher.failures = fetcher.failures.saturating_add(1);
                 fetcher.round_robin += 1;
                 fetcher.connection.take();
-                core.observed_leader(None);
+                core.set_observed_leader(None);
                 clock.sleep(RETRY_BACKOFF).await;
             }
         }

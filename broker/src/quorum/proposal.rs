@@ -19,7 +19,8 @@ openraft::declare_raft_types!(
         AsyncRuntime = Runtime,
 );
 
-/// Uses the world's clock and tasks, and random numbers from the task's seed.
+/// The async runtime for openraft. It uses the real or simulated clock and tasks of the `world`
+/// crate, and random numbers from the task's seed.
 pub(crate) type Runtime = openraft_rt::deterministic_rng::DeterministicRng<WorldRuntime>;
 
 pub(crate) type Entry = openraft::type_config::alias::EntryOf<Types>;

@@ -1,10 +1,10 @@
 //! Recovers the quorum from one stopped voter after a majority of the voters' disks is permanently
 //! lost. Only an operator starts this (`klamm cluster recover`), never a broker.
 //!
-//! The node becomes the only voter, in a later term and a new lineage (`lineage.rs`). Its whole log
-//! is applied, including entries not known to be committed, because the lost majority may have
-//! committed them. Anything that majority committed beyond this log is lost. The other nodes rejoin
-//! like brokers with new disks.
+//! The node becomes the only voter, in a later term and a new history of the metadata log, called a
+//! lineage (`lineage.rs`). Its whole log is applied, including entries not known to be committed,
+//! because the lost majority may have committed them. Anything that majority committed beyond this
+//! log is lost. The other nodes rejoin like brokers with new disks.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -70,7 +70,7 @@ pub struct RecoveryInfo {
     pub cluster_id: String,
     /// The broker's node ID.
     pub node: i32,
-    /// The metadata offset: the number of decisions in the latest lineage.
+    /// The metadata offset: the number of changes since the quorum was formed or last recovered.
     pub version: u64,
     /// The latest known term.
     pub term: u64,

@@ -1,4 +1,5 @@
-//! openraft's async runtime: tokio's current thread, with the world's watch channel.
+//! openraft's async runtime: single-threaded tokio, with the watch channel of the `world` crate,
+//! which abstracts I/O and time so that the broker can run in a deterministic simulation.
 //!
 //! It differs from openraft-rt-tokio only in the watch channel, because tokio's wakes its receivers
 //! in an order that cannot be seeded. Random numbers come from openraft's wrapper, which has a seed
@@ -11,7 +12,7 @@ use std::time::Duration;
 use openraft_rt::{AsyncRuntime, OptionalSend, watch};
 use openraft_rt_tokio::{TokioInstant, TokioMpsc, TokioMutex, TokioOneshot, TokioRuntime};
 
-/// Provides timers and tasks from the runtime that the world drives.
+/// Provides timers and tasks from the current tokio runtime, real or simulated.
 #[derive(Debug)]
 pub(crate) struct WorldRuntime(TokioRuntime);
 
@@ -78,7 +79,7 @@ impl AsyncRuntime for WorldRuntime {
     }
 }
 
-/// The world's watch channel.
+/// Adapts `world::watch` to openraft's watch channel trait.
 pub(crate) struct WorldWatch;
 
 pub(crate) struct Sender<T>(world::watch::Sender<T>);

@@ -1,4 +1,8 @@
 //! Validates incoming messages from other voters and passes them to openraft.
+//!
+//! A node's lineage identifies the last quorum recovery (a manual restart of the quorum after
+//! losing a majority) that its log descends from. Only nodes with the same lineage run Raft
+//! together.
 
 use bytes::Bytes;
 use engine::BrokerId;
@@ -162,7 +166,7 @@ async fn handle_request(core: &Core, request: QuorumMessageRequest) -> QuorumMes
     }
 }
 
-/// Checks that the sender has this node's lineage. An empty node adopts a newer one.
+/// Checks that the sender has this node's lineage. A node with an empty log adopts a newer one.
 async fn check_lineage(
     core: &Core,
     request: &QuorumMessageRequest,
@@ -251,7 +255,7 @@ async fn dispatch(core: &Core, kind: MessageKind, body: Bytes) -> Result<Vec<u8>
             let request = AppendEntriesRequest::<Types>::from_bytes(body)?;
             let response = append(core, request).await?;
             if !matches!(response, AppendEntriesResponse::HigherVote(_)) {
-                core.last_leader_contact();
+                core.record_leader_contact();
             }
             response.to_bytes()
         }
@@ -261,7 +265,7 @@ async fn dispatch(core: &Core, kind: MessageKind, body: Bytes) -> Result<Vec<u8>
             let snapshot = Bytes::copy_from_slice(&snapshot);
             let installed = raft.install_full_snapshot(vote, Snapshot { meta, snapshot }).await;
             let response: SnapshotResponse<Types> = installed.map_err(raft_error)?;
-            core.last_leader_contact();
+            core.record_leader_contact();
             response.to_bytes()
         }
         MessageKind::TransferLeader => {

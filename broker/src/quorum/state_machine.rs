@@ -1,6 +1,6 @@
-//! Applies committed entries. An entry changes the state only if it was based on the current state
-//! version, and is otherwise a no-op. All nodes agree on this, because they apply the same entries
-//! to the same states.
+//! The Raft state machine of the metadata log. Each entry names the state version that it was based
+//! on. It is applied only if that is the current version, and is otherwise a no-op. All nodes agree
+//! on this, because they apply the same entries to the same states.
 //!
 //! The state is in memory. Its snapshot is on disk, and the later entries are in the log.
 

@@ -1,7 +1,9 @@
-//! `quorum.synced`: a lower bound on how much of the metadata log was synced.
+//! The file `quorum.synced`, which stores a lower bound on the fsynced end of the metadata log.
 //!
-//! The log alone cannot tell a torn write, which is safe to drop, from the loss of entries that this voter has confirmed.
-//! The bound is raised after each sync and is not synced itself: an old or unreadable value only detects less.
+//! At startup, the log alone cannot distinguish a torn write, which is safe to drop, from the loss
+//! of entries that this voter has acknowledged. The bound is raised after each fsync of the log.
+//! The file itself is not fsynced: with a stale or unreadable value, a loss may go undetected, but
+//! none is falsely reported.
 
 use std::io::{self, IoSlice};
 use std::path::Path;

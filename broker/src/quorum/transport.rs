@@ -41,7 +41,8 @@ const MIN_BYTES_PER_SECOND: u32 = 256 << 10;
 /// late one does not affect the following ones.
 const UNRESPONSIVE_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// The error code for a sender whose lineage is superseded.
+/// The error code for a sender whose lineage (the last quorum recovery that its log descends from)
+/// is older than the recipient's.
 pub(super) const STALE_LINEAGE: ErrorCode = ErrorCode::StaleControllerEpoch;
 
 /// The message type. The discriminant is the request's `MessageKind` field.
@@ -162,8 +163,8 @@ pub(super) struct Peer {
     target: u64,
     directory: Uuid,
     address: Option<(String, u16)>,
-    /// Outlives a request that times out while connecting, because openraft's heartbeat timeout can
-    /// be shorter than connection setup.
+    /// The current connection or connection attempt. An attempt outlives a request that times out,
+    /// because openraft's heartbeat timeout can be shorter than connection setup.
     connecting: RefCell<Option<SharedConnection>>,
     /// Since when a response has been outstanding.
     waiting_since: Cell<Option<Duration>>,

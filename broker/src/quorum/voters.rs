@@ -29,9 +29,10 @@ const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(30);
 const CHANGE_TIMEOUT: Duration = Duration::from_secs(5);
 /// How often a configured voter asks to be added.
 const JOIN_RETRY_INTERVAL: Duration = Duration::from_secs(1);
-/// The routine refusal when several nodes ask to become voters at once.
+/// The error message that is expected when several nodes ask to become voters at once.
 const IN_PROGRESS: &str = "another voter change is in progress";
-/// Exists from a node's first request to be added until it is a voter.
+/// The name of a marker file that exists from a node's first request to be added until it is a
+/// voter.
 const JOINING_MARKER: &str = "quorum.enlisting";
 
 /// The reason why a voter change failed or has an unknown outcome.

@@ -1,4 +1,5 @@
-//! Authorizes subjects with topic ACLs, because Kafka's ACL APIs have no resource type for them.
+//! Authorizes schema registry requests. A subject is checked against the ACLs of its topic, because
+//! Kafka's ACL APIs have no resource type for subjects.
 
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -40,12 +41,13 @@ impl Access {
             address: self.address,
             allow_by_default: self.allow_by_default,
         };
-        let (operation, kind, name) = required(action, subject);
+        let (operation, kind, name) = required_acl(action, subject);
         self.acls.allows(&requester, operation, kind, &name)
     }
 }
 
-fn required(action: Action, subject: Option<&str>) -> (Operation, ResourceType, String) {
+/// Returns the operation and resource that an ACL must allow for `action`.
+fn required_acl(action: Action, subject: Option<&str>) -> (Operation, ResourceType, String) {
     let operation = match action {
         Action::Read => Operation::Describe,
         Action::Write => Operation::Write,
@@ -58,7 +60,7 @@ fn required(action: Action, subject: Option<&str>) -> (Operation, ResourceType, 
     (operation, ResourceType::Topic, topic_of_subject(subject))
 }
 
-/// The topic whose ACLs apply to a subject, in whichever context it is.
+/// Returns the topic whose ACLs apply to a subject. The subject's context prefix is ignored.
 pub(crate) fn topic_of_subject(subject: &str) -> String {
     let subject = split_subject(subject).1;
     let topic = SUBJECT_SUFFIXES.iter().find_map(|it| subject.strip_suffix(it)).unwrap_or(subject);
@@ -67,7 +69,7 @@ pub(crate) fn topic_of_subject(subject: &str) -> String {
 }
 
 pub(super) fn audit_denial(node: &Node, session: &Session, action: Action, subject: Option<&str>) {
-    let (operation, kind, name) = required(action, subject);
+    let (operation, kind, name) = required_acl(action, subject);
     node.security.audit.denied(session, ApiKey::SchemaRegistry, operation, kind, &name);
 }
 

@@ -1,4 +1,5 @@
-//! Keeps the snapshot up to date: once a second, and whenever a request needs the latest state.
+//! Replays the schema registry's log into this broker's in-memory [`Snapshot`]: once a second, and
+//! whenever a request needs the latest state.
 
 use std::rc::Rc;
 use std::sync::Arc;
@@ -19,7 +20,8 @@ use crate::controller_client::ControllerChannel;
 use crate::peer_connections::PeerConnections;
 
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
-/// An older snapshot is rebuilt, because compaction may have removed tombstones that it has not seen.
+/// A snapshot that was last updated longer ago than this is rebuilt from the start of the log,
+/// because compaction may have removed tombstones that it has not seen.
 const SNAPSHOT_AGE_MAX: Duration = Duration::from_secs(3600);
 
 pub(super) async fn run(
@@ -55,6 +57,7 @@ struct Follower {
 }
 
 impl Follower {
+    /// Reads the log to its end. If a request is waiting, also creates the topic if it is missing.
     async fn catch_up(&mut self, is_requested: bool) -> Available<()> {
         let node = Arc::clone(&self.registry.node);
         if !node.lifecycle.is_serving() {
@@ -73,7 +76,8 @@ impl Follower {
         }
         let ((leader, start), current, now) =
             (log::leader(&node)?, self.registry.snapshot(), node.now().tick);
-        // Another leader's log differs after an unclean election, so it is read from the start.
+        // Continue from the last position only within the same leader epoch. After an unclean
+        // election the log may differ, so a new leader's log is read from the start.
         let (mut state, mut position) = match current.position {
             Some(last_position)
                 if start == (Position { offset: 0, ..last_position })
@@ -127,7 +131,8 @@ impl Follower {
     }
 }
 
-/// Returns the next offset. An unreadable record is not skipped, because its id could then be assigned again.
+/// Applies `batches` to `state` and returns the next offset. An unreadable record is an error: if
+/// it were skipped, its schema ID could be assigned again.
 fn replay(state: &mut State, batches: &[u8]) -> Result<Offset, Box<dyn std::error::Error>> {
     let mut next = None;
     for batch in Batches::new(batches) {

@@ -28,7 +28,8 @@ const CHUNK_BYTES: usize = 1 << 20;
 const COMMIT_WAIT: Duration = Duration::from_secs(2);
 const PEER_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// An offset in the log of one leader. A leader never truncates, so this identifies all earlier records.
+/// An offset in the log of one leader epoch. A leader never truncates, so equal positions imply
+/// identical earlier records.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Position {
     pub(crate) topic: TopicId,
@@ -62,15 +63,16 @@ pub(super) fn leader(node: &Node) -> Available<(BrokerId, Position)> {
     result.ok_or_else(|| format!("{SCHEMA_REGISTRY} has no leader"))
 }
 
-/// The local replica, from any shard.
+/// Reads and appends to this broker's replica of the registry's partition. Usable on any shard.
 pub(crate) struct Log {
     pub(crate) replicas: Rc<ReplicaManager>,
     pub(crate) tiers: Arc<TieredStorage>,
 }
 
 impl Log {
-    /// Returns committed batches and the end of the log. A new leader's high watermark may be below acknowledged
-    /// records, so a reader is current only at the end.
+    /// Returns committed batches and the log end offset. The caller is up to date only once it
+    /// reaches that offset, because a new leader's high watermark may be below acknowledged
+    /// records.
     pub(crate) async fn read(&self, from: Position) -> Available<(Bytes, Offset)> {
         let (id, clock) = (from.partition(), &self.replicas.node.world.clock);
         let deadline = clock.tick() + COMMIT_WAIT;

@@ -1,4 +1,5 @@
-//! The schema registry's replica on this broker (ADR 0024). `crates/schemas` makes the decisions.
+//! The schema registry on this broker (ADR 0024). `crates/schemas` evaluates each REST request and
+//! returns a [`Decision`]: the response, and the records to append before sending it.
 //!
 //! Every broker follows the single partition of `__schema_registry` and serves reads from memory. Changes are
 //! forwarded to the partition's leader.
@@ -27,19 +28,22 @@ use crate::controller_client::ControllerChannel;
 use crate::node::Node;
 use crate::security::Session;
 
-/// Requests that may wait for the follower, and for the writer. Further ones wait to be queued.
+/// The capacity of the follower task's queue and of the writer task's queue. Senders wait while a
+/// queue is full.
 const QUEUE_MAX: usize = 64;
 /// How long a request is retried while the log is unavailable.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long a read waits for the latest state.
 const SYNC_TIMEOUT: Duration = Duration::from_secs(3);
 const RETRY_PAUSE: Duration = Duration::from_millis(200);
-/// REST requests that are processed at once. The pool's other threads are left for validation.
-const DECISIONS_MAX: usize = 2;
-/// Slow batches that are validated at once. The pool's other threads are left for quick ones and for REST requests.
+/// The maximum number of REST requests that are evaluated at once. The other threads of the schema
+/// pool stay free for record validation.
+const CONCURRENT_REQUESTS_MAX: usize = 2;
+/// The maximum number of slow batches that are validated at once. The other threads of the schema
+/// pool stay free for quick batches and REST requests.
 const SLOW_BATCHES_MAX: usize = 2;
 
-/// The error says why the log is unavailable.
+/// The result of an operation on the registry's log. The error says why the log is unavailable.
 type Available<T> = Result<T, String>;
 type SyncRequest = oneshot::Sender<Available<()>>;
 
@@ -51,10 +55,10 @@ pub(crate) struct Snapshot {
     position: Option<Position>,
 }
 
-/// Shared by all shards.
+/// This broker's schema registry, shared by all shards.
 pub(crate) struct Registry {
     pub(crate) node: Arc<Node>,
-    /// Responses with a 2xx, 4xx and 5xx status.
+    /// The number of responses with a 2xx, 4xx and 5xx status.
     pub(crate) responses: [AtomicU64; 3],
     pub(crate) violations: Violations,
     snapshot: Mutex<Arc<Snapshot>>,
@@ -99,7 +103,7 @@ impl Registry {
             violations: Violations::default(),
             snapshot: Mutex::default(),
             validators: ValidatorCache::default(),
-            decisions: Arc::new(Semaphore::new(DECISIONS_MAX)),
+            decisions: Arc::new(Semaphore::new(CONCURRENT_REQUESTS_MAX)),
             slow_batches: Arc::new(Semaphore::new(SLOW_BATCHES_MAX)),
             syncs: syncs.0,
             writes: writes.0,
@@ -131,11 +135,12 @@ impl Registry {
 
     /// Handles a change that another broker has authorized.
     pub(crate) async fn serve_forwarded(&self, session: &Session, request: Request) -> Response {
-        // The other broker may have newer metadata, and will retry.
+        // Return a retriable error, because the forwarding broker may have newer metadata.
         if let Err(reason) = self.check_writable() {
             return ApiError::unavailable(&reason).into();
         }
-        // If clients share the internal listener, nothing proves that the sender has logged the change.
+        // Audit the change here too. If clients share the inter-broker listener, the sender may not
+        // be a broker that has already logged it.
         access::audit_change(&self.node, session, "forwarded ", &request);
         self.write(Arc::new(request), None)
             .await
@@ -160,7 +165,8 @@ impl Registry {
             return Ok(decision.response);
         }
         if decision.records.is_empty() {
-            // During an outage, what is known is still served, but nothing is reported as missing or changed.
+            // If the log is unavailable, still serve successful lookups from the snapshot. Other
+            // responses, such as "not found", require an up-to-date snapshot.
             let is_known = position.is_some()
                 && decision.response.status == 200
                 && matches!(&*request.method, "GET" | "POST");
@@ -176,7 +182,7 @@ impl Registry {
         }
         access::audit_change(&self.node, session, "", request);
         match self.write(Arc::clone(request), Some((position, decision))).await {
-            // A repeated deletion of the latest version would delete another one.
+            // Do not retry a DELETE: deleting the latest version twice would delete two versions.
             Err(reason) if request.method == "DELETE" => Ok(ApiError::unavailable(&reason).into()),
             result => result,
         }

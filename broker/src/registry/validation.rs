@@ -1,4 +1,8 @@
-//! Validates the records of a produced batch against their topic's policy.
+//! Broker-side schema validation: checks the records of a produced batch against their topic's
+//! settings.
+//!
+//! Validation work is measured in steps, which approximate CPU time. A batch is validated in one or
+//! more turns ([`Turn`]), each limited in steps, so that an expensive batch cannot block a shard.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
@@ -18,13 +22,14 @@ use world::tasks::{Pool, blocking};
 use super::Registry;
 use crate::metadata::State;
 
-/// A batch that is larger after decompression is validated in the pool.
+/// The maximum decompressed size of a batch that is validated on the shard's thread. Larger batches
+/// are validated in the schema thread pool.
 const INLINE_BYTES_MAX: usize = 2 << 20;
-/// A batch that takes more steps is refused as too large.
+/// The step limit of a whole batch. A batch that exceeds it is rejected as too large.
 const BATCH_STEPS_MAX: usize = 40 * RECORD_STEPS_MAX;
 /// A step takes about as long as decompressing this many bytes.
 const BYTES_PER_STEP: usize = 16;
-/// Charged for describing a violation.
+/// The steps that are charged for building the error message of an invalid record.
 const VIOLATION_STEPS: usize = 200;
 const WARNING_INTERVAL: Duration = Duration::from_secs(60);
 const PARTS: [(&str, &[u8]); 2] = [("key", KEY_HEADER), ("value", VALUE_HEADER)];
@@ -32,7 +37,7 @@ const PARTS: [(&str, &[u8]); 2] = [("key", KEY_HEADER), ("value", VALUE_HEADER)]
 /// A topic's validation settings.
 pub(crate) struct Policy {
     topic: Arc<str>,
-    /// For keys and for values.
+    /// The rule for keys, and the rule for values.
     rules: [Option<Rule>; 2],
     pub(crate) is_enforced: bool,
 }
@@ -68,7 +73,7 @@ impl Policy {
     }
 }
 
-/// Names the topics whose validation was set before the registry was turned off.
+/// If the registry is disabled, logs a warning for each topic that still has validation settings.
 pub(crate) fn warn_if_disabled(state: &State) {
     if !state.settings.broker.schema_registry_enable {
         for Policy { topic, .. } in
@@ -83,11 +88,11 @@ pub(crate) fn warn_if_disabled(state: &State) {
 pub(crate) enum ValidationOutcome {
     Append(Origin),
     Reject(AdmitError),
-    /// It cannot be validated now, for this reason.
+    /// The batch cannot be validated now, for this reason.
     Retry(String),
 }
 
-/// Invalid records by topic, and by whether they were rejected.
+/// Counts invalid records by topic, and by whether they were rejected.
 #[derive(Default)]
 pub(crate) struct Violations(Mutex<BTreeMap<(Arc<str>, bool), Tally>>);
 
@@ -105,7 +110,8 @@ impl Violations {
     }
 }
 
-/// Where a part of a batch is validated. A batch takes these turns in order, and repeats the last (ADR 0028).
+/// One time slice of a batch's validation (ADR 0028). A batch starts on the shard's thread, then
+/// gets one quick turn in the thread pool, then slow turns in the pool until it is done.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Turn {
     OnShard,
@@ -123,7 +129,8 @@ impl Turn {
         }
     }
 
-    /// Only a slow turn gives a key or value its full budget, and can therefore reject it as too complex.
+    /// Returns the step budget for the next key or value. Only a slow turn grants the full budget,
+    /// so only a slow turn can reject a record as too complex.
     fn budget(self, used: usize) -> Budget {
         match self {
             Self::Slow => Budget::for_record(),
@@ -138,7 +145,7 @@ struct Findings {
     faults: Vec<InvalidRecordDetail>,
     invalid_records: u64,
     unreadable: Option<AdmitError>,
-    /// A newer state of the registry might accept a record.
+    /// Whether a rejected record might be valid according to a newer state of the registry.
     needs_sync: bool,
     /// Set once the batch is decompressed.
     origin: Option<Origin>,
@@ -213,9 +220,9 @@ impl Registry {
         }
     }
 
-    /// Takes one turn, from the record with the index `first`.
+    /// Validates records for one turn, starting with the record at index `first`.
     fn examine(&self, policy: &Policy, batch: &[u8], turn: Turn, first: i32) -> Findings {
-        // The log refuses a damaged batch with its own error, which clients retry.
+        // Let a corrupt batch pass: the log rejects it with an error that clients retry.
         let Ok(batch) = Batch::parse(batch) else { return Findings::default() };
         let deferred = || Findings { resume_at: Some(first), ..Findings::default() };
         if turn == Turn::OnShard && batch.payload().len() > INLINE_BYTES_MAX {
@@ -295,6 +302,7 @@ impl Registry {
         Ok(findings)
     }
 
+    /// Converts the findings to an outcome, and counts and logs any violations.
     fn conclude(&self, policy: &Policy, findings: Findings) -> ValidationOutcome {
         let Findings { faults, invalid_records, unreadable, origin, .. } = findings;
         let append = ValidationOutcome::Append(origin.unwrap_or(Origin::Client));

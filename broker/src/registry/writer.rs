@@ -1,6 +1,8 @@
-//! Makes one change at a time, or forwards it to the leader.
+//! Applies schema registry changes one at a time, or forwards them to the leader of the registry's
+//! partition.
 //!
-//! Records are appended only directly after the state that they were decided on, so no id is assigned twice.
+//! A change is appended only if the log still ends at the position that the change was evaluated
+//! against, so no schema ID is assigned twice.
 
 use std::rc::Rc;
 use std::sync::Arc;
@@ -16,7 +18,8 @@ use crate::peer_connections::PeerConnections;
 /// An authorized request that changes the registry.
 pub(super) struct Write {
     pub(super) request: Arc<Request>,
-    /// This broker's decision, and the position that it holds for. A forwarded request has none.
+    /// The snapshot position at which this broker evaluated the request, and the result. `None` for
+    /// a request that another broker forwarded.
     pub(super) decided: Option<(Option<Position>, Decision)>,
     pub(super) reply: oneshot::Sender<Available<Response>>,
 }
@@ -54,7 +57,8 @@ pub(super) async fn run(registry: Arc<Registry>, log: Rc<Log>, mut writes: mpsc:
             Ok(_) => Err("its leader is changing".to_owned()),
             Err(reason) => Err(reason),
         };
-        // Makes the change apply to this broker's validation at once. If this fails, the next poll does.
+        // Refresh the snapshot, so that this broker's record validation sees the change at once. If
+        // this fails, the follower task's next poll refreshes it.
         let _ = registry.sync().await;
         let _ = reply.send(result);
     }

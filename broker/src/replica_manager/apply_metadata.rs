@@ -76,7 +76,7 @@ impl ReplicaManager {
         self.notify(|listener| listener.on_settings(&state.settings.broker));
         let mut config_cache = TopicConfigCache::default();
         let mut settings = |id| self.partition_settings_cached(state, id, &mut config_cache);
-        // These affect every topic, in addition to its own settings.
+        // A change of the broker settings or of the tiering mode affects every partition.
         let tiering_mode =
             |it: &State| (it.image.is_read_only_copy(), it.image.check_tiered_storage().is_ok());
         if state.settings != previous.settings || tiering_mode(state) != tiering_mode(previous) {
@@ -167,7 +167,7 @@ impl ReplicaManager {
     /// coordinating as the role requires.
     pub(crate) fn announce_change(self: &Rc<Self>, partition: &PartitionRef) {
         let metrics_slot = self.logs.metrics.topics.slot(&partition.borrow().name().topic);
-        partition.borrow_mut().set_topic_counters(metrics_slot);
+        partition.borrow_mut().set_topic_metrics_index(metrics_slot);
         self.notify(|listener| listener.on_changed(partition));
     }
 

@@ -36,7 +36,8 @@ impl LocalLogs for Router<ReplicaManager> {
 }
 
 impl ReplicaManager {
-    /// `None` while the log's end is unknown. A log that is not loaded yet, or closed, must not pass for an empty one.
+    /// Describes a partition's log. Returns `None` while its end offset is unknown, so that a log
+    /// that is not loaded yet, or is closed, is never reported as empty.
     fn describe_log(&self, id: PartitionId) -> Option<ReplicaLog> {
         if !self.node.lifecycle.is_serving() || self.closing.get() {
             return None;

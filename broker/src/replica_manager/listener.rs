@@ -1,4 +1,4 @@
-//! How the partition table reports changes to the services of its shard.
+//! The callbacks through which the replica manager reports changes to the services of its shard.
 
 use std::sync::Arc;
 
@@ -9,13 +9,15 @@ use super::ReplicaManager;
 use crate::ids::PartitionId;
 use crate::partition::PartitionRef;
 
-/// Called synchronously on the shard's thread. No partition is borrowed during an `on_` call.
+/// Receives partition changes, synchronously on the shard's thread. No partition is borrowed during
+/// an `on_` call.
 pub(crate) trait PartitionListener {
     /// A partition was opened, or its role or settings changed.
     fn on_changed(&self, partition: &PartitionRef);
     /// A partition was removed from the table. Its log is still open.
     fn on_removed(&self, partition: &PartitionRef);
-    /// A truncation, or a write of an earlier role, has finished, so fetches in flight are stale.
+    /// A truncation has finished, or a write that began before the replica's role changed. Fetches
+    /// in flight are therefore stale.
     fn on_truncated(&self, id: PartitionId);
     /// Topics were deleted, whether or not they had partitions on this shard.
     fn on_topics_deleted(&self, topics: &[(Arc<str>, TopicId)]);

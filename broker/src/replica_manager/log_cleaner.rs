@@ -30,7 +30,8 @@ impl ReplicaManager {
 
     async fn compact(self: &Rc<Self>, partition: &PartitionRef) {
         let keys_bytes_max = self.logs.cleaner_bytes_max();
-        // The next append would roll too, but there may be none.
+        // Roll the active segment so that it can be compacted. An idle partition has no append that
+        // would roll it.
         if partition.borrow().is_compaction_overdue(self.now()) {
             self.roll(partition).await;
         }

@@ -139,16 +139,16 @@ impl ReplicaManager {
         let (entry, mut jobs): (Vec<&mut LoadedLog>, Vec<FlushJob>) = started.unzip();
         let root = self.logs.log_dir.path().to_owned();
         let work = move || {
-            let (tickets, result) = flush_each(&mut jobs, &root);
+            let (receipts, result) = flush_each(&mut jobs, &root);
             // Keep only the jobs that have not completed.
-            jobs.drain(..tickets.len());
-            (tickets, result, jobs)
+            jobs.drain(..receipts.len());
+            (receipts, result, jobs)
         };
-        let (tickets, result, jobs) = blocking(&*self.node.world.tasks, Pool::Flush, work).await;
+        let (receipts, result, jobs) = blocking(&*self.node.world.tasks, Pool::Flush, work).await;
         let mut entry = entry.into_iter();
-        for (ticket, entry) in tickets.into_iter().zip(entry.by_ref()) {
+        for (receipt, entry) in receipts.into_iter().zip(entry.by_ref()) {
             if let Ok((log, _)) = &mut entry.log {
-                log.complete_flush(ticket);
+                log.complete_flush(receipt);
             }
         }
         match result {
@@ -231,6 +231,7 @@ impl ReplicaManager {
         self.offline.borrow().values().map(|it| it.partition_dir.partition.clone()).collect()
     }
 
+    /// Returns the size limit of one log's tail cache, which keeps its newest batches in memory.
     pub(super) fn tail_cap(&self) -> usize {
         (self.logs.tail_budget / 4).max(1 << 20)
     }
@@ -379,23 +380,23 @@ impl ReplicaManager {
     }
 }
 
-/// Flushes a few logs individually, or many in bulk. Returns the tickets of the leading jobs that
-/// succeeded, and the error that stopped the rest.
+/// Flushes a few logs individually, or many in bulk. Returns the receipts of the jobs that
+/// succeeded before the first error, and that error.
 fn flush_each(jobs: &mut [FlushJob], root: &Path) -> (Vec<FlushReceipt>, Result<(), FlushError>) {
     if jobs.len() >= BULK_FLUSH_MIN_LOGS {
         return match FlushJob::run_all(jobs, root) {
-            Ok(tickets) => (tickets, Ok(())),
+            Ok(receipts) => (receipts, Ok(())),
             Err(error) => (Vec::new(), Err(error)),
         };
     }
-    let mut tickets = Vec::with_capacity(jobs.len());
+    let mut receipts = Vec::with_capacity(jobs.len());
     for job in jobs {
         match job.run() {
-            Ok(ticket) => tickets.push(ticket),
-            Err(error) => return (tickets, Err(error)),
+            Ok(receipt) => receipts.push(receipt),
+            Err(error) => return (receipts, Err(error)),
         }
     }
-    (tickets, Ok(()))
+    (receipts, Ok(()))
 }
 
 /// The delay before retrying a failed checkpoint write.

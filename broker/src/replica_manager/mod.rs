@@ -297,7 +297,8 @@ impl ReplicaManager {
         }
     }
 
-    /// Completes the write job of a partition, or else writes its queue.
+    /// Completes a partition's write that ran in the thread pool, or else writes its queued
+    /// batches. Then updates the metrics and schedules the flush.
     fn write(&self, partition: &PartitionRef) {
         let schedule = {
             let mut partition = partition.borrow_mut();
@@ -315,7 +316,7 @@ impl ReplicaManager {
             self.count_written(written);
             if was_leader {
                 let records = partition.offsets().end.abs_diff(end);
-                self.counters().record_received(partition.topic_counters(), written, records);
+                self.counters().record_received(partition.topic_metrics_index(), written, records);
             } else {
                 self.counters().replication_received_bytes.add(written);
             }
@@ -340,7 +341,8 @@ impl ReplicaManager {
         }
     }
 
-    /// Keeps the tail caches within the shard's budget, by trimming the longest ones.
+    /// Keeps the tail caches (each log's newest batches, in memory) within the shard's budget, by
+    /// trimming the largest ones.
     pub(crate) fn trim_tails(&self) {
         let budget = self.logs.tail_budget;
         if self.tail_bytes.get() <= budget {
@@ -362,7 +364,8 @@ impl ReplicaManager {
         self.tail_bytes.set(total);
     }
 
-    /// Flushes periodically, which bounds what `replicated` topics can lose in a power failure.
+    /// Flushes periodically, which bounds what topics with `replicated` durability can lose in a
+    /// power failure.
     pub(crate) async fn run_periodic_flush(self: Rc<Self>) {
         loop {
             let interval = self.node.state().settings.broker.flush_interval_ms;

@@ -13,7 +13,8 @@ use crate::partition::{PartitionRef, flush};
 
 /// How often a write checks whether flushes have freed a file.
 const POLL_INTERVAL: Duration = Duration::from_millis(1);
-/// After this time a write goes ahead anyway: flushes can stall, for example on a full disk.
+/// The longest time that a write waits for a free file descriptor. It then proceeds anyway, because
+/// flushes can stall, for example on a full disk.
 const WAIT_MAX: Duration = Duration::from_secs(1);
 
 /// The partitions of a shard that may have a file open.
@@ -23,7 +24,8 @@ pub(super) struct OpenFiles {
 }
 
 impl OpenFiles {
-    /// Logs get half of the limit. The rest is for connections, reads and flushes.
+    /// Divides half of the process's open-file limit among the shards. The other half is for
+    /// connections, reads and flushes.
     pub(super) fn new(node: &Node, shard_count: usize) -> Self {
         let limit = node.world.tasks.usage().and_then(|it| usize::try_from(it.open_files_max).ok());
         let limit = (limit.unwrap_or(usize::MAX) / 2 / shard_count).max(1);

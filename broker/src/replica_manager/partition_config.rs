@@ -84,7 +84,8 @@ fn resolve_topic_config(state: &State, topic: &Topic) -> TopicConfig {
         Arc::make_mut(&mut overrides).insert("cleanup.policy".to_owned(), "compact".to_owned());
     }
     if &*topic.name == TRANSACTION_STATE {
-        // Restored producer epochs could be older than those in the partitions, which would reject their producers.
+        // Never tier the transaction log. After a restore, its producer epochs could be older than
+        // those in the data partitions, which would then reject the producers.
         Arc::make_mut(&mut overrides)
             .insert("remote.storage.enable".to_owned(), "false".to_owned());
     } else if is_internal(&topic.name) && has_bucket && may_upload {

@@ -43,7 +43,7 @@ pub(crate) async fn run_truncations(replicas: &Rc<ReplicaManager>, partitions: &
         write_checkpoints(replicas).await;
     }
     let mut yielder = PeriodicYield::every(WRITES_PER_YIELD);
-    let mut restarted = Vec::new();
+    let mut reset_logs = Vec::new();
     for (partition, plan) in planned {
         // A running flush would record truncated offsets, and a removal could delete files of a
         // reset log.
@@ -53,16 +53,16 @@ pub(crate) async fn run_truncations(replicas: &Rc<ReplicaManager>, partitions: &
             replicas.logs.disk_failure.report(reason);
         }
         if partition.borrow().needs_checkpoint(plan) {
-            restarted.push((partition, plan));
+            reset_logs.push((partition, plan));
         } else {
             replicas.resume(partition);
         }
         yielder.step().await;
     }
-    if !restarted.is_empty() {
+    if !reset_logs.is_empty() {
         write_checkpoints(replicas).await;
     }
-    for (partition, plan) in restarted {
+    for (partition, plan) in reset_logs {
         partition.borrow_mut().checkpointed(plan);
         replicas.resume(partition);
     }
@@ -71,7 +71,7 @@ pub(crate) async fn run_truncations(replicas: &Rc<ReplicaManager>, partitions: &
 impl ReplicaManager {
     /// Tells the shard's services that a replica no longer waits for a change to its log, and may lead or fetch.
     pub(super) fn resume(self: &Rc<Self>, partition: &PartitionRef) {
-        // A closed partition's id may belong to a new replica.
+        // Skip a partition that was closed meanwhile, because its ID may belong to a new replica.
         if partition.borrow().is_attached() {
             self.announce_change(partition);
             let id = partition.borrow().id();
@@ -91,9 +91,9 @@ async fn truncate(replicas: &Rc<ReplicaManager>, partition: &PartitionRef, plan:
     if let Some(stray_dir) = &stray_dir {
         job = job.with_stray_dir(stray_dir.clone());
     }
-    let ticket = blocking(&*replicas.node.world.tasks, Pool::Flush, move || job.run()).await;
+    let receipt = blocking(&*replicas.node.world.tasks, Pool::Flush, move || job.run()).await;
     let previous_size = partition.borrow().size_bytes();
-    partition.borrow_mut().complete_truncation(ticket);
+    partition.borrow_mut().complete_truncation(receipt);
     replicas.logs.storage.remove(previous_size.saturating_sub(partition.borrow().size_bytes()));
     if let Some((from, stray_dir)) = committed_from.zip(stray_dir) {
         let records = u64::try_from(offsets.high_watermark - from.max(offsets.start)).unwrap_or(0);

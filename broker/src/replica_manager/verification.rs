@@ -15,7 +15,8 @@ use crate::partition::PartitionRef;
 /// The pause before each pass over a shard's logs.
 const PASS_PAUSE: Duration = Duration::from_secs(60 * 60);
 const READ_BYTES: usize = 1 << 20;
-/// A smaller read is charged this much, so that many small logs do not cause a burst of seeks.
+/// The minimum size that a read counts as for rate limiting, so that many small logs do not cause a
+/// burst of seeks.
 const READ_BYTES_MIN: usize = 64 << 10;
 
 impl ReplicaManager {
@@ -57,7 +58,7 @@ impl ReplicaManager {
             let request = ReadRequest { from, limit, max_bytes: READ_BYTES, at_least_one: true };
             (partition.id(), from, partition.locate(request).ok()?)
         };
-        // The rest is in the tail cache, and a later pass reads it from its file.
+        // Stop at batches that are served from memory. A later pass reads them from their file.
         let Location::File(read) = read else { return None };
         let pieces = match blocking(&*self.node.world.tasks, Pool::Clean, move || read.run()).await
         {

@@ -1,4 +1,6 @@
-//! Chooses between the shard and the write pool for each append, and bounds recovery by bytes (ADR 0021).
+//! Runs each log write either on the shard's thread or, if it is large or may block, in the write
+//! thread pool. Also checkpoints after a fixed number of written bytes, which bounds log recovery
+//! after a crash (ADR 0021).
 
 use std::cell::Cell;
 use std::rc::Rc;
@@ -14,15 +16,17 @@ use world::tasks::{PeriodicYield, blocking, spawn_local};
 use super::ReplicaManager;
 use crate::partition::{PartitionRef, flush_all, wait_for_current_flush};
 
-/// A write on the shard that takes this long has probably waited for the journal or for writeback.
-const STALL: Duration = Duration::from_millis(10);
+/// A write on the shard's thread that takes this long counts as a stall. It has probably waited for
+/// the file system's journal or for writeback.
+const STALL_THRESHOLD: Duration = Duration::from_millis(10);
 /// How long all writes use the pool after a stall.
 const STALL_BACKOFF: Duration = Duration::from_secs(1);
 /// How long a background task waits for a new segment.
 const ROLL_TIMEOUT: Duration = Duration::from_secs(1);
 /// After this many bytes, a shard flushes and checkpoints without waiting for the timers.
 const CHECKPOINT_BYTES: u64 = 256 << 20;
-/// A batch counts as verified for one to two of these intervals.
+/// How often the logs' read caches expire. A batch counts as verified for one to two of these
+/// intervals after it was written or read.
 const READ_CACHE_INTERVAL: Duration = Duration::from_secs(30);
 
 #[derive(Default)]
@@ -33,7 +37,8 @@ pub(super) struct Writes {
 }
 
 impl ReplicaManager {
-    /// Writes a partition's queue. Returns the task that does so, if this call started one.
+    /// Writes a partition's queued batches. If that needs the thread pool, returns the task that
+    /// was started for it.
     pub(crate) fn start_write(self: &Rc<Self>, partition: &PartitionRef) -> Option<JoinHandle<()>> {
         if partition.borrow().has_write_task() {
             return None;
@@ -63,7 +68,7 @@ impl ReplicaManager {
     pub(crate) async fn roll(self: &Rc<Self>, partition: &PartitionRef) {
         partition.borrow_mut().request_roll();
         if let Some(write) = self.start_write(partition) {
-            // Under steady load, the task goes on with further writes.
+            // Limit the wait: under steady traffic, the task continues with further writes.
             tokio::select! {
                 biased;
                 _ = write => {}
@@ -80,6 +85,7 @@ impl ReplicaManager {
             || self.logs.metrics.flushes.is_congested(tick)
     }
 
+    /// Writes the queued batches on this thread, or returns a job for the write thread pool.
     fn write_or_offload(&self, partition: &PartitionRef) -> Option<WriteJob> {
         let start = self.now();
         let min_bytes = if self.may_stall(partition, start.tick) {
@@ -91,7 +97,7 @@ impl ReplicaManager {
         if job.is_none() {
             self.write(partition);
             let end = self.node.world.clock.tick();
-            if end >= start.after(STALL) {
+            if end >= start.after(STALL_THRESHOLD) {
                 self.writes.stalled_until.set(end + STALL_BACKOFF);
             }
         }
@@ -108,7 +114,8 @@ impl ReplicaManager {
         self.writes.since_checkpoint.set(total);
     }
 
-    /// Limits what a restart has to verify, as long as the disk keeps up.
+    /// Flushes and checkpoints after every [`CHECKPOINT_BYTES`] written. This limits what log
+    /// recovery must scan after a crash, as long as the disk keeps up.
     pub(crate) async fn checkpoint_by_bytes(self: Rc<Self>) {
         loop {
             self.writes.checkpoint_due.notified().await;

@@ -27,7 +27,8 @@ const RESPONSE_BYTES_MIN: i32 = 64 << 10;
 /// The delay after a failure. It doubles each time, up to the maximum.
 const BACKOFF_MIN: Duration = Duration::from_millis(20);
 const BACKOFF_MAX: Duration = Duration::from_secs(1);
-/// How long an interrupted Fetch may take before its connection is replaced. Older leaders ignore the interruption.
+/// How long to wait for the response to an interrupted Fetch before reconnecting. Leaders that run
+/// an older version ignore the interruption.
 const INTERRUPT_TIMEOUT: Duration = Duration::from_millis(100);
 
 /// Replicates a set of partitions from one leader.

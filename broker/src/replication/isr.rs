@@ -20,7 +20,8 @@ use crate::replica_manager::ReplicaManager;
 
 /// How often the partitions are checked.
 const INTERVAL: Duration = Duration::from_millis(50);
-/// With thousands of partitions, the interval is this many times the duration of a check.
+/// The interval is at least this many times the duration of a check, up to the maximum. This limits
+/// the CPU time spent on thousands of partitions.
 const INTERVAL_FACTOR: u32 = 50;
 /// The maximum interval. A check can appear to take minutes if the process was suspended during it.
 const INTERVAL_MAX: Duration = Duration::from_millis(500);
@@ -58,7 +59,11 @@ pub(crate) async fn run_isr_updates(replicas: Rc<ReplicaManager>, channel: Contr
                 // and the new ISR count.
                 tracing::debug!(%error, "ISR update failed");
                 for id in proposed {
-                    with_partition(&replicas, id, crate::partition::Partition::on_proposal_unknown);
+                    with_partition(
+                        &replicas,
+                        id,
+                        crate::partition::Partition::on_proposal_outcome_unknown,
+                    );
                 }
             }
         }
@@ -164,7 +169,7 @@ fn handle_response(
 ) {
     if response.error_code != 0 {
         for id in proposed {
-            with_partition(replicas, *id, crate::partition::Partition::on_proposal_unknown);
+            with_partition(replicas, *id, crate::partition::Partition::on_proposal_outcome_unknown);
         }
         return;
     }
@@ -179,7 +184,7 @@ fn handle_response(
             );
             with_partition(replicas, id, |partition| match is_accepted(code) {
                 Some(accepted) => partition.on_proposal_response(accepted),
-                None => partition.on_proposal_unknown(),
+                None => partition.on_proposal_outcome_unknown(),
             });
         }
     }

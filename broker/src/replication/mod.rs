@@ -1,8 +1,8 @@
 //! The replica fetchers of one shard, ISR updates, and the replacement of corrupt replicas.
 //!
-//! Followers with the same [`FetcherKey`] share a fetcher and its fetch session. The leader counts all records
-//! below a fetch offset as replicated. Where only flushed records count ([`crate::partition::Counts`]), the next
-//! Fetch therefore waits for the flush.
+//! Followers with the same [`FetcherKey`] share a fetcher and its fetch session. The leader counts
+//! all records below a fetch offset as replicated. If only flushed records may count as replicated
+//! ([`crate::partition::Counts`]), the follower therefore flushes before its next Fetch.
 //!
 //! [`engine::replication::follower`] decides what a response means for each log.
 

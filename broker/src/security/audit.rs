@@ -14,7 +14,8 @@ const LINES_PER_SECOND_MAX: u64 = 100;
 const TEXT_BYTES_MAX: usize = 4096;
 
 pub(crate) struct Audit {
-    /// Without authentication or authorization there is no principal worth recording.
+    /// Whether administrative changes are logged. False without authentication and authorization,
+    /// because there is then no meaningful principal.
     pub(crate) logs_changes: bool,
     pub(crate) denials: AtomicU64,
     clock: Arc<dyn Clock>,
@@ -40,10 +41,10 @@ impl Audit {
         }
     }
 
-    /// `user` is the name that the client claimed, if it got that far.
+    /// Counts and logs a failed login. `user` is the name that the client claimed, if it sent one.
     pub(crate) fn login_failed(&self, session: &Session, user: Option<&str>, reason: &str) {
         session.listener.failed_logins.fetch_add(1, Ordering::Relaxed);
-        if self.admit(&self.login_lines) {
+        if self.may_log(&self.login_lines) {
             let principal = user.map(|user| format!("User:{}", shorten(user)));
             tracing::warn!(
                 target: "audit", audit = "login", principal, address = %session.address.ip(),
@@ -54,7 +55,7 @@ impl Audit {
     }
 
     pub(crate) fn revoked(&self, session: &Session, reason: &str) {
-        if self.admit(&self.login_lines) {
+        if self.may_log(&self.login_lines) {
             tracing::info!(
                 target: "audit", audit = "revoked", principal = &*session.identity().principal,
                 address = %session.address.ip(), reason = shorten(reason), "closing a connection"
@@ -71,7 +72,7 @@ impl Audit {
         name: &str,
     ) {
         self.denials.fetch_add(1, Ordering::Relaxed);
-        if self.admit(&self.denial_lines) {
+        if self.may_log(&self.denial_lines) {
             tracing::warn!(
                 target: "audit", audit = "denied", principal = &*session.identity().principal,
                 address = %session.address.ip(), api = api.name(), operation = operation.name(),
@@ -80,7 +81,8 @@ impl Audit {
         }
     }
 
-    /// Logged before the change is made, because it may take effect after its client has left.
+    /// Logs an administrative request. Call it before making the change, which may take effect even
+    /// after the client has disconnected.
     pub(crate) fn change(&self, session: &Session, api: ApiKey, change: &str) {
         tracing::info!(
             target: "audit", audit = "change", principal = &*session.identity().principal,
@@ -89,7 +91,7 @@ impl Audit {
         );
     }
 
-    /// A change that this broker makes with its own rights.
+    /// Logs a change that this broker makes on its own behalf.
     pub(crate) fn own_change(&self, api: ApiKey, change: &str) {
         if self.logs_changes {
             tracing::info!(
@@ -107,7 +109,8 @@ impl Audit {
         );
     }
 
-    fn admit(&self, window: &Mutex<Window>) -> bool {
+    /// Counts a log line against the per-second limit, and returns whether it may be logged.
+    fn may_log(&self, window: &Mutex<Window>) -> bool {
         let second = self.clock.tick().as_secs();
         let mut window = window.lock().expect("the lock is not poisoned");
         if window.second != second {

@@ -1,4 +1,5 @@
-//! Logs in with an HTTP `Authorization` header, by the SASL mechanism that takes the same credentials.
+//! Authenticates an HTTP `Authorization` header by converting it to a SASL message: Basic to PLAIN,
+//! and Bearer to OAUTHBEARER.
 
 use auth::Error;
 use auth::sasl::Mechanism;

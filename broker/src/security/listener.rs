@@ -23,7 +23,8 @@ pub(crate) struct Listener {
     pub(crate) failed_logins: AtomicU64,
     /// The users of `sasl.jaas.config`. They take precedence over stored credentials.
     pub(super) static_users: BTreeMap<(Mechanism, String), Verifier>,
-    /// Derives the salts that are shown for unknown users.
+    /// The secret from which fake SCRAM salts are derived for unknown users, so that a client
+    /// cannot tell which users exist.
     pub(super) decoy_secret: String,
     /// Hashes one PLAIN password at a time, so that logins cannot occupy a thread pool.
     pub(super) hashing: Semaphore,
@@ -79,7 +80,7 @@ impl Listener {
                 "passwords and tokens are sent unencrypted; hint: use SASL_SSL"
             );
         }
-        // An error in the rules names a listener that uses them.
+        // Parse the rules only for TLS listeners, so that an error names a listener that uses them.
         let rules = if protocol.tls { &config.principal_mapping_rules } else { "DEFAULT" };
         let listener = Self {
             mapping: PrincipalMapping::parse(rules)

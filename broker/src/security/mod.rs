@@ -37,9 +37,10 @@ pub(crate) struct Security {
     /// The listener whose certificates are used to connect to other nodes.
     inter_broker: Arc<Listener>,
     peer_login: Option<Arc<Login>>,
-    /// Also signalled whenever open connections must check their credentials again.
+    /// The stage of the migration from plaintext to TLS. Its receivers are also notified whenever
+    /// open connections must check their credentials again.
     migration: watch::Sender<Migration>,
-    /// Has one more reference for each open plaintext connection of a migrating listener.
+    /// Counts the open plaintext connections during a TLS migration: each holds a clone.
     pub(crate) plaintext_connections: Arc<()>,
 }
 
@@ -79,7 +80,8 @@ impl Security {
         Ok(security)
     }
 
-    /// Brokers must be able to form a quorum before any stored credential or ACL can be read.
+    /// Sets up the inter-broker login, and checks that ACLs do not restrict its principal. Brokers
+    /// must be able to form a quorum before any stored credential or ACL can be read.
     fn set_up_own_identity(&mut self, settings: &Settings) -> Result<(), Error> {
         let listener = Arc::clone(&self.inter_broker);
         let user = if listener.settings.protocol.sasl {
@@ -154,7 +156,7 @@ impl Security {
         Identity::new(user, privilege)
     }
 
-    /// How to connect to another node now.
+    /// Returns the current TLS and SASL settings for connections to other nodes.
     pub(crate) fn inter_node_security(&self) -> ClientSecurity {
         let tls = self.inter_broker.tls().filter(|_| self.migration() != Migration::Accept);
         ClientSecurity { tls, login: self.peer_login.clone(), server_name: None }

@@ -1,4 +1,4 @@
-//! Keeps the signing keys of a listener's identity provider current.
+//! Fetches and refreshes the signing keys (JWKS) of an OAUTHBEARER listener's identity provider.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
@@ -11,7 +11,7 @@ use config::value::list;
 use world::World;
 
 const URL: &str = "sasl.oauthbearer.jwks.endpoint.url";
-/// The shortest time between two fetches, which clients can cause before they have authenticated.
+/// The minimum time between two JWKS fetches. Unauthenticated clients can trigger a fetch.
 const FETCH_INTERVAL_MIN: Duration = Duration::from_secs(1);
 const RETRY_INTERVAL: Duration = Duration::from_secs(10);
 
@@ -26,7 +26,8 @@ pub(super) struct OAuth {
 }
 
 impl OAuth {
-    /// Files must be valid. A provider that is down does not prevent startup; logins fail until it is back.
+    /// Reads the listener's OAuth settings, and fails if a CA or JWKS file is invalid. An
+    /// unreachable provider does not prevent startup; logins fail until it is back.
     pub(super) fn load(world: &World, config: &ListenerConfig) -> Result<Self, Error> {
         let trust = config
             .jwks_ca_location

@@ -13,7 +13,7 @@ use engine::security::{Entity, QuotaKind, Quotas, Rate, TokenBucket};
 
 use super::Session;
 
-/// Further clients share one bucket per kind of quota.
+/// The maximum number of token buckets. Further clients share one bucket per kind of quota.
 const BUCKETS_MAX: usize = 50_000;
 const PRUNE_INTERVAL: Duration = Duration::from_secs(10);
 /// A connection that would have to wait longer for its address's quota is closed (KIP-612).
@@ -43,7 +43,7 @@ impl QuotaManager {
     /// Counts a connection against `max.connection.creation.rate`. Returns how long to stop accepting.
     pub(crate) fn accept(&self, per_second: i32, now: Duration) -> Duration {
         let rate = Rate::new(per_second.max(1).into()).expect("the rate is positive");
-        self.count(QuotaKind::Connection, lock(&self.accepted).record(1.0, rate, now))
+        self.add_throttle_time(QuotaKind::Connection, lock(&self.accepted).record(1.0, rate, now))
     }
 
     /// Counts a connection against its address's quota. Returns its delay, or `None` if it must be closed.
@@ -61,10 +61,11 @@ impl QuotaManager {
             bucket.record(-1.0, rate, now);
             return None;
         }
-        Some(self.count(QuotaKind::Connection, delay))
+        Some(self.add_throttle_time(QuotaKind::Connection, delay))
     }
 
-    fn count(&self, kind: QuotaKind, delay: Duration) -> Duration {
+    /// Adds `delay` to the total throttle time, and returns it.
+    fn add_throttle_time(&self, kind: QuotaKind, delay: Duration) -> Duration {
         self.throttled_micros[kind as usize]
             .fetch_add(delay.as_micros().try_into().unwrap_or(0), Ordering::Relaxed);
         delay
@@ -93,12 +94,13 @@ pub(crate) struct Throttle {
     /// Since when a request has been running without being counted against the request quota.
     pub(crate) busy_since: Cell<Option<Duration>>,
     is_connection_counted: Cell<bool>,
-    resolved: RefCell<Resolved>,
+    resolved: RefCell<CachedLimits>,
 }
 
-/// The quotas of a client, and what they were looked up for.
+/// A client's cached quota limits, with the quota configuration and client ID that they were looked
+/// up for.
 #[derive(Default)]
-struct Resolved {
+struct CachedLimits {
     quotas: Weak<Quotas>,
     client_id: String,
     limits: [Option<(Rate, Bucket)>; QuotaKind::ALL.len()],
@@ -115,8 +117,9 @@ impl Throttle {
         now: Duration,
     ) {
         let client_id = &client_id[..client_id.floor_char_boundary(NAME_BYTES_MAX)];
-        let is_current =
-            |it: &Resolved| it.quotas.as_ptr() == Arc::as_ptr(quotas) && it.client_id == client_id;
+        let is_current = |it: &CachedLimits| {
+            it.quotas.as_ptr() == Arc::as_ptr(quotas) && it.client_id == client_id
+        };
         if is_current(&self.resolved.borrow()) {
             return;
         }
@@ -127,7 +130,7 @@ impl Throttle {
             let (rate, entity) = quotas.for_client(kind, user, client_id)?;
             Some((rate, manager.bucket(kind, entity, now)))
         });
-        self.resolved.replace(Resolved {
+        self.resolved.replace(CachedLimits {
             quotas: Arc::downgrade(quotas),
             client_id: client_id.to_owned(),
             limits,
@@ -155,7 +158,7 @@ impl Throttle {
         let (before, until) =
             (self.muted_until.get().max(now), now + lock(bucket).record(amount, *rate, now));
         if until > before {
-            manager.count(kind, until - before);
+            manager.add_throttle_time(kind, until - before);
             self.muted_until.set(until);
         }
     }

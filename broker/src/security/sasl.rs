@@ -16,19 +16,21 @@ use world::tasks::blocking;
 
 use super::{Security, Session};
 
-type Stored = Option<(CredentialKey, Arc<Credential>)>;
+/// The SCRAM credential from the cluster metadata that a login is checked against, if any.
+type StoredCredential = Option<(CredentialKey, Arc<Credential>)>;
 
 /// The state of the exchange.
 pub(crate) enum Sasl {
-    /// None is in progress.
+    /// No exchange is in progress.
     Idle,
     /// The client has chosen a mechanism.
     Started(Mechanism),
     /// The server is waiting for the client's SCRAM proof.
-    Challenged(Box<(Challenge, Stored)>),
-    /// The connection is of no further use.
+    Challenged(Box<(Challenge, StoredCredential)>),
+    /// Authentication has failed, and the connection must be closed.
     Failed,
-    /// The credentials cannot be checked at present. Clients treat a failed login as fatal, so none is reported.
+    /// The credentials cannot be checked at present. This is not reported as an authentication
+    /// failure, which clients treat as fatal.
     Unavailable,
 }
 
@@ -72,13 +74,13 @@ impl Session {
             ));
         }
         let mut attempt =
-            Attempt { session: self, security, image, user: None, is_conclusive: true };
+            Attempt { session: self, security, image, user: None, is_client_at_fault: true };
         let error = match attempt.step(self.sasl.replace(Sasl::Failed), message).await {
             Ok(step) => return Ok(step),
             Err(error) => error,
         };
         self.identity.take();
-        if attempt.is_conclusive {
+        if attempt.is_client_at_fault {
             security.audit.login_failed(self, attempt.user.as_deref(), &error.to_string());
         } else {
             self.sasl.replace(Sasl::Unavailable);
@@ -97,7 +99,7 @@ struct Attempt<'a> {
     /// The name that the client claims.
     user: Option<String>,
     /// Whether a failure is the client's fault.
-    is_conclusive: bool,
+    is_client_at_fault: bool,
 }
 
 impl Attempt<'_> {
@@ -136,7 +138,7 @@ impl Attempt<'_> {
                 );
                 self.user = token.unverified_claim(&oauth.expected.subject_claim);
                 let keys = oauth.keys_for(world, &token).await;
-                self.is_conclusive = keys.is_some();
+                self.is_client_at_fault = keys.is_some();
                 let keys = keys.ok_or_else(|| Error::new("the signing keys are unavailable"))?;
                 let (user, valid_ms) =
                     oauth.expected.verify(&token, &keys, world.clock.wall_ms())?;
@@ -148,8 +150,13 @@ impl Attempt<'_> {
         }
     }
 
-    /// Finds a user's verifier. PLAIN uses the stronger of the stored ones.
-    fn verifier(&mut self, mechanism: Mechanism, user: &str) -> Result<(Verifier, Stored), Error> {
+    /// Returns the password verifier of a static or stored user, or a decoy for an unknown user.
+    /// For PLAIN, a stored SCRAM-SHA-512 credential is preferred to SCRAM-SHA-256.
+    fn verifier(
+        &mut self,
+        mechanism: Mechanism,
+        user: &str,
+    ) -> Result<(Verifier, StoredCredential), Error> {
         let listener = &self.session.listener;
         self.user = Some(user.to_owned());
         // HTTP Basic authentication checks a password even if the listener has only SCRAM.
@@ -160,7 +167,7 @@ impl Attempt<'_> {
         {
             return Ok((verifier.clone(), None));
         }
-        self.is_conclusive = self.image.is_some();
+        self.is_client_at_fault = self.image.is_some();
         let image = self.image.ok_or_else(|| Error::new("the broker is starting"))?;
         let mut hashes = vec![Hash::Sha512, Hash::Sha256];
         hashes.retain(|hash| match mechanism {
@@ -186,7 +193,12 @@ impl Attempt<'_> {
     }
 
     /// Starts the session of a user whose credentials were verified, and returns its lifetime.
-    fn complete(&self, user: &str, stored: Stored, valid_ms: Option<i64>) -> Result<i64, Error> {
+    fn complete(
+        &self,
+        user: &str,
+        stored: StoredCredential,
+        valid_ms: Option<i64>,
+    ) -> Result<i64, Error> {
         let Self { session, security, image, .. } = self;
         if user.len() > NAME_BYTES_MAX {
             return Err(Error::new("the user name is too long"));

@@ -1,4 +1,4 @@
-//! The identity of one connection.
+//! The authentication state of one connection: its principal, privilege and session expiry.
 
 use std::cell::{Cell, RefCell};
 use std::net::SocketAddr;
@@ -16,7 +16,7 @@ use super::{Listener, Sasl};
 /// The user name of a client on a listener that does not authenticate.
 pub(crate) const ANONYMOUS: &str = "ANONYMOUS";
 
-/// What limits a client.
+/// Whether a client is subject to ACLs.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Privilege {
     /// ACLs apply.
@@ -34,7 +34,8 @@ const FORWARDED_AS: [(Privilege, &str); 3] = [
     (Privilege::SuperListener, "SuperListener"),
 ];
 
-/// In a forwarded principal, holds the user name if the name field has its legacy form.
+/// The tagged field of a forwarded principal that holds the current user name, when the name field
+/// holds the legacy form ([`Identity::alias`]).
 const USER_NAME_TAG: u32 = 10_000;
 
 #[derive(Clone)]
@@ -65,7 +66,7 @@ impl Identity {
         [&self.principal].into_iter().chain(&self.alias).map(|it| &it["User:".len()..])
     }
 
-    /// The principal of an Envelope, in Kafka's encoding.
+    /// Encodes the principal for an Envelope request, in Kafka's format.
     pub(crate) fn encode(&self) -> Bytes {
         let kind = FORWARDED_AS.iter().find(|it| it.0 == self.privilege).expect("all are listed").1;
         let mut data = DefaultPrincipalData {

@@ -1,4 +1,5 @@
-//! Describes how this node is secured: at `/security`, and in the bucket for a later restore.
+//! Describes this node's security configuration, for the `/security` endpoint and for the metadata
+//! snapshots in object storage, where a restore checks it.
 
 use std::sync::Arc;
 
@@ -51,8 +52,8 @@ impl Security {
         protections.iter().filter(|it| it.1).map(|it| it.0).collect::<Vec<_>>().join(",")
     }
 
-    /// Refuses to serve another cluster's data with less protection. A read-only copy does not get that cluster's
-    /// ACLs, so it must deny by default.
+    /// Checks that this node has the `required` protections of the cluster whose data it is about
+    /// to serve. A read-only copy does not get that cluster's ACLs, so it must deny by default.
     pub(crate) fn check_protections(&self, required: &str, gets_acls: bool) -> Result<(), String> {
         for protection in config::value::list(required) {
             let needed = match (protection, self.open_listener()) {

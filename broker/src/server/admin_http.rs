@@ -1,4 +1,5 @@
-//! Port 9644: `/livez /readyz /startupz /metrics /security`. Read-only; there is no way to change anything.
+//! The read-only HTTP endpoints for probes and metrics (port 9644): `/livez`, `/readyz`,
+//! `/startupz`, `/metrics` and `/security`.
 
 use std::cell::Cell;
 use std::rc::{Rc, Weak};
@@ -24,7 +25,8 @@ use crate::lifecycle::Phase;
 use crate::net::accept;
 use crate::readiness::Readiness;
 
-/// A further connection replaces the one that has been idle longest, so that probes are always answered.
+/// The connection limit. A further connection replaces the one that has been idle longest, so that
+/// probes are always answered.
 const CONNECTIONS_MAX: usize = 64;
 /// A connection is closed if it starts no request for this long.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(60);
@@ -67,7 +69,7 @@ async fn serve_router(listener: Box<dyn world::Listener>, router: Router, clock:
             if let Some(idlest) = open.remove(0).upgrade() {
                 idlest.evicted.notify_one();
             }
-            // Lets its task release the descriptor before the next accept.
+            // Let the evicted connection's task release its descriptor before the next accept.
             tokio::task::yield_now().await;
         }
         let connection = Rc::new(Connection {

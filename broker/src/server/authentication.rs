@@ -23,26 +23,29 @@ use crate::net::{CloseReason, Reply};
 use crate::node::Node;
 use crate::security::{ANONYMOUS, Migration, Sasl, Session};
 
-/// The total size of the requests before a login, and the size of a SASL request after it.
+/// The limit on the total size of the requests before a login, and on the size of each SASL request
+/// after it.
 pub(super) const LOGIN_BYTES_MAX: usize = 64 << 10;
 const LOGIN_REQUESTS_MAX: usize = 16;
 /// A client that changes its own credential gets this long to receive the response.
 const RESPONSE_GRACE: Duration = Duration::from_secs(2);
-/// In the `connect` stage, plaintext connections are closed at this age, so that peers reconnect with TLS.
+/// In the `connect` stage of a TLS migration, plaintext connections are closed at this age, so that
+/// peers reconnect with TLS.
 const PLAINTEXT_AGE_MAX: Duration = Duration::from_secs(5);
-/// The longest wait for a certificate to expire, since the wall clock may jump.
+/// The maximum time between checks of a certificate's expiry, since the wall clock may jump.
 const EXPIRY_CHECK_MAX_MS: i64 = 3_600_000;
 
-/// What the transport of an open connection depends on.
+/// How an open connection was secured, which determines what must be rechecked later.
 pub(super) enum Transport {
-    /// Nothing that can change.
+    /// A plaintext listener, or TLS without a client certificate. There is nothing to recheck.
     Fixed,
     ClientCertificate(Box<Peer>),
     /// Plaintext on a TLS listener, during a migration.
     Migrating,
 }
 
-/// Returns the stream on which an identified client sends its requests.
+/// Runs the TLS handshake and authentication, within the login timeout. Returns the stream for the
+/// client's requests.
 pub(super) async fn establish(
     node: &Node,
     context: &Rc<ConnectionContext>,
@@ -81,7 +84,8 @@ pub(super) fn identify(
             .mapping
             .apply(&peer.certificate)
             .map_err(|error| reject(node, session, &error.to_string()))?;
-        // The hex of an attribute can make a name too long whose legacy form is not.
+        // Allow the current form of a name to be longer than its legacy form, because it may
+        // contain hex-encoded certificate attributes.
         if user.legacy.as_ref().unwrap_or(&user.name).len() > NAME_BYTES_MAX
             || user.name.len() > 4 * NAME_BYTES_MAX
         {
@@ -166,7 +170,8 @@ async fn log_in(
     Err(reject(node, session, "too many requests before the login"))
 }
 
-/// The buffer grows with the bytes that arrive, not with the length that was announced.
+/// Reads a request of `length` bytes. The buffer grows as bytes arrive, so announcing a large
+/// length allocates nothing.
 async fn read_frame(stream: &mut Box<dyn Stream>, length: usize) -> io::Result<BytesMut> {
     let (mut frame, mut stream) = (BytesMut::new(), stream.take(length as u64));
     while frame.len() < length {

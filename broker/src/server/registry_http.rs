@@ -27,18 +27,21 @@ use crate::net::{CloseReason, ConnectionQuotas, accept, until_true};
 use crate::registry::Registry;
 use crate::security::{Listener, Sasl, Security, Session};
 
-/// Further connections are closed at once.
+/// The connection limit. Further connections are closed at once.
 const CONNECTIONS_MAX: usize = 4096;
-/// The request and response bodies of all connections. Further requests get status 503.
+/// The memory limit for the request and response bodies of all connections. Further requests get
+/// status 503.
 const BODIES_BYTES_MAX: usize = 32 << 20;
 const HEAD_BYTES_MAX: usize = 16 << 10;
 /// A connection is closed if it completes no request for this long.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// Stands for this port where limits depend on the listener. No internal listener can have this name.
+/// The listener name under which connection limits apply to this port. No internal listener can
+/// have this name.
 const PORT_NAME: &str = "schema registry";
 
-/// The listener whose security settings apply. It is never guessed if the choice matters.
+/// Returns the Kafka listener whose security settings apply to this port. It must be configured,
+/// unless there is only one listener or none uses TLS or SASL.
 fn security_listener(
     security: &Security,
     broker: &BrokerConfig,
@@ -56,7 +59,8 @@ fn security_listener(
     })
 }
 
-/// Plain JSON for a client that asks for that, and not for the registry's own type.
+/// Returns the response's content type: the schema registry's own, unless the client asks for
+/// `application/json` instead.
 fn response_type(headers: &HeaderMap) -> &'static str {
     let accepted = headers.get(ACCEPT).and_then(|it| it.to_str().ok()).unwrap_or_default();
     match accepted.contains("application/json") && !accepted.contains("schemaregistry") {
@@ -68,7 +72,7 @@ fn response_type(headers: &HeaderMap) -> &'static str {
 struct Server {
     registry: Arc<Registry>,
     bodies: MemoryBudget,
-    /// Counted apart from those of Kafka clients, against the same settings.
+    /// Counts this port's connections separately from Kafka connections, with the same settings.
     connections: ConnectionQuotas,
 }
 
@@ -129,7 +133,8 @@ pub(super) struct Accepted {
 impl Accepted {
     pub(super) async fn serve(self) {
         let Self { mut connections, listener, registry } = self;
-        // Half of what Kafka connections may use, so that both together leave storage its file descriptors.
+        // Allow half as many file descriptors as Kafka connections get, so that enough remain for
+        // the logs.
         let open_files_max = registry.node.world.tasks.usage().map(|it| it.open_files_max / 2);
         let server = Rc::new(Server {
             registry,
@@ -248,7 +253,7 @@ impl Connection {
             (&*self.server, request.into_parts());
         self.authenticate(head.headers.get(AUTHORIZATION)).await?;
         self.deadline.set(registry.node.now().tick + IDLE_TIMEOUT);
-        // A web page can send other types to this port without the browser asking first.
+        // Reject other content types: a web page can send them without a CORS preflight.
         let media_type = head
             .headers
             .get(CONTENT_TYPE)
@@ -278,7 +283,7 @@ impl Connection {
             reservation.resize(body.len());
         }
         let target = head.uri.path_and_query().map_or("/", |it| it.as_str()).to_owned();
-        // hyper omits the body of the response.
+        // Treat HEAD as GET. hyper omits the body of the response.
         let method = if head.method == "HEAD" { "GET" } else { head.method.as_str() }.to_owned();
         Ok(registry.serve(&self.session, Request { method, target, body }).await)
     }

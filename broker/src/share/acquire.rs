@@ -1,11 +1,12 @@
-//! Reads the log at a share partition's available offsets, and locks what it finds.
+//! Serves ShareFetch: reads the log at a share partition's available offsets, and acquires those
+//! records for the member.
 
 use std::rc::Rc;
 use std::sync::Arc;
 
 use engine::Offset;
 use engine::log::compact::AbortedTransactions;
-use engine::share::{Acquired, Demand, LogSlice, ShareError};
+use engine::share::{AcquireLimits, Acquired, LogSlice, ShareError};
 use wire::ErrorCode;
 use wire::record::Batches;
 
@@ -17,12 +18,13 @@ use crate::log_reader::{LogReadResult, LogReader, Reader};
 use crate::partition::FetchIsolation;
 use crate::partition::FetchWait;
 
-/// Log reads per partition before other work gets a turn.
+/// The maximum number of log reads per partition in one pass, so that other work can run.
 const READS_MAX: usize = 16;
-/// Bytes per log read, unless one batch is larger.
+/// The maximum bytes per log read, unless one batch is larger.
 pub(super) const READ_BYTES_MAX: usize = 1 << 20;
 
-/// Sizes in the previous read. A fetch asks for records, and the log is read by bytes.
+/// The average record and batch sizes of the previous read. They convert a ShareFetch's record
+/// limit into a number of bytes to read.
 #[derive(Default)]
 pub(super) struct SizeEstimate {
     record: usize,
@@ -48,8 +50,10 @@ impl SizeEstimate {
 #[derive(Clone)]
 pub(crate) struct ShareRead {
     pub(crate) group: Arc<str>,
-    pub(crate) demand: Demand,
-    /// Less than this at the end of a log is left for a later pass.
+    /// The acquiring member, and the remaining record and byte limits of its request.
+    pub(crate) demand: AcquireLimits,
+    /// If fewer bytes are available at the end of a log and nothing has been acquired yet, they are
+    /// left for a later pass.
     pub(crate) min_bytes: usize,
     /// Woken when another pass may find more.
     pub(crate) wait: Arc<FetchWait>,
@@ -81,10 +85,11 @@ impl ShareRead {
         if acquired.ranges.is_empty() {
             return result.map(|()| acquired);
         }
-        // An error in a later read is left to the next fetch.
+        // Return the acquired records even if a later read failed. The next fetch reports that
+        // error.
         let (counts, count) = (share.replicas.counters(), acquired.count());
         counts.record_sent(
-            partition.replica.borrow().topic_counters(),
+            partition.replica.borrow().topic_metrics_index(),
             acquired.records.len() as u64,
             count,
         );
@@ -163,7 +168,8 @@ impl ShareRead {
     }
 }
 
-/// Reads at least one batch as a consumer would, unless it has to be loaded from the bucket first.
+/// Reads the log as a consumer would. Returns at least one batch, unless it must first be
+/// downloaded from remote storage.
 pub(super) async fn read(
     share: &SharePartitions,
     id: PartitionId,

@@ -1,4 +1,5 @@
-//! Calls to the coordinator of a share group, on this broker or another.
+//! Reads and writes share partition state at the share group's coordinator, on this broker or
+//! another.
 
 use std::rc::Rc;
 
@@ -13,20 +14,24 @@ use super::peers::check;
 use crate::coordinator::group_partition;
 use crate::ids::PartitionId;
 
-/// The coordinator's partition, unless this broker leads it.
-fn remote(share: &SharePartitions, group: &str) -> Result<Option<PartitionId>, ErrorCode> {
+/// Returns the partition that stores the group if another broker leads it, or `None` if this broker
+/// is the coordinator.
+fn remote_coordinator(
+    share: &SharePartitions,
+    group: &str,
+) -> Result<Option<PartitionId>, ErrorCode> {
     let node = &share.replicas.node;
     let id = group_partition(&node.state(), group).ok_or(ErrorCode::GroupIdNotFound)?;
     Ok((node.leader_of(id) != Some(node.id)).then_some(id))
 }
 
-/// Loads a snapshot with its version, and fences earlier leaders.
+/// Reads the share partition's state and its version (the state epoch), and fences earlier leaders.
 pub(super) async fn claim(
     share: &Rc<SharePartitions>,
     partition: &LedPartition,
 ) -> Result<(i32, Snapshot), ShareError> {
     let (PartitionId { topic, index }, epoch) = (partition.id, partition.leader_epoch.get());
-    let Some(coordinator) = remote(share, &partition.group)? else {
+    let Some(coordinator) = remote_coordinator(share, &partition.group)? else {
         return share
             .groups
             .share_step(&partition.group, move |step| step.claim((topic, index), epoch))
@@ -54,7 +59,7 @@ pub(super) async fn claim(
     Ok((result.state_epoch, Snapshot::from_rows(rows).ok_or(ErrorCode::CorruptMessage)?))
 }
 
-/// Stores a snapshot. Safe to repeat.
+/// Writes the share partition's state as `version`. Safe to retry.
 pub(super) async fn store(
     share: &Rc<SharePartitions>,
     partition: &LedPartition,
@@ -62,7 +67,7 @@ pub(super) async fn store(
     snapshot: &Snapshot,
 ) -> Result<(), ShareError> {
     let PartitionId { topic, index } = partition.id;
-    let Some(coordinator) = remote(share, &partition.group)? else {
+    let Some(coordinator) = remote_coordinator(share, &partition.group)? else {
         let snapshot = snapshot.clone();
         return share
             .groups

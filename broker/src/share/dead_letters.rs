@@ -1,7 +1,7 @@
 //! Writes failed records to the group's dead-letter topic, at least once.
 //!
-//! The order is: store the records as archiving, produce them with `acks=all`, complete them. A failed write is retried
-//! for as long as the group has a dead-letter topic.
+//! The records are first persisted in the Archiving state, then produced with `acks=all`, then
+//! marked as archived. A failed write is retried for as long as the group has a dead-letter topic.
 
 use std::convert::Infallible;
 use std::rc::Rc;
@@ -30,13 +30,15 @@ use crate::errors::KafkaCode;
 use crate::ids::PartitionId;
 use crate::partition::Acks;
 
-/// The topic setting that allows brokers to write dead letters with their own rights.
+/// The topic setting that allows brokers to write dead letters to a topic under their own
+/// principal.
 const OPT_IN: &str = "errors.deadletterqueue.group.enable";
 const RETRY_MIN: Duration = Duration::from_millis(50);
 const RETRY_MAX: Duration = Duration::from_secs(2);
 const WARNING_INTERVAL: Duration = Duration::from_secs(60);
-/// How often coordinators look for pending dead letters, and how often they remind a leader of the same ones.
+/// How often a coordinator looks for pending dead letters.
 const SCAN_INTERVAL: Duration = Duration::from_secs(2);
+/// How often a coordinator asks a leader again to load the same share partition.
 const RESUME_INTERVAL: Duration = Duration::from_secs(15);
 
 pub(super) async fn run(share: &Rc<SharePartitions>, partition: &LedPartition) -> Infallible {
@@ -103,7 +105,8 @@ async fn write_batch(
     };
     let (target, max_bytes) = destination(share, &settings.dead_letter_topic, partition.id).await?;
 
-    // The topic's codec can make a batch larger than it was built. Then the first record goes alone, and finally without its copy.
+    // Recompression with the topic's codec can make a batch too large. If so, retry with only the
+    // first record, and finally without a copy of the original record.
     let (copies, after_first) = (route.copies && !is_withheld, ranges[0].offsets.start + 1);
     let mut result = Ok(Offset::MAX);
     for (copies, limit) in [(copies, Offset::MAX), (copies, after_first), (false, after_first)] {
@@ -151,7 +154,8 @@ async fn build(
     Ok(blocking(&*node.world.tasks, Pool::Read, build).await)
 }
 
-/// Returns batches, and the offset below which the log has no others from `from` on.
+/// Reads the original records, starting at `from`. Returns the batches and the end of the offset
+/// range that they cover.
 async fn read_originals(
     share: &SharePartitions,
     partition: &LedPartition,
@@ -172,7 +176,7 @@ async fn read_originals(
     }
 }
 
-/// The partition to write to, and its largest batch.
+/// Validates the dead-letter topic. Returns the partition to write to and its maximum batch size.
 async fn destination(
     share: &SharePartitions,
     name: &str,
@@ -280,7 +284,8 @@ async fn produce(
     check(result.error_code, result.error_message.as_ref())
 }
 
-/// Runs beside the coordinators. Makes leaders load partitions with pending dead letters, even if no member fetches.
+/// Asks partition leaders to load the share partitions that have pending dead letters, even if no
+/// member fetches. Covers the groups that this shard coordinates, and runs forever.
 pub(crate) async fn resume_dead_letters(share: Rc<SharePartitions>) {
     let (clock, mut resumed) =
         (&share.replicas.node.world.clock, std::collections::BTreeMap::new());

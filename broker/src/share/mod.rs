@@ -1,4 +1,6 @@
-//! The share partitions that a shard leads. Each is loaded by its first fetch and dropped when it is idle.
+//! The share partitions (KIP-932) that a shard leads. A share partition is one share group's
+//! delivery state for one topic partition. It is loaded by its first fetch and dropped when it is
+//! idle.
 
 mod acquire;
 mod coordinator;
@@ -90,11 +92,13 @@ impl SharePartitions {
         self.replicas.call_owner(self, &self.router, id, work).await
     }
 
-    /// Drops the state unless this broker has been the leader all along. `None` means that it is not the leader.
+    /// Handles a leader epoch change: unloads the partition's share state unless this broker has
+    /// been the leader throughout. `epoch` is `None` if this broker is not the leader.
     pub(crate) fn follow_leadership(&self, id: PartitionId, epoch: Option<LeaderEpoch>) {
         let groups = self.loaded.borrow().get(&id).cloned().unwrap_or_default();
         for partition in groups.values() {
-            // A follower that leaves the ISR starts the next epoch. In a longer step, another broker may have led.
+            // The epoch increases by one when a follower leaves the ISR. After a larger increase,
+            // another broker may have been the leader in between.
             match epoch.filter(|it| matches!(it.0 - partition.leader_epoch.get().0, 0 | 1)) {
                 Some(epoch) => partition.leader_epoch.set(epoch),
                 None => self.unload(partition),
@@ -154,7 +158,8 @@ impl SharePartitions {
         Ok(partition.stored())
     }
 
-    /// A partition of this shard, if the broker leads it and holds its lease.
+    /// Returns a partition of this shard, if this broker is its leader and has a valid leader
+    /// lease.
     pub(crate) fn led_log(&self, id: PartitionId) -> Result<PartitionRef, ErrorCode> {
         let log = self.replicas.partition(id).map_err(|missing| missing.code())?;
         let refused = check_leader_read(&self.replicas, &log.borrow(), -1);

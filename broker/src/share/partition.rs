@@ -1,4 +1,4 @@
-//! A loaded share partition: the engine's state, and the requests and tasks that wait for it.
+//! A loaded share partition: its delivery state, and the requests and tasks that wait for it.
 
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;
@@ -25,9 +25,9 @@ const BASE_BYTES: usize = 4096;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Status {
     Active,
-    /// Until the coordinator has confirmed the state.
+    /// No records are acquired until the coordinator has confirmed the state.
     Paused,
-    /// The coordinator refused the load.
+    /// The coordinator rejected a read or write of the state.
     Failed(ShareError),
     Closed,
 }
@@ -58,14 +58,14 @@ pub(super) struct LedPartition {
     replicas: Rc<ReplicaManager>,
     pub(super) state: RefCell<SharePartition>,
     status: RefCell<Status>,
-    /// The metadata version that the policy was resolved from.
+    /// The version of the cluster state from which the group's settings were last read.
     policy_version: Cell<u64>,
     memory: RefCell<Reservation>,
     /// Held while a fetch reads, so that concurrent fetches do not read the same batches.
     pub(super) reading: Mutex<SizeEstimate>,
     /// Fetches that wait for records to become available.
     pub(super) fetches: RefCell<FetchWaiters>,
-    /// Answered after the next write.
+    /// The callers of [`Self::stored`], which are notified after the next write of the state.
     pub(super) unconfirmed: RefCell<Vec<oneshot::Sender<()>>>,
     pub(super) fetched_at: Cell<Duration>,
     pub(super) dead_letters_failing_since: Cell<Option<Duration>>,

@@ -45,7 +45,8 @@ pub(super) async fn run(share: Rc<SharePartitions>, partition: Rc<LedPartition>)
             if error.code != ErrorCode::GroupIdNotFound {
                 tracing::warn!(?group, partition = %name, %error, "cannot store share state");
             }
-            // Clients treat the coordinator's codes as fatal in a fetch.
+            // Report a retriable code, because clients treat the coordinator's codes as fatal in a
+            // fetch.
             partition.set_status(Status::Failed(ShareError {
                 code: ErrorCode::UnknownTopicOrPartition,
                 ..error
@@ -83,15 +84,16 @@ impl StateWriter<'_> {
                 (partition.unconfirmed.take(), partition.state.borrow().snapshot());
             let (is_changed, is_paused) =
                 (snapshot != stored, partition.status() == Status::Paused);
-            // After a reset, the state's next owner would write the same dead letters again.
-            let writes_letters = !waiting.is_empty() && snapshot.is_archiving();
-            if is_changed || is_paused || writes_letters || now >= verify_at {
+            // Confirm the state with the coordinator before dead letters are written. If it was
+            // reset meanwhile, its next owner would write the same dead letters again.
+            let has_dead_letters_to_write = !waiting.is_empty() && snapshot.is_archiving();
+            if is_changed || is_paused || has_dead_letters_to_write || now >= verify_at {
                 (version, stored) = (version.wrapping_add(is_changed.into()), snapshot);
                 self.retry(async || coordinator::store(share, partition, version, &stored).await)
                     .await?;
                 verify_at = clock.tick() + VERIFY_INTERVAL;
             }
-            // A pause that began during the write needs a write of its own.
+            // Resume only if the pause began before this write. A later pause needs another write.
             if is_paused {
                 partition.set_status(Status::Active);
             }
@@ -149,7 +151,8 @@ impl StateWriter<'_> {
             let offsets = replica.offsets();
             (replica.is_watermark_current(), offsets.last_stable, offsets.high_watermark)
         };
-        // The result is stored for good, and the setting may have been changed a moment ago.
+        // Get the latest metadata first: the initial offset is permanent, and the setting may have
+        // just changed.
         if !catch_up_with_controller(node, &self.share.controller).await {
             return Err(ShareError::new(
                 ErrorCode::OffsetNotAvailable,
@@ -179,8 +182,8 @@ impl StateWriter<'_> {
             let (search, tier) = replica.search_timestamp(query);
             (search, tier.map(|tier| RemoteOffsetQuery { tier, query, start, local_start }), latest)
         };
-        if let Some(question) = remote {
-            let result = self.share.tiers.search(self.partition.id, question).await;
+        if let Some(remote_query) = remote {
+            let result = self.share.tiers.search(self.partition.id, remote_query).await;
             if let Some(result) = result.map_err(|error| error.code())? {
                 return Ok(result.offset);
             }

@@ -16,7 +16,7 @@ use world::bucket::BucketError;
 use crate::ids::PartitionId;
 use crate::partition::{FetchWait, FetchWaiters};
 
-/// The capacity in bytes.
+/// The default capacity in bytes. It grows if a single batch needs more.
 const BYTES_MAX: usize = 40 << 20;
 /// The part of the capacity that prefetched entries may use.
 const PREFETCH_BYTES_MAX: usize = BYTES_MAX / 2;

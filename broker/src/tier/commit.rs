@@ -1,5 +1,6 @@
-//! Commits a manifest pointer through the active controller. Uploaded objects take effect only
-//! after this commit.
+//! Commits a manifest pointer through the active controller. A manifest lists a partition's remote
+//! segments, and the pointer in the cluster metadata names the current manifest. Uploaded objects
+//! take effect only after this commit.
 
 use std::time::Duration;
 

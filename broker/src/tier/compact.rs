@@ -39,11 +39,11 @@ impl CompactionPass {
         permit: OwnedSemaphorePermit,
         has_uncommitted: bool,
     ) -> Self {
-        let CompactionPlan { from: next_offset, merge_only: keeps_all, .. } = job.plan();
+        let CompactionPlan { from: next_offset, merge_only: is_merge_only, .. } = job.plan();
         Self {
             next_offset,
             job: Some(job),
-            is_scanning_keys: !keeps_all,
+            is_scanning_keys: !is_merge_only,
             has_uncommitted,
             _permit: permit,
         }

@@ -7,8 +7,9 @@
 //! | Abandoned multipart uploads | Their start time in the store |
 //!
 //! A topic's absence from the metadata is not enough to delete its objects: a recovered quorum may
-//! have lost it. Only objects created since this incarnation of the cluster claimed the bucket are
-//! deleted, because it knows every topic of that period.
+//! have lost it. Each quorum recovery or restore starts a new cluster incarnation. Only objects
+//! created since the current incarnation claimed the bucket are deleted, because it knows every
+//! topic of that period.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

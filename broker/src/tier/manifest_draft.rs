@@ -1,5 +1,6 @@
-//! Builds a partition's next manifest. A draft starts from the committed manifest, is changed step
-//! by step, and is committed atomically.
+//! Builds a partition's next manifest, the object that lists its remote segments. Older entries are
+//! packed into separate objects, called chunks. A draft starts from the committed manifest, is
+//! changed step by step, and is committed atomically.
 //!
 //! ```text
 //! open ─► delete_obsolete ─► expire ─► upload_segment or compact ─► commit
@@ -215,7 +216,7 @@ impl<'a> ManifestDraft<'a> {
                 }
                 Some(RetentionAction::ExpandChunk(chunk)) => {
                     let chunk = *chunk;
-                    self.open_first(chunk, now_ms).await?;
+                    self.load_first_chunk(chunk, now_ms).await?;
                 }
             }
             self.has_changed = true;
@@ -224,7 +225,7 @@ impl<'a> ManifestDraft<'a> {
 
     /// Loads the segment entries of the first chunk. If the chunk is lost, its segments expire
     /// together once all of them are due.
-    async fn open_first(&mut self, chunk: Chunk, now_ms: i64) -> Result<(), BucketError> {
+    async fn load_first_chunk(&mut self, chunk: Chunk, now_ms: i64) -> Result<(), BucketError> {
         let (LogSnapshot { id, local_only_bytes, config, .. }, name) =
             (&self.log_state, chunk.name());
         let object = self.tiers.requests.get(key(*id, &name)).await;
@@ -389,7 +390,7 @@ mod tests {
         });
     }
 
-    /// Otherwise remote retention would be blocked forever.
+    /// A lost chunk must not block remote retention forever.
     #[test]
     fn segments_of_a_lost_chunk_expire_once_all_are_due() {
         let simulation = Simulation::new(SimulationOptions::new(1));

@@ -1,4 +1,5 @@
-//! Recovers a partition's manifest from the bucket.
+//! Recovers a partition's manifest (the list of its remote segments) from the bucket, when the
+//! manifest pointer in the cluster metadata is stale or names a lost object.
 //!
 //! A quorum that was recovered from a minority may have a stale pointer, while the replicas have
 //! already deleted the newer segments locally. Each manifest lists all remote data, so the newest
@@ -129,7 +130,8 @@ impl TieredStorage {
         Ok(missing)
     }
 
-    /// An entry for offsets whose object is gone. Reads of them fail, as for any missing object, and do not skip them.
+    /// Returns a manifest entry for offsets whose segment is lost, so that reads of them fail
+    /// instead of skipping them.
     fn placeholder(&self, offsets: Range<Offset>, epochs: &Epochs) -> RemoteSegment {
         RemoteSegment {
             base: offsets.start,

@@ -1,4 +1,7 @@
-//! Tiered storage: uploads old segments to a bucket and reads them from there.
+//! Tiered storage: uploads old segments to an object storage bucket and reads them from there.
+//!
+//! A manifest is an object that lists a partition's remote segments. The manifest pointer in the
+//! cluster metadata names the current one.
 //!
 //! ```text
 //! partition leader     remote_log_manager ─► manifest_draft ─► upload ─► commit (CommitTier)

@@ -12,8 +12,9 @@
 //! before every write or deletion. A later incarnation of the same cluster takes it over, which
 //! fences the earlier one.
 //!
-//! A quorum decision starts a cluster's first incarnation. A cluster that awaits a restore has none
-//! until it is restored ([`mod@super::restore`]), so it cannot delete the data beforehand.
+//! The active controller starts a cluster's first incarnation with a metadata record. A cluster
+//! that awaits a restore has none until it is restored ([`mod@super::restore`]), so it cannot
+//! delete the data beforehand.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -122,7 +123,7 @@ pub(crate) async fn start_first_incarnation(active_controller: Arc<ActiveControl
         };
         if can_start && node.leadership().is_active {
             let id = new_id(node);
-            // A failed decision is retried in the next iteration.
+            // A failed commit is retried in the next iteration.
             let _ = active_controller
                 .control
                 .decide(move |controller| controller.start_first_incarnation(id))

@@ -84,7 +84,8 @@ pub(crate) struct RemoteOffsetQuery {
 }
 
 impl TieredStorage {
-    /// Reads records from the cache, without waiting for loads.
+    /// Reads records from the cache. On a miss, starts the download and returns
+    /// [`RemoteReadError::Loading`].
     pub(crate) async fn fetch(
         self: &Arc<Self>,
         id: PartitionId,
@@ -95,7 +96,7 @@ impl TieredStorage {
         blocking(&*self.tasks, Pool::Read, move || tiers.try_fetch(id, &tier, &request)).await
     }
 
-    /// Reads records, and waits for any loads that this requires.
+    /// Reads records, and waits for any downloads that this requires.
     pub(crate) async fn read(
         self: &Arc<Self>,
         id: PartitionId,
@@ -159,8 +160,8 @@ impl TieredStorage {
         }
     }
 
-    /// Returns the segment with the largest timestamp above `wait_for_newer_version`, skipping the
-    /// base offsets in `excluded`.
+    /// Returns the segment with the largest timestamp above `newer_than`, skipping the base offsets
+    /// in `excluded`.
     fn max_timestamp_segment(
         self: &Arc<Self>,
         id: PartitionId,

@@ -108,7 +108,7 @@ impl RemoteLogManager {
         }
     }
 
-    /// Does the local tiering work, and starts a cycle if a remote task is due.
+    /// Starts a cycle in the background if [`Self::try_claim_cycle`] finds a remote task due.
     fn poll(self: &Rc<Self>, partition: &PartitionRef) {
         if self.try_claim_cycle(partition) {
             let (manager, partition) = (Rc::clone(self), Rc::clone(partition));
@@ -116,8 +116,8 @@ impl RemoteLogManager {
         }
     }
 
-    /// Does the local tiering work, and returns whether the caller must run a cycle. If so, no
-    /// other cycle starts until it ends.
+    /// Rolls, flushes and deletes local segments as tiering requires, and returns whether the
+    /// caller must run a cycle. If so, no other cycle starts until it ends.
     fn try_claim_cycle(&self, partition: &PartitionRef) -> bool {
         if !partition.borrow().is_tiered() {
             return false;
@@ -372,7 +372,7 @@ impl RemoteLogManager {
         self.with_task_state(id, |task_state| {
             is_due = may_rewrite && now >= task_state.next_compaction_at;
             if is_due {
-                // This applies unless the step succeeds.
+                // This delay applies if the step fails. A successful step overwrites it.
                 task_state.next_compaction_at = now + COMPACTION_CHECK_INTERVAL;
                 pass = task_state.pass.take().filter(|_| is_compacted);
             }

@@ -13,10 +13,11 @@ use super::manifest_draft::{ManifestDraft, RemoteTaskError};
 use crate::ids::PartitionId;
 use crate::partition::PartitionRef;
 
-/// Damaged segments that wait at once. Further ones are found again by the next verification.
+/// The maximum number of queued repairs. Further damaged segments are found again by the next
+/// verification.
 const PENDING_MAX: usize = 10_000;
 
-/// The damaged segments that wait for their partition's next upload round.
+/// The damaged segments that wait for the next cycle of their partition's remote tasks.
 #[derive(Default)]
 pub(super) struct Repairs(Mutex<BTreeMap<(PartitionId, Offset), RemoteSegment>>);
 
@@ -28,7 +29,7 @@ impl Repairs {
         }
     }
 
-    /// The oldest one of a partition, which local retention deletes first.
+    /// Returns a partition's oldest damaged segment, which local retention would delete first.
     pub(super) fn next(&self, id: PartitionId) -> Option<RemoteSegment> {
         self.pending().range((id, 0)..(id, Offset::MAX)).next().map(|(_, stored)| *stored)
     }
@@ -39,7 +40,8 @@ impl Repairs {
 }
 
 impl ManifestDraft<'_> {
-    /// Replaces a damaged segment. It stays pending until a later round finds it replaced, or it cannot be repaired.
+    /// Uploads a replacement for a damaged segment. The segment stays queued until a later cycle
+    /// finds that it was replaced or cannot be repaired.
     pub(super) async fn repair(
         &mut self,
         partition: &PartitionRef,

@@ -2,7 +2,8 @@
 //!
 //! A follower is reset when the leader no longer has the next records on disk
 //! (`OFFSET_MOVED_TO_TIERED_STORAGE`). An elected leader that lacks remote records is reset before
-//! it leads. After a quorum recovery, the leader first determines the actual remote end.
+//! it leads. After a quorum recovery (a majority of controllers was lost), the manifest pointer in
+//! the metadata may be stale, so the leader first looks up the actual remote end offset.
 //!
 //! ```text
 //! manifest ─► leader epochs          last segment ─► producer state
@@ -27,7 +28,7 @@ use crate::ids::PartitionId;
 use crate::partition::PartitionRef;
 use crate::replica_manager::run_truncations;
 
-/// The delay before retrying the remote check.
+/// The delay before retrying the comparison of the log with remote storage (the remote check).
 const RETRY_BACKOFF: Duration = Duration::from_millis(500);
 
 /// Spawns a task that compares the log with remote storage and resets it if necessary. Does nothing
@@ -59,7 +60,7 @@ async fn try_reset(
     manager: &Rc<RemoteLogManager>,
     partition: &PartitionRef,
 ) -> Result<(), RemoteTaskError> {
-    if partition.borrow().is_pointer_suspect() {
+    if partition.borrow().may_have_stale_manifest_pointer() {
         refresh_pointer(manager, partition).await?;
     }
     if partition.borrow().needs_remote_check() {
@@ -84,14 +85,16 @@ async fn refresh_pointer(
     let (id, epoch, known_pointer) = (log_state.id, log_state.epoch, log_state.tier);
     let last_epoch = log_state.epochs.epoch_of(partition.borrow().offsets().end - 1);
     if !tiers.is_enabled() {
-        // New records would take the offsets of what the lost majority had uploaded.
+        // Without the bucket, new records could reuse offsets that were uploaded before the quorum
+        // recovery.
         if log_state.config.tiering.is_some() {
             return Err(RemoteTaskError::NoBucket);
         }
         partition.borrow_mut().on_no_manifest_found(epoch);
         return Ok(());
     }
-    // Taking ownership stops uploads by surviving brokers of the previous incarnation.
+    // Taking ownership of the bucket stops uploads by brokers that are still running with the
+    // metadata from before the recovery.
     tiers.claim(&replicas.node).await?;
     let is_usable = |newest: &ManifestPointer| {
         known_pointer.is_none_or(|known_pointer| may_replace(newest, &known_pointer, last_epoch))
@@ -118,8 +121,8 @@ async fn refresh_pointer(
 }
 
 /// Whether `candidate` may replace `known_pointer`, for a log whose last record is from
-/// `last_epoch`. A manifest from before the recovery may not if records were appended since, while
-/// no bucket was configured: they have reused its offsets.
+/// `last_epoch`. A manifest from before the recovery is rejected if the log has records from after
+/// it. Those were appended while no bucket was configured, and reuse the manifest's offsets.
 fn may_replace(
     candidate: &ManifestPointer,
     known_pointer: &ManifestPointer,

@@ -2,16 +2,16 @@
 //!
 //! ```text
 //! newest snapshot ─► enough brokers? ─► take over the bucket
-//!                 ─► newest snapshot and manifests ─► one quorum decision
+//!                 ─► newest snapshot and manifests ─► one metadata commit
 //! ```
 //!
 //! The metadata snapshot may be a minute old or more. Later uploads are recorded only in manifests,
 //! and their offsets must not be reused. The previous owner cannot write after the takeover, so the
 //! manifests found then are final.
 //!
-//! A read-only copy does not take over. It serves the data in the newest snapshot and checks for a
-//! newer one every minute. Objects that a newer snapshot drops stay in the bucket for longer than
-//! that.
+//! A read-only copy is a cluster that serves another cluster's bucket without taking it over. It
+//! serves the data in the newest snapshot and checks for a newer one every minute. Objects that a
+//! newer snapshot no longer references stay in the bucket for longer than a minute.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -246,7 +246,8 @@ impl TieredStorage {
         Ok(results.into_iter().flatten().collect())
     }
 
-    /// Stops a restore at a partition that was uploaded and has no usable manifest, until the user confirms the loss.
+    /// Fails the restore for a partition that was uploaded but has no usable manifest, unless the
+    /// user has confirmed the loss by creating a `lost` marker object.
     async fn confirm_loss(
         &self,
         image: &Image,
@@ -298,8 +299,8 @@ impl TieredStorage {
             let Some(manifest) = self.read_manifest(id, &name).await? else { continue };
             let (manifest, start) = (Arc::new(manifest), name.base);
             let end = manifest.end().unwrap_or(start).max(start);
-            // Skip the range that the known pointer covers: it existed, and replacements are
-            // uploaded before deletions.
+            // Do not check the range that the known pointer covers. Its segments existed, and a
+            // segment is deleted only after its replacement is uploaded.
             let from = known_pointer.map_or(start, |known_pointer| known_pointer.end).max(start);
             let from = if from <= end { from } else { start };
             if self.has_all_segments(id, &manifest, &(from..end)).await?
@@ -321,9 +322,9 @@ impl TieredStorage {
         Ok(None)
     }
 
-    /// Whether the segments below `before` that compaction wrote after `known_pointer` was
-    /// committed all exist. An uncommitted manifest can outlive them, because it is newer and
-    /// orphans are deleted by age.
+    /// Whether all segments below `before` that compaction wrote after `known_pointer` was
+    /// committed still exist. Unreferenced objects are deleted by age, so an uncommitted manifest
+    /// can outlive its segments, which are older.
     async fn has_rewritten_segments(
         self: &Arc<Self>,
         id: PartitionId,

@@ -1,4 +1,6 @@
-//! The state that a leader keeps for a partition between cycles of its remote tasks.
+//! The state that a leader keeps for a partition between runs (cycles) of its tiered storage tasks:
+//! upload, retention, compaction and orphan cleanup. An orphan is an object in the bucket that the
+//! committed manifest does not reference.
 
 use std::time::Duration;
 
@@ -27,7 +29,7 @@ pub(super) struct RemoteTaskState {
     /// When to next scan for orphans.
     pub(super) next_cleanup_at: Duration,
     /// When the orphans of the most recent failure become old enough to delete.
-    leftovers_due_at: Duration,
+    orphans_due_at: Duration,
     /// The callers that wait for the result of the next orphan cleanup.
     cleanup_waiters: Vec<oneshot::Sender<OrphanCleanupResult>>,
     /// When to next check whether remote segments need compaction.
@@ -50,7 +52,7 @@ impl RemoteTaskState {
             backoff: BACKOFF_MIN,
             next_expiry_at: now,
             next_cleanup_at: now + grace,
-            leftovers_due_at: now + grace,
+            orphans_due_at: now + grace,
             cleanup_waiters: Vec::new(),
             next_compaction_at: now,
             pass: None,
@@ -86,16 +88,16 @@ impl RemoteTaskState {
         now: Duration,
         delay: Duration,
     ) {
-        let leftovers_due_at = Some(self.leftovers_due_at).filter(|at| *at > now);
-        self.next_cleanup_at = (now + delay).min(leftovers_due_at.unwrap_or(Duration::MAX));
+        let orphans_due_at = Some(self.orphans_due_at).filter(|at| *at > now);
+        self.next_cleanup_at = (now + delay).min(orphans_due_at.unwrap_or(Duration::MAX));
         self.notify_waiters(result);
     }
 
     /// Schedules a cleanup after `grace` for objects that may just have been orphaned. An earlier
     /// scheduled cleanup is not delayed.
     pub(super) fn on_possible_orphans(&mut self, now: Duration, grace: Duration) {
-        self.leftovers_due_at = now + grace;
-        self.next_cleanup_at = self.next_cleanup_at.min(self.leftovers_due_at);
+        self.orphans_due_at = now + grace;
+        self.next_cleanup_at = self.next_cleanup_at.min(self.orphans_due_at);
     }
 
     /// Postpones the cleanup after a commit with an unknown outcome: objects that appear to be
@@ -130,8 +132,8 @@ impl RemoteTaskState {
         self.backoff = (self.backoff * 2).min(BACKOFF_MAX);
         self.on_possible_orphans(now, grace);
         self.notify_waiters(&Err(error.to_owned()));
-        // A pass may take hours, so it survives a failure that lost none of its work. At the
-        // maximum backoff it is dropped, because other partitions wait for its permit.
+        // A compaction pass may take hours, so keep it unless the failure lost some of its work.
+        // Drop it at the maximum backoff, because other partitions are waiting for its permit.
         self.pass.take_if(|pass| pass.has_uncommitted || self.backoff == BACKOFF_MAX);
         let is_new_error = self.last_error != error;
         error.clone_into(&mut self.last_error);

@@ -21,19 +21,19 @@ use super::Writer;
 use super::channel::{Batched, Peer};
 use crate::errors::KafkaCode;
 
-/// A partition leader's question to a coordinator.
+/// A partition leader's request that the coordinator add or verify a partition.
 pub(super) struct PartitionCheck(pub(super) Writer, pub(super) TopicPartition);
 
 impl Batched for PartitionCheck {
     async fn send(peer: &Peer, items: Vec<Self>) -> Option<Vec<i16>> {
         // The partitions of one Produce are adjacent, and share one coordinator record.
-        let transactions = items.chunk_by(|a, b| a.0 == b.0).map(|same| {
-            let topics = same.iter().map(|Self(_, partition)| AddPartitionsToTxnTopic {
+        let transactions = items.chunk_by(|a, b| a.0 == b.0).map(|producer_checks| {
+            let topics = producer_checks.iter().map(|Self(_, partition)| AddPartitionsToTxnTopic {
                 name: Str::from(&*partition.topic),
                 partitions: vec![partition.partition],
                 ..Default::default()
             });
-            let writer = &same[0].0;
+            let writer = &producer_checks[0].0;
             AddPartitionsToTxnTransaction {
                 transactional_id: writer.transactional_id.clone(),
                 producer_id: writer.producer.id,
@@ -90,7 +90,8 @@ pub(crate) async fn add_partitions(
         let mut results_by_partition = Vec::new();
         for &partition_index in &topic.partitions {
             let partition = resolve(&topic.name, partition_index);
-            // A retriable error applies to the whole transaction, and may have taken a timeout.
+            // Skip the remaining partitions after a retriable error: it applies to the whole
+            // transaction, and each attempt could wait for a timeout.
             if let Ok(partition) = &partition
                 && request.verify_only
                 && !code.is_retriable()

@@ -1,4 +1,4 @@
-//! Batches per-partition requests to other brokers.
+//! Batches the inter-broker requests of transactions: WriteTxnMarkers and AddPartitionsToTxn.
 //!
 //! A connection serves one request at a time, and these requests wait for replication. Each destination therefore has
 //! a few connections, and items are batched while all of them are busy. Callers bound the number of items.
@@ -18,9 +18,9 @@ use crate::ids::PartitionId;
 use crate::peer::Purpose;
 use crate::peer_connections::{ConnectionKey, while_leader};
 
-/// Concurrent requests per shard, destination and API.
+/// The maximum number of concurrent requests per shard, destination and API.
 const IN_FLIGHT_MAX: usize = 8;
-/// Items per request.
+/// The maximum number of items in one request.
 const BATCH_MAX: usize = 500;
 
 /// An item that can share a request with others.
@@ -58,7 +58,7 @@ struct Destination<T> {
     idle: Vec<usize>,
 }
 
-/// The queues of one API.
+/// The queue for each destination broker, for one API.
 pub(super) struct Channel<T>(RefCell<BTreeMap<BrokerId, Rc<RefCell<Destination<T>>>>>);
 
 impl<T: Batched> Channel<T> {
@@ -97,7 +97,8 @@ impl<T: Batched> Channel<T> {
             }))
         });
         let mut destination = shared.borrow_mut();
-        // A queue that is not empty already has a sender on its way, or all senders are busy.
+        // If the queue has items, a sender task has already been started or all connections are
+        // busy.
         if destination.queue.is_empty()
             && let Some(index) = destination.idle.pop()
         {

@@ -24,10 +24,10 @@ use crate::partition::Acks;
 
 const BACKOFF_MIN: Duration = Duration::from_millis(20);
 const BACKOFF_MAX: Duration = Duration::from_millis(500);
-/// A marker that has failed this often is logged, once.
+/// The number of failed attempts after which one warning is logged.
 const WARN_AT_ATTEMPT: u64 = 60;
 
-/// A marker on its way to one partition.
+/// A marker to send to one partition.
 pub(super) struct PartitionMarker(TopicPartition, Marker);
 
 impl Batched for PartitionMarker {
@@ -71,7 +71,8 @@ pub(super) async fn complete(manager: Rc<TransactionManager>, term: Term, decisi
     }
 }
 
-/// Retries until the partition has the marker or no longer exists, or until the term ends.
+/// Writes a marker to one partition. Retries until it succeeds, the partition no longer exists, or
+/// this broker's term as coordinator ends.
 async fn deliver(
     manager: &Rc<TransactionManager>,
     term: &Term,
@@ -114,7 +115,8 @@ async fn deliver(
     }
 }
 
-/// `None` without a leader lease: another coordinator may have started the next transaction by now.
+/// Returns the coordinator epoch, or `None` if this broker has no leader lease for the
+/// coordinator's partition. Another coordinator may then have started the next transaction.
 fn coordinator_epoch(manager: &TransactionManager, term: &Term) -> Option<i32> {
     manager.coordinator.runtime(term.partition).ok()?;
     let partition = manager.replicas.partition(term.partition).ok()?;
@@ -151,7 +153,7 @@ pub(crate) async fn write_marker(
     }
 }
 
-/// Runs on the partition's shard. The returned future waits for replication.
+/// Appends a marker. Must run on the partition's shard. The returned future waits for replication.
 fn append(
     manager: &TransactionManager,
     id: PartitionId,

@@ -1,4 +1,5 @@
-//! A shard's part in transactions: its coordinators, and the traffic between coordinators and partition leaders.
+//! Transaction handling on one shard: the transaction coordinators, and the requests between
+//! coordinators and partition leaders.
 
 mod add_partitions;
 mod channel;
@@ -99,7 +100,8 @@ impl TransactionManager {
         {
             return Err(ErrorCode::UnsupportedVersion);
         }
-        // New ids leave a quarter of the budget for the transactions of existing ones.
+        // InitProducerId may add state only while over a quarter of the memory budget is free. The
+        // rest is reserved for the transactions of existing transactional IDs.
         let memory = &self.coordinator.memory;
         let may_grow = memory.free() > if is_init { memory.total() / 4 } else { 0 };
         let request = Request { id: Arc::from(id), operation, spare_producer_id, may_grow };

@@ -20,7 +20,7 @@ use crate::coordinator::partition_for;
 use crate::ids::PartitionId;
 use crate::partition::{Acks, AppendRejection};
 
-/// How often an invalidated check is repeated before the client has to retry.
+/// The maximum number of checks for one write. After that, the client has to retry.
 const ATTEMPTS_MAX: usize = 3;
 
 /// The producer of a transactional write.
@@ -46,11 +46,12 @@ struct Pending {
     markers: u64,
 }
 
-/// Counts a producer's markers in a partition for as long as it exists.
+/// While this guard exists, the markers of one producer in one partition are counted.
 struct MarkerWatch<'a>(&'a Verifications, Key);
 
 impl Verifications {
-    /// A marker is being appended, so a confirmation in flight may be about the transaction that it ends.
+    /// Invalidates the producer's checks in progress. Call it when appending a marker, because
+    /// those checks may refer to the transaction that the marker ends.
     pub(super) fn invalidate(&self, id: PartitionId, producer_id: i64) {
         if let Some(pending) = self.0.borrow_mut().get_mut(&(id, producer_id)) {
             pending.markers += 1;
@@ -93,7 +94,8 @@ impl TransactionManager {
         Ok(is_open.map_err(AppendError::from)?)
     }
 
-    /// Checks a write to a partition of this shard. A success holds only until the caller next yields.
+    /// Verifies a transactional write to a partition of this shard. A success is valid only until
+    /// the caller's next `await`.
     pub(crate) async fn verify(
         self: &Rc<Self>,
         id: PartitionId,
@@ -106,7 +108,8 @@ impl TransactionManager {
             let guard = (partition.borrow().leader_epoch(), watch.markers());
             match self.is_in_transaction(id, writer.producer) {
                 known if confirmed == Some(guard) => return known.map(drop),
-                // A hanging transaction fails this one only after the partition is added, so that the abort ends both.
+                // If an earlier transaction is hanging, still add the partition before failing the
+                // write. The abort of the new transaction then ends both.
                 Ok(false)
                 | Err(AppendRejection::Append(AppendError::Sequence(
                     SequenceError::OpenTransaction { .. },

@@ -33,7 +33,7 @@ async fn send_to<R: Request>(cluster: &Cluster, id: i32, request: R) -> R::Respo
 fn every_broker_describes_the_quorum_leader_and_voter_progress() {
     run(60, async |cluster| {
         let leader = cluster.wait_until_ready().await;
-        // Wait until all decisions are replicated. No new ones are made meanwhile.
+        // Wait until all metadata changes are replicated. No new ones are made meanwhile.
         cluster.simulation.sleep(Duration::from_secs(1)).await;
         for id in NODES {
             let partitions = vec![PartitionData::default()];

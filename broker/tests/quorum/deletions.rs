@@ -191,7 +191,7 @@ fn assert_recreated_topic_starts_empty(
 }
 
 #[test]
-fn topic_deleted_while_its_broker_was_down_does_not_affect_its_successor() {
+fn topic_deleted_while_its_broker_was_down_does_not_affect_the_recreated_topic() {
     assert_recreated_topic_starts_empty(174, 10, async |cluster, admin, broker| {
         // Wait until the client notices that the broker is down.
         cluster.simulation.sleep(Duration::from_secs(1)).await;
@@ -259,9 +259,9 @@ async fn append(cluster: &Cluster, id: i32, sequence: i32) -> Option<ErrorCode> 
     ErrorCode::from_number(response.responses[0].partition_responses[0].error_code)
 }
 
-/// The client would treat the success of the later batch as acknowledging the rejected one.
+/// If the later batch succeeded, the client would take the rejected one as acknowledged too.
 #[test]
-fn batch_rejected_during_directory_deletion_is_not_overtaken() {
+fn later_batch_is_out_of_order_after_a_rejection_during_directory_deletion() {
     run(176, async |cluster| {
         let via = cluster.wait_until_ready().await;
         let broker = others(via, via)[0];
@@ -389,7 +389,7 @@ async fn recover_from_second(cluster: &Cluster, via: i32) {
     assert_eq!(offset(&admin, OffsetSpec::Latest).await, 1);
 }
 
-/// Otherwise the other replica would truncate the only remaining copy.
+/// If the empty replica were elected, the other one would truncate the only remaining copy.
 #[test]
 fn unclean_election_does_not_choose_a_replica_with_an_empty_disk() {
     run(179, async |cluster| {
@@ -400,7 +400,7 @@ fn unclean_election_does_not_choose_a_replica_with_an_empty_disk() {
     });
 }
 
-/// Otherwise it would stay the leader forever, and fail every request.
+/// A leader that did not resign would keep the partition forever, and fail every request.
 #[test]
 fn leader_with_an_unreadable_log_resigns_even_as_the_only_isr_member() {
     run(180, async |cluster| {

@@ -11,7 +11,7 @@ use wire::{
 
 use super::cluster::{CLUSTER_ID, Cluster, NODES, TIMEOUT, run};
 
-const NAME: &str = "klamm.metadata.version";
+const METADATA_VERSION_FEATURE: &str = "klamm.metadata.version";
 const UNSUPPORTED_VERSION: i16 = 35;
 const INVALID_UPDATE_VERSION: i16 = 95;
 
@@ -23,7 +23,7 @@ async fn send_to<R: Request>(cluster: &Cluster, id: i32, request: R) -> R::Respo
 /// Registers a broker that supports only level 1, and returns the error code.
 async fn register_older_build(cluster: &Cluster, leader: i32) -> i16 {
     let feature = Feature {
-        name: Str::from_static(NAME),
+        name: Str::from_static(METADATA_VERSION_FEATURE),
         min_supported_version: 1,
         max_supported_version: 1,
         ..Default::default()
@@ -56,7 +56,7 @@ async fn register_older_build(cluster: &Cluster, leader: i32) -> i16 {
 
 async fn finalize(cluster: &Cluster, via: i32, level: i16, upgrade_type: i8) -> i16 {
     let update = FeatureUpdateKey {
-        feature: Str::from_static(NAME),
+        feature: Str::from_static(METADATA_VERSION_FEATURE),
         max_version_level: level,
         upgrade_type,
         ..Default::default()
@@ -76,7 +76,9 @@ fn older_build_can_register_only_while_its_level_is_finalized() {
         assert_eq!(register_older_build(cluster, leader).await, UNSUPPORTED_VERSION);
         let admin = client::Admin::new(cluster.clients());
         let downgrade = client::admin::UpgradeType::SafeDowngrade;
-        for feature in engine::metadata::FEATURES.iter().filter(|it| it.name != NAME) {
+        for feature in
+            engine::metadata::FEATURES.iter().filter(|it| it.name != METADATA_VERSION_FEATURE)
+        {
             admin.update_feature(feature.name, 0, downgrade, false).await.expect("it is unused");
         }
         assert_eq!(register_older_build(cluster, leader).await, 0, "level 1 is finalized");
@@ -101,7 +103,7 @@ fn older_build_can_register_only_while_its_level_is_finalized() {
 }
 
 #[test]
-fn downgrade_writes_a_snapshot_that_an_older_build_can_read() {
+fn downgrade_writes_a_snapshot_on_every_voter() {
     run(91, async |cluster| {
         let leader = cluster.wait_until_ready().await;
         let snapshot_count = |cluster: &Cluster| {

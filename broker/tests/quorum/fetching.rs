@@ -1,5 +1,4 @@
-//! Tests of fetch responses and redirects while records are read from disk, replicated, found
-//! corrupt or led elsewhere.
+//! Tests of Fetch responses: disk reads, replication, corrupt batches and redirects to the leader.
 
 use std::path::Path;
 use std::time::Duration;

@@ -224,8 +224,8 @@ fn broker_with_an_almost_full_disk_accepts_commits_and_can_restart() {
         for _ in 0..10 {
             commit(cluster, 4000).await;
         }
-        // After the first restart it leads in an epoch without records. The second restart finds
-        // that epoch in a file, and rewrites the file.
+        // After the first restart, the broker leads in an epoch without records. The second restart
+        // finds that epoch in a file, and rewrites the file.
         for is_full in [false, true] {
             cluster.stop(BROKER);
             let has_exited = |it: &Cluster| !it.simulation.is_running(it.host(BROKER));

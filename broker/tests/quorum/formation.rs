@@ -62,7 +62,7 @@ fn quorum_forms_only_when_all_voters_are_present() {
 }
 
 #[test]
-fn empty_disks_form_no_cluster_with_formation_join() {
+fn empty_nodes_form_no_cluster_when_formation_is_set_to_join() {
     run_with(114, &[("klamm.formation", "join")], async |cluster| {
         cluster.simulation.sleep(Duration::from_secs(30)).await;
         assert!(

@@ -297,7 +297,8 @@ fn rebalance_timeout_is_paused_below_min_isr() {
     );
 }
 
-/// The only replica has no successor, and waits for a controller.
+/// The coordinator's leader lease has expired. No other replica can take over, so it waits for a
+/// controller.
 #[test]
 fn members_do_not_expire_while_the_coordinator_has_no_lease() {
     let settings = [ONE_PARTITION, NO_INITIAL_DELAY, ("offsets.topic.replication.factor", "1")];

@@ -20,7 +20,7 @@ use super::topics::{create_on, produce, reassign, wait_for_isr};
 
 const TOPIC: &str = "orders";
 const TWO_IN_SYNC: [(&str, &str); 1] = [("min.insync.replicas", "2")];
-/// Long enough for every broker to apply a decision.
+/// Long enough for every broker to apply a metadata change.
 const PROPAGATION_TIME: Duration = Duration::from_millis(500);
 
 async fn elect(cluster: &Cluster, via: i32, topic: &str) {
@@ -115,7 +115,7 @@ fn slow_disk_of_the_old_leader_does_not_delay_its_successor() {
 /// With three replicas, neither acknowledgements nor the heartbeats that renew the leader lease
 /// wait for a disk.
 #[test]
-fn leaders_keep_serving_while_slow_disks_delay_a_decision() {
+fn leaders_keep_serving_while_slow_disks_delay_a_metadata_change() {
     for seed in 30..36 {
         run(seed, async |cluster| {
             let controller = cluster.wait_until_ready().await;

@@ -116,7 +116,7 @@ fn empty_disk_cannot_be_recovered() {
 /// Node 1 is recovered from stale metadata. The other voters and an observer have newer metadata,
 /// and the voters return with their disks.
 #[test]
-fn nodes_with_newer_metadata_of_the_old_lineage_start_over() {
+fn nodes_discard_newer_metadata_from_before_the_recovery() {
     run(102, async |cluster| {
         cluster.start(4);
         cluster.wait_until_ready().await;

@@ -46,12 +46,12 @@ fn lagging_voter_receives_a_snapshot() {
     });
 }
 
-/// If it exited instead, the next process would receive the same entries before anything could free
-/// space.
+/// If the voter exited instead, its next process would receive the same entries before anything
+/// could free space.
 #[test]
 fn voter_with_a_full_disk_waits_for_space() {
     // Together they exceed the preallocated blocks of the metadata log.
-    const DECISIONS: usize = 200;
+    const METADATA_CHANGES: usize = 200;
     for (seed, is_leader) in [(135, false), (136, true)] {
         run(seed, async |cluster| {
             let leader = cluster.wait_until_ready().await;
@@ -59,7 +59,7 @@ fn voter_with_a_full_disk_waits_for_space() {
             let full_node = if is_leader { leader } else { others(leader, leader)[0] };
             let disk = cluster.simulation.disk(cluster.host(full_node));
             disk.set_capacity(0);
-            for first in 0..DECISIONS {
+            for first in 0..METADATA_CHANGES {
                 let replicas = (first..first + 4000).map(|index| format!("{index}:1"));
                 let replicas = replicas.collect::<Vec<_>>().join(",");
                 let key = "leader.replication.throttled.replicas";

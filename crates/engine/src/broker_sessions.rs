@@ -1,10 +1,10 @@
 //! Broker sessions on the controller, which determine when an unresponsive broker is fenced.
 //!
-//! A heartbeat extends the session from the moment when all of the broker's heartbeats have been
-//! answered, because time spent waiting for the controller is not the broker's silence. Only a
-//! refused connection to the broker's address shortens it: the process is gone, unless it is just
-//! restarting. A closed connection proves nothing, because an isolated broker closes it too, and
-//! keeps leading until its lease ends. Only the monotonic clock is used.
+//! The session timeout runs only while none of the broker's heartbeats awaits a response, so that a
+//! slow controller does not cause fencing. A refused connection to the broker's address shortens
+//! the session, because the process has stopped or is restarting. A closed connection does not: an
+//! isolated broker also closes its connection, but keeps leading until its lease ends. Only the
+//! monotonic clock is used.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

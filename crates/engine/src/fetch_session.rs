@@ -212,7 +212,7 @@ struct Session {
     created: Duration,
     last_used: Duration,
     partitions: BTreeMap<PartitionKey, Entry>,
-    /// The partitions that are not quiet, in read order.
+    /// The partitions to read, in order. Excludes those passed to [`FetchSessions::mark_quiet`].
     read_order: BTreeMap<u64, PartitionKey>,
     next_position: u64,
 }

@@ -66,7 +66,8 @@ impl fmt::Display for ProducerId {
 pub struct ProducerEpoch {
     /// The producer id.
     pub id: i64,
-    /// The epoch. No client gets `i16::MAX`, which is reserved for the last markers of an id.
+    /// The producer epoch. `i16::MAX` is never given to a client: it is reserved for the producer
+    /// ID's final transaction markers.
     pub epoch: i16,
 }
 

@@ -117,9 +117,9 @@ pub(crate) struct Process {
     /// The partition state that determines the role. `None` until the metadata include this
     /// process's registration.
     pub(crate) partition: Option<Arc<Partition>>,
-    /// `None` while it has no assignment that includes it.
+    /// The replica state machine. `None` while the partition is not assigned to this broker.
     replica: Option<Replica>,
-    /// The job that is running on its log.
+    /// The write or truncation that is running on the log.
     pub(crate) job: Option<LogJob>,
     /// The offsets of `acks=all` records that await acknowledgement.
     pending_acks: Vec<Offset>,
@@ -236,7 +236,7 @@ impl Node {
         }
     }
 
-    /// Whether a job is planned or running.
+    /// Whether a log write or truncation is planned or running.
     pub(crate) fn has_job(&self) -> bool {
         self.process.as_ref().is_some_and(|process| process.job.is_some())
             || self.planned_truncation().is_some()
@@ -257,7 +257,8 @@ impl Node {
         match (process.job.take(), plan) {
             (Some(LogJob::Write(entry)), _) => {
                 self.disk.append(entry);
-                // A new leader's high watermark says nothing about a record from the previous one.
+                // The new leader's high watermark does not apply to a record fetched from the
+                // previous leader.
                 if process.replica.as_mut().is_some_and(|replica| replica.fetching().is_some()) {
                     self.disk.high_watermark = self
                         .disk
@@ -336,8 +337,9 @@ impl Node {
         self.process.as_ref().is_some_and(|process| !process.pending_acks.is_empty())
     }
 
-    /// Applies new metadata and takes the role that they assign. Metadata from before this process
-    /// registered assign none: they refer to its predecessor, which may have had a longer log.
+    /// Applies new metadata and becomes the leader or a follower accordingly. Metadata from before
+    /// this process registered assigns no role: it refers to the previous process, which may have
+    /// had a longer log.
     pub(crate) fn apply_metadata(&mut self, metadata: MetadataView, mutant: Option<Mutant>) {
         let Some(process) = &mut self.process else { return };
         let is_current =
@@ -499,7 +501,7 @@ impl Node {
         let FetchResponse { response, entry, high_watermark } = fetched;
         let (end, metadata) = (self.disk.end(), self.disk.high_watermark);
         let process = self.process.as_mut()?;
-        // A copy, so that the model has no states that differ only in their backoff.
+        // Work on a copy, so that the model has no states that differ only in their backoff.
         let mut follower: FollowerState = process.replica.as_mut()?.fetching()?.clone();
         match follower.on_response(
             &response,

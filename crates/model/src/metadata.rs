@@ -17,7 +17,7 @@ use crate::mutant::Mutant;
 pub(crate) const TOPIC: TopicId = wire::Uuid([7; 16]);
 pub(crate) const TOPIC_NAME: &str = "t";
 
-/// The state that results from all decisions so far.
+/// The cluster metadata after all records that the controller has committed.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct Metadata {
     image: Image,
@@ -98,7 +98,7 @@ impl Metadata {
         self.image.broker(id).expect("brokers are never unregistered")
     }
 
-    /// Runs a controller decision and commits its records.
+    /// Runs a controller operation and commits the resulting records.
     pub(crate) fn decide<R>(
         &mut self,
         settings: &Settings,

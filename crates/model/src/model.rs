@@ -83,7 +83,7 @@ impl Replication {
             if budget.records > 0 && node.leader_state().is_some() {
                 actions.push(Action::Produce(idx));
             }
-            if budget.late_fetches > 0
+            if budget.delayed_fetches > 0
                 && node.fetch(self.scenario.durability, self.mutant).is_some()
             {
                 actions.push(Action::DelayFetch(idx));

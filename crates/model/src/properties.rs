@@ -129,7 +129,7 @@ fn survives(state: &State, records: &[(Offset, Entry)]) -> bool {
     required.all(|node| records.iter().all(|(offset, entry)| node.disk.get(*offset) == Some(entry)))
 }
 
-/// The job that keeps a replica from leading although it knows that it was elected.
+/// Returns the running write or truncation that delays an elected replica from becoming the leader.
 fn job_of_elected(state: &State) -> Option<LogJob> {
     state.nodes.iter().find_map(|node| {
         let process = node.process.as_ref()?;

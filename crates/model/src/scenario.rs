@@ -39,7 +39,7 @@ pub struct Budget {
     /// Reassignments that add or remove one replica.
     pub reassignments: u8,
     /// Fetches that are delivered late, and whose responses are discarded.
-    pub late_fetches: u8,
+    pub delayed_fetches: u8,
     /// Writes and truncations of followers during which other events can occur.
     pub slow_jobs: u8,
 }
@@ -78,7 +78,7 @@ const NO_FAULTS: Budget = Budget {
     proposal_timeouts: 0,
     elections: 0,
     reassignments: 0,
-    late_fetches: 0,
+    delayed_fetches: 0,
     slow_jobs: 0,
 };
 
@@ -107,7 +107,7 @@ pub const SCENARIOS: &[Scenario] = &[
     scenario(
         "a power loss, a late Fetch",
         2,
-        Budget { power_losses: 1, late_fetches: 1, ..NO_FAULTS },
+        Budget { power_losses: 1, delayed_fetches: 1, ..NO_FAULTS },
     ),
     scenario(
         "a power loss, a late proposal",
@@ -149,7 +149,7 @@ pub const DEEP_SCENARIOS: &[Scenario] = &[
     scenario(
         "a power loss, a lag, a late Fetch",
         2,
-        Budget { power_losses: 1, hours: 1, late_fetches: 1, ..NO_FAULTS },
+        Budget { power_losses: 1, hours: 1, delayed_fetches: 1, ..NO_FAULTS },
     ),
     scenario("three moves", 2, Budget { reassignments: 3, ..NO_FAULTS }),
     scenario("two moves, a kill", 2, Budget { reassignments: 2, kills: 1, ..NO_FAULTS }),

@@ -71,7 +71,7 @@ pub enum Action {
     Fetch(usize),
     /// A follower fetches, and the resulting write or truncation takes time.
     FetchSlowly(usize),
-    /// That job starts or ends.
+    /// A follower's pending write or truncation starts or completes.
     AdvanceJob(usize),
     /// A follower sends a Fetch request that is delayed.
     DelayFetch(usize),

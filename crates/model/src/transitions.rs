@@ -33,13 +33,13 @@ impl Replication {
             }
             Action::AdvanceJob(idx) => state.node_mut(idx).advance_job(self.mutant),
             Action::DelayFetch(idx) => {
-                state.budget.late_fetches -= 1;
+                state.budget.delayed_fetches -= 1;
                 state
                     .delayed_fetches
                     .extend(state.nodes[idx].fetch(self.scenario.durability, self.mutant));
             }
-            Action::DeliverFetch(proposal_idx) => {
-                let (fetch, now) = (state.delayed_fetches.remove(proposal_idx), state.now());
+            Action::DeliverFetch(fetch_idx) => {
+                let (fetch, now) = (state.delayed_fetches.remove(fetch_idx), state.now());
                 state.node_mut(node_index(fetch.to)).handle_fetch(fetch, now, self.mutant);
             }
             Action::Flush(idx) => state.node_mut(idx).disk.flush(),
@@ -205,7 +205,7 @@ impl Replication {
         let node = &state.nodes[idx];
         let epoch = state.metadata.register(node, &self.settings, self.mutant);
         if node.may_have_lost_records && !self.scenario.may_lose_unflushed() {
-            // Flush every log, because only then may another machine lose power.
+            // The model allows another power loss only after all logs are flushed.
             (0..BROKERS).for_each(|idx| state.node_mut(idx).disk.flush());
         }
         let node = state.node_mut(idx);

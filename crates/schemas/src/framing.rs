@@ -13,7 +13,7 @@ pub const KEY_HEADER: &[u8] = b"__key_schema_id";
 /// The header that may name the schema of the value.
 pub const VALUE_HEADER: &[u8] = b"__value_schema_id";
 
-/// 128 bits, written as a UUID.
+/// A schema's 128-bit globally unique ID, formatted as a UUID.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(into = "String", try_from = "String")]
 pub struct Guid(pub [u8; 16]);
@@ -39,9 +39,9 @@ impl TryFrom<String> for Guid {
 /// Identifies a registered schema.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum SchemaId {
-    /// Magic byte 0.
+    /// A four-byte schema ID, which follows magic byte 0.
     Number(i32),
-    /// Magic byte 1.
+    /// A GUID, which follows magic byte 1.
     Guid(Guid),
 }
 

@@ -22,10 +22,10 @@ impl<'a> Input<'a> {
             self.0 = rest;
             return Ok(u64::from(*byte));
         }
-        self.long_varint()
+        self.multibyte_varint()
     }
 
-    fn long_varint(&mut self) -> Result<u64> {
+    fn multibyte_varint(&mut self) -> Result<u64> {
         let (mut value, mut shift) = (0, 0);
         while let Some(&byte) = self.0.split_off_first() {
             ensure!(shift < 63 || byte < 2, "an integer has more than 64 bits");
@@ -69,7 +69,8 @@ pub(crate) fn check_utf8(bytes: &[u8]) -> Result {
     Ok(())
 }
 
-/// Reads eight bytes at a time, also in the short strings that most fields have.
+/// Checks eight bytes at a time for any input of at least eight bytes, because most fields are
+/// short.
 #[inline]
 fn is_ascii(bytes: &[u8]) -> bool {
     let Some(last) = bytes.last_chunk::<8>() else { return bytes.is_ascii() };

@@ -1,5 +1,5 @@
-//! Avro, Protobuf and JSON Schema: parsing, compatibility and validation, and the logic of the schema registry
-//! (ADR 0024). Nothing here does I/O.
+//! Avro, Protobuf and JSON Schema: parsing, compatibility and validation, and the logic of the
+//! schema registry (ADR 0024). Nothing here does I/O.
 
 mod avro;
 mod error;

@@ -28,7 +28,7 @@ pub const RECORD_STEPS_MAX: usize = 50_000_000;
 #[derive(Debug)]
 pub struct Budget {
     remaining: usize,
-    /// The initial steps and the overhead.
+    /// The initial limit plus the steps added by `add_overhead`.
     granted: usize,
 }
 
@@ -59,7 +59,8 @@ impl Budget {
         self.remaining == 0
     }
 
-    /// Counts work that depends on caches or on earlier records, and therefore must not change a verdict.
+    /// Adds work that depends on caches or on earlier records to `used()`. It does not reduce the
+    /// remaining steps, so it cannot change a validation result.
     pub(crate) fn add_overhead(&mut self, steps: usize) {
         self.granted += steps;
     }

@@ -40,9 +40,9 @@ pub type Dependency<'a> = (&'a str, &'a str);
 pub struct Schema {
     /// The text that the registry stores and returns.
     pub(crate) text: String,
-    /// Equal for texts that differ only in layout.
+    /// The canonical text, which is equal for schemas that differ only in layout.
     pub(crate) canonical: String,
-    /// Also ignores the order of declarations where it has no meaning.
+    /// The normalized text, which also ignores the order of declarations where it has no meaning.
     pub(crate) normalized: String,
     descriptor: Option<Compiled>,
     validator: Validator,
@@ -54,6 +54,7 @@ pub struct Validator {
     source_bytes: usize,
 }
 
+/// A compiled schema of any format.
 enum Plan {
     Avro(avro::Plan),
     Protobuf(protobuf::Plan),
@@ -67,7 +68,7 @@ impl Schema {
     /// # Errors
     /// If the schema is invalid or exceeds a limit.
     pub fn parse(format: Format, text: &str, dependencies: &[Dependency<'_>]) -> Result<Self> {
-        // Registration must not depend on three parsers never panicking.
+        // Report a panic in one of the third-party parsers as an invalid schema.
         catch_unwind(AssertUnwindSafe(|| Self::build(format, text, dependencies)))
             .unwrap_or_else(|_| Err(Error::new("the parser failed")))
     }
@@ -124,8 +125,8 @@ impl Schema {
         }
     }
 
-    /// Converts JSON to a key or value with the prefix for `id`. `message` selects a Protobuf message other than the
-    /// first.
+    /// Converts JSON to a key or value with the prefix for `id`. `message` selects a Protobuf
+    /// message other than the first.
     ///
     /// # Errors
     /// When the JSON does not match the schema.
@@ -166,7 +167,8 @@ impl Schema {
         self.validator
     }
 
-    /// Checks Avro's namespaces, sort orders and default values. Imports skip this, because other registries do.
+    /// Checks Avro's namespaces, sort orders and default values. Imports skip this, because other
+    /// registries do.
     pub(crate) fn check_strictly(&self) -> Result {
         let Plan::Avro(plan) = &self.validator.plan else { return Ok(()) };
         plan.defect.clone().map_or(Ok(()), Err)?;
@@ -178,7 +180,8 @@ impl Schema {
         self.descriptor.as_ref().map(|it| protobuf::serialize(&it.file)).transpose()
     }
 
-    /// The Protobuf messages whose position counts a declared map entry. The canonical text does not show them.
+    /// Returns the name and message index of each Protobuf message that follows a declared map
+    /// entry. The canonical text does not show these indexes.
     pub(crate) fn indexes_after_map_entries(&self) -> Vec<(String, usize)> {
         self.descriptor.as_ref().map(Compiled::indexes_after_map_entries).unwrap_or_default()
     }
@@ -198,8 +201,8 @@ impl Schema {
             .is_some_and(|it| protobuf::has_ambiguous_message_index(it, message))
     }
 
-    /// Whether another text of this schema could number its messages differently.
-    pub(crate) fn has_two_numberings(&self) -> bool {
+    /// Whether this Protobuf schema's message indexes depend on whether map entries are counted.
+    pub(crate) fn indexes_depend_on_map_entries(&self) -> bool {
         self.descriptor.as_ref().is_some_and(|it| protobuf::indexes_depend_on_map_entries(&it.file))
     }
 

@@ -169,7 +169,7 @@ mod tests {
     }
 
     #[test]
-    fn a_campaign_without_a_fault_or_an_evaluation_fails() {
+    fn campaign_fails_if_a_fault_or_property_was_never_exercised() {
         assert_eq!(Totals::from_trials(&[trial(1)], 3).failures(), [""; 0]);
         let mut incomplete = trial(1);
         incomplete.faults.remove("pause");

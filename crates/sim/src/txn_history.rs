@@ -4,30 +4,32 @@ use std::collections::BTreeSet;
 
 use crate::history::Event;
 
-/// Workers that consume, transform and produce. Each has its own transactional id and input partition.
+/// The number of workers, which consume, transform and produce. Each has its own transactional id
+/// and input partition.
 pub const WORKERS: u32 = 2;
-/// Records that a transaction writes to each output.
+/// The number of records that a transaction writes to each output partition.
 pub const BATCH: usize = 6;
-/// Partitions that a transaction writes to. The last one is compacted.
+/// The number of output partitions that a transaction writes to. The last one is compacted.
 pub const OUTPUTS: usize = 3;
 /// The index of the compacted output.
 pub const COMPACTED: usize = OUTPUTS - 1;
-/// Records in a complete transaction.
+/// The number of records in a complete transaction.
 pub const RECORDS_PER_TRANSACTION: u64 = (BATCH * OUTPUTS) as u64;
 
 /// One attempt at a transaction. All of its records carry this as their value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Txn {
-    /// Unique in a run, and ascending.
+    /// The attempt's number, which is unique and increasing within a run.
     pub number: u32,
     /// The worker.
     pub worker: u32,
-    /// The input offset that it processes. It commits the next one.
+    /// The input offset that the transaction processes. The transaction commits the next offset.
     pub input: u32,
 }
 
 impl Txn {
-    /// The key of its records. Some inputs share one, so that compaction both keeps and removes old transactions.
+    /// Returns the key of the transaction's records. Three consecutive inputs share a key, so that
+    /// compaction keeps some old transactions and removes others.
     pub fn key(self) -> (u32, u32) {
         (self.worker, self.input / 3)
     }
@@ -40,7 +42,8 @@ pub enum TxnEvent {
     Committing(Txn),
     /// The commit was acknowledged.
     Committed(Txn),
-    /// Whether a request was accepted although a newer instance had replaced its producer.
+    /// A producer sent a request after a newer instance had replaced it. The flag is whether the
+    /// broker accepted the request.
     Zombie(Txn, bool),
     /// A `read_committed` consumer received a record of this output.
     Read(usize, Txn),

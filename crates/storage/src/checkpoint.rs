@@ -1,8 +1,9 @@
 //! The offset checkpoints of a log directory.
 //!
-//! They decide which records are deleted, so they are stored twice (ADR 0015): in Kafka's four text files, and together in
-//! `klamm-checkpoint`, which has a checksum and is written first. Either copy replaces the other if that is damaged. A text
-//! file without a check value was last written by Kafka or an older Klamm, and takes precedence.
+//! The checkpoints determine which records are deleted, so they are stored twice (ADR 0015): in
+//! Kafka's four text files, and together in `klamm-checkpoint`, which has a checksum and is written
+//! first. If one copy is damaged, the other is used. A text file without Klamm's check value (see
+//! [`Entries`]) was last written by Kafka or an older Klamm, and takes precedence.
 
 use std::collections::BTreeMap;
 use std::fmt::Write;
@@ -46,7 +47,7 @@ impl Checkpoints {
     pub(crate) fn read(disk: &dyn Disk, root: &Path) -> Result<Self, OpenError> {
         let mut copies = read_combined(disk, &root.join(COMBINED))?.unwrap_or_default().into_iter();
         let [cleaned, log_starts, recovery_points, high_watermarks] =
-            FILES.map(|name| read_one(disk, &root.join(name), copies.next()));
+            FILES.map(|name| read_text_file(disk, &root.join(name), copies.next()));
         Ok(Self {
             cleaned: cleaned?,
             log_starts: log_starts?,
@@ -75,8 +76,8 @@ pub(crate) struct Writer {
 }
 
 impl Writer {
-    /// Writes the checkpoints. This works on a full disk too, where nothing can be deleted until it
-    /// succeeds. It blocks.
+    /// Writes the checkpoints. Performs blocking I/O. It also works on a full disk, which matters
+    /// because segments can be deleted only after the checkpoints are written.
     pub(crate) fn write(
         &mut self,
         disk: &dyn Disk,
@@ -156,7 +157,11 @@ fn read_combined(disk: &dyn Disk, path: &Path) -> Result<Option<Vec<Offsets>>, O
     Ok(sections)
 }
 
-fn read_one(disk: &dyn Disk, path: &Path, copy: Option<Offsets>) -> Result<Offsets, OpenError> {
+fn read_text_file(
+    disk: &dyn Disk,
+    path: &Path,
+    copy: Option<Offsets>,
+) -> Result<Offsets, OpenError> {
     let Some(bytes) = read_bytes(disk, path)? else { return Ok(copy.unwrap_or_default()) };
     let entries = str::from_utf8(&bytes).ok().and_then(Entries::decode);
     match (entries.and_then(|it| Some((parse(it.lines)?, it.is_checked))), copy) {

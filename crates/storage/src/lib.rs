@@ -7,8 +7,8 @@
 //!
 //! | Path | Steps |
 //! | --- | --- |
-//! | Produce | Admit each batch, write once per event loop iteration, then acknowledge |
-//! | Fetch | Read from memory, or try the file inline and fall back to `Pool::ReadSource` |
+//! | Produce | Validate and queue each batch, write once per event loop iteration, then acknowledge |
+//! | Fetch | Read from memory, or try the file inline and fall back to `Pool::Read` |
 //! | Every second | Run a flush job in `Pool::Flush`, apply its result, and write the checkpoints |
 
 mod checkpoint;

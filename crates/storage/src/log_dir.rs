@@ -40,7 +40,7 @@ const STRAY_MARKER: &str = ".klamm_aside";
 
 /// The maximum number of idle read buffers kept for reuse.
 const BUFFERS_IDLE_MAX: usize = 32;
-/// The most files that stay open for readers.
+/// The maximum number of files that stay open for readers.
 const READ_FILES_MAX: usize = 4096;
 
 /// A log directory. Cheap to clone, and usable from any thread.
@@ -163,7 +163,8 @@ impl LogDir {
             }
         }
         let checkpoints = Checkpoints::read(&*disk, root)?;
-        // A directory that has vanished is reported when its log is opened. It must not pass for an empty log.
+        // A partition directory that has disappeared is reported when its log is opened. It must
+        // not be mistaken for an empty log.
         for (partition, end) in &checkpoints.recovery_points {
             let path = root.join(partition.to_string());
             let is_stray = |stray: &PathBuf| {
@@ -255,13 +256,14 @@ impl LogDir {
         Ok(stray_path)
     }
 
-    /// Names a stray directory for [`crate::TruncateJob::with_stray_dir`]. It expires like the others.
+    /// Returns a stray directory path for [`crate::TruncateJob::with_stray_dir`]. The directory
+    /// expires like any other stray.
     pub fn stray_for_truncation(&self, partition: &TopicPartition, unique: u64) -> PathBuf {
         let suffix = format!("-truncated.{unique:016x}{STRAY_SUFFIX}");
         self.inner.root.join(name::dir_with_suffix(partition, &suffix))
     }
 
-    /// Lists a stray directory that a truncation has created.
+    /// Registers a stray directory that a truncation has created.
     pub fn add_stray(&self, path: PathBuf) {
         self.strays().insert(path);
     }

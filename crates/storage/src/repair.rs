@@ -275,7 +275,9 @@ impl<'a> Repair<'a> {
         mut unknown_producers: Vec<i64>,
     ) -> io::Result<Vec<u8>> {
         let mut markers = BTreeMap::new();
-        for path in [name::TXN_INDEX, name::TXN_COPY].map(|kind| name::file(self.dir, base, kind)) {
+        for path in
+            [name::TXN_INDEX, name::TXN_INDEX_COPY].map(|kind| name::file(self.dir, base, kind))
+        {
             let bytes = if self.disk.exists(&path) { self.disk.read(&path)? } else { Vec::new() };
             let entries = bytes.chunks_exact(AbortedEntry::LEN).map(AbortedEntry::decode);
             markers.extend(

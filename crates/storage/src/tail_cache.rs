@@ -13,7 +13,8 @@ use crate::partition_log::ReadRequest;
 /// response frame.
 const SLICES_MAX: usize = 512;
 
-/// After this many bytes without a consumer, only followers still need the tail.
+/// Once this many bytes are appended without a consumer read, only uncommitted batches stay cached,
+/// for the followers.
 const UNREAD_BYTES_MAX: usize = 2 << 20;
 /// The cache size that suffices for consumers that keep up.
 const CAUGHT_UP_BYTES: usize = 1 << 20;
@@ -36,7 +37,7 @@ pub(crate) struct TailCache {
     cap: usize,
     /// Bytes appended since a consumer last read the log.
     unread_bytes: usize,
-    /// Whether a read has recently asked for records before the tail.
+    /// Whether a read has recently asked for records older than the cached ones.
     pub(crate) was_missed: bool,
 }
 

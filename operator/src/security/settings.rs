@@ -42,7 +42,7 @@ pub(crate) fn referenced_secrets(spec: &ClusterSpec) -> BTreeMap<&str, BTreeSet<
     secrets
 }
 
-/// The protocol map, and the TLS, SASL and authorizer settings. The inter-broker listener is `INTERNAL_TOPICS`.
+/// The protocol map, and the TLS, SASL and authorizer settings. The inter-broker listener is `INTERNAL`.
 pub fn broker_settings(
     spec: &ClusterSpec,
     tls: Option<&BrokerTls>,

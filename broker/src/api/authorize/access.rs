@@ -24,7 +24,7 @@ impl RequestContext {
         kind: ResourceType,
         name: &str,
     ) -> bool {
-        self.would_allow(operation, kind, name) || self.deny(operation, kind, name)
+        self.would_allow(operation, kind, name) || self.audit_denial(operation, kind, name)
     }
 
     pub(in crate::api) fn allows_on_cluster(&self, operation: Operation) -> bool {
@@ -38,7 +38,7 @@ impl RequestContext {
         kind: ResourceType,
         name: &str,
     ) -> bool {
-        self.decide(|acls, requester| acls.allows(requester, operation, kind, name))
+        self.evaluate_acls(|acls, requester| acls.allows(requester, operation, kind, name))
     }
 
     pub(in crate::api) fn would_allow_on_cluster(&self, operation: Operation) -> bool {
@@ -52,15 +52,16 @@ impl RequestContext {
     /// Whether the client may describe all topics with a prefix, including future ones.
     pub(super) fn may_describe_topics(&self, prefix: &str) -> bool {
         let kind = ResourceType::Topic;
-        self.decide(|acls, requester| acls.allows_all(requester, Describe, kind, prefix))
-            || self.deny(Describe, kind, &format!("{prefix}*"))
+        self.evaluate_acls(|acls, requester| acls.allows_all(requester, Describe, kind, prefix))
+            || self.audit_denial(Describe, kind, &format!("{prefix}*"))
     }
 
     pub(super) fn may_write_any_topic(&self) -> bool {
-        self.decide(|acls, requester| acls.allows_any(requester, Write, ResourceType::Topic))
+        self.evaluate_acls(|acls, requester| acls.allows_any(requester, Write, ResourceType::Topic))
     }
 
-    /// Whether the client may act as a broker. This is never allowed by default, since it bypasses all other ACLs.
+    /// Whether the client may act as a broker. The allow-by-default setting never grants this,
+    /// because a broker bypasses all other ACLs.
     pub(in crate::api) fn is_broker(&self) -> bool {
         let has_acl = |acls: &Acls, requester: &Requester<'_>| {
             acls.allows(
@@ -70,8 +71,8 @@ impl RequestContext {
                 CLUSTER_NAME,
             )
         };
-        (self.context.is_internal() && self.decide(has_acl))
-            || self.deny(ClusterAction, ResourceType::Cluster, CLUSTER_NAME)
+        (self.context.is_internal() && self.evaluate_acls(has_acl))
+            || self.audit_denial(ClusterAction, ResourceType::Cluster, CLUSTER_NAME)
     }
 
     /// The client's operations on a resource, as a bit field (KIP-430).
@@ -105,7 +106,8 @@ impl RequestContext {
             .sum()
     }
 
-    /// Returns whether anything was logged.
+    /// Writes the changes to the audit log, if change auditing is enabled. Returns whether anything
+    /// was logged.
     pub(in crate::api) fn audit_changes(&self, changes: impl FnOnce() -> Vec<String>) -> bool {
         let audit = &self.node().security.audit;
         let changes = if audit.logs_changes { changes() } else { Vec::new() };
@@ -115,7 +117,7 @@ impl RequestContext {
         !changes.is_empty()
     }
 
-    pub(in crate::api) fn audit_result(&self, codes: &mut dyn Iterator<Item = i16>) {
+    pub(in crate::api) fn audit_first_error(&self, codes: &mut dyn Iterator<Item = i16>) {
         if let Some(code) = codes.filter(|code| *code != 0).find_map(ErrorCode::from_number) {
             self.node().security.audit.change_failed(&self.context.session, self.key, code.name());
         }
@@ -133,11 +135,12 @@ impl RequestContext {
 
     fn allows_by_default(&self) -> bool {
         let config = &self.node().security.config;
-        // While authorization is being enabled, a broker that has it may forward to a controller that does not.
+        // During a rolling restart that enables authorization, a broker with an authorizer may
+        // forward to a controller without one.
         config.allow_by_default || !config.has_authorizer()
     }
 
-    fn decide(&self, evaluate: impl FnOnce(&Acls, &Requester<'_>) -> bool) -> bool {
+    fn evaluate_acls(&self, evaluate: impl FnOnce(&Acls, &Requester<'_>) -> bool) -> bool {
         if self.is_unrestricted() {
             return true;
         }
@@ -149,12 +152,14 @@ impl RequestContext {
             address: self.context.peer.ip(),
             allow_by_default,
         };
-        // A starting broker may not have the latest ACLs, unless it is the active controller.
+        // Deny during startup, when the ACLs may be stale. Forwarded requests are exempt: they
+        // reach the active controller, whose ACLs are current.
         (node.lifecycle.is_serving() || self.context.is_forwarded)
             && evaluate(&node.state().image.security().acls, &requester)
     }
 
-    fn deny(&self, operation: Operation, kind: ResourceType, name: &str) -> bool {
+    /// Writes a denial to the audit log. Always returns `false`.
+    fn audit_denial(&self, operation: Operation, kind: ResourceType, name: &str) -> bool {
         self.node().security.audit.denied(&self.context.session, self.key, operation, kind, name);
         false
     }

@@ -1,15 +1,15 @@
-//! Rules of the APIs that act on the cluster.
+//! Authorization rules for the APIs that act on the cluster.
 
 use wire::acl::Operation::{Alter, AlterConfigs, Describe, DescribeConfigs};
 
-use super::{AuthorizationResult, CLUSTER_DENIED, Rule, each, require};
+use super::{AuthorizationResult, CLUSTER_DENIED, Rule, map_to_vec, require};
 use crate::api::context::RequestContext;
 use crate::api::security::{
     alter_client_quotas, alter_user_scram_credentials, create_acls, delete_acls,
 };
 
-/// APIs that every authenticated client may use.
-macro_rules! open {
+/// Implements a rule that allows every authenticated client. The handler may check ACLs itself.
+macro_rules! impl_allow_all_rule {
     ($($request:ident),*) => {$(
         impl Rule for wire::$request {
             fn authorize(&mut self, _: &RequestContext) -> AuthorizationResult<Self::Response> {
@@ -19,22 +19,35 @@ macro_rules! open {
     )*};
 }
 
-open!(ApiVersionsRequest, SaslHandshakeRequest, SaslAuthenticateRequest, DescribeClusterRequest);
-// Their handlers check each topic, because auto-creation and paging depend on the result.
-open!(MetadataRequest, DescribeTopicPartitionsRequest);
-// Its handler checks groups and topics, after it has converted the layouts of all versions into one.
-open!(OffsetFetchRequest);
-// Their handlers check groups and topics, which may come from a session or from the group's state.
-open!(ShareAcknowledgeRequest, ShareGroupDescribeRequest, DescribeShareGroupOffsetsRequest);
-// Their handlers require a broker. The responses have no top-level error code.
-open!(ReadShareGroupStateRequest, WriteShareGroupStateRequest);
-// A client reports only its own metrics. Subscriptions need rights on the cluster's settings.
-open!(GetTelemetrySubscriptionsRequest, PushTelemetryRequest);
+impl_allow_all_rule!(
+    ApiVersionsRequest,
+    SaslHandshakeRequest,
+    SaslAuthenticateRequest,
+    DescribeClusterRequest
+);
+// These handlers authorize each topic themselves, because auto-creation and paging depend on the
+// result.
+impl_allow_all_rule!(MetadataRequest, DescribeTopicPartitionsRequest);
+// The handler authorizes groups and topics, after converting all request versions to one format.
+impl_allow_all_rule!(OffsetFetchRequest);
+// These handlers authorize groups and topics, which may come from a session or from the group's
+// state.
+impl_allow_all_rule!(
+    ShareAcknowledgeRequest,
+    ShareGroupDescribeRequest,
+    DescribeShareGroupOffsetsRequest
+);
+// These handlers check that the client is a broker, because the responses have no top-level error
+// code.
+impl_allow_all_rule!(ReadShareGroupStateRequest, WriteShareGroupStateRequest);
+// A client reports only its own metrics. Managing subscriptions needs ACLs on the cluster's
+// configs.
+impl_allow_all_rule!(GetTelemetrySubscriptionsRequest, PushTelemetryRequest);
 // The registry authorizes each subject. For a forwarded change, the handler requires a broker.
-open!(SchemaRegistryRequest);
+impl_allow_all_rule!(SchemaRegistryRequest);
 
-/// APIs that only brokers may use.
-macro_rules! brokers {
+/// Implements the rule for APIs that only brokers may use.
+macro_rules! impl_brokers_only_rule {
     ($($request:ident),*) => {$(
         impl Rule for wire::$request {
             fn authorize(&mut self, ctx: &RequestContext) -> AuthorizationResult<Self::Response> {
@@ -47,7 +60,7 @@ macro_rules! brokers {
     )*};
 }
 
-brokers!(
+impl_brokers_only_rule!(
     QuorumMessageRequest,
     FetchMetadataRequest,
     EnvelopeRequest,
@@ -60,8 +73,9 @@ brokers!(
     FetchSchemasRequest
 );
 
-/// APIs that need one operation on the cluster and have a top-level error code. Requests that need Alter are audited.
-macro_rules! cluster {
+/// Implements the rule for APIs that need one operation on the cluster and have a top-level error
+/// code. Requests that need Alter are audited.
+macro_rules! impl_cluster_rule {
     ($($request:ident: |$it:pat_param| $operation:expr;)*) => {$(
         impl Rule for wire::$request {
             fn authorize(&mut self, ctx: &RequestContext) -> AuthorizationResult<Self::Response> {
@@ -80,7 +94,7 @@ macro_rules! cluster {
     )*};
 }
 
-cluster! {
+impl_cluster_rule! {
     DescribeAclsRequest: |_| Describe;
     DescribeLogDirsRequest: |_| Describe;
     DescribeQuorumRequest: |_| Describe;
@@ -100,7 +114,8 @@ cluster! {
     DrainBrokerRequest: |_| Alter;
     CordonBrokerRequest: |_| Alter;
     ForgetBrokerRequest: |_| Alter;
-    // The listed operations only read.
+    // These requests have an operation code. The codes tested here are read-only and need only
+    // Describe.
     DisruptionLeaseRequest: |it| if it.operation == 3 { Describe } else { Alter };
     BalanceClusterRequest: |it| if it.operation == 0 { Describe } else { Alter };
     TendTierRequest: |it| if matches!(it.operation, 3 | 4) { Describe } else { Alter };
@@ -111,14 +126,16 @@ impl Rule for wire::ElectLeadersRequest {
         use wire::elect_leaders::response::{PartitionResult, ReplicaElectionResult};
         require(ctx.allows_on_cluster(Alter), || Self::Response {
             error_code: if ctx.version >= 1 { CLUSTER_DENIED } else { 0 },
-            replica_election_results: each(
+            replica_election_results: map_to_vec(
                 self.topic_partitions.as_deref().unwrap_or_default(),
                 |topic| ReplicaElectionResult {
                     topic: topic.topic.clone(),
-                    partition_result: each(&topic.partitions, |&partition_id| PartitionResult {
-                        partition_id,
-                        error_code: CLUSTER_DENIED,
-                        ..Default::default()
+                    partition_result: map_to_vec(&topic.partitions, |&partition_id| {
+                        PartitionResult {
+                            partition_id,
+                            error_code: CLUSTER_DENIED,
+                            ..Default::default()
+                        }
                     }),
                     ..Default::default()
                 },
@@ -139,7 +156,7 @@ impl Rule for wire::AlterReplicaLogDirsRequest {
         };
         let results = self.dirs.iter().flat_map(|dir| &dir.topics).map(|topic| Topic {
             topic_name: topic.name.clone(),
-            partitions: each(&topic.partitions, |&partition_index| Partition {
+            partitions: map_to_vec(&topic.partitions, |&partition_index| Partition {
                 partition_index,
                 error_code: CLUSTER_DENIED,
                 ..Default::default()
@@ -156,7 +173,7 @@ impl Rule for wire::AlterReplicaLogDirsRequest {
 impl Rule for wire::CreateAclsRequest {
     fn authorize(&mut self, ctx: &RequestContext) -> AuthorizationResult<Self::Response> {
         require(ctx.allows_on_cluster(Alter), || {
-            create_acls::response(each(&self.creations, denied))
+            create_acls::response(map_to_vec(&self.creations, denied))
         })
     }
 
@@ -167,7 +184,9 @@ impl Rule for wire::CreateAclsRequest {
 
 impl Rule for wire::DeleteAclsRequest {
     fn authorize(&mut self, ctx: &RequestContext) -> AuthorizationResult<Self::Response> {
-        require(ctx.allows_on_cluster(Alter), || delete_acls::response(each(&self.filters, denied)))
+        require(ctx.allows_on_cluster(Alter), || {
+            delete_acls::response(map_to_vec(&self.filters, denied))
+        })
     }
 
     fn changes(&self) -> Vec<String> {
@@ -178,7 +197,7 @@ impl Rule for wire::DeleteAclsRequest {
 impl Rule for wire::AlterClientQuotasRequest {
     fn authorize(&mut self, ctx: &RequestContext) -> AuthorizationResult<Self::Response> {
         require(ctx.allows_on_cluster(AlterConfigs), || {
-            alter_client_quotas::response(self, each(&self.entries, denied))
+            alter_client_quotas::response(self, map_to_vec(&self.entries, denied))
         })
     }
 
@@ -198,14 +217,17 @@ impl Rule for wire::AlterUserScramCredentialsRequest {
         require(ctx.allows_on_cluster(Alter), || {
             alter_user_scram_credentials::response(
                 self,
-                [each(&self.deletions, denied), each(&self.upsertions, denied)].concat(),
+                [map_to_vec(&self.deletions, denied), map_to_vec(&self.upsertions, denied)]
+                    .concat(),
             )
         })
     }
 
     fn changes(&self) -> Vec<String> {
-        let deletions = each(&self.deletions, |it| format!("delete credential of {}", it.name));
-        [deletions, each(&self.upsertions, |it| format!("set credential of {}", it.name))].concat()
+        let deletions =
+            map_to_vec(&self.deletions, |it| format!("delete credential of {}", it.name));
+        [deletions, map_to_vec(&self.upsertions, |it| format!("set credential of {}", it.name))]
+            .concat()
     }
 }
 

@@ -1,4 +1,4 @@
-//! Rules of the APIs for groups and their offsets.
+//! Authorization rules for the APIs for groups and their offsets.
 
 use wire::ErrorCode;
 use wire::acl::CLUSTER_NAME;
@@ -6,13 +6,13 @@ use wire::acl::Operation::{ClusterAction, Delete, Describe, Read};
 use wire::acl::ResourceType::{Cluster, Group, Topic, TransactionalId};
 
 use super::{
-    AuthorizationResult, GROUP_DENIED, Rule, TOPIC_DENIED, amend, denied_code, each, remove_denied,
-    require,
+    AuthorizationResult, GROUP_DENIED, Rule, TOPIC_DENIED, amend, denied_code, map_to_vec,
+    remove_denied, require,
 };
 use crate::api::context::RequestContext;
 
-/// APIs of a group's members.
-macro_rules! members {
+/// Implements the rule for the classic group membership APIs, which need Read on the group.
+macro_rules! impl_group_member_rule {
     ($($request:ident),*) => {$(
         impl Rule for wire::$request {
             fn authorize(&mut self, ctx: &RequestContext) -> AuthorizationResult<Self::Response> {
@@ -25,7 +25,7 @@ macro_rules! members {
     )*};
 }
 
-members!(JoinGroupRequest, SyncGroupRequest, HeartbeatRequest, LeaveGroupRequest);
+impl_group_member_rule!(JoinGroupRequest, SyncGroupRequest, HeartbeatRequest, LeaveGroupRequest);
 
 impl Rule for wire::FindCoordinatorRequest {
     fn authorize(&mut self, ctx: &RequestContext) -> AuthorizationResult<Self::Response> {
@@ -100,7 +100,7 @@ impl Rule for wire::DeleteGroupsRequest {
     }
 
     fn changes(&self) -> Vec<String> {
-        each(&self.groups_names, ToString::to_string)
+        map_to_vec(&self.groups_names, ToString::to_string)
     }
 }
 
@@ -108,14 +108,14 @@ impl Rule for wire::ResetGroupOffsetsRequest {
     fn authorize(&mut self, ctx: &RequestContext) -> AuthorizationResult<Self::Response> {
         let denied = |error_code| Self::Response { error_code, ..Default::default() };
         require(ctx.allows(Read, Group, &self.group_id), || denied(GROUP_DENIED))?;
-        // A reset is atomic, so one denied topic denies all of it.
+        // A reset is atomic, so one denied topic fails the whole request.
         require(self.topics.iter().all(|it| ctx.allows(Read, Topic, &it.name)), || {
             denied(TOPIC_DENIED)
         })
     }
 
     fn changes(&self) -> Vec<String> {
-        each(&self.topics, |topic| format!("group {}, topic {}", self.group_id, topic.name))
+        map_to_vec(&self.topics, |topic| format!("group {}, topic {}", self.group_id, topic.name))
     }
 }
 
@@ -136,7 +136,7 @@ impl Rule for wire::OffsetCommitRequest {
                 Some(name) if ctx.allows(Read, Topic, name) => return None,
                 Some(_) => TOPIC_DENIED,
             };
-            let partitions = each(&topic.partitions, |it| OffsetCommitResponsePartition {
+            let partitions = map_to_vec(&topic.partitions, |it| OffsetCommitResponsePartition {
                 partition_index: it.partition_index,
                 error_code,
                 ..Default::default()
@@ -167,7 +167,7 @@ impl Rule for wire::OffsetDeleteRequest {
         let denied = remove_denied(&mut self.topics, |topic| {
             (!ctx.allows(Read, Topic, &topic.name)).then(|| OffsetDeleteResponseTopic {
                 name: topic.name.clone(),
-                partitions: each(&topic.partitions, |it| OffsetDeleteResponsePartition {
+                partitions: map_to_vec(&topic.partitions, |it| OffsetDeleteResponsePartition {
                     partition_index: it.partition_index,
                     error_code: TOPIC_DENIED,
                     ..Default::default()
@@ -183,6 +183,6 @@ impl Rule for wire::OffsetDeleteRequest {
     }
 
     fn changes(&self) -> Vec<String> {
-        each(&self.topics, |topic| format!("group {}, topic {}", self.group_id, topic.name))
+        map_to_vec(&self.topics, |topic| format!("group {}, topic {}", self.group_id, topic.name))
     }
 }

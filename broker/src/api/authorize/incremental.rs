@@ -1,4 +1,5 @@
-//! Rules of the APIs for consumer and streams groups. The coordinator filters the topics of a pattern itself.
+//! Authorization rules for the consumer group (KIP-848) and streams group (KIP-1071) APIs. For a
+//! regex subscription, the coordinator authorizes the matching topics itself.
 
 use wire::acl::Operation::{Describe, Read};
 use wire::acl::ResourceType::{Group, Topic};
@@ -35,7 +36,7 @@ impl Rule for wire::StreamsGroupHeartbeatRequest {
 }
 
 /// A group is described only to a client that may also describe all of its topics.
-macro_rules! describe {
+macro_rules! impl_describe_group_rule {
     ($request:ident, $module:ident, |$group:ident| $topics:expr) => {
         impl Rule for wire::$request {
             fn authorize(&mut self, ctx: &RequestContext) -> AuthorizationResult<Self::Response> {
@@ -60,12 +61,12 @@ macro_rules! describe {
     };
 }
 
-describe!(ConsumerGroupDescribeRequest, consumer_group_describe, |group| {
+impl_describe_group_rule!(ConsumerGroupDescribeRequest, consumer_group_describe, |group| {
     let assignments = group.members.iter().flat_map(|it| [&it.assignment, &it.target_assignment]);
     assignments.flat_map(|it| &it.topic_partitions).map(|it| &it.topic_name)
 });
 
-describe!(StreamsGroupDescribeRequest, streams_group_describe, |group| {
+impl_describe_group_rule!(StreamsGroupDescribeRequest, streams_group_describe, |group| {
     group
         .topology
         .iter()

@@ -1,7 +1,8 @@
 //! The authorization rule of each API, with Kafka's operations and error codes.
 //!
-//! A rule runs before the handler. It denies the whole request, or removes the denied items and adds their errors to
-//! the response afterwards. A denied name gets the same error whether or not it exists.
+//! A rule runs before the handler. It denies the whole request, or removes the denied items and
+//! adds their errors to the response afterwards. A denied name gets the same error whether or not
+//! it exists.
 
 mod access;
 mod cluster;
@@ -23,7 +24,7 @@ const GROUP_DENIED: i16 = ErrorCode::GroupAuthorizationFailed as i16;
 const CLUSTER_DENIED: i16 = ErrorCode::ClusterAuthorizationFailed as i16;
 const TRANSACTION_DENIED: i16 = ErrorCode::TransactionalIdAuthorizationFailed as i16;
 
-/// Edits the handler's response.
+/// A callback that edits the handler's response, for example to add the errors of denied items.
 type Amend<R> = Box<dyn FnOnce(&mut R, &RequestContext)>;
 
 /// `Err` is the response to a denied request. With `Ok`, the handler runs.
@@ -31,15 +32,18 @@ type AuthorizationResult<R> = Result<Option<Amend<R>>, R>;
 
 /// How requests of one API are authorized and audited.
 pub(super) trait Rule: Request {
-    /// Called only for clients that ACLs apply to.
+    /// Authorizes the request, and removes any denied items from it. Called only for clients that
+    /// ACLs apply to.
     fn authorize(&mut self, ctx: &RequestContext) -> AuthorizationResult<Self::Response>;
 
-    /// The administrative changes that the request asks for, one per audit line. Must contain no secret.
+    /// The administrative changes that the request asks for, one per audit line. Must contain no
+    /// secret.
     fn changes(&self) -> Vec<String> {
         Vec::new()
     }
 
-    /// As [`Self::changes`], for a request whose lines depend on the cluster's state.
+    /// Returns the audit log lines. Defaults to [`Self::changes`]; override it if the lines depend
+    /// on the cluster metadata.
     fn audit_lines(&self, _: &RequestContext) -> Vec<String> {
         self.changes()
     }
@@ -68,7 +72,7 @@ fn remove_denied<T, D>(items: &mut Vec<T>, mut deny: impl FnMut(&T) -> Option<D>
     denied
 }
 
-fn each<T, U>(items: &[T], map: impl FnMut(&T) -> U) -> Vec<U> {
+fn map_to_vec<T, U>(items: &[T], map: impl FnMut(&T) -> U) -> Vec<U> {
     items.iter().map(map).collect()
 }
 

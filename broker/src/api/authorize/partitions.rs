@@ -1,10 +1,10 @@
-//! Rules of the APIs that name partitions, and of InitProducerId.
+//! Authorization rules for the APIs that name partitions, and for InitProducerId.
 
 use wire::acl::Operation::{ClusterAction, Delete, Describe, IdempotentWrite, Read, Write};
 use wire::acl::ResourceType::{Topic, TransactionalId};
 
 use super::{
-    AuthorizationResult, CLUSTER_DENIED, Rule, TOPIC_DENIED, TRANSACTION_DENIED, amend, each,
+    AuthorizationResult, CLUSTER_DENIED, Rule, TOPIC_DENIED, TRANSACTION_DENIED, amend, map_to_vec,
     remove_denied, require,
 };
 use crate::api::context::RequestContext;
@@ -17,7 +17,7 @@ impl Rule for wire::ListOffsetsRequest {
         let denied = remove_denied(&mut self.topics, |topic| {
             (!ctx.allows(Describe, Topic, &topic.name)).then(|| ListOffsetsTopicResponse {
                 name: topic.name.clone(),
-                partitions: each(&topic.partitions, |it| ListOffsetsPartitionResponse {
+                partitions: map_to_vec(&topic.partitions, |it| ListOffsetsPartitionResponse {
                     partition_index: it.partition_index,
                     error_code: TOPIC_DENIED,
                     ..Default::default()
@@ -37,7 +37,7 @@ impl Rule for wire::ListTimestampsRequest {
         let denied = remove_denied(&mut self.topics, |topic| {
             (!ctx.allows(Describe, Topic, &topic.name)).then(|| ListTimestampsTopicResponse {
                 name: topic.name.clone(),
-                partitions: each(&topic.partitions, |it| ListTimestampsPartitionResponse {
+                partitions: map_to_vec(&topic.partitions, |it| ListTimestampsPartitionResponse {
                     index: it.index,
                     timestamp: -1,
                     error_code: TOPIC_DENIED,
@@ -59,7 +59,7 @@ impl Rule for wire::OffsetForLeaderEpochRequest {
         let denied = remove_denied(&mut self.topics, |topic| {
             (!ctx.allows(Describe, Topic, &topic.topic)).then(|| OffsetForLeaderTopicResult {
                 topic: topic.topic.clone(),
-                partitions: each(&topic.partitions, |it| EpochEndOffset {
+                partitions: map_to_vec(&topic.partitions, |it| EpochEndOffset {
                     partition: it.partition,
                     error_code: TOPIC_DENIED,
                     ..Default::default()
@@ -79,7 +79,7 @@ impl Rule for wire::DeleteRecordsRequest {
         let denied = remove_denied(&mut self.topics, |topic| {
             (!ctx.allows(Delete, Topic, &topic.name)).then(|| DeleteRecordsTopicResult {
                 name: topic.name.clone(),
-                partitions: each(&topic.partitions, |it| DeleteRecordsPartitionResult {
+                partitions: map_to_vec(&topic.partitions, |it| DeleteRecordsPartitionResult {
                     partition_index: it.partition_index,
                     low_watermark: -1,
                     error_code: TOPIC_DENIED,
@@ -92,11 +92,11 @@ impl Rule for wire::DeleteRecordsRequest {
     }
 
     fn changes(&self) -> Vec<String> {
-        each(&self.topics, |topic| {
+        map_to_vec(&self.topics, |topic| {
             format!(
                 "{} before {:?}",
                 topic.name,
-                each(&topic.partitions, |it| (it.partition_index, it.offset))
+                map_to_vec(&topic.partitions, |it| (it.partition_index, it.offset))
             )
         })
     }
@@ -108,7 +108,7 @@ impl Rule for wire::DescribeProducersRequest {
         let denied = remove_denied(&mut self.topics, |topic| {
             (!ctx.allows(Read, Topic, &topic.name)).then(|| TopicResponse {
                 name: topic.name.clone(),
-                partitions: each(&topic.partition_indexes, |it| PartitionResponse {
+                partitions: map_to_vec(&topic.partition_indexes, |it| PartitionResponse {
                     partition_index: *it,
                     error_code: TOPIC_DENIED,
                     ..Default::default()

@@ -1,8 +1,10 @@
-//! Authorizes settings that name a second resource.
+//! Authorizes configs that refer to another resource: a topic's schema subject, or a share group's
+//! dead-letter topic.
 //!
-//! Brokers write dead letters and validate records with their own rights. So the client that names the topic or the
-//! subject must have the rights that the broker will use for it. The sources of dead letters are not known yet,
-//! so [`engine::security::DeadLetterRoute`] checks them at each write.
+//! Brokers write to dead-letter topics and validate records with their own permissions. So a client
+//! that configures such a topic or subject must have the permissions that the broker uses on its
+//! behalf. The topics that the group will consume are not known yet, so
+//! [`engine::security::DeadLetterRoute`] checks those at each write.
 
 use engine::group::ClusterView;
 use engine::metadata::{Author, DEAD_LETTER_COPY, DEAD_LETTER_TOPIC, Resource};
@@ -21,7 +23,8 @@ const SUBJECTS: [&str; 2] = ["klamm.schema.key.subject", "klamm.schema.value.sub
 pub(in crate::api) type Denial = (i16, String);
 
 impl RequestContext {
-    /// The client as the author of settings. `None` if no ACLs apply to it.
+    /// Returns the client's identity, to record who set a config. Returns `None` if no ACLs apply
+    /// to the client.
     pub(in crate::api) fn author(&self) -> Option<Author> {
         let it = self.restricted_principal()?;
         Some(Author { principal: it.name, alias: it.alias, address: it.address })
@@ -33,7 +36,8 @@ impl RequestContext {
         self.check_references(Resource::TOPIC, &topic.name, settings)
     }
 
-    /// Checks the values that a request gives to the settings of a resource. Unchanged ones need no rights.
+    /// Checks the values that a request gives to the settings of a resource. Unchanged values need
+    /// no permissions.
     pub(super) fn check_references<'a>(
         &self,
         resource_type: i8,
@@ -48,7 +52,8 @@ impl RequestContext {
         }
     }
 
-    /// Validation errors reveal the ids and fields of a subject.
+    /// Requires Describe on the topic that each configured subject belongs to, because validation
+    /// errors reveal the subject's schema IDs and fields.
     fn check_subjects(&self, topic: &str, settings: &[(&str, &str)]) -> Result<(), Denial> {
         let current = self.state().image.config(&Resource::Topic(topic.into()));
         let may_describe = |name: &str| name == topic || self.allows(Describe, Topic, name);
@@ -58,7 +63,8 @@ impl RequestContext {
                 None => may_describe(&topic_of_subject(subject)),
                 Some(prefix) => {
                     let prefix = split_subject(prefix).1.replace('/', ".");
-                    // `orders-*` also matches `orders-value`, whose topic does not start with the prefix.
+                    // `orders-*` also matches `orders-value`, whose topic does not start with the
+                    // prefix.
                     let partial_suffixes = SUBJECT_SUFFIXES
                         .iter()
                         .flat_map(|suffix| (1..=suffix.len()).map(move |end| &suffix[..end]));
@@ -78,7 +84,8 @@ impl RequestContext {
         Ok(())
     }
 
-    /// Dead letters are writes to their topic, and reveal the group's records.
+    /// Requires Write on the dead-letter topic, and Create if it would be auto-created. Also
+    /// requires Read on the group, because dead letters reveal the group's records.
     fn check_dead_letters(&self, group: &str, settings: &[(&str, &str)]) -> Result<(), Denial> {
         let state = self.state();
         let current = state.group_settings(group);

@@ -1,9 +1,9 @@
-//! Rules of the share group APIs.
+//! Authorization rules for the share group APIs.
 
 use wire::acl::Operation::{Delete, Describe, Read};
 use wire::acl::ResourceType::{Group, Topic};
 
-use super::{AuthorizationResult, GROUP_DENIED, Rule, TOPIC_DENIED, each, require};
+use super::{AuthorizationResult, GROUP_DENIED, Rule, TOPIC_DENIED, map_to_vec, require};
 use crate::api::context::RequestContext;
 
 impl Rule for wire::ShareGroupHeartbeatRequest {
@@ -15,8 +15,9 @@ impl Rule for wire::ShareGroupHeartbeatRequest {
     }
 }
 
-/// APIs that change offsets. Their handlers also require Read on each topic.
-macro_rules! offsets {
+/// Implements the rule for the APIs that change share group offsets. Their handlers also require
+/// Read on each topic.
+macro_rules! impl_share_offsets_rule {
     ($($request:ident: $operation:ident),*) => {$(
         impl Rule for wire::$request {
             fn authorize(&mut self, ctx: &RequestContext) -> AuthorizationResult<Self::Response> {
@@ -27,10 +28,10 @@ macro_rules! offsets {
             }
 
             fn changes(&self) -> Vec<String> {
-                each(&self.topics, |it| format!("group {}, topic {}", self.group_id, it.topic_name))
+                map_to_vec(&self.topics, |it| format!("group {}, topic {}", self.group_id, it.topic_name))
             }
         }
     )*};
 }
 
-offsets!(AlterShareGroupOffsetsRequest: Read, DeleteShareGroupOffsetsRequest: Delete);
+impl_share_offsets_rule!(AlterShareGroupOffsetsRequest: Read, DeleteShareGroupOffsetsRequest: Delete);

@@ -1,4 +1,4 @@
-//! Rules of the APIs that manage topics and settings.
+//! Authorization rules for the APIs that manage topics and configs.
 
 use engine::metadata::{ConfigOperation, Resource};
 use wire::acl::CLUSTER_NAME;
@@ -10,7 +10,9 @@ use wire::delete_topics::response::DeletableTopicResult;
 use wire::describe_configs::response::DescribeConfigsResult;
 use wire::{ErrorCode, Str, Uuid};
 
-use super::{AuthorizationResult, Rule, TOPIC_DENIED, amend, denied_code, each, remove_denied};
+use super::{
+    AuthorizationResult, Rule, TOPIC_DENIED, amend, denied_code, map_to_vec, remove_denied,
+};
 use crate::api::context::{RequestContext, topic_by_name_or_id};
 
 impl Rule for wire::CreateTopicsRequest {
@@ -68,12 +70,12 @@ impl Rule for wire::DeleteTopicsRequest {
     fn audit_lines(&self, ctx: &RequestContext) -> Vec<String> {
         let state = ctx.state();
         let topics =
-            each(&self.topics, |it| match (&it.name, state.image.topic_by_id(it.topic_id)) {
+            map_to_vec(&self.topics, |it| match (&it.name, state.image.topic_by_id(it.topic_id)) {
                 (Some(name), _) => name.to_string(),
                 (None, Some(topic)) => format!("{} (id {})", topic.name, it.topic_id),
                 (None, None) => format!("id {}", it.topic_id),
             });
-        [topics, each(&self.topic_names, ToString::to_string)].concat()
+        [topics, map_to_vec(&self.topic_names, ToString::to_string)].concat()
     }
 }
 
@@ -166,10 +168,15 @@ macro_rules! alter_configs {
             }
 
             fn changes(&self) -> Vec<String> {
-                each(if self.validate_only { &[] } else { &self.resources[..] }, |it| {
+                map_to_vec(if self.validate_only { &[] } else { &self.resources[..] }, |it| {
                     let is_logger = it.resource_type == Resource::BROKER_LOGGER;
-                    let settings = each(&it.configs, |$config| {
-                        setting(&$config.name, $operation, $config.value.as_deref(), is_logger)
+                    let settings = map_to_vec(&it.configs, |$config| {
+                        format_config_change(
+                            &$config.name,
+                            $operation,
+                            $config.value.as_deref(),
+                            is_logger,
+                        )
                     });
                     let resource = match Resource::parse(it.resource_type, &it.resource_name) {
                         Ok(resource) => format!("{resource:?}"),
@@ -203,18 +210,25 @@ fn deny_config(
     (!ctx.allows(operation, kind, name)).then(|| denied_code(kind))
 }
 
-/// Shows a value only if its key is known not to hold a secret.
-fn setting(key: &str, operation: ConfigOperation, value: Option<&str>, is_logger: bool) -> String {
+/// Formats a config change for the audit log. Shows the value only if the key is known not to hold
+/// a secret.
+fn format_config_change(
+    key: &str,
+    operation: ConfigOperation,
+    value: Option<&str>,
+    is_logger: bool,
+) -> String {
     let mut public = config::rows::topic::rows()
         .chain(config::rows::group::rows())
         .chain(config::rows::client_metrics::rows())
-        .chain(config::rows::broker::rows().filter(|row| !row.is_read_only()));
+        .chain(config::rows::broker::rows().filter(|definition| !definition.is_read_only()));
     let (operator, value) = match (operation, value) {
         (ConfigOperation::Delete, _) | (_, None) => return format!("{key} removed"),
         (ConfigOperation::Set, Some(value)) => ("=", value),
         (ConfigOperation::Append, Some(value)) => ("+=", value),
         (ConfigOperation::Subtract, Some(value)) => ("-=", value),
     };
-    let is_public = is_logger || public.any(|row| row.key == key && !row.is_sensitive());
+    let is_public =
+        is_logger || public.any(|definition| definition.key == key && !definition.is_sensitive());
     format!("{key}{operator}{}", if is_public { value } else { "[hidden]" })
 }

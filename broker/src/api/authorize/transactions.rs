@@ -1,4 +1,4 @@
-//! Rules of the transaction APIs.
+//! Authorization rules for the transaction APIs.
 
 use wire::ErrorCode;
 use wire::acl::Operation::{Alter, Describe, Read, Write};
@@ -16,7 +16,7 @@ use wire::write_txn_markers::response::{
 
 use super::{
     AuthorizationResult, CLUSTER_DENIED, GROUP_DENIED, Rule, TOPIC_DENIED, TRANSACTION_DENIED,
-    amend, each, remove_denied, require,
+    amend, map_to_vec, remove_denied, require,
 };
 use crate::api::context::RequestContext;
 use crate::api::txn::add_partitions_to_txn::BROKERS_SINCE;
@@ -34,7 +34,7 @@ impl Rule for wire::AddPartitionsToTxnRequest {
         if may_transact && topics.iter().all(|topic| ctx.allows(Write, Topic, &topic.name)) {
             return Ok(None);
         }
-        let results = each(topics, |topic| {
+        let results = map_to_vec(topics, |topic| {
             let partition_error_code =
                 match (may_transact, ctx.would_allow(Write, Topic, &topic.name)) {
                     (false, _) => TRANSACTION_DENIED,
@@ -48,7 +48,7 @@ impl Rule for wire::AddPartitionsToTxnRequest {
             };
             AddPartitionsToTxnTopicResult {
                 name: topic.name.clone(),
-                results_by_partition: each(&topic.partitions, result),
+                results_by_partition: map_to_vec(&topic.partitions, result),
                 ..Default::default()
             }
         });
@@ -86,7 +86,7 @@ impl Rule for wire::TxnOffsetCommitRequest {
                 };
                 (!ctx.allows(Read, Topic, name)).then_some(TOPIC_DENIED)
             })?;
-            let partitions = each(&topic.partitions, |it| TxnOffsetCommitResponsePartition {
+            let partitions = map_to_vec(&topic.partitions, |it| TxnOffsetCommitResponsePartition {
                 partition_index: it.partition_index,
                 error_code,
                 ..Default::default()
@@ -121,11 +121,11 @@ impl Rule for wire::WriteTxnMarkersRequest {
             error_code: CLUSTER_DENIED,
             ..Default::default()
         };
-        let markers = each(&self.markers, |marker| WritableTxnMarkerResult {
+        let markers = map_to_vec(&self.markers, |marker| WritableTxnMarkerResult {
             producer_id: marker.producer_id,
-            topics: each(&marker.topics, |topic| WritableTxnMarkerTopicResult {
+            topics: map_to_vec(&marker.topics, |topic| WritableTxnMarkerTopicResult {
                 name: topic.name.clone(),
-                partitions: each(&topic.partition_indexes, denied),
+                partitions: map_to_vec(&topic.partition_indexes, denied),
                 ..Default::default()
             }),
             ..Default::default()
@@ -133,7 +133,8 @@ impl Rule for wire::WriteTxnMarkersRequest {
         Err(Self::Response { markers, ..Default::default() })
     }
 
-    /// Administrative tools leave the transaction version at 0, and coordinators never do.
+    /// Audits only the markers from admin tools. Those have transaction version 0, which
+    /// coordinators never send.
     fn changes(&self) -> Vec<String> {
         let manual = self.markers.iter().filter(|marker| marker.transaction_version == 0);
         manual.map(|it| format!("end the transaction of producer {}", it.producer_id)).collect()

@@ -11,7 +11,7 @@ use crate::net::Reply;
 
 /// The first version whose clients can parse a feature with minimum level 0 (KAFKA-17011).
 const LEVEL_ZERO_SINCE: i16 = 4;
-/// A connection does not remember a longer software name or version.
+/// The maximum length of the client software name and version stored per connection.
 const SOFTWARE_BYTES_MAX: usize = 255;
 
 pub(crate) async fn handle(
@@ -45,7 +45,8 @@ pub(crate) async fn handle(
         api_keys: public_keys(state.image.subscriptions().next().is_some()),
         supported_features,
         finalized_features,
-        // The state version of the finalized features. Clients keep those with the highest epoch.
+        // The metadata version serves as the epoch. Clients keep the features with the highest
+        // epoch.
         finalized_features_epoch: i64::try_from(state.version).unwrap_or(i64::MAX),
         ..Default::default()
     }

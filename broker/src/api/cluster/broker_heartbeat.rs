@@ -1,5 +1,5 @@
 //! Handles BrokerHeartbeat (API key 63): renews a broker's session. The connection remembers the
-//! broker, because its closing may mean that the process has exited. The logic is in
+//! broker, because a disconnect may mean that the broker's process has exited. The logic is in
 //! `controller/requests.rs`.
 
 use engine::BrokerId;

@@ -1,5 +1,6 @@
-//! Handles CommitTier (API key 10013): a partition leader commits a new manifest pointer. The logic
-//! is in `controller/tiers.rs`.
+//! Handles CommitTier (API key 10013): a partition leader commits a pointer to a new manifest, the
+//! object that lists the partition's segments in remote storage. The logic is in
+//! `controller/tiers.rs`.
 
 use wire::{CommitTierRequest, CommitTierResponse};
 

@@ -89,7 +89,7 @@ fn is_controller_listener(ctx: &RequestContext) -> bool {
         || voter.is_some_and(|voter| listeners.any(|it| it.name == name && it.port == voter.port))
 }
 
-/// The voters, and the one that should get requests for the active controller.
+/// Returns the quorum voters, and the ID to report as the active controller.
 async fn controllers(ctx: &RequestContext) -> (Vec<DescribeClusterBroker>, BrokerId) {
     let voters = ctx.controller().quorum.progress().await.map(|it| it.voters).unwrap_or_default();
     let state = ctx.state();
@@ -111,7 +111,9 @@ async fn controllers(ctx: &RequestContext) -> (Vec<DescribeClusterBroker>, Broke
     (nodes, active)
 }
 
-/// Files written for Kafka often leave the controller listener out of `advertised.listeners`.
+/// Returns a controller's address from its registration, the configured voters or this node's
+/// listeners, in that order. The fallbacks are needed because Kafka configs often omit the
+/// controller listener from `advertised.listeners`.
 fn controller_address(ctx: &RequestContext, state: &State, id: BrokerId) -> Option<(String, u16)> {
     let (config, name) = (&state.settings.broker, &*ctx.context.listener);
     let registered = state.image.broker(id).map_or(&[][..], |it| &it.listeners[..]);

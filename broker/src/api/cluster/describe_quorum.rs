@@ -32,8 +32,8 @@ pub(crate) async fn handle(
         error_message: error_message(&reason),
         ..Default::default()
     };
-    // Confirm leadership with a no-op decision, because an isolated node may still believe that it
-    // leads.
+    // Confirm leadership with a no-op controller event, because an isolated node may still believe
+    // that it leads.
     let no_op = |_: &Controller<'_>| Decision { records: Vec::new(), reply: () };
     if let Err(error) = ctx.controller().control.decide(no_op).await {
         return error_response(&error);
@@ -141,9 +141,9 @@ fn node(state: &State, id: BrokerId) -> Node {
     Node { node_id: id.0, listeners: listeners.collect(), ..Default::default() }
 }
 
-/// Returns the log end offset of a node that is `lag` decisions behind. Quorum recovery makes the
-/// state version jump, so the lag of a node that has not seen the recovery can exceed the log's
-/// length.
+/// Returns the log end offset of a node that is `lag` metadata versions behind. Quorum recovery
+/// makes the metadata version jump, so the lag of a node that has not seen the recovery can exceed
+/// the log's length.
 fn log_end(high_watermark: u64, lag: u64) -> i64 {
     offset(high_watermark.saturating_sub(lag))
 }

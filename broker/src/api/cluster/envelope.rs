@@ -16,7 +16,7 @@ pub(crate) async fn handle(ctx: RequestContext, request: EnvelopeRequest) -> Env
     let identity = match request.request_principal.as_ref().map(Identity::decode) {
         Some(Some(identity)) => identity,
         Some(None) => return forward::error_response(ErrorCode::PrincipalDeserializationFailure),
-        // Brokers from before authorization existed send none.
+        // Older brokers that predate authorization send no principal.
         None => ctx.context.session.identity(),
     };
     let context = ctx.context.on_behalf_of(identity, &request.client_host_address);

@@ -1,7 +1,7 @@
-//! Handles FetchMetadata (API key 10002): returns the decisions after a given version to an
+//! Handles FetchMetadata (API key 10002): returns the metadata records after a given version to an
 //! observer.
 //!
-//! Any node may respond, because its state contains only committed decisions. A node that is behind
+//! Any node may respond, because its state contains only committed records. A node that is behind
 //! the requester waits.
 
 use std::sync::Arc;

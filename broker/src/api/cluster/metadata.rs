@@ -161,8 +161,8 @@ async fn create_missing(
     errors.chain(denied).collect()
 }
 
-/// Returns the code to report for a failed auto-creation. With any other code, librdkafka fails all
-/// records for the topic, even if they only need to wait for an election.
+/// Returns the code to report for a failed auto-creation. For codes other than these two,
+/// librdkafka fails all records for the topic, even if they only need to wait for an election.
 fn creation_error_code(code: ErrorCode) -> ErrorCode {
     if code.is_retriable() {
         ErrorCode::LeaderNotAvailable

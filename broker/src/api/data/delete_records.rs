@@ -135,7 +135,7 @@ fn is_start_replicated(
     let partition = replicas.partition(id).map_err(|error| error.code())?;
     let partition = partition.borrow();
     match partition.is_leader() {
-        true => Ok(partition.isr_starts_at(start)),
+        true => Ok(partition.isr_log_start_reached(start)),
         false => Err(ErrorCode::NotLeaderOrFollower),
     }
 }

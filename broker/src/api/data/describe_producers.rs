@@ -53,7 +53,8 @@ fn producers(
     let partition = replicas.partition(id).map_err(|missing| missing.code())?;
     let partition = partition.borrow();
     let states = partition.producers().iter().filter_map(|(producer_id, producer)| {
-        // A marker with a new epoch leaves no batch.
+        // A transaction marker that bumps the epoch clears the producer's batches, so fall back to
+        // the time at which the producer was last seen.
         let marker_ms = (producer.coordinator_epoch >= 0).then_some(producer.last_seen_ms);
         Some(ProducerState {
             producer_id,

@@ -1,16 +1,17 @@
 //! Handles Fetch (API key 1): reads the partitions of a session, and waits and reads again if there
-//! is too little data. The partition decides what is readable, and [`engine::fetch_session`] decides
-//! which partitions the response includes.
+//! is too little data. The partition decides what is readable, and [`engine::fetch_session`]
+//! decides which partitions the response includes.
 //!
-//! The handler begins the session and then reads in rounds. A round ends the request if it yields
-//! enough bytes or an error, or if the wait time has elapsed. Otherwise the handler watches all
-//! requested partitions, and reads again when one wakes it.
+//! The handler updates the fetch session and then reads in a loop. It responds once a read yields
+//! enough bytes or an error, or the wait time has elapsed. Otherwise it waits for a change in any
+//! requested partition, and reads again.
 //!
-//! A Fetch does not block on records that exist only in the bucket. A cache miss starts a
-//! background load, which wakes the Fetch as an append would, or serves the next one.
+//! A Fetch does not block on records that exist only in remote storage. A cache miss starts a
+//! background download, which wakes the Fetch as an append would, or serves the next Fetch.
 //!
 //! A follower's session may hold thousands of partitions and is polled continuously. Partitions
-//! without changes are marked quiet, and are skipped until they become dirty ([`DirtyPartitions`]).
+//! without changes are marked quiet, which means that they are skipped until a change marks them
+//! dirty ([`DirtyPartitions`]).
 
 use std::borrow::Cow;
 use std::sync::Arc;
@@ -110,7 +111,8 @@ async fn fetch(
     ranges: &mut Vec<FileRange>,
 ) -> (FetchResponse, Option<Reservation>) {
     let clock = Arc::clone(&ctx.node().world.clock);
-    // Followers read uncommitted records, which a truncation can change while the socket refers to them.
+    // Never use zero-copy for followers. They read uncommitted records, which a truncation could
+    // change before the socket has sent them.
     let zero_copy_min = usize::try_from(ctx.state().settings.broker.zero_copy_min_bytes)
         .ok()
         .filter(|_| ctx.context.sends_files.get() && !params.reader.is_replica());
@@ -134,8 +136,8 @@ async fn fetch(
         // If a size limit truncated the result, waiting would not return more.
         let is_enough =
             bytes >= params.min_bytes || (bytes > 0 && results.iter().any(LogReadResult::has_more));
-        // Such a request closes a session, and the Java consumer waits for the response before it
-        // closes.
+        // An empty full fetch closes a session, and the Java consumer waits for the response before
+        // it closes.
         let is_empty_request = plan.partitions.is_empty() && !plan.is_incremental();
         if is_enough || is_final || is_empty_request || clock.tick() >= deadline {
             if let Some(reservation) = &mut reservation {
@@ -186,8 +188,9 @@ async fn fetch(
     }
 }
 
-/// Adds the results of the previous round that still hold to `results`, and returns the partitions that are left to read.
-/// A woken consumer thus visits only the shards that have records for it.
+/// Adds the results of the previous read that are still valid to `results`, and returns the
+/// partitions that are left to read. A woken consumer thus visits only the shards that have records
+/// for it.
 fn reuse_results<'a>(
     reads: &'a [PartitionRead],
     unchanged: Vec<LogReadResult>,
@@ -197,7 +200,7 @@ fn reuse_results<'a>(
     if unchanged.is_empty() || !results.is_empty() {
         return Cow::Borrowed(reads);
     }
-    // Without errors, every slot of the plan is in `reads`.
+    // Without errors, `reads` has an entry for every partition of the plan.
     let mut is_reused = vec![false; reads.len()];
     for it in &unchanged {
         is_reused[it.plan_index] = true;
@@ -355,7 +358,7 @@ fn mark_quiet<'a>(
     let mut sessions = shard.sessions.borrow_mut();
     let mut dirty_by_session = shard.dirty_partitions.borrow_mut();
     if !dirty_by_session.contains_key(&session_id) {
-        // Adding a session is the occasion to drop the entries of closed ones.
+        // When adding a session, also drop the entries of closed sessions.
         dirty_by_session.retain(|id, _| sessions.contains(*id));
         dirty_by_session.insert(session_id, Arc::clone(dirty));
     }

@@ -23,7 +23,7 @@ pub(super) struct FetchParams {
     pub(super) min_bytes: usize,
     pub(super) max_bytes: usize,
     pub(super) reader: Reader,
-    /// Whether the client claims to be a follower and may not act as one.
+    /// Whether the client claims to be a follower but is not authorized as a broker.
     pub(super) is_denied: bool,
 }
 

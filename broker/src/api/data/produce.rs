@@ -24,7 +24,7 @@ use wire::visit::produce::Produce;
 use wire::{ErrorCode, ProduceResponse, Str, Uuid};
 
 use super::super::context::RequestContext;
-use super::super::txn::compatible;
+use super::super::txn::error_code_for_version;
 use super::super::{Body, error_message, error_number, reject};
 use super::leader_hint::LeaderHints;
 use crate::admission::ProducedBatch;
@@ -41,7 +41,8 @@ const HINTS_SINCE: i16 = 10;
 const IMPLICIT_ADD_SINCE: i16 = 12;
 /// The first version that may carry zstd (KIP-110).
 const ZSTD_SINCE: i16 = 7;
-/// A request's timeout is for replication. A leader that is the only in-sync replica gets at least this long for its own disk.
+/// The minimum timeout when the leader is the only in-sync replica. The request's own timeout is
+/// meant for replication, and may be too short for the local disk.
 const LOCAL_WRITE_TIMEOUT: Duration = Duration::from_secs(30);
 /// The maximum number of early rejections that one connection tracks.
 const EARLY_REJECTIONS_MAX: usize = 1000;
@@ -58,8 +59,9 @@ const EARLY_REJECTIONS_MAX: usize = 1000;
 pub(crate) struct EarlyRejections(BTreeMap<(i64, i16, Str, Uuid, i32), i32>);
 
 impl EarlyRejections {
-    /// Records a batch with its destination or its error. The partition is identified as in the request.
-    /// Returns the header of an earlier, rejected batch that this one would overtake.
+    /// Remembers the batch if `target` says that its topic or partition is unknown. The partition
+    /// is identified as in the request. Returns the header of an earlier, rejected batch that this
+    /// one would overtake.
     fn track(
         &mut self,
         header: &Header,
@@ -158,7 +160,7 @@ struct PartitionBatch {
     id: Uuid,
     index: i32,
     records: Option<Range<usize>>,
-    /// Set for a transactional batch.
+    /// The transactional producer, if the batch is transactional.
     writer: Option<Writer>,
     /// An earlier batch that this one must not overtake.
     missed: Option<Header>,
@@ -276,7 +278,7 @@ async fn respond(
             }
         }
         if partition.error_code != 0 {
-            partition.error_code = compatible(&ctx, partition.error_code);
+            partition.error_code = error_code_for_version(&ctx, partition.error_code);
             failure = ErrorCode::from_number(partition.error_code);
         }
         if ctx.version >= HINTS_SINCE

@@ -1,6 +1,6 @@
 //! Handles TendTier (API key 10014): runs remote storage maintenance on demand, namely verification
-//! and the cleanup of orphans and deleted topics. Also reports this broker's latest bucket and disk
-//! cache errors.
+//! and the cleanup of orphans and deleted topics. Also reports this broker's latest object storage
+//! and disk cache errors.
 
 use std::rc::Rc;
 
@@ -118,7 +118,8 @@ fn cleanup_response(count: usize) -> TendTierResponse {
     TendTierResponse { removed, ..Default::default() }
 }
 
-/// Returns the manifest pointer of a partition that this broker leads.
+/// Returns the pointer to the manifest (the list of remote segments) of a partition that this
+/// broker leads.
 async fn manifest_pointer(
     ctx: &RequestContext,
     id: PartitionId,

@@ -1,4 +1,4 @@
-//! Helpers shared by the handlers of consumer and streams groups.
+//! Helpers shared by the handlers of consumer groups (KIP-848) and streams groups (KIP-1071).
 
 use std::collections::BTreeSet;
 

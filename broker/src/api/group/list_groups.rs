@@ -18,7 +18,7 @@ pub(crate) async fn handle(ctx: RequestContext, request: ListGroupsRequest) -> L
     for index in 0..ctx.shard().router.len() {
         let list = |shard: &Rc<Shard>| {
             let listings = shard.groups.read_all(Groups::list);
-            listings.map(|listings| (listings, shard.groups.has_unreadable()))
+            listings.map(|listings| (listings, shard.groups.has_unreadable_partition()))
         };
         let listings = if index == ctx.replicas().index {
             Some(list(ctx.shard()))

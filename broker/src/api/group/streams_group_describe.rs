@@ -11,7 +11,8 @@ pub(crate) async fn handle(
     ctx: RequestContext,
     request: StreamsGroupDescribeRequest,
 ) -> StreamsGroupDescribeResponse {
-    // 1 is NOT_STORED, as from a Kafka broker without a description plugin (KIP-1331).
+    // If a description was requested, report status 1 (NOT_STORED), as a Kafka broker without a
+    // description plugin does (KIP-1331).
     let topology_description_status = request.include_topology_description.into();
     let results = describe_each(
         &ctx,

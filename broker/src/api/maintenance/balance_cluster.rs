@@ -1,5 +1,6 @@
-//! Handles BalanceCluster (API key 10011): returns the balancer's plan, and starts or stops
-//! balancing. `controller/balance.rs` executes the plan.
+//! Handles BalanceCluster (API key 10011): returns the planned replica moves and leader changes
+//! that would balance the cluster, and starts or stops balancing. `controller/balance.rs` executes
+//! the plan.
 
 use std::sync::Arc;
 
@@ -51,10 +52,10 @@ pub(crate) async fn handle(
     }
     let sizes = partition_sizes(ctx.controller(), &ctx.replicas().router).await;
     let state = ctx.node().state();
-    let snapshot = Arc::clone(&state);
+    let planning_state = Arc::clone(&state);
     // Planning for thousands of partitions would block the shard for too long.
     let plan = move || {
-        let State { image, settings, .. } = &*snapshot;
+        let State { image, settings, .. } = &*planning_state;
         let controller = Controller { image, settings };
         (controller.plan_balance(&sizes, MOVES_MAX), controller.balance_blocker())
     };

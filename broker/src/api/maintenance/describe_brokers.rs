@@ -17,7 +17,7 @@ use crate::errors::KafkaCode;
 
 const STORAGE_LIMIT: &str = "klamm.storage.limit.bytes";
 
-/// The controller's view of one broker.
+/// The controller's information about one broker.
 struct BrokerStatus {
     id: BrokerId,
     broker: Arc<Broker>,

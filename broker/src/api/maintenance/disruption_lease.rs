@@ -1,5 +1,5 @@
-//! Handles DisruptionLease (API key 10004): manages the permission to stop one broker. Brokers also
-//! request it during controlled shutdown. The logic is in `controller/leases.rs`.
+//! Handles DisruptionLease (API key 10004): manages the cluster-wide lock for stopping a broker.
+//! Brokers also request it during controlled shutdown. The logic is in `controller/leases.rs`.
 
 use wire::{DisruptionLeaseRequest, DisruptionLeaseResponse};
 

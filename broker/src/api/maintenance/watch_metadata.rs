@@ -1,8 +1,8 @@
 //! Handles WatchMetadata (API key 10010): waits for metadata changes after a given version, and
 //! lists the changed resources so that the client can refresh only those.
 //!
-//! Any broker may respond, because its state contains only committed decisions and versions are the
-//! same on all brokers.
+//! Any broker may respond, because its state contains only committed metadata records, and versions
+//! are the same on all brokers.
 
 use std::collections::BTreeSet;
 

@@ -1,5 +1,6 @@
-//! Handles ResetGroupOffsets (private API key 10000): resets committed offsets atomically and once
-//! per token, even while the group has members. [`engine::group`] implements it.
+//! Handles ResetGroupOffsets (private API key 10000): resets committed offsets atomically, even
+//! while the group has members. The request's token makes it idempotent: the group keeps a journal
+//! of completed resets. [`engine::group`] implements it.
 
 use std::sync::Arc;
 

@@ -1,4 +1,5 @@
-//! Handles FetchSchemas (API key 10016): another broker follows the registry's log.
+//! Handles FetchSchemas (API key 10016): returns batches of the schema registry's log to another
+//! broker.
 
 use wire::{ErrorCode, FetchSchemasRequest, FetchSchemasResponse};
 

@@ -28,7 +28,9 @@ pub(crate) async fn handle(
     response(&request, decide(&ctx, changes.len(), |it| it.alter_credentials(changes)).await)
 }
 
-/// Refuses a credential that no login would use. A dedicated controller does not know the listeners of the brokers.
+/// Rejects a credential that would never be used, because a static user (from `sasl.jaas.config`)
+/// has the same name. A controller-only node skips the check, because it does not know the brokers'
+/// listeners.
 fn check_not_static(ctx: &RequestContext, user: &str) -> Result<(), SecurityError> {
     let security = &ctx.node().security;
     if ctx.state().settings.broker.is_controller_only()
@@ -63,7 +65,7 @@ fn credential(upsertion: &ScramCredentialUpsertion) -> Result<Credential, Securi
     Ok(Credential { salt, iterations: *iterations, stored_key, server_key })
 }
 
-/// One result per user. `outcomes` has the deletions first.
+/// Builds a response with one result per user. `outcomes` lists the deletions, then the upsertions.
 pub(in crate::api) fn response(
     request: &AlterUserScramCredentialsRequest,
     outcomes: Vec<Outcome<()>>,

@@ -25,7 +25,8 @@ fn failure<T>(code: ErrorCode, message: &impl std::fmt::Display) -> Outcome<T> {
     Err((code.number(), error_message(message)))
 }
 
-/// Clients of a super listener may prepare ACLs before the authorizer is enabled.
+/// Fails if no authorizer is configured. Clients of `klamm.super.listeners` are exempt, so that
+/// they can create ACLs before the authorizer is enabled.
 fn require_authorizer(ctx: &RequestContext) -> Outcome<()> {
     if ctx.node().security.config.has_authorizer()
         || ctx.context.session.privilege() == Privilege::SuperListener
@@ -35,7 +36,8 @@ fn require_authorizer(ctx: &RequestContext) -> Outcome<()> {
     failure(ErrorCode::SecurityDisabled, &"no authorizer is configured on the broker")
 }
 
-/// Commits a decision about `count` items.
+/// Runs `decide` on the controller and commits its records. Returns a result for each of the
+/// request's `count` items.
 async fn decide<T: Clone + Send + 'static>(
     ctx: &RequestContext,
     count: usize,

@@ -10,7 +10,8 @@ pub(crate) async fn handle(
 ) -> SaslHandshakeResponse {
     let session = &ctx.context.session;
     let result = match ctx.version {
-        // The bare messages that follow version 0 are only read before the first login.
+        // Version 0 is followed by raw SASL tokens, which the broker reads only before the first
+        // login. So version 0 cannot re-authenticate.
         0 if session.is_logged_in() => Err(ErrorCode::IllegalSaslState),
         _ => session.handshake(&ctx.node().security, &request.mechanism),
     };

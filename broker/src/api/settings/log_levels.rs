@@ -1,14 +1,15 @@
-//! The log levels of this process, which IncrementalAlterConfigs changes until the next restart (KIP-412).
+//! The log levels of this process, which IncrementalAlterConfigs changes until the next restart
+//! (KIP-412).
 
 use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 const ROOT: &str = "root";
-/// Keeps its level from startup, so that no request can hide later ones from the audit log.
+/// The audit logger. It keeps its startup level, so that no request can turn off auditing.
 const AUDIT: &str = "audit";
 const CRATES: [&str; 8] =
     ["auth", "broker", "bucket", "client", "klamm", "openraft", "storage", "world"];
-/// The modules of this crate that log, or may.
+/// The modules of this crate that have a logger.
 const MODULES: [&str; 23] = [
     "api",
     "controller",
@@ -34,7 +35,7 @@ const MODULES: [&str; 23] = [
     "tier",
     "trace",
 ];
-/// Kafka's levels. Nothing is logged as `FATAL`, so it equals `TIERING_OFF`.
+/// Kafka's levels. Nothing is logged as `FATAL`, so it equals `OFF`.
 const LEVELS: [&str; 7] = ["OFF", "FATAL", "ERROR", "WARN", "INFO", "DEBUG", "TRACE"];
 
 type Levels = BTreeMap<String, &'static str>;
@@ -49,7 +50,7 @@ pub struct LogLevels {
 }
 
 impl LogLevels {
-    /// Starts from `filter`. After each change, `apply` gets the new filter.
+    /// Takes the initial levels from `filter`. After each change, `apply` gets the new filter.
     pub fn new(filter: String, apply: impl Fn(&str) + Send + Sync + 'static) -> Self {
         let directives = filter
             .split(',')
@@ -75,7 +76,8 @@ impl LogLevels {
         self.effective(&self.overrides())
     }
 
-    /// Sets levels, or restores those from startup for `None`. Changes all or none.
+    /// Sets the levels of loggers. `None` restores a logger's startup level. Applies all changes or
+    /// none.
     pub(crate) fn change(
         &self,
         changes: &[(&str, Option<&str>)],
@@ -112,7 +114,8 @@ impl LogLevels {
         Ok(())
     }
 
-    /// Names every logger, because a directive also matches longer names: `broker::controller_client`, for one.
+    /// Builds the log filter. It lists every logger, because directives match by prefix:
+    /// `broker::controller` would also match `broker::controller_client`.
     fn filter_with(&self, overrides: &Levels) -> String {
         let mut filter = self.filter.clone();
         for (logger, level) in

@@ -1,6 +1,7 @@
-//! Serves the broker logger resource. It belongs to one node, so requests for it are not forwarded to the controller.
+//! Serves the broker logger resource. It belongs to one node, so requests for it are not forwarded
+//! to the controller.
 //!
-//! Names have dots in place of `::`, because `kafka-configs` refuses a colon in a key.
+//! Logger names have dots in place of `::`, because `kafka-configs` refuses a colon in a key.
 
 use bytes::Bytes;
 use config::Kind;
@@ -18,7 +19,7 @@ use crate::api::context::RequestContext;
 const DYNAMIC_BROKER_LOGGER: i8 = 6;
 
 /// Whether a request only changes loggers.
-pub(in crate::api) fn is_local(ctx: &RequestContext, body: &Body) -> bool {
+pub(in crate::api) fn is_logger_request(ctx: &RequestContext, body: &Body) -> bool {
     ctx.key == ApiKey::IncrementalAlterConfigs && {
         let mut reader = Reader::new(Bytes::copy_from_slice(&body.frame[body.body_start..]));
         IncrementalAlterConfigsRequest::decode(&mut reader, ctx.version)

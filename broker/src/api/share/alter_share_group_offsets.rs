@@ -11,7 +11,7 @@ use wire::alter_share_group_offsets::response::{
 };
 use wire::{AlterShareGroupOffsetsRequest, AlterShareGroupOffsetsResponse, ErrorCode, Uuid};
 
-use super::split;
+use super::into_response_fields;
 use crate::api::context::RequestContext;
 
 pub(crate) async fn handle(
@@ -24,15 +24,16 @@ pub(crate) async fn handle(
         let topic = state.image.topic(&requested.topic_name).filter(|_| is_allowed);
         let topic_id = topic.map_or(Uuid::ZERO, |it| it.id);
         let partitions = requested.partitions.iter().map(|it| {
-            let (_, error_code, error_message) =
-                split(match topic.and_then(|topic| topic.partition(it.partition_index)) {
+            let (_, error_code, error_message) = into_response_fields(
+                match topic.and_then(|topic| topic.partition(it.partition_index)) {
                     None if is_allowed => Err(ErrorCode::UnknownTopicOrPartition.into()),
                     None => Err(ErrorCode::TopicAuthorizationFailed.into()),
                     Some(_) if it.start_offset < 0 => {
                         Err(ShareError::invalid("the start offset must not be negative"))
                     }
                     Some(_) => Ok(offsets.insert((topic_id, it.partition_index), it.start_offset)),
-                });
+                },
+            );
             PartitionResponse {
                 partition_index: it.partition_index,
                 error_code,
@@ -49,6 +50,7 @@ pub(crate) async fn handle(
     }
     let result =
         ctx.groups().share_step(&request.group_id, move |step| step.alter_offsets(&offsets));
-    let (responses, error_code, error_message) = split(result.await.map(|()| responses));
+    let (responses, error_code, error_message) =
+        into_response_fields(result.await.map(|()| responses));
     AlterShareGroupOffsetsResponse { error_code, error_message, responses, ..Default::default() }
 }

@@ -5,14 +5,14 @@ use wire::acl::{Operation, ResourceType};
 use wire::delete_share_group_offsets::response::DeleteShareGroupOffsetsResponseTopic as TopicResponse;
 use wire::{DeleteShareGroupOffsetsRequest, DeleteShareGroupOffsetsResponse, ErrorCode};
 
-use super::split;
+use super::into_response_fields;
 use crate::api::context::RequestContext;
 
 pub(crate) async fn handle(
     ctx: RequestContext,
     request: DeleteShareGroupOffsetsRequest,
 ) -> DeleteShareGroupOffsetsResponse {
-    let (responses, error_code, error_message) = split(delete(&ctx, request).await);
+    let (responses, error_code, error_message) = into_response_fields(delete(&ctx, request).await);
     DeleteShareGroupOffsetsResponse { error_code, error_message, responses, ..Default::default() }
 }
 
@@ -30,7 +30,7 @@ async fn delete(
     let deleted =
         ctx.groups().share_step(&request.group_id, move |step| step.delete_offsets(&ids)).await?;
     let topics = request.topics.into_iter().zip(resolved).map(|(topic, id)| {
-        let (topic_id, error_code, error_message) = split(match id {
+        let (topic_id, error_code, error_message) = into_response_fields(match id {
             Ok(id) if deleted.contains(&id) => Ok(id),
             Ok(_) => Err(ShareError::new(
                 ErrorCode::UnknownTopicOrPartition,

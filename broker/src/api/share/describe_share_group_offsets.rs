@@ -22,7 +22,7 @@ use wire::{
     ListOffsetsRequest, Str, Uuid,
 };
 
-use super::split;
+use super::into_response_fields;
 use crate::api::context::RequestContext;
 use crate::errors::KafkaCode;
 use crate::ids::PartitionId;
@@ -33,19 +33,21 @@ pub(crate) async fn handle(
 ) -> DescribeShareGroupOffsetsResponse {
     let (mut groups, mut seen) = (Vec::new(), BTreeSet::new());
     for group in request.groups.into_iter().filter(|it| seen.insert(it.group_id.clone())) {
-        let ((topics, pending), error_code, error_message) = split(describe(&ctx, &group).await);
+        let ((topics, pending), error_code, error_message) =
+            into_response_fields(describe(&ctx, &group).await);
         groups.push(GroupResponse {
             group_id: group.group_id,
             topics,
             error_code,
             error_message,
-            unknown: tagged(pending),
+            unknown: dead_letter_tagged_fields(pending),
         });
     }
     DescribeShareGroupOffsetsResponse { groups, ..Default::default() }
 }
 
-fn tagged(pending_dead_letters: u64) -> wire::TaggedFields {
+/// Encodes the number of pending dead letters as a tagged field, which is omitted for 0.
+fn dead_letter_tagged_fields(pending_dead_letters: u64) -> wire::TaggedFields {
     let mut fields = wire::TaggedFields::default();
     if pending_dead_letters > 0 {
         fields.push(PENDING_DEAD_LETTERS_TAG, pending_dead_letters.to_be_bytes().to_vec().into());
@@ -53,7 +55,8 @@ fn tagged(pending_dead_letters: u64) -> wire::TaggedFields {
     fields
 }
 
-/// Also returns the group's pending dead letters, including those of topics that the client may not see.
+/// Returns a group's offsets by topic, and the number of records waiting for its dead-letter topic.
+/// That number includes topics that the client may not describe.
 async fn describe(
     ctx: &RequestContext,
     request: &GroupRequest,
@@ -94,7 +97,7 @@ async fn describe(
             let lag = position
                 .and_then(|it| Some((ends.get(&id_of(it))? - it.offset - it.completed).max(0)));
             PartitionResponse {
-                unknown: tagged(position.map_or(0, |it| pending[&id_of(it)])),
+                unknown: dead_letter_tagged_fields(position.map_or(0, |it| pending[&id_of(it)])),
                 partition_index: index,
                 start_offset: position.map_or(-1, |it| it.offset),
                 leader_epoch: topic

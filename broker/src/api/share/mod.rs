@@ -17,7 +17,7 @@ use wire::Str;
 pub(super) use self::session::SessionOwner;
 
 /// Splits a result into its value or a default, and the error code and message of a response.
-fn split<T: Default>(result: Result<T, ShareError>) -> (T, i16, Option<Str>) {
+fn into_response_fields<T: Default>(result: Result<T, ShareError>) -> (T, i16, Option<Str>) {
     match result {
         Ok(value) => (value, 0, None),
         Err(error) => (T::default(), error.code.number(), Some(Str::from(error.message))),

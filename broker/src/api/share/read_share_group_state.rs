@@ -1,11 +1,11 @@
-//! Handles ReadShareGroupState (API key 84): a partition leader claims a snapshot. The state epoch
-//! is its version.
+//! Handles ReadShareGroupState (API key 84): a partition leader loads the state snapshot of a share
+//! partition, which fences earlier leaders. The state epoch is used as the snapshot's version.
 
 use engine::LeaderEpoch;
 use wire::read_share_group_state::response::{PartitionResult, ReadStateResult, StateBatch};
 use wire::{ErrorCode, ReadShareGroupStateRequest, ReadShareGroupStateResponse};
 
-use super::split;
+use super::into_response_fields;
 use crate::api::context::RequestContext;
 
 pub(crate) async fn handle(
@@ -17,14 +17,15 @@ pub(crate) async fn handle(
         let mut result = ReadStateResult { topic_id: topic.topic_id, ..Default::default() };
         for it in topic.partitions {
             let (key, epoch) = ((topic.topic_id, it.partition), LeaderEpoch(it.leader_epoch));
-            let ((state_epoch, snapshot), error_code, error_message) = split(match is_broker {
-                true => {
-                    ctx.groups()
-                        .share_step(&request.group_id, move |step| step.claim(key, epoch))
-                        .await
-                }
-                false => Err(ErrorCode::ClusterAuthorizationFailed.into()),
-            });
+            let ((state_epoch, snapshot), error_code, error_message) =
+                into_response_fields(match is_broker {
+                    true => {
+                        ctx.groups()
+                            .share_step(&request.group_id, move |step| step.claim(key, epoch))
+                            .await
+                    }
+                    false => Err(ErrorCode::ClusterAuthorizationFailed.into()),
+                });
             let batches = snapshot.rows().map(
                 |(first_offset, last_offset, delivery_state, delivery_count)| StateBatch {
                     first_offset,

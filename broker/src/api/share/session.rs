@@ -21,7 +21,7 @@ use crate::share::Stored;
 /// A result for each partition of a request.
 pub(super) type ByPartition<T> = BTreeMap<PartitionKey, Result<T, ShareError>>;
 
-/// Closes a connection's sessions and releases their locks when it is dropped.
+/// Closes a connection's sessions and releases their acquisition locks on drop.
 pub(in crate::api) struct SessionOwner {
     pub(super) connection: u64,
     apis: Arc<Apis>,
@@ -55,7 +55,8 @@ fn release(shards: &Router<Shard>, session: &SessionKey, closed_at: Option<std::
     for index in 0..shards.len() {
         let session = session.clone();
         shards.shard(index).send(Box::new(move |shard| {
-            // A shutdown closes all connections, which must not use up delivery attempts.
+            // Skip the release during a broker shutdown, so that closing all connections does not
+            // use up delivery attempts.
             if !*shard.replicas.node.lifecycle.stopping().borrow() {
                 shard.share.release(&session, closed_at);
             }
@@ -63,8 +64,8 @@ fn release(shards: &Router<Shard>, session: &SessionKey, closed_at: Option<std::
     }
 }
 
-/// Validates and authorizes the ids of a request.
-pub(super) fn identify(
+/// Validates a request's group and member IDs, and requires Read on the group.
+pub(super) fn validate_and_authorize(
     ctx: &RequestContext,
     group: Option<&Str>,
     member: Option<&Str>,
@@ -83,7 +84,8 @@ pub(super) fn lock_timeout_ms(ctx: &RequestContext, session: &SessionKey) -> i32
     ctx.state().group_settings(&session.group).share_record_lock_duration_ms
 }
 
-/// Runs before every use of a partition, so ACL changes apply to open sessions.
+/// Checks that the partition exists and that the client may read it. Runs before every use of a
+/// partition, so ACL changes apply to open sessions.
 pub(super) fn resolve(
     ctx: &RequestContext,
     (topic, index): PartitionKey,
@@ -126,8 +128,12 @@ pub(super) async fn acknowledge(
     applied
 }
 
-/// Waits until acknowledgements are stored. After a timeout or a change of leader they may still take effect.
-pub(super) async fn confirm(ctx: &RequestContext, applied: ByPartition<Stored>) -> ByPartition<()> {
+/// Waits until acknowledgements are stored. After a timeout or a change of leader they may still
+/// take effect.
+pub(super) async fn wait_until_stored(
+    ctx: &RequestContext,
+    applied: ByPartition<Stored>,
+) -> ByPartition<()> {
     let mut confirmed = ByPartition::new();
     for (key, stored) in applied {
         let result = match stored {

@@ -6,7 +6,7 @@ use wire::share_acknowledge::response::{
 };
 use wire::{ShareAcknowledgeRequest, ShareAcknowledgeResponse};
 
-use super::{session, split};
+use super::{into_response_fields, session};
 use crate::api::context::RequestContext;
 use crate::api::data::leader_hint::LeaderHints;
 
@@ -14,7 +14,8 @@ pub(crate) async fn handle(
     ctx: RequestContext,
     request: ShareAcknowledgeRequest,
 ) -> ShareAcknowledgeResponse {
-    let (response, error_code, error_message) = split(acknowledge(&ctx, &request).await);
+    let (response, error_code, error_message) =
+        into_response_fields(acknowledge(&ctx, &request).await);
     ShareAcknowledgeResponse { error_code, error_message, ..response }
 }
 
@@ -22,7 +23,11 @@ async fn acknowledge(
     ctx: &RequestContext,
     request: &ShareAcknowledgeRequest,
 ) -> Result<ShareAcknowledgeResponse, ShareError> {
-    let key = session::identify(ctx, request.group_id.as_ref(), request.member_id.as_ref())?;
+    let key = session::validate_and_authorize(
+        ctx,
+        request.group_id.as_ref(),
+        request.member_id.as_ref(),
+    )?;
     ctx.context.apis.share_sessions().advance(&key, request.share_session_epoch)?;
     let acks = request.topics.iter().flat_map(|topic| {
         topic.partitions.iter().map(|partition| {
@@ -40,15 +45,16 @@ async fn acknowledge(
     if request.share_session_epoch == CLOSE_EPOCH {
         session::close(ctx, &key);
     }
-    let results = session::confirm(ctx, applied).await;
+    let results = session::wait_until_stored(ctx, applied).await;
 
     let (mut response, mut leaders) = (ShareAcknowledgeResponse::default(), LeaderHints::default());
     for topic in &request.topics {
         let topic_id = topic.topic_id;
         let partitions = topic.partitions.iter().map(|it| {
             let partition_index = it.partition_index;
-            let ((), error_code, error_message) =
-                split(results.get(&(topic_id, partition_index)).cloned().unwrap_or(Ok(())));
+            let ((), error_code, error_message) = into_response_fields(
+                results.get(&(topic_id, partition_index)).cloned().unwrap_or(Ok(())),
+            );
             let hint = leaders.hint(ctx, ("", topic_id, partition_index), error_code);
             let (leader_id, leader_epoch) = hint.map_or((-1, -1), |it| (it.leader, it.epoch));
             let current_leader = LeaderIdAndEpoch { leader_id, leader_epoch, ..Default::default() };

@@ -1,6 +1,6 @@
 //! Handles ShareFetch (API key 78): applies acknowledgements, acquires records, and responds once
 //! the acknowledgements are stored. Like Fetch, it authorizes each partition itself and charges its
-//! response to the fetch budget.
+//! response to the fetch memory budget.
 
 use std::collections::BTreeSet;
 use std::rc::Rc;
@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use engine::security::QuotaKind;
 use engine::share::{
-    Acknowledgements, Acquired, CLOSE_EPOCH, Demand, OPEN_EPOCH, PartitionKey, SessionKey,
+    Acknowledgements, AcquireLimits, Acquired, CLOSE_EPOCH, OPEN_EPOCH, PartitionKey, SessionKey,
     ShareError,
 };
 use tokio::sync::oneshot;
@@ -20,8 +20,8 @@ use wire::share_fetch::response::{
 use wire::{ErrorCode, Message, Reader, ShareFetchRequest, ShareFetchResponse};
 use world::tasks::{PeriodicYield, spawn_local};
 
+use super::into_response_fields;
 use super::session::{self, ByPartition, SessionOwner};
-use super::split;
 use crate::api::Body;
 use crate::api::context::RequestContext;
 use crate::api::data::leader_hint::LeaderHints;
@@ -45,9 +45,9 @@ pub(crate) async fn handle(ctx: RequestContext, body: Body) -> Reply {
     };
     let mut fetch =
         Fetch { ctx: &ctx, request: &request, waited: Duration::ZERO, reservation: None };
-    let (response, error_code, error_message) = split(fetch.run().await);
+    let (response, error_code, error_message) = into_response_fields(fetch.run().await);
     if error_code == ErrorCode::ShareSessionLimitReached.number() {
-        // Clients retry without a backoff.
+        // Delay the response, because clients retry this error without a backoff.
         fetch.wait(&FetchWait::new(1)).await;
     }
     let throttle_time_ms = ctx.throttle_time_ms();
@@ -61,6 +61,7 @@ pub(crate) async fn handle(ctx: RequestContext, body: Body) -> Reply {
     reply
 }
 
+/// A ShareFetch request in progress.
 struct Fetch<'a> {
     ctx: &'a RequestContext,
     request: &'a ShareFetchRequest,
@@ -72,7 +73,11 @@ struct Fetch<'a> {
 impl Fetch<'_> {
     async fn run(&mut self) -> Result<ShareFetchResponse, ShareError> {
         let (ctx, request) = (self.ctx, self.request);
-        let key = session::identify(ctx, request.group_id.as_ref(), request.member_id.as_ref())?;
+        let key = session::validate_and_authorize(
+            ctx,
+            request.group_id.as_ref(),
+            request.member_id.as_ref(),
+        )?;
         let partitions = self.update_session(&key)?;
         let acks = self.requested().map(|(key, partition)| {
             let batches = partition
@@ -89,7 +94,7 @@ impl Fetch<'_> {
             true => ByPartition::new(),
             false => self.poll(&key, partitions).await,
         };
-        let response = self.response(acquired, session::confirm(ctx, applied).await);
+        let response = self.response(acquired, session::wait_until_stored(ctx, applied).await);
         Ok(ShareFetchResponse {
             acquisition_lock_timeout_ms: session::lock_timeout_ms(ctx, &key),
             ..response
@@ -103,6 +108,8 @@ impl Fetch<'_> {
         })
     }
 
+    /// Opens or advances the share session. Returns its partitions, each with whether it was just
+    /// added.
     fn update_session(&self, key: &SessionKey) -> Result<Vec<(PartitionKey, bool)>, ShareError> {
         let (ctx, request) = (self.ctx, self.request);
         if !(0..=RECORD_LIMIT).contains(&request.share_acquire_mode) {
@@ -139,7 +146,8 @@ impl Fetch<'_> {
         let clock = &self.ctx.node().world.clock;
         let (since, _waiting) =
             (clock.tick(), self.ctx.replicas().counters().waiting_fetches.enter());
-        // A pass that only skipped aborted records is ready at once, and must not occupy the shard.
+        // Yield first. After a read that only skipped aborted records, `wait` is already ready, and
+        // the fetch loop would otherwise monopolize the shard.
         PeriodicYield::every(1).step().await;
         tokio::select! {
             biased;
@@ -161,22 +169,26 @@ impl Fetch<'_> {
             request.max_bytes.clamp(0, ctx.state().settings.broker.fetch_max_bytes) as usize;
         let is_open = || ctx.context.apis.share_sessions().is_open(key);
         loop {
-            // Records that no worker receives would still use up an attempt.
+            // Acquire nothing if the consumer is gone, because that would still use up a delivery
+            // attempt.
             if ctx.context.next_request.is_closed() || !is_open() {
                 return ByPartition::new();
             }
-            let is_last = ctx.now().tick >= self.deadline() || request.max_records <= 0;
+            let is_final_read = ctx.now().tick >= self.deadline() || request.max_records <= 0;
             let (mut reservation, wait) =
                 (ctx.context.apis.fetch_memory.reserve(max_bytes), FetchWait::new(1));
-            let demand = Demand {
+            let demand = AcquireLimits {
                 member: Arc::clone(&key.member),
                 records: request.max_records.into(),
                 bytes: reservation.bytes(),
                 is_strict: request.share_acquire_mode == RECORD_LIMIT,
                 has_records: false,
             };
-            let min_bytes =
-                if is_last { 0 } else { request.min_bytes.max(0) as usize / partitions.len() };
+            let min_bytes = if is_final_read {
+                0
+            } else {
+                request.min_bytes.max(0) as usize / partitions.len()
+            };
             let read = ShareRead {
                 group: Arc::clone(&key.group),
                 demand,
@@ -185,11 +197,12 @@ impl Fetch<'_> {
             };
             let acquired = acquire(ctx, read, &partitions).await;
             if !acquired.is_empty() && !is_open() {
-                // The session ended during the read, and its release may have come before these locks.
+                // The session closed during the read, possibly before these records were locked, so
+                // release its locks again.
                 session::close(ctx, key);
                 return ByPartition::new();
             }
-            if is_last || !acquired.is_empty() {
+            if is_final_read || !acquired.is_empty() {
                 reservation.resize(acquired.values().flatten().map(|it| it.records.len()).sum());
                 ctx.record_usage(QuotaKind::Fetch, reservation.bytes() as f64);
                 self.reservation = Some(reservation);
@@ -211,9 +224,9 @@ impl Fetch<'_> {
             self.requested().map(|(key, _)| key).chain(acquired.keys().copied()).collect();
         for key @ (topic_id, partition_index) in keys {
             let (partition_data, error_code, error_message) =
-                acquired.remove(&key).map(split).unwrap_or_default();
+                acquired.remove(&key).map(into_response_fields).unwrap_or_default();
             let ((), acknowledge_error_code, acknowledge_error_message) =
-                acks.remove(&key).map(split).unwrap_or_default();
+                acks.remove(&key).map(into_response_fields).unwrap_or_default();
             let mut codes = [error_code, acknowledge_error_code].into_iter();
             let hint = codes
                 .find_map(|code| leaders.hint(self.ctx, ("", topic_id, partition_index), code));
@@ -246,7 +259,8 @@ impl Fetch<'_> {
     }
 }
 
-/// Visits each shard once, starting with that of the first partition. Returns the partitions with records or errors.
+/// Acquires records on each shard in turn, starting with the shard of the first partition. Returns
+/// the partitions with records or errors.
 async fn acquire(
     ctx: &RequestContext,
     mut read: ShareRead,
@@ -283,7 +297,8 @@ async fn acquire(
         let Ok((demand, shard_acquired)) = receiver.await else { break };
         read.demand = demand;
         acquired.extend(shard_acquired);
-        // New partitions are still visited, so that they start to load.
+        // Once the fetch limits are reached, visit only partitions that are new to the session, so
+        // that their state starts to load.
         remaining.retain(|(_, is_new)| *is_new || !read.demand.is_met());
     }
     acquired

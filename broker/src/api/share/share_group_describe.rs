@@ -8,7 +8,7 @@ use wire::acl::ResourceType::{Group, Topic};
 use wire::share_group_describe::response::DescribedGroup;
 use wire::{ErrorCode, ShareGroupDescribeRequest, ShareGroupDescribeResponse, Str};
 
-use super::split;
+use super::into_response_fields;
 use crate::api::context::RequestContext;
 use crate::errors::KafkaCode;
 
@@ -18,7 +18,8 @@ pub(crate) async fn handle(
 ) -> ShareGroupDescribeResponse {
     let (mut groups, mut distinct) = (Vec::new(), BTreeSet::new());
     for group_id in request.group_ids.into_iter().filter(|id| distinct.insert(id.clone())) {
-        let (group, error_code, error_message) = split(describe(&ctx, &group_id).await);
+        let (group, error_code, error_message) =
+            into_response_fields(describe(&ctx, &group_id).await);
         let is_requested = request.include_authorized_operations && error_code == 0;
         let authorized_operations = ctx.authorized_operations(is_requested, Group, &group_id);
         groups.push(DescribedGroup {

@@ -2,7 +2,7 @@
 
 use wire::{ShareGroupHeartbeatRequest, ShareGroupHeartbeatResponse};
 
-use super::split;
+use super::into_response_fields;
 use crate::api::context::RequestContext;
 use crate::api::group::join_group::java_address;
 
@@ -14,6 +14,6 @@ pub(crate) async fn handle(
     let host = java_address(ctx.context.peer.ip());
     let result =
         ctx.groups().share_step(&group, move |step| step.heartbeat(&request, &client_id, &host));
-    let (response, error_code, error_message) = split(result.await);
+    let (response, error_code, error_message) = into_response_fields(result.await);
     ShareGroupHeartbeatResponse { error_code, error_message, ..response }
 }

@@ -1,11 +1,11 @@
-//! Handles WriteShareGroupState (API key 85): a partition leader stores a snapshot. The state epoch
-//! is its version.
+//! Handles WriteShareGroupState (API key 85): a partition leader stores the state snapshot of a
+//! share partition. The state epoch is used as the snapshot's version.
 
 use engine::share::{ShareError, Snapshot};
 use wire::write_share_group_state::response::{PartitionResult, WriteStateResult};
 use wire::{ErrorCode, WriteShareGroupStateRequest, WriteShareGroupStateResponse};
 
-use super::split;
+use super::into_response_fields;
 use crate::api::context::RequestContext;
 
 pub(crate) async fn handle(
@@ -21,17 +21,18 @@ pub(crate) async fn handle(
                 .state_batches
                 .iter()
                 .map(|it| (it.first_offset, it.last_offset, it.delivery_state, it.delivery_count));
-            let ((), error_code, error_message) = split(match Snapshot::from_rows(rows) {
-                _ if !is_broker => Err(ErrorCode::ClusterAuthorizationFailed.into()),
-                None => Err(ShareError::invalid("inconsistent state batches")),
-                Some(snapshot) => {
-                    ctx.groups()
-                        .share_step(&request.group_id, move |step| {
-                            step.store(key, version, snapshot)
-                        })
-                        .await
-                }
-            });
+            let ((), error_code, error_message) =
+                into_response_fields(match Snapshot::from_rows(rows) {
+                    _ if !is_broker => Err(ErrorCode::ClusterAuthorizationFailed.into()),
+                    None => Err(ShareError::invalid("inconsistent state batches")),
+                    Some(snapshot) => {
+                        ctx.groups()
+                            .share_step(&request.group_id, move |step| {
+                                step.store(key, version, snapshot)
+                            })
+                            .await
+                    }
+                });
             result.partitions.push(PartitionResult {
                 partition: it.partition,
                 error_code,

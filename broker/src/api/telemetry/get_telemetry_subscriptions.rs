@@ -4,10 +4,10 @@
 use wire::record::Codec;
 use wire::{GetTelemetrySubscriptionsRequest, GetTelemetrySubscriptionsResponse, Str, Uuid};
 
-use super::assignment;
+use super::client_subscription;
 use crate::api::context::RequestContext;
 
-/// In order of preference.
+/// The accepted compression codecs, in order of preference.
 const CODECS: [Codec; 4] = [Codec::Zstd, Codec::Lz4, Codec::Gzip, Codec::Snappy];
 
 pub(crate) async fn handle(
@@ -20,16 +20,16 @@ pub(crate) async fn handle(
         ctx.node().world.rng.fill("client-instance", &mut bytes);
         instance = Uuid(bytes);
     }
-    let assignment = assignment(&ctx, instance);
+    let client_subscription = client_subscription(&ctx, instance);
     GetTelemetrySubscriptionsResponse {
         client_instance_id: instance,
-        subscription_id: assignment.id,
+        subscription_id: client_subscription.id,
         accepted_compression_types: CODECS.map(|it| it.bits() as i8).into(),
-        push_interval_ms: assignment.interval_ms,
+        push_interval_ms: client_subscription.interval_ms,
         telemetry_max_bytes: ctx.state().settings.telemetry.max_bytes,
-        // Prometheus needs cumulative counters, and they survive a lost push.
+        // Request cumulative counters: Prometheus needs them, and they tolerate a lost push.
         delta_temporality: false,
-        requested_metrics: assignment.prefixes.into_iter().map(Str::from).collect(),
+        requested_metrics: client_subscription.prefixes.into_iter().map(Str::from).collect(),
         ..Default::default()
     }
 }

@@ -1,4 +1,5 @@
-//! Client metrics (KIP-714): this broker's compiled subscriptions, and the values that clients have pushed to it.
+//! Client metrics (KIP-714): this broker's compiled subscriptions, and the values that clients have
+//! pushed to it.
 
 pub(super) mod get_telemetry_subscriptions;
 pub(super) mod push_telemetry;
@@ -32,7 +33,7 @@ impl Telemetry {
 
 /// Returns the metrics that a request's client must push. This is computed each time, so a client
 /// that does not push costs no memory.
-fn assignment(ctx: &RequestContext, instance: Uuid) -> Assignment {
+fn client_subscription(ctx: &RequestContext, instance: Uuid) -> Assignment {
     let subscriptions = {
         let mut cached = lock(&ctx.context.apis.telemetry.subscriptions);
         let image = &ctx.state().image;

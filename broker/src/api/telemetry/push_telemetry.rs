@@ -5,10 +5,10 @@ use wire::record::compress::decompress;
 use wire::record::{Codec, CompressError, Limits};
 use wire::{ErrorCode, PushTelemetryRequest, PushTelemetryResponse};
 
-use super::assignment;
+use super::client_subscription;
 use crate::api::context::RequestContext;
 
-/// An error code, and the result that the push is counted under.
+/// An error code, and the `result` label of the push counter.
 type Rejection = (ErrorCode, &'static str);
 
 const TOO_LARGE: Rejection = (ErrorCode::TelemetryTooLarge, "too_large");
@@ -27,8 +27,8 @@ fn accept(ctx: &RequestContext, request: &PushTelemetryRequest) -> Result<(), Re
     if request.client_instance_id.is_zero() {
         return Err(rejection(&PushError::InvalidInstance));
     }
-    let assignment = assignment(ctx, request.client_instance_id);
-    if assignment.id != request.subscription_id {
+    let client_subscription = client_subscription(ctx, request.client_instance_id);
+    if client_subscription.id != request.subscription_id {
         return Err((ErrorCode::UnknownSubscriptionId, "outdated"));
     }
     let codec = Codec::from_bits(request.compression_type.into()).ok();
@@ -40,7 +40,7 @@ fn accept(ctx: &RequestContext, request: &PushTelemetryRequest) -> Result<(), Re
     if request.metrics.len() > output_max {
         return Err(TOO_LARGE);
     }
-    if assignment.prefixes.is_empty() {
+    if client_subscription.prefixes.is_empty() {
         return Ok(());
     }
     let push = Push {
@@ -48,7 +48,7 @@ fn accept(ctx: &RequestContext, request: &PushTelemetryRequest) -> Result<(), Re
         client_id: ctx.client_id.as_deref().unwrap_or_default(),
         principal: ctx.context.session.identity().principal,
         is_restricted: !ctx.is_unrestricted(),
-        assignment: &assignment,
+        assignment: &client_subscription,
         is_terminating: request.terminating,
     };
     let (telemetry, now) = (&ctx.context.apis.telemetry, ctx.received_at);
@@ -59,9 +59,11 @@ fn accept(ctx: &RequestContext, request: &PushTelemetryRequest) -> Result<(), Re
         if matches!(error, CompressError::TooLarge { .. }) { TOO_LARGE } else { MALFORMED }
     })?;
     let series =
-        read_metrics(&message, |name| assignment.includes(name)).map_err(|error| match error {
-            InvalidMetrics::TooLarge => TOO_LARGE,
-            InvalidMetrics::Malformed => MALFORMED,
+        read_metrics(&message, |name| client_subscription.includes(name)).map_err(|error| {
+            match error {
+                InvalidMetrics::TooLarge => TOO_LARGE,
+                InvalidMetrics::Malformed => MALFORMED,
+            }
         })?;
     telemetry
         .metrics()

@@ -18,29 +18,29 @@ pub(crate) async fn handle(
 ) -> AlterPartitionReassignmentsResponse {
     let reassignments: Vec<Reassignment> = parse(&request);
     let allow_replication_factor_change = request.allow_replication_factor_change;
-    let decision = ctx
+    let pending_results = ctx
         .controller()
         .control
         .decide(move |c| c.alter_reassignments(reassignments, allow_replication_factor_change));
-    let empty = AlterPartitionReassignmentsResponse {
+    let base_response = AlterPartitionReassignmentsResponse {
         allow_replication_factor_change,
         error_message: None,
         ..Default::default()
     };
-    match decision.await {
+    match pending_results.await {
         Ok(results) => {
             let topics = by_topic(results).into_iter();
             let responses = topics.map(|(name, partitions)| ReassignableTopicResponse {
                 name,
-                partitions: partitions.into_iter().map(describe).collect(),
+                partitions: partitions.into_iter().map(to_partition_response).collect(),
                 ..Default::default()
             });
-            AlterPartitionReassignmentsResponse { responses: responses.collect(), ..empty }
+            AlterPartitionReassignmentsResponse { responses: responses.collect(), ..base_response }
         }
         Err(error) => AlterPartitionReassignmentsResponse {
             error_code: error_number(error.code()),
             error_message: error_message(&error),
-            ..empty
+            ..base_response
         },
     }
 }
@@ -56,7 +56,7 @@ fn parse(request: &AlterPartitionReassignmentsRequest) -> Vec<Reassignment> {
     partitions.collect()
 }
 
-fn describe(
+fn to_partition_response(
     (partition_index, result): (i32, Result<(), ReassignError>),
 ) -> ReassignablePartitionResponse {
     let error = result.err();

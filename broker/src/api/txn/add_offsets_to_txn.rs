@@ -9,14 +9,17 @@ use wire::{AddOffsetsToTxnRequest, AddOffsetsToTxnResponse, ErrorCode};
 
 use super::super::context::RequestContext;
 use super::super::group::find_coordinator::coordinator_partition;
-use super::{compatible, coordinate};
+use super::{error_code_for_version, send_to_txn_coordinator};
 
 pub(crate) async fn handle(
     ctx: RequestContext,
     request: AddOffsetsToTxnRequest,
 ) -> AddOffsetsToTxnResponse {
     let code = add(&ctx, &request).await.err().unwrap_or(ErrorCode::None);
-    AddOffsetsToTxnResponse { error_code: compatible(&ctx, code.number()), ..Default::default() }
+    AddOffsetsToTxnResponse {
+        error_code: error_code_for_version(&ctx, code.number()),
+        ..Default::default()
+    }
 }
 
 async fn add(ctx: &RequestContext, request: &AddOffsetsToTxnRequest) -> Result<(), ErrorCode> {
@@ -24,5 +27,5 @@ async fn add(ctx: &RequestContext, request: &AddOffsetsToTxnRequest) -> Result<(
     let partition = TopicPartition::new(CONSUMER_OFFSETS, lookup.map_err(|(code, _)| code)?.index);
     let producer = ProducerEpoch { id: request.producer_id, epoch: request.producer_epoch };
     let operation = Operation::Add(producer, vec![partition]);
-    coordinate(ctx, &request.transactional_id, operation).await.map(drop)
+    send_to_txn_coordinator(ctx, &request.transactional_id, operation).await.map(drop)
 }

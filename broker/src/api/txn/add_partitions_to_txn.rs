@@ -7,7 +7,7 @@ use wire::add_partitions_to_txn::response::AddPartitionsToTxnResult;
 use wire::{AddPartitionsToTxnRequest, AddPartitionsToTxnResponse, ErrorCode};
 
 use super::super::context::RequestContext;
-use super::{CONCURRENCY, compatible};
+use super::{CONCURRENCY, error_code_for_version};
 use crate::transactions::add_partitions;
 
 pub(in crate::api) const BROKERS_SINCE: i16 = 4;
@@ -41,7 +41,8 @@ async fn add(
 ) -> AddPartitionsToTxnResult {
     let mut result = add_partitions(&ctx.shard().transactions, transaction).await;
     for partition in result.topic_results.iter_mut().flat_map(|it| &mut it.results_by_partition) {
-        partition.partition_error_code = compatible(ctx, partition.partition_error_code);
+        partition.partition_error_code =
+            error_code_for_version(ctx, partition.partition_error_code);
     }
     result
 }

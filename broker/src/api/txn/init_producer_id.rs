@@ -9,7 +9,7 @@ use engine::txn::Operation;
 use wire::{ErrorCode, InitProducerIdRequest, InitProducerIdResponse};
 
 use super::super::context::RequestContext;
-use super::{compatible, coordinate, next_producer_id};
+use super::{error_code_for_version, next_producer_id, send_to_txn_coordinator};
 
 pub(crate) async fn handle(
     ctx: RequestContext,
@@ -17,7 +17,7 @@ pub(crate) async fn handle(
 ) -> InitProducerIdResponse {
     let (error_code, producer_id, producer_epoch) = match init(&ctx, &request).await {
         Ok(producer) => (0, producer.id, producer.epoch),
-        Err(code) => (compatible(&ctx, code.number()), -1, -1),
+        Err(code) => (error_code_for_version(&ctx, code.number()), -1, -1),
     };
     InitProducerIdResponse { error_code, producer_id, producer_epoch, ..Default::default() }
 }
@@ -35,6 +35,8 @@ async fn init(
     match request.transactional_id.as_deref() {
         None => Ok(ProducerEpoch { id: next_producer_id(ctx).await?, epoch: 0 }),
         Some("") => Err(ErrorCode::InvalidRequest),
-        Some(id) => coordinate(ctx, id, Operation::Init { timeout_ms, expected }).await,
+        Some(id) => {
+            send_to_txn_coordinator(ctx, id, Operation::Init { timeout_ms, expected }).await
+        }
     }
 }

@@ -1,5 +1,5 @@
-//! Handles ListTransactions (API key 66): the ids that this broker coordinates (KIP-664, KIP-994,
-//! KIP-1152).
+//! Handles ListTransactions (API key 66): lists the transactional IDs that this broker coordinates
+//! (KIP-664, KIP-994, KIP-1152).
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -15,12 +15,12 @@ use crate::errors::KafkaCode;
 
 /// States that Kafka's clients know, and that this coordinator never enters.
 const UNUSED_STATES: [&str; 2] = ["Dead", "PrepareEpochFence"];
-/// The limit of a pattern, both as text and compiled.
+/// The maximum size of a transactional ID pattern, both as text and compiled.
 const PATTERN_BYTES_MAX: usize = 64 << 10;
 
 struct Filter {
     states: Vec<State>,
-    /// Empty matches all.
+    /// The producer IDs to match. An empty set matches all.
     producer_ids: BTreeSet<i64>,
     started_before_ms: Option<i64>,
 }
@@ -81,8 +81,9 @@ async fn list(
         let filter = Arc::clone(&filter);
         let result = router.shard(index).call(move |shard| {
             let coordinator = &shard.transactions.coordinator;
-            // Tools take a transaction that is missing from the list for a hanging one.
-            if coordinator.has_unreadable() {
+            // Fail rather than return a partial list, because tools treat an unlisted transaction
+            // as hanging.
+            if coordinator.has_unreadable_partition() {
                 return Err(ErrorCode::CoordinatorNotAvailable);
             }
             coordinator

@@ -1,4 +1,4 @@
-//! Producer ids and transactions. The decisions are in [`engine::txn`].
+//! Handlers for producer IDs and transactions. The coordinator logic is in [`engine::txn`].
 
 pub(super) mod add_offsets_to_txn;
 pub(super) mod add_partitions_to_txn;
@@ -20,7 +20,7 @@ use crate::errors::KafkaCode;
 const CONCURRENCY: usize = 500;
 
 /// Runs an operation on the coordinator, and allocates a producer id if it needs one.
-async fn coordinate(
+async fn send_to_txn_coordinator(
     ctx: &RequestContext,
     id: &str,
     operation: Operation,
@@ -46,7 +46,7 @@ async fn next_producer_id(ctx: &RequestContext) -> Result<i64, ErrorCode> {
 }
 
 /// Replaces an error code that the request's version does not know (KIP-588, KIP-890).
-pub(super) fn compatible(ctx: &RequestContext, code: i16) -> i16 {
+pub(super) fn error_code_for_version(ctx: &RequestContext, code: i16) -> i16 {
     use ApiKey::{
         AddOffsetsToTxn, AddPartitionsToTxn, EndTxn, InitProducerId, Produce, TxnOffsetCommit,
     };

@@ -15,14 +15,14 @@ use wire::{ErrorCode, Str, TxnOffsetCommitRequest, TxnOffsetCommitResponse};
 
 use super::super::context::RequestContext;
 use super::super::offsets::commit_timeout;
-use super::compatible;
+use super::error_code_for_version;
 use crate::errors::KafkaCode;
 use crate::metadata::State;
 use crate::transactions::Writer;
 
 /// From this version on, the client sends no AddOffsetsToTxn (KIP-890).
 const IMPLICIT_ADD_SINCE: i16 = 5;
-/// Adds topic ids and `GROUP_ID_NOT_FOUND` (KIP-1319).
+/// The first version with topic IDs and `GROUP_ID_NOT_FOUND` (KIP-1319).
 const IDS_SINCE: i16 = 6;
 
 pub(crate) async fn handle(
@@ -56,7 +56,7 @@ pub(crate) async fn handle(
             let code = unknown.or_else(|| codes.next()).expect("each offset has a result");
             TxnOffsetCommitResponsePartition {
                 partition_index: partition.partition_index,
-                error_code: compatible(&ctx, code.number()),
+                error_code: error_code_for_version(&ctx, code.number()),
                 ..Default::default()
             }
         });

@@ -73,7 +73,7 @@ metrics! {
         }
     };
 
-    /// Consumer lag of a group, summed over a topic's partitions: the `COPY_LAG` of
+    /// Consumer lag of a group, summed over a topic's partitions: the `LAG` of
     /// `kafka-consumer-groups`. Excludes partitions without a committed offset, and those in which
     /// only transaction markers remain.
     Gauge group_lag_records(group, topic) = |scrape, out| {

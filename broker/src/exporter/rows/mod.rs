@@ -1,6 +1,8 @@
-//! The definitions of the broker's metrics, by subject.
+//! The definitions of the broker's metrics, with one module per subject. A row defines one metric:
+//! its type, name, labels, help text and the function that reads its values.
 
-/// Declares the rows of a subject (`collectors::rows`), which are read from a [`Scrape`].
+/// Declares a module's metrics as `ROWS`, in the syntax of `collectors::rows`. Their values are
+/// read from a [`Scrape`].
 macro_rules! metrics {
     ($($rows:tt)*) => {
         pub(super) const ROWS: &[collectors::Row<crate::exporter::scrape::Scrape>] =

@@ -19,7 +19,7 @@ metrics! {
     };
 
     /// Failed requests, by API and class. `retriable`: the client retries, which is normal during a
-    /// reassignment or restart. `rejections`: the request was invalid. `failed`: a broker error or
+    /// reassignment or restart. `refused`: the request was invalid. `failed`: a broker error or
     /// timeout. `unreadable`: the request could not be parsed and the connection was closed.
     Counter request_errors_total(api, class) = |scrape, out| {
         for key in apis() {

@@ -1,4 +1,5 @@
-//! The schema registry and validation. These have no series while the registry is off.
+//! Metrics of the schema registry and of schema validation. They are reported only if the registry
+//! is enabled.
 
 use std::sync::atomic::Ordering;
 

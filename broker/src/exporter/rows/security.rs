@@ -1,4 +1,4 @@
-//! Certificates, logins, denials and quotas.
+//! Metrics of certificates, authentication, ACL denials and quotas.
 
 use std::sync::atomic::Ordering::Relaxed;
 

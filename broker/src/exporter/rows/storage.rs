@@ -2,7 +2,7 @@
 
 use crate::metrics::ReadOrigin;
 
-/// Series per metric that names single logs.
+/// The maximum number of series of a metric that lists individual logs.
 const LISTED_MAX: usize = 1000;
 
 metrics! {

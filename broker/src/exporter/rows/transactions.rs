@@ -2,7 +2,7 @@
 
 use super::seconds;
 
-/// The most series of `transaction_idle_seconds`.
+/// The maximum number of series of `transaction_idle_seconds`.
 const SERIES_MAX: usize = 20;
 
 metrics! {

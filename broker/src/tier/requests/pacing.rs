@@ -1,6 +1,8 @@
-//! Slows uploads and remote reads while they delay live traffic, unless their rate is configured (ADR 0021).
+//! Throttles uploads and remote reads while they delay client requests. This applies only if no
+//! rate limit is configured (ADR 0021).
 //!
-//! During large transfers, a shard measures how late its timers fire. Requests wait about as long.
+//! During large transfers, a shard measures how late its timers fire, which approximates how long
+//! requests wait. The limit is lowered while timers are late, and raised otherwise.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -11,17 +13,18 @@ use tokio::sync::Notify;
 use crate::log_manager::LogManager;
 use crate::tier::TieredStorage;
 
-/// Smaller transfers start no measurement.
+/// The minimum size of a transfer that starts a measurement.
 const TRANSFER_BYTES_MIN: u64 = 1 << 20;
 const PROBE_INTERVAL: Duration = Duration::from_millis(5);
 const PROBES_PER_ROUND: usize = 40;
-/// Includes the timer's resolution of a millisecond.
+/// A timer that fires later than this counts as delayed. This includes the timer resolution of one
+/// millisecond.
 const DELAY_MAX: Duration = Duration::from_millis(3);
-/// Bytes per second.
+/// The range of the limit, in bytes per second. A limit that reaches the maximum is removed.
 const RATE_MIN: u64 = 32 << 20;
 const RATE_MAX: u64 = 16 << 30;
 
-/// The adaptive limit of one direction.
+/// The adaptive rate limit for either uploads or remote reads.
 #[derive(Default)]
 pub(super) struct Pacing {
     /// Bytes per second; 0 means no limit.
@@ -68,7 +71,8 @@ pub(crate) async fn pace(tiers: Arc<TieredStorage>, logs: Arc<LogManager>) {
     .await;
 }
 
-/// The limit stays above twice the append rate, so that a backlog still shrinks.
+/// Returns the next limit, or `None` for no limit. `live_rate` is the append rate. The limit is at
+/// least twice that rate, so that an upload backlog still shrinks.
 fn next_limit(limit: Option<u64>, live_rate: u64, is_delayed: bool) -> Option<u64> {
     let next = match limit {
         _ if live_rate == 0 => return None,

@@ -1,4 +1,4 @@
-//! A bit flip or a truncation in each file of a data directory.
+//! Tests of recovery from a bit flip or a truncation in each file of a data directory.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
@@ -15,7 +15,9 @@ use crate::tiers::bucket::{
 };
 use crate::topics::{create_on, wait_for_isr};
 
+/// The log start offset after [`prepare`].
 const START: usize = 20;
+/// The log end offset after [`prepare`].
 const END: usize = 100;
 
 #[derive(Clone, Copy, Debug)]
@@ -32,7 +34,8 @@ async fn stop_all(cluster: &Cluster, nodes: &[i32]) {
     cluster.wait_until(Duration::from_secs(60), "they stop", stopped).await;
 }
 
-/// Writes two segments in two leader epochs, deletes the first records, and stops. Returns broker 1's files.
+/// Writes two segments in two leader epochs, deletes the first records, and stops the brokers.
+/// Returns the path and size of broker 1's files.
 async fn prepare(cluster: &Cluster, nodes: &[i32]) -> Vec<(PathBuf, u64)> {
     if nodes.len() == 1 {
         cluster.keep_only_first();
@@ -197,7 +200,7 @@ fn missing_segment_or_directory_is_replicated_again_without_loss() {
 }
 
 #[test]
-fn a_missing_identity_and_a_wrong_leader_epoch_are_repaired_without_loss() {
+fn missing_meta_properties_and_a_wrong_leader_epoch_are_repaired_without_loss() {
     run_with(5, &[], async |cluster| {
         prepare(cluster, &[1]).await;
         let (identity, dir) = (cluster.directory(1), Path::new("/data/orders-0"));

@@ -1,4 +1,4 @@
-//! Faults of a stopped broker's disk.
+//! Tests of brokers that restart with corrupt or lost data on disk.
 
 mod corruption;
 mod unclean;

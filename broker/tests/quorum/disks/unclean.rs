@@ -1,5 +1,5 @@
-//! Tests of elections when no live replica is known to be complete, and of the effects of the lost
-//! records.
+//! Tests of leader elections when no live replica is known to have all committed records, and of
+//! how the lost records affect consumers and replicas.
 
 use std::time::Duration;
 
@@ -142,7 +142,7 @@ fn groups_resume_at_the_truncation_offset_after_the_log_has_regrown() {
 }
 
 #[test]
-fn returning_leader_moves_truncated_committed_records_aside() {
+fn former_leader_saves_truncated_committed_records() {
     let settings = [("min.insync.replicas", "1"), ("klamm.http.listener", "{address}:9644")];
     run_with(6305, &settings, async |cluster| {
         let admin = make_second_lag(cluster).await;

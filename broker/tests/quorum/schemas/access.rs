@@ -1,4 +1,5 @@
-//! The REST API authenticates the users of a listener, and authorizes them with topic ACLs.
+//! Tests that the schema registry's REST API authenticates the users of a listener, and authorizes
+//! them with topic ACLs.
 
 use auth::sasl::scram::Hash;
 use base64::prelude::{BASE64_STANDARD, Engine};

@@ -1,4 +1,4 @@
-//! The HTTP ports limit their connections.
+//! Tests of the connection limits on the HTTP ports.
 
 use base64::prelude::{BASE64_STANDARD, Engine};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};

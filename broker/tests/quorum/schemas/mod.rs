@@ -1,4 +1,4 @@
-//! The schema registry and record validation on three brokers.
+//! Tests of the schema registry and of record validation on three brokers.
 
 #![allow(clippy::unwrap_used, reason = "helpers of tests")]
 
@@ -51,6 +51,7 @@ fn schema(name: &str) -> Value {
     json!({"schema": format!(r#"{{"type":"record","name":"{name}","fields":[{{"name":"paid","type":"boolean"}}]}}"#)})
 }
 
+/// Registers a schema under the subject `{name}-value`, and returns its ID.
 async fn register(cluster: &Cluster, broker: i32, name: &str) -> Option<i64> {
     rest(cluster, broker, &format!("POST /subjects/{name}-value/versions"), &schema(name)).await["id"].as_i64()
 }

@@ -1,4 +1,4 @@
-//! Schema ids survive failures and restores.
+//! Tests that schema IDs survive broker failures and restores from the bucket.
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;

@@ -1,4 +1,4 @@
-//! Produce responses for a topic with schema validation.
+//! Tests of Produce responses for a topic with schema validation.
 
 use std::time::Duration;
 
@@ -19,6 +19,7 @@ const BAD_PAYLOAD: Option<&[u8]> = Some(b"\0\0\0\0\x01\x07");
 const SECOND_ID: Option<&[u8]> = Some(b"\0\0\0\0\x02\x01");
 const INVALID: i16 = ErrorCode::InvalidRecord as i16;
 
+/// Sets `klamm.schema.{key}` on the topic.
 async fn set(cluster: &Cluster, key: &str, value: &str) {
     let changes = [(format!("klamm.schema.{key}"), Some(value.to_owned()))].into();
     client::Admin::new(cluster.clients())
@@ -72,7 +73,7 @@ async fn produce_error(connection: &Connection, value: Option<&[u8]>) -> i16 {
 }
 
 #[test]
-fn each_level_and_mode_takes_effect() {
+fn each_validation_level_and_mode_takes_effect() {
     run_with(1, &ENABLED, async |cluster| {
         let (leader, connection) = &prepare(cluster, "full").await;
         let response =
@@ -136,7 +137,7 @@ fn validation_of_a_record_does_not_depend_on_the_size_of_its_batch() {
     run_with(4, &ENABLED, async |cluster| {
         let (_, connection) = &prepare(cluster, "json").await;
         set(cluster, "value.subject", "plain").await;
-        // Each record is charged about 25,000 steps.
+        // Validating one record against this schema costs about 25,000 steps of the work budget.
         let schema = json!({"enum": ["a", "b".repeat(400_000)]}).to_string();
         let body = json!({"schemaType": "JSON", "schema": schema});
         rest(cluster, 1, "POST /subjects/plain/versions", &body).await;

@@ -1,4 +1,4 @@
-//! Audit log entries for changes.
+//! Tests that administrative changes are written to the audit log.
 
 use std::sync::{Arc, Mutex};
 

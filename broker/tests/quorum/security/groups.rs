@@ -1,4 +1,4 @@
-//! A coordinator acts on behalf of a member only within that member's ACLs.
+//! Tests that a group coordinator applies a member's ACLs when it acts on that member's behalf.
 
 use wire::streams_group_heartbeat::request::{Subtopology, TopicInfo, Topology};
 use wire::{ConsumerGroupHeartbeatRequest, StreamsGroupHeartbeatRequest};

@@ -1,4 +1,4 @@
-//! Limits on the metadata's memory, and on the work that one client can cause.
+//! Tests of the limits on metadata memory, and on the work that one client can cause.
 
 use std::time::Duration;
 
@@ -14,7 +14,7 @@ use crate::tiers::bucket::TOPIC;
 use crate::topics::create_on;
 
 #[test]
-fn full_metadata_refuses_growth_until_something_is_deleted() {
+fn metadata_at_its_memory_limit_rejects_growth_until_something_is_deleted() {
     run_with(6311, &[("klamm.metadata.memory.bytes", "1000000")], async |cluster| {
         cluster.wait_until_ready().await;
         let admin = Admin::new(cluster.clients());
@@ -80,7 +80,7 @@ async fn write(cluster: &Cluster, mebibytes: &[usize]) -> Vec<i64> {
 }
 
 #[test]
-fn a_batch_that_expands_a_lot_delays_only_its_own_connection() {
+fn highly_compressed_batch_delays_only_its_own_connection() {
     run(6312, async |cluster| {
         let via = cluster.wait_until_ready().await;
         create_on(cluster, via, TOPIC, &NODES).await;

@@ -1,5 +1,5 @@
-//! Secured clusters. Port 9092 is the brokers' listener, whose anonymous clients administer the cluster. Port 9093 is
-//! the listener under test.
+//! Tests of authentication, authorization and quotas. Port 9092 is the inter-broker listener, where
+//! tests administer the cluster as an anonymous client. Port 9093 is the listener under test.
 
 #![allow(clippy::unwrap_used, reason = "helpers of tests")]
 
@@ -62,6 +62,7 @@ fn security(cluster: &Cluster, properties: &[(&str, &str)]) -> ClientSecurity {
     ClientSecurity::from_properties(&properties.collect(), &cluster.client).unwrap()
 }
 
+/// Returns the client security settings for a SASL login with a password.
 fn password(cluster: &Cluster, mechanism: &str, user: &str, password: &str) -> ClientSecurity {
     security(
         cluster,
@@ -107,6 +108,7 @@ pub(crate) async fn app(cluster: &Cluster, id: i32) -> Connection {
     connect(cluster, id, &password(cluster, "SCRAM-SHA-256", "app", "secret")).await.unwrap()
 }
 
+/// Creates an ACL that allows the user `app` to perform `operation` on a resource.
 pub(crate) async fn allow(
     cluster: &Cluster,
     operation: Operation,
@@ -127,7 +129,7 @@ pub(crate) async fn allow(
     acl
 }
 
-/// Logs in, or re-authenticates, with a mechanism of one message.
+/// Logs in, or re-authenticates, with a SASL mechanism that needs only one client message.
 async fn log_in(
     connection: &Connection,
     mechanism: &str,
@@ -146,7 +148,7 @@ async fn log_in(
         .await
 }
 
-/// The topics that a connection sees, or `None` if it is closed.
+/// Returns the topics that a connection can see, or `None` if the connection is closed.
 async fn visible_topics(connection: &Connection) -> Option<Vec<String>> {
     let response = connection
         .send(&MetadataRequest { topics: None, ..Default::default() }, TIMEOUT)

@@ -1,4 +1,4 @@
-//! OAUTHBEARER, with an identity provider on the simulated network.
+//! Tests of SASL/OAUTHBEARER, with an identity provider on the simulated network.
 
 use std::cell::RefCell;
 use std::rc::Rc;
@@ -20,6 +20,7 @@ const OAUTH: [(&str, &str); 4] = [
     ("sasl.oauthbearer.expected.audience", "klamm,kafka"),
 ];
 
+/// A JWT signer: its key ID, algorithm and key.
 struct Signer(&'static str, Algorithm, EncodingKey);
 
 impl Signer {
@@ -41,7 +42,8 @@ impl Signer {
         json!({ "keys": [{ "kty": "future" }, key] }).to_string()
     }
 
-    /// A valid token with one claim changed, or removed by a null.
+    /// Returns an otherwise valid token with `claim` set to `value`. A null value removes the
+    /// claim.
     fn token(&self, cluster: &Cluster, claim: &str, value: impl Into<Value>) -> String {
         let mut claims = json!({ "sub": "app", "iss": "idp", "aud": ["kafka"], "exp": cluster.client.clock.wall_ms() / 1000 + 20 });
         claims[claim] = value.into();

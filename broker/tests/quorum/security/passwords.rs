@@ -1,4 +1,4 @@
-//! PLAIN, SCRAM, re-authentication and the limits before a login.
+//! Tests of SASL/PLAIN, SCRAM, re-authentication and the limits on unauthenticated connections.
 
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 

@@ -1,4 +1,4 @@
-//! Quotas, in simulated time, against clients that ignore throttle times.
+//! Tests of client quotas, in simulated time, with clients that ignore throttle times.
 
 use client::admin::QuotaEntity;
 use futures_util::future::join_all;
@@ -6,6 +6,7 @@ use futures_util::future::join_all;
 use super::*;
 use crate::cluster::run_with;
 
+/// Sets or removes the default quota `key` of the entity type `kind`.
 async fn set_default(cluster: &Cluster, kind: &str, key: &str, rate: Option<f64>) {
     Admin::new(cluster.clients())
         .alter_quotas(&[(kind.into(), None)].into(), &[(key, rate)])
@@ -72,7 +73,7 @@ fn new_connections_are_limited_by_address_and_by_user() {
 }
 
 #[test]
-fn a_client_id_that_resembles_a_broker_s_is_not_exempt() {
+fn client_with_a_broker_like_client_id_is_not_exempt_from_quotas() {
     run_with(6406, &[], async |cluster| {
         cluster.wait_until_ready().await;
         crate::topics::create_on(cluster, 1, "orders", &NODES).await;

@@ -1,13 +1,14 @@
-//! A setting that names a second resource needs permissions on that resource.
+//! Tests of settings that refer to another resource, such as a dead-letter topic or a schema
+//! subject. Setting one requires permissions on that resource too.
 
 use wire::incremental_alter_configs::request::{AlterConfigsResource, AlterableConfig};
 
 use super::*;
 use crate::cluster::run_with;
 
-const NAME: &str = "errors.deadletterqueue.topic.name";
-const COPY: &str = "errors.deadletterqueue.copy.record.enable";
-const SUBJECT: &str = "klamm.schema.value.subject";
+const DLQ_TOPIC_CONFIG: &str = "errors.deadletterqueue.topic.name";
+const DLQ_COPY_CONFIG: &str = "errors.deadletterqueue.copy.record.enable";
+const SUBJECT_CONFIG: &str = "klamm.schema.value.subject";
 const GROUP: i8 = 32;
 const TOPIC: i8 = 2;
 
@@ -49,19 +50,23 @@ fn dead_letter_settings_need_permissions_on_the_topic_and_group() {
             (29, Operation::Create, ResourceType::Topic, "dlq.own"),
             (30, Operation::Read, ResourceType::Group, "g"),
         ] {
-            assert_eq!(set(&user, NAME, "dlq.own").await, code, "without {operation:?}");
+            assert_eq!(
+                set(&user, DLQ_TOPIC_CONFIG, "dlq.own").await,
+                code,
+                "without {operation:?}"
+            );
             allow(cluster, operation, kind, name).await;
         }
-        assert_eq!(set(&user, NAME, "dlq.own").await, 0);
-        assert_eq!(set(&admin, NAME, "dlq.other").await, 0);
-        assert_eq!(set(&user, NAME, "dlq.other").await, 0, "it is unchanged");
-        assert_eq!(set(&user, COPY, "true").await, 29);
-        assert_eq!(set(&user, NAME, "").await, 0);
+        assert_eq!(set(&user, DLQ_TOPIC_CONFIG, "dlq.own").await, 0);
+        assert_eq!(set(&admin, DLQ_TOPIC_CONFIG, "dlq.other").await, 0);
+        assert_eq!(set(&user, DLQ_TOPIC_CONFIG, "dlq.other").await, 0, "it is unchanged");
+        assert_eq!(set(&user, DLQ_COPY_CONFIG, "true").await, 29);
+        assert_eq!(set(&user, DLQ_TOPIC_CONFIG, "").await, 0);
     });
 }
 
 #[test]
-fn a_subject_for_validation_must_be_readable() {
+fn setting_a_validation_subject_requires_permission_to_read_it() {
     let registry =
         [("klamm.schema.registry.enable", "true"), ("klamm.schema.registry.listener", "")];
     run_with(582, &[&SASL[..], &registry].concat(), async |cluster| {
@@ -80,8 +85,8 @@ fn a_subject_for_validation_must_be_readable() {
             prefixed("pay-", Permission::Allow),
         ];
         Admin::new(cluster.clients()).create_acls(&acls).await.unwrap();
-        assert_eq!(create_topic(&user, "orders", &[(SUBJECT, "theirs-value")]).await, 29);
-        assert_eq!(create_topic(&user, "orders", &[(SUBJECT, "orders-key")]).await, 0);
+        assert_eq!(create_topic(&user, "orders", &[(SUBJECT_CONFIG, "theirs-value")]).await, 29);
+        assert_eq!(create_topic(&user, "orders", &[(SUBJECT_CONFIG, "orders-key")]).await, 0);
         for (subject, code) in [
             ("theirs-value", 29),
             ("shop.Order", 0),
@@ -94,7 +99,7 @@ fn a_subject_for_validation_must_be_readable() {
             (":.shop.a:*", 29),
         ] {
             assert_eq!(
-                alter(&user, (TOPIC, "orders"), 0, SUBJECT, subject).await,
+                alter(&user, (TOPIC, "orders"), 0, SUBJECT_CONFIG, subject).await,
                 code,
                 "{subject}"
             );

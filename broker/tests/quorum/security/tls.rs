@@ -1,4 +1,4 @@
-//! Client certificates, reloading, and the migration from plaintext.
+//! Tests of TLS: client certificates, certificate reloading, and the migration from plaintext.
 
 use auth::ca::{self, Identity, Validity};
 
@@ -150,7 +150,7 @@ fn revoking_a_ca_rejects_the_certificates_that_it_issued() {
 }
 
 #[test]
-fn acls_for_both_forms_of_a_subject_apply_on_every_broker() {
+fn acls_for_escaped_and_unescaped_certificate_subjects_apply_on_every_broker() {
     run_with(525, &[&TLS[..6], &AUTHORIZER].concat(), async |cluster| {
         let ca = install(cluster, "ca");
         cluster.wait_until_ready().await;

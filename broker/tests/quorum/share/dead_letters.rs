@@ -1,4 +1,5 @@
-//! Dead letters survive a missing topic and restarts.
+//! Tests of writes to a share group's dead-letter queue (DLQ), including with a missing DLQ topic
+//! and across restarts.
 
 use client::{Consumer, TopicPartition};
 
@@ -65,7 +66,7 @@ fn failed_writes_are_retried_after_a_restart_without_any_member() {
 }
 
 #[test]
-fn the_topic_can_be_created_automatically_and_a_deleted_record_leaves_its_headers() {
+fn dlq_topic_is_auto_created_and_a_deleted_record_is_written_without_its_value() {
     with_share_group(
         5422,
         &[("errors.deadletterqueue.auto.create.topics.enable", "true")],
@@ -89,7 +90,7 @@ fn the_topic_can_be_created_automatically_and_a_deleted_record_leaves_its_header
 }
 
 #[test]
-fn a_copy_that_compression_makes_too_large_is_omitted() {
+fn record_copy_is_omitted_if_compression_makes_it_too_large() {
     with_share_group(6314, &[], async |cluster, admin| {
         create(admin, DLQ).await;
         let settings =
@@ -111,7 +112,7 @@ fn a_copy_that_compression_makes_too_large_is_omitted() {
 }
 
 #[test]
-fn the_offsets_of_a_redrive_outlast_the_retention() {
+fn non_expiring_redrive_offsets_survive_offset_retention() {
     let settings =
         [("offsets.retention.minutes", "1"), ("offsets.retention.check.interval.ms", "1000")];
     with_share_group(6315, &settings, async |cluster, admin| {

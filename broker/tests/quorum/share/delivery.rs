@@ -1,4 +1,4 @@
-//! Share group delivery: record locks, sessions, offset resets and limits.
+//! Tests of share group delivery: record locks, sessions, offset resets and limits.
 
 use client::admin::{GroupReset, UpgradeType};
 use wire::ShareFetchRequest;
@@ -37,7 +37,7 @@ fn locks_are_renewed_expire_and_end_with_the_connection() {
 }
 
 #[test]
-fn resets_reach_the_leader_and_run_once() {
+fn offset_resets_reach_the_partition_leader_and_apply_once() {
     with_share_group(5402, &[], async |cluster, admin| {
         produce(cluster, "abcd").await;
         let (mut worker, offsets_at) =
@@ -146,7 +146,7 @@ fn the_consumer_quota_slows_a_worker() {
 }
 
 #[test]
-fn workers_that_disconnect_while_they_wait_use_up_no_attempt() {
+fn disconnect_during_fetch_does_not_increase_the_delivery_count() {
     with_share_group(6311, &[], async |cluster, _| {
         let mut workers: Vec<_> = (0..7).map(|_| Worker::new(cluster)).collect();
         for worker in &mut workers {

@@ -1,4 +1,4 @@
-//! Delivery from compacted, truncated, transactional and tiered logs.
+//! Tests of share group delivery from compacted, truncated, transactional and tiered logs.
 
 use client::{TransactionOptions, TransactionalProducer};
 use wire::record::NewRecord;

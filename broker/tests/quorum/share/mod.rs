@@ -1,4 +1,4 @@
-//! Share groups on three brokers, in simulated time.
+//! Helpers for tests of share groups (KIP-932) on three brokers, in simulated time.
 
 mod access;
 mod dead_letters;
@@ -76,12 +76,13 @@ async fn produce(cluster: &Cluster, letters: &str) {
     producer.flush().await;
 }
 
-/// The group's start offset and lag.
+/// Returns the group's start offset and lag.
 async fn position(admin: &Admin) -> (i64, i64) {
     let offset = admin.share_offsets(GROUP).await.expect("it is described")[&partition()];
     (offset.start, offset.lag.expect("the leader responds"))
 }
 
+/// Returns the sum of a metric over all brokers.
 async fn metric(cluster: &Cluster, name: &str) -> f64 {
     let mut sum = 0.0;
     for id in NODES {
@@ -103,6 +104,7 @@ async fn restart_all(cluster: &Cluster) {
     sleep_secs(cluster, 5).await;
 }
 
+/// A share consumer in [`GROUP`].
 struct Worker {
     client: client::Cluster,
     member: ShareConsumer,
@@ -119,7 +121,7 @@ impl Worker {
         Self { member: ShareConsumer::new(client.clone(), options), client, delivery: None }
     }
 
-    /// The first offset, last offset and delivery count of each acquired range.
+    /// Polls, and returns the first offset, last offset and delivery count of each acquired range.
     async fn poll(&mut self) -> Vec<(i64, i64, i16)> {
         let polled = self.client.retry(async || self.member.poll().await).await;
         let Some(delivery) = polled.expect("it fetches").deliveries.pop() else {

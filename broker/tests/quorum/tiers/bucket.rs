@@ -232,7 +232,7 @@ pub(crate) struct StoreFaults {
     pub(crate) hides_partitions: AtomicBool,
     /// `If-Match` always fails, as on Ceph with versioning.
     pub(crate) rejects_tags: AtomicBool,
-    /// Segments are confirmed and stored under another key.
+    /// Segment uploads report success, but are stored under the wrong key.
     pub(crate) loses_uploads: AtomicBool,
 }
 

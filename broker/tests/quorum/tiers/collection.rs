@@ -96,8 +96,8 @@ fn orphan_with_a_future_timestamp_does_not_block_cleanup() {
     });
 }
 
-/// A pass that restarted after each outage would never finish, and tombstones would never be
-/// removed.
+/// If compaction started over after each outage, it would never finish, and tombstones would never
+/// be removed.
 #[test]
 fn slow_remote_compaction_completes_despite_bucket_outages() {
     const KEYS: u8 = 40;

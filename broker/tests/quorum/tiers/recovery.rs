@@ -1,4 +1,5 @@
-//! Tests of a quorum that was recovered from a minority, and so has outdated manifest pointers. No
+//! Tests of tiered storage after the quorum was recovered from a minority of its voters. Its
+//! metadata then points to outdated manifests (the lists of a partition's remote segments). No
 //! remote record may be lost, and no remote offset reused.
 
 use std::collections::BTreeMap;
@@ -59,8 +60,8 @@ fn uploads_unknown_to_a_recovered_quorum_are_found_in_the_bucket() {
     }
 }
 
-/// The manifest that the quorum knows may still exist, may be long deleted, or there may be none.
-/// The log start may be beyond everything that it lists.
+/// Covers a manifest pointer whose manifest still exists, one whose manifest is long deleted, and
+/// no pointer. The log start offset may be beyond every segment in that manifest.
 #[test]
 fn stale_replica_continues_after_the_end_of_the_remote_log() {
     let short_outage = (200, Duration::from_secs(20), 0);

@@ -290,7 +290,7 @@ fn a_partition_without_manifests_is_restored_empty_only_on_confirmation() {
 }
 
 #[test]
-fn a_store_that_rejects_every_etag_is_taken_over_on_confirmation() {
+fn store_that_rejects_every_etag_needs_a_confirmed_takeover() {
     run_with(403, &SETTINGS, async |cluster| {
         cluster.bucket_faults.rejects_tags.store(true, Ordering::Relaxed);
         upload_and_lose_disks(cluster).await;

@@ -26,7 +26,7 @@ async fn begin_transaction(
 }
 
 #[test]
-fn a_restore_keeps_outcomes_although_the_markers_were_never_uploaded() {
+fn restore_preserves_commits_and_aborts_without_uploaded_markers() {
     let extra_settings = [
         super::metrics::HTTP,
         ("offsets.topic.num.partitions", "1"),
@@ -38,7 +38,8 @@ fn a_restore_keeps_outcomes_although_the_markers_were_never_uploaded() {
         let mut committed = begin_transaction(cluster, "committed", 1).await;
         let mut aborted = begin_transaction(cluster, "aborted", 2).await;
         cluster.simulation.sleep(Duration::from_secs(120)).await;
-        // This one stays open, which keeps the segments with the markers out of the bucket.
+        // This transaction stays open, which keeps the segments with the commit and abort markers
+        // out of the bucket.
         let (producer_id, _) = begin_transaction(cluster, "open", 3).await.identity();
         committed.commit().await.expect("it commits");
         aborted.abort().await.expect("it aborts");

@@ -1,6 +1,8 @@
-//! Bounds the state that outlives a group's members: the group itself, its offsets and its reset journal.
+//! Limits the memory for state that remains after a group's members leave: the group itself, its
+//! committed offsets and its journal of offset resets.
 //!
-//! Only growth is refused. A coordinator that loads more than its budget still serves what it has.
+//! Only requests that add state are rejected. A coordinator that loads more than the limit still
+//! serves its existing groups.
 
 use std::sync::Arc;
 
@@ -31,7 +33,7 @@ impl Groups {
         self.group_bytes + self.offsets.bytes()
     }
 
-    /// Sets the broker's usage for the following requests.
+    /// Sets the broker-wide memory usage and limit that later requests are checked against.
     pub fn set_retained_memory(&mut self, memory: RetainedMemory) {
         self.retained = memory;
     }
@@ -44,14 +46,14 @@ impl Groups {
         self.group_bytes = self.group_bytes - before + after;
     }
 
-    /// Resets and transactions add state even for existing offsets. They may exceed the limit by a quarter, so that they
-    /// still work when it is reached.
-    pub(super) fn has_reserve(&self) -> bool {
+    /// Whether there is memory for an offset reset or a transactional commit. These add state even
+    /// for existing offsets, so they may exceed the limit by a quarter and still work at the limit.
+    pub(super) fn has_reserve_memory(&self) -> bool {
         self.retained.used < self.retained.limit.saturating_add(self.retained.limit / 4)
     }
 
-    /// The refusal of a request that would exceed the budget.
-    pub(super) fn refuse_growth(&self, request: &Request) -> Option<Reply> {
+    /// Returns an error reply if the request would exceed the memory limit.
+    pub(super) fn reject_if_over_budget(&self, request: &Request) -> Option<Reply> {
         const FULL: GroupError = GroupError::CoordinatorNotAvailable;
         let explained =
             || FULL.with_message("the coordinator's memory for groups and offsets is exhausted");
@@ -75,7 +77,7 @@ impl Groups {
             Request::Reset(it) => {
                 let offsets = it.targets.iter().map(|it| (&it.partition, &*it.metadata));
                 let is_admitted = self.is_share_group(&it.group)
-                    || (self.has_reserve() && self.admits_offsets(&it.group, offsets));
+                    || (self.has_reserve_memory() && self.admits_offsets(&it.group, offsets));
                 (!is_admitted).then_some(Reply::Reset(Err(FULL)))
             }
             _ => None,
@@ -86,7 +88,8 @@ impl Groups {
         self.admits_offsets(group, offsets.iter().map(|it| (&it.partition, &*it.metadata)))
     }
 
-    /// New groups stop first, so that those that exist can still take on partitions.
+    /// Whether the group exists or may be created. New groups are rejected at three quarters of the
+    /// limit, so that existing groups can still commit offsets for new partitions.
     fn admits_group(&self, id: &str) -> bool {
         self.retained.used < self.retained.limit / 4 * 3 || self.groups.contains_key(id)
     }

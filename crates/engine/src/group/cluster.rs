@@ -9,7 +9,7 @@ use crate::metadata::{Image, Resource};
 
 /// An immutable snapshot of the metadata and the broker's settings.
 pub trait ClusterView: Debug + Send + Sync {
-    /// Topics, features and overrides.
+    /// Returns the cluster metadata, including topics, features and config overrides.
     fn image(&self) -> &Image;
 
     /// The broker's settings.
@@ -31,7 +31,7 @@ impl ClusterView for (Image, Settings) {
     }
 }
 
-/// The view before the host provides one.
+/// Returns empty metadata and default settings, for use until the broker provides its own.
 pub(super) fn empty() -> Arc<dyn ClusterView> {
     static EMPTY: LazyLock<Arc<dyn ClusterView>> = LazyLock::new(|| {
         let settings = Settings::resolve(Properties::new()).expect("the defaults are valid");

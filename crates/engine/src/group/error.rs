@@ -11,7 +11,7 @@ pub enum GroupError {
     #[error("OFFSET_METADATA_TOO_LARGE")]
     OffsetMetadataTooLarge = 12,
     /// The client should retry. For example, there is no memory for the member's metadata, or
-    /// restored members have yet to report whether they support its protocols.
+    /// members loaded from the log have not rejoined, so their supported protocols are unknown.
     #[error("COORDINATOR_NOT_AVAILABLE")]
     CoordinatorNotAvailable = 15,
     /// The request's generation is not the group's current one.
@@ -80,7 +80,7 @@ pub enum GroupError {
     /// The topology is inconsistent.
     #[error("STREAMS_INVALID_TOPOLOGY")]
     StreamsInvalidTopology = 130,
-    /// The topology changed without the next topology epoch.
+    /// The topology differs from the group's, and its epoch is not older than the group's.
     #[error("STREAMS_INVALID_TOPOLOGY_EPOCH")]
     StreamsInvalidTopologyEpoch = 131,
     /// The topology is older than the group's.

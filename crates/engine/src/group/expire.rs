@@ -69,7 +69,8 @@ impl Group {
         config: &GroupConfig,
     ) -> bool {
         let Some(start_ms) = self.retention_start_ms() else { return false };
-        // An offset that was committed after the last member left counts from its commit: a reset of a long-idle group must last.
+        // Retention starts no earlier than the commit, so that the offsets from a reset of a
+        // long-idle group do not expire at once.
         let since = offset.committed_at_ms.max(start_ms);
         if self.reads(&partition.topic) {
             return false;

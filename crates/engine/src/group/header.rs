@@ -12,11 +12,12 @@ pub(super) struct GroupHeader {
     pub(super) id: Arc<str>,
     /// The generation of a classic group, or the epoch of a consumer or streams group.
     pub(super) generation: i32,
-    /// The journal of offset resets, oldest first. A share group has its own.
+    /// The journal of offset resets, oldest first. A share group stores its resets separately.
     pub(super) resets: Vec<Reset>,
     /// The generation at which this coordinator last removed all members.
     pub(super) fenced_below: Option<i32>,
-    /// The metadata version against which its offsets were last checked for truncations.
+    /// The value of `Groups::cluster_version` when the group's offsets were last checked for log
+    /// truncations.
     pub(super) checked_version: u64,
     /// No timer of the group expires before this time.
     pub(super) wake: Option<Duration>,

@@ -12,11 +12,11 @@
 //! replays every record with [`Groups::apply`] and then calls [`Groups::finish_loading`]. Stored
 //! members stay in their generation, so a coordinator failover causes no rebalance.
 //!
-//! The classic protocol is in this module's files, the consumer and streams protocols are in
-//! `incremental`, and share groups are in `share`. The classic protocol treats `consumer`,
-//! `connect` and other protocol types alike. It parses subscriptions only where it needs the
-//! topics, as for offset expiry and [`Request::DeleteOffsets`]. Classic heartbeats and reads write
-//! no records, so they are separate methods that return their result directly.
+//! The classic protocol is in `classic`, the consumer and streams protocols are in `incremental`,
+//! and share groups are in `share`. The classic protocol treats `consumer`, `connect` and other
+//! protocol types alike. It parses subscriptions only where it needs the topics, as for offset
+//! expiry and [`Request::DeleteOffsets`]. Classic heartbeats and reads write no records, so they
+//! are separate methods that return their result directly.
 //!
 //! The broker finds the coordinator, authorizes access to the group and supplies log end offsets
 //! for lag. It also converts classic and offset requests to version-independent types, whereas
@@ -119,12 +119,13 @@ impl Default for GroupConfig {
     }
 }
 
-/// The result of a step. The host appends all `records` as **one batch**, waits until that batch and all earlier ones are
-/// committed, calls [`Groups::mark_committed`], and then sends the `replies`.
+/// The result of a step, which is the handling of one request or timer tick. The broker appends all
+/// `records` as **one batch**, waits until that batch and all earlier ones are committed, calls
+/// [`Groups::mark_committed`], and then sends the `replies`.
 ///
-/// Steps do not wait for each other, and replies are sent in the order of the steps. The host runs no step while the log
-/// rejects writes. If an append fails anyway, memory is ahead of the log: the host fails all unanswered requests with
-/// `NOT_COORDINATOR`, and loads the partition again.
+/// Steps do not wait for each other, and replies are sent in the order of the steps. The broker
+/// runs no step while the log rejects writes. If an append fails anyway, memory is ahead of the
+/// log: the broker fails all unanswered requests with `NOT_COORDINATOR`, and reloads the partition.
 #[derive(Debug, Default, PartialEq)]
 #[must_use = "records must be appended and replies sent"]
 pub struct Effects {
@@ -152,7 +153,8 @@ pub struct Groups {
     group_bytes: usize,
     retained: RetainedMemory,
     offsets: OffsetStore,
-    /// The pending dead letters that deletions have discarded, by share group.
+    /// By share group, the number of records that were waiting for the dead-letter topic when their
+    /// share state was deleted.
     discarded_dead_letters: Vec<(Arc<str>, u64)>,
 }
 
@@ -217,7 +219,7 @@ impl Groups {
     /// Handles a request. The reply to `token` is in the returned effects or, for a JoinGroup or
     /// SyncGroup that has to wait, in the effects of a later call.
     pub fn step(&mut self, token: Token, request: Request, now: Now) -> Effects {
-        if let Some(reply) = self.refuse_growth(&request) {
+        if let Some(reply) = self.reject_if_over_budget(&request) {
             return self.finish(Vec::new(), vec![(token, reply)]);
         }
         let (mut records, mut replies) = self.apply_truncations(&request, now);

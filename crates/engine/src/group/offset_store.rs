@@ -14,7 +14,8 @@ pub(super) type GroupOffsets = BTreeMap<TopicPartition, CommittedOffset>;
 /// The last replicated offsets of a group's partitions that have newer writes in flight.
 pub(super) type Superseded<'a> = BTreeMap<&'a TopicPartition, Option<&'a CommittedOffset>>;
 
-/// Estimated memory of an offset. Metadata counts in steps, so that a slightly longer value is not growth.
+/// Returns the estimated memory of an offset. The metadata length is rounded down to a multiple of
+/// 64, so that a slightly longer value usually does not count as growth.
 pub(super) fn offset_bytes(partition: &TopicPartition, metadata: &str) -> usize {
     256 + partition.topic.len() + metadata.len() / 64 * 64
 }
@@ -32,7 +33,7 @@ struct PreviousOffset {
 /// Offsets by group.
 #[derive(Debug, Default)]
 pub(super) struct OffsetStore {
-    /// Has no entry for a group without offsets.
+    /// The offsets of each group. A group without offsets has no entry.
     groups: BTreeMap<Arc<str>, GroupOffsets>,
     /// The values that each uncommitted batch replaced, oldest batch first.
     uncommitted: VecDeque<Vec<PreviousOffset>>,
@@ -51,7 +52,8 @@ impl OffsetStore {
         self.groups.get(group).unwrap_or(&EMPTY)
     }
 
-    /// A group's offsets including pending ones, all of which a deletion has to cover.
+    /// Returns a group's offsets including those of open transactions, which a deletion must also
+    /// remove.
     pub(super) fn including_pending(&self, group: &str) -> Cow<'_, GroupOffsets> {
         let mut all = Cow::Borrowed(self.group_offsets(group));
         for (partition, offset) in self.pending.group_offsets(group) {
@@ -60,7 +62,8 @@ impl OffsetStore {
         all
     }
 
-    /// The partitions with a pending offset, or whose pending offset was resolved by a batch that is not replicated yet.
+    /// Returns the partitions with unstable offsets (KIP-447): an open transaction has an offset
+    /// pending, or the batch that resolved that offset is not replicated yet.
     pub(super) fn unstable(&self, group: &str) -> BTreeSet<TopicPartition> {
         let in_flight = self.uncommitted.iter().flatten();
         let resolving = in_flight.filter(|it| it.was_pending && *it.group == *group);

@@ -21,7 +21,8 @@ pub(super) struct CommittedOffset {
     /// Set if the client specified its own retention time (OffsetCommit versions 2 to 4).
     pub(super) expires_at_ms: Option<i64>,
     pub(super) topic_id: TopicId,
-    /// The partition's latest truncation at the time of the commit. Later ones lower the offset when it is read.
+    /// The leader epoch of the partition's latest log truncation at the time of the commit. A later
+    /// truncation may lower the offset when it is read.
     pub(super) truncation_epoch: Option<LeaderEpoch>,
 }
 
@@ -31,7 +32,9 @@ pub(super) fn truncation_epoch(image: &Image, partition: &TopicPartition) -> Opt
 }
 
 impl CommittedOffset {
-    /// The offset and leader epoch to resume from. If the log has lost that offset, new records may have reused it.
+    /// Returns the offset and leader epoch to resume from. If the log has since been truncated
+    /// below the offset, returns the truncation point, because new records may reuse the lost
+    /// offsets.
     pub(super) fn position(&self, partition: &TopicPartition, image: &Image) -> (Offset, i32) {
         let partition = image.partition(&partition.topic, partition.partition);
         match partition.and_then(|it| it.truncated_since(self.truncation_epoch)) {

@@ -18,7 +18,7 @@ type Queue = Vec<(i64, CommittedOffset)>;
 #[derive(Clone, Debug, Default)]
 pub(super) struct PendingOffsets {
     by_group: BTreeMap<Arc<str>, BTreeMap<TopicPartition, Queue>>,
-    /// The estimated memory of each offset. May also name offsets that have been discarded.
+    /// Each producer's offsets, with their estimated memory. This may include discarded offsets.
     by_producer: BTreeMap<i64, BTreeMap<(Arc<str>, TopicPartition), usize>>,
     /// The sum of those estimates.
     pub(super) bytes: usize,
@@ -46,7 +46,7 @@ impl PendingOffsets {
         offset: CommittedOffset,
     ) {
         let key = (Arc::clone(&group), partition.clone());
-        // It is in both maps, and its queue has an allocation of its own.
+        // Count the offset twice: it is in both maps, and its queue is a separate allocation.
         let bytes = 2 * offset_bytes(&partition, &offset.metadata);
         self.bytes += bytes;
         self.bytes -=

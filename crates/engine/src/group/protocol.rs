@@ -35,7 +35,7 @@ impl StepContext<'_> {
 /// A group. It dereferences to the operations that all types have.
 #[derive(Debug)]
 pub(super) enum Group {
-    /// Also a group that only stores offsets.
+    /// A classic group, or a group that only stores offsets.
     Classic(Box<ClassicGroup>),
     Consumer(Box<IncrementalGroup<Consumer>>),
     Streams(Box<IncrementalGroup<Streams>>),
@@ -79,7 +79,8 @@ pub(super) trait GroupProtocol {
     fn reads(&self, _topic: &str) -> bool {
         false
     }
-    /// The earliest wall-clock time from which the retention of unused offsets counts. `None` while none may expire.
+    /// Returns the earliest wall-clock time at which retention starts for the offsets of
+    /// unsubscribed topics, or `None` if no offset may expire now.
     fn retention_start_ms(&self) -> Option<i64> {
         None
     }

@@ -51,7 +51,7 @@ pub struct EncodedRecord {
     pub value: Option<Bytes>,
     /// The topic that an offset was committed for. Zero if unknown, and for all other records.
     pub topic_id: TopicId,
-    /// For an offset, its partition's latest truncation at the time of the commit.
+    /// For an offset, the leader epoch of its partition's latest log truncation at commit time.
     pub truncation_epoch: Option<LeaderEpoch>,
 }
 

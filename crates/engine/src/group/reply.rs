@@ -30,7 +30,8 @@ pub enum Reply {
     DeleteGroup(Result<(), GroupError>),
     /// ResetGroupOffsets.
     Reset(Result<ResetReply, GroupError>),
-    /// The result of [`Groups::share_step`](super::Groups::share_step) may be sent.
+    /// Signals that the result of [`Groups::share_step`](super::Groups::share_step) may now be
+    /// sent.
     Share,
 }
 
@@ -189,13 +190,13 @@ pub struct MemberDescription {
 /// The protocol of a group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum GroupType {
-    /// JoinGroup and SyncGroup, or only offsets.
+    /// A group that uses JoinGroup and SyncGroup, or only stores offsets.
     Classic,
-    /// KIP-848.
+    /// A consumer group (KIP-848).
     Consumer,
-    /// KIP-932.
+    /// A share group (KIP-932).
     Share,
-    /// KIP-1071.
+    /// A streams group (KIP-1071).
     Streams,
 }
 

@@ -24,7 +24,7 @@ impl Groups {
             if request.member.generation >= 0 && self.has_outdated_members(&request.group, now) {
                 return Err(GroupError::IllegalGeneration);
             }
-            if !self.has_reserve() || !self.admits_commit(&request.group, &request.offsets) {
+            if !self.has_reserve_memory() || !self.admits_commit(&request.group, &request.offsets) {
                 return Err(GroupError::CoordinatorNotAvailable);
             }
             let (reply, records) =

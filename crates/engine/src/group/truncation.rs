@@ -1,7 +1,8 @@
-//! Moves a running group back after a log has lost its end (ADR 0026).
+//! Rewinds a group's committed offsets after a log truncation has lost records (ADR 0026).
 //!
-//! A member keeps its position in memory, and skips the new records below it unless its client compares leader epochs.
-//! So the group's members are removed, as in a reset. They join again and fetch the lowered offsets.
+//! A consumer keeps its position in memory. Unless it compares leader epochs, it would skip the new
+//! records below that position. The group's members are therefore removed, as in an offset reset.
+//! They rejoin and fetch the lowered offsets.
 
 use std::sync::Arc;
 
@@ -12,7 +13,8 @@ use super::{Groups, Request, StepOutput};
 use crate::{Now, TopicPartition};
 
 impl Groups {
-    /// Applies new truncations to the group of a request that joins it or commits for it.
+    /// Applies new log truncations to the request's group, if the request is a JoinGroup, an
+    /// OffsetCommit, or a consumer or streams heartbeat.
     pub(super) fn apply_truncations(&mut self, request: &Request, now: Now) -> StepOutput {
         let id: &str = match request {
             Request::ConsumerHeartbeat(it, _) => &it.group_id,
@@ -70,7 +72,8 @@ impl Group {
         self.member_count() > 0 && offsets.iter().any(|(it, _)| self.reads(&it.topic))
     }
 
-    /// Stores the corrected offsets together with the removal, so that later members are not removed again.
+    /// Removes the members if they subscribe to a truncated topic. The corrected offsets are stored
+    /// in the same batch, so that members that join later are not removed again.
     fn apply_truncations(&mut self, step: &mut StepContext<'_>) {
         self.header_mut().checked_version = step.cluster_version;
         let outdated = self.outdated_offsets(step);

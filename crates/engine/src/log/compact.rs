@@ -6,14 +6,14 @@
 //!   │ one record per key │ dirty                │ active, too recent or unstable    │
 //! ```
 //!
-//! A pass reads the keys of the dirty range into an [`OffsetMap`]. It then rewrites everything
-//! before its end, dropping the records that have a newer record for their key ([`CleanerPass`]).
-//! Offsets are preserved, which leaves gaps.
+//! A pass reads the keys of the dirty range into an [`OffsetMap`]. It then rewrites all segments up
+//! to the end of the dirty range, dropping the records that have a newer record for their key
+//! ([`CleanerPass`]). Offsets are preserved, which leaves gaps.
 //!
 //! | Item | Retained |
 //! | --- | --- |
 //! | A record | While it is the latest for its key |
-//! | A tombstone | For `delete.retention.ms` after the first pass that saw it, and while the bucket or an out-of-sync replica may still have an older value |
+//! | A tombstone | For `delete.retention.ms` after the first pass that saw it, and while remote storage or an out-of-sync replica may still have an older value |
 //! | A record of an aborted transaction | No |
 //! | A transaction marker | While any batch of its transaction remains, and then as long as a tombstone |
 //! | The last batch of each producer and of each rewritten segment | At least its header, so that sequences continue and readers reach the end |
@@ -52,11 +52,11 @@ impl CompactionPlan {
     }
 }
 
-/// Plans a pass, or returns `None` if too little is dirty. `sealed` is in offset order and excludes
+/// Plans a pass, or returns `None` if too little is dirty. `closed_segments` is in offset order and excludes
 /// the active segment. Data from `first_uncleanable_offset` on is unstable or unflushed, and is
 /// left untouched.
 pub fn plan(
-    sealed: &[SegmentInfo],
+    closed_segments: &[SegmentInfo],
     cleaned_offset: Offset,
     first_uncleanable_offset: Offset,
     config: &LogConfig,
@@ -71,8 +71,8 @@ pub fn plan(
         let is_too_recent = lag_ms > 0 && now_ms.saturating_sub(segment.newest_ms) < lag_ms;
         segment.end <= first_uncleanable_offset && !is_too_recent
     };
-    let cleanable = sealed.iter().take_while(is_cleanable).count();
-    let cleanable = &sealed[..cleanable];
+    let cleanable = closed_segments.iter().take_while(is_cleanable).count();
+    let cleanable = &closed_segments[..cleanable];
     let last = cleanable.last()?;
     let dirty = || cleanable.iter().filter(|segment| segment.end > cleaned_offset);
     let total_size = |segments: &mut dyn Iterator<Item = &SegmentInfo>| {
@@ -231,7 +231,7 @@ pub struct CleanerPass {
     /// The log's leader epochs.
     epochs: Epochs,
     /// The producers whose current transaction has a retained batch.
-    producers_with_data: BTreeSet<i64>,
+    producers_with_retained_batch: BTreeSet<i64>,
     now_ms: i64,
     tombstone_retention_ms: i64,
     /// Tombstones and transaction markers from this offset on are always retained.
@@ -252,14 +252,14 @@ impl CleanerPass {
         now_ms: i64,
     ) -> Self {
         let tombstone_retention_ms = config.tombstone_retention_ms;
-        let (producers_with_data, retain_tombstones_from, ignore_horizons_from) =
+        let (producers_with_retained_batch, retain_tombstones_from, ignore_horizons_from) =
             (BTreeSet::new(), Offset::MAX, Offset::MAX);
         Self {
             offset_map,
             aborted,
             producer_last_offsets,
             epochs,
-            producers_with_data,
+            producers_with_retained_batch,
             now_ms,
             tombstone_retention_ms,
             retain_tombstones_from,
@@ -301,7 +301,7 @@ impl CleanerPass {
     pub fn batch_retention(&mut self, header: &Header) -> BatchRetention {
         if header.is_control() {
             // A marker is needed for as long as any batch of its transaction remains.
-            if self.producers_with_data.remove(&header.producer_id) {
+            if self.producers_with_retained_batch.remove(&header.producer_id) {
                 return BatchRetention::Retain;
             }
             return match self.delete_horizon(header) {
@@ -356,9 +356,9 @@ impl CleanerPass {
     }
 
     /// Records that the batch, or at least its header, was retained.
-    pub fn producers_with_data(&mut self, header: &Header) {
+    pub fn mark_batch_retained(&mut self, header: &Header) {
         if header.is_transactional() && !header.is_control() {
-            self.producers_with_data.insert(header.producer_id);
+            self.producers_with_retained_batch.insert(header.producer_id);
         }
     }
 }

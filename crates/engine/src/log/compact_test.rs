@@ -26,13 +26,13 @@ fn plan_range(
         oldest_ms: index * 1000,
         newest_ms: index * 1000,
     };
-    let sealed: Vec<SegmentInfo> = (0..4).map(segment).collect();
-    plan(&sealed, cleaned_offset, first_uncleanable_offset, config, 5000)
+    let closed_segments: Vec<SegmentInfo> = (0..4).map(segment).collect();
+    plan(&closed_segments, cleaned_offset, first_uncleanable_offset, config, 5000)
         .map(|it| (it.segments, it.from, it.to))
 }
 
 #[test]
-fn sealed_stable_segments_are_compacted_at_the_dirty_ratio_or_max_lag() {
+fn closed_stable_segments_are_compacted_at_the_dirty_ratio_or_max_lag() {
     assert_eq!(plan_range(&LogConfig::default(), 0, 50), None);
     assert_eq!(plan_range(&config(), 0, 50), Some((4, 0, 40)));
     assert_eq!(plan_range(&config(), 20, 50), Some((4, 20, 40)));
@@ -60,9 +60,9 @@ fn future_timestamp_does_not_block_compaction() {
         oldest_ms: newest_ms,
         newest_ms,
     };
-    let sealed = [segment(0, 1_000_000), segment(1, 1000)];
+    let closed_segments = [segment(0, 1_000_000), segment(1, 1000)];
     let planned_segments =
-        |config: &LogConfig| plan(&sealed, 0, 50, config, 5000).map(|it| it.segments);
+        |config: &LogConfig| plan(&closed_segments, 0, 50, config, 5000).map(|it| it.segments);
     assert_eq!(planned_segments(&config()), Some(2));
     let with_min_lag = LogConfig { compaction_lag_min_ms: 1, ..config() };
     assert_eq!(planned_segments(&with_min_lag), None, "min.compaction.lag.ms has not passed");
@@ -177,7 +177,7 @@ fn marker_is_retained_while_its_transaction_has_data() {
         Header::parse(&BatchBuilder::end_marker(7, 0, marker, 5)).expect("the batch is valid");
     let mut data = batch(0, "A").producer(7, 0, 0);
     data.transactional = true;
-    pass.producers_with_data(&header(&data));
+    pass.mark_batch_retained(&header(&data));
     assert_eq!(pass.batch_retention(&end), BatchRetention::Retain);
     assert_eq!(
         pass.batch_retention(&end),

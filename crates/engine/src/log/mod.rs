@@ -1,4 +1,5 @@
-//! The state of a partition's log and the decisions about it, without disk I/O.
+//! The state of a partition's log, and the rules for appending, rolling, retention and compaction.
+//! Nothing here does disk I/O.
 //!
 //! | Subject | Module |
 //! | --- | --- |
@@ -11,7 +12,7 @@
 //! | Retention | [`retain`] |
 //! | Compaction | [`compact`] |
 //!
-//! The `storage` crate executes these decisions.
+//! The `storage` crate performs the resulting file operations.
 
 pub mod admit;
 pub mod checkpoint_text;

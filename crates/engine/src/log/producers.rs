@@ -504,7 +504,7 @@ mod tests {
         assert_eq!(check(&history, (4, 0, 1)), "next");
     }
 
-    /// The batch is the producer's first ever, or its first since its state was evicted.
+    /// Covers a producer's first batch ever, and its first batch after its state was evicted.
     #[test]
     fn batches_cannot_overtake_an_unknown_producers_rejected_first_batch() {
         for sequence in [0, 1000] {
@@ -592,8 +592,8 @@ mod tests {
         assert_eq!(producers.iter().map(|(id, _)| id).collect::<Vec<_>>(), [0, 2]);
     }
 
-    /// Otherwise every restart would keep the producers for another day. The timestamps in their
-    /// records are irrelevant.
+    /// If loading reset the times, every restart would keep idle producers for another day. Record
+    /// timestamps do not affect expiry.
     #[test]
     fn loading_a_snapshot_does_not_reset_last_seen_times() {
         let mut producers = Producers::default();

@@ -5,9 +5,9 @@
 //! `retention.bytes`. Deletion proceeds from the oldest segment, without gaps. The active segment
 //! can expire too, in which case the caller rolls a new one first.
 //!
-//! A segment that is also in the bucket is deleted by the local retention limits, and the log start
-//! offset does not change. A segment that was not uploaded is kept until nothing older remains in
-//! the bucket, because deleting it would leave a gap in the log.
+//! A segment that is also in remote storage is deleted by the local retention limits, and the log
+//! start offset does not change. A segment that was not uploaded is kept until nothing older
+//! remains in remote storage, because deleting it would leave a gap in the log.
 
 use super::config::LogConfig;
 use super::state::LogState;
@@ -38,7 +38,7 @@ pub struct RetentionPlan {
 }
 
 /// Plans retention, or returns `None` if nothing is to be deleted. `segments` is in offset order,
-/// and ends with the active segment. Offsets below `remote_end` are in the bucket.
+/// and ends with the active segment. Offsets below `remote_end` are in remote storage.
 pub fn plan(
     segments: &[SegmentInfo],
     state: &LogState,

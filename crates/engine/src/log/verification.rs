@@ -4,14 +4,14 @@
 use super::{Producers, SequenceError};
 use crate::ProducerEpoch;
 
-/// The end of a transaction in one partition.
+/// A commit or abort marker to write to one partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Marker {
-    /// The id and epoch to write.
+    /// The producer ID and epoch to write in the marker.
     pub producer: ProducerEpoch,
     /// Whether the transaction commits or aborts.
     pub commit: bool,
-    /// Whether the epoch is higher than that of the transaction's records.
+    /// Whether the producer epoch was bumped, so that it exceeds that of the transaction's records.
     pub is_bumped: bool,
     /// The leader epoch of the coordinator's partition.
     pub coordinator_epoch: i32,

@@ -1,5 +1,8 @@
 //! Controller decisions about brokers: registration, cordoning and producer ID blocks. Liveness is
 //! handled in `heartbeat.rs`.
+//!
+//! A replica's log is *complete* if it has all committed records. It is *unverified* if its broker
+//! cannot show that it is complete, as after a machine crash.
 
 use std::sync::Arc;
 
@@ -129,7 +132,7 @@ pub struct ProducerIdBlock {
 impl Controller<'_> {
     /// Like [`Self::register_broker`], but the first successful registration also bootstraps the
     /// cluster with `cluster_id`.
-    pub fn register_in(
+    pub fn register_and_bootstrap(
         &self,
         cluster_id: &Arc<str>,
         registration: Registration,
@@ -211,7 +214,7 @@ impl Controller<'_> {
             self.with_partition_changes_by_topic(id, record, |topic, partition, change| {
                 if logs_complete {
                     change.remove_from_isr(id)
-                } else if self.image.has_unclean_recovery() && !is_verified_by_disk {
+                } else if self.image.supports_unclean_recovery() && !is_verified_by_disk {
                     let is_fsync = partition.isr == [id] && self.is_fsync(topic, partition);
                     change.restart_unverified(id, has_same_disk, is_fsync)
                 } else {
@@ -239,7 +242,7 @@ impl Controller<'_> {
             // A retried registration was already counted.
             logs_complete || existing.incarnation == registration.incarnation
         });
-        if is_verified || self.image.has_unclean_recovery() {
+        if is_verified || self.image.supports_unclean_recovery() {
             return 0;
         }
         let is_last_complete_replica = |partition: &Partition| {
@@ -257,22 +260,23 @@ impl Controller<'_> {
             }
             let overrides = self.image.config(&Resource::Topic(topic.name.clone()));
             let config = self.settings.topic_lenient(&overrides);
-            let is_flushed = |it: &Partition| {
+            let uses_fsync = |it: &Partition| {
                 has_same_disk && topic.durability(&config, it) == Durability::Fsync
             };
             let at_risk = topic
                 .partitions
                 .iter()
-                .filter(|it| is_last_complete_replica(it) && !is_flushed(it));
+                .filter(|it| is_last_complete_replica(it) && !uses_fsync(it));
             count += at_risk.count() as u64;
         }
         count
     }
 
-    /// Unregisters a broker that is permanently gone. It stays the last ISR member of a partition
-    /// that no other replica has in full, and can lead it again if it returns with a previous epoch
-    /// that shows complete logs. Without that, as after a machine crash, it is treated as having a
-    /// new disk, because its directory ID is no longer known.
+    /// Unregisters a broker that is permanently gone. Where no other replica has all committed
+    /// records, the broker stays as the last ISR member. It can lead those partitions again if it
+    /// returns with a previous broker epoch, which shows that its logs are complete. If it returns
+    /// without one, as after a machine crash, it is treated as having a new disk, because its
+    /// directory ID is no longer known.
     pub fn unregister_broker(
         &self,
         id: BrokerId,
@@ -501,7 +505,7 @@ mod tests {
     }
 
     #[test]
-    fn unverified_log_leaves_isr_and_elr_if_another_replica_is_complete() {
+    fn uncleanly_restarted_replica_leaves_isr_and_elr_if_another_is_complete() {
         for condition in [LogCondition::Complete, LogCondition::Unverified, LogCondition::NewDisk] {
             check_reregistration("1/1,2,3/1,2,3", 3, condition, "1/1,2,3/1,2");
             check_reregistration("1/1,2,3/1,2,3", 1, condition, "2/1,2,3/2,3");
@@ -636,7 +640,7 @@ mod tests {
     }
 
     #[test]
-    fn setting_from_a_newer_version_does_not_block_decisions() {
+    fn unknown_config_value_from_a_newer_version_does_not_block_fencing() {
         let mut cluster = Cluster::with_brokers(2);
         cluster.set_partition("1/1,2/1,2");
         let newer = ("compression.type", "of a newer version");

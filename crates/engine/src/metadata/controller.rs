@@ -1,4 +1,5 @@
-//! The types that all controller decisions share: their input state and their result.
+//! The controller's input state, and the result of handling a request. That result is a
+//! [`Decision`]: the metadata records to append and the reply, like Kafka's `ControllerResult`.
 //!
 //! The operations are methods of [`Controller`], each defined next to its request type, in modules
 //! such as `topics`, `configs`, `brokers`, `heartbeat`, `partitions` and `maintenance`.

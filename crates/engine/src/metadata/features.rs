@@ -18,7 +18,8 @@ use super::record::{Record, Resource};
 /// The feature that determines which records the metadata log may hold. It is Klamm's counterpart
 /// of Kafka's `metadata.version`, whose levels describe Kafka's own records.
 pub const METADATA_VERSION: &str = "klamm.metadata.version";
-/// Kafka's feature for transactions. Level 0 disables them, 1 is the protocol of KIP-98, and 2 adds that of KIP-890.
+/// Kafka's feature for transactions. Level 0 disables them, 1 is the protocol of KIP-98, and 2 adds
+/// that of KIP-890.
 pub const TRANSACTION_VERSION: &str = "transaction.version";
 
 /// Kafka's feature for the consumer group protocol (KIP-848).
@@ -27,7 +28,8 @@ pub const GROUP_VERSION: &str = "group.version";
 /// Kafka's feature for streams groups (KIP-1071).
 pub const STREAMS_VERSION: &str = "streams.version";
 
-/// Kafka's feature for share groups. Level 1 enables them (KIP-932), and 2 adds dead-letter topics (KIP-1191).
+/// Kafka's feature for share groups. Level 1 enables them (KIP-932), and 2 adds dead-letter topics
+/// (KIP-1191).
 pub const SHARE_VERSION: &str = "share.version";
 
 /// The feature that determines which records the schema registry may write. Level 0 makes it
@@ -45,8 +47,8 @@ pub(super) const LEVEL_TIERED_STORAGE: i16 = 3;
 pub(super) const LEVEL_SECURITY: i16 = 4;
 /// Adds the last known ELR and truncations to [`Record::Partition`].
 pub(super) const LEVEL_UNCLEAN_RECOVERY: i16 = 5;
-/// Adds [`Record::Config`] for client metrics subscriptions, and for the authors of a group's
-/// settings.
+/// Adds [`Record::Config`] for client metrics subscriptions, and for the principals that set a
+/// group's dead-letter configs.
 pub(super) const LEVEL_ADDED_RESOURCES: i16 = 5;
 
 /// A feature that this build supports.
@@ -132,13 +134,14 @@ pub enum FeatureProblem {
     /// This build does not support the feature.
     #[error("unknown feature")]
     Unknown,
-    /// Logs may hold records of transactions.
+    /// Transactions have been used, so the logs may hold transactional records.
     #[error(
         "transactions have been used, and older versions would load aborted offsets; hint: an \
          unsafe downgrade disables transactions anyway"
     )]
     Transactions,
-    /// `__consumer_offsets` may hold groups of the protocol. The controller does not read that topic.
+    /// `__consumer_offsets` may hold groups that use this protocol. The controller cannot tell,
+    /// because it does not read that topic.
     #[error(
         "groups may be using this protocol; hint: check with `klamm group list` that none \
          does, then request an unsafe downgrade"
@@ -243,8 +246,9 @@ impl Image {
         self.check_level(LEVEL_TIERED_STORAGE)
     }
 
-    /// Whether partitions may have a last known ELR and truncations.
-    pub(super) fn has_unclean_recovery(&self) -> bool {
+    /// Whether the finalized metadata level supports unclean recovery (KIP-966), so that partitions
+    /// may have a last known ELR and truncations.
+    pub(super) fn supports_unclean_recovery(&self) -> bool {
         self.check_level(LEVEL_UNCLEAN_RECOVERY).is_ok()
     }
 
@@ -264,8 +268,8 @@ impl Controller<'_> {
         // In an existing cluster, an optional feature stays off until it is finalized.
         let to_enable = FEATURES.iter().filter(|it| !has_cluster_id || !it.levels.contains(&0));
         let missing = to_enable.filter(|it| self.image.feature(it.name).is_none());
-        let levels = missing.map(|Feature { name: cluster_record, levels }| Record::Feature {
-            name: (*cluster_record).into(),
+        let levels = missing.map(|Feature { name, levels }| Record::Feature {
+            name: (*name).into(),
             level: *levels.end(),
         });
         cluster_record.into_iter().chain(levels).collect()
@@ -403,7 +407,7 @@ impl Controller<'_> {
         let mut unsupported: Vec<_> =
             state.filter(|(_, removal_record)| removal_record.level() > level).collect();
         if level < LEVEL_UNCLEAN_RECOVERY {
-            unsupported.extend(self.without_recovery_state());
+            unsupported.extend(self.recovery_state_removals());
         }
         for resource in self.image.configured_resources().filter(|it| it.level() > level) {
             let description = match resource {

@@ -41,14 +41,14 @@ fn cluster_bootstraps_with_its_id_and_the_highest_levels() {
     let mut cluster = Cluster::with_brokers(0);
     let id = "one".into();
     let old = registration_with_levels(1, 1, 1);
-    let rejected = cluster.run(|c| c.register_in(&id, old));
+    let rejected = cluster.run(|c| c.register_and_bootstrap(&id, old));
     assert!(matches!(rejected, Err(RegisterBrokerError::Feature { .. })), "{rejected:?}");
     assert_eq!(
         cluster.image,
         Image::default(),
         "a rejected registration does not bootstrap the cluster"
     );
-    assert_eq!(cluster.run(|c| c.register_in(&id, registration(1, 1))), Ok(1));
+    assert_eq!(cluster.run(|c| c.register_and_bootstrap(&id, registration(1, 1))), Ok(1));
     assert_eq!(cluster.image.cluster_id().map(AsRef::as_ref), Some("one"));
     let finalized: Vec<_> = cluster.image.features().collect();
     let mut highest: Vec<_> = FEATURES.iter().map(|it| (it.name, *it.levels.end())).collect();
@@ -56,11 +56,11 @@ fn cluster_bootstraps_with_its_id_and_the_highest_levels() {
     assert_eq!(finalized, highest);
     // The cluster ID and the levels are set only once.
     let other_id = "two".into();
-    assert_eq!(cluster.run(|c| c.register_in(&other_id, registration(2, 1))), Ok(2));
+    assert_eq!(cluster.run(|c| c.register_and_bootstrap(&other_id, registration(2, 1))), Ok(2));
     assert_eq!(cluster.image.cluster_id().map(AsRef::as_ref), Some("one"));
     let mut downgraded = cluster;
     downgraded.update(LEVEL_INITIAL, UpdateType::SafeDowngrade).unwrap();
-    downgraded.run(|c| c.register_in(&id, registration(3, 1))).unwrap();
+    downgraded.run(|c| c.register_and_bootstrap(&id, registration(3, 1))).unwrap();
     assert_eq!(
         downgraded.image.metadata_version(),
         LEVEL_INITIAL,
@@ -172,7 +172,7 @@ fn transactions_stay_off_in_an_upgraded_cluster_until_finalized() {
     set(&mut cluster, 0, UpdateType::SafeDowngrade).unwrap();
     let mut old = registration(2, 1);
     old.features.retain(|it| &*it.name != super::TRANSACTION_VERSION);
-    let epoch = cluster.run(|c| c.register_in(&"one".into(), old)).unwrap();
+    let epoch = cluster.run(|c| c.register_and_bootstrap(&"one".into(), old)).unwrap();
     assert!(!cluster.image.has_transactions());
     assert!(matches!(
         set(&mut cluster, 2, UpdateType::Upgrade),

@@ -24,7 +24,7 @@ pub struct PartitionHealth {
     pub reassigning: usize,
 }
 
-/// Counts of the partition changes that decisions have made.
+/// Counts of the controller's leader elections and ISR changes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct PartitionChangeCounts {
     /// The number of leader elections.
@@ -85,7 +85,8 @@ impl PartitionChangeCounts {
         // A cleanly elected leader was in the ISR or ELR, or joins an ISR that has other members.
         let was_ineligible =
             next.isr == [leader] && joined(&leader) && !before.elr.contains(&leader);
-        // A recovery that records no truncation has elected a complete log.
+        // An unclean recovery that records no truncation elected a replica with all committed
+        // records, so that election counts as clean.
         let is_unclean = was_ineligible
             && (before.last_known_elr.is_empty() || before.truncations != next.truncations);
         self.unclean_elections += u64::from(is_unclean);

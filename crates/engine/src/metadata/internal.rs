@@ -55,7 +55,8 @@ pub fn new_internal_topic(
         ("klamm.durability", "fsync".to_owned()),
     ];
     if topic == SCHEMA_REGISTRY {
-        // A change is one batch, and reaches the bucket sooner than the records that depend on it.
+        // Each registry change is one batch, so allow large batches. Upload quickly, so that a
+        // schema reaches remote storage before the records that use it.
         configs.push(("max.message.bytes", (16 << 20).to_string()));
         configs.push(("klamm.remote.copy.max.lag.ms", "1000".to_owned()));
         configs.push(("delete.retention.ms", "86400000".to_owned()));
@@ -80,8 +81,8 @@ pub fn internal_topics_need_replicas(image: &Image, broker: &BrokerConfig) -> bo
     let live = image.live_brokers().count();
     [CONSUMER_OFFSETS, TRANSACTION_STATE, SCHEMA_REGISTRY].into_iter().any(|name| {
         let target_count = target_replica_count(name, broker).min(live);
-        let is_short = |partition: &Partition| needs_replicas(partition, target_count);
-        image.topic(name).is_some_and(|topic| topic.partitions.iter().any(is_short))
+        let lacks_replicas = |partition: &Partition| needs_replicas(partition, target_count);
+        image.topic(name).is_some_and(|topic| topic.partitions.iter().any(lacks_replicas))
     })
 }
 

@@ -1,4 +1,5 @@
-//! An in-memory cluster for tests, and the invariants that must hold after every decision.
+//! An in-memory cluster for tests, and the invariants that must hold after every controller
+//! operation.
 
 use config::{Properties, Settings};
 use proptest::prelude::*;
@@ -29,7 +30,7 @@ impl Cluster {
         let settings = Settings::resolve(Properties::new()).unwrap();
         let mut cluster = Self { image: Image::default(), settings, log: Vec::new() };
         for id in 1..=brokers {
-            cluster.run(|c| c.register_in(&"test".into(), registration(id, 1))).unwrap();
+            cluster.run(|c| c.register_and_bootstrap(&"test".into(), registration(id, 1))).unwrap();
             cluster.heartbeat(id);
         }
         cluster

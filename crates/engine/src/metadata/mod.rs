@@ -11,8 +11,8 @@
 //! state, and [`Image::apply`] changes the state without making decisions, so replaying the records
 //! rebuilds the image. A snapshot is also a list of records: see [`Image::to_records`].
 //!
-//! The metadata log, broker sessions and Kafka error codes belong to the broker. Each operation has
-//! its own error enum, which the broker maps to error codes in one place.
+//! The `broker` crate implements the metadata log, broker sessions and Kafka error codes. Each
+//! operation here has its own error enum, which that crate maps to error codes in one place.
 
 pub mod balance;
 mod brokers;

@@ -30,7 +30,8 @@ pub enum TopicNameError {
         /// The existing topic's name.
         existing: String,
     },
-    /// Differs from an existing name in case only, and the disk would store both in one directory.
+    /// The name differs from an existing one only in case, and the file system would store both
+    /// topics in one directory.
     #[error(
         "the name {name} collides with the topic {existing}: the broker's file system ignores case"
     )]

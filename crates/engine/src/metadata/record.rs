@@ -24,7 +24,7 @@ pub enum Record {
         /// The ID, as 22 characters of URL-safe base64.
         cluster_id: Arc<str>,
     },
-    /// An ACL, a SCRAM credential or a quota changes.
+    /// Sets or removes an ACL, a SCRAM credential or a quota.
     Security(SecurityRecord),
     /// Finalizes a feature level (KIP-584). Level 0 removes the feature.
     Feature {
@@ -133,7 +133,8 @@ pub enum Record {
         /// The new pointer.
         pointer: ManifestPointer,
     },
-    /// Starts a new cluster incarnation, or clears it so that the cluster no longer owns a bucket.
+    /// Starts a new cluster incarnation (the generation of the cluster that owns the remote storage
+    /// bucket), or clears it so that the cluster no longer owns a bucket.
     ClusterIncarnation {
         /// See [`Image::incarnation`](super::Image::incarnation).
         incarnation: Option<ClusterIncarnation>,
@@ -230,7 +231,8 @@ pub enum Resource {
     Group(Arc<str>),
     /// A client metrics subscription, by name.
     ClientMetrics(Arc<str>),
-    /// The users who set a group's dead-letter settings. Only the controller writes it, and no request can name it.
+    /// The principals that set a group's dead-letter configs, by group ID. Only the controller
+    /// writes this resource, and no request can name it.
     GroupAuthors(Arc<str>),
 }
 

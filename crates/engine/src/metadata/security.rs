@@ -1,4 +1,4 @@
-//! Decides changes of ACLs, SCRAM credentials and quotas.
+//! The controller's handling of requests that change ACLs, SCRAM credentials and client quotas.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -11,19 +11,21 @@ use crate::security::{
     Credential, CredentialKey, Entity, QuotaKind, Rate, SecurityRecord, parse_network,
 };
 
-/// The most ACLs, the most credentials and the most quota entities in a cluster.
-const ENTRIES_MAX: usize = 100_000;
-/// The most changes in one request.
-const CHANGES_MAX: usize = 10_000;
-/// The most ACLs that the filters of one deletion may examine, since the controller does nothing else meanwhile.
-const EXAMINED_MAX: usize = 5_000_000;
-/// The longest user name, principal, client id or resource name, in bytes.
+/// The maximum number of ACLs in a cluster. Credentials and quota entities each have the same
+/// limit.
+const MAX_ENTRIES: usize = 100_000;
+/// The maximum number of changes in one request.
+const MAX_CHANGES_PER_REQUEST: usize = 10_000;
+/// The maximum number of ACLs that one DeleteAcls request may scan. The controller does nothing
+/// else during the scan.
+const MAX_ACLS_EXAMINED: usize = 5_000_000;
+/// The maximum length of a user name, principal, client ID or resource name, in bytes.
 pub const NAME_BYTES_MAX: usize = 1024;
 
-/// Why a change is refused.
+/// The reason a change was rejected.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum SecurityError {
-    /// The cluster cannot store security records yet.
+    /// The finalized metadata level does not support security records.
     #[error(transparent)]
     LevelTooLow(#[from] LevelTooLow),
     /// The request is invalid.
@@ -38,17 +40,19 @@ pub enum SecurityError {
     /// The mechanism is not SCRAM-SHA-256 or SCRAM-SHA-512.
     #[error("unknown SCRAM mechanism")]
     Mechanism,
-    /// A user is named twice.
+    /// The request lists the same user twice.
     #[error("a request can change a user only once")]
     Duplicate,
-    /// There is nothing to delete.
+    /// The credential to delete does not exist.
     #[error("the user has no such credential")]
     NotFound,
 }
 
-/// A credential to set or, with `None`, to delete; or why the request for it is invalid.
+/// One change of AlterUserScramCredentials: the user and mechanism, and the credential to set.
+/// `Ok(None)` deletes the credential, and `Err` means that this part of the request is invalid.
 pub type CredentialChange = (CredentialKey, Result<Option<Credential>, SecurityError>);
-/// An entity, and the keys to set or, with `None`, to remove.
+/// One change of AlterClientQuotas: the entity, and its quota values by key. A value of `None`
+/// removes the quota.
 pub type QuotaChange = (Result<Entity, &'static str>, Vec<(String, Option<f64>)>);
 /// One result for each item of a request.
 pub type SecurityResults<T> = Vec<Result<T, SecurityError>>;
@@ -57,14 +61,15 @@ const UNKNOWN_CODE: SecurityError =
     SecurityError::Invalid("invalid resource type, pattern type, operation or permission");
 
 impl Controller<'_> {
-    /// Creates ACLs. `None` stands for one with an invalid code.
+    /// Creates ACLs. An entry is `None` if the request had an invalid resource type, pattern type,
+    /// operation or permission.
     pub fn create_acls(&self, acls: Vec<Option<Acl>>) -> Decision<SecurityResults<()>> {
         let existing = &self.image.security().acls;
-        self.each(acls, |acl, records| {
+        self.process_items(acls, |acl, records| {
             let acl = acl.ok_or(UNKNOWN_CODE)?;
             check_acl(&acl)?;
             if !existing.contains(&acl) {
-                check_limit(existing.count() + records.len() + 1, ENTRIES_MAX, "ACLs")?;
+                check_limit(existing.count() + records.len() + 1, MAX_ENTRIES, "ACLs")?;
                 records.push(SecurityRecord::Acl(Arc::new(acl), true));
             }
             Ok(())
@@ -77,9 +82,9 @@ impl Controller<'_> {
         filters: Vec<Option<AclFilter>>,
     ) -> Decision<SecurityResults<Vec<Arc<Acl>>>> {
         let (acls, mut examined) = (&self.image.security().acls, 0);
-        self.each(filters, |filter, records| {
+        self.process_items(filters, |filter, records| {
             let filter = filter.ok_or(UNKNOWN_CODE)?;
-            check_limit(examined, EXAMINED_MAX, "examined ACLs per request")?;
+            check_limit(examined, MAX_ACLS_EXAMINED, "examined ACLs per request")?;
             let candidates: Vec<&Arc<Acl>> =
                 match (filter.resource_type, filter.pattern_type, &filter.resource_name) {
                     (Some(kind), Some(pattern), Some(name)) if pattern != PatternType::Match => {
@@ -93,7 +98,11 @@ impl Controller<'_> {
             examined += candidates.len();
             let selected: Vec<Arc<Acl>> =
                 candidates.into_iter().filter(|acl| filter.matches(acl)).cloned().collect();
-            check_limit(records.len() + selected.len(), CHANGES_MAX, "changes per request")?;
+            check_limit(
+                records.len() + selected.len(),
+                MAX_CHANGES_PER_REQUEST,
+                "changes per request",
+            )?;
             records.extend(selected.iter().map(|acl| SecurityRecord::Acl(Arc::clone(acl), false)));
             Ok(selected)
         })
@@ -105,15 +114,15 @@ impl Controller<'_> {
         changes: Vec<CredentialChange>,
     ) -> Decision<SecurityResults<()>> {
         let existing = &self.image.security().credentials;
-        let mut mentions: BTreeMap<Arc<str>, usize> = BTreeMap::new();
-        for ((user, _), _) in changes.iter().take(CHANGES_MAX) {
-            *mentions.entry(Arc::clone(user)).or_default() += 1;
+        let mut occurrences: BTreeMap<Arc<str>, usize> = BTreeMap::new();
+        for ((user, _), _) in changes.iter().take(MAX_CHANGES_PER_REQUEST) {
+            *occurrences.entry(Arc::clone(user)).or_default() += 1;
         }
-        self.each(changes, |(key, credential), records| {
-            if !is_name(&key.0) {
+        self.process_items(changes, |(key, credential), records| {
+            if !has_valid_name_length(&key.0) {
                 return Err(SecurityError::Unacceptable("a user name must have 1 to 1024 bytes"));
             }
-            if mentions[&key.0] > 1 {
+            if occurrences[&key.0] > 1 {
                 return Err(SecurityError::Duplicate);
             }
             let credential = credential?.map(Arc::new);
@@ -121,7 +130,7 @@ impl Controller<'_> {
                 (None, None) => return Err(SecurityError::NotFound),
                 (Some(old), Some(new)) if old == new => return Ok(()),
                 (None, Some(_)) => {
-                    check_limit(existing.len() + records.len() + 1, ENTRIES_MAX, "credentials")?;
+                    check_limit(existing.len() + records.len() + 1, MAX_ENTRIES, "credentials")?;
                 }
                 (Some(_), _) => {}
             }
@@ -137,17 +146,17 @@ impl Controller<'_> {
         validate_only: bool,
     ) -> Decision<SecurityResults<()>> {
         let (existing, mut entities) = (&self.image.security().quotas, BTreeSet::new());
-        let decision = self.each(changes, |(entity, values), records| {
+        let decision = self.process_items(changes, |(entity, values), records| {
             let entity = entity.map_err(SecurityError::Invalid)?;
             require(entity != Entity::default(), "the entity is empty")?;
             require(
-                entity.components().all(|(_, name)| name.is_none_or(is_name)),
+                entity.components().all(|(_, name)| name.is_none_or(has_valid_name_length)),
                 "a name must have 1 to 1024 bytes",
             )?;
             require(entities.insert(entity.clone()), "the entity is repeated")?;
             let mut rates = BTreeMap::new();
             for (key, value) in values {
-                // It can never be set, so there is nothing to remove.
+                // This quota can never be set, so removing it succeeds without a change.
                 if key == "controller_mutation_rate" && value.is_none() && !entity.is_address() {
                     continue;
                 }
@@ -158,7 +167,7 @@ impl Controller<'_> {
             if !rates.is_empty() && !existing.entities().contains_key(&entity) {
                 check_limit(
                     existing.entities().len() + entities.len(),
-                    ENTRIES_MAX,
+                    MAX_ENTRIES,
                     "quota entities",
                 )?;
             }
@@ -172,8 +181,9 @@ impl Controller<'_> {
         decision.unless_validate_only(validate_only)
     }
 
-    /// Decides the items of a request one by one.
-    fn each<I, T>(
+    /// Checks the metadata level and the request size, and calls `decide` for each item of a
+    /// request. Returns the records that the calls added, and one result per item.
+    fn process_items<I, T>(
         &self,
         items: Vec<I>,
         mut decide: impl FnMut(I, &mut Vec<SecurityRecord>) -> Result<T, SecurityError>,
@@ -181,7 +191,7 @@ impl Controller<'_> {
         let (count, mut records) = (items.len(), Vec::new());
         let results = items.into_iter().map(|item| {
             self.require_level(LEVEL_SECURITY)?;
-            check_limit(count, CHANGES_MAX, "changes per request")?;
+            check_limit(count, MAX_CHANGES_PER_REQUEST, "changes per request")?;
             decide(item, &mut records)
         });
         Decision {
@@ -192,13 +202,16 @@ impl Controller<'_> {
 }
 
 fn check_acl(acl: &Acl) -> Result<(), SecurityError> {
-    require(is_name(&acl.resource_name), "a resource name must have 1 to 1024 bytes")?;
+    require(
+        has_valid_name_length(&acl.resource_name),
+        "a resource name must have 1 to 1024 bytes",
+    )?;
     require(
         acl.resource_type != ResourceType::Cluster || acl.resource_name == CLUSTER_NAME,
         "the cluster resource is named kafka-cluster",
     )?;
     require(
-        is_name(&acl.principal) && acl.principal.contains(':'),
+        has_valid_name_length(&acl.principal) && acl.principal.contains(':'),
         "a principal must be User:NAME, with at most 1024 bytes",
     )?;
     require(
@@ -228,7 +241,7 @@ fn parse_quota(
     Ok((kind, Some(rate)))
 }
 
-fn is_name(name: &str) -> bool {
+fn has_valid_name_length(name: &str) -> bool {
     (1..=NAME_BYTES_MAX).contains(&name.len())
 }
 
@@ -299,7 +312,7 @@ mod tests {
                     acl(["t", "a", "*"]),
                     acl(["t", "User:a", "10.0.0.0/33"]),
                 ]),
-                it.create_acls(vec![acl(["t", "User:a", "*"]); CHANGES_MAX + 1]),
+                it.create_acls(vec![acl(["t", "User:a", "*"]); MAX_CHANGES_PER_REQUEST + 1]),
                 it.alter_credentials(vec![(("unknown".into(), 1), Ok(None))]),
                 it.alter_quotas(quota("user", "producer_byte_rate", 0.0), false),
                 it.alter_quotas(quota("user", "request_percentage", f64::NAN), false),

@@ -50,7 +50,8 @@ pub struct FollowerFetch {
     pub now: Now,
 }
 
-/// An ISR change for the controller to apply by compare-and-set.
+/// A proposed ISR change, like Kafka's AlterPartition request. The controller applies it by
+/// compare-and-set.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct IsrProposal {
     /// The proposing leader's epoch.
@@ -157,7 +158,8 @@ impl LeaderState {
         self.assert_invariants();
     }
 
-    /// Checks the invariants that hold after every transition, whatever followers and the controller send.
+    /// Checks the invariants that hold after every transition, whatever followers and the
+    /// controller send.
     fn assert_invariants(&self) {
         assert!(
             !self.followers.contains_key(&self.leader_id),
@@ -290,11 +292,13 @@ impl LeaderState {
         self.followers.values().any(|follower| follower.is_joining)
     }
 
-    /// Returns an ISR proposal if the ISR should change, or an earlier proposal is unresolved, and
-    /// none is in flight. A follower joins once it has all committed records, and leaves when it
-    /// has not caught up for `max_lag`. A follower that `may_join` excludes, such as a stopping
-    /// one, is not proposed. The controller would reject it, and the high watermark would wait for
-    /// it until then.
+    /// Returns the next ISR change to send to the controller (Kafka's AlterPartition). There is one
+    /// if no proposal is in flight, and either the ISR should change or an earlier proposal is
+    /// unresolved.
+    ///
+    /// A follower joins once it has all committed records, and leaves when it has not caught up for
+    /// `max_lag`. A follower that `may_join` excludes, such as a stopping one, is not proposed: the
+    /// controller would reject it, and the high watermark would wait for it until then.
     pub fn propose_isr(
         &mut self,
         end: Offset,

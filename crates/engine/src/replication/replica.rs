@@ -9,8 +9,9 @@
 //!   ResettingToRemote ──┴─────────────────────────────────────────────┘
 //! ```
 //!
-//! A replica leads or fetches only while no other job can move the end of its log. A new assignment
-//! takes effect at once, unless such a job is running; then it takes effect when the job ends.
+//! The assignment is the partition's leader, leader epoch and ISR in the metadata. A job is a
+//! background write or truncation of the log. A replica leads or fetches only while no job can move
+//! the end of its log. A new assignment takes effect at once, or when such a job ends.
 
 use super::follower::FollowerState;
 use super::leader::{LeaderStart, LeaderState};
@@ -30,7 +31,7 @@ pub enum State {
     FinishingWrite,
     /// Compares the log with remote storage, which may have committed records that the log lacks.
     ResettingToRemote,
-    /// Waits until the checkpoint files claim none of the records that will be removed.
+    /// Waits until the checkpoint files no longer cover any of the records to be removed.
     TruncationPlanned(Truncation),
     /// The truncation job is running.
     Truncating(Truncation),
@@ -43,7 +44,7 @@ pub enum State {
 /// A planned change to the end of a log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Truncation {
-    /// The leader epoch in which it was planned. It starts in no other.
+    /// The leader epoch in which the truncation was planned. It cannot start in another epoch.
     pub leader_epoch: LeaderEpoch,
     /// The first offset to remove, or the new start offset if the whole log is removed.
     pub to: Offset,
@@ -84,9 +85,11 @@ pub enum Event {
     RemoteChecked,
     /// A segment with this base offset has a corrupt batch, and other replicas exist.
     CorruptionFound(Offset),
-    /// Plans to remove the corrupt records, if the controller no longer relies on this replica.
+    /// Plans to truncate the corrupt records, unless the controller still counts on this replica's
+    /// log ([`Partition::relies_on`]).
     DiscardCorruption,
-    /// Plans a truncation: to the remote end while resetting, and any other kind while following.
+    /// Plans a truncation. `ToRemoteEnd` requires the state `ResettingToRemote`, and the other
+    /// kinds require `Follower`.
     PlanTruncation(Truncation),
     /// The checkpoint files allow this truncation, and no other job runs on the log.
     StartTruncation(Truncation),
@@ -113,15 +116,17 @@ pub struct Facts<'a> {
     pub is_writing: bool,
     /// Whether an I/O error has taken the log offline.
     pub has_failed: bool,
-    /// Whether a leader with this log could lack records that remote storage has.
+    /// Whether remote storage may have records that the local log lacks. If so, the replica must
+    /// check before it becomes leader.
     pub may_lack_remote: bool,
 }
 
-/// What the host must do after a step, in the order of the fields.
+/// What the broker must do after [`Replica::step`], in the order of the fields.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[must_use]
 pub struct Effects {
-    /// Drop the batches that no write job has taken, and fail the producers that wait.
+    /// Drop the queued batches that are not being written yet, and fail the waiting Produce
+    /// requests.
     pub discard_appends: bool,
     /// Record that the leader epoch starts at [`Facts::end`].
     pub begin_epoch: bool,
@@ -136,10 +141,11 @@ pub struct Replica {
     /// The leader and the leader epoch of the last assignment.
     term: Option<(Option<BrokerId>, LeaderEpoch)>,
     state: State,
-    /// The log must be compared with remote storage before it is used. This outlasts running jobs
-    /// and periods without a leader.
+    /// Whether the log must be compared with remote storage before it is used. This stays set while
+    /// jobs run and while the partition has no leader.
     needs_remote_check: bool,
-    /// The records from this offset on must be fetched again. A leader serves the rest meanwhile.
+    /// The offset from which the log is corrupt and must be fetched again. A leader keeps serving
+    /// the intact records.
     corrupt_from: Option<Offset>,
 }
 
@@ -178,7 +184,7 @@ impl Replica {
         }
     }
 
-    /// The broker that leads, unless that is this one. The replica may be unable to fetch yet.
+    /// Returns the leader, if it is another broker. This replica may not be ready to fetch yet.
     pub fn remote_leader(&self) -> Option<BrokerId> {
         self.leader().filter(|leader| *leader != self.me && self.state != State::Closed)
     }
@@ -239,7 +245,8 @@ impl Replica {
             }
             (Event::PlanTruncation(plan), _) => self.plan(plan),
             (Event::StartTruncation(plan), State::TruncationPlanned(own)) if plan == *own => {
-                // The controller counts on all records of a corrupt log that is in the ISR again.
+                // Cancel the truncation of a corrupt log if the controller counts on it again, for
+                // example because the replica has rejoined the ISR.
                 let is_needed = plan.kind != TruncationKind::ToRemoteEnd
                     && self.corrupt_from.is_some()
                     && facts.assignment.relies_on(self.me);
@@ -278,7 +285,7 @@ impl Replica {
             return Effects::default();
         }
         let was_leader = self.phase() == Phase::Leader;
-        // Another leader tells its followers when they lack remote records.
+        // A follower needs no check, because its leader tells it when it lacks remote records.
         self.needs_remote_check &= self.remote_leader().is_none();
         self.needs_remote_check |= self.is_elected() && facts.may_lack_remote;
         if !self.is_end_changing() {
@@ -304,7 +311,7 @@ impl Replica {
 
     fn truncated(&mut self, plan: Truncation, facts: &Facts<'_>) -> Effects {
         self.corrupt_from = self.corrupt_from.filter(|from| *from < plan.to && !plan.is_full());
-        // After a change of leader during the job, the new assignment has decided this.
+        // If the leader changed during the job, `assign` has already updated `needs_remote_check`.
         if plan.kind == TruncationKind::ToRemoteEnd && self.epoch() == Some(plan.leader_epoch) {
             self.needs_remote_check = false;
         }

@@ -6,14 +6,14 @@ const ME: BrokerId = BrokerId(1);
 const OTHER: BrokerId = BrokerId(2);
 
 #[derive(Clone, Debug, PartialEq)]
-struct Host {
+struct Harness {
     replica: Replica,
     assignment: Partition,
     is_writing: bool,
     may_lack_remote: bool,
 }
 
-impl Host {
+impl Harness {
     fn follower() -> Self {
         let assignment = Partition {
             leader: Some(OTHER),
@@ -28,9 +28,9 @@ impl Host {
             truncations: Vec::new(),
         };
         let replica = Replica::new(ME);
-        let mut host = Self { replica, assignment, is_writing: false, may_lack_remote: false };
-        host.step(Event::Assigned);
-        host
+        let mut harness = Self { replica, assignment, is_writing: false, may_lack_remote: false };
+        harness.step(Event::Assigned);
+        harness
     }
 
     fn step(&mut self, event: Event) -> Phase {
@@ -93,7 +93,7 @@ impl Host {
         };
         if self.assignment.leader_epoch.0 < 3 {
             for leader in [None, Some(ME), Some(OTHER)] {
-                add(&|host| _ = host.elect(leader));
+                add(&|harness| _ = harness.elect(leader));
             }
         }
         let simple = [
@@ -103,22 +103,24 @@ impl Host {
             Event::Close,
         ];
         for event in simple {
-            add(&|host| _ = host.step(event));
+            add(&|harness| _ = harness.step(event));
         }
-        add(&|host| _ = host.finish_job());
-        add(&|host| host.is_writing = true);
-        add(&|host| host.may_lack_remote = true);
-        add(&|host| {
-            host.assignment.isr = vec![OTHER];
-            host.step(Event::Assigned);
+        add(&|harness| _ = harness.finish_job());
+        add(&|harness| harness.is_writing = true);
+        add(&|harness| harness.may_lack_remote = true);
+        add(&|harness| {
+            harness.assignment.isr = vec![OTHER];
+            harness.step(Event::Assigned);
         });
         match self.replica.phase() {
             Phase::Follower => {
-                add(&|host| _ = host.plan(TruncationKind::Suffix));
-                add(&|host| _ = host.plan(TruncationKind::Full));
+                add(&|harness| _ = harness.plan(TruncationKind::Suffix));
+                add(&|harness| _ = harness.plan(TruncationKind::Full));
             }
-            Phase::ResettingToRemote => add(&|host| _ = host.plan(TruncationKind::ToRemoteEnd)),
-            Phase::Truncating => add(&|host| _ = host.step(Event::TruncationFailed)),
+            Phase::ResettingToRemote => {
+                add(&|harness| _ = harness.plan(TruncationKind::ToRemoteEnd))
+            }
+            Phase::Truncating => add(&|harness| _ = harness.step(Event::TruncationFailed)),
             _ => {}
         }
         all
@@ -127,99 +129,99 @@ impl Host {
 
 #[test]
 fn every_event_sequence_is_legal_and_ends_in_the_assigned_role() {
-    let (mut pending, mut visited) = (vec![Host::follower()], std::collections::BTreeSet::new());
+    let (mut pending, mut visited) = (vec![Harness::follower()], std::collections::BTreeSet::new());
     let mut phases = Vec::new();
-    while let Some(mut host) = pending.pop() {
-        if !visited.insert(format!("{host:?}")) {
+    while let Some(mut harness) = pending.pop() {
+        if !visited.insert(format!("{harness:?}")) {
             continue;
         }
-        if !phases.contains(&host.replica.phase()) {
-            phases.push(host.replica.phase());
+        if !phases.contains(&harness.replica.phase()) {
+            phases.push(harness.replica.phase());
         }
-        pending.extend(host.successors());
-        assert!((0..8).any(|_| !host.finish_job()), "stuck: {host:?}");
-        let expected = match host.assignment.leader {
+        pending.extend(harness.successors());
+        assert!((0..8).any(|_| !harness.finish_job()), "stuck: {harness:?}");
+        let expected = match harness.assignment.leader {
             None => Phase::Offline,
             Some(ME) => Phase::Leader,
             Some(_) => Phase::Follower,
         };
-        assert!([expected, Phase::Closed].contains(&host.replica.phase()), "{host:?}");
+        assert!([expected, Phase::Closed].contains(&harness.replica.phase()), "{harness:?}");
     }
     assert_eq!(phases.len(), 9, "not every state was reached: {phases:?}");
 }
 
 #[test]
 fn truncation_planned_under_an_earlier_leader_does_not_start() {
-    let mut host = Host::follower();
-    let old = host.plan(TruncationKind::Suffix);
-    assert_eq!(host.elect(Some(OTHER)), Phase::Follower);
-    let new = host.plan(TruncationKind::Suffix);
-    assert_eq!(host.step(Event::StartTruncation(old)), Phase::TruncationPlanned);
-    assert_eq!(host.step(Event::StartTruncation(new)), Phase::Truncating);
+    let mut harness = Harness::follower();
+    let old = harness.plan(TruncationKind::Suffix);
+    assert_eq!(harness.elect(Some(OTHER)), Phase::Follower);
+    let new = harness.plan(TruncationKind::Suffix);
+    assert_eq!(harness.step(Event::StartTruncation(old)), Phase::TruncationPlanned);
+    assert_eq!(harness.step(Event::StartTruncation(new)), Phase::Truncating);
 }
 
 #[test]
 fn replica_elected_during_a_full_truncation_leads_after_the_checkpoint() {
-    let mut host = Host::follower();
-    let plan = host.plan(TruncationKind::Full);
-    host.step(Event::StartTruncation(plan));
-    assert_eq!(host.elect(Some(ME)), Phase::Truncating);
-    assert_eq!(host.step(Event::Truncated), Phase::Checkpointing);
-    assert_eq!(host.step(Event::Checkpointed(plan)), Phase::Leader);
+    let mut harness = Harness::follower();
+    let plan = harness.plan(TruncationKind::Full);
+    harness.step(Event::StartTruncation(plan));
+    assert_eq!(harness.elect(Some(ME)), Phase::Truncating);
+    assert_eq!(harness.step(Event::Truncated), Phase::Checkpointing);
+    assert_eq!(harness.step(Event::Checkpointed(plan)), Phase::Leader);
 }
 
 #[test]
 fn elected_replica_checks_remote_storage_if_a_truncation_has_shortened_its_log() {
-    let mut host = Host::follower();
-    let plan = host.plan(TruncationKind::Suffix);
-    host.step(Event::StartTruncation(plan));
-    host.elect(Some(ME));
-    host.may_lack_remote = true;
-    assert_eq!(host.step(Event::Truncated), Phase::ResettingToRemote);
+    let mut harness = Harness::follower();
+    let plan = harness.plan(TruncationKind::Suffix);
+    harness.step(Event::StartTruncation(plan));
+    harness.elect(Some(ME));
+    harness.may_lack_remote = true;
+    assert_eq!(harness.step(Event::Truncated), Phase::ResettingToRemote);
 }
 
 #[test]
-fn remote_check_outlasts_a_period_without_a_leader_but_not_another_leader() {
-    let mut host = Host::follower();
-    host.may_lack_remote = true;
-    assert_eq!(host.elect(Some(ME)), Phase::ResettingToRemote);
-    host.may_lack_remote = false;
-    host.elect(None);
-    assert_eq!(host.elect(Some(ME)), Phase::ResettingToRemote);
-    assert_eq!(host.elect(Some(OTHER)), Phase::Follower);
+fn pending_remote_check_is_kept_while_leaderless_and_dropped_when_another_broker_leads() {
+    let mut harness = Harness::follower();
+    harness.may_lack_remote = true;
+    assert_eq!(harness.elect(Some(ME)), Phase::ResettingToRemote);
+    harness.may_lack_remote = false;
+    harness.elect(None);
+    assert_eq!(harness.elect(Some(ME)), Phase::ResettingToRemote);
+    assert_eq!(harness.elect(Some(OTHER)), Phase::Follower);
 }
 
 #[test]
 fn only_a_continuing_leader_keeps_its_running_write() {
-    let mut host = Host::follower();
-    host.elect(Some(ME));
-    host.is_writing = true;
-    assert_eq!(host.elect(Some(ME)), Phase::Leader);
-    assert_eq!(host.elect(Some(OTHER)), Phase::FinishingWrite);
-    assert_eq!(host.elect(Some(ME)), Phase::FinishingWrite);
+    let mut harness = Harness::follower();
+    harness.elect(Some(ME));
+    harness.is_writing = true;
+    assert_eq!(harness.elect(Some(ME)), Phase::Leader);
+    assert_eq!(harness.elect(Some(OTHER)), Phase::FinishingWrite);
+    assert_eq!(harness.elect(Some(ME)), Phase::FinishingWrite);
 }
 
 #[test]
 fn corrupt_records_stay_while_the_controller_relies_on_the_replica() {
-    let mut host = Host::follower();
-    host.step(Event::CorruptionFound(3));
-    assert!(host.replica.fetching().is_none());
-    assert_eq!(host.step(Event::DiscardCorruption), Phase::Follower);
-    host.assignment.isr = vec![OTHER];
-    assert_eq!(host.step(Event::DiscardCorruption), Phase::TruncationPlanned);
-    let mut rejoined = host.clone();
+    let mut harness = Harness::follower();
+    harness.step(Event::CorruptionFound(3));
+    assert!(harness.replica.fetching().is_none());
+    assert_eq!(harness.step(Event::DiscardCorruption), Phase::Follower);
+    harness.assignment.isr = vec![OTHER];
+    assert_eq!(harness.step(Event::DiscardCorruption), Phase::TruncationPlanned);
+    let mut rejoined = harness.clone();
     rejoined.assignment.isr.push(ME);
     rejoined.finish_job();
     assert_eq!(rejoined.replica.corrupt_from(), Some(3));
     assert_eq!(rejoined.replica.phase(), Phase::Follower);
-    while host.finish_job() {}
-    assert!(host.replica.fetching().is_some());
+    while harness.finish_job() {}
+    assert!(harness.replica.fetching().is_some());
 }
 
 #[test]
 #[should_panic = "cannot plan"]
 fn leader_cannot_plan_a_truncation() {
-    let mut host = Host::follower();
-    host.elect(Some(ME));
-    host.plan(TruncationKind::Suffix);
+    let mut harness = Harness::follower();
+    harness.elect(Some(ME));
+    harness.plan(TruncationKind::Suffix);
 }

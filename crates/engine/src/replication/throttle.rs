@@ -1,5 +1,5 @@
-//! Throttles the replication of out-of-sync replicas (KIP-73): after each transfer, the next waits
-//! until the rate has covered it.
+//! Throttles the replication of out-of-sync replicas (KIP-73). Each transfer adds its bytes to a
+//! debt that shrinks at the configured rate, and the next transfer waits until the debt is zero.
 //!
 //! The debt is kept in bytes instead of time, so a change of the rate also changes the remaining
 //! wait.
@@ -19,7 +19,7 @@ const NANOS_PER_SECOND: u128 = 1_000_000_000;
 /// A replication throttle, shared by all throttled partitions.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Throttle {
-    /// The transferred bytes that the rate had not covered at `updated_at`.
+    /// The debt in bytes at `updated_at`.
     debt: u64,
     updated_at: Duration,
 }

@@ -1,6 +1,7 @@
 //! Evaluates ACLs with the semantics of Kafka's standard authorizer.
 //!
-//! ACLs are indexed by resource and then by principal, so a decision costs a few tree lookups and needs no cache.
+//! ACLs are indexed by resource and then by principal, so a decision costs a few tree lookups and
+//! needs no cache.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
@@ -19,15 +20,15 @@ pub struct Acls {
     count: usize,
 }
 
-/// The client that a decision is for.
+/// The client whose request is being authorized.
 pub struct Requester<'a> {
     /// `User:NAME`.
     pub principal: &'a str,
     /// A second principal of the same client, whose ACLs apply as well.
     pub alias: Option<&'a str>,
-    /// Its address.
+    /// The client's IP address.
     pub address: IpAddr,
-    /// The decision for a resource without any ACL.
+    /// Whether a resource without any ACL is accessible (`allow.everyone.if.no.acl.found`).
     pub allow_by_default: bool,
 }
 
@@ -129,7 +130,8 @@ impl Acls {
                 let rest = names.range::<str, _>((Bound::Included(prefix), Bound::Unbounded));
                 rest.map(|(name, _)| &**name).take_while(|name| name.starts_with(prefix))
             });
-        // The suffix yields a name that no longer pattern matches.
+        // With a NUL appended, a name matches only the wildcard and the prefixed ACLs that match
+        // the name itself.
         allows(&format!("{prefix}\0")) && named.all(allows)
     }
 
@@ -140,7 +142,8 @@ impl Acls {
         operation: Operation,
         kind: ResourceType,
     ) -> bool {
-        // The suffix yields a name that no longer pattern matches.
+        // With a NUL appended, a name matches only the wildcard and the prefixed ACLs that match
+        // the name itself.
         let allows = |name: &str, suffix: &str| {
             self.allows(requester, operation, kind, &format!("{name}{suffix}"))
         };
@@ -189,7 +192,7 @@ fn covers(acl: &Acl, operation: Operation) -> bool {
     use Operation::{All, Alter, AlterConfigs, Delete, Describe, DescribeConfigs, Read, Write};
     match (acl.operation, operation) {
         (All, _) => true,
-        // Only permissions imply others; denials do not.
+        // Only ALLOW ACLs imply other operations; DENY ACLs do not.
         (Read | Write | Delete | Alter, Describe) | (AlterConfigs, DescribeConfigs) => {
             acl.permission == Permission::Allow
         }
@@ -203,7 +206,7 @@ fn matches_host(host: &str, address: IpAddr) -> bool {
             .is_some_and(|(network, prefix)| (network ^ bits(address)).leading_zeros() >= prefix)
 }
 
-/// An address or a CIDR range, as IPv6 bits and a prefix length.
+/// Parses an IP address or a CIDR range into IPv6 bits and a prefix length.
 pub(crate) fn parse_network(text: &str) -> Option<(u128, u32)> {
     let Some((address, prefix)) = text.split_once('/') else {
         return Some((bits(text.parse().ok()?), 128));
@@ -224,7 +227,7 @@ fn bits(address: IpAddr) -> u128 {
 mod tests {
     use super::*;
 
-    /// Rules are `PERMISSION USER HOST OPERATION PATTERN NAME`, on topics.
+    /// Builds topic ACLs from rules of the form `PERMISSION USER HOST OPERATION PATTERN NAME`.
     fn acls(rules: &[&str]) -> Acls {
         let mut acls = Acls::default();
         for rule in rules {

@@ -1,4 +1,5 @@
-//! ACLs, SCRAM credentials and client quotas: their state in the metadata, and the decisions made from it.
+//! ACLs, SCRAM credentials and client quotas: their state in the cluster metadata, and the
+//! authorization and throttling based on it.
 
 mod acls;
 mod quotas;
@@ -45,7 +46,8 @@ pub enum SecurityRecord {
     Quota(Entity, QuotaKind, Option<Rate>),
 }
 
-/// The security part of the metadata image. A change replaces the `Arc` of its part.
+/// The security part of the metadata image. A change replaces only the `Arc` of the field that it
+/// affects.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct SecurityImage {
     /// The ACLs.

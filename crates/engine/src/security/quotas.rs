@@ -22,7 +22,7 @@ impl QuotaKind {
     /// All kinds, in the order of their numbers.
     pub const ALL: [Self; 4] = [Self::Produce, Self::Fetch, Self::Request, Self::Connection];
 
-    /// Kafka's key.
+    /// Returns the quota's config key in Kafka.
     pub fn key(self) -> &'static str {
         match self {
             Self::Produce => "producer_byte_rate",
@@ -57,7 +57,7 @@ pub enum EntityName {
     /// The entity does not have this component.
     #[default]
     Absent,
-    /// Every name without a quota of its own.
+    /// The default entity, which applies to every name without a quota of its own.
     Default,
     /// One name.
     Named(Arc<str>),
@@ -71,7 +71,7 @@ impl Entity {
     /// Kafka's names of the components.
     pub const TYPES: [&str; 3] = ["user", "client-id", "ip"];
 
-    /// Validates the types and names of a request. No name means the default.
+    /// Parses the entity types and names in a request. A name of `None` means the default entity.
     pub fn parse<'a>(
         components: impl IntoIterator<Item = (&'a str, Option<&'a str>)>,
     ) -> Result<Self, &'static str> {
@@ -148,7 +148,8 @@ impl Quotas {
         self.0.range(&first..).next().is_some_and(|(entity, _)| entity.0[0] == first.0[0])
     }
 
-    /// The most specific quota of a client, in Kafka's order of precedence, and the clients that share it.
+    /// Returns the most specific quota of a client, in Kafka's order of precedence, and the entity
+    /// that its usage is counted under.
     pub fn for_client(
         &self,
         kind: QuotaKind,
@@ -181,7 +182,8 @@ impl Quotas {
     }
 }
 
-/// Allows a burst of one second's worth. Usage beyond that is a debt, which the client pays by waiting.
+/// A token bucket that allows a burst of one second at the quota's rate. A client that uses more is
+/// throttled until the excess has drained.
 #[derive(Debug, Default)]
 pub struct TokenBucket {
     used: f64,
@@ -195,14 +197,15 @@ impl TokenBucket {
 
     /// Records usage, or a refund if it is negative. Returns how long the client must wait.
     pub fn record(&mut self, amount: f64, Rate(rate): Rate, now: Duration) -> Duration {
-        // The burst of a higher, earlier rate must not turn into a debt.
+        // If the quota was lowered, do not throttle the client for a burst that the old quota
+        // allowed.
         let forgiven = (self.rate - rate).max(0.0);
         let used = ((self.used_at(now) - forgiven).max(0.0) + amount).max(0.0);
         *self = Self { used, updated: self.updated.max(now), rate };
         Duration::from_secs_f64((used / rate - 1.0).clamp(0.0, Self::THROTTLE_MAX_SECONDS))
     }
 
-    /// Whether it is equal to a new bucket.
+    /// Whether all recorded usage has drained, so that the bucket equals a new one.
     pub fn is_idle(&self, now: Duration) -> bool {
         self.used_at(now) <= 0.0
     }

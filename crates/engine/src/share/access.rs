@@ -1,5 +1,9 @@
-//! Decides what a dead letter may reveal. It is decided for each write, so it follows changes of ACLs and of the
-//! group's topics.
+//! Authorizes a share group's writes to its dead-letter topic, so that they do not expose records
+//! to users who may not read them. The check runs for each write, so it follows changes to ACLs and
+//! to the group's topics.
+//!
+//! The writes need the permissions of the author, who is the user that set the group's dead-letter
+//! setting.
 
 use std::collections::BTreeSet;
 use std::net::{IpAddr, Ipv6Addr};
@@ -19,11 +23,12 @@ pub struct DeadLetterRoute<'a> {
     pub source: &'a str,
     /// The dead-letter topic.
     pub destination: &'a str,
-    /// Whether the group asks for copies of the records.
+    /// Whether the group is configured to copy each failed record's key, value and headers.
     pub copies: bool,
 }
 
-/// How much of a dead letter may be written. The strings name the user and the missing permission.
+/// What may be written to the dead-letter topic. The strings name the user and the missing
+/// permission.
 #[derive(Debug, PartialEq, Eq)]
 pub enum DeadLetterAccess {
     /// Everything that the group's settings request.
@@ -35,7 +40,7 @@ pub enum DeadLetterAccess {
 }
 
 impl DeadLetterRoute<'_> {
-    /// Applies the current ACLs.
+    /// Returns what the current ACLs allow to be written.
     pub fn access(&self, image: &Image, config: &SecurityConfig) -> DeadLetterAccess {
         if !config.has_authorizer() {
             return DeadLetterAccess::Allowed;
@@ -71,17 +76,20 @@ impl DeadLetterRoute<'_> {
             topic_author.into_iter().chain(image.author(self.group, DEAD_LETTER_COPY));
         authors
             .find_map(|author| missing_permission(&author, Read, self.source))
-            .or_else(|| self.exposure(image, config))
+            .or_else(|| self.find_unauthorized_reader(image, config))
             .map_or(DeadLetterAccess::Allowed, DeadLetterAccess::WithoutCopy)
     }
 
-    /// Finds a user who would see records that it may not read, and who may alter the group. That user may have set the
-    /// destination before authors were recorded, and can make records fail through the group's other settings.
-    fn exposure(&self, image: &Image, config: &SecurityConfig) -> Option<String> {
+    /// Looks for a user who may alter the group and read the dead-letter topic, but may not read
+    /// the source topic. Returns a message that names the user. Such a user may have set the
+    /// destination before authors were recorded, and can make records fail through the group's
+    /// other settings.
+    fn find_unauthorized_reader(&self, image: &Image, config: &SecurityConfig) -> Option<String> {
         let acls = &image.security().acls;
         let resources = [(Group, self.group), (Topic, self.destination), (Topic, self.source)];
         let entries = resources.into_iter().flat_map(|(kind, name)| acls.for_resource(kind, name));
-        // `User:*` stands for the users that no ACL names, and the unspecified address for other hosts.
+        // `User:*` stands for the users that no ACL names, and the unspecified address for other
+        // hosts.
         let other_host = IpAddr::from(Ipv6Addr::UNSPECIFIED);
         let mut clients = BTreeSet::from([("User:*", other_host)]);
         for acl in entries.flat_map(|it| it.values().flatten()) {

@@ -1,4 +1,5 @@
-//! Locks records for a member. Only batch headers are read, unless compaction has removed records from a batch.
+//! Acquires (locks) records for a member of a share group during a ShareFetch. Only batch headers
+//! are read, unless compaction has removed records from a batch.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -15,35 +16,38 @@ use super::partition::State;
 use crate::Offset;
 use crate::log::compact::AbortedTransactions;
 
-/// The group's limit on records in flight may be exceeded to finish a batch, but never this one. It bounds a snapshot.
+/// The hard limit on in-flight records per share partition, which bounds the size of a snapshot.
+/// Unlike the group's own limit, it is not exceeded to finish a batch.
 pub const MAX_IN_FLIGHT: i64 = 20_000;
 
 /// The result of one log read.
 pub struct LogSlice {
-    /// Where the read started.
+    /// The offset at which the read started.
     pub from: Offset,
     /// The batches that were read, each complete.
     pub records: Records,
-    /// The transactions to hide.
+    /// The aborted transactions, whose records are not delivered.
     pub aborted: AbortedTransactions,
 }
 
 /// The remaining limits of a fetch, shared by all its partitions.
 #[derive(Clone, Debug)]
-pub struct Demand {
+pub struct AcquireLimits {
     /// The member that gets the locks.
     pub member: Arc<str>,
-    /// The number of records.
+    /// How many more records may be acquired.
     pub records: i64,
-    /// The size of their batches. The first batch of a response may exceed it.
+    /// How many more bytes of batches may be returned. The first batch of a response may exceed
+    /// this.
     pub bytes: usize,
-    /// Whether `records` may not be exceeded to finish a batch (KIP-1206).
+    /// Whether `records` is an exact limit (KIP-1206). Otherwise it may be exceeded to finish a
+    /// batch.
     pub is_strict: bool,
     /// Whether the fetch has acquired anything.
     pub has_records: bool,
 }
 
-impl Demand {
+impl AcquireLimits {
     /// Whether the response is full.
     pub fn is_met(&self) -> bool {
         self.records <= 0 || (self.has_records && self.bytes == 0)
@@ -65,7 +69,7 @@ impl Acquired {
         self.ranges.iter().map(|it| it.last_offset.abs_diff(it.first_offset) + 1).sum()
     }
 
-    fn send(&mut self, chunk: &Bytes, bytes: Range<usize>) {
+    fn add_batches(&mut self, chunk: &Bytes, bytes: Range<usize>) {
         if !bytes.is_empty() {
             self.records.push(chunk.slice(bytes));
         }
@@ -97,6 +101,7 @@ enum Action {
     Skip,
 }
 
+/// The offset ranges that one call of `acquire` will lock or skip.
 struct Plan {
     actions: Vec<(Range<Offset>, Action)>,
     /// The first offset that has not been considered.
@@ -114,7 +119,8 @@ impl Plan {
 }
 
 impl SharePartition {
-    /// The first offsets from `from` on that can be acquired, if the log has them.
+    /// Returns the first range of available offsets at or after `from`. It may extend past the log
+    /// end.
     pub fn next_available(&self, from: Offset) -> Option<Range<Offset>> {
         let (mut offsets, run) = self
             .overlapping(&(from..Offset::MAX))
@@ -126,12 +132,13 @@ impl SharePartition {
         Some(offsets).filter(|it| !it.is_empty())
     }
 
-    /// Locks available records of `slice` and adds them to `out`. Markers, aborted records and gaps become complete.
-    /// Returns the offset at which to read on, or `None` if a limit was reached.
+    /// Locks available records of `slice` and adds them to `out`. Transaction markers, aborted
+    /// records and offset gaps are marked complete. Returns the next offset to read, or `None` if a
+    /// limit was reached.
     pub fn acquire(
         &mut self,
         slice: &LogSlice,
-        demand: &mut Demand,
+        limits: &mut AcquireLimits,
         out: &mut Acquired,
         now: Duration,
     ) -> Option<Offset> {
@@ -139,12 +146,12 @@ impl SharePartition {
         let mut present = Vec::new();
         let mut continues = true;
         for chunk in slice.records.chunks() {
-            // The bytes of consecutive batches that are sent.
+            // The byte range of the consecutive batches that will be added to the response.
             let mut sent = 0..0;
             for batch in Batches::new(chunk).flatten() {
-                let (header, remaining_records) = (batch.header(), demand.records);
+                let (header, remaining_records) = (batch.header(), limits.records);
                 continues &=
-                    remaining_records > 0 && (!demand.has_records || header.size <= demand.bytes);
+                    remaining_records > 0 && (!limits.has_records || header.size <= limits.bytes);
                 if !continues {
                     break;
                 }
@@ -152,19 +159,19 @@ impl SharePartition {
                 if !header.is_control() && !slice.aborted.contains(header) {
                     record_offsets(&batch, &mut present);
                 }
-                continues = self.plan_batch(&present, demand, &mut plan);
+                continues = self.plan_batch(&present, limits, &mut plan);
                 if continues {
                     plan.skip_to(header.next_offset());
                 }
-                if demand.records < remaining_records {
-                    demand.bytes = demand.bytes.saturating_sub(header.size);
+                if limits.records < remaining_records {
+                    limits.bytes = limits.bytes.saturating_sub(header.size);
                 } else {
-                    out.send(chunk, sent.clone());
+                    out.add_batches(chunk, sent.clone());
                     sent.start = sent.end + header.size;
                 }
                 sent.end += header.size;
             }
-            out.send(chunk, sent);
+            out.add_batches(chunk, sent);
         }
         let lock_deadline = now + self.policy.lock_duration;
         self.update(&plan.actions, |run, action, _| match action {
@@ -173,26 +180,33 @@ impl SharePartition {
             Action::Lock => {
                 run.deliveries = run.deliveries.saturating_add(1);
                 run.state =
-                    State::Acquired { member: Arc::clone(&demand.member), until: lock_deadline };
+                    State::Acquired { member: Arc::clone(&limits.member), until: lock_deadline };
                 out.push(&run.offsets, run.deliveries);
             }
         });
-        (continues && !demand.is_met()).then_some(plan.next)
+        (continues && !limits.is_met()).then_some(plan.next)
     }
 
-    /// Returns whether all available records of the batch were taken.
-    fn plan_batch(&self, present: &[Range<Offset>], demand: &mut Demand, plan: &mut Plan) -> bool {
-        let may_exceed = !demand.is_strict && plan.in_flight < self.policy.max_in_flight;
+    /// Plans the locks for one batch, which has records at the offsets `present`. Returns whether
+    /// all its available records were taken.
+    fn plan_batch(
+        &self,
+        present: &[Range<Offset>],
+        limits: &mut AcquireLimits,
+        plan: &mut Plan,
+    ) -> bool {
+        let may_exceed = !limits.is_strict && plan.in_flight < self.policy.max_in_flight;
         let max_in_flight = if may_exceed { MAX_IN_FLIGHT } else { self.policy.max_in_flight };
         for offsets in present {
             plan.skip_to(offsets.start);
             let runs = self.overlapping(&(plan.next..offsets.end));
             for (part, run) in runs.filter(|(_, run)| run.state == State::Available) {
-                // A last attempt is delivered alone, so that a record that crashes workers takes no others with it.
+                // A record on its final delivery attempt is delivered alone. If it crashes the
+                // consumer, no other record then loses an attempt.
                 let is_last = i32::from(run.deliveries) + 1 >= self.policy.delivery_limit;
-                let mut count = match (is_last, demand.is_strict) {
-                    (true, _) => i64::from(!demand.has_records),
-                    (false, true) => demand.records.min(part.end - part.start),
+                let mut count = match (is_last, limits.is_strict) {
+                    (true, _) => i64::from(!limits.has_records),
+                    (false, true) => limits.records.min(part.end - part.start),
                     (false, false) => part.end - part.start,
                 };
                 if run.is_open_ended() {
@@ -201,8 +215,8 @@ impl SharePartition {
                 }
                 if count > 0 {
                     plan.actions.push((part.start..part.start + count, Action::Lock));
-                    demand.records = if is_last { 0 } else { demand.records - count };
-                    demand.has_records = true;
+                    limits.records = if is_last { 0 } else { limits.records - count };
+                    limits.has_records = true;
                 }
                 if is_last || part.start + count < part.end {
                     return false;
@@ -229,7 +243,7 @@ fn record_offsets(batch: &Batch<'_>, out: &mut Vec<Range<Offset>>) {
         if scanned.is_ok() {
             return;
         }
-        // Nothing is skipped because of a batch that cannot be parsed.
+        // If the batch cannot be parsed, assume a record at every offset, so that none is skipped.
         out.clear();
     }
     out.push(all);

@@ -12,16 +12,17 @@ const DECOMPRESSED_MAX: usize = 32 << 20;
 const RECORD_OVERHEAD: usize = 32;
 const HEADER_OVERHEAD: usize = 10;
 
-/// Describes one batch for a dead-letter topic.
+/// The failed records of one partition, to be written to a dead-letter topic.
 #[derive(Clone, Debug)]
 pub struct DeadLetters {
     /// The share group.
     pub group: String,
     /// The partition of the failed records.
     pub source: TopicPartition,
-    /// Distinguishes their topic from a later one of the same name.
+    /// The source topic's ID, which distinguishes it from a recreated topic of the same name.
     pub source_id: TopicId,
-    /// The partition's leader epoch. A record of a later epoch has reused the offset of a lost one.
+    /// The source partition's leader epoch. A record with a later epoch at the same offset is not
+    /// the failed record, but one that replaced it after data loss.
     pub leader_epoch: LeaderEpoch,
     /// The failed records, ascending.
     pub ranges: Vec<PendingRange>,
@@ -32,15 +33,17 @@ pub struct DeadLetters {
 }
 
 impl DeadLetters {
-    /// Builds a batch for the offsets below `end`, as far as they fit, and returns the offset that it reached.
-    /// A record that is not in `originals`, or is too large to copy, is represented by the headers alone.
+    /// Builds one batch with as many of the failed offsets below `end` as fit. Returns the batch
+    /// and the offset at which to continue. A record that is not in `originals`, or is too large to
+    /// copy, gets only the `__dlq.errors.*` headers.
     pub fn build(&self, originals: &wire::Records, end: Offset) -> (BytesMut, Offset) {
         let mut out = BatchBuilder::default();
         let reached = self.fill(&mut out, originals, end).err().unwrap_or(end);
         (out.finish(), reached)
     }
 
-    /// The error is the first offset that does not fit.
+    /// Adds the records to `out`. If the batch fills up, returns the first omitted offset as the
+    /// error.
     fn fill(
         &self,
         out: &mut BatchBuilder,
@@ -73,7 +76,7 @@ impl DeadLetters {
         range: &PendingRange,
         original: Option<&Record<'_>>,
     ) -> Result<(), Offset> {
-        // Applications match on Kafka's two messages.
+        // These are Kafka's exact messages, because applications match on them.
         let message = match range.archiving {
             Some(Cause::Rejected) => "Offset rejected by client.",
             _ => "Offset delivery count exceeded the threshold.",

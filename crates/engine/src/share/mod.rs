@@ -14,7 +14,7 @@ mod tests;
 use wire::ErrorCode;
 
 pub use self::access::{DeadLetterAccess, DeadLetterRoute};
-pub use self::acquire::{Acquired, Demand, LogSlice, MAX_IN_FLIGHT};
+pub use self::acquire::{AcquireLimits, Acquired, LogSlice, MAX_IN_FLIGHT};
 pub use self::dead_letter::DeadLetters;
 pub use self::partition::{AckType, Acknowledgements, Outcomes, Policy, SharePartition};
 pub use self::session::{CLOSE_EPOCH, OPEN_EPOCH, SessionKey, ShareSessions};

@@ -6,7 +6,10 @@
 //!     └─ release, timeout ──┘
 //! ```
 //!
-//! Complete offsets take no memory and do not count as in flight, so one slow record does not block the rest.
+//! Complete corresponds to Kafka's Acknowledged and Archived states. Complete offsets take no
+//! memory and do not count as in flight, so one slow record does not block the rest.
+//!
+//! The state is a list of runs. A run is a range of consecutive offsets in the same state.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -72,7 +75,8 @@ pub enum AckType {
 pub struct Acknowledgements(Vec<(Range<Offset>, AckType)>);
 
 impl Acknowledgements {
-    /// Validates batches of a first offset, a last offset, and one type for all or for each offset.
+    /// Parses acknowledgement batches. Each has a first offset, a last offset, and either one type
+    /// for the whole range or one type per offset.
     pub fn parse<'a>(
         batches: impl IntoIterator<Item = (Offset, Offset, &'a [i8])>,
         may_renew: bool,
@@ -145,7 +149,7 @@ pub(super) enum State {
         until: Duration,
     },
     Archiving(Cause),
-    /// Only during an update, which removes the run.
+    /// Needs no further delivery. `update` removes such runs before it returns.
     Complete,
 }
 
@@ -155,7 +159,8 @@ pub(super) struct Run {
     pub(super) offsets: Range<Offset>,
     pub(super) deliveries: i16,
     pub(super) state: State,
-    /// Until this time, a member that closes its session does not use up the last attempt.
+    /// Until this time, closing a session does not count as the final delivery attempt. See
+    /// [`SharePartition::close_member`].
     pub(super) close_grace_until: Option<Duration>,
 }
 
@@ -199,14 +204,14 @@ impl Run {
 #[derive(Debug)]
 pub struct SharePartition {
     pub(super) runs: Vec<Run>,
-    /// Applies to the following calls.
+    /// The group's settings. A change applies to later calls.
     pub policy: Policy,
-    /// Counts since the caller last took them.
+    /// The metric counts since the caller last reset them.
     pub outcomes: Outcomes,
 }
 
 impl SharePartition {
-    /// The state after a load, without locks.
+    /// Restores the state from a snapshot. No records are locked afterwards.
     pub fn restore(snapshot: &Snapshot, policy: Policy) -> Self {
         let runs = snapshot.0.iter().map(|it| Run {
             offsets: it.offsets.clone(),
@@ -217,7 +222,8 @@ impl SharePartition {
         Self { runs: runs.collect(), policy, outcomes: Outcomes::default() }
     }
 
-    /// The state to store. Acquiring does not change it, so a broker failure uses up no delivery attempt.
+    /// Returns the state to persist. Acquiring records does not change it, so a broker failure uses
+    /// up no delivery attempt.
     pub fn snapshot(&self) -> Snapshot {
         let mut ranges: Vec<PendingRange> = Vec::new();
         for run in &self.runs {
@@ -243,8 +249,8 @@ impl SharePartition {
         Snapshot(ranges)
     }
 
-    /// Applies all acknowledgements, or none if the member does not hold one of the locks. As in Kafka, offsets below the
-    /// start offset are ignored, so that a retry succeeds.
+    /// Applies all acknowledgements, or none if the member does not hold one of the locks. As in
+    /// Kafka, offsets below the start offset are ignored, so that a retry succeeds.
     pub fn acknowledge(
         &mut self,
         member: &str,
@@ -306,9 +312,10 @@ impl SharePartition {
 
     /// Releases the locks of a member that closed its session.
     ///
-    /// A closing client drops what its last fetch returned, so members that stop together would use up all attempts of a
-    /// record that none of them processed. The last attempt is therefore not counted, but only for one lock duration: a
-    /// record that makes its workers exit must still fail.
+    /// A closing client drops what its last fetch returned, so members that stop together would use
+    /// up all attempts of a record that none of them processed. The last attempt is therefore not
+    /// counted, but only for one lock duration: a record that makes its workers exit must still
+    /// fail.
     pub fn close_member(&mut self, member: &str, now: Duration) {
         let policy = self.policy;
         self.update(&[(ALL_OFFSETS, ())], |run, (), outcomes| {
@@ -364,7 +371,8 @@ impl SharePartition {
         })
     }
 
-    /// Completes the offsets below `end` of `ranges`, which came from [`Self::archiving`]. Returns their number.
+    /// Marks records as written to the dead-letter topic: the offsets below `end` in `ranges`,
+    /// which came from [`Self::archiving`]. Returns their number.
     pub fn archived(&mut self, ranges: &[PendingRange], end: Offset) -> u64 {
         let ranges: Vec<_> =
             ranges.iter().map(|it| (it.offsets.start..it.offsets.end.min(end), ())).collect();
@@ -377,7 +385,7 @@ impl SharePartition {
         count
     }
 
-    /// Records that were delivered and are not complete.
+    /// Returns the number of records that were delivered and are not complete.
     pub fn in_flight(&self) -> i64 {
         self.runs.iter().filter(|run| !run.is_open_ended()).map(|run| run.len() as i64).sum()
     }
@@ -400,7 +408,8 @@ impl SharePartition {
         parts.take_while(|(part, _)| !part.is_empty())
     }
 
-    /// Splits the runs at the bounds of the ascending `ranges`, changes the parts inside, and merges equal neighbours.
+    /// Splits the runs at the bounds of the ascending `ranges`, changes the parts inside, and
+    /// merges equal neighbours.
     pub(super) fn update<T: Copy>(
         &mut self,
         ranges: &[(Range<Offset>, T)],

@@ -1,4 +1,5 @@
-//! A broker's share sessions: the partitions and the request epoch of each member. A session ends with its connection.
+//! A broker's share sessions: the partitions and the request epoch of each member. A session ends
+//! with its connection.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -11,7 +12,7 @@ use super::{PartitionKey, ShareError};
 pub const OPEN_EPOCH: i32 = 0;
 /// The epoch that closes a session.
 pub const CLOSE_EPOCH: i32 = -1;
-/// Partitions in all sessions together.
+/// The maximum total number of partitions in a broker's share sessions.
 const PARTITIONS_MAX: usize = 500_000;
 
 /// Identifies a session.
@@ -85,7 +86,7 @@ impl ShareSessions {
         Ok(())
     }
 
-    /// Accepts the next request of a session, or closes it.
+    /// Validates and advances a session's epoch. [`CLOSE_EPOCH`] closes the session.
     pub fn advance(&mut self, key: &SessionKey, epoch: i32) -> Result<(), ShareError> {
         match self.sessions.get_mut(key) {
             None if epoch != OPEN_EPOCH => return Err(ErrorCode::ShareSessionNotFound.into()),
@@ -96,8 +97,9 @@ impl ShareSessions {
         Ok(())
     }
 
-    /// Changes a session's partitions. Returns all of them, starting with a different one each time, and for each
-    /// whether it is new. A closed session has none.
+    /// Adds and removes partitions of a session. Returns all its partitions, each with whether it
+    /// was just added. The list is rotated on each call, so that the partitions take turns being
+    /// first. It is empty for a closed session.
     pub fn update(
         &mut self,
         key: &SessionKey,

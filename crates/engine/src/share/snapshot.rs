@@ -4,7 +4,7 @@ use std::ops::Range;
 
 use crate::Offset;
 
-/// Why a record goes to the dead-letter topic. The numbers are stored.
+/// Why a record goes to the dead-letter topic. The numeric values are persisted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Cause {
     /// It reached the delivery limit.
@@ -18,29 +18,31 @@ pub enum Cause {
 pub struct PendingRange {
     /// The offsets.
     pub offsets: Range<Offset>,
-    /// Delivery attempts that have ended.
+    /// The delivery count, excluding an attempt that is in progress.
     pub deliveries: i16,
-    /// Set if the records wait for the dead-letter topic instead of a member.
+    /// Set if the records are waiting to be written to the dead-letter topic.
     pub archiving: Option<Cause>,
 }
 
-/// A range as it is sent and stored: first offset, last offset, state and delivery count.
-type Row = (Offset, Offset, i8, i16);
+/// A range as it is sent and stored (Kafka's state batch): first offset, last offset, state and
+/// delivery count.
+type StateBatch = (Offset, Offset, i8, i16);
 
-/// Ascending, disjoint ranges. The last one is open-ended and was never delivered. Empty until the group has a
-/// position in the partition.
+/// The offsets that still need delivery or archiving, as ascending, disjoint ranges. The last range
+/// is open-ended and was never delivered. The list is empty until the group has a start offset in
+/// the partition.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Snapshot(pub(super) Vec<PendingRange>);
 
 impl Snapshot {
-    /// Everything from `offset` on is still to be delivered.
+    /// Creates a snapshot in which every offset from `offset` on is still to be delivered.
     pub fn starting_at(offset: Offset) -> Self {
         let offsets = offset.min(Offset::MAX - 1)..Offset::MAX;
         Self(vec![PendingRange { offsets, deliveries: 0, archiving: None }])
     }
 
-    /// The inverse of [`Self::rows`]; `None` if the rows are inconsistent.
-    pub fn from_rows(rows: impl IntoIterator<Item = Row>) -> Option<Self> {
+    /// Builds a snapshot from state batches. Returns `None` if they are inconsistent.
+    pub fn from_rows(rows: impl IntoIterator<Item = StateBatch>) -> Option<Self> {
         let (mut ranges, mut end) = (Vec::new(), 0);
         for (first, last, state, deliveries) in rows {
             if first < end || last < first || deliveries < 0 {
@@ -62,15 +64,15 @@ impl Snapshot {
         ranges.last().is_none_or(is_open).then_some(Self(ranges))
     }
 
-    /// The ranges for encoding.
-    pub fn rows(&self) -> impl ExactSizeIterator<Item = Row> {
+    /// Returns the ranges as state batches, for encoding.
+    pub fn rows(&self) -> impl ExactSizeIterator<Item = StateBatch> {
         self.0.iter().map(|it| {
             let state = it.archiving.map_or(0, |cause| cause as i8);
             (it.offsets.start, it.offsets.end - 1, state, it.deliveries)
         })
     }
 
-    /// The first offset that is not complete.
+    /// Returns the share-partition start offset, which is the first offset that is not complete.
     pub fn start(&self) -> Option<Offset> {
         self.0.first().map(|it| it.offsets.start)
     }
@@ -91,7 +93,8 @@ impl Snapshot {
         archiving.map(|it| it.offsets.end.abs_diff(it.offsets.start)).sum()
     }
 
-    /// Restarts delivery at `offset`. Earlier records that wait for the dead-letter topic keep waiting.
+    /// Restarts delivery at `offset`. Earlier records that wait for the dead-letter topic keep
+    /// waiting.
     #[must_use]
     pub fn reset_to(mut self, offset: Offset) -> Self {
         let rest = Self::starting_at(offset).0;

@@ -1,4 +1,5 @@
-//! Delivery against a model with one entry per offset, and the edge cases of acquisition and dead letters.
+//! Tests of share partitions: a property test against a per-offset model, and edge cases of record
+//! acquisition and of the dead-letter topic.
 
 use std::time::Duration;
 
@@ -19,7 +20,7 @@ const POLICY: Policy = Policy {
 };
 const MEMBERS: [&str; 2] = ["a", "b"];
 
-/// Batches of ten records, whose values have as many bytes as ten times their offset.
+/// Builds a ten-record batch at each base offset. Each value is `10 * offset` bytes long.
 fn log(bases: &[i64]) -> LogSlice {
     let mut bytes = BytesMut::new();
     for base in bases {
@@ -33,18 +34,19 @@ fn log(bases: &[i64]) -> LogSlice {
     LogSlice { from: 0, records: bytes.freeze().into(), aborted: Default::default() }
 }
 
-fn demand(member: &str, records: i64, is_strict: bool) -> Demand {
-    Demand { member: member.into(), records, bytes: 1 << 20, is_strict, has_records: false }
+fn limits(member: &str, records: i64, is_strict: bool) -> AcquireLimits {
+    AcquireLimits { member: member.into(), records, bytes: 1 << 20, is_strict, has_records: false }
 }
 
+/// Acquires records. Returns the first offset, last offset and delivery count of each range.
 fn fetch(
     partition: &mut SharePartition,
     log: &LogSlice,
-    mut demand: Demand,
+    mut limits: AcquireLimits,
     now: u64,
 ) -> Vec<(i64, i64, i16)> {
     let mut out = Acquired::default();
-    partition.acquire(log, &mut demand, &mut out, Duration::from_secs(now));
+    partition.acquire(log, &mut limits, &mut out, Duration::from_secs(now));
     let sent = out
         .records
         .chunks()
@@ -57,32 +59,34 @@ fn fetch(
     out.ranges.iter().map(|it| (it.first_offset, it.last_offset, it.delivery_count)).collect()
 }
 
+/// Acknowledges `(first offset, last offset, types)`, and returns whether that succeeded. The types
+/// are 1 (accept), 2 (release), 3 (reject) and 4 (renew).
 fn ack(partition: &mut SharePartition, member: &str, batch: (i64, i64, &[i8]), now: u64) -> bool {
     let acks = Acknowledgements::parse([batch], true).unwrap();
     partition.acknowledge(member, &acks, Duration::from_secs(now)).is_ok()
 }
 
-fn fresh() -> SharePartition {
+fn new_partition() -> SharePartition {
     SharePartition::restore(&Snapshot::starting_at(0), POLICY)
 }
 
 #[test]
-fn limits_are_exceeded_only_to_finish_a_batch_and_complete_records_do_not_count() {
-    let (p, log) = (&mut fresh(), &log(&[0, 10, 20, 50, 60]));
-    assert_eq!(fetch(p, log, demand("a", 1, true), 0), [(0, 0, 1)]);
-    assert_eq!(fetch(p, log, Demand { bytes: 0, ..demand("b", 99, false) }, 0), [(1, 9, 1)]);
-    assert_eq!(fetch(p, log, demand("b", 99, false), 0), [(10, 29, 1)]);
+fn acquire_rounds_up_to_batch_end_and_in_flight_limit_excludes_acknowledged_records() {
+    let (p, log) = (&mut new_partition(), &log(&[0, 10, 20, 50, 60]));
+    assert_eq!(fetch(p, log, limits("a", 1, true), 0), [(0, 0, 1)]);
+    assert_eq!(fetch(p, log, AcquireLimits { bytes: 0, ..limits("b", 99, false) }, 0), [(1, 9, 1)]);
+    assert_eq!(fetch(p, log, limits("b", 99, false), 0), [(10, 29, 1)]);
     assert_eq!(p.next_available(0), None);
     assert!(ack(p, "b", (1, 29, &[1]), 0));
-    assert_eq!(fetch(p, log, demand("b", 1, false), 0), [(50, 59, 1)]);
+    assert_eq!(fetch(p, log, limits("b", 1, false), 0), [(50, 59, 1)]);
     assert_eq!((p.snapshot().start(), p.snapshot().completed()), (Some(0), 49));
     assert!(p.snapshot().truncated(7).rows().eq([(0, 0, 0, 0), (7, i64::MAX - 1, 0, 0)]));
 }
 
 #[test]
-fn a_repeated_acknowledgement_does_not_cancel_new_ones() {
-    let p = &mut fresh();
-    fetch(p, &log(&[0]), demand("a", 3, true), 0);
+fn acknowledgement_that_overlaps_accepted_offsets_still_accepts_the_rest() {
+    let p = &mut new_partition();
+    fetch(p, &log(&[0]), limits("a", 3, true), 0);
     for last in [1, 1, 2] {
         assert!(ack(p, "a", (0, last, &[1]), 0));
     }
@@ -90,22 +94,22 @@ fn a_repeated_acknowledgement_does_not_cancel_new_ones() {
 }
 
 #[test]
-fn a_last_attempt_is_delivered_alone() {
-    let (p, log) = (&mut fresh(), &log(&[0]));
+fn record_on_its_final_delivery_attempt_is_acquired_alone() {
+    let (p, log) = (&mut new_partition(), &log(&[0]));
     for expected in [(0, 9, 1), (0, 9, 2), (0, 0, 3), (1, 1, 3)] {
-        assert_eq!(fetch(p, log, demand("a", 99, false), 0), [expected]);
+        assert_eq!(fetch(p, log, limits("a", 99, false), 0), [expected]);
         p.release_member("a");
     }
 }
 
 #[test]
-fn closing_members_do_not_use_up_the_last_attempt_for_one_lock_duration() {
-    let (p, log) = (&mut fresh(), &log(&[0]));
+fn member_close_does_not_count_as_final_delivery_until_lock_duration_elapses() {
+    let (p, log) = (&mut new_partition(), &log(&[0]));
     for count in [1, 2, 3, 3, 3] {
-        assert_eq!(fetch(p, log, demand("a", 1, true), 0), [(0, 0, count)]);
+        assert_eq!(fetch(p, log, limits("a", 1, true), 0), [(0, 0, count)]);
         p.close_member("a", Duration::ZERO);
     }
-    assert_eq!(fetch(p, log, demand("a", 1, true), 0), [(0, 0, 3)]);
+    assert_eq!(fetch(p, log, limits("a", 1, true), 0), [(0, 0, 3)]);
     p.close_member("a", p.policy.lock_duration);
     assert_eq!(p.snapshot().pending_dead_letters(), 1);
 }
@@ -124,8 +128,10 @@ fn malformed_acknowledgements_and_snapshots_are_rejected() {
     for case in cases {
         assert!(Acknowledgements::parse(case.iter().copied(), false).is_err(), "{case:?}");
     }
-    let open = i64::MAX - 1;
-    for row in [(0, 5, 0, 0), (-1, open, 0, 0), (0, open, 3, 0), (0, i64::MAX, 0, 0)] {
+    let unbounded_end = i64::MAX - 1;
+    for row in
+        [(0, 5, 0, 0), (-1, unbounded_end, 0, 0), (0, unbounded_end, 3, 0), (0, i64::MAX, 0, 0)]
+    {
         assert_eq!(Snapshot::from_rows([row]), None, "{row:?}");
     }
 }
@@ -157,6 +163,7 @@ fn dead_letters_fit_the_topic_and_omit_only_missing_or_oversized_content() {
     assert!(values.into_iter().eq((9..91).map(|it| (10..20).contains(&it).then_some(it * 10))));
 }
 
+/// The expected state of one record. `Locked` holds the member's index and the lock's expiry time.
 #[derive(Clone, Copy, Debug, PartialEq)]
 enum Model {
     Available,
@@ -175,19 +182,24 @@ proptest! {
 }
 
 fn check_against_model(steps: Vec<(i32, usize, usize, Vec<i8>)>) {
-    let (mut p, log, mut model) = (fresh(), log(&[0, 10, 20, 30]), [(Model::Available, 0); 40]);
+    let (mut p, log, mut model) =
+        (new_partition(), log(&[0, 10, 20, 30]), [(Model::Available, 0); 40]);
     let released = |count| if count < 3 { Model::Available } else { Model::Archiving };
-    for (now, (action, member, start_offset, types)) in (0..).zip(steps) {
+    for (now, (action, member, offset_or_limit, types)) in (0..).zip(steps) {
         if action < 2 {
-            for (first, last, count) in
-                fetch(&mut p, &log, demand(MEMBERS[member], start_offset as i64, action == 0), now)
-            {
+            for (first, last, count) in fetch(
+                &mut p,
+                &log,
+                limits(MEMBERS[member], offset_or_limit as i64, action == 0),
+                now,
+            ) {
                 for entry in &mut model[first as usize..=last as usize] {
                     assert_eq!(*entry, (Model::Available, count - 1));
                     *entry = (Model::Locked(member, now + 10), count);
                 }
             }
         } else {
+            let start_offset = offset_or_limit;
             let start = model.iter().take_while(|it| it.0 == Model::Complete).count();
             let ignored = start.saturating_sub(start_offset).min(types.len());
             let entries = &mut model[start_offset + ignored..start_offset + types.len()];

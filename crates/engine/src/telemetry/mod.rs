@@ -1,4 +1,5 @@
-//! Client metrics (KIP-714): which clients push which metrics, and the latest values that they pushed.
+//! Client metrics (KIP-714): which clients push which metrics, and the latest values that they
+//! pushed.
 
 mod otlp;
 mod store;

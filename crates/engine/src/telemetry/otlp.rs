@@ -1,11 +1,12 @@
 //! Reads the gauges and sums of an OTLP `MetricsData` message.
 //!
-//! The message is walked in place. Generated Protobuf types would allocate about a hundred times the size of a message
-//! that consists of empty elements, before any limit could be checked.
+//! The message is walked in place. Generated Protobuf types would allocate about a hundred times
+//! the size of a message that consists of empty elements, before any limit could be checked.
 
 use std::collections::BTreeMap;
 
-/// The attributes that become labels of their own. The last label holds all others.
+/// The label names. The first four are OTLP attributes, and the last label combines all other
+/// attributes.
 pub const LABELS: [&str; 5] = ["group_id", "topic", "partition", "node_id", "attributes"];
 
 /// The maximum number of series in one push.

@@ -1,4 +1,5 @@
-//! Keeps the latest push of each client instance, within a budget of series.
+//! Keeps the latest metrics that each client instance pushed (KIP-714), up to a limit on the number
+//! of time series. That limit is the budget. Each instance also counts as one series.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -8,7 +9,7 @@ use wire::Uuid;
 
 use super::{Assignment, Series};
 
-/// Values outlive their client by at least this long, so that a scrape sees the last push.
+/// The minimum time that metrics are kept after a client's last push, so that a scrape sees it.
 const RETENTION_MIN: Duration = Duration::from_secs(60);
 const SWEEP_INTERVAL: Duration = Duration::from_secs(1);
 /// A longer client id is shortened.
@@ -24,7 +25,7 @@ pub struct Push<'a> {
     pub principal: Arc<str>,
     /// Whether ACLs apply to the user, which then gets only a share of the budget.
     pub is_restricted: bool,
-    /// What the client was asked to push.
+    /// The client's combined subscription: the metrics to push, and the interval.
     pub assignment: &'a Assignment,
     /// Whether it is the client's last push.
     pub is_terminating: bool,
@@ -46,7 +47,7 @@ pub enum PushError {
 pub struct Instance {
     /// The client's `client.id`.
     pub client_id: Box<str>,
-    /// Its values.
+    /// The latest value of each time series.
     pub series: Series,
     principal: Arc<str>,
     subscription_id: i32,
@@ -71,7 +72,7 @@ pub struct ClientMetrics {
 }
 
 impl ClientMetrics {
-    /// The checks that need no metrics, so that a refused push is not decoded.
+    /// Validates a push before its metrics are decoded, so that a refused push is cheap.
     pub fn check(&mut self, push: &Push<'_>, now: Duration) -> Result<(), PushError> {
         self.expire(now);
         let Some(existing) = self.instances.get(&push.instance) else { return Ok(()) };
@@ -83,7 +84,8 @@ impl ClientMetrics {
         if is_early && !push.is_terminating { Err(PushError::TooEarly) } else { Ok(()) }
     }
 
-    /// Replaces the values of a client. After a refusal, its previous values stay until they expire.
+    /// Replaces the values of a client. After a refusal, its previous values stay until they
+    /// expire.
     pub fn store(
         &mut self,
         push: &Push<'_>,
@@ -100,7 +102,8 @@ impl ClientMetrics {
             principal: Arc::clone(&push.principal),
             subscription_id: push.assignment.id,
             is_terminated: push.is_terminating,
-            // Clients wait between half and one and a half intervals after they have fetched their subscription.
+            // Clients wait between half and one and a half intervals after they have fetched their
+            // subscription.
             next_push_at: now + interval / 2,
             expires_at: now + RETENTION_MIN.max(interval * if push.is_terminating { 0 } else { 3 }),
         };
@@ -166,7 +169,7 @@ mod tests {
     }
 
     #[test]
-    fn an_instance_has_one_user_and_keeps_its_interval() {
+    fn pushes_that_are_early_or_from_another_user_are_rejected() {
         let metrics = &mut ClientMetrics::default();
         assert_eq!(store(metrics, &push(1, "a"), 0), Ok(()));
         assert_eq!(store(metrics, &push(1, "a"), 14), Err(PushError::TooEarly));

@@ -1,4 +1,5 @@
-//! Parses client metrics subscriptions, and combines those that match a client.
+//! Parses client metrics subscriptions (KIP-714), and combines those that match a client. A
+//! selector is one `NAME=PATTERN` element of a subscription's `match` setting.
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
@@ -46,14 +47,14 @@ pub enum SubscriptionError {
         "a subscription's name is limited to {NAME_BYTES_MAX} bytes, and each value to {VALUE_BYTES_MAX}"
     )]
     TooLong,
-    /// The cluster has too many.
+    /// The cluster has too many subscriptions.
     #[error("the limit of {SUBSCRIPTIONS_MAX} client metrics subscriptions is reached")]
     TooMany,
 }
 
 /// The attributes of a client that selectors test.
 pub struct ClientInfo<'a> {
-    /// The id that a broker gave it.
+    /// The client instance ID, which a broker assigned.
     pub instance: Uuid,
     /// Its `client.id`.
     pub client_id: &'a str,
@@ -81,7 +82,7 @@ impl ClientInfo<'_> {
 pub struct Subscription {
     prefixes: Vec<String>,
     interval_ms: i32,
-    /// By the index in [`ATTRIBUTES`].
+    /// The pattern for each attribute, in the order of [`ATTRIBUTES`].
     selectors: [Option<Matcher>; 6],
 }
 
@@ -133,7 +134,8 @@ impl Subscription {
 /// The metrics that one client must push, and how often.
 #[derive(Debug, PartialEq, Eq)]
 pub struct Assignment {
-    /// A hash of the rest and of the client's instance id, which is equal on all brokers.
+    /// The subscription ID. It is a hash of the other fields and the client instance ID, so all
+    /// brokers compute the same one.
     pub id: i32,
     /// The shortest interval of the matching subscriptions.
     pub interval_ms: i32,
@@ -158,7 +160,7 @@ pub struct Subscriptions {
 }
 
 impl Subscriptions {
-    /// Compiles them. One that only a newer version understands is skipped.
+    /// Compiles the subscriptions in the metadata. Skips any that this version cannot parse.
     pub fn from_image<'a>(
         stored: impl Iterator<Item = (&'a Arc<str>, &'a Arc<Properties>)>,
     ) -> Self {
@@ -170,7 +172,7 @@ impl Subscriptions {
         subscriptions
     }
 
-    /// Whether these are the subscriptions that were compiled.
+    /// Whether `stored` still equals the settings that were compiled.
     pub fn is_current<'a>(
         &self,
         stored: impl Iterator<Item = (&'a Arc<str>, &'a Arc<Properties>)>,

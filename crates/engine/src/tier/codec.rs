@@ -112,7 +112,7 @@ fn decode_manifest(object: &[u8], crc: u32) -> Result<Manifest, DecodeTierError>
         front: r.list(SEGMENT_ENTRY_LEN, "front", Reader::segment)?,
         chunks: r.list(CHUNK_ENTRY_LEN, "chunks", Reader::chunk)?,
         recent: r.list(SEGMENT_ENTRY_LEN, "recent", Reader::segment)?,
-        pending_deletions: r.list(PENDING_DELETION_LEN, "gone", |r| {
+        pending_deletions: r.list(PENDING_DELETION_LEN, "pending deletions", |r| {
             Ok(PendingDeletion { name: r.name()?, since_ms: r.i64("since")? })
         })?,
     };
@@ -317,9 +317,9 @@ impl<'a> Reader<'a> {
             end: self.end(base)?,
             epoch,
             id,
-            newest_ms: self.i64("newest")?,
-            log_bytes: self.u64("bytes of the log")?,
-            index_bytes: self.u32("bytes of the notes")?,
+            newest_ms: self.i64("max timestamp")?,
+            log_bytes: self.u64("log size")?,
+            index_bytes: self.u32("index size")?,
             crc: self.u32("crc")?,
         };
         // Readers allocate memory for the indexes, and use 32-bit positions within the segment.
@@ -336,9 +336,9 @@ impl<'a> Reader<'a> {
             end: self.end(base)?,
             epoch,
             id,
-            first_ms: self.i64("first")?,
-            newest_ms: self.i64("newest")?,
-            log_bytes: self.u64("bytes of the log")?,
+            first_ms: self.i64("first timestamp")?,
+            newest_ms: self.i64("max timestamp")?,
+            log_bytes: self.u64("log size")?,
             crc: self.u32("crc")?,
         })
     }

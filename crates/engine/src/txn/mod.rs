@@ -1,11 +1,13 @@
-//! The transaction coordinator of one partition of `__transaction_state` (KIP-98, KIP-360, KIP-890).
+//! The transaction coordinator of one partition of `__transaction_state` (KIP-98, KIP-360,
+//! KIP-890).
 //!
 //! ```text
 //! Empty ─ Add ─► Ongoing ─ End, Init or timeout ─► Prepare* ─ markers written ─► Complete* ─ Add ─► Ongoing
 //! ```
 //!
-//! A request that arrives while markers are being written waits for them here. The completion is logged lazily,
-//! because the next transaction's record supersedes it, and without it a new coordinator only repeats the markers.
+//! A request that arrives while transaction markers are being written waits for them here. The
+//! CompleteCommit or CompleteAbort record is written lazily: the next transaction's record
+//! supersedes it, and if it is missing, a new coordinator only writes the markers again.
 
 mod records;
 mod request;
@@ -32,9 +34,9 @@ pub use state::{State, Transaction};
 const MAX_MARKER_WAIT: Duration = Duration::from_millis(500);
 /// How many requests may wait per transactional id.
 const MAX_WAITING_REQUESTS: usize = 64;
-/// How long a completion may remain unlogged.
+/// How long writing a CompleteCommit or CompleteAbort record may be delayed.
 const COMPLETION_DELAY: Duration = Duration::from_secs(1);
-/// Timers and expiry end their batch once it has this many bytes.
+/// `tick` and `expire` stop adding records to their batch once it has this many bytes.
 const BATCH_BYTES: usize = 256 << 10;
 
 /// The coordinator's settings.
@@ -46,7 +48,8 @@ pub struct TxnConfig {
     pub expiration_ms: i64,
 }
 
-/// The result of a step. Replies and markers must wait until these and all earlier records are committed.
+/// The result of a step. Replies and markers must wait until these and all earlier records are
+/// committed.
 #[derive(Debug, Default)]
 #[must_use = "records must be appended, and replies and markers sent"]
 pub struct Effects {
@@ -54,7 +57,7 @@ pub struct Effects {
     pub records: Vec<NewRecord>,
     /// The replies to send. Each token gets exactly one.
     pub replies: Vec<(Token, Reply)>,
-    /// The markers to write, each followed by [`Operation::Complete`].
+    /// The markers to write. The caller sends [`Operation::Complete`] once each is written.
     pub markers: Vec<Markers>,
     bytes: usize,
 }
@@ -119,7 +122,8 @@ impl Transactions {
         Ok(())
     }
 
-    /// Restarts the timeouts of open transactions, and the markers of decided ones.
+    /// Restarts the timeouts of open transactions, and resends the markers of those in
+    /// PrepareCommit or PrepareAbort.
     pub fn finish_loading(&mut self, now: Now) -> Effects {
         let mut effects = Effects::default();
         let mut open = Vec::new();
@@ -154,7 +158,8 @@ impl Transactions {
         effects
     }
 
-    /// Returns whether the id's state has to be logged.
+    /// Handles one request. Returns whether the transactional id's state must be written to the
+    /// log.
     fn handle(&mut self, token: Token, request: Request, now: Now, effects: &mut Effects) -> bool {
         let id = Arc::clone(&request.id);
         let mut next = self.get(&id).cloned();
@@ -238,7 +243,8 @@ impl Transactions {
         self.timers.first().map(|(at, _)| *at)
     }
 
-    /// Aborts transactions that timed out, answers requests that waited too long, and logs completions.
+    /// Aborts transactions that timed out, answers requests that waited too long, and logs
+    /// completions.
     pub fn tick(&mut self, now: Now) -> Effects {
         let mut effects = Effects::default();
         while effects.bytes < BATCH_BYTES

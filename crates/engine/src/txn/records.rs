@@ -11,7 +11,8 @@ use wire::{DecodeError, Message, Reader, Str, Writer};
 use super::{ProducerEpoch, State, Transaction};
 use crate::TopicPartition;
 
-/// A header with the epoch of the previous producer id. The schema lacks it, and a retry after a failover needs it.
+/// The record header that holds the epoch of the previous producer id. Kafka's schema has no field
+/// for it, but it is needed to recognize a retry after a coordinator failover.
 const PREVIOUS_EPOCH: &[u8] = b"previous-epoch";
 
 /// A record of `__transaction_state` that cannot be read.
@@ -20,7 +21,7 @@ pub enum RecordError {
     /// The key or value is malformed.
     #[error(transparent)]
     Decode(#[from] DecodeError),
-    /// The key is of another kind.
+    /// The key has an unsupported version.
     #[error("unsupported key version {0}")]
     KeyVersion(i16),
     /// The status is none of [`State::ALL`].
@@ -28,7 +29,7 @@ pub enum RecordError {
     Status(i8),
 }
 
-/// Encodes a state, or a tombstone for `None`. The host sets the timestamp.
+/// Encodes a transaction's state, or a tombstone for `None`. The caller sets the timestamp.
 pub(super) fn encode(id: &str, transaction: Option<&Transaction>) -> NewRecord {
     let key = TransactionLogKey { transactional_id: Str::from(id), ..Default::default() };
     let header = transaction.and_then(|it| it.previous).map(|previous| {

@@ -3,7 +3,8 @@
 use super::{ProducerEpoch, Reply, TxnError};
 use crate::TopicPartition;
 
-/// The limit of an encoded partition list. Every record then fits the smallest allowed segment.
+/// The maximum size of an encoded partition list, so that every record fits into the smallest
+/// allowed segment.
 const PARTITION_BYTES_MAX: usize = 512 << 10;
 
 /// The phase of a transaction. The values are those of Kafka's transaction log.
@@ -65,10 +66,12 @@ pub struct Transaction {
     /// The partitions that need a marker, sorted.
     pub partitions: Vec<TopicPartition>,
     pub(super) updated_ms: i64,
-    /// The id and epoch that the owner may still be using, because it missed a response or timed
-    /// out. Never those of a replaced instance.
+    /// The previous id and epoch, which the current producer may still be using because it missed a
+    /// response or its transaction timed out. Never those of a producer that a newer instance has
+    /// fenced.
     pub(super) previous: Option<ProducerEpoch>,
-    /// Replaces an exhausted producer id once the markers are written.
+    /// The producer id to switch to once the markers are written, if the epochs of the current id
+    /// are exhausted.
     pub(super) next_producer_id: Option<i64>,
     /// Whether ending the last transaction raised the epoch.
     pub(super) is_bumped: bool,
@@ -163,7 +166,8 @@ impl Transaction {
             (State::PrepareCommit | State::PrepareAbort, _) if bump => {
                 return Err(TxnError::Concurrent);
             }
-            // The client cannot know whether a failed Produce started a transaction. The new epoch fences that request.
+            // Allow an abort without an open transaction. The client cannot know whether a failed
+            // Produce started one, and the new epoch fences that Produce.
             (_, false) if bump => {}
             (State::PrepareCommit | State::CompleteCommit, true)
             | (State::PrepareAbort | State::CompleteAbort, false)
@@ -202,7 +206,8 @@ impl Transaction {
         }
     }
 
-    /// Aborts the open transaction with a new epoch. Only `owner` may recover from that.
+    /// Aborts the open transaction and bumps the epoch. Only the producer `owner`, if given, may
+    /// recover afterwards.
     pub(super) fn fence(&mut self, owner: Option<ProducerEpoch>) {
         self.previous = owner;
         self.producer.epoch = self.producer.epoch.saturating_add(1);

@@ -1,4 +1,5 @@
-//! The coordinator's transitions, with failovers through its encoded log.
+//! Tests of the transaction coordinator's state transitions, including failovers that replay its
+//! log.
 
 use proptest::prelude::*;
 use wire::record::{Batch, BatchBuilder, Limits};
@@ -10,7 +11,7 @@ const CONFIG: TxnConfig = TxnConfig { max_timeout_ms: 60_000, expiration_ms: 1_0
 const TIMEOUT_MS: i32 = 10_000;
 const LAST_EPOCH: i16 = i16::MAX - 1;
 
-struct Host {
+struct Harness {
     coordinator: Transactions,
     log: BatchBuilder,
     markers: Vec<Markers>,
@@ -20,11 +21,11 @@ struct Host {
     now: Now,
 }
 
-impl Host {
-    /// A coordinator whose one transactional id is at `epoch`.
+impl Harness {
+    /// Creates a coordinator with one transactional id, whose producer epoch is `epoch`.
     fn at_epoch(epoch: i16) -> (Self, ProducerEpoch) {
         let producer = ProducerEpoch { id: 0, epoch };
-        let mut host = Self {
+        let mut harness = Self {
             coordinator: Transactions::new(CONFIG),
             log: BatchBuilder::default(),
             markers: Vec::new(),
@@ -33,9 +34,9 @@ impl Host {
             may_grow: true,
             now: Now { wall_ms: 0, tick: Duration::ZERO },
         };
-        host.log.push(&records::encode("id", Some(&Transaction::new(producer, TIMEOUT_MS))));
-        host.fail_over();
-        (host, producer)
+        harness.log.push(&records::encode("id", Some(&Transaction::new(producer, TIMEOUT_MS))));
+        harness.fail_over();
+        (harness, producer)
     }
 
     fn execute(&mut self, effects: Effects) {
@@ -69,7 +70,8 @@ impl Host {
         Token(self.requests)
     }
 
-    /// Sends a request, and writes the markers if it waits for them.
+    /// Sends a request and returns its reply. Completes the pending markers if the reply is waiting
+    /// for them.
     fn call(&mut self, operation: Operation) -> Reply {
         let token = self.send(operation);
         if !self.replies.contains_key(&token) {
@@ -107,82 +109,85 @@ fn end(producer: ProducerEpoch, commit: bool, bump: bool) -> Operation {
 #[test]
 fn a_commit_survives_failovers_and_can_be_retried_but_not_reversed() {
     for (epoch, bump) in [(0, false), (0, true), (LAST_EPOCH, false), (LAST_EPOCH, true)] {
-        let (mut host, producer) = Host::at_epoch(epoch);
-        assert_eq!(host.call(end(producer, true, bump)), Err(TxnError::InvalidState));
-        host.call(add(producer)).unwrap();
-        let next = host.call(end(producer, true, bump)).unwrap();
+        let (mut harness, producer) = Harness::at_epoch(epoch);
+        assert_eq!(harness.call(end(producer, true, bump)), Err(TxnError::InvalidState));
+        harness.call(add(producer)).unwrap();
+        let next = harness.call(end(producer, true, bump)).unwrap();
         assert_eq!(next.id != producer.id, bump && epoch == LAST_EPOCH);
-        host.fail_over();
-        assert_eq!(host.call(end(producer, true, bump)), Ok(next));
-        let markers = host.complete();
+        harness.fail_over();
+        assert_eq!(harness.call(end(producer, true, bump)), Ok(next));
+        let markers = harness.complete();
         assert!(markers.commit);
         assert_eq!(markers.producer, ProducerEpoch { id: 0, epoch: epoch + i16::from(bump) });
-        host.advance(1000);
-        host.fail_over();
-        assert_eq!(host.markers, []);
-        assert_eq!(host.call(end(producer, true, bump)), Ok(next));
-        assert_eq!(host.call(end(producer, false, bump)), Err(TxnError::InvalidState));
-        assert_eq!(host.call(add(next)), Ok(next));
+        harness.advance(1000);
+        harness.fail_over();
+        assert_eq!(harness.markers, []);
+        assert_eq!(harness.call(end(producer, true, bump)), Ok(next));
+        assert_eq!(harness.call(end(producer, false, bump)), Err(TxnError::InvalidState));
+        assert_eq!(harness.call(add(next)), Ok(next));
     }
 }
 
 #[test]
 fn back_to_back_transactions_write_two_records_each() {
-    let (mut host, mut producer) = Host::at_epoch(LAST_EPOCH - 5);
+    let (mut harness, mut producer) = Harness::at_epoch(LAST_EPOCH - 5);
     for _ in 0..10 {
-        host.call(add(producer)).unwrap();
-        producer = host.call(end(producer, true, true)).unwrap();
+        harness.call(add(producer)).unwrap();
+        producer = harness.call(end(producer, true, true)).unwrap();
     }
-    assert_eq!(host.log.count(), 1 + 20);
+    assert_eq!(harness.log.count(), 1 + 20);
 }
 
 #[test]
-fn a_request_waits_for_markers_only_briefly() {
-    let (mut host, producer) = Host::at_epoch(0);
-    host.call(add(producer)).unwrap();
-    host.call(end(producer, true, false)).unwrap();
-    let tokens: Vec<_> = (0..=MAX_WAITING_REQUESTS).map(|_| host.send(add(producer))).collect();
-    assert_eq!(tokens.iter().filter(|token| host.replies.contains_key(token)).count(), 1);
-    host.advance(500);
-    assert!(tokens.iter().all(|token| host.replies[token] == Err(TxnError::Concurrent)));
+fn waiting_for_markers_is_limited_in_time_and_request_count() {
+    let (mut harness, producer) = Harness::at_epoch(0);
+    harness.call(add(producer)).unwrap();
+    harness.call(end(producer, true, false)).unwrap();
+    let tokens: Vec<_> = (0..=MAX_WAITING_REQUESTS).map(|_| harness.send(add(producer))).collect();
+    assert_eq!(tokens.iter().filter(|token| harness.replies.contains_key(token)).count(), 1);
+    harness.advance(500);
+    assert!(tokens.iter().all(|token| harness.replies[token] == Err(TxnError::Concurrent)));
 }
 
 #[test]
-fn a_timeout_aborts_and_the_owner_recovers_even_at_the_last_epoch() {
-    for (epoch, by_abort) in [(0, false), (0, true), (LAST_EPOCH, false), (LAST_EPOCH, true)] {
-        let (mut host, producer) = Host::at_epoch(epoch);
-        host.call(add(producer)).unwrap();
-        host.advance(TIMEOUT_MS - 1);
-        host.fail_over();
-        assert_eq!(host.markers, []);
-        host.advance(1);
-        assert!(!host.markers[0].commit && host.markers[0].is_bumped);
-        assert_eq!(host.call(end(producer, true, by_abort)), Err(TxnError::Fenced));
-        let recover = if by_abort { end(producer, false, true) } else { init(Some(producer)) };
-        let next = host.call(recover.clone()).unwrap();
-        host.fail_over();
-        assert_eq!(host.call(recover), Ok(next));
-        assert_eq!(host.call(add(next)), Ok(next));
+fn timeout_aborts_and_the_producer_recovers_even_at_the_last_epoch() {
+    for (epoch, recover_by_abort) in
+        [(0, false), (0, true), (LAST_EPOCH, false), (LAST_EPOCH, true)]
+    {
+        let (mut harness, producer) = Harness::at_epoch(epoch);
+        harness.call(add(producer)).unwrap();
+        harness.advance(TIMEOUT_MS - 1);
+        harness.fail_over();
+        assert_eq!(harness.markers, []);
+        harness.advance(1);
+        assert!(!harness.markers[0].commit && harness.markers[0].is_bumped);
+        assert_eq!(harness.call(end(producer, true, recover_by_abort)), Err(TxnError::Fenced));
+        let recover =
+            if recover_by_abort { end(producer, false, true) } else { init(Some(producer)) };
+        let next = harness.call(recover.clone()).unwrap();
+        harness.fail_over();
+        assert_eq!(harness.call(recover), Ok(next));
+        assert_eq!(harness.call(add(next)), Ok(next));
     }
 }
 
 #[test]
 fn state_is_bounded_and_only_idle_ids_expire() {
-    let (mut host, producer) = Host::at_epoch(0);
+    let (mut harness, producer) = Harness::at_epoch(0);
     let many = (0..140_000).map(|index| TopicPartition::new("orders", index)).collect();
-    assert_eq!(host.call(Operation::Add(producer, many)), Err(TxnError::TooManyPartitions));
-    host.call(add(producer)).unwrap();
-    let later = Now { wall_ms: CONFIG.expiration_ms, ..host.now };
-    assert!(host.coordinator.expire(later).0.records.is_empty());
-    host.may_grow = false;
-    host.call(end(producer, true, false)).unwrap();
-    assert_eq!(host.call(add(producer)), Err(TxnError::OutOfMemory));
-    let (effects, _) = host.coordinator.expire(later);
-    host.execute(effects);
-    host.fail_over();
-    assert_eq!(host.coordinator.estimated_bytes(), 0);
-    assert_eq!(host.call(add(producer)), Err(TxnError::UnknownProducer));
-    assert_eq!(host.call(init(None)), Err(TxnError::OutOfMemory));
+    assert_eq!(harness.call(Operation::Add(producer, many)), Err(TxnError::TooManyPartitions));
+    harness.call(add(producer)).unwrap();
+    let later = Now { wall_ms: CONFIG.expiration_ms, ..harness.now };
+    assert!(harness.coordinator.expire(later).0.records.is_empty());
+    harness.may_grow = false;
+    harness.call(end(producer, true, false)).unwrap();
+    assert_eq!(harness.call(add(producer)), Err(TxnError::OutOfMemory));
+    let (effects, _) = harness.coordinator.expire(later);
+    harness.execute(effects);
+    harness.fail_over();
+    assert_eq!(harness.coordinator.estimated_bytes(), 0);
+    assert_eq!(harness.call(add(producer)), Err(TxnError::UnknownProducer));
+    assert_eq!(harness.call(init(None)), Err(TxnError::OutOfMemory));
 }
 
 proptest! {
@@ -192,24 +197,24 @@ proptest! {
     })]
 
     #[test]
-    fn near_epoch_exhaustion_the_owner_always_recovers_and_replaced_instances_never_do(
+    fn near_epoch_exhaustion_the_current_producer_recovers_and_fenced_producers_do_not(
         steps in prop::collection::vec((0..7, any::<bool>(), any::<bool>()), 0..40),
     ) {
-        let (mut host, mut owner) = Host::at_epoch(LAST_EPOCH - 3);
+        let (mut harness, mut owner) = Harness::at_epoch(LAST_EPOCH - 3);
         let mut replaced = Vec::new();
         for (step, commit, bump) in steps {
             match step {
-                0 | 1 => owner = host.call(add(owner)).unwrap_or(owner),
-                2 => owner = host.call(end(owner, commit, bump)).unwrap_or(owner),
-                3 => owner = host.call(init(Some(owner))).unwrap(),
-                4 => replaced.push(std::mem::replace(&mut owner, host.call(init(None)).unwrap())),
-                5 => host.advance(TIMEOUT_MS),
-                _ => host.fail_over(),
+                0 | 1 => owner = harness.call(add(owner)).unwrap_or(owner),
+                2 => owner = harness.call(end(owner, commit, bump)).unwrap_or(owner),
+                3 => owner = harness.call(init(Some(owner))).unwrap(),
+                4 => replaced.push(std::mem::replace(&mut owner, harness.call(init(None)).unwrap())),
+                5 => harness.advance(TIMEOUT_MS),
+                _ => harness.fail_over(),
             }
-            prop_assert!(owner.epoch <= LAST_EPOCH && host.markers.len() <= 1);
+            prop_assert!(owner.epoch <= LAST_EPOCH && harness.markers.len() <= 1);
             for old in &replaced {
                 for operation in [add(*old), end(*old, commit, bump), init(Some(*old))] {
-                    prop_assert!(host.call(operation).is_err());
+                    prop_assert!(harness.call(operation).is_err());
                 }
             }
         }

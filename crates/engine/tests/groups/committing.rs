@@ -291,7 +291,7 @@ fn offset_with_custom_retention_also_keeps_its_topic_id() {
 }
 
 #[test]
-fn fetch_returns_committed_offsets_while_newer_ones_are_pending() {
+fn fetch_returns_replicated_offsets_while_newer_commits_are_unreplicated() {
     check(
         "
         commit - t-0=5 t-1=5

@@ -286,7 +286,8 @@ impl Model {
 
     fn restart(&mut self) {
         let replayed = self.replayed();
-        // Every open request must be parked, and so get its reply when the old coordinator's timers expire.
+        // Every unanswered request must be parked (held by the coordinator for a later reply), so
+        // it gets its reply when the old coordinator's timers expire.
         let (mut old, mut parked) = (std::mem::replace(&mut self.groups, replayed), Vec::new());
         while let Some(tick) = old.next_deadline() {
             let replies = old.tick(Now { wall_ms: 0, tick }).replies;
@@ -339,7 +340,7 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 400, ..ProptestConfig::default() })]
 
     #[test]
-    fn tokens_are_answered_once_and_records_rebuild_the_group(
+    fn each_request_gets_one_reply_and_log_replay_rebuilds_the_group(
         events in prop::collection::vec(event(), 1..120)
     ) {
         let mut model = Model::new();

@@ -81,7 +81,7 @@ fn reset_token_survives_a_restart() {
 }
 
 #[test]
-fn journals_are_bounded() {
+fn only_the_most_recent_reset_tokens_are_remembered() {
     check(
         "
         config resets=2
@@ -244,7 +244,7 @@ fn reset_of_an_active_group_fails_unless_it_fences() {
 }
 
 #[test]
-fn fencing_reset_fails_all_parked_requests() {
+fn fencing_reset_fails_all_pending_requests() {
     check(
         "
         config delay=1

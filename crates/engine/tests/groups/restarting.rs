@@ -97,7 +97,7 @@ fn session_timers_restart() {
 }
 
 #[test]
-fn parked_requests_get_not_coordinator() {
+fn pending_requests_get_not_coordinator() {
     check(
         "
         config delay=1
@@ -333,7 +333,7 @@ fn static_member_with_an_unstored_id_is_unknown_rather_than_fenced() {
 }
 
 #[test]
-fn static_member_that_has_made_contact_fences_its_predecessor() {
+fn old_static_member_is_fenced_after_the_new_one_heartbeats() {
     check(
         "
         config delay=0

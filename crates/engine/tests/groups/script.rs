@@ -14,7 +14,7 @@
 //!
 //! A client remembers its member id and generation, as a real one does; `id=`, `gen=` and
 //! `instance=` override them. Member ids are printed as `client#n`. The group is `g` unless
-//! `group=` is given.
+//! `group=` is given. `room=` sets the bytes of memory available to a join.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -38,7 +38,7 @@ pub(crate) fn check(script: &str, expect: &Expect) {
     expect.assert_eq(&run_script(script));
 }
 
-/// Like [`check`], but replaces the string `long` with `SLOW_THRESHOLD` in the output.
+/// Like [`check`], but replaces the string `long` with `LONG` in the output.
 pub(crate) fn check_short(script: &str, long: &str, expect: &Expect) {
     expect.assert_eq(&run_script(script).replace(long, "LONG"));
 }

@@ -19,7 +19,7 @@ pub(crate) enum Fault {
     None,
     /// A broker whose machine crashed claims that its log is complete.
     IgnoresBootId,
-    /// A process takes its role from metadata that refer to its predecessor.
+    /// A restarted broker takes its role from metadata that refers to its previous process.
     TrustsStaleMetadata,
     /// A lost response to an ISR proposal is treated as a rejection.
     TreatsTimeoutAsRejection,
@@ -85,7 +85,8 @@ struct PendingProposal {
 pub(crate) struct Cluster {
     settings: Settings,
     pub(crate) image: Image,
-    /// The records of each decision, which brokers apply atomically.
+    /// The metadata records of each controller decision. Brokers apply the records of one decision
+    /// atomically.
     decisions: Vec<Vec<Record>>,
     pub(crate) nodes: Vec<Node>,
     fetches: Vec<Fetch>,

@@ -1,4 +1,4 @@
-//! The properties that must hold in every history.
+//! The replication properties that must hold after every sequence of events (a history).
 
 use std::collections::BTreeMap;
 

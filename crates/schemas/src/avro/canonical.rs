@@ -1,7 +1,9 @@
-//! Rewrites an Avro document twice: as canonical text, and as the bare structure that the parser receives.
+//! Rewrites an Avro schema document into two forms: the canonical text, and the structure, which is
+//! a stripped-down JSON schema that is passed to the `apache-avro` parser.
 //!
-//! The text has the layout of Java's `Schema.toString`, so that a file and a generated class get the same id. The
-//! structure omits aliases and defaults, because the parser's work on them is not bounded by their size.
+//! The canonical text has the layout of Java's `Schema.toString`, so that a schema file and the
+//! class generated from it get the same schema ID. The structure omits aliases and defaults,
+//! because the parser's work on them is not bounded by their size.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -45,9 +47,10 @@ pub(super) struct Canonicalizer<'a> {
     /// Names from earlier documents, which a later one may define again.
     imported: BTreeSet<String>,
     defined: BTreeSet<String>,
-    /// Definitions that are written at their first use if that precedes them.
+    /// Named types that may be used before their definition. Such a definition is moved to its
+    /// first use.
     movable: Definitions<'a>,
-    /// The definitions that were written early, by their address.
+    /// The full names of the moved definitions, keyed by the address of their JSON value.
     moved: BTreeMap<*const Value, String>,
     depth: usize,
     elements: ElementCounter,
@@ -277,7 +280,7 @@ impl<'a> Canonicalizer<'a> {
     }
 }
 
-/// The members named in `first`, and then the others in alphabetical order.
+/// Returns an object's members: those named in `first`, and then the others in alphabetical order.
 fn ordered<'a>(object: &'a Map<String, Value>, first: &[&str]) -> Vec<(&'a str, &'a Value)> {
     let mut members: Vec<_> = object.iter().map(|(key, value)| (key.as_str(), value)).collect();
     members.sort_by_key(|(key, _)| {
@@ -294,7 +297,7 @@ pub(super) fn qualify(name: &str, namespace: &str) -> String {
     }
 }
 
-/// The namespace and the short name.
+/// Splits a full name into its namespace and short name.
 pub(super) fn split(full: &str) -> (&str, &str) {
     full.rsplit_once('.').unwrap_or(("", full))
 }

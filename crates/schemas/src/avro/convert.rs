@@ -1,7 +1,8 @@
 //! Converts between JSON and Avro's binary encoding.
 //!
-//! This is Avro's JSON encoding, with two exceptions. A union's value is accepted without the name of its branch, and
-//! is printed with it only if it could belong to another branch. A decimal is written in decimal notation.
+//! This is Avro's JSON encoding, with two exceptions. A union's value is accepted without the name
+//! of its branch, and is printed with it only if it could belong to another branch. A decimal is
+//! written in decimal notation.
 
 use serde_json::Value;
 
@@ -297,7 +298,8 @@ impl<'a> Encoder<'a> {
         let (start, mut failure) = (self.out.len(), None);
         let mut order: Vec<usize> = (0..branches.len()).collect();
         if value.is_number() && !self.is_default {
-            // Exact branches come first. Among the others, a float rounds most.
+            // Try the branches that store the number exactly first, and `float` last among the
+            // others, because it rounds most.
             order.sort_by_key(|index| {
                 let kind = &types[branches[*index]];
                 (!is_exact(kind, value)).then_some(matches!(kind, Type::Float))

@@ -6,7 +6,8 @@ use serde_json::{Map, Value};
 use crate::Result;
 use crate::error::{bail, ensure};
 
-/// Conversion takes quadratic time. PostgreSQL's largest declared precision has this many digits.
+/// The maximum number of digits, because conversion takes quadratic time. It equals PostgreSQL's
+/// largest declared precision.
 const DIGITS_MAX: usize = 1000;
 /// A JSON number with a fraction is read as a double, which keeps this many digits.
 const NUMBER_DIGITS_MAX: usize = 15;

@@ -1,4 +1,5 @@
-//! Reads Avro text as Java does: with comments, and with types that are used before their definition.
+//! Reads Avro text as Java does: with comments, and with types that are used before their
+//! definition.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,4 @@
-//! Avro: a schema as a flat table of types, built from what `apache-avro` has parsed.
+//! Parses an Avro schema with `apache-avro`, and compiles it into a flat table of types ([`Plan`]).
 
 mod canonical;
 mod compatibility;
@@ -87,11 +87,12 @@ impl Plan {
     }
 }
 
-/// Returns the plan and the canonical text.
+/// Parses a schema. Returns its compiled form and its canonical text.
 pub(crate) fn parse(text: &str, dependencies: &[Dependency<'_>]) -> Result<(Plan, String)> {
     let documents = parse_documents(text, dependencies)?;
     let mut canonicalizer = Canonicalizer::default();
-    // As fields of one record, all documents share their names and are parsed in order.
+    // Wrap the documents as fields of one record, so that the parser reads them in order and each
+    // can use the names of earlier ones.
     let mut fields = Vec::new();
     for document in &documents {
         let mut local_definitions = Definitions::new();

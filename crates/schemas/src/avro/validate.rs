@@ -6,7 +6,8 @@ use crate::input::{Input, check_utf8};
 use crate::limits::increment_depth;
 use crate::{Budget, Result};
 
-/// Items such as `null` take no bytes, so a short payload could make a consumer allocate billions of them.
+/// How many more array and map items than bytes a payload may have. Items such as `null` take no
+/// bytes, so a short payload could otherwise make a consumer allocate billions of them.
 const EMPTY_ITEMS_MAX: usize = 1024;
 
 impl Plan {
@@ -118,7 +119,8 @@ impl Walker<'_> {
     }
 }
 
-/// The item count of the next block of an array or map, and its size in bytes if it states one.
+/// Reads the header of the next block of an array or map: its item count and, if present, its size
+/// in bytes. Returns `None` after the last block.
 #[inline]
 pub(super) fn next_block(input: &mut Input<'_>) -> Result<Option<(usize, Option<usize>)>> {
     let count = input.zigzag()?;

@@ -1,8 +1,12 @@
 //! Decides whether a reader's JSON Schema accepts every document that the writer's does.
 //!
-//! The writer is split into cases by its alternatives, types and enumerated values, and each case must be accepted.
-//! What cannot be shown to be accepted is incompatible. There are two exceptions: the branches of a `oneOf` are
+//! The writer's schema is split into cases by its alternatives, types and enum values, and the
+//! reader must accept each case. The check is conservative: if it cannot prove that a case is
+//! accepted, the schemas are incompatible. There are two exceptions: the branches of a `oneOf` are
 //! assumed not to overlap, and a property with a default may become required.
+//!
+//! Throughout, `read` is the index of a node in the reader's graph, and `written` holds indexes in
+//! the writer's graph.
 
 use std::collections::BTreeSet;
 
@@ -83,12 +87,15 @@ impl<'a> Comparison<'a> {
     fn check_cases(&mut self, indexes: &[usize], read: usize) -> Result {
         let nodes = &indexes.iter().map(|it| &self.writer[*it]).collect::<Vec<_>>();
         let constants = [Value::Null, true.into(), false.into()];
-        let listed = nodes.iter().find_map(|it| it.get("enum").as_array());
-        let values =
-            listed.map_or(&constants[..], Vec::as_slice).iter().map(|it| (type_of(it), Some(it)));
-        let unlisted = TYPES[2..].iter().filter(|_| listed.is_none()).map(|kind| (*kind, None));
-        for (kind, value) in values.chain(unlisted) {
-            self.budget.spend(nodes.iter().map(|it| weight(it)).sum())?;
+        let enum_values = nodes.iter().find_map(|it| it.get("enum").as_array());
+        let values = enum_values
+            .map_or(&constants[..], Vec::as_slice)
+            .iter()
+            .map(|it| (type_of(it), Some(it)));
+        let non_enum_types =
+            TYPES[2..].iter().filter(|_| enum_values.is_none()).map(|kind| (*kind, None));
+        for (kind, value) in values.chain(non_enum_types) {
+            self.budget.spend(nodes.iter().map(|it| budget_cost(it)).sum())?;
             if nodes.iter().all(|node| {
                 allows_type(node, kind) && value.is_none_or(|it| allows_value(node, it))
             }) {
@@ -100,7 +107,7 @@ impl<'a> Comparison<'a> {
 
     fn accepts(&mut self, case: &Case<'_>, read: usize) -> Result {
         ensure!(self.depth < DEPTH_MAX, "the change is more than {DEPTH_MAX} subschemas deep");
-        self.budget.spend(4 + weight(&self.reader[read]))?;
+        self.budget.spend(4 + budget_cost(&self.reader[read]))?;
         if self.has_equal(case.indexes, read)? {
             return Ok(());
         }
@@ -111,7 +118,7 @@ impl<'a> Comparison<'a> {
     }
 
     fn check_keywords(&mut self, case: &Case<'_>, reader: &'a Node) -> Result {
-        ensure!(!is_false(reader), "the writer allows it, and the reader does not");
+        ensure!(!is_false_schema(reader), "the writer allows it, and the reader does not");
         case.check(reader)?;
         match (case.kind, case.value, &reader.pattern) {
             (_, Some(Value::String(text)), Some(pattern)) if self.matches(pattern, text)? => {}
@@ -312,7 +319,8 @@ impl<'a> Comparison<'a> {
         Ok(applicable)
     }
 
-    /// `unevaluatedProperties`, if it may apply to a reader's property, or must apply to a writer's.
+    /// Returns the `unevaluatedProperties` subschema: for a reader if it might apply to the
+    /// property, and for a writer only if it certainly does.
     fn unevaluated_property(
         &mut self,
         node: &Node,
@@ -379,7 +387,7 @@ impl<'a> Comparison<'a> {
                 || (writer.assertions == reader.assertions
                     && writer.children.len() == reader.children.len()
                     && writer.children.keys().all(|it| pair_up(writer, reader, it, &mut pairs)));
-            self.budget.spend(weight(writer) + pairs.len() - before)?;
+            self.budget.spend(budget_cost(writer) + pairs.len() - before)?;
             if !is_equal {
                 return Ok(false);
             }
@@ -388,7 +396,8 @@ impl<'a> Comparison<'a> {
     }
 }
 
-/// Adds the corresponding subschemas of a keyword to `pairs`. Returns whether their names are the same.
+/// Adds the corresponding subschemas of a keyword to `pairs`. Returns whether their names are the
+/// same.
 fn pair_up(writer: &Node, reader: &Node, keyword: &str, pairs: &mut Vec<(usize, usize)>) -> bool {
     pairs.extend(writer.all(keyword).zip(reader.all(keyword)));
     writer.named(keyword).iter().map(|it| &it.0).eq(reader.named(keyword).iter().map(|it| &it.0))
@@ -412,11 +421,11 @@ fn unevaluated(node: &Node, keyword: &str) -> Option<usize> {
         .filter(|_| node.in_place().chain(node.all("contains")).next().is_none())
 }
 
-fn is_false(node: &Node) -> bool {
+fn is_false_schema(node: &Node) -> bool {
     node.get("type").as_array().is_some_and(Vec::is_empty)
 }
 
-fn weight(node: &Node) -> usize {
+fn budget_cost(node: &Node) -> usize {
     1 + node.bytes / 512
 }
 

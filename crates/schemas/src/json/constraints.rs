@@ -1,4 +1,5 @@
-//! Compares the keywords of two JSON Schemas that have no subschemas: types, enumerations and bounds.
+//! Compares two JSON Schemas by their simple keywords, which contain no subschemas: types, enums
+//! and bounds.
 
 use serde_json::Value;
 
@@ -6,11 +7,13 @@ use super::graph::Node;
 use crate::Result;
 use crate::error::{bail, ensure};
 
-/// Here `number` means a number that is not an integer, so that the types are disjoint.
+/// The JSON types. Here `number` means a number that is not an integer, so that the types are
+/// disjoint.
 pub(super) const TYPES: [&str; 7] =
     ["null", "boolean", "integer", "number", "string", "array", "object"];
 
-/// The values of one type that match all of some subschemas of the writer.
+/// One case of a compatibility check: the values of type `kind` that match all the writer's
+/// subschemas in `nodes`.
 pub(super) struct Case<'a> {
     pub(super) indexes: &'a [usize],
     pub(super) nodes: &'a [&'a Node],
@@ -91,7 +94,8 @@ impl Case<'_> {
 
     fn check_number(&self, reader: &Node) -> Result {
         let exact = self.value.and_then(Value::as_f64);
-        // Negating an upper bound makes it a lower one. Of two equal bounds, the exclusive one is greater.
+        // Negating an upper bound makes it a lower one. Of two equal bounds, the exclusive one is
+        // greater.
         for (sign, inclusive, exclusive) in
             [(1.0, "minimum", "exclusiveMinimum"), (-1.0, "maximum", "exclusiveMaximum")]
         {

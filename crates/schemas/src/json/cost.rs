@@ -1,7 +1,8 @@
-//! Estimates the work of validating a document before it starts, because the validator cannot be interrupted.
+//! Estimates the work of validating a document before it starts, because the validator cannot be
+//! interrupted.
 //!
-//! Each value is charged once for every subschema that may apply to it. The validator caches the results of
-//! references, so a subschema that is reached in several ways counts once.
+//! Each value is charged once for every subschema that may apply to it. The validator caches the
+//! results of references, so a subschema that is reached in several ways counts once.
 
 use std::collections::BTreeSet;
 
@@ -37,7 +38,8 @@ struct Estimate<'a> {
 }
 
 impl Estimate<'_> {
-    /// Returns the size of the value, in steps of comparing it.
+    /// Charges the budget for validating `value` against the subschemas in `pending`. Returns the
+    /// number of steps that comparing the value with another one takes.
     fn value(&mut self, mut pending: Vec<usize>, key: &str, value: &Value) -> Result<usize> {
         let (mut nodes, mut visited) = (Vec::new(), BTreeSet::new());
         while let Some(index) = pending.pop() {

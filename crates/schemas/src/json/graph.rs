@@ -1,4 +1,5 @@
-//! A JSON Schema as a graph of subschemas, with references resolved, annotations dropped and the drafts unified.
+//! A JSON Schema as a graph of subschemas, with references resolved, annotations dropped and the
+//! drafts unified.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -58,19 +59,22 @@ const ASSERTIONS: [&str; 20] = [
     "contentEncoding",
 ];
 
-/// The root is node 0.
+/// The subschemas of a schema and its references. The root is node 0.
 pub(super) struct Graph {
     pub(super) nodes: Vec<Node>,
     pub(super) patterns: BTreeMap<String, Arc<Pattern>>,
-    /// Whether one of the `patternProperties` needs backtracking. Then all of them use it.
+    /// Whether any `patternProperties` key needs the backtracking matcher. If so, all keys use it.
     pub(super) names_backtrack: bool,
 }
 
+/// One subschema.
 #[derive(Default)]
 pub(super) struct Node {
-    /// Keywords without subschemas. `const` is an `enum`, and the schema `false` has an empty `type`.
+    /// Keywords without subschemas. `const` is an `enum`, and the schema `false` has an empty
+    /// `type`.
     pub(super) assertions: Map<String, Value>,
-    /// Subschemas by keyword of draft 2020-12, each with its name if it has one. `$ref` is part of `allOf`.
+    /// Subschemas by keyword of draft 2020-12, each with its name if it has one. `$ref` is part of
+    /// `allOf`.
     pub(super) children: BTreeMap<&'static str, Vec<(String, usize)>>,
     pub(super) has_default: bool,
     /// The size of `assertions` as text.

@@ -26,6 +26,7 @@ use crate::{Budget, Dependency, Error, Result};
 /// The URI of a schema without an `$id`.
 const BASE: &str = "schema://registry/";
 
+/// A compiled JSON Schema.
 pub(crate) struct Plan {
     graph: Graph,
     validator: jsonschema::Validator,
@@ -125,10 +126,12 @@ pub(crate) fn minify(text: &[u8]) -> String {
     String::from_utf8_lossy(&retained.map(|(byte, _)| byte).collect::<Vec<_>>()).into_owned()
 }
 
-/// Resolves a URI to the reference whose name it ends with.
+/// Loads referenced schemas for the library. A URI resolves to the reference with the longest name
+/// that the URI ends with.
 struct References {
     sources: Vec<(String, String)>,
-    /// Many URIs can resolve to one reference, and each loads a copy.
+    /// The total bytes loaded so far. Many URIs can resolve to one reference, and each loads a
+    /// copy.
     loaded: AtomicUsize,
     renames: Renames,
 }

@@ -1,4 +1,5 @@
-//! Estimates the size of a regular expression. In the worst case, matching visits all of it for each byte.
+//! Estimates the size of a regular expression. In the worst case, matching visits all of it for
+//! each byte.
 
 /// Counts the characters and classes of a pattern, with counted repetitions expanded.
 pub(super) fn size(pattern: &str) -> usize {

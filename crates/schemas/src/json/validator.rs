@@ -1,6 +1,7 @@
 //! Builds the library's validator, so that it matches patterns as [`Pattern`] does.
 //!
-//! The keyword `pattern` is replaced. The library matches `patternProperties` itself, so those are translated.
+//! A custom keyword replaces the library's `pattern`. The library matches `patternProperties`
+//! itself, so those patterns are translated from Java's syntax to the library's.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -18,7 +19,8 @@ use super::{BASE, Resolved, locate};
 use crate::error::bail;
 use crate::{Dependency, Error, Result};
 
-/// A translation becomes part of the path of each subschema below it.
+/// The maximum length of a translated pattern, which becomes part of the path of each subschema
+/// below it.
 const TRANSLATION_BYTES_MAX: usize = 512;
 
 pub(super) fn build(

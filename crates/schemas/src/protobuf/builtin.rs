@@ -1,4 +1,5 @@
-//! Declarations for the imports that serializers use without registering them, apart from `google/protobuf/`.
+//! Declarations for the imports that serializers use without registering them, apart from
+//! `google/protobuf/`.
 
 pub(super) fn source(name: &str) -> Option<String> {
     let (dir, file) = name.strip_suffix(".proto")?.rsplit_once('/')?;

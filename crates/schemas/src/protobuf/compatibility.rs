@@ -15,7 +15,8 @@ type Pending = Vec<(MessageDescriptor, MessageDescriptor)>;
 pub(crate) fn can_read(reader: &FileDescriptor, writer: &FileDescriptor) -> Result {
     let (read, written) = (reader.package_name(), writer.package_name());
     ensure!(read == written, "the package {written:?} differs from {read:?}");
-    // Any message of the file can be a record. Imported messages matter only where a field uses them.
+    // Any message of the file can be a record. Imported messages matter only where a field uses
+    // them.
     let declared = writer
         .parent_pool()
         .all_messages()

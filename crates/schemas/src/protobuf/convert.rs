@@ -58,7 +58,8 @@ pub(crate) fn encode(
     parsed.encode(out).map_err(Error::new)
 }
 
-/// Adds the path that the library omits, by finding the member that fails on its own.
+/// Adds the field path, which prost-reflect omits, to an error by finding the JSON member that
+/// fails on its own.
 fn locate(message: &MessageDescriptor, value: &Value, error: Error) -> Error {
     let mut members = value.as_object().into_iter().flatten();
     let failed = members.find(|(key, value)| {
@@ -84,7 +85,8 @@ pub(crate) fn decode(
         DynamicMessage::decode(message.expect("the plan was built from this pool"), data)
     };
     let mut decoded = read(name).map_err(Error::new)?;
-    // Most payloads are valid as any message, so only their fields show which numbering the producer used.
+    // The producer may or may not have counted map entries in the message indexes. Most payloads
+    // are valid as either message, so choose the one that leaves no unknown fields.
     let has_no_unknown_fields = |it: &DynamicMessage| it.unknown_fields().next().is_none();
     if let Some(other) = plan.name_by_descriptor_numbering(payload, budget).filter(|it| *it != name)
         && let Some(alternative) = read(other).ok().filter(has_no_unknown_fields)
@@ -102,7 +104,8 @@ pub(crate) fn decode(
     String::from_utf8(serializer.into_inner().bytes).map_err(Error::new)
 }
 
-/// Bounds the size and depth of the JSON. Validation does not, because it does not look inside an `Any`.
+/// Bounds the size and depth of the JSON. Validation does not, because it does not look inside an
+/// `Any`.
 #[derive(Default)]
 struct Output {
     bytes: Vec<u8>,

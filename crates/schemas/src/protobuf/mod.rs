@@ -1,4 +1,8 @@
-//! Protobuf: compiles a schema with `protox`, from memory only.
+//! Compiles Protobuf schemas with `protox`, without reading any files.
+//!
+//! A record names its message type by message indexes, as in Confluent's wire format. Clients
+//! disagree on whether the entry message that a `map` field implies (a map entry) has an index. The
+//! modules `numbering` and `placeholder` handle that.
 
 mod builtin;
 mod compatibility;
@@ -136,7 +140,7 @@ struct Resolver {
 
 impl FileResolver for Resolver {
     fn open_file(&self, name: &str) -> std::result::Result<File, protox::Error> {
-        // The libraries rely on the real definitions of the well-known types.
+        // protox and prost-reflect rely on the real definitions of the well-known types.
         if let Ok(file) = GoogleFileResolver::new().open_file(name) {
             return Ok(file);
         }
@@ -151,7 +155,8 @@ impl FileResolver for Resolver {
     }
 }
 
-/// Limits the nesting of brackets and of dotted option names, which the libraries process recursively.
+/// Limits the nesting of brackets and of dotted option names, which protox and prost-reflect
+/// process recursively.
 fn check_nesting(text: &str) -> Result {
     let (mut rest, mut depth, mut dots) = (text.as_bytes(), 0, 0);
     while let Some(&byte) = rest.split_off_first() {
@@ -250,7 +255,8 @@ fn check_field_limits(
     Ok(())
 }
 
-/// Checks the nesting depth of options, which a serialized descriptor can contain as unchecked text.
+/// Checks the nesting depth of options, which a serialized descriptor can contain as unchecked
+/// text.
 fn check_options(options: Option<&Vec<UninterpretedOption>>) -> Result {
     for option in options.into_iter().flatten() {
         ensure!(!option.name.is_empty(), "an option has no name");

@@ -1,8 +1,8 @@
 //! The message indexes by which a record identifies a nested message (ADR 0028).
 //!
-//! A `map` field implies a nested entry message. Clients that work from descriptors count it. Java
-//! counts the messages in the schema's text, so it counts an entry only if the text declares it, as
-//! the text of a generated class does.
+//! A `map` field implies a nested message, its map entry. Clients that work from descriptors count
+//! the entry when they compute message indexes. Java counts the messages in the schema's text, so
+//! it counts an entry only if the text declares it, as the text of a generated class does.
 
 use std::collections::BTreeSet;
 
@@ -13,7 +13,8 @@ use super::placeholder::position_of_placeholder;
 
 /// How the text of one schema numbers its nested messages.
 pub(crate) struct MessageIndexes {
-    /// The full names of the entries for which the text has neither a declaration nor a placeholder.
+    /// The full names of the map entries that have no index, because the text has neither a
+    /// declaration nor a placeholder for them (see [`super::placeholder`]).
     implied: BTreeSet<String>,
 }
 
@@ -57,7 +58,8 @@ impl MessageIndexes {
         path
     }
 
-    /// The name and position of each message that follows a declared entry. Texts that differ in this encode differently.
+    /// Returns the name and index of each message that follows a declared map entry. Two texts for
+    /// which this list differs produce different message indexes in records.
     pub(super) fn shifted(&self, file: &FileDescriptor) -> Vec<(String, usize)> {
         let mut shifted = Vec::new();
         for parent in messages_of(file) {
@@ -69,14 +71,14 @@ impl MessageIndexes {
     }
 }
 
-/// Whether the position of any message depends on whether entries are counted.
+/// Whether the index of any message depends on whether map entries are counted.
 pub(crate) fn indexes_depend_on_map_entries(file: &FileDescriptor) -> bool {
     messages_of(file).any(|parent| {
         parent.child_messages().skip_while(|it| !it.is_map_entry()).any(|it| !it.is_map_entry())
     })
 }
 
-/// Whether a group declares one of the messages, which then cannot be separated from its field.
+/// Whether the file has a proto2 group. A group's message cannot be printed apart from its field.
 pub(super) fn has_groups(file: &FileDescriptor) -> bool {
     messages_of(file).any(|it| {
         it.fields().any(|it| it.is_group()) || it.child_extensions().any(|it| it.is_group())

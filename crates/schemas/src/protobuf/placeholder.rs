@@ -1,7 +1,9 @@
-//! Empty messages that hold the positions of map entries in a schema's text (ADR 0028).
+//! Placeholders are empty messages that reserve the message index of a map entry in a schema's text
+//! (ADR 0028). A map entry is the nested message that a `map` field implies.
 //!
-//! Java counts the messages in a text, and other clients those of the compiled text, which cannot declare an entry.
-//! If the map fields come last, and a placeholder stands where each entry was, both get the descriptor's positions.
+//! Java computes message indexes from the text. Other clients compile the text first, so it cannot
+//! declare a map entry. If the map fields come last and a placeholder stands where each entry was,
+//! both kinds of client get the indexes of the original descriptor.
 
 use prost_reflect::prost_types::{DescriptorProto, FileDescriptorProto};
 use protox::file::File;
@@ -9,7 +11,7 @@ use protox::file::File;
 /// Appended to the name of a map entry to form the name of its placeholder.
 pub(super) const SUFFIX: &str = "_map_entry";
 
-/// Moves the entries to their placeholders.
+/// Returns the file with each placeholder replaced by its map entry.
 pub(super) fn resolve(source: &File) -> File {
     let mut resolved = source.file_descriptor_proto().clone();
     resolved.message_type.iter_mut().for_each(resolve_in);

@@ -1,4 +1,5 @@
-//! Prints a descriptor as source text. Some serializers register descriptors, and others can read only text.
+//! Prints a descriptor as source text. Some serializers register descriptors, and others can read
+//! only text.
 
 use std::collections::{BTreeSet, VecDeque};
 
@@ -11,16 +12,21 @@ use prost_reflect::{
 
 use super::placeholder;
 
+/// How to order declarations, and how to print map entries (the messages that `map` fields imply).
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Style {
     Plain,
-    /// Imports and fields are in sorted order. Messages never are, because records refer to them by position.
+    /// Imports and fields are in sorted order. Messages never are, because records refer to them by
+    /// position.
     Sorted,
-    /// A map is a repeated field and its entry message, so that the text has the positions of the descriptor.
+    /// Prints a map as a repeated field and an explicit entry message, so that the text has the
+    /// same message indexes as the descriptor.
     DeclaredEntries,
-    /// Nested messages precede the fields, with placeholders for the entries among them.
+    /// Prints nested messages before the fields, with an empty placeholder message for each map
+    /// entry among them.
     Placeholders,
-    /// Nested messages precede the fields, so that the position of a map field among them does not show.
+    /// Prints nested messages before the fields, so that the output does not depend on where a map
+    /// field was declared among them.
     MessagesFirst,
 }
 
@@ -193,7 +199,7 @@ impl Printer {
         let mut options = assignments(options);
         options.extend(field.default_value.as_ref().map(|value| match kind {
             Kind::String => format!("default = {}", quote(value.as_bytes())),
-            // A descriptor holds these in escaped form.
+            // A descriptor holds a `bytes` default in escaped form already.
             Kind::Bytes => format!("default = \"{value}\""),
             _ => format!("default = {value}"),
         }));

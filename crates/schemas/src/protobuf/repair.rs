@@ -42,7 +42,8 @@ pub(super) fn candidates(text: &str, source: &FileDescriptorProto) -> Vec<String
             imported += &format!("\nimport \"{file}\";");
         }
     }
-    // In the package `io.confluent`, the option `(confluent.field_meta)` means `io.confluent.field_meta`.
+    // In the package `io.confluent`, the option `(confluent.field_meta)` means
+    // `io.confluent.field_meta`.
     let inner_scopes = source.package().split('.').skip(1).take(16);
     let qualified = inner_scopes.fold(imported.clone(), |text, scope| {
         text.replace(&format!("({scope}."), &format!("(.{scope}."))

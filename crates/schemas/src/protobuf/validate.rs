@@ -1,4 +1,5 @@
-//! Checks Protobuf's wire format against a table of messages. Unknown fields only have to be well-formed.
+//! Checks Protobuf's wire format against a table of messages. Unknown fields only have to be
+//! well-formed.
 
 use std::collections::BTreeMap;
 
@@ -29,7 +30,8 @@ struct Message {
     /// Sorted by number.
     fields: Vec<Field>,
     required: usize,
-    /// The nested messages as the text numbers them, and as the descriptor does.
+    /// The nested messages by message index: first as numbered in the schema's text, and then as in
+    /// the descriptor, which counts every map entry.
     nested: [Vec<usize>; 2],
     is_map_entry: bool,
 }
@@ -148,7 +150,8 @@ impl Plan {
             .map(|()| message.name.as_str())
     }
 
-    /// Follows a list of positions, and returns the message and its data. An empty list means the first message.
+    /// Follows the payload's message indexes, and returns the selected message and its data. An
+    /// empty list means the first message. `numbering` is an index into [`Message::nested`].
     #[inline]
     fn select<'a>(&self, payload: Payload<'a>, numbering: usize) -> Option<(&Message, &'a [u8])> {
         let mut indexes = Input(payload.indexes.unwrap_or(payload.data));

@@ -75,7 +75,7 @@ impl Call<'_> {
         let numbers: BTreeSet<_> = versions.iter().map(|it| it.0).collect();
         let is_still_used = |scope: &str, id| {
             state
-                .uses_of(scope, id, is_permanent)
+                .versions_with_id(scope, id, is_permanent)
                 .any(|it| it.0 != subject || !numbers.contains(&it.1))
         };
         if let Some((number, _, id)) = state
@@ -88,18 +88,18 @@ impl Call<'_> {
             ));
         }
         for &(number, Version { id, .. }) in versions {
-            let key = Key::Version(subject.to_owned(), number).within(subject);
+            let key = Key::Version(subject.to_owned(), number).in_context_of(subject);
             self.records.push(if is_permanent {
-                key.remove()
+                key.to_tombstone()
             } else {
-                key.set(&Version { id, deleted: true })
+                key.to_record(&Version { id, deleted: true })
             });
         }
         let ids: BTreeSet<_> = versions.iter().map(|it| it.1.id).collect();
         self.records.extend(
             ids.into_iter()
                 .filter(|id| is_permanent && !is_still_used(subject, *id))
-                .map(|id| Key::Schema(id).within(subject).remove()),
+                .map(|id| Key::Schema(id).in_context_of(subject).to_tombstone()),
         );
         Ok(())
     }
@@ -125,7 +125,7 @@ impl Call<'_> {
                 Settings {
                     compatibility: compatibility.or(current.compatibility),
                     normalize: normalize.or(current.normalize),
-                    validates: validate_new_schemas.or(current.validates),
+                    validate_new_schemas: validate_new_schemas.or(current.validate_new_schemas),
                     ..current
                 },
             )?;
@@ -134,7 +134,7 @@ impl Call<'_> {
             ));
         }
         let cleared = Settings { mode: current.mode, ..Settings::default() };
-        let Settings { compatibility, normalize, validates: validate_new_schemas, .. } =
+        let Settings { compatibility, normalize, validate_new_schemas, .. } =
             self.get_or_clear(method, name, cleared, (CONFIG_NOT_SET, "compatibility level"))?;
         Ok(without_nulls(json!({
             "compatibilityLevel": compatibility.unwrap_or_default(),
@@ -147,7 +147,7 @@ impl Call<'_> {
         let (name, current) = self.own_settings(method, subject)?;
         if method == "DELETE" && self.target.flag("recursive") && is_context(name) {
             let subjects =
-                self.state.configured().filter(|it| context_of(it) == name && *it != name);
+                self.state.names_with_settings().filter(|it| context_of(it) == name && *it != name);
             for subject in subjects {
                 self.store(subject, Settings { mode: None, ..self.state.own_settings(subject) })?;
             }
@@ -163,7 +163,7 @@ impl Call<'_> {
         }
         let mut body = Body::parse(self.body)?;
         let mode = body.take_constant("mode", INVALID_MODE)?;
-        // A null clears the mode, and Java omits it.
+        // A null mode clears the setting. Java's client omits nulls, so an empty body does too.
         if mode.is_none() && !body.is_empty() {
             return Err(ApiError::new(INVALID_MODE, "The mode is missing"));
         }
@@ -187,7 +187,8 @@ impl Call<'_> {
             return Err(ApiError::new(INVALID_MODE, message));
         }
         if let Some(id) = reserved.filter(|id| *id > self.last_id()) {
-            self.records.push(Key::LastId.set(&LastId { id, restores: self.context.restores }));
+            self.records
+                .push(Key::LastId.to_record(&LastId { id, restores: self.context.restores }));
         }
         Ok(without_nulls(json!({"mode": mode, "reservedMaxId": reserved})))
     }
@@ -235,17 +236,19 @@ impl Call<'_> {
     }
 
     pub(super) fn store(&mut self, subject: &str, settings: Settings) -> Result<()> {
-        let (key, before) =
-            (Key::Settings(subject.to_owned()).within(subject), self.state.own_settings(subject));
+        let (key, before) = (
+            Key::Settings(subject.to_owned()).in_context_of(subject),
+            self.state.own_settings(subject),
+        );
         if settings != before {
             if before == Settings::default() {
                 self.require_contexts(subject)?;
                 self.check_capacity("")?;
             }
             self.records.push(if settings == Settings::default() {
-                key.remove()
+                key.to_tombstone()
             } else {
-                key.set(&settings)
+                key.to_record(&settings)
             });
         }
         Ok(())

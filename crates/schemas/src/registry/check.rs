@@ -1,28 +1,28 @@
-//! Checks the keys or values of a batch against the registry.
+//! Broker-side schema validation: checks the keys or values of a batch against the registry.
 
 use std::collections::VecDeque;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use super::State;
-use super::state::Definition;
+use super::state::RegisteredSchema;
 use super::subject::without_default_context;
 use crate::framing::{self, Payload, SchemaId};
 use crate::{Budget, Error, Format, Validator};
 
 const CACHE_BYTES_MAX: usize = 32 << 20;
-/// Charged for each schema that is looked up.
+/// The steps charged to the [`Budget`] for looking up a schema.
 const LOOKUP_STEPS: usize = 20;
-/// Charged for each schema that is compiled, in addition to a step for each byte of the result.
+/// The steps charged for compiling a schema, in addition to one step per byte of the validator.
 const COMPILE_STEPS: usize = 100_000;
 
 /// How much of a key or value is checked.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Level {
-    /// Its schema id belongs to the subject.
+    /// The schema ID must be registered under the subject.
     Id,
-    /// Its payload also matches that schema.
+    /// As `Id`, and the payload must also match that schema.
     Full,
-    /// It is JSON without a prefix, and matches the subject's latest version.
+    /// The data must be JSON without a schema ID prefix, and match the subject's latest version.
     Json,
 }
 
@@ -38,11 +38,11 @@ pub struct Rule {
 /// The reason that a key or value was not accepted.
 #[derive(Debug)]
 pub enum Failure {
-    /// No change to the registry could make it valid.
+    /// The data is invalid whatever the registry contains.
     Invalid(Error),
-    /// It is invalid unless the state is out of date.
+    /// The data does not match this copy of the registry, which may be out of date.
     Unmatched(Error),
-    /// The check needs a [`Checker`] with a cache, which may be slow.
+    /// The check may be slow, and must be repeated by a [`Checker`] that has a cache.
     Deferred,
 }
 
@@ -120,7 +120,7 @@ impl<'a> Checker<'a> {
         };
         let matched = state
             .find(subject, id)
-            .find(|(id, _)| state.uses_of(subject, *id, false).any(&mut is_allowed));
+            .find(|(id, _)| state.versions_with_id(subject, *id, false).any(&mut is_allowed));
         budget.add_overhead(steps);
         let (_, definition) = matched.ok_or_else(|| {
             Failure::Unmatched(Error::new(format_args!(
@@ -158,7 +158,7 @@ impl<'a> Checker<'a> {
 
     fn compiled(
         &self,
-        definition: &Definition,
+        definition: &RegisteredSchema,
         budget: &mut Budget,
     ) -> Result<Arc<Validator>, Failure> {
         let existing = lock(&definition.validator).upgrade();

@@ -12,7 +12,9 @@ use super::{Action, ApiError, Call, Result};
 impl Call<'_> {
     pub(super) fn list_contexts(&self) -> Value {
         let subjects = self.state.versions.keys().map(|(subject, _)| &**subject);
-        let named = subjects.chain(self.state.configured()).filter(|it| !context_of(it).is_empty());
+        let named = subjects
+            .chain(self.state.names_with_settings())
+            .filter(|it| !context_of(it).is_empty());
         let visible = named.filter(|it| match is_context(it) {
             true => (self.context.allows)(Action::Configure, None),
             false => self.may_read(it),
@@ -38,7 +40,8 @@ impl Call<'_> {
                 ),
             ));
         }
-        let mut configured = self.state.configured().filter(|it| context_of(it) == context);
+        let mut configured =
+            self.state.names_with_settings().filter(|it| context_of(it) == context);
         configured.try_for_each(|subject| self.store(subject, Settings::default()))
     }
 }

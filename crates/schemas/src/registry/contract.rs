@@ -1,4 +1,5 @@
-//! The `metadata` and `ruleSet` of a schema. The registry stores and returns them, and clients execute the rules.
+//! The `metadata` and `ruleSet` of a schema. The registry stores and returns them, and clients
+//! execute the rules.
 
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
@@ -8,7 +9,8 @@ use super::request::Body;
 use super::{ApiError, Result};
 use crate::limits::SCHEMA_BYTES_MAX;
 
-/// Confluent's registry adds this property itself. It describes one version, so it is not inherited.
+/// A metadata property that Confluent's registry adds itself. It describes one version, so the next
+/// version does not inherit it.
 const VERSION_PROPERTY: &str = "confluent:version";
 
 /// A data contract. Nulls and empty members are removed, so that contracts compare equal whichever

@@ -1,5 +1,5 @@
-//! The schema registry without its I/O: Confluent's REST API as a function from a state and a request to a response
-//! and the records to store.
+//! The schema registry without its I/O: Confluent's REST API as a function from a state and a
+//! request to a response and the records to store.
 
 mod admin;
 mod check;
@@ -21,7 +21,8 @@ pub use self::request::{Request, Response};
 pub use self::state::{Record, Reference, State};
 pub use self::subject::split_subject;
 
-/// The highest level of `klamm.schema.version`. Level 2 adds metadata, rules, `validateNewSchemas` and contexts.
+/// The highest level of `klamm.schema.version`. Level 2 adds metadata, rules, `validateNewSchemas`
+/// and contexts.
 pub const FEATURE_LEVEL_MAX: i16 = 2;
 
 type Result<T = Value> = std::result::Result<T, ApiError>;
@@ -39,14 +40,15 @@ pub enum Action {
     Configure,
 }
 
-/// The inputs of a decision, apart from the state and the request.
+/// The inputs of [`decide`], apart from the state and the request. This is unrelated to schema
+/// contexts, which are namespaces of subjects.
 pub struct Context<'a> {
     /// Whether the client may perform an action on a subject, or on the registry if the subject is
     /// `None`.
     pub allows: &'a dyn Fn(Action, Option<&str>) -> bool,
     /// The size limit. Nothing is added once [`State::bytes`] has reached it.
     pub bytes_max: usize,
-    /// How many times the cluster was restored from its bucket.
+    /// How many times the cluster was restored from object storage.
     pub restores: u64,
     /// The finalized level of `klamm.schema.version`.
     pub feature_level: i16,
@@ -85,6 +87,7 @@ pub fn decide(state: &State, context: &Context<'_>, request: &Request) -> Decisi
     }
 }
 
+/// One request that is being handled, with the records that it has produced so far.
 struct Call<'a> {
     state: &'a State,
     context: &'a Context<'a>,

@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 use super::error::{
     FORBIDDEN, INVALID_VERSION, SCHEMA_NOT_FOUND, SUBJECT_NOT_FOUND, VERSION_NOT_FOUND,
 };
-use super::state::{Definition, Version};
+use super::state::{RegisteredSchema, Version};
 use super::subject::{ALL_CONTEXTS, context_name, context_of, qualify, split_subject};
 use super::{Action, ApiError, Call, Result};
 use crate::Format;
@@ -89,7 +89,7 @@ impl<'a> Call<'a> {
     /// Returns the latest version whose metadata has all the properties in the query.
     pub(super) fn find_by_metadata(&mut self, subject: &str) -> Result {
         self.authorize(Action::Read, Some(subject))?;
-        let has_properties = |definition: &Definition| {
+        let has_properties = |definition: &RegisteredSchema| {
             let properties = &definition.contract.metadata["properties"];
             let mut filters = self.target.all("key").zip(self.target.all("value"));
             properties.is_object() && filters.all(|(key, value)| properties[key] == value)
@@ -125,7 +125,7 @@ impl<'a> Call<'a> {
     pub(super) fn get_schema(&mut self, id: &str) -> Result {
         let (context, id) = self.readable_ids(id)?[0];
         let mut description = self.describe(id, self.state.definition(context, id)?)?;
-        let uses = self.state.uses_of(context, id, true).filter(|it| self.may_read(it.0));
+        let uses = self.state.versions_with_id(context, id, true).filter(|it| self.may_read(it.0));
         let uses = uses.map(|(subject, number)| {
             (subject, number, self.state.versions[&(subject.into(), number)])
         });
@@ -144,7 +144,7 @@ impl<'a> Call<'a> {
         let (context, id) = self.readable_ids(id)?[0];
         let uses = self
             .state
-            .uses_of(context, id, self.with_deleted())
+            .versions_with_id(context, id, self.with_deleted())
             .filter(|(subject, _)| self.may_read(subject));
         let mut uses: Vec<_> = uses
             .map(|(subject, version)| {
@@ -172,7 +172,7 @@ impl<'a> Call<'a> {
             state.contexts().filter(|it| only_context.as_ref().is_none_or(|only| only == it))
         {
             for (id, _) in schema_id.into_iter().flat_map(|it| state.find(context, it)) {
-                let mut uses = state.uses_of(context, id, true);
+                let mut uses = state.versions_with_id(context, id, true);
                 if uses.any(|(subject, _)| self.authorize(Action::Read, Some(subject)).is_ok()) {
                     matched.push((context, id));
                 }
@@ -195,7 +195,7 @@ impl<'a> Call<'a> {
         let hint = self.target.get("subject");
         let subject = qualify(&self.target.context, hint);
         let has_id = |context: &&str| {
-            self.state.uses_of(context, id, true).any(|it| split_subject(it.0).1 == hint)
+            self.state.versions_with_id(context, id, true).any(|it| split_subject(it.0).1 == hint)
         };
         let inferred = (subject == hint).then(|| self.state.contexts().find(has_id)).flatten();
         inferred.unwrap_or(context_of(&subject)).to_owned()
@@ -237,7 +237,7 @@ impl<'a> Call<'a> {
         Ok(with_version(self.describe(id, self.state.definition(subject, id)?)?, subject, version))
     }
 
-    pub(super) fn describe(&self, id: i32, definition: &Definition) -> Result {
+    pub(super) fn describe(&self, id: i32, definition: &RegisteredSchema) -> Result {
         let mut description = summarize(id, definition);
         match (definition.schema_type, self.target.get("format")) {
             (Format::Protobuf, "serialized") => {
@@ -270,8 +270,8 @@ pub(super) fn parse_version(text: &str) -> Result<Option<i32>> {
     }
 }
 
-fn summarize(id: i32, definition: &Definition) -> Value {
-    let Definition { schema_type, schema, references, guid, contract, .. } = definition;
+fn summarize(id: i32, definition: &RegisteredSchema) -> Value {
+    let RegisteredSchema { schema_type, schema, references, guid, contract, .. } = definition;
     let mut description =
         json!({"id": id, "guid": guid, "schemaType": schema_type, "schema": schema});
     if !references.is_empty() {

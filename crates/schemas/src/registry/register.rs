@@ -12,7 +12,7 @@ use super::error::{
 };
 use super::read::{parse_version, with_version};
 use super::request::Body;
-use super::state::{Compatibility, Definition, Key, LastId, Mode, Version};
+use super::state::{Compatibility, Key, LastId, Mode, RegisteredSchema, Version};
 use super::subject::{DEFAULT_CONTEXT, context_of, qualify};
 use super::{Action, ApiError, Call, Reference, Result, State};
 use crate::framing::{Guid, SchemaId};
@@ -22,7 +22,8 @@ use crate::{Budget, Error, Format, Schema, protobuf};
 /// Maximum number of versions of one subject, including soft-deleted ones. Deleting them all must
 /// fit in one batch.
 const VERSIONS_MAX: usize = 10_000;
-/// The bucket may hold records whose schemas were registered too late to be restored. Their ids are not reused.
+/// How many schema IDs are skipped after a restore from object storage. Restored records may use
+/// schemas that were registered too late to be restored, and those IDs must not be reused.
 const IDS_SKIPPED_BY_RESTORE: i32 = 100_000;
 /// The step budget for all comparisons of one request. Parsing an earlier version takes one step
 /// per byte.
@@ -32,13 +33,14 @@ const BORROWED_REFERENCES_MAX: usize = 4;
 
 /// The schema in a request.
 struct Candidate {
-    definition: Definition,
+    definition: RegisteredSchema,
     parsed: Schema,
     requested: RequestedContract,
     normalizes: bool,
     /// Whether it was sent as a serialized Protobuf descriptor.
     is_descriptor: bool,
-    has_two_numberings: bool,
+    /// Whether its Protobuf message indexes depend on whether map entries are counted.
+    indexes_depend_on_map_entries: bool,
     resolved_hashes: OnceCell<Option<[Guid; 2]>>,
     id: Option<i32>,
     version: Option<i32>,
@@ -46,16 +48,17 @@ struct Candidate {
 
 impl Candidate {
     /// Whether the candidate may share an ID with `stored`.
-    fn is_same_schema(&self, state: &State, stored: &Definition) -> bool {
+    fn is_same_schema(&self, state: &State, stored: &RegisteredSchema) -> bool {
         self.has_schema_of(state, stored) && self.definition.contract == stored.contract
     }
 
-    fn has_schema_of(&self, state: &State, stored: &Definition) -> bool {
-        self.has_hash_of(stored) && self.is_numbered_like(state, stored)
+    fn has_schema_of(&self, state: &State, stored: &RegisteredSchema) -> bool {
+        self.has_hash_of(stored) && self.has_same_message_indexes(state, stored)
     }
 
-    /// A generated Avro class has no references, because it contains the types that its schema refers to.
-    fn is_inlined_form_of(&self, state: &State, stored: &Definition) -> bool {
+    /// Whether the candidate is the Avro schema `stored` with its references inlined. A generated
+    /// class sends that form, because it contains the types that its schema refers to.
+    fn is_inlined_form_of(&self, state: &State, stored: &RegisteredSchema) -> bool {
         let inlined = || Some(hash(Format::Avro, &state.inline(stored).ok()?, &[]));
         [self.definition.schema_type, stored.schema_type] == [Format::Avro; 2]
             && self.definition.references.is_empty()
@@ -63,39 +66,46 @@ impl Candidate {
             && *stored.resolved_hash.get_or_init(inlined) == Some(self.definition.canonical_hash)
     }
 
-    /// Protobuf serializers choose the subjects of their imports themselves, and omit those that are built in. Go's
-    /// also prints map fields before nested messages, which is harmless if the stored text has one numbering.
-    fn resolves_like(&self, state: &State, stored: &Definition) -> bool {
+    /// Whether the candidate and `stored` are the same Protobuf schema once their imports are
+    /// resolved. Their references may differ, because serializers choose the subjects of their
+    /// imports and omit built-in ones. Go's serializer also prints map fields before nested
+    /// messages, which is harmless if the stored schema's message indexes do not depend on map
+    /// entries.
+    fn matches_with_imports_resolved(&self, state: &State, stored: &RegisteredSchema) -> bool {
         if [self.definition.schema_type, stored.schema_type] != [Format::Protobuf; 2]
-            || (stored.references == self.definition.references && !self.has_two_numberings)
+            || (stored.references == self.definition.references
+                && !self.indexes_depend_on_map_entries)
         {
             return false;
         }
         let resolved = stored.resolved_hash.get_or_init(|| {
             let parsed = state.parse_stored(stored).ok()?;
-            Some(resolved_hashes(&parsed)?[usize::from(!parsed.has_two_numberings())])
+            Some(resolved_hashes(&parsed)?[usize::from(!parsed.indexes_depend_on_map_entries())])
         });
         let candidate_hashes = self.resolved_hashes.get_or_init(|| resolved_hashes(&self.parsed));
         candidate_hashes
             .zip(*resolved)
             .is_some_and(|(candidate_hashes, resolved)| candidate_hashes.contains(&resolved))
-            && self.is_numbered_like(state, stored)
+            && self.has_same_message_indexes(state, stored)
     }
 
-    /// A registration that changes a reference is meant to be a new version, and one that omits a reference is not.
-    fn is_equivalent(&self, state: &State, stored: &Definition, is_lookup: bool) -> bool {
+    /// Whether the candidate matches `stored` once references are resolved. A registration may omit
+    /// references of `stored`, but one that changes a reference is meant to be a new version. A
+    /// lookup may do both.
+    fn is_equivalent(&self, state: &State, stored: &RegisteredSchema, is_lookup: bool) -> bool {
         let is_retained = |it: &Reference| stored.references.contains(it);
         self.is_inlined_form_of(state, stored)
             || ((is_lookup || self.definition.references.iter().all(is_retained))
-                && self.resolves_like(state, stored))
+                && self.matches_with_imports_resolved(state, stored))
     }
 
-    fn has_hash_of(&self, stored: &Definition) -> bool {
+    fn has_hash_of(&self, stored: &RegisteredSchema) -> bool {
         stored.canonical_hash == self.definition.canonical_hash
             || (self.normalizes && stored.normalized_hash == self.definition.normalized_hash)
     }
 
-    fn is_numbered_like(&self, state: &State, stored: &Definition) -> bool {
+    /// Whether the candidate has the same Protobuf message indexes as `stored`.
+    fn has_same_message_indexes(&self, state: &State, stored: &RegisteredSchema) -> bool {
         if stored.schema_type != Format::Protobuf || stored.schema == self.definition.schema {
             return true;
         }
@@ -121,7 +131,8 @@ impl Call<'_> {
             if !candidate.has_hash_of(stored) || !candidate.requested.matches(&stored.contract) {
                 continue;
             }
-            // Earlier releases stored this descriptor as its canonical text, and its producers rely on that id.
+            // Earlier releases stored a serialized descriptor as its canonical text. Existing
+            // producers rely on that version's ID.
             if candidate.is_descriptor && stored.schema == candidate.parsed.canonical {
                 return self.describe_version(subject, (number, version));
             }
@@ -146,7 +157,7 @@ impl Call<'_> {
             Some(_) => Vec::from_iter(self.state.versions_of(subject, false).next_back()),
             None => self.state.versions_of(subject, false).collect(),
         };
-        self.check_new(subject, &candidate.parsed)?;
+        self.check_strictly_if_enabled(subject, &candidate.parsed)?;
         let problem = self.incompatibility(subject, &candidate.parsed, &baseline)?;
         let mut result = json!({"is_compatible": problem.is_none()});
         if self.target.flag("verbose") {
@@ -199,18 +210,21 @@ impl Call<'_> {
                     format!("The next version is {next}, not {number}"),
                 ));
             }
-            (false, None) => self.check_evolution(subject, &candidate)?,
+            (false, None) => self.check_new_version(subject, &candidate)?,
         };
         let stored = self.state.definition(subject, id).ok();
         if stored.is_none() {
-            self.records.push(
-                Key::LastId
-                    .set(&LastId { id: id.max(self.last_id()), restores: self.context.restores }),
-            );
-            self.records.push(Key::Schema(id).within(subject).set(&candidate.definition));
+            self.records.push(Key::LastId.to_record(&LastId {
+                id: id.max(self.last_id()),
+                restores: self.context.restores,
+            }));
+            self.records
+                .push(Key::Schema(id).in_context_of(subject).to_record(&candidate.definition));
         }
         let version = Version { id, deleted: false };
-        self.records.push(Key::Version(subject.to_owned(), number).within(subject).set(&version));
+        self.records.push(
+            Key::Version(subject.to_owned(), number).in_context_of(subject).to_record(&version),
+        );
         Ok(with_version(
             self.describe(id, stored.unwrap_or(&candidate.definition))?,
             subject,
@@ -218,9 +232,10 @@ impl Call<'_> {
         ))
     }
 
-    /// Returns the id of an acceptable new version.
-    fn check_evolution(&self, subject: &str, candidate: &Candidate) -> Result<i32> {
-        self.check_new(subject, &candidate.parsed)?;
+    /// Validates a new version and checks its compatibility. Returns its schema ID, which is an
+    /// existing one if the same schema is already registered.
+    fn check_new_version(&self, subject: &str, candidate: &Candidate) -> Result<i32> {
+        self.check_strictly_if_enabled(subject, &candidate.parsed)?;
         for reference in &candidate.definition.references {
             let (subject, version) = (reference.target(), reference.version);
             if self.state.versions_of(subject, false).all(|it| it.0 != version) {
@@ -249,8 +264,8 @@ impl Call<'_> {
 
     /// Runs the strict checks that older registries did not apply, unless the subject disables
     /// them.
-    fn check_new(&self, subject: &str, schema: &Schema) -> Result<()> {
-        if self.state.settings(subject).validates != Some(false) {
+    fn check_strictly_if_enabled(&self, subject: &str, schema: &Schema) -> Result<()> {
+        if self.state.settings(subject).validate_new_schemas != Some(false) {
             schema.check_strictly()?;
         }
         Ok(())
@@ -263,11 +278,13 @@ impl Call<'_> {
         id: i32,
         number: i32,
     ) -> Result<i32> {
-        // All subjects of a context share the ids.
+        // Choosing an ID needs permission on the registry, because all subjects of a context share
+        // the IDs.
         self.authorize(Action::Configure, None)?;
         for schema_id in [SchemaId::Number(id), SchemaId::Guid(candidate.definition.guid)] {
-            // A search by GUID also finds the same schema with other metadata, which has a GUID of its own.
-            let is_variant = |it: &Definition| {
+            // A search by GUID also finds the same schema with other metadata, which has a GUID of
+            // its own.
+            let is_variant = |it: &RegisteredSchema| {
                 matches!(schema_id, SchemaId::Guid(guid) if guid != it.guid)
                     && candidate.has_schema_of(self.state, it)
             };
@@ -289,6 +306,7 @@ impl Call<'_> {
         Ok(id)
     }
 
+    /// Returns the highest schema ID that may be in use, including those skipped after restores.
     pub(super) fn last_id(&self) -> i32 {
         let LastId { id, restores } = self.state.last_id;
         let missed = i32::try_from(self.context.restores.saturating_sub(restores)).unwrap_or(1);
@@ -317,6 +335,8 @@ impl Call<'_> {
         })
     }
 
+    /// Checks `new` against `earlier` versions under the subject's compatibility level. Returns a
+    /// description of the first incompatibility.
     fn incompatibility(
         &self,
         subject: &str,
@@ -395,9 +415,10 @@ impl Call<'_> {
         let mut sorted = references.clone();
         sorted.sort();
         let canonical_hash = hash(format, &parsed.canonical, &references);
-        let has_two_numberings = parsed.has_two_numberings();
-        // Schemas with one canonical hash can differ in these, and then need different GUIDs.
-        let computed_guid = match has_two_numberings || !contract.is_empty() {
+        let indexes_depend_on_map_entries = parsed.indexes_depend_on_map_entries();
+        // Schemas with the same canonical hash can differ in their message indexes or data
+        // contract, and then need different GUIDs.
+        let computed_guid = match indexes_depend_on_map_entries || !contract.is_empty() {
             true => {
                 let identity =
                     json!([parsed.canonical, parsed.indexes_after_map_entries(), contract]);
@@ -405,7 +426,7 @@ impl Call<'_> {
             }
             false => canonical_hash,
         };
-        let definition = Definition {
+        let definition = RegisteredSchema {
             schema_type: format,
             schema: parsed.text.clone(),
             references,
@@ -423,7 +444,7 @@ impl Call<'_> {
             requested,
             normalizes,
             is_descriptor,
-            has_two_numberings,
+            indexes_depend_on_map_entries,
             resolved_hashes: OnceCell::new(),
             id,
             version,
@@ -450,7 +471,8 @@ impl Call<'_> {
         })
     }
 
-    /// A reference is relative to the context of `parent`, and is stored with its context.
+    /// Parses and authorizes the references in a request. Each subject is relative to the context
+    /// of `parent`, and is returned qualified with its context.
     fn references(&mut self, parent: &str, body: &mut Body) -> Result<Vec<Reference>> {
         let mut references: Vec<Reference> =
             body.take("references", INVALID_SCHEMA)?.unwrap_or_default();

@@ -25,7 +25,8 @@ impl Request {
     /// The largest body. Escaping can double the size of a schema.
     pub const BODY_BYTES_MAX: usize = 2 << 20;
 
-    /// Whether a successful response stays valid, so that it needs no current state.
+    /// Whether a successful response never changes, so that a stale copy of the registry can answer
+    /// the request.
     pub fn is_immutable(&self) -> bool {
         let path = Target::parse(&self.target).path;
         self.method == "GET" && path.len() == 3 && path[0] == "schemas"
@@ -41,6 +42,7 @@ pub struct Response {
     pub body: String,
 }
 
+/// The parsed path and query of a request.
 pub(super) struct Target {
     /// The path segments, without `/contexts/NAME`. A subject among them is qualified with its
     /// context.

@@ -1,6 +1,8 @@
-//! The contents of the registry, and the records that they are stored as.
+//! The schema registry's in-memory state, and the log records that store it.
 //!
-//! Each record replaces or removes the value of one key, so a compacted log replays to the same state.
+//! Each record replaces or removes the value of one key, so a compacted log replays to the same
+//! state. A context is a namespace of subjects and schema IDs, as in Confluent's registry. A
+//! `scope` parameter selects a context, by its own name or by any subject in it.
 
 use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex, OnceLock, Weak};
@@ -15,33 +17,34 @@ use crate::framing::{Guid, SchemaId};
 use crate::limits::REFERENCES_MAX;
 use crate::{Dependency, Error, Format, Result, Schema, Validator, avro};
 
-/// Charged for each entry, in addition to its text.
+/// The estimated memory overhead of a schema, version or settings entry, excluding its strings.
 const ENTRY_BYTES: usize = 384;
-/// Charged for each named context, whose maps allocate whole nodes.
+/// The estimated memory overhead of a named context, whose maps allocate whole tree nodes.
 const CONTEXT_BYTES: usize = 4096;
 
-/// A schema's use of another one.
+/// A reference to another schema.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Reference {
     /// The Avro type name, Protobuf import or JSON Schema URI.
     pub name: String,
     /// The subject of the other schema.
     pub subject: String,
-    /// Its version. In a request, -1 means the latest.
+    /// The referenced version. In a request, -1 means the latest.
     pub version: i32,
 }
 
 impl Reference {
-    /// The stored name of its subject. A reference from a named context to the default one keeps its prefix.
+    /// Returns the referenced subject without the default context's prefix. `subject` has that
+    /// prefix if a schema in a named context refers to the default context.
     pub(super) fn target(&self) -> &str {
         without_default_context(&self.subject)
     }
 }
 
-/// A schema with an id.
+/// A schema that is stored under a schema ID.
 #[derive(Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
-pub(super) struct Definition {
+pub(super) struct RegisteredSchema {
     pub(super) schema_type: Format,
     pub(super) schema: String,
     pub(super) references: Vec<Reference>,
@@ -50,14 +53,15 @@ pub(super) struct Definition {
     pub(super) normalized_hash: Guid,
     #[serde(default, skip_serializing_if = "Contract::is_empty")]
     pub(super) contract: Contract,
-    /// Kept alive by the [`super::ValidatorCache`].
+    /// The compiled validator, while the [`super::ValidatorCache`] keeps it alive.
     #[serde(skip)]
     pub(super) validator: Mutex<Weak<Validator>>,
-    /// A hash of the schema with its references resolved, once a lookup has needed it.
+    /// A hash of the schema with its references resolved, computed when a lookup first needs it.
     #[serde(skip)]
     pub(super) resolved_hash: OnceLock<Option<Guid>>,
 }
 
+/// One version of a subject: its schema ID, and whether it is soft-deleted.
 #[derive(Clone, Copy, Serialize, Deserialize)]
 pub(super) struct Version {
     pub(super) id: i32,
@@ -87,28 +91,33 @@ pub(super) enum Mode {
     Import,
 }
 
+/// The config and mode of a subject, a context or the whole registry. `None` means inherited.
 #[derive(Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Settings {
     pub(super) compatibility: Option<Compatibility>,
     pub(super) normalize: Option<bool>,
     pub(super) mode: Option<Mode>,
     #[serde(rename = "validateNewSchemas", skip_serializing_if = "Option::is_none")]
-    pub(super) validates: Option<bool>,
+    pub(super) validate_new_schemas: Option<bool>,
 }
 
-/// Outlives permanently deleted schemas, so that their ids are not assigned again.
+/// The highest schema ID assigned. It is stored separately, so that IDs are not reused after a
+/// permanent delete.
 #[derive(Clone, Copy, Default, Serialize, Deserialize)]
 pub(super) struct LastId {
     pub(super) id: i32,
+    /// How many times the cluster had been restored from object storage when `id` was stored. Each
+    /// later restore skips a range of IDs.
     pub(super) restores: u64,
 }
 
+/// The key of a log record.
 #[derive(Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub(super) enum Key {
     Schema(i32),
     Version(String, i32),
-    /// Of a subject or a context. The empty one stands for the whole registry.
+    /// The settings of a subject or a context. An empty name means the global settings.
     Settings(String),
     LastId,
     /// A key in a named context. The wrapper keeps brokers without context support from reading it
@@ -119,26 +128,29 @@ pub(super) enum Key {
 /// A record of the registry's log.
 #[derive(Clone, Debug)]
 pub struct Record {
-    /// JSON.
+    /// The JSON-encoded key.
     pub key: Vec<u8>,
-    /// JSON, or `None` for a tombstone.
+    /// The JSON-encoded value, or `None` for a tombstone.
     pub value: Option<Vec<u8>>,
 }
 
 impl Key {
-    /// The key in the context of `subject`.
-    pub(super) fn within(self, subject: &str) -> Self {
+    /// Qualifies the key with the context of `subject`.
+    pub(super) fn in_context_of(self, subject: &str) -> Self {
         match context_of(subject) {
             "" => self,
             context => Self::InContext(context.to_owned(), Box::new(self)),
         }
     }
 
-    pub(super) fn set(&self, value: &impl Serialize) -> Record {
-        Record { value: Some(serde_json::to_vec(value).expect("it has no maps")), ..self.remove() }
+    pub(super) fn to_record(&self, value: &impl Serialize) -> Record {
+        Record {
+            value: Some(serde_json::to_vec(value).expect("it has no maps")),
+            ..self.to_tombstone()
+        }
     }
 
-    pub(super) fn remove(&self) -> Record {
+    pub(super) fn to_tombstone(&self) -> Record {
         Record { key: serde_json::to_vec(self).expect("it has no maps"), value: None }
     }
 }
@@ -147,21 +159,23 @@ impl Key {
 #[derive(Clone, Default)]
 pub struct State {
     pub(super) versions: OrdMap<(Arc<str>, i32), Version>,
-    /// New ids are unique in the whole registry. Only an import can repeat one in another context.
+    /// The highest schema ID. New IDs are unique in the whole registry, and only an import can
+    /// reuse an ID in another context.
     pub(super) last_id: LastId,
     settings: OrdMap<String, Settings>,
-    /// By context.
-    ids: OrdMap<String, Ids>,
+    /// The schemas of each context, by context name.
+    context_schemas: OrdMap<String, ContextSchemas>,
     bytes: usize,
 }
 
-/// The schema ids of one context.
+/// The schemas of one context, with their lookup indexes.
 #[derive(Clone, Default)]
-struct Ids {
-    schemas: OrdMap<i32, Arc<Definition>>,
-    /// Whether each version is deleted, by id, subject and version.
-    uses: OrdMap<(i32, Arc<str>, i32), bool>,
-    /// Ids by their GUID and by their canonical hash.
+struct ContextSchemas {
+    schemas: OrdMap<i32, Arc<RegisteredSchema>>,
+    /// The subject versions that use each schema. Maps `(ID, subject, version)` to whether that
+    /// version is soft-deleted.
+    versions_by_id: OrdMap<(i32, Arc<str>, i32), bool>,
+    /// An index of schema IDs by GUID and by canonical hash.
     hashes: OrdSet<(Guid, i32)>,
 }
 
@@ -175,47 +189,54 @@ impl State {
             Key::InContext(context, key) => (context, *key),
             key => (String::new(), key),
         };
-        let mut ids = self.take_ids(&context);
-        let result = self.replace(&mut ids, key, value.unwrap_or(b"null"));
-        if !ids.schemas.is_empty() || !ids.uses.is_empty() {
+        let mut context_schemas = self.take_context_schemas(&context);
+        let result = self.replace(&mut context_schemas, key, value.unwrap_or(b"null"));
+        if !context_schemas.schemas.is_empty() || !context_schemas.versions_by_id.is_empty() {
             self.bytes += context_bytes(&context);
-            self.ids.insert(context, ids);
+            self.context_schemas.insert(context, context_schemas);
         }
         result.map_err(Error::new)
     }
 
-    fn take_ids(&mut self, context: &str) -> Ids {
-        self.ids
+    fn take_context_schemas(&mut self, context: &str) -> ContextSchemas {
+        self.context_schemas
             .remove(context)
             .inspect(|_| self.bytes -= context_bytes(context))
             .unwrap_or_default()
     }
 
-    fn replace(&mut self, ids: &mut Ids, key: Key, value: &[u8]) -> serde_json::Result<()> {
+    fn replace(
+        &mut self,
+        context_schemas: &mut ContextSchemas,
+        key: Key,
+        value: &[u8],
+    ) -> serde_json::Result<()> {
         match key {
             Key::InContext(..) => return Err(serde::de::Error::custom("contexts are nested")),
             Key::LastId => self.last_id = serde_json::from_slice(value)?,
             Key::Schema(id) => {
-                if let Some(old) = ids.schemas.remove(&id) {
+                if let Some(old) = context_schemas.schemas.remove(&id) {
                     self.bytes -= old.bytes();
-                    ids.hashes.remove(&(old.guid, id));
-                    ids.hashes.remove(&(old.canonical_hash, id));
+                    context_schemas.hashes.remove(&(old.guid, id));
+                    context_schemas.hashes.remove(&(old.canonical_hash, id));
                 }
-                if let Some(new) = serde_json::from_slice::<Option<Definition>>(value)? {
+                if let Some(new) = serde_json::from_slice::<Option<RegisteredSchema>>(value)? {
                     self.bytes += new.bytes();
-                    ids.hashes.extend([(new.guid, id), (new.canonical_hash, id)]);
-                    ids.schemas.insert(id, Arc::new(new));
+                    context_schemas.hashes.extend([(new.guid, id), (new.canonical_hash, id)]);
+                    context_schemas.schemas.insert(id, Arc::new(new));
                 }
             }
             Key::Version(subject, number) => {
                 let subject = Arc::<str>::from(subject);
                 if let Some(old) = self.versions.remove(&(subject.clone(), number)) {
                     self.bytes -= ENTRY_BYTES + subject.len();
-                    ids.uses.remove(&(old.id, subject.clone(), number));
+                    context_schemas.versions_by_id.remove(&(old.id, subject.clone(), number));
                 }
                 if let Some(new) = serde_json::from_slice::<Option<Version>>(value)? {
                     self.bytes += ENTRY_BYTES + subject.len();
-                    ids.uses.insert((new.id, subject.clone(), number), new.deleted);
+                    context_schemas
+                        .versions_by_id
+                        .insert((new.id, subject.clone(), number), new.deleted);
                     self.versions.insert((subject, number), new);
                 }
             }
@@ -237,7 +258,7 @@ impl State {
         self.bytes
     }
 
-    /// The part of [`Self::bytes`] that a subject's versions would need on their own.
+    /// Estimates the memory that one subject uses, counting shared schemas in full.
     pub(super) fn bytes_of(&self, subject: &str) -> usize {
         let schemas = self
             .versions_of(subject, true)
@@ -247,16 +268,16 @@ impl State {
 
     /// The number of schema ids.
     pub fn schema_count(&self) -> usize {
-        self.ids.values().map(|it| it.schemas.len()).sum()
+        self.context_schemas.values().map(|it| it.schemas.len()).sum()
     }
 
     /// The contexts that have schemas, starting with the default one.
     pub(super) fn contexts(&self) -> impl Iterator<Item = &str> {
-        self.ids.keys().map(String::as_str)
+        self.context_schemas.keys().map(String::as_str)
     }
 
     /// The subjects and contexts that have settings.
-    pub(super) fn configured(&self) -> impl Iterator<Item = &str> {
+    pub(super) fn names_with_settings(&self) -> impl Iterator<Item = &str> {
         self.settings.keys().map(String::as_str)
     }
 
@@ -273,62 +294,66 @@ impl State {
             .filter(move |(_, it)| with_deleted || !it.deleted)
     }
 
-    /// The subjects and versions that have an id. Here and below, `scope` is a context or any subject in it.
-    pub(super) fn uses_of(
+    /// Returns the subjects and versions that use schema `id` in the context of `scope`.
+    pub(super) fn versions_with_id(
         &self,
         scope: &str,
         id: i32,
         with_deleted: bool,
     ) -> impl Iterator<Item = (&str, i32)> + use<'_> {
-        let ids = self.ids.get(context_of(scope)).into_iter();
-        let entries = ids.flat_map(move |it| it.uses.range((id, Arc::<str>::default(), 0)..));
+        let context_schemas = self.context_schemas.get(context_of(scope)).into_iter();
+        let entries = context_schemas
+            .flat_map(move |it| it.versions_by_id.range((id, Arc::<str>::default(), 0)..));
         entries
             .take_while(move |(key, _)| key.0 == id)
             .filter(move |(_, deleted)| with_deleted || !**deleted)
             .map(|((_, subject, number), _)| (&**subject, *number))
     }
 
-    /// The matching schemas. An import can give the same schema several ids.
+    /// Returns the schemas with this ID or GUID in the context of `scope`. A GUID can match
+    /// several, because an import can give the same schema several IDs.
     pub(super) fn find(
         &self,
         scope: &str,
         id: SchemaId,
-    ) -> impl Iterator<Item = (i32, &Definition)> + use<'_> {
-        let ids = self.ids.get(context_of(scope));
+    ) -> impl Iterator<Item = (i32, &RegisteredSchema)> + use<'_> {
+        let context_schemas = self.context_schemas.get(context_of(scope));
         let (number, hashed) = match id {
             SchemaId::Number(id) => (Some(id), None),
             SchemaId::Guid(guid) => {
-                (None, ids.map(|it| it.hashes.range((guid, 0)..=(guid, i32::MAX))))
+                (None, context_schemas.map(|it| it.hashes.range((guid, 0)..=(guid, i32::MAX))))
             }
         };
         let entries = hashed.into_iter().flatten().map(|(_, id)| *id).chain(number);
-        entries.filter_map(move |id| Some((id, &**ids?.schemas.get(&id)?)))
+        entries.filter_map(move |id| Some((id, &**context_schemas?.schemas.get(&id)?)))
     }
 
-    pub(super) fn definition(&self, scope: &str, id: i32) -> Result<&Definition> {
-        let entry = self.ids.get(context_of(scope)).and_then(|it| it.schemas.get(&id));
+    pub(super) fn definition(&self, scope: &str, id: i32) -> Result<&RegisteredSchema> {
+        let entry = self.context_schemas.get(context_of(scope)).and_then(|it| it.schemas.get(&id));
         let Some(definition) = entry else { bail!("schema {id} is missing") };
         Ok(definition)
     }
 
-    /// For each reference to a subject: the version, and the context and id of the schema that refers to it.
+    /// Finds the schemas that reference `subject`. Yields the referenced version, and the context
+    /// and ID of the referring schema.
     pub(super) fn referrers(
         &self,
         subject: &str,
         with_deleted: bool,
     ) -> impl Iterator<Item = (i32, &str, i32)> {
-        self.ids.iter().flat_map(move |(context, ids)| {
-            let entries = ids.schemas.iter();
+        self.context_schemas.iter().flat_map(move |(context, context_schemas)| {
+            let entries = context_schemas.schemas.iter();
             let entries =
                 entries.flat_map(|(id, it)| it.references.iter().map(move |it| (it, *id)));
             let matching = entries.filter(move |(it, id)| {
-                it.target() == subject && self.uses_of(context, *id, with_deleted).next().is_some()
+                it.target() == subject
+                    && self.versions_with_id(context, *id, with_deleted).next().is_some()
             });
             matching.map(move |(it, id)| (it.version, context.as_str(), id))
         })
     }
 
-    fn referenced(&self, reference: &Reference) -> Result<&Definition> {
+    fn referenced(&self, reference: &Reference) -> Result<&RegisteredSchema> {
         let (subject, version) = (reference.target(), reference.version);
         let Some(entry) = self.versions.get(&(subject.into(), version)) else {
             bail!("the referenced version {version} of subject '{subject}' does not exist");
@@ -340,18 +365,19 @@ impl State {
         self.settings.get(subject).copied().unwrap_or_default()
     }
 
-    /// A subject's settings, with those of its context and then of the registry as defaults.
+    /// Returns a subject's effective settings. Unset ones are inherited from its context, and then
+    /// from the global settings.
     pub(super) fn settings(&self, subject: &str) -> Settings {
         let levels = [subject, context_of(subject), ""].map(|it| self.own_settings(it));
         levels.into_iter().fold(Settings::default(), |own, outer| Settings {
             compatibility: own.compatibility.or(outer.compatibility),
             normalize: own.normalize.or(outer.normalize),
-            validates: own.validates.or(outer.validates),
+            validate_new_schemas: own.validate_new_schemas.or(outer.validate_new_schemas),
             mode: own.mode.filter(|_| outer.mode != Some(Mode::ReadonlyOverride)).or(outer.mode),
         })
     }
 
-    pub(super) fn parse_stored(&self, definition: &Definition) -> Result<Schema> {
+    pub(super) fn parse_stored(&self, definition: &RegisteredSchema) -> Result<Schema> {
         self.parse(definition.schema_type, &definition.schema, &definition.references)
     }
 
@@ -367,7 +393,7 @@ impl State {
     }
 
     /// The text of an Avro schema with its references inlined.
-    pub(super) fn inline(&self, definition: &Definition) -> Result<String> {
+    pub(super) fn inline(&self, definition: &RegisteredSchema) -> Result<String> {
         let mut dependencies = Vec::new();
         self.resolve(Format::Avro, &definition.references, &mut Vec::new(), &mut dependencies)?;
         avro::inline(&definition.schema, &dependencies)
@@ -376,7 +402,7 @@ impl State {
     /// The direct and indirect references of a schema.
     pub(super) fn all_references<'a>(
         &'a self,
-        definition: &'a Definition,
+        definition: &'a RegisteredSchema,
     ) -> BTreeSet<&'a Reference> {
         let (mut references, mut pending) =
             (BTreeSet::new(), Vec::from_iter(&definition.references));
@@ -390,7 +416,8 @@ impl State {
         references
     }
 
-    /// If a name occurs twice, the first reference wins.
+    /// Collects the transitive references into `out`, dependencies first. If a name occurs twice,
+    /// the first reference wins.
     fn resolve<'a>(
         &'a self,
         format: Format,
@@ -419,7 +446,7 @@ fn context_bytes(context: &str) -> usize {
     if context.is_empty() { 0 } else { CONTEXT_BYTES }
 }
 
-impl Definition {
+impl RegisteredSchema {
     fn bytes(&self) -> usize {
         let references = self
             .references

@@ -1,4 +1,5 @@
-//! Subject names. `:.NAME:SUBJECT` is a subject in a context, and `:.NAME:` stands for the context itself (ADR 0033).
+//! Subject names. `:.NAME:SUBJECT` is a subject in a context, and `:.NAME:` stands for the context
+//! itself (ADR 0033).
 
 use super::error::INVALID_SUBJECT;
 use super::{ApiError, Result};
@@ -11,7 +12,8 @@ pub(super) const ALL_CONTEXTS: &str = ":*:";
 /// Confluent's name for the settings that apply to every context.
 const GLOBAL_CONTEXT: &str = ":.__GLOBAL:";
 
-/// Splits a subject into its context, such as `:.sales:`, and its name. The default context is empty.
+/// Splits a subject into its context, such as `:.sales:`, and its name. The default context is
+/// empty.
 pub fn split_subject(subject: &str) -> (&str, &str) {
     let subject = without_default_context(subject);
     let length = subject.strip_prefix(":.").and_then(|it| it.find(':')).map_or(0, |it| it + 3);

@@ -6,25 +6,26 @@ use std::time::Duration;
 use super::{Check, CheckResult};
 use crate::history::{Event, History};
 
-/// A group with classic and KIP-848 members, and a streams group.
+/// The group IDs: a consumer group with both classic and KIP-848 members, and a streams group.
 pub const GROUPS: [&str; 2] = ["mixed", "streams"];
-/// Each worker has at most one member in each group.
+/// The number of workers. A worker is a client that has at most one member in each group at a time.
 pub const WORKERS: usize = 3;
-/// The partitions of the input topic after it has grown.
+/// The final partition count of the input topic.
 pub const PARTITIONS: i32 = 8;
 
-/// The partitions that a worker processes. It replaces the worker's previous report.
+/// A worker's report of the partitions that it currently owns. Each report replaces the worker's
+/// previous one.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Ownership {
     /// The group.
     pub group: &'static str,
     /// The worker.
     pub worker: usize,
-    /// Its partitions or active tasks.
+    /// The owned partitions, or active tasks in the streams group.
     pub partitions: BTreeSet<i32>,
     /// The virtual time of the report.
     pub at: Duration,
-    /// The earliest time at which its session can expire. From then on it claims nothing.
+    /// The earliest time at which the member's session can expire. The report is valid until then.
     pub until: Duration,
 }
 

@@ -24,7 +24,7 @@ mod tests {
     use crate::history::{Event, History};
 
     #[test]
-    fn a_log_that_starts_late_is_dense() {
+    fn log_with_nonzero_start_offset_is_contiguous() {
         assert_eq!(check(&history("final:3=1,2,3")).violations, [""; 0]);
     }
 

@@ -1,4 +1,5 @@
-//! The events and properties of the queue workload.
+//! The events and properties of the queue workload, which tests share groups (KIP-932). A job is
+//! one record of the topic that the share group consumes.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -11,9 +12,9 @@ pub const DELIVERY_LIMIT: i16 = 3;
 /// A record of the queue.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Job {
-    /// Its partition.
+    /// The record's partition.
     pub partition: i32,
-    /// Its offset.
+    /// The record's offset.
     pub offset: i64,
     /// The record's value.
     pub number: u32,
@@ -22,17 +23,18 @@ pub struct Job {
 /// A client's observation of a job.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum JobEvent {
-    /// Its producer got an acknowledgement.
+    /// The broker acknowledged the job to its producer.
     Produced,
-    /// A fetch that started at this moment returned it, with this delivery count.
+    /// A share fetch returned the job. Holds the moment at which the fetch started, and the
+    /// delivery count.
     Delivered(Moment, i16),
-    /// A worker is about to send an accept.
+    /// A share consumer is about to acknowledge the job as accepted.
     Accepting,
-    /// The accept was confirmed.
+    /// The broker confirmed that the job was accepted.
     Accepted,
-    /// A reject was confirmed.
+    /// The broker confirmed that the job was rejected.
     Rejected,
-    /// The dead-letter topic has it at the end.
+    /// The job is in the dead-letter topic at the end of the run.
     DeadLetter,
 }
 
@@ -62,7 +64,8 @@ fn delivery_limit(history: &History) -> CheckResult {
     result
 }
 
-/// Jobs that were delivered more than once. A late acknowledgement of one is confirmed, but has no effect.
+/// Returns the jobs that were delivered more than once. The broker may confirm a late
+/// acknowledgement of such a job without applying it.
 fn redelivered(history: &History) -> BTreeSet<Job> {
     let mut seen = BTreeSet::new();
     let delivered = events(history).filter(|it| matches!(it.2, JobEvent::Delivered(..)));

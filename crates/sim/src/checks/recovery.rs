@@ -11,7 +11,8 @@ pub const READERS: [&str; 3] = ["classic group", "share group", "consumer withou
 /// An event related to a loss of records.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum RecoveryEvent {
-    /// A partition without a complete replica elected a leader.
+    /// A leader was elected for a partition in which no replica was known to have all committed
+    /// records.
     Elected {
         /// The records on the disks of the available replicas.
         available: BTreeSet<RecordId>,
@@ -22,9 +23,10 @@ pub enum RecoveryEvent {
     Read(&'static str, RecordId),
     /// The records of all logs at the end.
     FinalRecords(BTreeSet<RecordId>),
-    /// A job was written just after all waiting workers had disconnected.
+    /// A record was produced for a share group just after all its waiting consumers had
+    /// disconnected.
     Job {
-        /// Whether a new worker received it.
+        /// Whether a new share consumer received the record.
         is_delivered: bool,
     },
 }
@@ -86,7 +88,7 @@ fn no_skipped_record(history: &History) -> CheckResult {
     result
 }
 
-/// Disconnected workers use up no delivery attempts.
+/// Share consumers that have disconnected do not use up a record's delivery attempts.
 fn no_undelivered_job(history: &History) -> CheckResult {
     let mut result = CheckResult::default();
     for event in events(history) {

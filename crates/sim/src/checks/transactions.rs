@@ -22,7 +22,8 @@ fn events(history: &History) -> impl Iterator<Item = &TxnEvent> {
     })
 }
 
-/// The transactions whose commit was acknowledged, or was requested and is visible somewhere at the end.
+/// Returns the committed transactions: those whose commit was requested, and then either was
+/// acknowledged or is visible in an output partition at the end.
 fn committed(history: &History) -> BTreeSet<Txn> {
     let (mut requested, mut done) = (BTreeSet::new(), BTreeSet::new());
     for event in events(history) {
@@ -36,8 +37,9 @@ fn committed(history: &History) -> BTreeSet<Txn> {
     &requested & &done
 }
 
-/// Every output has all records of every committed transaction once, and a consumer that tailed it
-/// skipped none. The compacted output has the last committed value of each key.
+/// Every output partition has each record of every committed transaction exactly once, and the
+/// consumer that followed the partition skipped none. The compacted partition has the last
+/// committed value of each key.
 fn atomicity(history: &History) -> CheckResult {
     let (mut result, committed) = (CheckResult::default(), committed(history));
     for event in events(history) {
@@ -70,7 +72,8 @@ fn atomicity(history: &History) -> CheckResult {
     result
 }
 
-/// `read_committed` returns only records of transactions that commit, and only after that was requested.
+/// `read_committed` returns only records of committed transactions, and never before the commit was
+/// requested.
 fn no_aborted_read(history: &History) -> CheckResult {
     let (mut result, committed) = (CheckResult::default(), committed(history));
     let mut requested = BTreeSet::new();
@@ -92,7 +95,8 @@ fn no_aborted_read(history: &History) -> CheckResult {
     result
 }
 
-/// Each input below a worker's committed offset was processed exactly once, and no other.
+/// The inputs below a worker's committed offset were each processed exactly once, and no other
+/// input was processed.
 fn offsets_with_output(history: &History) -> CheckResult {
     let (mut result, committed) = (CheckResult::default(), committed(history));
     for event in events(history) {
@@ -106,7 +110,7 @@ fn offsets_with_output(history: &History) -> CheckResult {
     result
 }
 
-/// A replaced producer can neither write nor commit.
+/// A producer that was replaced by a newer instance can neither write nor commit.
 fn fencing(history: &History) -> CheckResult {
     let mut result = CheckResult::default();
     for event in events(history) {

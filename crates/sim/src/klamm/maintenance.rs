@@ -1,5 +1,6 @@
-//! Administrative operations: voter changes, drains, the disruption lease, balancing, and adding
-//! and removing a broker. At the end of a run, this module reports any state that they left behind.
+//! Administrative operations: voter changes, drains, the disruption lease (the cluster-wide lock
+//! for restarting a broker), replica balancing, and adding and removing a broker. At the end of a
+//! run, this module reports any state that they left behind.
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -25,7 +26,7 @@ const TIMEOUT: Duration = Duration::from_secs(10);
 const CONVERGENCE_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// A simulated administrator of the cluster.
-pub(super) struct Operator {
+pub(super) struct Administrator {
     system: Klamm,
     simulation: Simulation,
     world: World,
@@ -33,18 +34,18 @@ pub(super) struct Operator {
 }
 
 impl Klamm {
-    pub(super) fn operator(&self, simulation: &Simulation) -> Operator {
+    pub(super) fn operator(&self, simulation: &Simulation) -> Administrator {
         let mut hosts = simulation.hosts().into_iter();
         let host = hosts
             .find(|host| *simulation.name(*host) == *OPERATOR)
             .expect("the operator's host exists");
         let ctx = ClientContext::new(self.brokers, simulation.seed(), SharedHistory::default());
         let (system, world) = (self.clone(), simulation.world(host));
-        Operator { system, simulation: simulation.clone(), world, ctx }
+        Administrator { system, simulation: simulation.clone(), world, ctx }
     }
 }
 
-impl Operator {
+impl Administrator {
     /// Returns a new client, in case the previous one's broker has stale metadata.
     fn admin(&self) -> Admin {
         Admin::new(self.ctx.cluster(&self.world, Duration::ZERO))
@@ -77,8 +78,8 @@ impl Operator {
 
     /// Whether the broker is unfenced and all its replicas are in sync.
     pub(super) async fn is_in_sync(&self, id: i32) -> bool {
-        let describe_brokers = self.describe_brokers().await;
-        let details = describe_brokers.iter().find(|broker| broker.id == id);
+        let brokers = self.describe_brokers().await;
+        let details = brokers.iter().find(|broker| broker.id == id);
         details.is_some_and(|details| !details.is_fenced && details.in_sync == details.replicas)
     }
 
@@ -87,7 +88,7 @@ impl Operator {
         match fault.kind {
             FaultKind::RemoveVoter => self.remove_voter(id, fault).await,
             FaultKind::Drain => self.drain(id, fault).await,
-            FaultKind::Lease => self.lease(id, fault).await,
+            FaultKind::Lease => self.hold_disruption_lease(id, fault).await,
             FaultKind::Balance => self.balance(fault).await,
             FaultKind::AddBroker => self.add_and_remove_broker(fault).await,
             other => unreachable!("{other:?} is not a maintenance operation"),
@@ -144,7 +145,7 @@ impl Operator {
         self.retry(async |admin| admin.drain_broker(id, DrainMode::None).await.ok()).await;
     }
 
-    async fn lease(&self, id: i32, fault: &Fault) -> bool {
+    async fn hold_disruption_lease(&self, id: i32, fault: &Fault) -> bool {
         let ttl = fault.duration.max(Duration::from_secs(1));
         if self.admin().acquire_lease(id, OPERATOR, ttl).await.is_err() {
             return false;
@@ -184,12 +185,12 @@ impl Operator {
         while find_broker(self.describe_brokers().await).is_none_or(|broker| broker.is_fenced) {
             sim.sleep(RETRY_BACKOFF).await;
         }
-        let draw = |bound: usize| usize::try_from(fault.param % 1000).expect("small") % bound;
+        let pick_index = |bound: usize| usize::try_from(fault.param % 1000).expect("small") % bound;
         let candidates = [partitions(ORDERS), partitions(VIEWS)].concat();
         let mut replicas: Vec<i32> = (0..id).collect();
-        replicas.rotate_left(draw(self.ctx.brokers));
+        replicas.rotate_left(pick_index(self.ctx.brokers));
         replicas[0] = id;
-        let partition = &candidates[draw(candidates.len())];
+        let partition = &candidates[pick_index(candidates.len())];
         let moved = self.retry(async |admin| {
             moves::reassign(admin.cluster(), partition, &replicas).await.then_some(())
         });
@@ -263,9 +264,11 @@ impl Operator {
             }
         }
         leftovers.extend(admin.lease().await?.map(|lease| format!("{lease:?}")));
-        let moves = admin.list_reassignments().await?;
+        let reassignments = admin.list_reassignments().await?;
         leftovers.extend(
-            moves.iter().map(|(partition, reassignment)| format!("{partition}: {reassignment:?}")),
+            reassignments
+                .iter()
+                .map(|(partition, reassignment)| format!("{partition}: {reassignment:?}")),
         );
         let plan = admin.balance_plan().await?;
         if plan.is_running {

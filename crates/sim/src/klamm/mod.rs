@@ -317,7 +317,7 @@ impl System for Klamm {
         start("worker-2", &|world, ctx| Box::pin(group::run_members(world, ctx)));
         start("observer", &|world, ctx| Box::pin(group::poll_offsets(world, ctx)));
         if self.brokers > 1 {
-            start("mover", &|world, ctx| Box::pin(moves::shuffle(world, ctx)));
+            start("mover", &|world, ctx| Box::pin(moves::reassign_randomly(world, ctx)));
         }
     }
 

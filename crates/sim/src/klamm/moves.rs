@@ -20,12 +20,12 @@ const GROWING_TOPIC: &str = "plans";
 const MAX_PARTITIONS: u64 = 6;
 
 /// Makes random changes at random intervals. Rejected changes are not retried.
-pub(super) async fn shuffle(world: World, ctx: Rc<ClientContext>) {
-    shuffle_among(world, ctx, [partitions(ORDERS), partitions(VIEWS)].concat()).await;
+pub(super) async fn reassign_randomly(world: World, ctx: Rc<ClientContext>) {
+    reassign_randomly_among(world, ctx, [partitions(ORDERS), partitions(VIEWS)].concat()).await;
 }
 
-/// Like [`shuffle`], for the given partitions.
-pub(super) async fn shuffle_among(
+/// Like [`reassign_randomly`], for the given partitions.
+pub(super) async fn reassign_randomly_among(
     world: World,
     ctx: Rc<ClientContext>,
     candidates: Vec<Partition>,

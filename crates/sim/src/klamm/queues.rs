@@ -1,4 +1,6 @@
-//! The queue workload: members of a share group accept, release, reject and renew jobs, stall, and disconnect.
+//! The queue workload, which tests share groups (KIP-932). Workers are share consumers, and jobs
+//! are the records that they consume. Workers accept, release, reject and renew jobs, and sometimes
+//! stall or disconnect.
 
 use std::rc::Rc;
 use std::time::Duration;
@@ -41,11 +43,11 @@ pub(super) fn start(simulation: &Simulation, ctx: &Rc<ClientContext>) {
     simulation.start(host("admin"), |world| Box::pin(administer(world, Rc::clone(ctx))));
     simulation.start(host("producer"), |world| Box::pin(produce(world, Rc::clone(ctx))));
     for name in ["worker-1", "worker-2", "worker-3"] {
-        simulation.start(host(name), |world| Box::pin(work(world, Rc::clone(ctx))));
+        simulation.start(host(name), |world| Box::pin(run_workers(world, Rc::clone(ctx))));
     }
 }
 
-/// Configures the group before its topic exists, then keeps moving all partitions.
+/// Configures the group before its topic exists, then keeps reassigning all partitions.
 async fn administer(world: World, ctx: Rc<ClientContext>) {
     let admin = Admin::new(ctx.cluster(&world, Duration::ZERO));
     while set_up(&admin, &ctx).await.is_err() {
@@ -53,8 +55,12 @@ async fn administer(world: World, ctx: Rc<ClientContext>) {
     }
     if ctx.brokers > 1 {
         let all = [(ORDERS, 0), (ORDERS, 1), (DEAD_LETTERS, 0), (CONSUMER_OFFSETS, 0)];
-        moves::shuffle_among(world, ctx, all.map(|(topic, index)| partition(topic, index)).into())
-            .await;
+        moves::reassign_randomly_among(
+            world,
+            ctx,
+            all.map(|(topic, index)| partition(topic, index)).into(),
+        )
+        .await;
     }
 }
 
@@ -127,7 +133,8 @@ impl<'a> Worker<'a> {
         Self { world, ctx, member, unconfirmed: Vec::new() }
     }
 
-    /// Polls once, and acknowledges at once or with the next poll. A reliable worker accepts everything without delay.
+    /// Polls once, and sends the acknowledgements either immediately or with the next poll. With
+    /// `is_reliable`, the worker accepts every job without delay.
     async fn step(&mut self, is_reliable: bool) {
         let (world, polled_at) = (self.world, self.ctx.history.borrow().now());
         let polled = self.member.poll().await;
@@ -152,7 +159,7 @@ impl<'a> Worker<'a> {
             }
             for job in jobs.iter().map(|(record, _)| job(record)) {
                 let ack = match draw_below("outcome", 40) {
-                    // The first two cases let the lock expire.
+                    // Cases 0 and 1 never complete the job, so its acquisition lock expires.
                     0 => continue,
                     1 => Ack::Renew,
                     2 | 3 => Ack::Release,
@@ -175,6 +182,8 @@ impl<'a> Worker<'a> {
         }
     }
 
+    /// Records the unconfirmed events if the broker confirmed the acknowledgements, and discards
+    /// them otherwise.
     fn confirm(&mut self, is_confirmed: bool) {
         self.unconfirmed
             .drain(..)
@@ -183,7 +192,7 @@ impl<'a> Worker<'a> {
     }
 }
 
-async fn work(world: World, ctx: Rc<ClientContext>) {
+async fn run_workers(world: World, ctx: Rc<ClientContext>) {
     loop {
         let mut worker = Worker::new(&world, &ctx);
         worker.member.options.strict_max_records = draw(&world, "mode", 2) == 0;
@@ -197,7 +206,7 @@ async fn work(world: World, ctx: Rc<ClientContext>) {
     }
 }
 
-/// Drains the queue, then reads the dead letters.
+/// Consumes all remaining jobs, then reads the dead-letter topic.
 pub(super) async fn audit(world: World, ctx: Rc<ClientContext>) {
     let admin = Admin::new(ctx.cluster(&world, Duration::from_secs(60)));
     // Faults may have delayed the setup until the end.

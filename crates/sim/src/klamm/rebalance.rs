@@ -1,6 +1,8 @@
-//! The group workload. Members join, revoke slowly, leave and vanish while their topic grows.
+//! The rebalance workload for consumer and streams groups. Members join, revoke partitions slowly,
+//! and leave or crash, while their topic gains partitions.
 //!
-//! The mixed group migrates back and forth: new members prefer one protocol in each phase of the run.
+//! The group `mixed` migrates back and forth between the classic and the KIP-848 protocol. A run is
+//! divided into phases, and most new members use the protocol of the current phase.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
@@ -53,6 +55,7 @@ pub(super) fn start(simulation: &Simulation, ctx: &Rc<ClientContext>) {
     }
 }
 
+/// Waits until the groups have converged or the time is up, and records the end of the workload.
 pub(super) async fn finish(simulation: Simulation, history: SharedHistory) {
     for _ in 0..CONVERGE_SECONDS {
         if convergence(&history.borrow(), simulation.elapsed()).violations.is_empty() {
@@ -83,6 +86,7 @@ async fn grow_topic(world: World, ctx: Rc<ClientContext>) {
     }
 }
 
+/// A client that runs one group member after another.
 struct Worker {
     world: World,
     simulation: Simulation,
@@ -99,17 +103,18 @@ struct Member {
     epoch: i32,
     topic_id: Uuid,
     owned: BTreeSet<i32>,
-    /// The last assignment. Owned partitions that it lacks are being revoked.
+    /// The latest assignment. Owned partitions that are not in it are being revoked.
     assigned: BTreeSet<i32>,
-    /// What the last successful heartbeat reported as owned. `None` forces a full heartbeat, or a classic join.
+    /// The owned partitions that the last successful heartbeat reported. `None` forces a full
+    /// heartbeat, or a JoinGroup request for a classic member.
     reported: Option<BTreeSet<i32>>,
-    /// The partition count that it has assigned as the leader of a classic group.
-    led_partitions: Option<i32>,
+    /// The number of partitions that this member assigned, if it is the leader of a classic group.
+    partitions_assigned_as_leader: Option<i32>,
 }
 
 type Outcome<T = ()> = Result<T, ErrorCode>;
 
-fn check(code: i16) -> Outcome {
+fn check_error_code(code: i16) -> Outcome {
     if code == 0 { Ok(()) } else { Err(ErrorCode::from_number(code).expect("a known code")) }
 }
 
@@ -119,8 +124,8 @@ fn encode_with_version(message: &impl Message) -> Bytes {
 
 impl Worker {
     async fn run(self) {
-        for incarnation in 0u32.. {
-            self.run_member(incarnation).await;
+        for member_number in 0u32.. {
+            self.run_member(member_number).await;
             self.world.clock.sleep(draw_millis(&self.world, "absence", 2000)).await;
         }
     }
@@ -129,7 +134,7 @@ impl Worker {
         draw(&self.world, stream, one_in) == 0
     }
 
-    fn report(&self, partitions: &BTreeSet<i32>, session_deadline: Duration) {
+    fn report_ownership(&self, partitions: &BTreeSet<i32>, session_deadline: Duration) {
         let (partitions, at) = (partitions.clone(), self.simulation.elapsed());
         self.ctx.record(Event::GroupOwnership(Ownership {
             group: self.group,
@@ -140,20 +145,21 @@ impl Worker {
         }));
     }
 
-    async fn call<R: Request>(&self, request: &R) -> Outcome<R::Response> {
+    async fn send_to_coordinator<R: Request>(&self, request: &R) -> Outcome<R::Response> {
         let response =
             self.cluster.send_to_coordinator(self.group, request, SESSION + SESSION / 4).await;
         response.map_err(|_| ErrorCode::NetworkException)
     }
 
-    /// Runs one member. After the last fault it stays, unless it is fenced.
-    async fn run_member(&self, incarnation: u32) {
+    /// Runs one member for a random lifetime. Once all faults have ended, the member stays in the
+    /// group unless it is fenced.
+    async fn run_member(&self, member_number: u32) {
         let phase = self.simulation.seed() + self.simulation.elapsed().as_secs() / PHASE_SECONDS;
         let is_classic =
             self.group == GROUPS[0] && phase.is_multiple_of(2) != self.chance("protocol", 10);
         let mut member = Member::default();
         if !is_classic {
-            member.id = format!("{}-{incarnation}", self.index).into();
+            member.id = format!("{}-{member_number}", self.index).into();
             member.instance_id = self.chance("static", 3).then(|| self.index.to_string().into());
         }
         let end = self.simulation.elapsed() + draw_millis(&self.world, "life", 12_000);
@@ -162,7 +168,7 @@ impl Worker {
         while self.simulation.elapsed() < end || is_healed() {
             let session_deadline = self.simulation.elapsed() + SESSION;
             let result = if is_classic {
-                self.classic(&mut member).await
+                self.classic_heartbeat_or_join(&mut member).await
             } else {
                 self.heartbeat(&mut member).await
             };
@@ -172,7 +178,7 @@ impl Worker {
                         member.owned.clear();
                     }
                     member.owned.extend(&member.assigned);
-                    self.report(&member.owned, session_deadline);
+                    self.report_ownership(&member.owned, session_deadline);
                 }
                 Err(ErrorCode::RebalanceInProgress | ErrorCode::MemberIdRequired) => {
                     member.reported = None;
@@ -188,8 +194,9 @@ impl Worker {
                 .sleep(RETRY_BACKOFF + draw_millis(&self.world, "heartbeat", 700))
                 .await;
         }
-        self.report(&BTreeSet::new(), Duration::ZERO);
-        // The others leave by their session timeout, as does a member whose request fails.
+        self.report_ownership(&BTreeSet::new(), Duration::ZERO);
+        // Send a leave heartbeat. Classic members and members that crash are removed by the session
+        // timeout instead, as is a member whose leave request fails.
         if !is_classic && !self.chance("vanish", 4) {
             member.epoch = if member.instance_id.is_some() { -2 } else { -1 };
             let _ = self.heartbeat(&mut member).await;
@@ -223,8 +230,8 @@ impl Worker {
                 }),
                 ..Default::default()
             };
-            let response = self.call(&request).await?;
-            check(response.error_code)?;
+            let response = self.send_to_coordinator(&request).await?;
+            check_error_code(response.error_code)?;
             member.epoch = response.member_epoch;
             if let Some(topics) = response.assignment.map(|it| it.topic_partitions) {
                 member.topic_id = topics.first().map_or(member.topic_id, |it| it.topic_id);
@@ -248,8 +255,8 @@ impl Worker {
                     .map(|partitions| vec![TaskIds { partitions, ..Default::default() }]),
                 ..Default::default()
             };
-            let response = self.call(&request).await?;
-            check(response.error_code)?;
+            let response = self.send_to_coordinator(&request).await?;
+            check_error_code(response.error_code)?;
             member.epoch = response.member_epoch;
             if let Some(tasks) = response.active_tasks {
                 member.assigned = tasks.into_iter().flat_map(|it| it.partitions).collect();
@@ -265,14 +272,14 @@ impl Worker {
         Ok(topics.get(TOPIC).map_or(0, |it| it.partitions.len() as i32))
     }
 
-    /// One step of an eager classic member.
-    async fn classic(&self, member: &mut Member) -> Outcome {
+    /// Sends a heartbeat for a classic member, or rejoins the group with the eager protocol.
+    async fn classic_heartbeat_or_join(&self, member: &mut Member) -> Outcome {
         if member.reported.is_none() {
             member.owned.clear();
-            self.report(&member.owned, Duration::ZERO);
+            self.report_ownership(&member.owned, Duration::ZERO);
             return self.join(member).await;
         }
-        if let Some(count) = member.led_partitions.filter(|it| *it < PARTITIONS)
+        if let Some(count) = member.partitions_assigned_as_leader.filter(|it| *it < PARTITIONS)
             && self.partition_count().await? > count
         {
             return Err(ErrorCode::RebalanceInProgress);
@@ -283,7 +290,7 @@ impl Worker {
             generation_id: member.epoch,
             ..Default::default()
         };
-        check(self.call(&request).await?.error_code)
+        check_error_code(self.send_to_coordinator(&request).await?.error_code)
     }
 
     async fn join(&self, member: &mut Member) -> Outcome {
@@ -304,17 +311,17 @@ impl Worker {
             }],
             ..Default::default()
         };
-        let joined = self.call(&request).await?;
+        let joined = self.send_to_coordinator(&request).await?;
         if !joined.member_id.is_empty() {
             member.id = joined.member_id;
         }
-        check(joined.error_code)?;
+        check_error_code(joined.error_code)?;
         member.epoch = joined.generation_id;
-        member.led_partitions =
+        member.partitions_assigned_as_leader =
             if joined.members.is_empty() { None } else { Some(self.partition_count().await?) };
         let mut partitions_by_member: BTreeMap<Str, Vec<i32>> = BTreeMap::new();
-        for (index, owner) in
-            (0..member.led_partitions.unwrap_or(0)).zip(joined.members.iter().cycle())
+        for (index, owner) in (0..member.partitions_assigned_as_leader.unwrap_or(0))
+            .zip(joined.members.iter().cycle())
         {
             partitions_by_member.entry(owner.member_id.clone()).or_default().push(index);
         }
@@ -334,8 +341,8 @@ impl Worker {
             assignments: assignments.collect(),
             ..Default::default()
         };
-        let synced = self.call(&request).await?;
-        check(synced.error_code)?;
+        let synced = self.send_to_coordinator(&request).await?;
+        check_error_code(synced.error_code)?;
         member.assigned.clear();
         if !synced.assignment.is_empty() {
             let assignment =

@@ -53,7 +53,7 @@ pub(super) fn start(simulation: &Simulation, ctx: &Rc<ClientContext>) {
     start("reader", &|world, ctx| Box::pin(tail_outputs(world, ctx)));
 }
 
-/// Creates the topics, then keeps moving their partitions and those of the coordinators.
+/// Creates the topics, then keeps reassigning their partitions and those of the coordinators.
 async fn administer(world: World, ctx: Rc<ClientContext>, needs_fsync: bool) {
     let admin = Admin::new(ctx.cluster(&world, Duration::ZERO));
     let durability = if needs_fsync { "fsync" } else { "replicated" };
@@ -73,7 +73,7 @@ async fn administer(world: World, ctx: Rc<ClientContext>, needs_fsync: bool) {
         let internal = [(CONSUMER_OFFSETS, 0), (TRANSACTION_STATE, 0), (TRANSACTION_STATE, 1)];
         let all =
             PARTITIONS.into_iter().chain(internal).map(|(topic, index)| partition(topic, index));
-        moves::shuffle_among(world, ctx, all.collect()).await;
+        moves::reassign_randomly_among(world, ctx, all.collect()).await;
     }
 }
 
@@ -100,7 +100,7 @@ fn decode(record: &ConsumedRecord) -> Txn {
     Txn { number: value.get_u32(), worker: value.get_u32(), input: value.get_u32() }
 }
 
-/// Starts producers with either protocol, sharing their connections.
+/// Creates producers that use either transaction protocol version and share their connections.
 struct Producers {
     v1: Cluster,
     v2: Cluster,

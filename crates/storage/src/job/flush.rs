@@ -102,7 +102,8 @@ impl FlushJob {
         }
         let is_txn_index = |it: &IndexWrite| it.path.extension() == Some(name::TXN_INDEX.as_ref());
         if !self.snapshots.is_empty() && self.indexes.iter().any(is_txn_index) {
-            // A snapshot must not outlive the directory entry of a transaction index below it.
+            // A producer snapshot must not become durable before the directory entries of the
+            // transaction indexes for earlier offsets.
             make_sync_error_fatal(disk.sync_dir(&self.dir))
                 .map_err(|error| flush_error(&self.dir, error))?;
         }

@@ -1,4 +1,7 @@
-//! Zero-copy reads: recently verified batches that go from the page cache to a socket (ADR 0021).
+//! Zero-copy reads: sends recently verified batches from the page cache to a socket (ADR 0021).
+//!
+//! The segment's [`ReadCache`] tracks these batches in spans, which are sequences of adjacent
+//! verified batches.
 
 use std::io;
 use std::ops::Range;
@@ -16,7 +19,7 @@ use crate::swaps::SwapSnapshot;
 /// The maximum number of bytes that one call checks and sends.
 const SEND_BYTES_MAX: usize = 1 << 20;
 
-/// A copied read stops at the next verified span after about this many bytes.
+/// A read that cannot use zero-copy stops at the next verified span after about this many bytes.
 const COPY_BYTES: usize = 1 << 20;
 
 /// Whole batches in a segment's file that have yet to be sent.
@@ -26,18 +29,20 @@ pub struct FileRange {
     swap_snapshot: SwapSnapshot,
     bytes: Range<u64>,
     next_offset: Offset,
-    /// A verified read of exactly the same batches.
+    /// A regular read of the same batches, used if the zero-copy send cannot continue.
     fallback: Box<FileRead>,
 }
 
 impl FileRead {
-    /// Returns at least `min_bytes` of the requested batches, if they need no verification. They must be committed:
-    /// a socket still refers to the file's pages after the send.
+    /// Returns a file range for a zero-copy send, if at least `min_bytes` of the requested batches
+    /// are verified and in the page cache. Use it only for committed batches, because the socket
+    /// still refers to the file's pages after the send.
     ///
-    /// Otherwise this may shorten the read, so that the next one starts at a known position.
+    /// If it returns `None`, it may have lowered this read's end offset, so that the next fetch
+    /// starts at a known position.
     pub fn verified_range(&mut self, min_bytes: usize) -> Option<FileRange> {
         let range = self.resident_range(min_bytes);
-        // In a compacted log, there may be no batch before that span.
+        // Do not shorten a read of a compacted log: there may be no batch before the next span.
         if range.is_none() && !self.has_gaps && min_bytes <= COPY_BYTES {
             let next =
                 self.parts.first()?.cache.span_after(self.request.from, COPY_BYTES as u64)?;
@@ -50,7 +55,7 @@ impl FileRead {
         let part = self.parts.first()?;
         let find_run = || {
             part.cache
-                .run(&self.request)
+                .verified_span(&self.request)
                 .filter(|(run, _)| run.bytes.end - run.bytes.start >= min_bytes as u64)
         };
         let (mut run, has_more) = find_run()?;
@@ -116,9 +121,9 @@ impl FileRange {
         Ok(chunks)
     }
 
-    /// Sends a part of the range and returns its length. If the log was truncated, a page evicted
-    /// or a span dropped, it fails with [`io::ErrorKind::Other`], and the caller may try
-    /// [`Self::read_remaining`].
+    /// Sends a part of the range and returns the number of bytes sent. Fails with
+    /// [`io::ErrorKind::Other`] if the log was truncated, a page was evicted, or the batches no
+    /// longer count as verified. The caller may then try [`Self::read_remaining`].
     pub fn poll_send(
         &mut self,
         stream: &mut dyn Stream,
@@ -129,7 +134,8 @@ impl FileRange {
         let Some(_guard) = self.swap_snapshot.block_truncation() else {
             return Poll::Ready(Err(io::Error::other("the log was truncated during a fetch")));
         };
-        // Another fetch may have reloaded evicted pages. It drops their spans first, so those are checked last.
+        // Check the page cache first and the spans second. Another fetch may have reloaded evicted
+        // pages, but it drops their spans before it does so.
         if !file.is_resident(start, len as u64) || !self.cache.covers(&(start..start + len as u64))
         {
             return Poll::Ready(Err(io::Error::other("the records must be verified again")));

@@ -167,7 +167,7 @@ Some(unchanged())
         let needs_header = is_last || cleaner.needs_header(header);
         let retained = retained.or_else(|| needs_header.then(|| without_records(batch)));
         if retained.is_some() {
-            cleaner.producers_with_data(header);
+            cleaner.mark_batch_retained(header);
         }
         retained
     }

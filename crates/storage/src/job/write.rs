@@ -1,4 +1,4 @@
-//! An append that runs in the write pool.
+//! The job that appends batches to a segment file, on a thread of the write pool.
 
 use std::io::{self, IoSlice};
 use std::path::Path;
@@ -7,7 +7,8 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use bytes::Bytes;
 use world::{Disk, File, OpenMode};
 
-/// Writes queued batches to their segment's file. They join the log at its next [`crate::PartitionLog::write`].
+/// Writes queued batches to their segment's file. The batches become part of the log at the next
+/// call to [`crate::PartitionLog::write`].
 #[derive(Clone)]
 pub struct WriteJob(Arc<Mutex<State>>);
 
@@ -38,7 +39,8 @@ impl WriteJob {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Performs blocking I/O. Does nothing if the job has run or was cancelled.
+    /// Opens the file and writes the batches, unless the job has already run or was cancelled.
+    /// Performs blocking I/O.
     pub fn run(&self) {
         let mut state = self.state();
         let Some(Append { open, position, buffers }) = state.pending.take() else { return };
@@ -49,7 +51,8 @@ impl WriteJob {
         }));
     }
 
-    /// Waits for the job if it is running. If it has not started, cancels it and returns `None`.
+    /// Returns the job's outcome, waiting for it if the job is running. If the job has not started,
+    /// cancels it and returns `None`.
     pub(crate) fn stop(&self) -> Option<Outcome> {
         let mut state = self.state();
         state.pending = None;

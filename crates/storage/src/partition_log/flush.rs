@@ -19,7 +19,8 @@ const EPOCH_SCAN_BYTES_MAX: u64 = 64 << 10;
 /// A producer snapshot is taken after this many bytes even without a roll, which bounds the replay
 /// at startup.
 const SNAPSHOT_EVERY_BYTES: u64 = 64 << 20;
-/// New index entries of the active segment wait until there are this many. Recovery rebuilds the missing ones.
+/// Index entries of the active segment are written once this many are buffered. After a crash,
+/// recovery rebuilds the unwritten ones.
 const DEFERRED_ENTRIES_MAX: usize = 128;
 /// A replica without readers keeps this much of its active segment cached, for a failover.
 const CACHED_BYTES_MIN: u64 = 4 << 20;
@@ -106,8 +107,8 @@ impl PartitionLog {
         // If batches were compacted away or are only in remote storage, a scan cannot find the
         // start of each epoch.
         let has_all_batches = !self.has_gaps() && self.local_start() == self.state.start();
-        let can_wait = is_small && has_all_batches && !self.flush_state.has_epochs_file;
-        self.flush_state.epochs_dirty && !self.segments.is_empty() && !can_wait
+        let can_defer_checkpoint = is_small && has_all_batches && !self.flush_state.has_epochs_file;
+        self.flush_state.epochs_dirty && !self.segments.is_empty() && !can_defer_checkpoint
     }
 
     /// Returns the offset up to which all producer snapshots are on disk. The snapshot at a
@@ -127,7 +128,7 @@ impl PartitionLog {
         self.flush_state.bytes_since_snapshot = 0;
     }
 
-    /// Returns the file prefixes to drop from the page cache, which leaves it to the replicas that
+    /// Returns the file prefixes to evict from the page cache, to free memory for the replicas that
     /// serve reads.
     fn evictions(&mut self) -> Vec<(Arc<dyn File>, u64)> {
         if self.has_readers || self.config.compact {
@@ -151,11 +152,11 @@ impl PartitionLog {
         let last = self.segments.len().saturating_sub(1);
         for (index, segment) in self.segments.iter().enumerate() {
             let syncs_indexes = (is_closing || index < last) && !segment.indexes_synced;
-            let defers = !is_closing
+            let defers_index_writes = !is_closing
                 && index == last
                 && segment.offset_index.can_defer(DEFERRED_ENTRIES_MAX)
                 && segment.time_index.can_defer(DEFERRED_ENTRIES_MAX);
-            let (pending_offsets, pending_times) = match defers {
+            let (pending_offsets, pending_times) = match defers_index_writes {
                 true => (None, None),
                 false => (segment.offset_index.pending_write(), segment.time_index.pending_write()),
             };
@@ -171,7 +172,8 @@ impl PartitionLog {
             for (kind, len, pending) in index_files {
                 if pending.is_some() || (syncs_indexes && len > 0) {
                     let path = name::file(&self.dir, segment.base, kind);
-                    // Recovery replays only the aborts after the last producer snapshot.
+                    // Always sync the transaction index: recovery replays only the aborts after the
+                    // last producer snapshot.
                     let sync = syncs_indexes || kind == name::TXN_INDEX;
                     indexes.push(IndexWrite { path, pending, sync });
                 }
@@ -183,8 +185,8 @@ impl PartitionLog {
             flushed_segments.push(FlushedSegment {
                 base: segment.base,
                 size: segment.size,
-                offset_entries: if defers { 0 } else { segment.offset_index.len() },
-                time_entries: if defers { 0 } else { segment.time_index.len() },
+                offset_entries: if defers_index_writes { 0 } else { segment.offset_index.len() },
+                time_entries: if defers_index_writes { 0 } else { segment.time_index.len() },
                 aborted_entries: segment.txn_index.len(),
                 indexes_synced: syncs_indexes,
             });

@@ -385,7 +385,8 @@ impl PartitionLog {
         self.tail.set_cap(cap);
     }
 
-    /// Sets whether this replica serves reads. If not, it keeps no tail and evicts flushed records from the page cache.
+    /// Sets whether this replica serves reads. If not, it keeps no tail cache and evicts flushed
+    /// records from the page cache.
     pub fn set_has_readers(&mut self, has_readers: bool) {
         self.has_readers = has_readers;
     }

@@ -71,7 +71,8 @@ impl PartitionLog {
         self.segments.iter().for_each(|segment| segment.cache.expire());
     }
 
-    /// Records that a consumer is reading. Without one, few committed records stay in memory.
+    /// Records that a consumer is reading. Without consumers, the tail cache keeps few committed
+    /// records.
     pub fn record_consumer_read(&mut self) {
         self.tail.record_consumer_read();
     }

@@ -1,4 +1,5 @@
-//! Keeps the segments from which a truncation removes committed records.
+//! Saves the affected segments in a separate directory before a truncation removes committed
+//! records.
 
 use std::io;
 use std::path::Path;
@@ -11,10 +12,11 @@ use crate::repair::append_range;
 use crate::segment::name;
 
 impl PartitionLog {
-    /// Moves the files with offsets from `to` on into `aside`. The truncation must follow. Performs blocking I/O.
+    /// Moves the segments that have offsets at or above `to` into the directory `aside`. The caller
+    /// must truncate the log next. Performs blocking I/O.
     ///
-    /// The segment that the truncation shortens is replaced by a copy. Zero-copy responses in socket buffers still refer
-    /// to the pages of the original, which therefore must not change.
+    /// The segment that the truncation shortens is replaced by a copy. The original must not
+    /// change, because zero-copy responses in socket buffers may still refer to its pages.
     pub(super) fn set_aside_from(&mut self, to: Offset, aside: &Path) -> io::Result<()> {
         let disk = &*self.disk;
         disk.create_dir_all_synced(aside)?;

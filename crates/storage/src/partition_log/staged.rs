@@ -1,7 +1,9 @@
-//! Writes on another thread (ADR 0021).
+//! Appends that a [`WriteJob`] performs on another thread (ADR 0021). A write is staged from the
+//! creation of its job until the log's owner calls [`PartitionLog::write`].
 //!
-//! The batches stay queued while a job writes them past the end of the active segment, or to a new one. Reads and
-//! flushes do not count those bytes until the owner completes the job. More batches may be queued meanwhile.
+//! The batches stay queued while the job writes them to the end of the active segment, or to a new
+//! segment. Reads and flushes ignore those bytes while the write is staged. More batches may be
+//! queued meanwhile.
 
 use std::io;
 use std::sync::Arc;
@@ -16,11 +18,12 @@ use crate::error::AppendError;
 use crate::job::write::{OpenFile, WriteJob, create_empty};
 use crate::segment::name;
 
+/// A write job whose result has not been applied to the log yet.
 pub(super) struct Staged {
     pub(super) job: WriteJob,
-    /// The segment that the job creates.
+    /// The base offset of the segment that the job creates, if it creates one.
     pub(super) new_base: Option<Offset>,
-    /// How many batches of the queue it writes.
+    /// The number of batches that the job writes, from the front of the queue.
     pub(super) count: usize,
     buffers: Vec<Bytes>,
 }
@@ -31,8 +34,11 @@ impl PartitionLog {
         self.staged.is_some()
     }
 
-    /// Returns a job for the next write, if it has at least `min_bytes` or must open a file. Call [`Self::write`] after
-    /// the job, or at once if there is none, and repeat while batches are queued.
+    /// Returns a job for the next write, unless that write is cheap enough to run inline: smaller
+    /// than `min_bytes`, and to a file that is already open.
+    ///
+    /// Call [`Self::write`] after the job has run, or immediately if this returns `None`. Repeat
+    /// both calls while batches are queued.
     pub fn write_job(&mut self, min_bytes: usize, now: Now) -> Option<WriteJob> {
         if (self.queue.is_empty() && !self.is_roll_requested()) || self.staged.is_some() {
             return None;
@@ -41,7 +47,8 @@ impl PartitionLog {
         self.roll_requested = None;
         let is_small = count == self.queue.len() && self.queued_bytes() < min_bytes;
         let (open, position): (OpenFile, u64) = match (new_base, self.segments.back()) {
-            // The empty segment must be removed first. This only follows a truncation or a gap.
+            // Write inline, because the empty active segment must be removed first. This happens
+            // only after a truncation or an offset gap.
             (Some(_), Some(active)) if active.size == 0 => return None,
             (Some(base), _) => (self.create_segment(base), 0),
             (None, Some(active)) => match active.file.clone() {
@@ -88,7 +95,8 @@ impl PartitionLog {
         })
     }
 
-    /// Adds the job's batches to the log. If it failed, the whole queue is dropped.
+    /// Runs the job if it has not run yet, and adds its batches to the log. If the write failed,
+    /// all queued batches are dropped.
     pub(super) fn complete(
         &mut self,
         staged: Staged,
@@ -97,7 +105,7 @@ impl PartitionLog {
         let Staged { job, new_base, count, buffers } = staged;
         job.run();
         let result = job.stop().expect("the job has run").and_then(|(file, result)| {
-            self.adopt(file, new_base);
+            self.set_active_file(file, new_base);
             result
         });
         if count == 0 {
@@ -121,26 +129,28 @@ impl PartitionLog {
         Ok(WriteSummary { end: self.state.end(), bytes, rolled: usize::from(new_base.is_some()) })
     }
 
-    /// Cancels the job, or removes what it wrote. Blocks in that case.
+    /// Cancels the staged write. If its job has already started, this blocks to remove the bytes
+    /// that the job wrote.
     pub(super) fn revert_staged(&mut self) {
         let Some(staged) = self.staged.take() else { return };
         if let Some(Ok((file, _))) = staged.job.stop() {
-            self.adopt(Arc::clone(&file), staged.new_base);
-            if let Err(error) = self.remove_unused_bytes(&*file) {
+            self.set_active_file(Arc::clone(&file), staged.new_base);
+            if let Err(error) = self.truncate_staged_bytes(&*file) {
                 self.fail_truncation(&error);
             }
         }
     }
 
-    fn remove_unused_bytes(&mut self, file: &dyn File) -> io::Result<()> {
+    fn truncate_staged_bytes(&mut self, file: &dyn File) -> io::Result<()> {
         file.set_len(self.segments.back().map_or(0, |active| active.size))?;
-        // A flush may have synced them. After a power loss they must not reappear among another leader's batches.
+        // Sync the truncation, because a flush may have synced the removed bytes. After a power
+        // loss they must not reappear among another leader's batches.
         file.sync_data()?;
         self.drop_empty_segment(self.state.end())
     }
 
-    /// Makes the job's file that of the active segment.
-    fn adopt(&mut self, file: Arc<dyn File>, new_base: Option<Offset>) {
+    /// Uses `file` as the active segment's file. With `new_base`, it starts a new active segment.
+    fn set_active_file(&mut self, file: Arc<dyn File>, new_base: Option<Offset>) {
         if let Some(base) = new_base {
             if self.segments.is_empty() {
                 self.mark_dir_created();

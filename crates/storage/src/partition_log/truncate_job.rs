@@ -1,8 +1,8 @@
 //! Truncation on another thread (ADR 0021).
 //!
-//! The job truncates the files through a copy of the log. Until the owner adopts the result, the
-//! original keeps its offsets and starts no other work. The owner must not append to it, read from
-//! it or remove its files meanwhile.
+//! The job truncates the files through a copy of the log's state. Until the owner calls
+//! [`PartitionLog::complete_truncation`], the original log keeps its offsets and starts no other
+//! work. The owner must not append to it, read from it or remove its files meanwhile.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -103,7 +103,7 @@ impl PartitionLog {
         TruncateJob { log, truncation, stray_dir: None }
     }
 
-    /// Whether a [`TruncateJob`] has not been completed yet.
+    /// Whether a [`TruncateJob`] was started and its result has not been applied yet.
     pub fn is_truncating(&self) -> bool {
         self.is_truncating
     }

@@ -1,8 +1,10 @@
-//! Restores the transaction indexes when a log is opened.
+//! Recovers the transaction indexes (`.txnindex`), which list aborted transactions, when a log is
+//! opened.
 //!
-//! An index is synced before the recovery point or a producer snapshot moves past its entries. The replay from the
-//! snapshot supplies the later entries. An index that is malformed, differs from its copy, or was emptied or
-//! deleted is rebuilt from an earlier snapshot.
+//! An index is synced before the recovery point or a producer snapshot moves past its entries.
+//! Later entries are recovered by replaying the log from the latest snapshot. An index that is
+//! malformed, differs from its copy (`.txncopy`), or was emptied or deleted is rebuilt by replaying
+//! from an earlier snapshot.
 
 use std::collections::VecDeque;
 use std::io;
@@ -15,7 +17,7 @@ use super::producers::{LoadedProducers, for_each_header, load_producers};
 use crate::segment::index::{AbortedEntry, Entry, Index};
 use crate::segment::{Segment, name};
 
-/// Sets the abort entries of every segment. Performs blocking I/O.
+/// Loads or rebuilds the transaction index of every segment. Performs blocking I/O.
 pub(super) fn restore(
     params: &LoadParams<'_>,
     listing: &DirListing,
@@ -24,8 +26,9 @@ pub(super) fn restore(
 ) -> io::Result<()> {
     let LoadParams { disk, dir, now_ms, .. } = params;
     let has_indexes = listing.indexes.iter().any(|(_, kind)| *kind == name::TXN_INDEX);
-    // Retention may have removed them too. Then the segments are searched in vain, but only once.
-    let are_deleted = listing.has_aborts && !has_indexes;
+    // The log once had transaction indexes, and now has none. If retention removed them, the
+    // segments are scanned needlessly, but only once.
+    let all_indexes_deleted = listing.has_aborts && !has_indexes;
     let (mut earlier_replay, mut has_aborts) = (None, has_indexes);
     for index in 0..segments.len() {
         let (base, end) = (segments[index].base, segments[index].end);
@@ -36,18 +39,20 @@ pub(super) fn restore(
                 .then(|| disk.read(&name::file(dir, base, kind)))
                 .transpose()
         };
-        let (bytes, copy) = (read(name::TXN_INDEX)?.unwrap_or_default(), read(name::TXN_COPY)?);
+        let (bytes, copy) =
+            (read(name::TXN_INDEX)?.unwrap_or_default(), read(name::TXN_INDEX_COPY)?);
         let stored: Vec<_> =
             bytes.chunks_exact(AbortedEntry::LEN).map(AbortedEntry::decode).collect();
         let is_in_segment = |entry: &AbortedEntry| (base..end).contains(&entry.last_offset);
-        let is_lost = bytes.is_empty()
-            && has_unindexed_abort(params, listing, loaded, &segments[index], are_deleted)?;
-        has_aborts |= is_lost;
-        if is_lost {
-            // If the broker stops before the next flush, this file makes the next start look again.
+        let is_index_lost = bytes.is_empty()
+            && has_unindexed_abort(params, listing, loaded, &segments[index], all_indexes_deleted)?;
+        has_aborts |= is_index_lost;
+        if is_index_lost {
+            // Write an empty index file, so that the next startup scans this segment again if the
+            // broker stops before the next flush.
             disk.write_atomic(&name::file(dir, base, name::TXN_INDEX), &[])?;
         }
-        let is_well_formed = !is_lost
+        let is_well_formed = !is_index_lost
             && bytes.len().is_multiple_of(AbortedEntry::LEN)
             && copy.as_ref().is_none_or(|copy| *copy == bytes)
             && stored.is_sorted_by(|a, b| a.last_offset < b.last_offset)
@@ -76,8 +81,8 @@ pub(super) fn restore(
             .count();
         let mut entries = Index::on_disk(kept_count, kept_count < stored.len() || !is_well_formed);
         if kept_count > 0 && copy.is_none() {
-            // Kafka writes no copy.
-            disk.write_atomic(&name::file(dir, base, name::TXN_COPY), &bytes)?;
+            // Create the missing copy. An index that Kafka wrote has none.
+            disk.write_atomic(&name::file(dir, base, name::TXN_INDEX_COPY), &bytes)?;
         }
         for entry in
             replay.aborted.iter().filter(|it| is_in_segment(it) && it.last_offset >= trusted_below)
@@ -94,14 +99,17 @@ pub(super) fn restore(
     }
 }
 
-/// Whether a segment without index entries has an abort marker. That is normal for most segments, so unless all
-/// transaction indexes `are_deleted`, only those with an empty file or without an offset index are searched.
+/// Whether a segment with no transaction index entries contains an abort marker.
+///
+/// Most segments have no entries, so a segment is scanned only if there is a sign of loss: all
+/// transaction indexes were deleted, its transaction index file is empty, or its offset index is
+/// missing.
 fn has_unindexed_abort(
     params: &LoadParams<'_>,
     listing: &DirListing,
     loaded: &LoadedProducers,
     segment: &Segment,
-    are_deleted: bool,
+    all_indexes_deleted: bool,
 ) -> io::Result<bool> {
     let has_file = |kind| listing.indexes.contains(&(segment.base, kind));
     // Compaction removes aborted records and the index, but keeps their markers for a while.
@@ -111,7 +119,7 @@ fn has_unindexed_abort(
     let mut has_abort = false;
     if !is_compacted
         && !is_replayed
-        && (are_deleted || has_file(name::TXN_INDEX) || !has_file(name::INDEX))
+        && (all_indexes_deleted || has_file(name::TXN_INDEX) || !has_file(name::INDEX))
     {
         for_each_header(params.disk, &params.dir, segment, 0, |_, marker| {
             has_abort |= marker.is_some_and(|it| it.kind == ControlType::Abort);

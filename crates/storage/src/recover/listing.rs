@@ -19,7 +19,8 @@ pub(super) struct DirListing {
     pub indexes: BTreeSet<(Offset, &'static str)>,
     /// The offsets of the producer snapshots, in ascending order.
     pub snapshots: Vec<Offset>,
-    /// Whether the file [`name::HAS_ABORTS`] exists.
+    /// Whether the marker file [`name::HAS_ABORTS`] exists, which shows that the log has had
+    /// transaction indexes.
     pub has_aborts: bool,
 }
 
@@ -53,7 +54,8 @@ impl DirListing {
                 Some((base, name::LOG)) => listing.logs.push((base, entry.len)),
                 Some((offset, name::SNAPSHOT)) => listing.snapshots.push(offset),
                 Some((base, kind)) => {
-                    let kinds = [name::INDEX, name::TIME_INDEX, name::TXN_INDEX, name::TXN_COPY];
+                    let kinds =
+                        [name::INDEX, name::TIME_INDEX, name::TXN_INDEX, name::TXN_INDEX_COPY];
                     if let Some(kind) = kinds.into_iter().find(|candidate| *candidate == kind) {
                         listing.indexes.insert((base, kind));
                     }
@@ -110,7 +112,8 @@ fn finish_swaps(disk: &dyn Disk, dir: &Path, entries: &[DirEntry]) -> io::Result
             let mut scan = Scan::new(&*file, 0, len, base..Offset::MAX, ScanDepth::Headers);
             while scan.step()?.is_ok() {}
             let end = scan.next_offset();
-            let kinds = [name::LOG, name::INDEX, name::TIME_INDEX, name::TXN_INDEX, name::TXN_COPY];
+            let kinds =
+                [name::LOG, name::INDEX, name::TIME_INDEX, name::TXN_INDEX, name::TXN_INDEX_COPY];
             for other in entries {
                 if let Some((replaced, kind)) = name::parse(&other.name)
                     && kinds.contains(&kind)
@@ -134,7 +137,7 @@ pub(crate) fn remove_segment(disk: &dyn Disk, dir: &Path, base: Offset) -> io::R
     let log = name::file(dir, base, name::LOG);
     let deleted_path = name::file(dir, base, &format!("{}.{}", name::LOG, name::DELETED));
     ignore_not_found(disk.rename(&log, &deleted_path))?;
-    for kind in [name::INDEX, name::TIME_INDEX, name::TXN_INDEX, name::TXN_COPY] {
+    for kind in [name::INDEX, name::TIME_INDEX, name::TXN_INDEX, name::TXN_INDEX_COPY] {
         ignore_not_found(disk.remove_file(&name::file(dir, base, kind)))?;
     }
     ignore_not_found(disk.remove_file(&deleted_path))

@@ -1,8 +1,11 @@
-//! Caches information about a segment from recent writes and reads (ADR 0021).
+//! A segment's read cache: where its recently verified batches are, and its open file (ADR 0021).
 //!
-//! A span is a run of batches that was written or verified. Spans allow zero-copy sends, and give a
-//! sequential reader its position without an index lookup. The cache also keeps the file open for
-//! readers.
+//! A span is a sequence of adjacent batches that were recently written or had their checksums
+//! verified. Spans allow zero-copy sends, and give a sequential reader its position without an
+//! index lookup.
+//!
+//! A page that the kernel evicts and reads from disk again is no longer verified. Spans with
+//! evicted pages are therefore dropped before any read that could reload those pages.
 
 use std::ops::Range;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -15,10 +18,12 @@ use world::File;
 use super::fetch::BatchPosition;
 use crate::ReadRequest;
 
-/// Batches are merged into spans of at least this size, which take 40 bytes each.
+/// Adjacent batches are merged into one span until it has this size. Each span takes 40 bytes of
+/// memory.
 const SPAN_BYTES: u64 = 128 << 10;
 
-/// How far beyond a read the kernel is assumed to load pages. It stays within twice the device's readahead size.
+/// The assumed limit of the kernel's readahead past the end of a read. The kernel stays within
+/// twice the device's readahead size.
 const READAHEAD_BYTES_MAX: u64 = 64 << 20;
 
 /// The kernel loads aligned groups of pages up to this size, which may begin before a read.
@@ -39,31 +44,33 @@ impl Drop for CachedFile {
     }
 }
 
+/// The offsets and file positions of adjacent, verified batches.
 #[derive(Clone)]
 pub(crate) struct Span {
     pub(crate) offsets: Range<Offset>,
     pub(crate) bytes: Range<u64>,
     first_batch_bytes: u32,
-    /// Whether the next [`ReadCache::expire`] removes it.
+    /// Whether the next [`ReadCache::expire`] removes this span.
     is_old: bool,
 }
 
-/// Shared by a segment and its reads. Truncation and compaction replace it along with the segment.
+/// The cache of one segment, shared with its read jobs. Truncation and compaction replace the cache
+/// along with the segment.
 #[derive(Default)]
 pub(crate) struct ReadCache(Mutex<State>);
 
 #[derive(Default)]
 struct State {
-    /// Ascending and disjoint.
+    /// The spans in file order. They do not overlap.
     spans: Vec<Span>,
     file: Option<Arc<CachedFile>>,
     /// Whether a read went to the disk. From then on, reading cached pages can start readahead too.
-    has_missed: bool,
+    has_read_from_disk: bool,
 }
 
 impl State {
-    /// The last span that starts at or before `offset`, and those after it.
-    fn split(&self, offset: Offset) -> (Option<&Span>, &[Span]) {
+    /// Returns the last span that starts at or before `offset`, and all later spans.
+    fn spans_around(&self, offset: Offset) -> (Option<&Span>, &[Span]) {
         let (before, after) =
             self.spans.split_at(self.spans.partition_point(|it| it.offsets.start <= offset));
         (before.last(), after)
@@ -75,7 +82,8 @@ impl State {
     }
 }
 
-/// Bisects a run of adjacent spans, and appends the start of each one that has an evicted page.
+/// Adds to `evicted` the start position of each span in `run` that has a page missing from the page
+/// cache. The spans must be adjacent, because the search bisects them.
 fn find_evicted(file: &dyn File, run: &[Range<u64>], evicted: &mut Vec<u64>) {
     let (Some(first), Some(last)) = (run.first(), run.last()) else { return };
     if file.is_resident(first.start, last.end - first.start) {
@@ -127,15 +135,17 @@ impl ReadCache {
         }
     }
 
-    /// The longest run of spans that fits the request and starts with the span of its first offset. Also returns
-    /// whether another span follows the run directly.
-    pub(crate) fn run(&self, request: &ReadRequest) -> Option<(Span, bool)> {
+    /// Merges as many adjacent spans as fit the request's limits, starting with the span of the
+    /// first requested offset. Returns the merged span, and whether another span follows it
+    /// directly.
+    pub(crate) fn verified_span(&self, request: &ReadRequest) -> Option<(Span, bool)> {
         let spans = &self.state().spans;
         let (before, spans) =
             spans.split_at(spans.partition_point(|it| it.offsets.end <= request.from));
         let first = spans.first()?;
         let start = first.bytes.start;
-        // A gap from compaction is only known to be empty between adjacent spans.
+        // The requested offset may have been removed by compaction. That is certain only if the
+        // spans before and after the offset are adjacent in the file.
         if first.offsets.start > request.from && before.last()?.bytes.end != start {
             return None;
         }
@@ -153,7 +163,8 @@ impl ReadCache {
         Some((run, false))
     }
 
-    /// Whether the first batch is known to exceed the request, as is usual once other partitions have filled a response.
+    /// Whether the first batch is known to exceed `request.max_bytes`, so that the read would
+    /// return nothing. This is usual once other partitions have filled the fetch response.
     pub(crate) fn first_batch_exceeds(&self, request: &ReadRequest) -> bool {
         let spans = &self.state().spans;
         !request.at_least_one
@@ -162,18 +173,19 @@ impl ReadCache {
                 .is_ok_and(|index| spans[index].first_batch_bytes as usize > request.max_bytes)
     }
 
-    /// The first offset of a span that starts after `offset`, at least `distance` bytes past the span at or before it.
+    /// Returns the start offset of the first span after `offset` that begins at least `distance`
+    /// bytes past the end of the last span that starts at or before `offset`.
     pub(crate) fn span_after(&self, offset: Offset, distance: u64) -> Option<Offset> {
         let state = self.state();
-        let (before, after) = state.split(offset);
+        let (before, after) = state.spans_around(offset);
         let position = before.map_or(0, |it| it.bytes.end) + distance;
         after.iter().find(|it| it.bytes.start >= position).map(|it| it.offsets.start)
     }
 
-    /// A position at or shortly before the batch of `offset`.
+    /// Returns a file position at or shortly before the batch that contains `offset`, if known.
     pub(crate) fn position_hint(&self, offset: Offset) -> Option<BatchPosition> {
         let state = self.state();
-        let span = state.split(offset).0?;
+        let span = state.spans_around(offset).0?;
         let (position, first) = match offset == span.offsets.end {
             true => (span.bytes.end, offset),
             false => (span.bytes.start, span.offsets.start),
@@ -217,20 +229,22 @@ impl ReadCache {
         overlaps.sum::<u64>() == bytes.end - bytes.start
     }
 
-    /// Must precede a read of `bytes`, which may make evicted pages look cached again.
+    /// Drops the spans with evicted pages that a read of `bytes` could reload. Call it before the
+    /// read, because afterwards the eviction cannot be detected.
     pub(crate) fn before_read(&self, file: &dyn File, bytes: &Range<u64>) {
-        let has_missed = self.state().has_missed;
-        if has_missed || !file.is_resident(bytes.start, bytes.end - bytes.start) {
-            self.state().has_missed = true;
+        let has_read_from_disk = self.state().has_read_from_disk;
+        if has_read_from_disk || !file.is_resident(bytes.start, bytes.end - bytes.start) {
+            self.state().has_read_from_disk = true;
             self.invalidate_evicted(file, bytes);
         }
     }
 
-    /// Must precede an index lookup, which reads a batch header somewhere between the spans around `offset`.
+    /// Like [`Self::before_read`], for an index lookup, which reads a batch header somewhere
+    /// between the spans around `offset`.
     pub(crate) fn before_lookup(&self, file: &dyn File, offset: Offset) {
         let bytes = {
             let state = self.state();
-            let (before, after) = state.split(offset);
+            let (before, after) = state.spans_around(offset);
             let start = before.map_or(0, |it| it.bytes.start);
             start..after.first().map_or(start, |it| it.bytes.start)
         };

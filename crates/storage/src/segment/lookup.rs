@@ -22,7 +22,8 @@ pub(crate) struct IndexLookup<'a> {
 }
 
 impl IndexLookup<'_> {
-    /// Returns the last entry at or below a relative offset that points to the batch it names.
+    /// Returns the last offset index entry at or below a relative offset, skipping entries that do
+    /// not match the log.
     pub(crate) fn floor(&self, mut relative: i64) -> io::Result<Option<OffsetEntry>> {
         while let Some(entry) = self.entries.floor(self.disk, self.index_path, relative)? {
             if check_entry(self.log, self.base, self.size, entry)?.is_ok() {

@@ -1,7 +1,7 @@
 //! Keeps a copy of each transaction index, and compares the two on every read.
 //!
-//! Kafka's format has no checksum. The other indexes can be checked against the log, but a wrong entry in this one
-//! would expose aborted records.
+//! Kafka's index formats have no checksum. The offset and time indexes can be checked against the
+//! log, but a wrong transaction index entry would expose aborted records.
 
 use std::io::{self, IoSlice};
 use std::path::{Path, PathBuf};
@@ -12,7 +12,7 @@ use world::{Disk, File, OpenMode};
 use super::name;
 
 fn copy_path(path: &Path) -> Option<PathBuf> {
-    (path.extension()? == name::TXN_INDEX).then(|| path.with_extension(name::TXN_COPY))
+    (path.extension()? == name::TXN_INDEX).then(|| path.with_extension(name::TXN_INDEX_COPY))
 }
 
 /// Opens an index file, along with its copy if it has one.

@@ -12,7 +12,8 @@ pub(crate) const INDEX: &str = "index";
 pub(crate) const TIME_INDEX: &str = "timeindex";
 /// The extension of the index of aborted transactions.
 pub(crate) const TXN_INDEX: &str = "txnindex";
-pub(crate) const TXN_COPY: &str = "txncopy";
+/// The extension of the second copy of the transaction index, which is used to detect corruption.
+pub(crate) const TXN_INDEX_COPY: &str = "txncopy";
 /// An empty file that shows that a log has had transaction indexes, so that their deletion is noticed.
 pub(crate) const HAS_ABORTS: &str = "has-aborts";
 /// The extension of a snapshot of the producer state below an offset.

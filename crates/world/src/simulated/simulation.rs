@@ -379,7 +379,7 @@ impl Simulation {
         self.inner.store.set_faults(faults);
     }
 
-    /// Returns how often each bucket fault was injected: `request_refused`, `response_lost`,
+    /// Returns how often each bucket fault was injected: `request_refused`, `answer_lost`,
     /// `late_success` and `stale_list`.
     pub fn bucket_fault_counts(&self) -> BTreeMap<&'static str, u64> {
         self.inner.store.fault_counts()

@@ -1,4 +1,4 @@
-//! The state of one group: its members, its phase and its waiting requests.
+//! The state of one classic group: its members, its rebalance state and its waiting requests.
 //!
 //! This file has the rules for membership, leadership, protocol selection and member identity. The
 //! state transitions are in `join`, `rebalance`, `sync` and `membership`.
@@ -119,7 +119,7 @@ pub(super) struct ClassicGroup {
     pub(super) state: GroupState,
     /// Whether the previous state was `Empty`.
     pub(super) is_initial_rebalance: bool,
-    /// The generation is still the one that was loaded from the log.
+    /// Whether the generation is still the one that was loaded from the log.
     pub(super) is_restored: bool,
     /// `None` for an offsets-only group.
     pub(super) protocol_type: Option<Arc<str>>,

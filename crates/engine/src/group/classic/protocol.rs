@@ -1,4 +1,4 @@
-//! Implements the operations of all group types for a classic group.
+//! Implements [`GroupProtocol`], the interface of all group types, for classic groups.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -80,7 +80,8 @@ impl GroupProtocol for ClassicGroup {
         Ok(())
     }
 
-    /// A group of consumers whose subscriptions cannot be decoded counts as reading every topic.
+    /// If the consumers' subscriptions cannot be decoded, the group counts as subscribed to every
+    /// topic.
     fn reads(&self, topic: &str) -> bool {
         match &self.subscribed_topics {
             Some(topics) => topics.contains(topic),
@@ -90,10 +91,10 @@ impl GroupProtocol for ClassicGroup {
 
     fn retention_start_ms(&self) -> Option<i64> {
         match (&self.protocol_type, self.state) {
-            // The group only stores offsets, so each counts from its commit.
+            // The group only stores offsets, so each offset's retention starts at its commit.
             (None, _) => Some(i64::MIN),
             (Some(_), GroupState::Empty) => Some(self.state_since_ms.unwrap_or(i64::MIN)),
-            // This applies to the topics that the group no longer reads.
+            // Offsets of topics that are no longer subscribed expire by their commit time.
             (Some(_), GroupState::Stable)
                 if self.uses_consumer_protocol() && self.subscribed_topics.is_some() =>
             {

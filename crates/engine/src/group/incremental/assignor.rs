@@ -1,15 +1,18 @@
-//! The `uniform` and `range` assignors. Topics and members are indexes.
+//! The server-side `uniform` and `range` assignors (KIP-848). Topics and members are identified by
+//! index.
 //!
-//! Both return their own result unchanged, which is why targets need not be stored.
+//! Running either assignor again on its own result changes nothing, so target assignments need not
+//! be stored.
 
 use std::collections::{BTreeSet, BinaryHeap};
 
 use config::Settings;
 
-/// Bounds the balancing of members with different subscriptions. Equal subscriptions need one round.
-pub(super) const MAX_ROUNDS: usize = 16;
+/// The maximum number of balancing passes. One is enough if all members have the same subscription.
+pub(super) const MAX_BALANCE_PASSES: usize = 16;
 
-/// A partition index and a topic. In this order, a range of slots covers all topics evenly.
+/// A partition, as (partition index, topic index). Sorting by partition index first makes any
+/// contiguous run of slots cover all topics evenly.
 pub(super) type Slot = (i32, usize);
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -20,7 +23,7 @@ pub(super) enum Assignor {
 }
 
 impl Assignor {
-    /// `group.consumer.assignors`, the default first.
+    /// Returns the assignors in `group.consumer.assignors`. The first is the default.
     pub(super) fn enabled(settings: &Settings) -> impl Iterator<Item = Self> {
         config::value::list(&settings.groups.consumer_assignors).map(|name| {
             if name == "range" || name.ends_with("RangeAssignor") {
@@ -46,7 +49,7 @@ pub(super) struct Subscriptions {
     pub(super) partitions: Vec<i32>,
     /// The distinct sets of subscribed topics.
     pub(super) sets: Vec<BTreeSet<usize>>,
-    /// The index in `sets` for each member.
+    /// For each member, the index of its subscription in `sets`.
     pub(super) members: Vec<usize>,
 }
 
@@ -79,18 +82,18 @@ impl Subscriptions {
             });
             slots.sort_unstable();
         }
-        let mut loads = Loads::new(self, &assigned);
-        // Topics with the fewest candidates go first.
+        let mut loads = MemberLoads::new(self, &assigned);
+        // Assign the topics that are in the fewest subscription sets first.
         let mut topics: Vec<usize> = (0..self.partitions.len()).collect();
         topics.sort_by_key(|topic| loads.sets_of_topic[*topic].len());
         for topic in topics {
             for (index, _) in (0..).zip(&is_free[topic]).filter(|(_, is_free)| **is_free) {
-                let Some((_, member)) = loads.least(topic) else { break };
+                let Some((_, member)) = loads.least_loaded(topic) else { break };
                 assigned[member].push((index, topic));
                 loads.change(member, 1);
             }
         }
-        for _ in 0..MAX_ROUNDS {
+        for _ in 0..MAX_BALANCE_PASSES {
             if !loads.balance(&mut assigned) {
                 break;
             }
@@ -99,16 +102,16 @@ impl Subscriptions {
     }
 }
 
-/// The members by partition count.
-struct Loads<'a> {
+/// Tracks how many partitions each member has (its load), to find the least loaded one.
+struct MemberLoads<'a> {
     set_of_member: &'a [usize],
     sets_of_topic: Vec<Vec<usize>>,
     counts: Vec<usize>,
-    /// Count and member, for each subscription set.
+    /// For each subscription set, its members as sorted (partition count, member) pairs.
     ordered: Vec<BTreeSet<(usize, usize)>>,
 }
 
-impl<'a> Loads<'a> {
+impl<'a> MemberLoads<'a> {
     fn new(input: &'a Subscriptions, assigned: &[Vec<Slot>]) -> Self {
         let mut sets_of_topic = vec![Vec::new(); input.partitions.len()];
         for (set, topics) in input.sets.iter().enumerate() {
@@ -127,7 +130,7 @@ impl<'a> Loads<'a> {
     }
 
     /// The count and index of a topic's least loaded subscriber.
-    fn least(&self, topic: usize) -> Option<(usize, usize)> {
+    fn least_loaded(&self, topic: usize) -> Option<(usize, usize)> {
         self.sets_of_topic[topic].iter().filter_map(|set| self.ordered[*set].first().copied()).min()
     }
 
@@ -139,14 +142,15 @@ impl<'a> Loads<'a> {
         ordered.insert((*count, member));
     }
 
-    /// Offers each partition once, always from the most loaded member. Returns whether any moved.
+    /// Runs one balancing pass, starting with the most loaded member. A partition moves to its
+    /// topic's least loaded subscriber if that evens the counts. Returns whether any moved.
     fn balance(&mut self, assigned: &mut Vec<Vec<Slot>>) -> bool {
         let mut offered = std::mem::replace(assigned, vec![Vec::new(); self.counts.len()]);
         let mut donors: BinaryHeap<(usize, usize)> = self.counts.iter().copied().zip(0..).collect();
         let mut has_moved = false;
         while let Some((_, donor)) = donors.pop() {
             let Some(slot) = offered[donor].pop() else { continue };
-            match self.least(slot.1).filter(|(count, _)| count + 1 < self.counts[donor]) {
+            match self.least_loaded(slot.1).filter(|(count, _)| count + 1 < self.counts[donor]) {
                 Some((_, receiver)) => {
                     assigned[receiver].push(slot);
                     self.change(donor, -1);

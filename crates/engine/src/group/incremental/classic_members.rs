@@ -1,5 +1,6 @@
-//! Serves classic members of a consumer group. JoinGroup reconciles, SyncGroup delivers the assignment, and Heartbeat
-//! asks for a new join whenever the member can advance. No member is the leader.
+//! Serves members that use the classic protocol in a consumer group (KIP-848 migration). JoinGroup
+//! reconciles the member's assignment, SyncGroup delivers it, and Heartbeat asks the member to
+//! rejoin when its assignment can change. No member is the leader.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -14,9 +15,9 @@ use wire::embedded::{ConsumerProtocolAssignment, ConsumerProtocolSubscription};
 use wire::{Message, Reader, Str};
 
 use super::IncrementalGroup;
-use super::consumer::{Consumer, Partition, normalized};
+use super::consumer::{Consumer, Partition, sorted_distinct};
 use super::membership::{Member, Membership, Protocol};
-use super::records::grouped;
+use super::records::group_adjacent;
 use crate::group::protocol::StepContext;
 use crate::group::records::{duration, encode_versioned};
 use crate::group::{GroupError, JoinReply, JoinRequest, MemberRef, SyncReply, SyncRequest};
@@ -33,7 +34,7 @@ pub(super) fn decode_embedded<M: Message>(bytes: &Bytes) -> Option<M> {
     [version, 0].into_iter().find_map(|it| M::decode(&mut Reader::new(body.clone()), it).ok())
 }
 
-/// The existing partitions among those of a topic.
+/// Returns the partitions among `indexes` that exist in `topic`.
 pub(super) fn partitions(
     image: &Image,
     topic: &str,
@@ -45,7 +46,7 @@ pub(super) fn partitions(
     })
 }
 
-/// The metadata and the owned partitions in the preferred protocol of a classic member.
+/// Parses a classic member's preferred protocol into member metadata and owned partitions.
 pub(super) fn subscription(
     offered: &[(Arc<str>, Bytes)],
     session_timeout_ms: i32,
@@ -64,7 +65,7 @@ pub(super) fn subscription(
     };
     let metadata = Metadata {
         rack_id: parsed.rack_id,
-        subscribed_topic_names: normalized(&parsed.topics),
+        subscribed_topic_names: sorted_distinct(&parsed.topics),
         subscribed_topic_regex: None,
         server_assignor: None,
         classic_member_metadata: Some(classic),
@@ -75,19 +76,20 @@ pub(super) fn subscription(
     Some((metadata, owned.collect()))
 }
 
-/// Empty unless the member is a classic one.
+/// Returns the protocols that a classic member supports. Other members have none.
 pub(super) fn protocols(metadata: &Metadata) -> &[ClassicProtocol] {
     metadata.classic_member_metadata.as_ref().map_or(&[], |it| &it.supported_protocols)
 }
 
 pub(super) fn encode_assignment(member: &Member<Consumer>, image: &Image) -> Bytes {
-    let topics = grouped(member.current.assigned.keys().copied()).filter_map(|(id, partitions)| {
-        Some(TopicPartition {
-            topic: Str::from(&*image.topic_by_id(id)?.name),
-            partitions,
-            ..Default::default()
-        })
-    });
+    let topics =
+        group_adjacent(member.current.assigned.keys().copied()).filter_map(|(id, partitions)| {
+            Some(TopicPartition {
+                topic: Str::from(&*image.topic_by_id(id)?.name),
+                partitions,
+                ..Default::default()
+            })
+        });
     let assignment = ConsumerProtocolAssignment {
         assigned_partitions: topics.collect(),
         user_data: None,
@@ -120,7 +122,7 @@ impl Membership<Consumer> {
     }
 
     fn classic_member(&self, sender: &MemberRef) -> Result<&Member<Consumer>, GroupError> {
-        let member = self.identify(&sender.member_id, sender.instance_id.as_deref())?;
+        let member = self.validate_member(&sender.member_id, sender.instance_id.as_deref())?;
         if !Consumer::is_classic(&member.metadata) {
             return Err(GroupError::UnknownMemberId);
         }
@@ -152,12 +154,12 @@ impl Membership<Consumer> {
         self.subscribe(id, &replaced, &metadata, request.available_bytes, step)
             .map_err(|it| it.error)?;
         let settings = step.cluster.group_settings(&self.id);
-        // A delayed assignment would cost this member a second rebalance.
+        // Run the assignor now. A delay would force this member through a second rebalance.
         self.next_assignment = step.now.tick;
         self.update_targets(&settings, step);
         self.reconcile(id, Some(&owned));
         self.member_mut(id).rebalance_deadline = None;
-        self.renew(id, true, &settings, step.now);
+        self.renew_session(id, true, &settings, step.now);
         Ok(JoinReply {
             error: None,
             generation: self.members[id].current.epoch,
@@ -172,7 +174,7 @@ impl Membership<Consumer> {
 }
 
 impl IncrementalGroup<Consumer> {
-    /// JoinGroup for a consumer group that has members.
+    /// Handles a JoinGroup for a consumer group that has members.
     pub(in crate::group) fn join_incremental(
         &mut self,
         request: &JoinRequest,
@@ -201,7 +203,7 @@ impl IncrementalGroup<Consumer> {
             return Ok(JoinReply::error(GroupError::MemberIdRequired, id));
         }
         if !is_new && (request.instance_id.is_some() || !self.header.pending.contains_key(&id)) {
-            group.identify(&id, request.instance_id.as_deref())?;
+            group.validate_member(&id, request.instance_id.as_deref())?;
         }
         let reply = group.classic_join(&id, request, step);
         self.header.remove_pending(&id);
@@ -231,11 +233,11 @@ impl Membership<Consumer> {
             assignment: encode_assignment(member, step.cluster.image()),
         };
         let settings = step.cluster.group_settings(&self.id);
-        self.renew(&request.member.member_id, false, &settings, step.now);
+        self.renew_session(&request.member.member_id, false, &settings, step.now);
         Ok(reply)
     }
 
-    /// Writes no record.
+    /// Handles a classic Heartbeat. It writes no record.
     pub(in crate::group) fn classic_heartbeat(
         &mut self,
         sender: &MemberRef,
@@ -246,12 +248,12 @@ impl Membership<Consumer> {
             || member.target.iter().all(|it| Consumer::is_available(self, member, it));
         let must_rejoin = member.current.epoch < self.epoch
             || !member.current.revoking.is_empty()
-            || (!member.has_target() && can_acquire())
-            // Without other members, only a join runs the assignor.
+            || (!member.has_reached_target() && can_acquire())
+            // If all members are classic, the assignor runs only on a JoinGroup.
             || (self.has_only_classic_members() && self.has_outdated_targets(step));
 
         let settings = step.cluster.group_settings(&self.id);
-        self.renew(&sender.member_id, must_rejoin, &settings, step.now);
+        self.renew_session(&sender.member_id, must_rejoin, &settings, step.now);
         if must_rejoin { Err(GroupError::RebalanceInProgress) } else { Ok(()) }
     }
 }

@@ -1,21 +1,23 @@
 //! Fences offset commits and fetches by member epoch.
 
 use super::membership::Membership;
-use super::records::Stored;
+use super::records::StoredProtocol;
 use crate::group::protocol::Group;
 use crate::group::{CommitRequest, GroupError, Groups};
 
-impl<P: Stored> Membership<P> {
+impl<P: StoredProtocol> Membership<P> {
     pub(in crate::group) fn check_commit(&self, request: &CommitRequest) -> Result<(), GroupError> {
         let epoch = request.member.generation;
         if epoch < 0 && self.members.is_empty() {
             return Ok(());
         }
-        let member = self.identify(&request.member.member_id, None)?;
+        let member = self.validate_member(&request.member.member_id, None)?;
         // An older epoch is valid for partitions that the member has owned ever since (KIP-1251).
         let has_owned = |offset| {
-            let since =
-                self.protocol.unit_of(offset).and_then(|it| member.current.assignment_epoch(&it));
+            let since = self
+                .protocol
+                .assignable_for_offset(offset)
+                .and_then(|it| member.current.assignment_epoch(&it));
             since.is_some_and(|since| since <= epoch)
         };
         if epoch == member.current.epoch
@@ -40,10 +42,10 @@ impl Groups {
     ) -> Result<(), GroupError> {
         let current = match self.groups.get(group).filter(|_| epoch >= 0) {
             Some(Group::Consumer(group)) => {
-                group.membership.identify(member_id, None)?.current.epoch
+                group.membership.validate_member(member_id, None)?.current.epoch
             }
             Some(Group::Streams(group)) => {
-                group.membership.identify(member_id, None)?.current.epoch
+                group.membership.validate_member(member_id, None)?.current.epoch
             }
             Some(Group::Classic(_) | Group::Share(_)) | None => return Ok(()),
         };

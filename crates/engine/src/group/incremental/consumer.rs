@@ -1,4 +1,4 @@
-//! The consumer protocol (KIP-848): subscriptions, and the heartbeat that turns them into an assignment.
+//! The consumer group protocol (KIP-848): subscriptions and ConsumerGroupHeartbeat handling.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -12,15 +12,15 @@ use wire::{ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse, Str};
 use super::assignor::{Assignor, Slot, Subscriptions};
 use super::membership::{Capacity, JOIN_EPOCH, Member, Membership, Protocol};
 use super::pattern::Pattern;
-use super::reconcile::{Sender, waiting_interval_ms};
-use super::records::grouped;
+use super::reconcile::{HeartbeatFields, waiting_interval_ms};
+use super::records::group_adjacent;
 use super::{Caller, HeartbeatError};
 use crate::TopicId;
 use crate::group::protocol::StepContext;
 use crate::group::{GroupError, OffsetToCommit};
 use crate::metadata::Image;
 
-/// The most distinct patterns in one group.
+/// The maximum number of distinct subscription patterns in one group.
 const MAX_PATTERNS: usize = 32;
 
 pub(crate) type Partition = (TopicId, i32);
@@ -35,7 +35,7 @@ pub(crate) struct Consumer {
 }
 
 impl Protocol for Consumer {
-    type Unit = Partition;
+    type Assignable = Partition;
     type Metadata = Metadata;
 
     fn instance_id(metadata: &Metadata) -> Option<&str> {
@@ -60,15 +60,19 @@ impl Protocol for Consumer {
         metadata.classic_member_metadata.is_some()
     }
 
-    fn is_available(group: &Membership<Self>, member: &Member<Self>, unit: &Partition) -> bool {
-        group.owners(*unit).all(|owner| std::ptr::eq(owner, member))
+    fn is_available(
+        group: &Membership<Self>,
+        member: &Member<Self>,
+        assignable: &Partition,
+    ) -> bool {
+        group.owners(*assignable).all(|owner| std::ptr::eq(owner, member))
     }
 
     fn reads(group: &Membership<Self>, topic: &str) -> bool {
         group.members.values().any(|it| group.protocol.subscribes(&it.metadata, topic))
     }
 
-    fn unit_of(&self, offset: &OffsetToCommit) -> Option<Partition> {
+    fn assignable_for_offset(&self, offset: &OffsetToCommit) -> Option<Partition> {
         Some((offset.topic_id, offset.partition.partition))
     }
 
@@ -85,18 +89,19 @@ fn pattern_of(metadata: &Metadata) -> Option<&Str> {
     metadata.subscribed_topic_regex.as_ref().filter(|it| !it.is_empty())
 }
 
-/// Members with equal keys subscribe to the same topics.
+/// Returns a key that is equal for members with the same subscription.
 fn subscription_key(metadata: &Metadata) -> (&[Str], Option<&Str>) {
     (&metadata.subscribed_topic_names, pattern_of(metadata))
 }
 
-/// Sorted and without duplicates, so that a reordered subscription is not a change.
-pub(super) fn normalized(names: &[Str]) -> Vec<Str> {
+/// Sorts and deduplicates topic names, so that a reordered subscription is not a change.
+pub(super) fn sorted_distinct(names: &[Str]) -> Vec<Str> {
     BTreeSet::from_iter(names).into_iter().cloned().collect()
 }
 
 impl Consumer {
-    /// A pattern that is not resolved yet counts as matching.
+    /// Whether the member subscribes to `topic`. A pattern that is not resolved yet counts as
+    /// matching.
     fn subscribes(&self, metadata: &Metadata, topic: &str) -> bool {
         let matches = |pattern: &Str| {
             self.patterns
@@ -126,7 +131,7 @@ impl Membership<Consumer> {
         caller: &Caller,
         step: &StepContext<'_>,
     ) -> Result<ConsumerGroupHeartbeatResponse, HeartbeatError> {
-        let sender = Sender {
+        let heartbeat = HeartbeatFields {
             id: Arc::from(&*request.member_id),
             instance_id: request.instance_id.as_deref(),
             epoch: request.member_epoch,
@@ -139,18 +144,21 @@ impl Membership<Consumer> {
         };
         let mut response = ConsumerGroupHeartbeatResponse {
             member_id: Some(request.member_id.clone()),
-            member_epoch: sender.epoch,
+            member_epoch: heartbeat.epoch,
             ..Default::default()
         };
-        if sender.epoch < JOIN_EPOCH {
-            self.leave(&sender, step.now)?;
+        if heartbeat.epoch < JOIN_EPOCH {
+            self.leave(&heartbeat, step.now)?;
             return Ok(response);
         }
-        let (id, replaced) = (&sender.id, self.check_sender(&sender)?);
-        let existing = self.members.get(&replaced).filter(|_| sender.epoch != JOIN_EPOCH);
-        let is_current = existing.is_some_and(|it| it.current.epoch == sender.epoch);
-        let metadata =
-            updated(existing.map_or_else(blank, |it| it.metadata.clone()), request, caller);
+        let (id, replaced) = (&heartbeat.id, self.validate_heartbeat(&heartbeat)?);
+        let existing = self.members.get(&replaced).filter(|_| heartbeat.epoch != JOIN_EPOCH);
+        let is_current = existing.is_some_and(|it| it.current.epoch == heartbeat.epoch);
+        let metadata = updated_metadata(
+            existing.map_or_else(empty_metadata, |it| it.metadata.clone()),
+            request,
+            caller,
+        );
         self.subscribe(id, &replaced, &metadata, caller.available_bytes, step)?;
 
         let settings = step.cluster.group_settings(&self.id);
@@ -159,7 +167,7 @@ impl Membership<Consumer> {
             pattern_of(&metadata).and_then(|it| self.protocol.patterns.get_mut(it))
         {
             // As in Kafka, a joining member gets its named topics first, and the matches of a new pattern afterwards.
-            if sender.epoch == JOIN_EPOCH && !metadata.subscribed_topic_names.is_empty() {
+            if heartbeat.epoch == JOIN_EPOCH && !metadata.subscribed_topic_names.is_empty() {
                 is_scanning = true;
             } else if pattern.resolve(caller.principal.as_ref(), step) {
                 self.bump_epoch();
@@ -176,16 +184,17 @@ impl Membership<Consumer> {
                 topic(*id).is_some_and(|it| self.protocol.subscribes(&metadata, &it.name))
             });
         }
-        let must_send = self.reconcile(id, sender.owned.as_ref());
-        self.renew(id, !self.members[id].current.revoking.is_empty(), &settings, step.now);
+        let must_send = self.reconcile(id, heartbeat.owned.as_ref());
+        self.renew_session(id, !self.members[id].current.revoking.is_empty(), &settings, step.now);
 
         // Clients send all fields after an error, when they may have missed an assignment.
-        let is_full = request.rebalance_timeout_ms >= 0 && sender.owned.is_some();
+        let is_full = request.rebalance_timeout_ms >= 0 && heartbeat.owned.is_some();
         let current = &self.members[id].current;
         if must_send || is_full || !is_current {
-            let topics = grouped(current.assigned.keys().copied()).map(|(topic_id, partitions)| {
-                TopicPartitions { topic_id, partitions, ..Default::default() }
-            });
+            let topics =
+                group_adjacent(current.assigned.keys().copied()).map(|(topic_id, partitions)| {
+                    TopicPartitions { topic_id, partitions, ..Default::default() }
+                });
             response.assignment =
                 Some(Assignment { topic_partitions: topics.collect(), ..Default::default() });
         }
@@ -197,7 +206,8 @@ impl Membership<Consumer> {
         Ok(response)
     }
 
-    /// As [`Self::admit`], and requests an assignment if the subscription changed.
+    /// Adds or updates a member with [`Self::admit`], and bumps the group epoch if its subscription
+    /// changed.
     pub(super) fn subscribe(
         &mut self,
         id: &Arc<str>,
@@ -234,8 +244,9 @@ impl Membership<Consumer> {
         Ok(())
     }
 
-    /// Compiles new patterns and drops unused ones. Until its first scan ends, a pattern stands for the topics that its
-    /// members own, so that a new coordinator revokes nothing.
+    /// Compiles new patterns and drops unused ones. Until a pattern is first resolved, it is
+    /// assumed to match the topics assigned to its members, so that a new coordinator revokes
+    /// nothing.
     fn update_patterns(&mut self, image: &Image) {
         let mut users: BTreeMap<&Str, Vec<&Member<Consumer>>> = BTreeMap::new();
         for member in self.members.values() {
@@ -248,7 +259,8 @@ impl Membership<Consumer> {
         for (text, members) in users {
             let Ok(mut pattern) = Pattern::new(text) else { continue };
             for member in members {
-                let owned = member.current.units().filter_map(|(id, _)| image.topic_by_id(*id));
+                let owned =
+                    member.current.assignables().filter_map(|(id, _)| image.topic_by_id(*id));
                 let named = &member.metadata.subscribed_topic_names;
                 let matched = owned.filter(|topic| {
                     named.binary_search_by(|it| it.as_str().cmp(&topic.name)).is_err()
@@ -270,7 +282,8 @@ impl Membership<Consumer> {
         Assignor::enabled(settings).min_by_key(|it| Reverse(votes(it.name()))).unwrap_or_default()
     }
 
-    /// Whether the targets were computed for other topics, or not at all.
+    /// Whether the target assignment is out of date: the subscribed topics have changed, or the
+    /// assignor has not run since the group was loaded.
     pub(super) fn has_outdated_targets(&mut self, step: &StepContext<'_>) -> bool {
         let is_outdated = self.is_restored
             || (self.protocol.checked_version != step.cluster_version
@@ -342,8 +355,12 @@ impl Membership<Consumer> {
     }
 }
 
-/// Applies the fields that a heartbeat sets.
-fn updated(old: Metadata, request: &ConsumerGroupHeartbeatRequest, caller: &Caller) -> Metadata {
+/// Returns the member's metadata, updated with the fields that the heartbeat sets.
+fn updated_metadata(
+    old: Metadata,
+    request: &ConsumerGroupHeartbeatRequest,
+    caller: &Caller,
+) -> Metadata {
     Metadata {
         instance_id: request.instance_id.clone().or(old.instance_id),
         rack_id: request.rack_id.clone().or(old.rack_id),
@@ -352,7 +369,7 @@ fn updated(old: Metadata, request: &ConsumerGroupHeartbeatRequest, caller: &Call
         subscribed_topic_names: request
             .subscribed_topic_names
             .as_deref()
-            .map_or(old.subscribed_topic_names, normalized),
+            .map_or(old.subscribed_topic_names, sorted_distinct),
         subscribed_topic_regex: request
             .subscribed_topic_regex
             .clone()
@@ -368,7 +385,7 @@ fn updated(old: Metadata, request: &ConsumerGroupHeartbeatRequest, caller: &Call
     }
 }
 
-fn blank() -> Metadata {
+fn empty_metadata() -> Metadata {
     Metadata {
         instance_id: None,
         rack_id: None,

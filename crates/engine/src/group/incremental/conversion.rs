@@ -13,7 +13,7 @@ use super::classic_members::{
     PROTOCOL_TYPE, decode_embedded, encode_assignment, partitions, protocols, subscription,
 };
 use super::consumer::Consumer;
-use super::membership::{Capacity, Current, Membership};
+use super::membership::{Capacity, CurrentAssignment, Membership};
 use super::{HeartbeatError, IncrementalGroup};
 use crate::group::classic::ClassicGroup;
 use crate::group::protocol::{Group, GroupProtocol, StepContext};
@@ -26,7 +26,7 @@ fn not_convertible(cause: &str) -> HeartbeatError {
 }
 
 impl Group {
-    /// Makes this a consumer or streams group. Changes nothing on an error.
+    /// Converts the group to a consumer or streams group. Changes nothing on an error.
     pub(super) fn convert_to(
         &mut self,
         kind: GroupType,
@@ -45,7 +45,7 @@ impl Group {
             }
         };
         if let Self::Classic(group) = self {
-            group.fail_parked_requests(step);
+            group.fail_waiting_requests(step);
             step.records
                 .push(GroupRecord::Encoded(GroupRecord::group_tombstone(self.id()).encode()));
         }
@@ -77,8 +77,9 @@ impl Group {
         *self = Self::Classic(Box::new(classic));
     }
 
-    /// Converts a consumer group whose members are all classic. It waits until they have reconciled, so that they share
-    /// a generation and the stored assignment is complete.
+    /// Downgrades a consumer group to a classic group if all its members are classic. They must
+    /// have reconciled first, so that they share a generation and the stored assignment is
+    /// complete.
     pub(in crate::group) fn maybe_downgrade(&mut self, step: &mut StepContext<'_>) {
         let Self::Consumer(consumer) = self else { return };
         let group = &consumer.membership;
@@ -96,7 +97,7 @@ impl Group {
             let mut classic =
                 ClassicGroup::restore(consumer.header.take_persistent_state(), snapshot);
             classic.start_timers(step);
-            // The leader learns its role only from a join.
+            // Rebalance, because the leader learns its role only from a JoinGroup response.
             classic.prepare_rebalance(step);
             *self = Self::Classic(Box::new(classic));
         }
@@ -105,7 +106,7 @@ impl Group {
 
 impl ClassicGroup {
     /// Makes the members that wait for a JoinGroup or SyncGroup response join again.
-    fn fail_parked_requests(&mut self, step: &mut StepContext<'_>) {
+    fn fail_waiting_requests(&mut self, step: &mut StepContext<'_>) {
         let retry = GroupError::RebalanceInProgress;
         for (id, is_new) in
             self.members.iter().map(|(id, it)| (Arc::clone(id), it.is_new)).collect::<Vec<_>>()
@@ -121,7 +122,8 @@ impl ClassicGroup {
         }
     }
 
-    /// The classic members as a consumer group. Those that never completed a join own nothing and are left out.
+    /// Builds a consumer group from the classic members. Members that never completed a join own no
+    /// partitions and are left out.
     fn upgraded(&self, step: &StepContext<'_>) -> Result<Membership<Consumer>, HeartbeatError> {
         let (image, config) = (step.cluster.image(), &step.cluster.settings().groups);
         if !config.migration_policy.upgrade {
@@ -161,7 +163,7 @@ impl ClassicGroup {
                 .iter()
                 .flat_map(|it| partitions(image, &it.topic, &it.partitions))
                 .collect();
-            let current = Current {
+            let current = CurrentAssignment {
                 epoch: self.header.generation,
                 previous_epoch: self.header.generation,
                 assigned: assigned.iter().map(|it| (*it, self.header.generation)).collect(),
@@ -171,8 +173,8 @@ impl ClassicGroup {
                     .map(|it| (*it, self.header.generation))
                     .collect(),
             };
-            group.set_current(id, current);
-            group.store_current(id);
+            group.set_current_assignment(id, current);
+            group.write_current_assignment_record(id);
         }
         group.start_timers(step);
         Ok(group)

@@ -8,7 +8,7 @@ use wire::consumer_offsets::streams_group_topology::value::TopicInfo;
 use wire::streams_group_describe::response as streams;
 
 use super::consumer::Partition;
-use super::records::grouped;
+use super::records::group_adjacent;
 use super::streams::{Role, Task, by_subtopology};
 use super::topology::Topology;
 use crate::group::Groups;
@@ -16,7 +16,7 @@ use crate::group::protocol::Group;
 use crate::metadata::Image;
 
 impl Groups {
-    /// `None` unless the id names a consumer group.
+    /// Describes a consumer group. Returns `None` if there is no consumer group with this ID.
     pub fn describe_consumer_group(&self, id: &str) -> Option<consumer::DescribedGroup> {
         let Group::Consumer(group) = self.groups.get(id)? else { return None };
         let group = &group.membership;
@@ -33,7 +33,7 @@ impl Groups {
                 subscribed_topic_names: metadata.subscribed_topic_names,
                 subscribed_topic_regex: metadata.subscribed_topic_regex,
                 assignment: partitions(
-                    BTreeSet::from_iter(member.current.units()).into_iter(),
+                    BTreeSet::from_iter(member.current.assignables()).into_iter(),
                     image,
                 ),
                 target_assignment: partitions(member.target.iter(), image),
@@ -51,7 +51,7 @@ impl Groups {
         })
     }
 
-    /// `None` unless the id names a streams group.
+    /// Describes a streams group. Returns `None` if there is no streams group with this ID.
     pub fn describe_streams_group(&self, id: &str) -> Option<streams::DescribedGroup> {
         let Group::Streams(group) = self.groups.get(id)? else { return None };
         let group = &group.membership;
@@ -76,7 +76,9 @@ impl Groups {
                     .iter()
                     .map(|it| pair(&it.key, &it.value))
                     .collect(),
-                assignment: tasks(&BTreeSet::from_iter(member.current.units()).iter().copied()),
+                assignment: tasks(
+                    &BTreeSet::from_iter(member.current.assignables()).iter().copied(),
+                ),
                 target_assignment: tasks(&member.target.iter()),
                 ..Default::default()
             }
@@ -94,19 +96,19 @@ impl Groups {
 }
 
 fn partitions<'a>(
-    units: impl Iterator<Item = &'a Partition>,
+    assignables: impl Iterator<Item = &'a Partition>,
     image: &Image,
 ) -> consumer::Assignment {
-    let topics = grouped(units.copied()).filter_map(|(topic_id, partitions)| {
+    let topics = group_adjacent(assignables.copied()).filter_map(|(topic_id, partitions)| {
         let topic_name = Str::from(&*image.topic_by_id(topic_id)?.name);
         Some(consumer::TopicPartitions { topic_id, topic_name, partitions, ..Default::default() })
     });
     consumer::Assignment { topic_partitions: topics.collect(), ..Default::default() }
 }
 
-fn tasks<'a>(units: &(impl Iterator<Item = &'a Task> + Clone)) -> streams::Assignment {
+fn tasks<'a>(assignables: &(impl Iterator<Item = &'a Task> + Clone)) -> streams::Assignment {
     let ids = |role| {
-        by_subtopology(units.clone(), role)
+        by_subtopology(assignables.clone(), role)
             .map(|(subtopology_id, partitions)| streams::TaskIds {
                 subtopology_id,
                 partitions,

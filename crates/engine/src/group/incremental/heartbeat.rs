@@ -20,7 +20,7 @@ use crate::group::protocol::StepContext;
 use crate::group::{GroupError, GroupType, Groups, StepOutput};
 use crate::metadata::{GROUP_VERSION, STREAMS_VERSION};
 
-/// The most partitions or tasks that a heartbeat may report as owned.
+/// The maximum number of partitions or tasks that a heartbeat may report as owned.
 const MAX_OWNED: usize = 200_000;
 
 /// The client that sent a heartbeat.
@@ -28,9 +28,9 @@ const MAX_OWNED: usize = 200_000;
 pub struct Caller {
     /// The request's client id.
     pub client_id: Str,
-    /// Its address, as descriptions show it.
+    /// The client's address, as shown when the group is described.
     pub client_host: Str,
-    /// `None` if no ACLs apply to it.
+    /// The client's principal, or `None` if no ACLs apply to the client.
     pub principal: Option<Principal>,
     /// The unused part of the broker's memory budget for members.
     pub available_bytes: usize,
@@ -39,13 +39,13 @@ pub struct Caller {
 /// The identity whose ACLs filter the topics of a subscription pattern.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Principal {
-    /// `User:NAME`.
+    /// The principal name, as `User:NAME`.
     pub name: String,
     /// A second principal of the same client.
     pub alias: Option<String>,
     /// The client's address.
     pub address: IpAddr,
-    /// The decision for a topic without any ACL.
+    /// Whether access is allowed to a topic that has no ACLs.
     pub allow_by_default: bool,
 }
 
@@ -74,7 +74,7 @@ impl From<GroupError> for HeartbeatError {
 impl GroupError {
     pub(in crate::group) fn with_message(self, message: impl Into<String>) -> HeartbeatError {
         let mut message = message.into();
-        // It may quote the request, and must fit the response.
+        // The message may quote the request, so truncate it to fit in the response.
         message.truncate(message.floor_char_boundary(1024));
         HeartbeatError { error: self, message: Some(message) }
     }
@@ -84,8 +84,8 @@ fn require(condition: bool, message: &str) -> Result<(), HeartbeatError> {
     if condition { Ok(()) } else { Err(GroupError::InvalidRequest.with_message(message)) }
 }
 
-/// The fields that both requests have.
-struct Header<'a> {
+/// The fields that are validated in both ConsumerGroupHeartbeat and StreamsGroupHeartbeat.
+struct CommonFields<'a> {
     kind: GroupType,
     group_id: &'a str,
     member_id: &'a str,
@@ -95,7 +95,7 @@ struct Header<'a> {
     owned: Option<usize>,
 }
 
-impl Header<'_> {
+impl CommonFields<'_> {
     fn check(&self) -> Result<(), HeartbeatError> {
         let is_valid = |id: &str| !id.trim().is_empty() && id.len() <= i16::MAX as usize;
         require(is_valid(self.group_id), "GroupId must have 1 to 32767 bytes")?;
@@ -137,7 +137,7 @@ impl Groups {
         caller: &Caller,
         now: Now,
     ) -> Outcome<ConsumerGroupHeartbeatResponse> {
-        let header = Header {
+        let fields = CommonFields {
             kind: GroupType::Consumer,
             group_id: &request.group_id,
             member_id: &request.member_id,
@@ -149,12 +149,13 @@ impl Groups {
                 .as_ref()
                 .map(|list| list.iter().map(|it| it.partitions.len()).sum()),
         };
-        if let Err(error) =
-            self.check_subscription(request).and_then(|()| self.check_header(&header, caller))
+        if let Err(error) = self
+            .check_subscription(request)
+            .and_then(|()| self.check_common_fields(&fields, caller))
         {
             return (Err(error), StepOutput::default());
         }
-        self.with_incremental(&header, now, |group, step| match group {
+        self.with_incremental(&fields, now, |group, step| match group {
             Group::Consumer(group) => group.membership.heartbeat(request, caller, step),
             _ => unreachable!("the group was converted"),
         })
@@ -167,7 +168,7 @@ impl Groups {
         now: Now,
     ) -> Outcome<StreamsReply> {
         let lists = [&request.active_tasks, &request.standby_tasks, &request.warmup_tasks];
-        let header = Header {
+        let fields = CommonFields {
             kind: GroupType::Streams,
             group_id: &request.group_id,
             member_id: &request.member_id,
@@ -181,13 +182,13 @@ impl Groups {
                 })
                 .sum(),
         };
-        let topology = self.check_header(&header, caller).and_then(|()| {
+        let topology = self.check_common_fields(&fields, caller).and_then(|()| {
             require(
-                header.owned.is_some() || lists.iter().all(|it| it.is_none()),
+                fields.owned.is_some() || lists.iter().all(|it| it.is_none()),
                 "the task lists must be all set or all null",
             )?;
             require(
-                request.topology.is_some() == (header.epoch == JOIN_EPOCH),
+                request.topology.is_some() == (fields.epoch == JOIN_EPOCH),
                 "Topology must be set when joining, and only then",
             )?;
             let parsed = request
@@ -200,7 +201,7 @@ impl Groups {
         });
         match topology {
             Err(error) => (Err(error), StepOutput::default()),
-            Ok(topology) => self.with_incremental(&header, now, |group, step| match group {
+            Ok(topology) => self.with_incremental(&fields, now, |group, step| match group {
                 Group::Streams(group) => {
                     group.membership.heartbeat(request, topology, caller, step)
                 }
@@ -233,10 +234,14 @@ impl Groups {
         }
     }
 
-    fn check_header(&self, header: &Header<'_>, caller: &Caller) -> Result<(), HeartbeatError> {
-        let name = header.kind.name();
+    fn check_common_fields(
+        &self,
+        fields: &CommonFields<'_>,
+        caller: &Caller,
+    ) -> Result<(), HeartbeatError> {
+        let name = fields.kind.name();
         let feature =
-            if header.kind == GroupType::Streams { STREAMS_VERSION } else { GROUP_VERSION };
+            if fields.kind == GroupType::Streams { STREAMS_VERSION } else { GROUP_VERSION };
         if self.cluster.image().feature(feature).is_none() {
             let message =
                 format!("the feature {feature} is disabled; hint: run `klamm cluster finalize`");
@@ -246,12 +251,12 @@ impl Groups {
             let message = format!("group.coordinator.rebalance.protocols does not include {name}");
             return Err(GroupError::UnsupportedVersion.with_message(message));
         }
-        header.check()?;
-        if self.groups.get(header.group_id).is_some_and(|it| it.kind() == header.kind) {
+        fields.check()?;
+        if self.groups.get(fields.group_id).is_some_and(|it| it.kind() == fields.kind) {
             Ok(())
-        } else if self.is_share_group(header.group_id) {
+        } else if self.is_share_group(fields.group_id) {
             Err(GroupError::GroupIdNotFound.with_message("the id belongs to a share group"))
-        } else if header.epoch != JOIN_EPOCH {
+        } else if fields.epoch != JOIN_EPOCH {
             // The group was deleted or converted after this member's session expired. This error makes it rejoin.
             Err(GroupError::UnknownMemberId.into())
         } else if caller.available_bytes < 2 * MEMBER_BYTES {
@@ -263,14 +268,14 @@ impl Groups {
 
     fn with_incremental<T>(
         &mut self,
-        header: &Header<'_>,
+        fields: &CommonFields<'_>,
         now: Now,
         act: impl FnOnce(&mut Group, &StepContext<'_>) -> Result<T, HeartbeatError>,
     ) -> Outcome<T> {
-        let id = Arc::from(header.group_id);
+        let id = Arc::from(fields.group_id);
         self.group_mut(&id);
         self.with_group(&id, now, |group, step| {
-            group.convert_to(header.kind, step)?;
+            group.convert_to(fields.kind, step)?;
             act(group, step)
         })
     }

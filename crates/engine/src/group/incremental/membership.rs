@@ -1,4 +1,5 @@
-//! Members, epochs and sessions, for any protocol.
+//! The members, epochs and sessions of a consumer group (KIP-848) or streams group (KIP-1071). An
+//! "assignable" is a partition in a consumer group, and a task in a streams group.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Debug;
@@ -9,28 +10,30 @@ use config::GroupSettings;
 use wire::Message;
 
 use super::HeartbeatError;
-use super::records::Stored;
+use super::records::StoredProtocol;
 use crate::Now;
 use crate::group::protocol::StepContext;
 use crate::group::records::duration;
 use crate::group::{EncodedRecord, GroupError, GroupState, OffsetToCommit};
 
-/// The epoch of a member that joins.
+/// The member epoch in a heartbeat that joins the group.
 pub(super) const JOIN_EPOCH: i32 = 0;
 /// The epoch of a static member that has left and keeps its assignment.
 pub(super) const STATIC_LEAVE_EPOCH: i32 = -2;
 /// Estimated memory of a member without its metadata and assignment.
 pub(super) const MEMBER_BYTES: usize = 1024;
-/// Estimated memory of a partition or task: in a target, an assignment and the index of owners.
-const UNIT_BYTES: usize = 160;
-/// The most memory that the metadata of one group's members may use.
+/// Estimated memory of one partition or task, including its entries in the target assignment, the
+/// current assignment and the owner index.
+const ASSIGNABLE_BYTES: usize = 160;
+/// The maximum memory for the metadata of one group's members.
 const MAX_GROUP_BYTES: usize = 32 << 20;
 
-/// What differs between consumer and streams groups. The value is the protocol's own state in a group.
+/// The behavior that differs between consumer and streams groups. The implementing type holds a
+/// group's protocol-specific state.
 pub(crate) trait Protocol: Debug + Default {
     /// What is assigned: a partition or a task.
-    type Unit: Clone + Debug + Ord;
-    /// What a member declares, as it is stored.
+    type Assignable: Clone + Debug + Ord;
+    /// A member's metadata, in its stored form.
     type Metadata: Clone + Debug + Default + PartialEq + Message;
 
     fn instance_id(metadata: &Self::Metadata) -> Option<&str>;
@@ -43,13 +46,17 @@ pub(crate) trait Protocol: Debug + Default {
         false
     }
 
-    /// Whether no current owner prevents a member from acquiring the unit.
-    fn is_available(group: &Membership<Self>, member: &Member<Self>, unit: &Self::Unit) -> bool;
+    /// Whether the member can take the partition or task now, given its current owners.
+    fn is_available(
+        group: &Membership<Self>,
+        member: &Member<Self>,
+        assignable: &Self::Assignable,
+    ) -> bool;
     /// Whether the group may be subscribed to a topic.
     fn reads(group: &Membership<Self>, topic: &str) -> bool;
-    /// The unit whose owner commits this offset.
-    fn unit_of(&self, offset: &OffsetToCommit) -> Option<Self::Unit>;
-    /// Whether units can be assigned.
+    /// Returns the partition or task that a member must own to commit this offset.
+    fn assignable_for_offset(&self, offset: &OffsetToCommit) -> Option<Self::Assignable>;
+    /// Whether the group is ready for an assignment.
     fn is_ready(&self) -> bool {
         true
     }
@@ -58,20 +65,20 @@ pub(crate) trait Protocol: Debug + Default {
     fn bytes(&self) -> usize;
 }
 
-/// Units, each with the member epoch at which it was assigned (KIP-1251).
+/// Partitions or tasks, each with the member epoch at which it was assigned (KIP-1251).
 pub(crate) type Assigned<U> = BTreeMap<U, i32>;
 
-/// The stored progress of a member towards its target.
+/// A member's epoch and current assignment, as stored in the log.
 #[derive(Clone, Debug, PartialEq)]
-pub(crate) struct Current<U> {
+pub(crate) struct CurrentAssignment<U> {
     pub(super) epoch: i32,
     pub(super) previous_epoch: i32,
     pub(super) assigned: Assigned<U>,
-    /// Still owned until the member confirms the revocation.
+    /// The partitions or tasks pending revocation. The member owns them until it confirms that.
     pub(super) revoking: Assigned<U>,
 }
 
-impl<U> Default for Current<U> {
+impl<U> Default for CurrentAssignment<U> {
     fn default() -> Self {
         Self {
             epoch: JOIN_EPOCH,
@@ -82,27 +89,28 @@ impl<U> Default for Current<U> {
     }
 }
 
-impl<U: Ord> Current<U> {
-    pub(super) fn units(&self) -> impl Iterator<Item = &U> {
+impl<U: Ord> CurrentAssignment<U> {
+    pub(super) fn assignables(&self) -> impl Iterator<Item = &U> {
         self.assigned.keys().chain(self.revoking.keys())
     }
 
-    pub(super) fn assignment_epoch(&self, unit: &U) -> Option<i32> {
-        self.assigned.get(unit).or_else(|| self.revoking.get(unit)).copied()
+    pub(super) fn assignment_epoch(&self, assignable: &U) -> Option<i32> {
+        self.assigned.get(assignable).or_else(|| self.revoking.get(assignable)).copied()
     }
 }
 
 #[derive(Debug)]
 pub(crate) struct Member<P: Protocol> {
     pub(super) metadata: P::Metadata,
-    pub(super) current: Current<P::Unit>,
-    pub(super) target: BTreeSet<P::Unit>,
-    /// When its next heartbeat is expected; zero if unknown.
+    pub(super) current: CurrentAssignment<P::Assignable>,
+    pub(super) target: BTreeSet<P::Assignable>,
+    /// When the member's next heartbeat is expected; zero if unknown.
     pub(super) next_heartbeat: Duration,
-    /// Its assignment changed, and it has not reported the new one yet.
+    /// Whether the member has yet to acknowledge its current assignment.
     pub(super) is_unconfirmed: bool,
     pub(super) session_deadline: Duration,
-    /// When it must have revoked its units or, as a classic member, have joined or synced.
+    /// The deadline for the member to complete its revocation or, if it is classic, to join or
+    /// sync.
     pub(super) rebalance_deadline: Option<Duration>,
     bytes: usize,
 }
@@ -112,7 +120,7 @@ impl<P: Protocol> Member<P> {
         self.rebalance_deadline.map_or(self.session_deadline, |at| at.min(self.session_deadline))
     }
 
-    pub(super) fn has_target(&self) -> bool {
+    pub(super) fn has_reached_target(&self) -> bool {
         self.current.revoking.is_empty() && self.current.assigned.keys().eq(&self.target)
     }
 }
@@ -130,15 +138,16 @@ pub(super) struct Capacity {
 pub(crate) struct Membership<P: Protocol> {
     pub(super) id: Arc<str>,
     pub(super) protocol: P,
-    /// Increases whenever the input of the assignor changes.
+    /// The group epoch. It increases whenever the input of the assignor changes.
     pub(super) epoch: i32,
-    /// The epoch in the log.
+    /// The group epoch that was last written to the log.
     pub(super) stored_epoch: i32,
-    /// The group epoch for which the targets were computed.
+    /// The group epoch for which the target assignment was computed.
     pub(super) assignment_epoch: i32,
     /// The earliest time of the next assignment.
     pub(super) next_assignment: Duration,
-    /// Targets are not stored. Until the assignor runs again, they equal the current assignments.
+    /// Whether the assignor has yet to run since the group was loaded or converted. Target
+    /// assignments are not stored, so until then they equal the current assignments.
     pub(super) is_restored: bool,
     pub(super) emptied_at_ms: i64,
     pub(super) members: BTreeMap<Arc<str>, Member<P>>,
@@ -148,12 +157,12 @@ pub(crate) struct Membership<P: Protocol> {
     pub(super) records: Vec<EncodedRecord>,
     /// The earliest deadline that the current step has set.
     pub(super) wake: Option<Duration>,
-    /// Assigned and revoking units, with member ids.
-    owners: BTreeSet<(P::Unit, Arc<str>)>,
+    /// The owner index: each assigned or revoking partition or task, with its member's ID.
+    owners: BTreeSet<(P::Assignable, Arc<str>)>,
     member_bytes: usize,
 }
 
-impl<P: Stored> Membership<P> {
+impl<P: StoredProtocol> Membership<P> {
     pub(super) fn new(id: &Arc<str>, epoch: i32) -> Self {
         // A member that waits for its first assignment needs an epoch above `JOIN_EPOCH`.
         let epoch = epoch.max(1);
@@ -176,7 +185,7 @@ impl<P: Stored> Membership<P> {
     }
 
     pub(super) fn bytes(&self) -> usize {
-        self.member_bytes + self.owners.len() * UNIT_BYTES + self.protocol.bytes()
+        self.member_bytes + self.owners.len() * ASSIGNABLE_BYTES + self.protocol.bytes()
     }
 
     pub(super) fn state(&self) -> GroupState {
@@ -186,7 +195,10 @@ impl<P: Stored> Membership<P> {
             GroupState::NotReady
         } else if self.assignment_epoch < self.epoch {
             GroupState::Assigning
-        } else if self.members.values().all(|it| it.current.epoch == self.epoch && it.has_target())
+        } else if self
+            .members
+            .values()
+            .all(|it| it.current.epoch == self.epoch && it.has_reached_target())
         {
             GroupState::Stable
         } else {
@@ -194,14 +206,15 @@ impl<P: Stored> Membership<P> {
         }
     }
 
-    /// Requests a new assignment. One step advances the epoch once, unless it assigns in between.
+    /// Bumps the group epoch, which requests a new assignment. Repeated calls while handling one
+    /// request bump it only once, unless the assignor runs in between.
     pub(super) fn bump_epoch(&mut self) {
         self.epoch = self.epoch.max(self.stored_epoch.max(self.assignment_epoch).saturating_add(1));
     }
 
-    pub(super) fn owners(&self, unit: P::Unit) -> impl Iterator<Item = &Member<P>> {
-        let from = self.owners.range((unit.clone(), Arc::default())..);
-        from.take_while(move |(it, _)| *it == unit).map(|(_, id)| &self.members[id])
+    pub(super) fn owners(&self, assignable: P::Assignable) -> impl Iterator<Item = &Member<P>> {
+        let from = self.owners.range((assignable.clone(), Arc::default())..);
+        from.take_while(move |(it, _)| *it == assignable).map(|(_, id)| &self.members[id])
     }
 
     pub(super) fn static_member(&self, instance_id: Option<&str>) -> Option<Arc<str>> {
@@ -210,8 +223,8 @@ impl<P: Stored> Membership<P> {
         entry.map(|(id, _)| Arc::clone(id))
     }
 
-    /// Finds the sender of a request.
-    pub(super) fn identify(
+    /// Returns the member with this ID, after checking the instance ID if one is given.
+    pub(super) fn validate_member(
         &self,
         id: &str,
         instance_id: Option<&str>,
@@ -225,11 +238,11 @@ impl<P: Stored> Membership<P> {
         }
     }
 
-    /// Creates the member if needed, because replay may meet its records in any order.
+    /// Returns the member, creating it if needed, because its records may be replayed in any order.
     pub(super) fn member_mut(&mut self, id: &Arc<str>) -> &mut Member<P> {
         self.members.entry(Arc::clone(id)).or_insert_with(|| Member {
             metadata: P::Metadata::default(),
-            current: Current::default(),
+            current: CurrentAssignment::default(),
             target: BTreeSet::new(),
             next_heartbeat: Duration::ZERO,
             is_unconfirmed: false,
@@ -240,14 +253,16 @@ impl<P: Stored> Membership<P> {
     }
 
     fn size_of(&self, id: &str, metadata: &P::Metadata, encoded_bytes: usize) -> usize {
-        // Counting the keys also bounds the batch that removes all members.
+        // Including the IDs in the record keys also limits the size of the tombstone batch that
+        // removes all members.
         MEMBER_BYTES
             + 2 * (self.id.len() + id.len())
             + encoded_bytes
             + P::metadata_overhead(metadata)
     }
 
-    /// Adds or updates member `id`, which takes over the member `replaced`. Changes nothing on an error.
+    /// Adds or updates member `id`. `replaced` is the ID of the static member that it replaces, or
+    /// else `id`. Changes nothing on an error.
     pub(super) fn admit(
         &mut self,
         id: &Arc<str>,
@@ -288,14 +303,14 @@ impl<P: Stored> Membership<P> {
             let old = self.take_member(replaced).expect("the member exists");
             self.records.extend(self.member_tombstones(replaced));
             self.member_mut(id).target = old.target;
-            self.set_current(id, Current { epoch: JOIN_EPOCH, ..old.current });
-            self.store_current(id);
+            self.set_current_assignment(id, CurrentAssignment { epoch: JOIN_EPOCH, ..old.current });
+            self.write_current_assignment_record(id);
         }
         // The decoded copy does not keep the request's frame in memory.
         let copy =
             P::Metadata::decode_exact(encoded.clone(), 0).unwrap_or_else(|_| metadata.clone());
         self.set_metadata(id, copy, encoded.len());
-        self.store_metadata(id);
+        self.write_member_metadata_record(id);
         Ok(())
     }
 
@@ -313,21 +328,27 @@ impl<P: Stored> Membership<P> {
         self.revision = self.revision.wrapping_add(1);
     }
 
-    pub(super) fn set_current(&mut self, id: &Arc<str>, current: Current<P::Unit>) {
+    pub(super) fn set_current_assignment(
+        &mut self,
+        id: &Arc<str>,
+        current: CurrentAssignment<P::Assignable>,
+    ) {
         let before = std::mem::replace(&mut self.member_mut(id).current, current);
         let (id, member) = self.members.get_key_value(id).expect("it was just updated");
-        for unit in before.units() {
-            self.owners.remove(&(unit.clone(), Arc::clone(id)));
+        for assignable in before.assignables() {
+            self.owners.remove(&(assignable.clone(), Arc::clone(id)));
         }
-        self.owners.extend(member.current.units().map(|unit| (unit.clone(), Arc::clone(id))));
+        self.owners.extend(
+            member.current.assignables().map(|assignable| (assignable.clone(), Arc::clone(id))),
+        );
         self.revision = self.revision.wrapping_add(1);
     }
 
     /// Removes a member from memory only.
     pub(super) fn take_member(&mut self, id: &Arc<str>) -> Option<Member<P>> {
         let member = self.members.remove(id)?;
-        for unit in member.current.units() {
-            self.owners.remove(&(unit.clone(), Arc::clone(id)));
+        for assignable in member.current.assignables() {
+            self.owners.remove(&(assignable.clone(), Arc::clone(id)));
         }
         self.member_bytes -= member.bytes;
         self.revision = self.revision.wrapping_add(1);
@@ -355,8 +376,9 @@ impl<P: Stored> Membership<P> {
         }
     }
 
-    /// Extends a member's session. With `is_rebalancing` its rebalance timeout starts or keeps running.
-    pub(super) fn renew(
+    /// Renews a member's session. If `is_rebalancing`, its rebalance timeout starts or keeps
+    /// running. Otherwise that timeout is cleared.
+    pub(super) fn renew_session(
         &mut self,
         id: &Arc<str>,
         is_rebalancing: bool,
@@ -373,20 +395,21 @@ impl<P: Stored> Membership<P> {
         self.wake = Some(self.wake.map_or(deadline, |at| at.min(deadline)));
     }
 
-    /// Completes loading or conversion.
+    /// Initializes the epochs, target assignments and session timers after loading or conversion.
     pub(super) fn start_timers(&mut self, step: &StepContext<'_>) {
         let settings = step.cluster.group_settings(&self.id);
         let newest = self.members.values().map(|it| it.current.epoch.max(1)).max();
         self.assignment_epoch = newest.unwrap_or(self.epoch);
         self.epoch = self.epoch.max(self.assignment_epoch);
         self.is_restored = newest.is_some();
-        // Members must not mistake it for a revision of the previous coordinator.
+        // Start from the time, so that members do not confuse this coordinator's revisions with
+        // those of the previous one.
         self.revision = step.now.wall_ms as i32;
         for id in self.members.keys().cloned().collect::<Vec<_>>() {
             let member = self.member_mut(&id);
             member.target = member.current.assigned.keys().cloned().collect();
             let is_revoking = !member.current.revoking.is_empty();
-            self.renew(&id, is_revoking, &settings, step.now);
+            self.renew_session(&id, is_revoking, &settings, step.now);
         }
     }
 }

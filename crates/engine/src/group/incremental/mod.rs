@@ -31,7 +31,7 @@ pub(super) use self::consumer::Consumer;
 pub(super) use self::streams::Streams;
 
 use self::membership::{Member, Membership};
-use self::records::Stored;
+use self::records::StoredProtocol;
 use super::header::GroupHeader;
 use super::protocol::{GroupProtocol, StepContext};
 use super::records::GroupRecord;
@@ -41,8 +41,8 @@ use super::{
 };
 use crate::Now;
 
-/// What distinguishes consumer groups from streams groups outside of their own heartbeats.
-pub(super) trait IncrementalType: Stored {
+/// The differences between consumer and streams groups, other than their heartbeat APIs.
+pub(super) trait IncrementalType: StoredProtocol {
     const KIND: GroupType;
     const PROTOCOL_TYPE: &str;
 
@@ -103,7 +103,7 @@ impl<P: IncrementalType> IncrementalGroup<P> {
         let static_member_id =
             group.static_member(instance_id).filter(|_| leaving.member_id.is_empty());
         let id = static_member_id.unwrap_or_else(|| Arc::clone(&leaving.member_id));
-        group.identify(&id, instance_id)?;
+        group.validate_member(&id, instance_id)?;
         group.remove_member(&id, now);
         Ok(())
     }

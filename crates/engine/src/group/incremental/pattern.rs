@@ -14,20 +14,21 @@ use crate::group::protocol::StepContext;
 use crate::security::{Acls, Requester};
 
 const MAX_PATTERN_BYTES: usize = 4096;
-/// The smallest of these limits that a compiled pattern fits estimates its cost.
+/// Size limits for a compiled pattern. The smallest one that fits is the estimate of its cost.
 const SIZE_LIMITS: [usize; 4] = [4 << 10, 16 << 10, 64 << 10, 256 << 10];
-/// The work per heartbeat, as compiled bytes times name bytes: about 4,000 typical names for a simple pattern.
+/// The maximum matching work per heartbeat, as compiled size times topic name bytes. For a simple
+/// pattern, this is about 4,000 typical names.
 const SCAN_BUDGET: usize = 1 << 29;
 
 #[derive(Debug)]
 pub(super) struct Pattern {
     regex: Re2,
-    /// The result of the last complete scan.
+    /// The matching topics, from the last complete scan of all topic names.
     pub(super) topics: BTreeSet<Arc<str>>,
     /// The last name that the running scan has tested, and its matches so far.
     scan: Option<(Arc<str>, BTreeSet<Arc<str>>)>,
     checked_version: Option<u64>,
-    /// The sum of all topic ids, and the ACLs, when the last scan started.
+    /// The sum of all topic IDs and the ACLs at the start of the last scan, to detect changes.
     inputs: Option<(u128, Arc<Acls>)>,
 }
 

@@ -1,4 +1,5 @@
-//! Stores consumer and streams groups with Kafka's record schemas.
+//! The `__consumer_offsets` records of consumer and streams groups, in Kafka's schemas. An
+//! "assignable" is a partition or a task.
 //!
 //! Compaction may remove any record but the last of its key, so replay assumes no order between keys.
 
@@ -14,7 +15,7 @@ use wire::consumer_offsets::{
 use wire::{Message, Reader, Writer};
 
 use super::consumer::{Consumer, Partition};
-use super::membership::{Assigned, Current, Membership, Protocol};
+use super::membership::{Assigned, CurrentAssignment, Membership, Protocol};
 use super::streams::{Role, Streams, Task};
 use super::topology::Topology;
 use crate::group::protocol::Group;
@@ -25,7 +26,8 @@ use crate::group::{EncodedRecord, GroupType, Groups, RecordError};
 #[derive(Clone, Copy)]
 pub(crate) struct Keys {
     group: i16,
-    /// The assignment epoch and its time. Written only when the group becomes empty.
+    /// The record with the assignment epoch and timestamp. It is written only when the group
+    /// becomes empty.
     assignment: i16,
     member: i16,
     current: i16,
@@ -42,13 +44,17 @@ impl Keys {
 const TOPOLOGY_KEY: i16 = 23;
 
 /// The record formats of a protocol.
-pub(crate) trait Stored: Protocol {
+pub(crate) trait StoredProtocol: Protocol {
     const KEYS: Keys;
     type CurrentValue: Message;
 
-    /// `state` is 0 for stable, 1 for revoking and 2 for waiting.
-    fn encode_current(current: &Current<Self::Unit>, state: i8) -> Self::CurrentValue;
-    fn decode_current(value: &Self::CurrentValue) -> Current<Self::Unit>;
+    /// Builds a current assignment record. `state` is 0 for stable, 1 for unrevoked partitions and
+    /// 2 for unreleased partitions.
+    fn encode_current(
+        current: &CurrentAssignment<Self::Assignable>,
+        state: i8,
+    ) -> Self::CurrentValue;
+    fn decode_current(value: &Self::CurrentValue) -> CurrentAssignment<Self::Assignable>;
     fn encode_epoch(epoch: i32) -> Bytes;
 }
 
@@ -63,7 +69,7 @@ fn decode<M: Message>(value: &Bytes) -> Result<M, RecordError> {
 }
 
 /// Groups adjacent values that have the same key.
-pub(super) fn grouped<K: PartialEq, V>(
+pub(super) fn group_adjacent<K: PartialEq, V>(
     pairs: impl IntoIterator<Item = (K, V)>,
 ) -> impl Iterator<Item = (K, Vec<V>)> {
     let mut groups: Vec<(K, Vec<V>)> = Vec::new();
@@ -86,7 +92,7 @@ fn with_epochs(
     partitions.iter().copied().zip(epochs)
 }
 
-impl<P: Stored> Membership<P> {
+impl<P: StoredProtocol> Membership<P> {
     fn record(&self, kind: i16, member: Option<&str>, value: Option<Bytes>) -> EncodedRecord {
         let mut key = Writer::new();
         key.i16(kind);
@@ -100,14 +106,14 @@ impl<P: Stored> Membership<P> {
         self.records.push(self.record(kind, member, Some(value)));
     }
 
-    pub(super) fn store_metadata(&mut self, id: &str) {
+    pub(super) fn write_member_metadata_record(&mut self, id: &str) {
         self.store(P::KEYS.member, Some(id), encode(&self.members[id].metadata));
     }
 
-    pub(super) fn store_current(&mut self, id: &str) {
+    pub(super) fn write_current_assignment_record(&mut self, id: &str) {
         let member = &self.members[id];
         let state = match member.current.revoking.is_empty() {
-            true if member.has_target() => 0,
+            true if member.has_reached_target() => 0,
             false => 1,
             true => 2,
         };
@@ -116,7 +122,7 @@ impl<P: Stored> Membership<P> {
     }
 
     pub(super) fn store_emptied_at(&mut self) {
-        // Both protocols have this schema.
+        // Streams groups use the same schema.
         let value = ConsumerGroupTargetAssignmentMetadataValue {
             assignment_epoch: self.assignment_epoch,
             assignment_timestamp: self.emptied_at_ms,
@@ -155,7 +161,7 @@ impl<P: Stored> Membership<P> {
                 Some(value) if kind == P::KEYS.member => {
                     self.set_metadata(&id, decode(value)?, value.len());
                 }
-                Some(value) => self.set_current(&id, P::decode_current(&decode(value)?)),
+                Some(value) => self.set_current_assignment(&id, P::decode_current(&decode(value)?)),
             }
         } else if let Some(value) = value.filter(|_| kind == P::KEYS.group) {
             // Both schemas start with the epoch.
@@ -219,14 +225,15 @@ impl Groups {
     }
 }
 
-impl Stored for Consumer {
+impl StoredProtocol for Consumer {
     const KEYS: Keys = Keys { group: 3, member: 5, assignment: 6, current: 8, topology: None };
     type CurrentValue = ConsumerGroupCurrentMemberAssignmentValue;
 
-    fn encode_current(current: &Current<Partition>, state: i8) -> Self::CurrentValue {
-        let topics = |units: &Assigned<Partition>| {
-            let topics =
-                grouped(units.iter().map(|((topic, index), epoch)| (*topic, (*index, *epoch))));
+    fn encode_current(current: &CurrentAssignment<Partition>, state: i8) -> Self::CurrentValue {
+        let topics = |assignables: &Assigned<Partition>| {
+            let topics = group_adjacent(
+                assignables.iter().map(|((topic, index), epoch)| (*topic, (*index, *epoch))),
+            );
             let topics = topics.map(|(topic_id, pairs)| {
                 let (partitions, epochs) = pairs.into_iter().unzip();
                 TopicPartitions {
@@ -248,19 +255,19 @@ impl Stored for Consumer {
         }
     }
 
-    fn decode_current(value: &Self::CurrentValue) -> Current<Partition> {
-        let units = |topics: &[TopicPartitions]| {
-            let units = topics.iter().flat_map(|it| {
+    fn decode_current(value: &Self::CurrentValue) -> CurrentAssignment<Partition> {
+        let assignables = |topics: &[TopicPartitions]| {
+            let assignables = topics.iter().flat_map(|it| {
                 with_epochs(&it.partitions, it.assignment_epochs.as_deref(), value.member_epoch)
                     .map(|(index, epoch)| ((it.topic_id, index), epoch))
             });
-            units.collect()
+            assignables.collect()
         };
-        Current {
+        CurrentAssignment {
             epoch: value.member_epoch,
             previous_epoch: value.previous_member_epoch,
-            assigned: units(&value.assigned_partitions),
-            revoking: units(&value.partitions_pending_revocation),
+            assigned: assignables(&value.assigned_partitions),
+            revoking: assignables(&value.partitions_pending_revocation),
         }
     }
 
@@ -269,16 +276,17 @@ impl Stored for Consumer {
     }
 }
 
-impl Stored for Streams {
+impl StoredProtocol for Streams {
     const KEYS: Keys =
         Keys { group: 17, member: 19, assignment: 20, current: 22, topology: Some(TOPOLOGY_KEY) };
     type CurrentValue = StreamsGroupCurrentMemberAssignmentValue;
 
-    fn encode_current(current: &Current<Task>, state: i8) -> Self::CurrentValue {
-        let ids = |units: &Assigned<Task>, role| {
-            let tasks = units.iter().filter(|(task, _)| task.role == role);
-            let ids =
-                grouped(tasks.map(|(it, epoch)| (it.subtopology.clone(), (it.partition, *epoch))));
+    fn encode_current(current: &CurrentAssignment<Task>, state: i8) -> Self::CurrentValue {
+        let ids = |assignables: &Assigned<Task>, role| {
+            let tasks = assignables.iter().filter(|(task, _)| task.role == role);
+            let ids = group_adjacent(
+                tasks.map(|(it, epoch)| (it.subtopology.clone(), (it.partition, *epoch))),
+            );
             let ids = ids.map(|(subtopology_id, pairs)| {
                 let (partitions, epochs) = pairs.into_iter().unzip();
                 TaskIds {
@@ -303,10 +311,10 @@ impl Stored for Streams {
         }
     }
 
-    fn decode_current(value: &Self::CurrentValue) -> Current<Task> {
-        let units =
+    fn decode_current(value: &Self::CurrentValue) -> CurrentAssignment<Task> {
+        let assignables =
             |active: &[TaskIds], standby: &[TaskIds]| {
-                let mut units = Assigned::new();
+                let mut assignables = Assigned::new();
                 for (role, ids) in [(Role::Active, active), (Role::Standby, standby)] {
                     for it in ids {
                         let pairs = with_epochs(
@@ -314,18 +322,18 @@ impl Stored for Streams {
                             it.assignment_epochs.as_deref(),
                             value.member_epoch,
                         );
-                        units.extend(pairs.map(|(index, epoch)| {
+                        assignables.extend(pairs.map(|(index, epoch)| {
                             (Task::new(role, &it.subtopology_id, index), epoch)
                         }));
                     }
                 }
-                units
+                assignables
             };
-        Current {
+        CurrentAssignment {
             epoch: value.member_epoch,
             previous_epoch: value.previous_member_epoch,
-            assigned: units(&value.active_tasks, &value.standby_tasks),
-            revoking: units(
+            assigned: assignables(&value.active_tasks, &value.standby_tasks),
+            revoking: assignables(
                 &value.active_tasks_pending_revocation,
                 &value.standby_tasks_pending_revocation,
             ),

@@ -1,4 +1,5 @@
-//! The streams protocol (KIP-1071): the heartbeat that turns a topology into active and standby tasks.
+//! The streams group protocol (KIP-1071): StreamsGroupHeartbeat handling and the assignment of
+//! active and standby tasks.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -14,8 +15,8 @@ use wire::{Str, StreamsGroupHeartbeatRequest, StreamsGroupHeartbeatResponse};
 
 use super::assignor::Slot;
 use super::membership::{Capacity, JOIN_EPOCH, Member, Membership, Protocol};
-use super::reconcile::Sender;
-use super::records::grouped;
+use super::reconcile::HeartbeatFields;
+use super::records::group_adjacent;
 use super::task_assignor::{Placement, Tasks};
 use super::topology::{Layout, StatusCode, Topology, inputs};
 use super::{Caller, HeartbeatError};
@@ -32,7 +33,7 @@ const ACCEPTABLE_RECOVERY_LAG: i64 = 10_000;
 pub struct StreamsReply {
     /// The response.
     pub response: StreamsGroupHeartbeatResponse,
-    /// The internal topics that the host should create with the caller's rights.
+    /// The internal topics that the broker should create, subject to the client's ACLs.
     pub missing_topics: Vec<CreatableTopic>,
 }
 
@@ -67,12 +68,12 @@ impl Task {
     }
 }
 
-/// The partitions of the sorted tasks with a role, by subtopology.
+/// Groups the partitions of the tasks with this role by subtopology. `tasks` must be sorted.
 pub(super) fn by_subtopology<'a>(
     tasks: impl Iterator<Item = &'a Task>,
     role: Role,
 ) -> impl Iterator<Item = (Str, Vec<i32>)> {
-    grouped(
+    group_adjacent(
         tasks.filter(move |it| it.role == role).map(|it| (it.subtopology.clone(), it.partition)),
     )
 }
@@ -83,12 +84,13 @@ pub(crate) struct Streams {
     layout: Layout,
     standbys: i32,
     checked_version: Option<u64>,
-    /// A member asked all others to stop. It holds until the group is empty or its coordinator changes.
+    /// Whether a member has requested an application shutdown. This lasts until the group is empty
+    /// or its coordinator changes.
     is_shutting_down: bool,
 }
 
 impl Protocol for Streams {
-    type Unit = Task;
+    type Assignable = Task;
     type Metadata = Metadata;
 
     fn instance_id(metadata: &Metadata) -> Option<&str> {
@@ -107,7 +109,8 @@ impl Protocol for Streams {
         size_of_val(&*metadata.client_tags)
     }
 
-    /// A task is active once. A process has one state directory per task, and so at most one copy of it.
+    /// Only one member may run a task as active. A process has one state directory per task, so it
+    /// can hold only one copy of the task, active or standby.
     fn is_available(group: &Membership<Self>, member: &Member<Self>, task: &Task) -> bool {
         [Role::Active, Role::Standby].into_iter().all(|role| {
             let is_exclusive = role == Role::Active && task.role == Role::Active;
@@ -121,7 +124,7 @@ impl Protocol for Streams {
         !group.members.is_empty() && group.protocol.topology.readers.contains_key(topic)
     }
 
-    fn unit_of(&self, offset: &OffsetToCommit) -> Option<Task> {
+    fn assignable_for_offset(&self, offset: &OffsetToCommit) -> Option<Task> {
         let subtopology = self.topology.readers.get(&*offset.partition.topic)?;
         Some(Task::new(Role::Active, subtopology, offset.partition.partition))
     }
@@ -147,7 +150,7 @@ impl Membership<Streams> {
         caller: &Caller,
         step: &StepContext<'_>,
     ) -> Result<StreamsReply, HeartbeatError> {
-        let sender = Sender {
+        let heartbeat = HeartbeatFields {
             id: Arc::from(&*request.member_id),
             instance_id: request.instance_id.as_deref(),
             epoch: request.member_epoch,
@@ -155,35 +158,35 @@ impl Membership<Streams> {
         };
         let mut response = StreamsGroupHeartbeatResponse {
             member_id: request.member_id.clone(),
-            member_epoch: sender.epoch,
+            member_epoch: heartbeat.epoch,
             task_offset_interval_ms: TASK_OFFSET_INTERVAL_MS,
             acceptable_recovery_lag: ACCEPTABLE_RECOVERY_LAG,
             status: Some(Vec::new()),
             ..Default::default()
         };
-        if sender.epoch < JOIN_EPOCH {
-            self.leave(&sender, step.now)?;
+        if heartbeat.epoch < JOIN_EPOCH {
+            self.leave(&heartbeat, step.now)?;
             self.protocol.is_shutting_down |= request.shutdown_application;
-            // Static members that have left must be able to start again.
+            // End the shutdown once no running member remains, so that static members can restart.
             self.protocol.is_shutting_down &=
                 self.members.values().any(|it| it.current.epoch > JOIN_EPOCH);
             return Ok(StreamsReply { response, missing_topics: Vec::new() });
         }
-        let (id, settings) = (&sender.id, step.cluster.group_settings(&self.id));
+        let (id, settings) = (&heartbeat.id, step.cluster.group_settings(&self.id));
         let was_empty = self.members.is_empty();
-        self.update_member(&sender, request, topology, caller, step)?;
+        self.update_member(&heartbeat, request, topology, caller, step)?;
         if was_empty {
             self.next_assignment =
                 step.now.after(duration(settings.streams_initial_rebalance_delay_ms));
         }
         self.protocol.is_shutting_down |= request.shutdown_application;
         self.update_targets(&settings, step);
-        let must_send = self.reconcile(id, sender.owned.as_ref());
-        self.renew(id, !self.members[id].current.revoking.is_empty(), &settings, step.now);
+        let must_send = self.reconcile(id, heartbeat.owned.as_ref());
+        self.renew_session(id, !self.members[id].current.revoking.is_empty(), &settings, step.now);
 
         let current = &self.members[id].current;
 
-        if must_send || sender.epoch == JOIN_EPOCH {
+        if must_send || heartbeat.epoch == JOIN_EPOCH {
             let ids = |role| {
                 let ids = by_subtopology(current.assigned.keys(), role);
                 Some(
@@ -204,7 +207,7 @@ impl Membership<Streams> {
             self.schedule_heartbeat(id, settings.streams_heartbeat_interval_ms, step.now);
         response.status = Some(self.statuses());
         response.endpoint_information_epoch = self.revision & i32::MAX;
-        if sender.epoch == JOIN_EPOCH
+        if heartbeat.epoch == JOIN_EPOCH
             || request.endpoint_information_epoch != response.endpoint_information_epoch
         {
             response.partitions_by_user_endpoint = Some(self.endpoints());
@@ -218,13 +221,13 @@ impl Membership<Streams> {
 
     fn update_member(
         &mut self,
-        sender: &Sender<'_, Task>,
+        heartbeat: &HeartbeatFields<'_, Task>,
         request: &StreamsGroupHeartbeatRequest,
         topology: Option<Topology>,
         caller: &Caller,
         step: &StepContext<'_>,
     ) -> Result<(), HeartbeatError> {
-        let replaced = self.check_sender(sender)?;
+        let replaced = self.validate_heartbeat(heartbeat)?;
         let current = &self.protocol.topology;
         let topology = topology.filter(|it| self.members.is_empty() || it.value != current.value);
         if let Some(new) = &topology
@@ -250,9 +253,10 @@ impl Membership<Streams> {
                 .ok_or_else(HeartbeatError::out_of_memory)?,
         };
         let existing = self.members.get(&replaced).map(|it| &it.metadata);
-        let metadata = updated(existing.filter(|_| sender.epoch != JOIN_EPOCH), request, caller);
+        let metadata =
+            updated_metadata(existing.filter(|_| heartbeat.epoch != JOIN_EPOCH), request, caller);
         let has_moved = existing.is_some_and(|it| it.process_id != metadata.process_id);
-        self.admit(&sender.id, &replaced, &metadata, capacity)?;
+        self.admit(&heartbeat.id, &replaced, &metadata, capacity)?;
         if has_moved || topology.is_some() {
             self.bump_epoch();
         }
@@ -356,7 +360,7 @@ impl Membership<Streams> {
         }
         let endpoints = hosted.into_iter().map(|((host, port), partitions)| {
             let topics = |role| {
-                let topics = grouped(
+                let topics = group_adjacent(
                     partitions.iter().filter(|it| it.0 == role).map(|it| (it.1.clone(), it.2)),
                 );
                 topics
@@ -392,8 +396,8 @@ fn owned_tasks(request: &StreamsGroupHeartbeatRequest) -> Option<BTreeSet<Task>>
     Some(owned)
 }
 
-/// Applies the fields that a heartbeat sets.
-fn updated(
+/// Returns the member's metadata, updated with the fields that the heartbeat sets.
+fn updated_metadata(
     old: Option<&Metadata>,
     request: &StreamsGroupHeartbeatRequest,
     caller: &Caller,

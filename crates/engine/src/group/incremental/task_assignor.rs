@@ -1,12 +1,13 @@
-//! The sticky task assignor. Subtopologies and members are indexes.
+//! The sticky task assignor for streams groups. Subtopologies and members are identified by index,
+//! and a task is a [`Slot`]: (partition, subtopology index). Each member is a stream thread.
 //!
-//! Active tasks are balanced like partitions, and one without an owner goes to a member that has its standby.
-//! Among equally balanced choices, processes get tasks in proportion to their threads. The copies of a task are on
-//! different processes.
+//! Active tasks are balanced like partitions in the uniform assignor. A task without an owner goes
+//! to a member that has its standby. Among equally balanced choices, processes get tasks in
+//! proportion to their threads. The active and standby copies of a task are on different processes.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::assignor::{MAX_ROUNDS, Slot, Subscriptions};
+use super::assignor::{MAX_BALANCE_PASSES, Slot, Subscriptions};
 
 /// The tasks of each member.
 pub(super) struct Placement {
@@ -23,17 +24,18 @@ pub(super) struct Tasks<'a> {
     pub(super) processes: Vec<&'a str>,
 }
 
-fn holders(tasks: &[Vec<Slot>]) -> BTreeMap<Slot, Vec<usize>> {
-    let mut holders: BTreeMap<Slot, Vec<usize>> = BTreeMap::new();
+fn members_by_task(tasks: &[Vec<Slot>]) -> BTreeMap<Slot, Vec<usize>> {
+    let mut members_by_task: BTreeMap<Slot, Vec<usize>> = BTreeMap::new();
     for (member, slots) in tasks.iter().enumerate() {
-        slots.iter().for_each(|slot| holders.entry(*slot).or_default().push(member));
+        slots.iter().for_each(|slot| members_by_task.entry(*slot).or_default().push(member));
     }
-    holders
+    members_by_task
 }
 
 impl Tasks<'_> {
     pub(super) fn assign(&self, previous: Placement) -> Placement {
-        let (owners, mut with_state) = (holders(&previous.active), holders(&previous.standby));
+        let (owners, mut with_state) =
+            (members_by_task(&previous.active), members_by_task(&previous.standby));
         let mut active = previous.active;
         for (slot, members) in with_state.iter().filter(|(slot, _)| !owners.contains_key(slot)) {
             let promoted =
@@ -53,8 +55,9 @@ impl Tasks<'_> {
         Placement { standby: self.assign_standbys(&active, &with_state), active }
     }
 
-    /// Members differ by at most one task. Moves those extra tasks for as long as the donor's process keeps at least as
-    /// many tasks per thread as the receiver's gets.
+    /// Balances active tasks across processes. The members' task counts already differ by at most
+    /// one. An extra task moves only if its old process is left with at least as many tasks per
+    /// thread as its new process.
     fn spread_over_processes(&self, active: &mut [Vec<Slot>]) {
         // The tasks and threads of each process.
         let mut loads: BTreeMap<&str, (usize, usize)> = BTreeMap::new();
@@ -100,8 +103,9 @@ impl Tasks<'_> {
                 .enumerate()
                 .all(|(index, it)| index == at || self.processes[*it] != self.processes[member])
         };
-        // The first holder of each task runs it.
-        let mut tasks = holders(active);
+        // For each task, the members that have a copy. The first is active and the rest are
+        // standbys.
+        let mut tasks = members_by_task(active);
         let mut loads: Vec<usize> = active.iter().map(Vec::len).collect();
         for (slot, copies) in &mut tasks {
             for member in with_state.get(slot).into_iter().flatten() {
@@ -112,11 +116,12 @@ impl Tasks<'_> {
             }
         }
         let mut ordered: BTreeSet<(usize, usize)> = loads.iter().copied().zip(0..).collect();
-        for round in 0..MAX_ROUNDS {
-            // The first round only adds copies, which may restore the balance without a move.
-            let mut is_settled = round > 0;
+        for pass in 0..MAX_BALANCE_PASSES {
+            // The first pass only adds missing standbys, which may restore the balance without
+            // moving any.
+            let mut is_settled = pass > 0;
             for (slot, copies) in &mut tasks {
-                let first = if round == 0 { copies.len() } else { 1 };
+                let first = if pass == 0 { copies.len() } else { 1 };
                 for at in first..desired_copies(slot) {
                     let holder = copies.get(at).copied();
                     let mut lighter = ordered

@@ -15,7 +15,7 @@ use crate::metadata::{Image, check_topic_name, is_internal};
 const MAX_SUBTOPOLOGIES: usize = 1000;
 const MAX_ID_BYTES: usize = 64;
 const MAX_TASKS: i64 = 50_000;
-/// Bounds the passes that carry partition counts along chains of repartition topics.
+/// The maximum number of passes that propagate partition counts along chains of repartition topics.
 const MAX_PASSES: usize = 64;
 
 /// The status codes of StreamsGroupHeartbeat.
@@ -41,12 +41,12 @@ pub(super) struct Topology {
     pub(super) bytes: usize,
 }
 
-/// A topology applied to the existing topics.
+/// The partition counts of a topology, resolved against the topics that exist.
 #[derive(Debug, Default, PartialEq)]
 pub(super) struct Layout {
     /// The partition count of each source and internal topic, if they can be derived.
     pub(super) partitions: Counts,
-    /// Why no task can be assigned.
+    /// The reason why tasks cannot be assigned, if any.
     pub(super) problem: Option<Problem>,
 }
 
@@ -170,8 +170,9 @@ impl Topology {
             .flat_map(|it| it.repartition_source_topics.iter().chain(&it.state_changelog_topics))
     }
 
-    /// A repartition topic without a declared count gets that of its largest writer. If it exists and is not
-    /// copartitioned, any count works, and it keeps the one that another assignor gave it.
+    /// Returns the partition counts of the source and repartition topics. A repartition topic
+    /// without a declared count gets the task count of the largest subtopology that writes to it.
+    /// If the topic exists and is not copartitioned, any count works, so it keeps its existing one.
     fn input_counts(
         &self,
         source_count: impl Fn(&str) -> i32,
@@ -332,7 +333,8 @@ fn check(subtopology: &Subtopology) -> Result<(), String> {
     Err(cause.to_owned())
 }
 
-/// Gives joined topics one partition count. Only repartition topics without a declared count can adapt.
+/// Gives the topics of a copartition group the same partition count. Only the counts of repartition
+/// topics without a declared count can be changed.
 fn copartition(
     subtopology: &Subtopology,
     group: &CopartitionGroup,

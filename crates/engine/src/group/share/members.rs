@@ -1,5 +1,5 @@
-//! Heartbeats and assignments. Members share partitions, so nothing is revoked, and an assignment is a function of
-//! the members and the topics.
+//! ShareGroupHeartbeat and partition assignment for share groups. Members share partitions, so
+//! nothing has to be revoked, and the assignment is computed from the members and topics alone.
 
 use std::ops::Range;
 use std::time::Duration;
@@ -18,7 +18,7 @@ use crate::{Now, TopicId};
 
 const JOIN_EPOCH: i32 = 0;
 const LEAVE_EPOCH: i32 = -1;
-/// Topics per member.
+/// The maximum number of topics that a member may subscribe to.
 const TOPICS_MAX: usize = 1000;
 
 pub(super) type Assignment = Vec<(TopicId, Range<i32>)>;
@@ -27,7 +27,8 @@ pub(super) fn session_end(settings: &GroupSettings, now: Now) -> Duration {
     now.after(Duration::from_millis(settings.share_session_timeout_ms.unsigned_abs().into()))
 }
 
-/// Divides a topic into equal intervals, and gives a member every partition that its interval touches.
+/// Returns the partitions of the subscriber at index `rank`. The topic is divided into one equal
+/// interval per subscriber, and each gets every partition that its interval overlaps.
 pub(super) fn partitions_of(rank: usize, members: usize, partitions: usize) -> Range<i32> {
     (rank * partitions / members) as i32..((rank + 1) * partitions).div_ceil(members) as i32
 }
@@ -83,7 +84,7 @@ impl ShareGroup {
 }
 
 impl ShareStep<'_> {
-    /// Lets a member join, stay or leave.
+    /// Handles a ShareGroupHeartbeat, with which a member joins, renews its session or leaves.
     pub fn heartbeat(
         &mut self,
         request: &ShareGroupHeartbeatRequest,
@@ -164,7 +165,7 @@ impl ShareStep<'_> {
             metadata.subscribed_topic_names.dedup();
         }
         let topics = metadata.subscribed_topic_names.iter().filter_map(|name| image.topic(name));
-        let mut records: Vec<_> = topics.filter_map(|topic| self.new_topic(topic)).collect();
+        let mut records: Vec<_> = topics.filter_map(|topic| self.new_topic_record(topic)).collect();
         if old.is_none_or(|it| it.metadata != metadata) {
             records.push(ShareRecord::Member(id.detached(), Some(metadata)));
         }

@@ -1,4 +1,5 @@
-//! Share groups (KIP-932) in the group coordinator: members, assignments, and a snapshot for each partition.
+//! Share groups (KIP-932) in the group coordinator: members, assignments, and a snapshot of each
+//! share partition's delivery state.
 //!
 //! Partition leaders deliver the records ([`crate::share`]). Storing their snapshots with the group makes resets and
 //! deletions atomic (ADR 0023).
@@ -29,8 +30,8 @@ use crate::metadata::Image;
 use crate::share::{PartitionKey, ShareError, check_enabled, check_id};
 use crate::{Now, TopicId};
 
-/// The time for steps that do not read it: replays and tombstones.
-const TIMELESS: Now = Now { wall_ms: 0, tick: Duration::ZERO };
+/// A placeholder time for operations that do not use it: replay and writing tombstones.
+const UNUSED_TIME: Now = Now { wall_ms: 0, tick: Duration::ZERO };
 
 impl GroupProtocol for ShareGroup {
     fn header(&self) -> &GroupHeader {
@@ -75,7 +76,7 @@ impl GroupProtocol for ShareGroup {
 
     fn run_timers(&mut self, step: &mut StepContext<'_>) {
         let id = Arc::clone(&self.header.id);
-        // Members whose removal does not fit into the batch stay due.
+        // If the batch is full, the remaining expired members are removed on the next tick.
         let _ = ShareStep::new(&id, self, step).expire_members();
         self.header.wake = self.deadline();
     }
@@ -104,7 +105,7 @@ pub struct ShareStep<'a> {
     /// Whether the memory budget allows new members and partitions.
     pub may_grow: bool,
     records: &'a mut Vec<GroupRecord>,
-    /// The pending dead letters that this step has deleted.
+    /// The number of records waiting for the dead-letter topic whose state this operation deleted.
     discarded: u64,
 }
 
@@ -116,7 +117,7 @@ impl<'a> ShareStep<'a> {
 
     /// Logs and applies all records, or none if they do not fit into the batch.
     fn write(&mut self, records: Vec<ShareRecord>) -> Result<(), ShareError> {
-        let added = records.iter().filter(|it| self.group.is_added_by(it)).count();
+        let added = records.iter().filter(|it| self.group.may_grow_from(it)).count();
         if added > 0 {
             check_enabled(self.cluster.image())?;
             check_id("group id", self.id)?;
@@ -166,7 +167,8 @@ impl Groups {
         self.groups.get(id).and_then(Group::as_share).ok_or_else(|| self.not_a_share_group(id))
     }
 
-    /// Runs an operation. Its result may be sent once the reply for `token` is released.
+    /// Runs an operation on a share group. The caller may send the result once the records are
+    /// committed, which the reply for `token` signals.
     pub fn share_step<T>(
         &mut self,
         token: Token,
@@ -191,7 +193,8 @@ impl Groups {
         partitions.collect()
     }
 
-    /// The pending dead letters that deletions have discarded since the last call, by group.
+    /// Returns, by group, how many records were waiting for the dead-letter topic when their share
+    /// state was deleted. The counts are reset.
     pub fn take_discarded_dead_letters(&mut self) -> Vec<(Arc<str>, u64)> {
         std::mem::take(&mut self.discarded_dead_letters)
     }
@@ -203,7 +206,9 @@ impl Groups {
     ) -> Result<bool, RecordError> {
         let Some((id, record)) = ShareRecord::decode(encoded)? else { return Ok(false) };
         if encoded.value.is_some() || self.is_share_group(&id) {
-            self.with_share_group(&id, TIMELESS, &mut Vec::new(), |step| step.group.apply(record));
+            self.with_share_group(&id, UNUSED_TIME, &mut Vec::new(), |step| {
+                step.group.apply(record)
+            });
         }
         Ok(true)
     }
@@ -233,7 +238,8 @@ impl Groups {
         (result, (records, Vec::new()))
     }
 
-    /// Removes one batch of state about deleted topics; `None` if there is no more.
+    /// Removes share state of deleted topics, up to one batch. Returns `None` if nothing was
+    /// removed.
     pub(super) fn remove_share_topics(
         &mut self,
         topics: &[(Arc<str>, TopicId)],
@@ -245,7 +251,7 @@ impl Groups {
             .filter(|(_, group)| ids.iter().any(|id| group.topics.contains_key(id)));
         for id in affected.map(|(id, _)| Arc::clone(id)).collect::<Vec<_>>() {
             if self
-                .with_share_group(&id, TIMELESS, &mut records, |step| step.remove_topics(&ids))
+                .with_share_group(&id, UNUSED_TIME, &mut records, |step| step.remove_topics(&ids))
                 .is_err()
             {
                 break;
@@ -267,7 +273,7 @@ impl Groups {
         operation: impl FnOnce(&mut ShareStep<'_>) -> T,
     ) -> T {
         self.group_mut(id);
-        let ((result, discarded, exists), (partitions, _)) =
+        let ((result, discarded, exists), (batch, _)) =
             self.mutate_group(id, now, |group, step| {
                 // A replay can find an empty group of another type, whose records have been deleted but not compacted.
                 if group.as_share().is_none() {
@@ -279,7 +285,7 @@ impl Groups {
                 let mut step = ShareStep::new(id, group, step);
                 (operation(&mut step), step.discarded, step.group.exists())
             });
-        *records = partitions;
+        *records = batch;
         self.discarded_dead_letters.extend((discarded > 0).then(|| (Arc::clone(id), discarded)));
         if !exists {
             self.remove_group(id);

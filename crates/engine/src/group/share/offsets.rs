@@ -1,7 +1,10 @@
-//! The stored snapshots: claims and writes by partition leaders, and changes by administrators.
+//! Share partition state: reads and writes by partition leaders, and offset changes by
+//! administrators. A snapshot is the delivery state of one share partition, and its version is the
+//! state epoch. A leader claims a partition to read its snapshot and fence earlier leaders.
 //!
-//! A leader has one write in flight, with the next version, and repeats it until it gets a result. A claim or a reset
-//! adds two to the version, which fences both that write and its successor.
+//! A leader has at most one write in flight. That write has the next version, and is retried until
+//! it gets a result. A claim or a reset adds two to the version, which fences both that write and
+//! the one after it.
 
 use std::cmp::Ordering;
 use std::collections::{BTreeMap, BTreeSet};
@@ -39,22 +42,24 @@ impl ShareGroup {
         self.partitions.get(&key).map_or(0, |it| it.snapshot.pending_dead_letters())
     }
 
-    /// The snapshot, without offsets that the log has lost. `None` if the group does not use the topic.
+    /// Returns the snapshot, without the offsets that a log truncation removed. Returns `None` if
+    /// the group does not use the topic.
     fn snapshot(&self, key: PartitionKey, image: &Image) -> Option<Snapshot> {
         Some(match self.partitions.get(&key) {
             Some(stored) => {
-                let end =
-                    find(image, key).and_then(|it| it.truncated_since(stored.truncation_epoch));
+                let end = find_partition(image, key)
+                    .and_then(|it| it.truncated_since(stored.truncation_epoch));
                 stored.snapshot.clone().truncated(end.unwrap_or(Offset::MAX))
             }
-            // All records of an added partition are newer than the subscription.
+            // The partition was added after the group subscribed, so the group reads it from offset
+            // 0.
             None if key.1 >= *self.topics.get(&key.0)? => Snapshot::starting_at(0),
             None => Snapshot::default(),
         })
     }
 }
 
-fn find(image: &Image, (topic, index): PartitionKey) -> Option<&Partition> {
+fn find_partition(image: &Image, (topic, index): PartitionKey) -> Option<&Partition> {
     image.topic_by_id(topic)?.partition(index)
 }
 
@@ -66,7 +71,7 @@ impl ShareStep<'_> {
         leader_epoch: LeaderEpoch,
     ) -> Result<(i32, Snapshot), ShareError> {
         let partition =
-            find(self.cluster.image(), key).ok_or(ErrorCode::UnknownTopicOrPartition)?;
+            find_partition(self.cluster.image(), key).ok_or(ErrorCode::UnknownTopicOrPartition)?;
         match leader_epoch.cmp(&partition.leader_epoch) {
             Ordering::Less => return Err(ErrorCode::FencedLeaderEpoch.into()),
             // The coordinator does not know yet whether this leader's election lost records.
@@ -79,7 +84,7 @@ impl ShareStep<'_> {
                 "the share group has not subscribed to the topic",
             )
         })?;
-        self.write(vec![self.fencing(key, snapshot.clone())])?;
+        self.write(vec![self.fencing_record(key, snapshot.clone())])?;
         Ok((self.group.partitions[&key].version, snapshot))
     }
 
@@ -93,7 +98,8 @@ impl ShareStep<'_> {
         let stored = self.group.partitions.get(&key);
         match stored.map(|it| (version.wrapping_sub(it.version), it.truncation_epoch)) {
             Some((0, _)) => Ok(()),
-            // A write still describes the log as it was at the claim.
+            // Keep the truncation epoch of the claim: the snapshot still describes the log as it
+            // was then.
             Some((1, epoch)) => {
                 self.write(vec![self.partition_record(key, version, snapshot, epoch)])
             }
@@ -107,7 +113,7 @@ impl ShareStep<'_> {
         offsets: &BTreeMap<PartitionKey, Offset>,
     ) -> Result<(), ShareError> {
         self.check_empty()?;
-        self.write(self.restart_at(offsets))
+        self.write(self.start_offset_records(offsets))
     }
 
     /// Removes the state of topics from an empty group. Returns those that had state.
@@ -171,7 +177,7 @@ impl ShareStep<'_> {
         let reset =
             Reset::from_stored(Arc::clone(token), epoch, self.now.wall_ms, moves, BTreeSet::new());
         let reply = ResetReply { already_done: false, ..reset.describe().result };
-        let mut records = self.restart_at(&offsets);
+        let mut records = self.start_offset_records(&offsets);
         if self.group.resets.len() >= self.config.max_journal_entries {
             let oldest = self.group.resets.values().min_by_key(|it| it.generation);
             records.extend(oldest.map(|it| ShareRecord::Reset(Arc::clone(&it.token), None)));
@@ -185,7 +191,7 @@ impl ShareStep<'_> {
     }
 
     /// The record that starts the group's use of a topic, if it is new.
-    pub(super) fn new_topic(&self, topic: &Topic) -> Option<ShareRecord> {
+    pub(super) fn new_topic_record(&self, topic: &Topic) -> Option<ShareRecord> {
         let record = ShareRecord::Topic(topic.id, Some(topic.partitions.len() as i32));
         (!self.group.topics.contains_key(&topic.id)).then_some(record)
     }
@@ -194,13 +200,14 @@ impl ShareStep<'_> {
         if self.group.members.is_empty() { Ok(()) } else { Err(ErrorCode::NonEmptyGroup) }
     }
 
-    fn restart_at(&self, offsets: &BTreeMap<PartitionKey, Offset>) -> Vec<ShareRecord> {
+    fn start_offset_records(&self, offsets: &BTreeMap<PartitionKey, Offset>) -> Vec<ShareRecord> {
         let ids: BTreeSet<_> = offsets.keys().map(|(id, _)| *id).collect();
-        let topics =
-            ids.into_iter().filter_map(|id| self.new_topic(self.cluster.image().topic_by_id(id)?));
+        let topics = ids
+            .into_iter()
+            .filter_map(|id| self.new_topic_record(self.cluster.image().topic_by_id(id)?));
         let partitions = offsets.iter().map(|(key, offset)| {
             let snapshot = self.group.snapshot(*key, self.cluster.image()).unwrap_or_default();
-            self.fencing(*key, snapshot.reset_to(*offset))
+            self.fencing_record(*key, snapshot.reset_to(*offset))
         });
         topics.chain(partitions).chain([self.next_epoch()]).collect()
     }
@@ -214,14 +221,16 @@ impl ShareStep<'_> {
             .collect()
     }
 
-    fn fencing(&self, key: PartitionKey, snapshot: Snapshot) -> ShareRecord {
+    /// Builds a snapshot record with a version that fences earlier writers.
+    fn fencing_record(&self, key: PartitionKey, snapshot: Snapshot) -> ShareRecord {
         let version = match self.group.partitions.get(&key) {
             Some(stored) => stored.version.wrapping_add(2),
-            // A hash of the time, so that a leader with the state of a deleted group does not match.
+            // Start at a hash of the time, so that writes from a leader that still has the state of
+            // a deleted group with this ID are fenced.
             None => (self.now.wall_ms as i32 ^ self.now.tick.subsec_nanos() as i32)
                 .wrapping_mul(0x61c8_8647),
         };
-        let epoch = find(self.cluster.image(), key).and_then(Partition::truncation_epoch);
+        let epoch = find_partition(self.cluster.image(), key).and_then(Partition::truncation_epoch);
         self.partition_record(key, version, snapshot, epoch)
     }
 

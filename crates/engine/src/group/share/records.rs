@@ -27,8 +27,9 @@ const TOPIC: i16 = 10_010;
 const PARTITION: i16 = 10_011;
 const RESET: i16 = 10_012;
 const VALUE_VERSION: i16 = 0;
-const ROW_BYTES: usize = 19;
-/// An upper bound for the average tombstone of a large group, without the group id.
+/// The encoded size of a state batch: first offset, last offset, state and delivery count.
+const STATE_BATCH_BYTES: usize = 19;
+/// An upper bound for the average size of a tombstone in a large group, excluding the group ID.
 pub(super) const TOMBSTONE_BYTES: usize = 56;
 
 /// A change to a share group. `None` is a tombstone.
@@ -156,7 +157,8 @@ fn write_partition(w: &mut Writer, stored: &StoredPartition) -> Result<(), Encod
 
 fn read_partition(r: &mut Reader) -> Result<StoredPartition, RecordError> {
     let (version, written_at_ms) = (r.i32()?, r.i64()?);
-    let rows = r.array(false, ROW_BYTES, |r| Ok((r.i64()?, r.i64()?, r.i8()?, r.i16()?)))?;
+    let rows =
+        r.array(false, STATE_BATCH_BYTES, |r| Ok((r.i64()?, r.i64()?, r.i8()?, r.i16()?)))?;
     let snapshot = Snapshot::from_rows(rows)
         .ok_or_else(|| RecordError("inconsistent share partition snapshot".to_owned()))?;
     let truncation_epoch = (r.remaining() > 0).then(|| r.i32()).transpose()?.map(LeaderEpoch);

@@ -22,20 +22,21 @@ const ENTRY_BYTES: usize = 128;
 
 #[derive(Debug)]
 pub(super) struct Member {
-    /// Its topic names are sorted and distinct.
+    /// The member's metadata. Its topic names are sorted and distinct.
     pub(super) metadata: ShareGroupMemberMetadataValue,
-    /// The epoch and assignment of its last response. Not stored: a new coordinator sends them again.
+    /// The epoch and assignment last sent to the member. They are not stored, so a new coordinator
+    /// sends them again.
     pub(super) sent: Option<(i32, Assignment)>,
     pub(super) expires_at: Duration,
 }
 
 #[derive(Debug)]
 pub(super) struct StoredPartition {
-    /// Orders the writes of a leader and fences all others. Wraps around.
+    /// The state epoch, which orders a leader's writes and fences other writers. It wraps around.
     pub(super) version: i32,
     pub(super) written_at_ms: i64,
     pub(super) snapshot: Snapshot,
-    /// The partition's latest truncation that the snapshot reflects.
+    /// The leader epoch of the latest log truncation that the snapshot reflects.
     pub(super) truncation_epoch: Option<LeaderEpoch>,
 }
 
@@ -67,7 +68,7 @@ impl ShareGroup {
         self.entries() > 0
     }
 
-    /// The number of live records.
+    /// Returns the number of keys that the group has in `__consumer_offsets`.
     pub(super) fn entries(&self) -> usize {
         usize::from(self.epoch.is_some())
             + self.members.len()
@@ -84,8 +85,8 @@ impl ShareGroup {
         self.members.values().map(|it| it.expires_at).min()
     }
 
-    /// Whether a record adds an entry or subscriptions.
-    pub(super) fn is_added_by(&self, record: &ShareRecord) -> bool {
+    /// Whether applying the record may increase the group's size.
+    pub(super) fn may_grow_from(&self, record: &ShareRecord) -> bool {
         match record {
             ShareRecord::Epoch(Some(_)) => self.epoch.is_none(),
             ShareRecord::Partition(key, Some(_)) => !self.partitions.contains_key(key),

@@ -156,12 +156,13 @@ fn delayed_writes_are_fenced_and_deletion_leaves_nothing() {
 
 #[test]
 fn a_reset_keeps_the_pending_dead_letters_that_it_skips() {
-    let (mut it, key, open) = (Coordinator::load(Vec::new()), (TOPIC, 0), i64::MAX - 1);
+    let (mut it, key, unbounded_end) = (Coordinator::load(Vec::new()), (TOPIC, 0), i64::MAX - 1);
     it.step(|step| step.alter_offsets(&[(key, 0)].into())).unwrap();
     let (version, _) = it.step(|step| step.claim(key, EPOCH)).unwrap();
-    let snapshot = Snapshot::from_rows([(0, 1, 0, 2), (2, 9, 5, 1), (20, open, 0, 0)]).unwrap();
+    let snapshot =
+        Snapshot::from_rows([(0, 1, 0, 2), (2, 9, 5, 1), (20, unbounded_end, 0, 0)]).unwrap();
     it.step(|step| step.store(key, version.wrapping_add(1), snapshot)).unwrap();
     it.step(|step| step.alter_offsets(&[(key, 5)].into())).unwrap();
     let (_, snapshot) = it.step(|step| step.claim(key, EPOCH)).unwrap();
-    assert!(snapshot.rows().eq([(2, 4, 5, 1), (5, open, 0, 0)]));
+    assert!(snapshot.rows().eq([(2, 4, 5, 1), (5, unbounded_end, 0, 0)]));
 }

@@ -343,7 +343,7 @@ fn ten_thousand_partitions_are_planned_in_milliseconds() {
     assert_eq!(moves, 10);
     let (moves, all) = timed_plan(&cluster, usize::MAX);
     assert!((6250..6400).contains(&moves), "{moves}");
-    // `cargo xtask timings` checks the rest, on an idle machine.
+    // The time limits below are checked by `cargo xtask timings`, on an idle machine.
     if std::env::var_os("CHECK_TIME_LIMITS").is_none() {
         return;
     }

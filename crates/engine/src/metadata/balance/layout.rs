@@ -1,5 +1,6 @@
-//! The replica assignment during planning. Brokers and partitions are addressed by their index in a
-//! vector, because a plan for ten thousand partitions visits each of them many times.
+//! The balancer's working copy of the replica assignment. Brokers and partitions are addressed by
+//! their index in a vector, because a plan for ten thousand partitions visits each of them many
+//! times.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,5 +1,5 @@
-//! Goal 4: every broker is the preferred leader of equally many partitions, and leads them. This
-//! only reorders a partition's replicas, and moves no data.
+//! Leader balancing (goal 4 of the balancer): every broker is the preferred leader of equally many
+//! partitions, and leads them. This only reorders a partition's replicas, and moves no data.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 

@@ -1,5 +1,6 @@
-//! Goals 1 to 3: rack spread, replica counts and bytes. Each step is the best one for the most
-//! unbalanced pair of brokers that has one, and preserves the earlier goals.
+//! Plans the replica moves that balance rack spread, replica counts and bytes (goals 1 to 3 of the
+//! balancer). Each step takes the most unbalanced pair of brokers that can be improved, makes the
+//! best move between them, and preserves the earlier goals.
 
 use std::collections::BTreeSet;
 

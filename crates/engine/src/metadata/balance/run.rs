@@ -16,13 +16,14 @@ use super::super::partitions::{PartitionChangeBuilder, accepts_leadership, begin
 use super::super::record::Record;
 use super::{LeaderChange, PartitionSizes, Plan, PlanInput, plan};
 
-/// The maximum number of leader changes in one decision.
+/// The maximum number of leader changes in one batch of metadata records.
 const MAX_LEADER_CHANGES: usize = 1000;
 
 /// The reason no balancing step can start now.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum BalanceBlocker {
-    /// The disruption lease is held, so a broker may be taken out of service.
+    /// The disruption lease (the cluster-wide lock for stopping a broker) is held, so that broker
+    /// may go offline.
     #[error("{holder} holds the disruption lease for broker {broker}")]
     Lease {
         /// The lease holder.
@@ -51,7 +52,7 @@ pub enum BalanceBlocker {
     },
 }
 
-/// The result of one balancing round.
+/// The result of one balancing round, which is one call of [`Controller::advance_balance`].
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct BalanceRound {
     /// The reason the round started nothing, if it was blocked.

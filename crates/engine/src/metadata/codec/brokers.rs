@@ -71,8 +71,8 @@ impl Reader<'_> {
         let features = (0..features).map(|_| {
             Ok(SupportedFeature {
                 name: self.string("feature")?,
-                min: self.i16("least level")?,
-                max: self.i16("newest level")?,
+                min: self.i16("min level")?,
+                max: self.i16("max level")?,
             })
         });
         features.collect()

@@ -243,7 +243,7 @@ impl Record {
             CLUSTER_INCARNATION => Self::ClusterIncarnation { incarnation: r.incarnation()? },
             PENDING_REMOTE_DELETION => Self::PendingRemoteDeletion {
                 topic_id: r.uuid("topic id")?,
-                is_pending: r.bool("is left")?,
+                is_pending: r.bool("is pending")?,
             },
             _ => return Err(DecodeRecordError::Unknown { kind, version }),
         };

@@ -40,10 +40,10 @@ impl Reader<'_> {
     }
 
     pub(super) fn incarnation(&mut self) -> Result<Option<ClusterIncarnation>, DecodeRecordError> {
-        if !self.bool("life")? {
+        if !self.bool("cluster incarnation")? {
             return Ok(None);
         }
-        let number = self.array("life").map(u64::from_be_bytes)?;
-        Ok(Some(ClusterIncarnation { number, id: self.uuid("life")? }))
+        let number = self.array("cluster incarnation").map(u64::from_be_bytes)?;
+        Ok(Some(ClusterIncarnation { number, id: self.uuid("cluster incarnation")? }))
     }
 }

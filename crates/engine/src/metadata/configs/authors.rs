@@ -1,6 +1,8 @@
-//! Records which user set a group's dead-letter settings, so that brokers write dead letters with that user's rights.
+//! Tracks the *author* of a share group's dead-letter queue configs: the principal that set them.
+//! Brokers write to the dead-letter topic with that principal's permissions.
 //!
-//! A setting has no author if no ACLs applied to the client that set it, or if it predates metadata level 5.
+//! A config has no author if the client that set it was not subject to ACLs, or if it was set
+//! before `klamm.metadata.version` level 5.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
@@ -19,21 +21,22 @@ pub const DEAD_LETTER_TOPIC: &str = "errors.deadletterqueue.topic.name";
 /// The group setting that adds the original record to a dead letter.
 pub const DEAD_LETTER_COPY: &str = "errors.deadletterqueue.copy.record.enable";
 
+/// The fields of an [`Author`]. Each is stored under the key `<config name>/<field>`.
 const FIELDS: [&str; 3] = ["principal", "alias", "address"];
 
-/// The client that set a setting.
+/// The identity of the client that set a config.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Author {
-    /// `User:NAME`.
+    /// The client's principal, as `User:NAME`.
     pub principal: String,
     /// A second principal of the same client.
     pub alias: Option<String>,
-    /// The address that its request came from.
+    /// The IP address that the client's request came from.
     pub address: IpAddr,
 }
 
 impl Image {
-    /// The author of a group's setting, if it has one.
+    /// Returns the author of a group's config, if it has one.
     pub fn author(&self, group: &str, key: &str) -> Option<Author> {
         let stored = self.config(&Resource::GroupAuthors(group.into()));
         let [principal, alias, address] =
@@ -43,7 +46,7 @@ impl Image {
 }
 
 impl Controller<'_> {
-    /// Makes `author` the author of the dead-letter settings that a decision changes.
+    /// Adds the records that store `author` for each dead-letter config that `decision` changes.
     pub fn with_author(
         &self,
         decision: Decision<AlterConfigsReply>,
@@ -52,31 +55,34 @@ impl Controller<'_> {
         self.record_authors(decision, author, Vec::new())
     }
 
-    /// As [`Self::incremental_alter_configs`] and [`Self::with_author`]. A client without ACLs also takes over the
-    /// settings that it sets to their current values. AlterConfigs does not do that, because it repeats all of them.
+    /// Runs [`Self::incremental_alter_configs`] and stores the author, like [`Self::with_author`].
+    ///
+    /// If the client is not subject to ACLs (`author` is `None`), setting a config to its current
+    /// value also clears the stored author. AlterConfigs does not do this, because its requests
+    /// repeat every config, changed or not.
     pub fn incremental_alter_configs_as(
         &self,
         requests: Vec<IncrementalAlterConfigs>,
         validate_only: bool,
         author: Option<&Author>,
     ) -> Decision<AlterConfigsReply> {
-        let mut reconfirmed = Vec::new();
+        let mut authors_to_clear = Vec::new();
         for request in requests.iter().filter(|_| author.is_none()) {
             let set = request.changes.iter().filter(|it| it.operation == ConfigOperation::Set);
-            reconfirmed.extend(set.map(|it| (request.resource.clone(), it.key.clone())));
+            authors_to_clear.extend(set.map(|it| (request.resource.clone(), it.key.clone())));
         }
         let decision = self.incremental_alter_configs(requests, validate_only);
         let failed: BTreeSet<_> =
             decision.reply.iter().filter(|it| it.1.is_err()).map(|it| &it.0).collect();
-        reconfirmed.retain(|(resource, _)| !failed.contains(resource));
-        self.record_authors(decision, author, reconfirmed).unless_validate_only(validate_only)
+        authors_to_clear.retain(|(resource, _)| !failed.contains(resource));
+        self.record_authors(decision, author, authors_to_clear).unless_validate_only(validate_only)
     }
 
     fn record_authors(
         &self,
         mut decision: Decision<AlterConfigsReply>,
         author: Option<&Author>,
-        reconfirmed: Vec<(Resource, String)>,
+        authors_to_clear: Vec<(Resource, String)>,
     ) -> Decision<AlterConfigsReply> {
         if self.require_level(LEVEL_ADDED_RESOURCES).is_err() {
             return decision;
@@ -87,9 +93,10 @@ impl Controller<'_> {
             }
             _ => None,
         });
-        let reconfirmed = reconfirmed.into_iter().map(|(resource, key)| (resource, key, None));
+        let authors_to_clear =
+            authors_to_clear.into_iter().map(|(resource, key)| (resource, key, None));
         let mut groups: BTreeMap<Resource, Properties> = BTreeMap::new();
-        for (resource, key, author) in changed.chain(reconfirmed) {
+        for (resource, key, author) in changed.chain(authors_to_clear) {
             let (Resource::Group(group), DEAD_LETTER_TOPIC | DEAD_LETTER_COPY) = (resource, &*key)
             else {
                 continue;

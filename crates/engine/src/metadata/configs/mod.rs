@@ -117,7 +117,7 @@ pub enum AlterConfigsError {
     /// Maps to `INVALID_CONFIG`.
     #[error(transparent)]
     Subscription(#[from] SubscriptionError),
-    /// The type of resource needs a higher metadata level.
+    /// The resource type requires a higher level of `klamm.metadata.version`.
     #[error(transparent)]
     LevelTooLow(#[from] LevelTooLow),
 }
@@ -170,7 +170,7 @@ impl Controller<'_> {
             let result = match occurrences.remove(&resource) {
                 // A repeated resource, which already has its result.
                 None => continue,
-                Some(1) => self.check_exists(&resource).and_then(|()| {
+                Some(1) => self.check_resource(&resource).and_then(|()| {
                     let overrides = new_overrides(&resource, request)?;
                     self.check_overrides(&resource, &overrides)?;
                     if matches!(resource, Resource::ClientMetrics(_))
@@ -192,7 +192,7 @@ impl Controller<'_> {
         decision
     }
 
-    fn check_exists(&self, resource: &Resource) -> Result<(), AlterConfigsError> {
+    fn check_resource(&self, resource: &Resource) -> Result<(), AlterConfigsError> {
         match resource {
             Resource::Topic(name) if self.image.topic(name).is_none() => {
                 Err(AlterConfigsError::UnknownTopic { topic: name.to_string() })
@@ -273,18 +273,18 @@ impl Controller<'_> {
         overrides: &Overrides,
         key: &str,
     ) -> Result<Vec<String>, AlterConfigsError> {
-        let row = match resource {
+        let definition = match resource {
             Resource::Topic(_) => topic::find(key)?,
             Resource::Broker(_) | Resource::AllBrokers => broker::find(key)?,
             Resource::Group(_) | Resource::GroupAuthors(_) => group::find(key)?,
             Resource::ClientMetrics(_) => client_metrics::find(key)?,
         };
-        if row.kind != Kind::List {
+        if definition.kind != Kind::List {
             return Err(AlterConfigsError::NotAList { key: key.to_owned() });
         }
         let text = match resource {
-            Resource::Topic(_) => self.settings.topic_value(row, overrides),
-            _ => overrides.get(key).cloned().or_else(|| row.default.map(str::to_owned)),
+            Resource::Topic(_) => self.settings.topic_value(definition, overrides),
+            _ => overrides.get(key).cloned().or_else(|| definition.default.map(str::to_owned)),
         };
         Ok(list(text.as_deref().unwrap_or_default()).map(str::to_owned).collect())
     }
@@ -421,7 +421,7 @@ mod tests {
     #[test]
     fn changes_to_a_resource_are_atomic() {
         let mut cluster = cluster();
-        let bad: &[(Changes<'_>, Expect)] = &[
+        let cases: &[(Changes<'_>, Expect)] = &[
             (
                 &[("segment.ms", Op::Set, Some("1")), ("nonsense", Op::Set, Some("1"))],
                 expect![[r#""t" unknown topic setting: nonsense {}"#]],
@@ -450,7 +450,7 @@ mod tests {
             ),
             (&[("nonsense", Op::Delete, None)], expect![[r#""t" ok {}"#]]),
         ];
-        for (changes, expected) in bad {
+        for (changes, expected) in cases {
             patch(&mut cluster, topic(), changes, expected);
         }
     }
@@ -532,7 +532,7 @@ mod tests {
     }
 
     #[test]
-    fn subscriptions_are_limited_and_need_their_level() {
+    fn subscriptions_are_limited_and_require_their_metadata_version() {
         use crate::metadata::{FeatureUpdate, METADATA_VERSION, UpdateType};
         let mut cluster = cluster();
         let request = |n: usize| AlterConfigs {

@@ -30,12 +30,12 @@ impl Image {
         self.configs.get(resource).cloned().unwrap_or_default()
     }
 
-    /// The resources that have overrides.
+    /// Returns the resources that have overrides.
     pub fn configured_resources(&self) -> impl Iterator<Item = &Resource> {
         self.configs.keys()
     }
 
-    /// The client metrics subscriptions and their settings.
+    /// Returns the client metrics subscriptions and their settings.
     pub fn subscriptions(&self) -> impl Iterator<Item = (&Arc<str>, &Arc<Properties>)> {
         self.configs.range(Resource::ClientMetrics("".into())..).map_while(|it| match it {
             (Resource::ClientMetrics(name), settings) => Some((name, settings)),

@@ -1,24 +1,29 @@
-//! Estimates the memory of the metadata, so that the controller can refuse growth (ADR 0030).
+//! Estimates the memory that the cluster metadata uses, so that the controller can reject requests
+//! that would exceed the limit (ADR 0030).
 
 use super::{Image, Partition, Topic};
 use crate::metadata::internal::is_internal;
 use crate::metadata::record::{Record, Resource};
 use crate::security::SecurityRecord;
 
-/// An open log with its replication state and metrics.
+/// The estimated memory of one replica: an open log with its replication state and metrics.
 const REPLICA_BYTES: i64 = 8 << 10;
-/// These include the copies that a snapshot and a change of the image make.
+/// The estimated memory of one topic. This and the next three estimates include the copies made by
+/// taking a snapshot and by updating the image.
 const TOPIC_BYTES: usize = 2048;
+/// The estimated memory of one partition's metadata.
 const PARTITION_BYTES: usize = 512;
+/// The estimated memory of one config, ACL, credential or quota, excluding its strings.
 const ENTRY_BYTES: usize = 1024;
-const COPIES_OF_TEXT: usize = 4;
+/// How many copies of each string are assumed to be in memory.
+const STRING_COPIES: usize = 4;
 
-/// The estimated memory of an image, or a change of it.
+/// The estimated memory usage of an image, or the difference that a change makes to it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Footprint {
-    /// Held by every node.
+    /// The bytes of metadata, of which every node holds a full copy.
     bytes: i64,
-    /// Divided among the brokers.
+    /// The number of replicas, whose memory is divided among the brokers.
     replicas: i64,
 }
 
@@ -29,7 +34,7 @@ impl Footprint {
 
     fn entry(texts: &[&str]) -> Self {
         Self::from_bytes(
-            ENTRY_BYTES + COPIES_OF_TEXT * texts.iter().map(|it| it.len()).sum::<usize>(),
+            ENTRY_BYTES + STRING_COPIES * texts.iter().map(|it| it.len()).sum::<usize>(),
         )
     }
 
@@ -45,30 +50,32 @@ impl Footprint {
         Self { bytes: self.bytes * factor, replicas: self.replicas * factor }
     }
 
-    /// The change when an entry of this size is set or removed.
-    fn toggled(self, was_present: bool, is_present: bool) -> Self {
+    /// Returns the change in usage when an entry of this size is added or removed.
+    fn presence_change(self, was_present: bool, is_present: bool) -> Self {
         self.times(i64::from(is_present) - i64::from(was_present))
     }
 }
 
 impl Image {
-    /// Estimated memory that the metadata and an equal share of the replicas take on each broker.
+    /// Returns the estimated memory per broker: all metadata, plus an equal share of the replicas.
     pub fn memory_bytes(&self) -> u64 {
         self.bytes_per_broker(self.footprint)
     }
 
-    /// Whether a client's request may add these records. Whatever does not grow the metadata is always admitted, and so
-    /// is what the cluster needs to run: internal topics, reassignments and a restore. The settings of topics and brokers
-    /// may exceed the limit by a quarter, so that an administrator can still change them.
+    /// Whether a client's request may append these records under the memory `limit`.
+    ///
+    /// Records that do not grow the metadata are always allowed. So are those that the cluster
+    /// needs to run: internal topics, reassignments and a restore. Topic and broker configs may
+    /// exceed the limit by a quarter, so that an administrator can still change them.
     pub fn admits(&self, records: &[Record], limit: u64) -> bool {
-        let (mut growth, mut limit_with_reserve) = (Footprint::default(), true);
+        let (mut growth, mut may_use_reserve) = (Footprint::default(), true);
         for record in records {
             let change = match record {
                 Record::ClusterIncarnation { .. } => return true,
                 Record::Topic { name, .. } if is_internal(name) => return true,
                 Record::Partition { topic_id, index, partition } => {
                     let existing = self.topic_by_id(*topic_id).and_then(|it| it.partition(*index));
-                    Footprint::partition(partition).toggled(false, existing.is_none())
+                    Footprint::partition(partition).presence_change(false, existing.is_none())
                 }
                 Record::Config { resource: Resource::Topic(name), key, value: Some(value) }
                     if self.topic(name).is_none() =>
@@ -77,17 +84,17 @@ impl Image {
                 }
                 _ => self.footprint_change(record),
             };
-            let is_administration = matches!(
+            let is_topic_or_broker_config = matches!(
                 record,
                 Record::Config {
                     resource: Resource::Topic(_) | Resource::Broker(_) | Resource::AllBrokers,
                     ..
                 }
             );
-            limit_with_reserve &= is_administration || change.bytes <= 0;
+            may_use_reserve &= is_topic_or_broker_config || change.bytes <= 0;
             growth = growth.plus(change);
         }
-        let limit = limit.saturating_add(if limit_with_reserve { limit / 4 } else { 0 });
+        let limit = limit.saturating_add(if may_use_reserve { limit / 4 } else { 0 });
         growth.bytes <= 0 || self.bytes_per_broker(self.footprint.plus(growth)) <= limit
     }
 
@@ -96,7 +103,7 @@ impl Image {
         (footprint.bytes + footprint.replicas * REPLICA_BYTES / brokers as i64).unsigned_abs()
     }
 
-    /// What applying a record adds to the estimate.
+    /// Returns how much applying a record changes the estimate.
     pub(super) fn footprint_change(&self, record: &Record) -> Footprint {
         let change = match record {
             Record::Topic { id, name } => {
@@ -149,11 +156,11 @@ impl Image {
             SecurityRecord::Acl(acl, is_present) => {
                 Footprint::entry(&[&acl.resource_name, &acl.principal, &acl.host])
                     .plus(Footprint::from_bytes(ENTRY_BYTES))
-                    .toggled(security.acls.contains(acl), *is_present)
+                    .presence_change(security.acls.contains(acl), *is_present)
             }
             SecurityRecord::Credential(key, credential) => {
                 let size = |it: Option<&std::sync::Arc<crate::security::Credential>>| {
-                    let salt = it.map(|it| Footprint::from_bytes(COPIES_OF_TEXT * it.salt.len()));
+                    let salt = it.map(|it| Footprint::from_bytes(STRING_COPIES * it.salt.len()));
                     salt.map(|it| it.plus(Footprint::entry(&[&key.0]))).unwrap_or_default()
                 };
                 size(credential.as_ref()).plus(size(security.credentials.get(key)).times(-1))
@@ -161,7 +168,7 @@ impl Image {
             SecurityRecord::Quota(entity, kind, rate) => {
                 let names: Vec<&str> = entity.components().filter_map(|(_, name)| name).collect();
                 Footprint::entry(&names)
-                    .toggled(security.quotas.get(entity, *kind).is_some(), rate.is_some())
+                    .presence_change(security.quotas.get(entity, *kind).is_some(), rate.is_some())
             }
         }
     }

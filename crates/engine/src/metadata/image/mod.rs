@@ -36,18 +36,23 @@ pub struct Image {
     brokers: Arc<BTreeMap<BrokerId, Arc<Broker>>>,
     drains: Arc<BTreeMap<BrokerId, Drain>>,
     lease: Option<Arc<Lease>>,
+    /// Whether a rebalance of replicas and leaders over the brokers was requested.
     is_balance_requested: bool,
     topics: OrdMap<Arc<str>, Arc<Topic>>,
-    names: OrdMap<TopicId, Arc<str>>,
-    /// Each topic name, paired with its collision key and ordered by that key.
+    topic_names_by_id: OrdMap<TopicId, Arc<str>>,
+    /// Pairs of a collision key and a topic name, ordered by key. The key is the name in lowercase,
+    /// with `.` replaced by `_`.
     similar_names: OrdSet<(Arc<str>, Arc<str>)>,
     pending_remote_deletions: Arc<BTreeSet<TopicId>>,
     configs: OrdMap<Resource, Arc<Properties>>,
+    /// The number of partitions in all topics.
     partitions: usize,
     next_producer_id: i64,
+    /// The generation of the cluster that owns remote storage. See [`Image::incarnation`].
     incarnation: Option<ClusterIncarnation>,
     last_broker_epoch: i64,
     security: SecurityImage,
+    /// The estimated memory usage of this image.
     footprint: memory::Footprint,
 }
 
@@ -199,7 +204,7 @@ impl Image {
         &self.security
     }
 
-    /// Drops the SCRAM verifiers. Call it on a copy that leaves the cluster.
+    /// Removes the SCRAM credentials. Call this before exporting an image outside the cluster.
     pub fn remove_credentials(&mut self) {
         self.security.credentials = Arc::default();
     }

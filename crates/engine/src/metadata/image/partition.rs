@@ -2,10 +2,11 @@
 
 use crate::ids::{BrokerId, LeaderEpoch, Offset};
 
-/// The most truncations that a partition remembers. Older ones are merged.
+/// The maximum number of truncations stored per partition. Older ones are merged.
 const MAX_TRUNCATIONS: usize = 8;
 
-/// An unclean election or a restore: the log may have lost its end, and new records reuse those offsets.
+/// A point at which an unclean election or a restore may have removed the end of the log. New
+/// records reuse the removed offsets.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct LogTruncation {
     /// The first leader epoch after the loss.
@@ -38,10 +39,12 @@ pub struct Partition {
     /// The replicas that the current reassignment removes. A replica that is also in `adding`
     /// belongs to a canceled reassignment.
     pub removing: Vec<BrokerId>,
-    /// Former ISR or ELR members that restarted after an unclean shutdown, in that order, if nothing was committed
-    /// since. They have every committed record that they had flushed (KIP-966).
+    /// The last known ELR (KIP-966): former ISR or ELR members that restarted after an unclean
+    /// shutdown, in restart order. They have every committed record that they had flushed. The list
+    /// is cleared once the partition can commit again.
     pub last_known_elr: Vec<BrokerId>,
-    /// Where the log may have lost committed records, ascending in both epoch and offset.
+    /// The points at which the log may have lost committed records, ascending in both epoch and
+    /// offset.
     pub truncations: Vec<LogTruncation>,
 }
 
@@ -57,7 +60,8 @@ impl Partition {
         self.truncations.last().map(|it| it.leader_epoch)
     }
 
-    /// The lowest offset that may have been reused since [`Self::truncation_epoch`] returned `epoch`.
+    /// Returns the lowest offset that may have been reused since [`Self::truncation_epoch`]
+    /// returned `epoch`.
     pub fn truncated_since(&self, epoch: Option<LeaderEpoch>) -> Option<Offset> {
         self.truncations.iter().find(|it| Some(it.leader_epoch) > epoch).map(|it| it.end_offset)
     }
@@ -67,7 +71,8 @@ impl Partition {
         self.truncations.retain(|it| it.end_offset < end_offset);
         self.truncations.push(LogTruncation { leader_epoch: self.leader_epoch, end_offset });
         if self.truncations.len() > MAX_TRUNCATIONS {
-            // The later epoch with the lower offset can repeat records, but skips none.
+            // Merge the two oldest entries, keeping the later epoch and the lower offset. A
+            // consumer may then read records again, but never skips any.
             let oldest = self.truncations.remove(0);
             self.truncations[0].end_offset = oldest.end_offset;
         }

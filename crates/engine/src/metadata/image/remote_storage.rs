@@ -1,4 +1,7 @@
 //! The cluster's ownership of remote storage, and pending remote deletions.
+//!
+//! A cluster incarnation is one generation of the cluster, which a quorum recovery or a restore
+//! replaces with the next. Only the latest incarnation writes to the remote storage bucket.
 
 use super::Image;
 use crate::ids::TopicId;

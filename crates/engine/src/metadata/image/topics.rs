@@ -22,9 +22,10 @@ pub struct Topic {
     pub name: Arc<str>,
     /// The partitions, by index.
     pub partitions: Vec<Partition>,
-    /// `namespace/name/uid` of the `Topic` resource that manages the topic.
+    /// The `namespace/name/uid` of the Kubernetes `Topic` resource that manages the topic.
     pub owner: Option<Arc<str>>,
-    /// The manifest pointer of each partition that has ever had data in the bucket.
+    /// For each partition that has ever had data in remote storage, the pointer to the manifest
+    /// that lists its remote segments.
     pub manifest_pointers: BTreeMap<i32, ManifestPointer>,
 }
 
@@ -70,18 +71,18 @@ pub enum TopicChange {
 
 impl Image {
     pub(super) fn add_topic(&mut self, id: TopicId, name: &Arc<str>) {
-        if self.names.contains_key(&id) || self.topics.contains_key(name) {
+        if self.topic_names_by_id.contains_key(&id) || self.topics.contains_key(name) {
             return;
         }
         let (name, partitions, manifest_pointers) = (name.clone(), Vec::new(), BTreeMap::new());
         let topic = Topic { id, name: name.clone(), partitions, owner: None, manifest_pointers };
-        self.names.insert(id, name.clone());
+        self.topic_names_by_id.insert(id, name.clone());
         self.similar_names.insert(collision_entry(&name));
         self.topics.insert(name, Arc::new(topic));
     }
 
     pub(super) fn topic_mut(&mut self, id: TopicId) -> Option<&mut Topic> {
-        let name = self.names.get(&id)?;
+        let name = self.topic_names_by_id.get(&id)?;
         self.topics.get_mut(name).map(Arc::make_mut)
     }
 
@@ -98,7 +99,7 @@ impl Image {
     }
 
     pub(super) fn remove_topic(&mut self, id: TopicId) {
-        let Some(name) = self.names.remove(&id) else { return };
+        let Some(name) = self.topic_names_by_id.remove(&id) else { return };
         let removed = self.topics.remove(&name);
         self.partitions -= removed.expect("every indexed name has a topic").partitions.len();
         self.similar_names.remove(&collision_entry(&name));
@@ -122,7 +123,7 @@ impl Image {
 
     /// Returns a topic by ID.
     pub fn topic_by_id(&self, id: TopicId) -> Option<&Arc<Topic>> {
-        self.topics.get(self.names.get(&id)?)
+        self.topics.get(self.topic_names_by_id.get(&id)?)
     }
 
     /// Returns all topics, in name order.

@@ -1,5 +1,8 @@
-//! Cluster incarnations. A cluster that continues from the surviving state of an earlier one starts
-//! a new incarnation. Only the latest incarnation writes to the bucket and deletes from it.
+//! Cluster incarnations, which are unrelated to Kafka's broker incarnation IDs.
+//!
+//! An incarnation is one generation of a cluster. A cluster that is rebuilt from the surviving
+//! state of an earlier one starts a new incarnation. Only the latest incarnation writes to the
+//! remote storage bucket and deletes from it.
 //!
 //! | Surviving state | Module |
 //! | --- | --- |

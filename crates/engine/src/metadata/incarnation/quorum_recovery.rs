@@ -1,9 +1,12 @@
-//! The metadata changes of a quorum recovery. The lost majority may have made decisions that the
-//! surviving state does not have.
+//! The metadata changes of a quorum recovery, which restarts a cluster from one voter's disk after
+//! a majority of the voters is lost. The surviving metadata log may lack committed records.
 //!
-//! That majority may have issued epochs and IDs that are unknown here and that a broker may still
-//! be using. Recovery therefore skips more of each than can have been used, so that every lost
-//! decision is older than every new one.
+//! Those lost records may have assigned epochs and producer IDs that are still in use. Recovery
+//! therefore advances all epochs and producer IDs by a large margin, so that every new value
+//! exceeds any in the lost records.
+//!
+//! Recovery also starts a new cluster incarnation: a generation number with a random ID, which
+//! fences the old cluster's writes to remote storage.
 
 use crate::ids::{BrokerId, LeaderEpoch};
 use crate::metadata::brokers::change_broker_record;
@@ -20,15 +23,15 @@ const BROKER_EPOCHS_SKIPPED: i64 = 1 << 32;
 /// The number of producer IDs to skip.
 pub(super) const PRODUCER_IDS_SKIPPED: i64 = 1 << 40;
 
-/// Whether the gap between two leader epochs of a partition shows that decisions were lost in
-/// between, in a quorum recovery or a restore.
+/// Whether the gap between two leader epochs of a partition shows that metadata records were lost
+/// in between, in a quorum recovery or a restore.
 pub fn is_epoch_skip(earlier: LeaderEpoch, later: LeaderEpoch) -> bool {
     later.0.saturating_sub(earlier.0) >= EPOCHS_SKIPPED
 }
 
 impl Controller<'_> {
     /// Returns the records that recover the cluster from this state, after the disks of
-    /// `lost_brokers` were lost. `id` is the random ID of the new incarnation
+    /// `lost_brokers` were lost. `id` is the random ID of the new cluster incarnation
     /// ([`ClusterIncarnation::id`](super::ClusterIncarnation::id)).
     pub fn quorum_recovery_records(
         &self,
@@ -40,7 +43,8 @@ impl Controller<'_> {
             Record::ProducerIds { next: self.image.next_producer_id() + PRODUCER_IDS_SKIPPED },
         ];
         if self.image.lease().is_some() {
-            // The lost majority may have told the holder that the lease has ended.
+            // The disruption lease (the lock for stopping a broker) may have been released in the
+            // lost records, so clear it.
             records.push(Record::Lease { lease: None });
         }
         if let Some(incarnation) = self.image.incarnation() {
@@ -59,8 +63,8 @@ impl Controller<'_> {
             let min_isr = self.min_isr(topic);
             records.extend((0..).zip(&topic.partitions).map(|(index, partition)| {
                 let mut next = without_lost_brokers(&image, partition, lost_brokers, min_isr);
-                if image.has_unclean_recovery() {
-                    next = await_unclean_recovery(next, lost_brokers);
+                if image.supports_unclean_recovery() {
+                    next = mark_for_unclean_recovery(next, lost_brokers);
                 }
                 let partition = Partition {
                     leader_epoch: LeaderEpoch(skip_epochs(next.leader_epoch.0)),
@@ -75,7 +79,7 @@ impl Controller<'_> {
 }
 
 /// Removes the lost brokers from a partition's ISR and ELR. If no other replica has all committed
-/// records, they stay eligible, because their disks may still be found.
+/// records, the lost brokers stay eligible to lead, because their disks may be recovered.
 fn without_lost_brokers(
     image: &Image,
     partition: &Partition,
@@ -87,7 +91,8 @@ fn without_lost_brokers(
         let has_survivor = next.isr.iter().chain(&next.elr).any(|id| !lost_brokers.contains(id));
         let change = PartitionChangeBuilder::new(image, &next, min_isr);
         let change = if has_survivor {
-            change.mark_log_incomplete(*id, true)
+            let is_log_empty = true;
+            change.mark_log_incomplete(*id, is_log_empty)
         } else {
             change.remove_from_isr(*id)
         };
@@ -96,17 +101,21 @@ fn without_lost_brokers(
     next
 }
 
-/// The lost majority may have removed the survivors from the ISR, so none of them is known to be complete. An unclean recovery
-/// elects the best log, and records where it ends.
-fn await_unclean_recovery(mut partition: Partition, lost_brokers: &[BrokerId]) -> Partition {
-    let mut members = [&partition.last_known_elr[..], &partition.elr, &partition.isr].concat();
-    members.retain(|id| !lost_brokers.contains(id));
-    if partition.replicas.len() == 1 || !partition.isr.iter().any(|id| members.contains(id)) {
+/// Makes the partition leaderless, and moves its surviving ISR and ELR members to the last known
+/// ELR. The lost records may have removed them from the ISR, so none is known to have all committed
+/// records. An unclean recovery then elects the most up-to-date replica, and records its log end
+/// offset.
+///
+/// A partition with one replica, or without a surviving ISR member, is returned unchanged.
+fn mark_for_unclean_recovery(mut partition: Partition, lost_brokers: &[BrokerId]) -> Partition {
+    let mut candidates = [&partition.last_known_elr[..], &partition.elr, &partition.isr].concat();
+    candidates.retain(|id| !lost_brokers.contains(id));
+    if partition.replicas.len() == 1 || !partition.isr.iter().any(|id| candidates.contains(id)) {
         return partition;
     }
-    // The election waits for the last member, so put the previous leader there.
-    members.sort_by_key(|id| partition.leader == Some(*id));
-    partition.last_known_elr = members;
+    // The election waits for the last broker in `last_known_elr`, so sort the previous leader last.
+    candidates.sort_by_key(|id| partition.leader == Some(*id));
+    partition.last_known_elr = candidates;
     (partition.leader, partition.isr, partition.elr) = (None, Vec::new(), Vec::new());
     partition
 }
@@ -132,7 +141,8 @@ mod tests {
     }
 
     #[test]
-    fn surviving_members_wait_for_an_unclean_recovery() {
+    fn surviving_replicas_wait_for_an_unclean_recovery() {
+        // States are `leader/replicas/ISR/ELR`. `candidates` is the expected last known ELR.
         for (before, lost_brokers, after, candidates) in [
             ("2/1,2,3/1,2,3", &[2, 3][..], "-/1,2,3/", &[1][..]),
             ("2/1,2,3/2,1", &[2, 3], "-/1,2,3/", &[1]),
@@ -175,8 +185,8 @@ mod tests {
         }
         assert!(after.next_producer_id() > before.next_producer_id() + 1_000_000_000);
         assert!(after.lease().is_none());
-        // The new incarnation fences the previous one in the bucket, and its ID distinguishes a
-        // competing recovery.
+        // The higher incarnation number fences the old cluster's writes to remote storage. The
+        // random ID distinguishes concurrent recoveries.
         assert_eq!(after.incarnation(), Some(ClusterIncarnation { number: 2, id: INCARNATION_ID }));
         let epoch = cluster.run(|c| c.register_broker(registration(4, 1))).unwrap();
         assert!(epoch > 1_000_000_000);

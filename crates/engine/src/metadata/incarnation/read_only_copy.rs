@@ -1,6 +1,6 @@
-//! A read-only copy: a cluster that serves another cluster's topics from its bucket, without
-//! modifying the bucket. The source cluster may still be running, and the copy follows the metadata
-//! state that it uploads.
+//! A read-only copy: a cluster that serves another cluster's topics from its remote storage bucket,
+//! without modifying the bucket. The source cluster may still be running, and the copy follows the
+//! metadata state that it uploads.
 //!
 //! These topics accept no writes, so their replicas are empty. A leader starts at the remote end
 //! offset, and does so again in a new epoch whenever that offset advances. Consumer groups are

@@ -3,6 +3,10 @@
 //! brokers. A cluster that only serves the data is handled in `read_only_copy.rs`.
 //!
 //! No data is downloaded: a leader whose log is behind the bucket starts at the remote end offset.
+//!
+//! A *manifest pointer* identifies the manifest that lists a partition's remote segments. The
+//! restored cluster is a new *incarnation* (generation) of the earlier one, and takes over its
+//! bucket.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -82,7 +86,7 @@ impl Controller<'_> {
         }
         for topic in previous.topics() {
             let overrides = previous.config(&Resource::Topic(Arc::clone(&topic.name)));
-            // Later decisions assume that stored settings are valid.
+            // The controller assumes that stored settings are valid.
             self.settings.topic(&overrides).map_err(|error| {
                 let topic = Arc::clone(&topic.name);
                 RestoreError::Settings { topic, error }
@@ -136,7 +140,9 @@ impl Controller<'_> {
         for topic in previous.topics() {
             let pointer_of = |index: i32| source.manifest_pointers.get(&(topic.id, index)).copied();
             let (mut topic_records, summary) = self.recreate_topic(topic, pointer_of);
-            for record in topic_records.iter_mut().filter(|_| self.image.has_unclean_recovery()) {
+            for record in
+                topic_records.iter_mut().filter(|_| self.image.supports_unclean_recovery())
+            {
                 // Records that were not uploaded are lost, and groups may have read them.
                 if let Record::Partition { index, partition, .. } = record {
                     let earlier = topic.partition(*index).map(|it| it.truncations.clone());
@@ -159,8 +165,8 @@ impl Controller<'_> {
         Ok((records, restored))
     }
 
-    /// Recreates a topic on this cluster's brokers. Its claim is not restored, so its `Topic`
-    /// resource must claim it again.
+    /// Recreates a topic on this cluster's brokers. Its owner is not restored, so its Kubernetes
+    /// `Topic` resource must claim it again.
     pub(super) fn recreate_topic(
         &self,
         topic: &Topic,

@@ -76,7 +76,8 @@ pub struct DrainProgress {
     pub drain: Drain,
     /// Whether nothing is left to move.
     pub is_done: bool,
-    /// What blocks the drain, each with the number of affected partitions and the first of them.
+    /// Each reason that the drain is blocked, with the number of affected partitions and the first
+    /// of them.
     pub blockers: BTreeMap<DrainBlocker, (usize, TopicPartition)>,
 }
 

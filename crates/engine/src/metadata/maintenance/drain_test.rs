@@ -1,4 +1,7 @@
 //! Tests of drains: immediate leadership moves, stepwise replica moves and blockers.
+//!
+//! Partition states are written as `leader/replicas/ISR/ELR/adding/removing`, with `-` for no
+//! leader.
 
 use std::collections::BTreeSet;
 
@@ -178,7 +181,7 @@ fn move_to_a_failed_broker_gets_a_new_target() {
     assert_eq!(cluster.partition_state(), "1/2,1/1//2");
 }
 
-/// The reassignment was requested before the broker was known to be permanently gone.
+/// The reassignment was requested before its target broker was known to be permanently gone.
 #[test]
 fn failed_reassignment_target_can_be_drained_and_forgotten() {
     let mut cluster = Cluster::with_brokers(4);
@@ -247,7 +250,7 @@ proptest! {
         for (id, rack) in (1..).zip(&racks) {
             let rack = (!rack.is_empty()).then(|| (*rack).into());
             let broker = Registration { rack, ..registration(id, 1) };
-            cluster.run(|c| c.register_in(&"test".into(), broker)).unwrap();
+            cluster.run(|c| c.register_and_bootstrap(&"test".into(), broker)).unwrap();
             cluster.heartbeat(id);
         }
         for (n, (partitions, replicas)) in topics.iter().enumerate() {

@@ -1,5 +1,6 @@
 //! Controller decisions for broker maintenance without data loss or downtime: restart checks, the
-//! disruption lease, drains and the removal of brokers.
+//! disruption lease (the cluster-wide lock for stopping a broker), drains and the removal of
+//! brokers.
 //!
 //! ```text
 //! restart_check ── is required by ──► lease: acquire, renew, release, expire     one per cluster

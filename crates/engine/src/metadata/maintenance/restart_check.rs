@@ -82,9 +82,9 @@ impl fmt::Display for RestartImpact {
 impl RestartCheck {
     /// Whether the brokers may be restarted now.
     pub fn is_ok(&self) -> bool {
-        // `data_loss` does not block a restart, which keeps the disk. A restart is how a broker
-        // that is down comes back, and a partition that the broker leads is listed in `unavailable`
-        // anyway.
+        // `data_loss` does not block a restart, because a restart keeps the disk, and a broker that
+        // is down must be allowed to restart. A partition that the broker leads is also listed in
+        // `unavailable`, which does block.
         let RestartImpact { unavailable, under_min_isr, loses_quorum, .. } = &self.impact;
         unavailable.is_empty() && under_min_isr.is_empty() && !loses_quorum
     }

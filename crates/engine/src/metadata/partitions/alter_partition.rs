@@ -1,4 +1,5 @@
-//! Controller decisions about the ISR changes that leaders propose (KIP-497, KIP-841, KIP-903).
+//! The controller's handling of AlterPartition: the ISR changes that leaders propose (KIP-497,
+//! KIP-841, KIP-903).
 //!
 //! A proposal is a compare-and-set on the leader's broker epoch, the leader epoch, the partition
 //! epoch, and the broker epoch of each proposed replica. It therefore has no effect if its leader
@@ -32,8 +33,8 @@ pub struct AlterPartition {
 }
 
 impl AlterPartition {
-    /// The partition epoch that a replica sends if its log is too damaged to open. Other damaged
-    /// logs are still mostly readable, and an older controller treats this one like those.
+    /// The partition epoch that a replica sends if its log is too damaged to open. An older
+    /// controller does not know this value, and treats the log as damaged but mostly readable.
     pub const UNREADABLE: i32 = -1;
     /// The partition epoch that a starting replica sends if its log ends below its own high
     /// watermark.
@@ -190,9 +191,10 @@ impl Controller<'_> {
             partition.leader.is_none() && partition.isr == [id] && partition.elr.is_empty();
         if is_last_isr_member
             && request.partition_epoch == AlterPartition::SHORTENED
-            && self.image.has_unclean_recovery()
+            && self.image.supports_unclean_recovery()
         {
-            // An unclean recovery looks for a better log, and records what is lost.
+            // An unclean recovery looks for a more up-to-date replica, and records which offsets
+            // were lost.
             let next = change.restart_unverified(id, true, false).build();
             return Ok(next.unwrap_or_else(|| with_next_partition_epoch(partition)));
         }

@@ -1,4 +1,7 @@
 //! Tests of ISR proposals and their compare-and-set checks.
+//!
+//! Partition states are written as `leader/replicas/ISR/ELR/adding/removing`, with `-` for no
+//! leader.
 
 use super::{AlterPartition, AlterPartitionError as E};
 use crate::ids::{BrokerId, LeaderEpoch};
@@ -170,8 +173,8 @@ fn damaged_replica_leaves_isr_and_elr_if_others_remain() {
     assert_eq!(reply.unwrap().remove(0).1, Err(expected));
 }
 
-/// Otherwise the partition would appear to have a leader, and an administrator could not elect
-/// another.
+/// If the replica stayed leader, the partition would appear available, and an administrator could
+/// not elect another leader.
 #[test]
 fn unreadable_replica_loses_leadership_even_as_the_last_isr_member() {
     for (before, after) in [

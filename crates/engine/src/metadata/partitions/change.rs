@@ -7,10 +7,11 @@
 //!    complete a reassignment → elect a leader → keep the last complete replica → ELR → epochs
 //! ```
 //!
-//! Two sets have every committed record: the ISR, and the ELR, whose members left the ISR when it
-//! became too small to commit (KIP-966). A member of either may lead. Failures never leave both
-//! sets empty: the last member stays, even though it is fenced. If that member may have lost
-//! records too, the logs are compared ([`super::recovery`]).
+//! A replica is *complete* if it has every committed record. That holds for the ISR, and for the
+//! ELR, whose members left the ISR when it became too small to commit (KIP-966). A member of either
+//! may lead. Failures never leave both sets empty: the last member stays, even though it is fenced.
+//! If that member may have lost records too, an unclean recovery compares the replicas' logs
+//! ([`super::recovery`]).
 
 use crate::ids::{BrokerId, LeaderEpoch, Offset};
 
@@ -30,14 +31,15 @@ pub(in crate::metadata) struct PartitionChangeBuilder<'a> {
     is_log_empty: bool,
     allow_unclean: bool,
     bump_leader_epoch: bool,
-    /// The replica that a comparison of the logs chose.
+    /// The replica that an unclean recovery chose as leader.
     recovered_leader: Option<BrokerId>,
     /// That replica's end offset, if it may lack committed records.
     truncated_at: Option<Offset>,
 }
 
 impl<'a> PartitionChangeBuilder<'a> {
-    /// Starts a change that so far has only the consequences of the broker states in `image`.
+    /// Starts an empty change. Building it still applies the broker states in `image`, for example
+    /// by replacing a fenced leader.
     pub(in crate::metadata) fn new(
         image: &'a Image,
         current: &'a Partition,
@@ -68,10 +70,12 @@ impl<'a> PartitionChangeBuilder<'a> {
         self
     }
 
-    /// Records that a replica's log may lack committed records. It leaves the ISR and ELR, unless
-    /// it is their only member. If its log is empty, because its disk is new or unreadable, and the
-    /// partition has other replicas, it leaves even then. A stale log is better than an empty one,
-    /// but only an administrator may elect it.
+    /// Records that a replica's log may lack committed records. The replica leaves the ISR and ELR,
+    /// unless it is their only member.
+    ///
+    /// `is_log_empty` means that its disk is new or unreadable. It then leaves even as the only
+    /// member, if the partition has other replicas. Their stale logs are better than an empty one,
+    /// but only an administrator may elect them.
     pub(in crate::metadata) fn mark_log_incomplete(
         mut self,
         replica: BrokerId,
@@ -95,9 +99,10 @@ impl<'a> PartitionChangeBuilder<'a> {
         self
     }
 
-    /// Like [`Self::mark_log_incomplete`], for a broker that registers without a verified log. It
-    /// remains a candidate for an unclean recovery. The last ISR member stays in the ISR only if
-    /// `is_fsync` shows that it lost nothing.
+    /// Like [`Self::mark_log_incomplete`], for a broker that restarted and cannot show that its log
+    /// is complete. The replica remains a candidate for an unclean recovery. The last ISR member
+    /// stays in the ISR only if it has the same disk and the partition uses `fsync` durability,
+    /// because it then lost nothing.
     pub(in crate::metadata) fn restart_unverified(
         mut self,
         id: BrokerId,
@@ -210,7 +215,7 @@ impl<'a> PartitionChangeBuilder<'a> {
         self.next.leader_epoch =
             LeaderEpoch(self.current.leader_epoch.0 + i32::from(bump_leader_epoch));
         self.next.partition_epoch += 1;
-        if let Some(end) = self.truncated_at.filter(|_| self.image.has_unclean_recovery()) {
+        if let Some(end) = self.truncated_at.filter(|_| self.image.supports_unclean_recovery()) {
             self.next.record_truncation(end);
         }
         Some(self.next)

@@ -1,6 +1,7 @@
 //! Table tests of partition changes. Each case has a state as
 //! `leader/replicas/isr/elr/adding/removing`, the fenced and stopping brokers, a change and the
-//! expected result.
+//! expected result. `-` is no leader, `+N` is the leader epoch increment, and `same` means no
+//! change.
 
 use super::PartitionChangeBuilder;
 use crate::ids::BrokerId;
@@ -101,7 +102,7 @@ fn adding_replicas_do_not_raise_the_effective_min_isr() {
 }
 
 #[test]
-fn incomplete_log_leaves_both_isr_and_elr() {
+fn replica_with_incomplete_log_is_removed_from_isr_and_elr() {
     check("1/1,2,3/1/2", (&[2], &[]), mark_incomplete(2, false), "1/1,2,3/1 +0");
     check("-/1,2,3/1/2,3", (&[1, 2, 3], &[]), mark_incomplete(1, false), "-/1,2,3/2/3 +0");
     check("-/1,2,3/1/2,3", (&[1, 2], &[]), mark_incomplete(1, false), "3/1,2,3/3/2 +1");
@@ -113,7 +114,7 @@ fn incomplete_log_leaves_both_isr_and_elr() {
 #[test]
 fn empty_replica_is_the_last_choice_in_an_unclean_election() {
     check("1/1,2,3/1", (&[1], &[]), mark_incomplete(1, true), "-/2,3,1/ +1");
-    // The loss of the other disks is not known yet.
+    // The controller does not know yet that the other replicas also lost their logs.
     check("-/1,2,3/2", (&[1, 2], &[]), mark_incomplete(1, true), "-/2,3,1/2 +0");
     check("-/2,3,1/2", (&[1, 2], &[]), mark_incomplete(2, true), "-/3,1,2/ +0");
     check("-/3,1,2/", (&[], &[]), allow_unclean, "3/3,1,2/3 +1");

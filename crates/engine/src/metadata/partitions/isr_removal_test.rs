@@ -1,4 +1,7 @@
 //! Tests of which live replicas are removed from the ISR, when, and with what result.
+//!
+//! Partition states are written as `leader/replicas/ISR/ELR/adding/removing`, with `-` for no
+//! leader.
 
 use super::PendingIsrRemoval;
 use crate::ids::BrokerId;

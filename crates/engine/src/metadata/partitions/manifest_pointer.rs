@@ -1,4 +1,6 @@
-//! Controller decisions about a partition's manifest pointer, and about pending remote deletions.
+//! The controller's part of tiered storage: committing a partition's manifest pointer, which
+//! identifies the current list of its remote segments, and tracking deleted topics that still have
+//! remote objects.
 //!
 //! A leader uploads segments, writes a manifest that lists them, and commits the pointer to that
 //! manifest. Only then do the segments count as uploaded, and only then may a replica delete its
@@ -97,6 +99,7 @@ impl Controller<'_> {
         Decision::reply_only(self.image.topic_by_id(topic_id).is_none() && !is_pending_deletion)
     }
 
+    /// Validates a commit. Returns `false` if it repeats the current pointer.
     fn check_pointer_update(
         &self,
         leader: BrokerId,

@@ -1,4 +1,5 @@
-//! Tests of manifest pointers: the compare-and-set checks, topic deletion and downgrades.
+//! Tests of manifest pointers: the compare-and-set checks, topic deletion and downgrades. A
+//! manifest pointer identifies the current list of a partition's remote segments.
 
 use super::{CommitTier, CommitTierError as E};
 use crate::ids::{BrokerId, LeaderEpoch};

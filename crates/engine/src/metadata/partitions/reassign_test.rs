@@ -1,4 +1,7 @@
 //! Tests of starting, completing and canceling reassignments.
+//!
+//! Partition states are written as `leader/replicas/ISR/ELR/adding/removing`, with `-` for no
+//! leader.
 
 use super::{ReassignError as E, Reassignment};
 use crate::ids::BrokerId;

@@ -1,8 +1,9 @@
-//! Unclean recovery (KIP-966): elects the best log when no live replica is in the ISR or ELR (ADR 0026).
+//! Unclean recovery (KIP-966, ADR 0026): when no live replica is in the ISR or ELR, the controller
+//! compares the replicas' logs and elects the most up-to-date one.
 //!
 //! | State of a partition without a leader | Election | Can lose records |
 //! | --- | --- | --- |
-//! | `fsync`, and a member of the last known ELR is live | Automatic | No |
+//! | It has `fsync` durability, and a member of the last known ELR is live | Automatic | No |
 //! | Every ISR and ELR member has restarted after an unclean shutdown | Automatic | Yes |
 //! | Any other | Requested by an administrator | Yes |
 
@@ -19,7 +20,7 @@ use super::elections::{ElectLeaderError, ElectionType};
 use crate::ids::{BrokerId, LeaderEpoch, Offset, TopicId, TopicPartition};
 use crate::log::Epochs;
 
-/// The extent of one replica's log.
+/// The offset range and leader epochs of one replica's log.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct LogSummary {
     /// The log start offset.
@@ -35,8 +36,9 @@ impl LogSummary {
         self.epochs.epoch_of(self.end - 1)
     }
 
-    /// Whether this log is known to continue `other`. A later epoch alone does not show that: its records may never have
-    /// been committed, and occupy offsets that were.
+    /// Whether this log is known to equal or extend `other`. A later leader epoch alone does not
+    /// show that: the records of that epoch may be uncommitted, at offsets where `other` has
+    /// committed records.
     fn continues(&self, other: &Self) -> bool {
         self.end >= other.end
             && (other.end <= self.start.max(other.start)
@@ -54,14 +56,14 @@ pub struct LogReport {
     /// The leader epoch known to the replica. If that is stale, the replica may still have been
     /// fetching.
     pub leader_epoch: LeaderEpoch,
-    /// `None` if the log cannot be opened.
+    /// The log's summary, or `None` if the log cannot be opened.
     pub log: Option<LogSummary>,
 }
 
 /// The reports of each partition's replicas.
 pub type LogReports = BTreeMap<(TopicId, i32), Vec<LogReport>>;
 
-/// The outcome of a comparison, for the administrator and the log.
+/// The result of an unclean recovery, which is logged and shown to the administrator.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RecoveryOutcome {
     /// The elected replica.
@@ -90,7 +92,8 @@ impl fmt::Display for RecoveryOutcome {
     }
 }
 
-/// One result per partition. It has no details if a broker was too old to report its log.
+/// One result per partition. The outcome is `None` if the logs were not compared, because a
+/// broker's version cannot report its log.
 pub type UncleanElectionReply =
     Vec<((String, i32), Result<Option<RecoveryOutcome>, ElectLeaderError>)>;
 
@@ -99,7 +102,7 @@ impl Controller<'_> {
     /// that support the request.
     pub fn replicas_to_compare(&self, partition: &Partition) -> Vec<BrokerId> {
         let replicas = partition.replicas.iter().copied().filter(|_| partition.leader.is_none());
-        replicas.filter(|id| is_live(self.image, *id) && self.reports_logs(*id)).collect()
+        replicas.filter(|id| is_live(self.image, *id) && self.supports_log_reports(*id)).collect()
     }
 
     /// Whether [`Self::recover`] can elect a leader once the replicas have reported their logs.
@@ -108,7 +111,8 @@ impl Controller<'_> {
             && self.has_required_log(topic, partition, |id| is_live(self.image, id))
     }
 
-    /// Runs the automatic elections. A partition waits for each replica that has not reported and `is_expected`.
+    /// Runs the automatic elections. An election waits for each replica for which `is_expected` is
+    /// true and that has not reported, unless enough logs have been reported to rule out data loss.
     pub fn recover(
         &self,
         reports: &LogReports,
@@ -122,14 +126,15 @@ impl Controller<'_> {
             };
             let current = self.current_reports(partition, reports);
             let has_log = |id| current.get(&id).is_some_and(Option::is_some);
-            // A second complete log guards against a damaged disk, and writes need that many replicas anyway.
-            let has_enough = self.is_complete(topic, partition, has_log)
+            // Even with one complete log, wait for reports from `min.insync.replicas` replicas. A
+            // second log guards against a damaged disk, and writes need that many replicas anyway.
+            let has_enough_reports = self.has_complete_replica(topic, partition, has_log)
                 && current.values().flatten().count()
                     >= partition.effective_min_isr(self.min_isr(topic));
             let is_awaited =
                 |id: &BrokerId| !current.contains_key(id) && is_expected((topic_id, index), *id);
             if self.has_required_log(topic, partition, has_log)
-                && (has_enough || !partition.replicas.iter().any(is_awaited))
+                && (has_enough_reports || !partition.replicas.iter().any(is_awaited))
                 && let Some((partition, outcome)) = self.elect_best(topic, index, &current)
             {
                 decision.records.push(Record::Partition { topic_id, index, partition });
@@ -139,7 +144,8 @@ impl Controller<'_> {
         decision
     }
 
-    /// Elects the best live replica of these partitions, or of all that have no leader.
+    /// Elects the most up-to-date live replica of the given partitions, or of all leaderless
+    /// partitions if `None`.
     pub fn elect_unclean(
         &self,
         partitions: Option<Vec<(String, i32)>>,
@@ -174,7 +180,7 @@ impl Controller<'_> {
     ) -> Result<(Partition, Option<RecoveryOutcome>), ElectLeaderError> {
         let partition = topic.partition(index).ok_or(ElectLeaderError::UnknownPartition)?;
         let mut live = partition.replicas.iter().copied().filter(|id| is_live(self.image, *id));
-        if partition.leader.is_some() || !live.clone().all(|id| self.reports_logs(id)) {
+        if partition.leader.is_some() || !live.clone().all(|id| self.supports_log_reports(id)) {
             return Ok((self.elect_leader(ElectionType::Unclean, topic, partition)?, None));
         }
         let current = self.current_reports(partition, reports);
@@ -190,16 +196,17 @@ impl Controller<'_> {
         &self,
         topic: &Topic,
         index: i32,
-        logs: &Logs<'_>,
+        logs: &ReportedLogs<'_>,
     ) -> Option<(Partition, RecoveryOutcome)> {
         let partition = topic.partition(index)?;
         let (leader, log) = best_log(partition, logs)?;
-        let is_complete =
-            self.is_complete(topic, partition, |id| logs.get(&id).is_some_and(Option::is_some));
-        // A leader continues after the end of remote storage.
+        let has_complete_replica = self.has_complete_replica(topic, partition, |id| {
+            logs.get(&id).is_some_and(Option::is_some)
+        });
+        // A leader whose local log is behind remote storage continues at the remote end offset.
         let end =
             topic.manifest_pointers.get(&index).map_or(log.end, |pointer| pointer.end.max(log.end));
-        let truncated_at = (!is_complete).then_some(end);
+        let truncated_at = (!has_complete_replica).then_some(end);
         let change = PartitionChangeBuilder::new(self.image, partition, self.min_isr(topic));
         let next = change.elect_recovered(leader, truncated_at).build()?;
         let end_of = |id: &BrokerId| (*id, logs.get(id).copied().flatten().map(|log| log.end));
@@ -208,7 +215,7 @@ impl Controller<'_> {
     }
 
     /// Whether an available replica is known to have every committed record.
-    fn is_complete(
+    fn has_complete_replica(
         &self,
         topic: &Topic,
         partition: &Partition,
@@ -219,7 +226,9 @@ impl Controller<'_> {
             && self.is_fsync(topic, partition)
     }
 
-    /// Whether an automatic election may go ahead. The replica that restarted last had the most time to flush.
+    /// Whether the replica that an automatic election needs is available. With an empty ISR, that
+    /// is the last member of the last known ELR: it restarted last, so it had the most time to
+    /// flush. Otherwise it is any replica known to have every committed record.
     fn has_required_log(
         &self,
         topic: &Topic,
@@ -228,17 +237,22 @@ impl Controller<'_> {
     ) -> bool {
         match partition.last_known_elr.last() {
             Some(last) if partition.isr.is_empty() => is_available(*last),
-            _ => self.is_complete(topic, partition, is_available),
+            _ => self.has_complete_replica(topic, partition, is_available),
         }
     }
 
-    fn reports_logs(&self, id: BrokerId) -> bool {
+    fn supports_log_reports(&self, id: BrokerId) -> bool {
         self.image.broker(id).is_some_and(|it| {
             supports_level(&it.features, METADATA_VERSION, LEVEL_UNCLEAN_RECOVERY)
         })
     }
 
-    fn current_reports<'r>(&self, partition: &Partition, reports: &'r [LogReport]) -> Logs<'r> {
+    /// Returns the reports from unfenced replicas whose broker epoch and leader epoch are current.
+    fn current_reports<'r>(
+        &self,
+        partition: &Partition,
+        reports: &'r [LogReport],
+    ) -> ReportedLogs<'r> {
         let is_current = |report: &&LogReport| {
             report.leader_epoch == partition.leader_epoch
                 && partition.replicas.contains(&report.broker)
@@ -251,7 +265,7 @@ impl Controller<'_> {
 
     /// Lists the recovery state that a downgrade would lose: a description for each partition, and
     /// the record that discards it.
-    pub(in crate::metadata) fn without_recovery_state(&self) -> Vec<(String, Record)> {
+    pub(in crate::metadata) fn recovery_state_removals(&self) -> Vec<(String, Record)> {
         let mut state = Vec::new();
         for topic in self.image.topics() {
             for (index, current) in
@@ -277,14 +291,19 @@ impl Controller<'_> {
     }
 }
 
-/// The current reports of one partition.
-type Logs<'a> = BTreeMap<BrokerId, Option<&'a LogSummary>>;
+/// The reported log of each replica of one partition, or `None` if that log cannot be opened.
+type ReportedLogs<'a> = BTreeMap<BrokerId, Option<&'a LogSummary>>;
 
-/// The log with the latest epoch and then the highest end offset. If members of the last known ELR have reported, it
-/// must continue the best of theirs. Ties go to such a member, and then to the preferred replica.
-fn best_log<'a>(partition: &Partition, logs: &Logs<'a>) -> Option<(BrokerId, &'a LogSummary)> {
+/// Returns the replica with the latest leader epoch and then the highest log end offset. If members
+/// of the last known ELR have reported, the chosen log must equal or extend the best of their logs.
+/// Ties go to such a member, and then to the preferred replica.
+fn best_log<'a>(
+    partition: &Partition,
+    logs: &ReportedLogs<'a>,
+) -> Option<(BrokerId, &'a LogSummary)> {
     let candidates = partition.replicas.iter().filter_map(|id| Some((*id, (*logs.get(id)?)?)));
-    // A log that retention has emptied has no epoch, but is ahead of those that end before its start.
+    // A log that retention has emptied has no leader epoch, but still ranks above the logs that end
+    // before its start offset.
     let deleted_below = candidates.clone().map(|(_, log)| log.start).max()?;
     let is_member = |id: &BrokerId| partition.last_known_elr.contains(id);
     let rank = |(id, log): &(BrokerId, &LogSummary)| {

@@ -1,4 +1,7 @@
-//! Tests which log is elected when no live replica is in the ISR or ELR.
+//! Tests of unclean recovery: which replica is elected when no live replica is in the ISR or ELR.
+//!
+//! Partition states are written as `leader/replicas/ISR/ELR/adding/removing`, with `-` for no
+//! leader.
 
 use super::{ElectLeaderError, LogReport, LogReports, LogSummary, RecoveryOutcome};
 use crate::ids::{BrokerId, LeaderEpoch};
@@ -9,7 +12,7 @@ use crate::metadata::{
     UpdateType,
 };
 
-/// A log with these `(epoch, start offset)` entries.
+/// Builds a log summary from `(leader epoch, start offset)` entries and a log end offset.
 fn log(epochs: &[(i32, i64)], end: i64) -> LogSummary {
     let mut cache = Epochs::default();
     for (epoch, start) in epochs {
@@ -39,7 +42,7 @@ fn elect(
     cluster.run(|c| c.elect_unclean(None, reports, false)).remove(0).1
 }
 
-/// Runs the automatic election, and returns how many unclean ones it counted.
+/// Runs the automatic election, and returns the number of unclean elections counted.
 fn recover(cluster: &mut Cluster, logs: &[(i32, LogSummary)], is_expected: bool) -> u64 {
     let (reports, mut changes) = (reports(cluster, logs), PartitionChangeCounts::default());
     cluster.run(|c| {
@@ -50,7 +53,7 @@ fn recover(cluster: &mut Cluster, logs: &[(i32, LogSummary)], is_expected: bool)
     changes.unclean_elections
 }
 
-/// All three brokers lose power, and those in `restarted` start again.
+/// Returns a cluster in which all three brokers lost power, and those in `restarted` started again.
 fn after_power_loss(durability: &str, restarted: &[i32]) -> Cluster {
     let mut cluster = Cluster::with_brokers(3);
     let settings = [("klamm.durability", durability), ("min.insync.replicas", "2")];
@@ -107,7 +110,7 @@ fn a_requested_election_needs_a_current_report_from_every_live_replica() {
 }
 
 #[test]
-fn an_election_with_a_broker_of_an_older_version_follows_the_assignment() {
+fn election_uses_replica_order_if_a_broker_cannot_report_its_log() {
     let mut cluster = Cluster::with_brokers(3).without_recovery();
     let mut old = registration(2, 2);
     old.features[0].max = 4;
@@ -133,7 +136,7 @@ fn after_a_power_loss_the_longest_log_leads() {
 }
 
 #[test]
-fn a_later_epoch_that_was_never_committed_does_not_win_over_the_last_isr() {
+fn uncommitted_later_epoch_loses_to_the_last_known_elr() {
     let mut cluster = after_power_loss("replicated", &[1, 2, 3]);
     let committed = log(&[(1, 0)], 6);
     let logs = [(1, log(&[(1, 0), (2, 5)], 9)), (2, committed.clone()), (3, committed)];

@@ -1,5 +1,5 @@
-//! Performance tests of decisions that affect all partitions of a large cluster. A decision that
-//! takes longer than the quorum's lease can never be committed.
+//! Performance tests of controller operations that affect all partitions of a large cluster. An
+//! operation that takes longer than the quorum leader's lease can never be committed.
 
 use std::hint::black_box;
 use std::time::Duration;
@@ -84,7 +84,7 @@ fn decision_times(topics: u32) -> [(&'static str, Duration); 4] {
 #[test]
 fn decisions_cover_all_partitions_and_scale_linearly() {
     let (small, large) = (decision_times(1000), decision_times(10_000));
-    // `cargo xtask timings` checks the rest, on an idle machine.
+    // The time limits below are checked by `cargo xtask timings`, on an idle machine.
     if std::env::var_os("CHECK_TIME_LIMITS").is_none() {
         return;
     }

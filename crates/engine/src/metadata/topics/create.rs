@@ -128,11 +128,12 @@ impl Controller<'_> {
         topics: Vec<NewTopic>,
         validate_only: bool,
     ) -> Decision<Vec<(String, Result<CreatedTopic, CreateTopicError>)>> {
-        self.create_topics_on(topics, validate_only, false)
+        self.create_topics_with_case_check(topics, validate_only, false)
     }
 
-    /// As [`Self::create_topics`], on a disk that may ignore the case of directory names.
-    pub fn create_topics_on(
+    /// Like [`Self::create_topics`]. With `ignores_case`, for a case-insensitive file system, it
+    /// also rejects names that differ from another topic's only in case.
+    pub fn create_topics_with_case_check(
         &self,
         topics: Vec<NewTopic>,
         validate_only: bool,

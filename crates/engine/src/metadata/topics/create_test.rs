@@ -226,7 +226,7 @@ fn internal_topics_are_durable_and_capped_at_the_broker_count() {
     assert!(!is_internal("order-placed"));
 }
 
-/// Groups would map to different partitions, which do not have their committed offsets.
+/// With more partitions, groups would map to partitions that do not have their committed offsets.
 #[test]
 fn partitions_cannot_be_added_to_an_internal_topic() {
     let mut cluster = Cluster::with_brokers(1);
@@ -321,7 +321,8 @@ fn partition_count_can_only_increase() {
     );
 }
 
-/// Otherwise no such topic could be created during a rolling restart of three brokers.
+/// Without this, no topic with three replicas could be created during a rolling restart of three
+/// brokers.
 #[test]
 fn topic_gets_all_its_replicas_while_a_broker_is_offline() {
     let mut cluster = Cluster::with_brokers(3);

@@ -1,4 +1,5 @@
-//! The controller's decisions for DeleteTopics, and for the claims of `Topic` resources.
+//! The controller's handling of DeleteTopics and of topic claims. A claim records which Kubernetes
+//! `Topic` resource owns a topic.
 
 use std::sync::Arc;
 

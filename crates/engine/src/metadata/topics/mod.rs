@@ -1,4 +1,5 @@
-//! Controller decisions about topics: creation, adding partitions, deletion and claims.
+//! Controller decisions about topics: creation, adding partitions, deletion and claims (which
+//! Kubernetes resource owns a topic).
 //!
 //! This file has their shared parts: partition limits, replica placement and topic references.
 

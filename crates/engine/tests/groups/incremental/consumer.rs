@@ -1,4 +1,4 @@
-//! The consumer protocol.
+//! Tests of the consumer group protocol (KIP-848).
 
 use GroupError::*;
 
@@ -7,7 +7,7 @@ use super::*;
 type Heartbeat = ConsumerGroupHeartbeatRequest;
 
 /// Returns a group in which `a` owns all partitions and `b` has just joined.
-fn pair() -> (Coordinator, Heartbeat, Heartbeat) {
+fn two_member_group() -> (Coordinator, Heartbeat, Heartbeat) {
     let (mut c, mut a, mut b) = (Coordinator::new(""), member("a"), member("b"));
     assert_eq!(c.heartbeat(&mut a), Ok(vec![0, 1, 2, 3]));
     assert_eq!(c.heartbeat(&mut b), Ok(vec![]));
@@ -17,7 +17,7 @@ fn pair() -> (Coordinator, Heartbeat, Heartbeat) {
 #[test]
 fn a_partition_moves_only_after_its_revocation_across_any_restart() {
     for restarts in 0..16 {
-        let (mut c, a, b) = pair();
+        let (mut c, a, b) = two_member_group();
         let mut members = [a, b];
         for (step, expected) in [vec![0, 1], vec![], vec![0, 1], vec![2, 3]].into_iter().enumerate()
         {
@@ -36,12 +36,12 @@ fn a_partition_moves_only_after_its_revocation_across_any_restart() {
 
 #[test]
 fn an_old_epoch_is_valid_only_for_partitions_that_the_member_kept() {
-    let (mut c, mut a, _) = pair();
+    let (mut c, mut a, _) = two_member_group();
     let mut zombie = a.clone();
     c.heartbeat(&mut a).unwrap();
     assert_eq!(c.commit("a", a.member_epoch, 3), None);
     c.heartbeat(&mut a.clone()).unwrap();
-    assert_eq!(c.heartbeat(&mut partial(&a)), Ok(vec![0, 1]));
+    assert_eq!(c.heartbeat(&mut partial_heartbeat(&a)), Ok(vec![0, 1]));
     c.restart();
     assert_eq!(c.commit("a", a.member_epoch, 0), None);
     assert_eq!(c.commit("a", a.member_epoch, 3), Some(StaleMemberEpoch));
@@ -52,11 +52,11 @@ fn an_old_epoch_is_valid_only_for_partitions_that_the_member_kept() {
 
 #[test]
 fn members_time_out_and_the_group_expires_after_its_offsets() {
-    let (mut c, mut a, mut b) = pair();
+    let (mut c, mut a, mut b) = two_member_group();
     assert_eq!(c.commit("a", a.member_epoch, 0), None);
     for _ in 0..2 {
         c.heartbeat(&mut a.clone()).unwrap();
-        c.wait(5);
+        c.advance_time(5);
     }
     assert_eq!(c.heartbeat(&mut a), Err(UnknownMemberId), "it never revoked");
     assert_eq!(c.heartbeat(&mut b), Ok(vec![0, 1, 2, 3]));
@@ -64,7 +64,7 @@ fn members_time_out_and_the_group_expires_after_its_offsets() {
     for (seconds, expected) in
         [(44, "consumer Stable 1"), (1, "consumer Empty 0"), (604_799, "consumer Empty 0"), (1, "")]
     {
-        c.wait(seconds);
+        c.advance_time(seconds);
         let (effects, _) = c.groups.expire(c.now);
         c.store(effects);
         if expected != "consumer Stable 1" {
@@ -97,10 +97,10 @@ fn with_pattern(id: &str, pattern: &str) -> Heartbeat {
 }
 
 #[test]
-fn a_pattern_matches_whole_names_and_follows_topics_and_acls() {
+fn regex_subscription_matches_whole_names_and_tracks_topic_and_acl_changes() {
     let (mut c, mut a) = (Coordinator::new(""), with_pattern("a", r"x|\Qu\E[\pN\s-.]?"));
     for (name, count, owned) in [("u", 1, 1), ("xu", 1, 1), ("u", 3, 3), ("u2", 2, 5)] {
-        c.topic(name, count);
+        c.create_or_expand_topic(name, count);
         assert_eq!(c.heartbeat(&mut a).unwrap().len(), owned);
     }
     c.apply(&Record::RemoveTopic { id: topic_id("u") });
@@ -118,9 +118,9 @@ fn a_pattern_matches_whole_names_and_follows_topics_and_acls() {
 }
 
 #[test]
-fn an_expensive_pattern_is_matched_over_several_heartbeats() {
+fn expensive_regex_is_matched_over_several_heartbeats() {
     let (mut c, mut a) = (Coordinator::new(""), with_pattern("a", "[0-9]+|(x{50}){50}"));
-    (0..30).for_each(|index| c.topic(&format!("{index:0200}"), 1));
+    (0..30).for_each(|index| c.create_or_expand_topic(&format!("{index:0200}"), 1));
     assert_eq!([(); 3].map(|()| c.heartbeat(&mut a).unwrap().len()), [0, 0, 30]);
 }
 
@@ -128,17 +128,17 @@ fn an_expensive_pattern_is_matched_over_several_heartbeats() {
 fn the_assignment_interval_delays_new_partitions_but_not_an_unsubscription() {
     let (mut c, mut a) =
         (Coordinator::new("group.consumer.assignment.interval.ms=1000"), member("a"));
-    c.topic("u", 1);
+    c.create_or_expand_topic("u", 1);
     c.heartbeat(&mut a).unwrap();
     a.subscribed_topic_names = Some(vec!["u".into()]);
     assert_eq!((c.heartbeat(&mut a), c.summary()), (Ok(vec![]), "consumer Assigning 1".into()));
-    c.wait(1);
+    c.advance_time(1);
     assert_eq!(c.heartbeat(&mut a), Ok(vec![0]));
 }
 
 #[test]
 fn a_reset_runs_once_and_fences_commits_from_before_it() {
-    let (mut c, mut a, _) = pair();
+    let (mut c, mut a, _) = two_member_group();
     let reset = |c: &mut Coordinator, mode| {
         let target = ResetTarget {
             partition: TopicPartition::new("t", 0),
@@ -181,7 +181,7 @@ fn invalid_heartbeats_and_exceeded_limits_change_nothing() {
     for (mut request, error) in [
         (member("a"), GroupMaxSizeReached),
         (member(" "), InvalidRequest),
-        (partial(&member("a")), UnknownMemberId),
+        (partial_heartbeat(&member("a")), UnknownMemberId),
         (member(&"a".repeat(40_000)), InvalidRequest),
         (with_pattern("a", "33rd"), InvalidRegularExpression),
         (with_pattern("0", "a)|(b"), InvalidRegularExpression),
@@ -203,30 +203,31 @@ fn invalid_heartbeats_and_exceeded_limits_change_nothing() {
 
 #[test]
 fn heartbeat_interval_of_a_waiting_member_tracks_the_owner_within_bounds() {
-    let (mut c, _, b) = pair();
+    let (mut c, _, b) = two_member_group();
     for expected in [5000, 4100, 3100, 2500, 2500] {
         let reply = c.send(Request::ConsumerHeartbeat(Box::new(b.clone()), c.caller.clone()));
         let Reply::ConsumerHeartbeat(Ok(response)) = reply else { panic!("{reply:?}") };
         assert_eq!(response.heartbeat_interval_ms, expected);
-        c.wait(1);
+        c.advance_time(1);
     }
 }
 
-fn partial(member: &Heartbeat) -> Heartbeat {
+/// Returns a heartbeat that omits the rebalance timeout and the owned partitions.
+fn partial_heartbeat(member: &Heartbeat) -> Heartbeat {
     Heartbeat { rebalance_timeout_ms: -1, topic_partitions: None, ..member.clone() }
 }
 
 #[test]
-fn an_assignment_is_repeated_until_it_is_confirmed() {
-    let (mut c, a, b) = pair();
+fn assignment_is_resent_until_the_member_acknowledges_it() {
+    let (mut c, a, b) = two_member_group();
     for (member, expected) in [(a, vec![0, 1]), (b, vec![2, 3])] {
         // The first response is lost.
-        c.heartbeat(&mut partial(&member)).unwrap();
-        let mut member = partial(&member);
+        c.heartbeat(&mut partial_heartbeat(&member)).unwrap();
+        let mut member = partial_heartbeat(&member);
         assert_eq!(c.heartbeat(&mut member), Ok(expected));
         c.heartbeat(&mut member).unwrap();
         assert_eq!(
-            c.heartbeat(&mut partial(&member)),
+            c.heartbeat(&mut partial_heartbeat(&member)),
             Ok(vec![]),
             "the response has no assignment"
         );
@@ -255,7 +256,7 @@ fn full_memory_rejects_new_groups_then_new_offsets_but_allows_existing_ones() {
     assert_eq!(c.commit("a", a.member_epoch, 1), Some(CoordinatorNotAvailable));
     assert_eq!(c.commit("a", a.member_epoch, 0), None);
     assert_eq!(c.heartbeat(&mut member("b")), Ok(vec![]));
-    c.wait(3600);
+    c.advance_time(3600);
     assert_eq!(c.send(Request::DeleteGroup("g".into())), Reply::DeleteGroup(Ok(())));
     c.groups.end_transaction(1, false);
     assert_eq!(c.groups.retained_bytes(), 0);
@@ -263,7 +264,7 @@ fn full_memory_rejects_new_groups_then_new_offsets_but_allows_existing_ones() {
 
 #[test]
 fn a_partition_is_described_with_its_owner_until_it_is_revoked() {
-    let (mut c, mut a, _) = pair();
+    let (mut c, mut a, _) = two_member_group();
     for owned in [vec![0, 1, 2, 3], vec![0, 1]] {
         assert_eq!(c.heartbeat(&mut a), Ok(vec![0, 1]));
         let member = c.groups.describe_consumer_group("g").unwrap().members.remove(0);
@@ -272,7 +273,7 @@ fn a_partition_is_described_with_its_owner_until_it_is_revoked() {
 }
 
 #[test]
-fn a_truncation_removes_the_members_once_and_lowers_their_offsets() {
+fn log_truncation_removes_the_members_once_and_lowers_their_offsets() {
     let (mut c, mut a) = (Coordinator::new(""), member("a"));
     c.heartbeat(&mut a).unwrap();
     assert_eq!(c.commit("a", a.member_epoch, 0), None);
@@ -292,7 +293,7 @@ fn a_truncation_removes_the_members_once_and_lowers_their_offsets() {
 }
 
 #[test]
-fn offsets_of_open_transactions_count_against_the_budget() {
+fn offsets_of_open_transactions_count_against_the_memory_budget() {
     let mut c = Coordinator::new("");
     assert_eq!(c.commit("", -1, 0), None);
     c.groups.end_transaction(1, false);
@@ -306,7 +307,7 @@ fn offsets_of_open_transactions_count_against_the_budget() {
     };
     let request = CommitRequest {
         group: "g".into(),
-        member: sender("", -1),
+        member: member_ref("", -1),
         retention_ms: None,
         offsets: vec![offset],
     };

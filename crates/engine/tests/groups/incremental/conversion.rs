@@ -1,4 +1,4 @@
-//! Conversion between classic and consumer groups.
+//! Tests of conversion between classic and consumer groups.
 
 use bytes::Bytes;
 use wire::Message;
@@ -51,7 +51,7 @@ fn rejoin(
     let join = join_request(member, owned);
     let Reply::Join(joined) = c.send(Request::Join(join)) else { unreachable!() };
     assert_eq!((joined.error, joined.leader.is_empty()), (None, self_assigned.is_empty()));
-    *member = sender(&joined.member_id, joined.generation);
+    *member = member_ref(&joined.member_id, joined.generation);
     let encoded = embedded::consumer_protocol_assignment::TopicPartition {
         topic: "t".into(),
         partitions: self_assigned.to_vec(),
@@ -88,7 +88,7 @@ const ALL: [i32; 4] = [0, 1, 2, 3];
 
 #[test]
 fn a_live_group_converts_and_converts_back_with_its_offsets() {
-    let (mut c, mut old, mut new) = (Coordinator::new(""), sender("", -1), member("new"));
+    let (mut c, mut old, mut new) = (Coordinator::new(""), member_ref("", -1), member("new"));
     rejoin(&mut c, &mut old, &[], &ALL);
     assert_eq!(c.heartbeat(&mut new), Ok(vec![]));
     c.restart();
@@ -115,7 +115,7 @@ fn a_live_group_converts_and_converts_back_with_its_offsets() {
 
 #[test]
 fn a_cooperative_revocation_that_is_under_way_survives_the_conversion() {
-    let (mut c, mut old, mut new) = (Coordinator::new(""), sender("", -1), member("new"));
+    let (mut c, mut old, mut new) = (Coordinator::new(""), member_ref("", -1), member("new"));
     rejoin(&mut c, &mut old, &ALL, &[0, 1]);
     assert_eq!(c.heartbeat(&mut new), Ok(vec![]));
     rejoin(&mut c, &mut old, &[0, 1], &[]);
@@ -126,16 +126,16 @@ fn a_cooperative_revocation_that_is_under_way_survives_the_conversion() {
 fn without_online_migration_only_an_empty_group_converts() {
     let mut c = Coordinator::new("group.consumer.migration.policy=DISABLED");
     for _ in 0..2 {
-        rejoin(&mut c, &mut sender("", -1), &[], &ALL);
+        rejoin(&mut c, &mut member_ref("", -1), &[], &ALL);
         assert_eq!(c.heartbeat(&mut member("new")), Err(GroupError::GroupIdNotFound));
-        c.wait(60);
+        c.advance_time(60);
         assert_eq!(c.heartbeat(&mut member("new")), Ok(ALL.into()));
-        let Reply::Join(response) = c.send(Request::Join(join_request(&sender("", -1), &[])))
+        let Reply::Join(response) = c.send(Request::Join(join_request(&member_ref("", -1), &[])))
         else {
             unreachable!()
         };
         assert_eq!(response.error, Some(GroupError::InconsistentGroupProtocol));
-        c.wait(60);
+        c.advance_time(60);
         c.restart();
     }
 }

@@ -1,4 +1,5 @@
-//! Consumer and streams groups, with a coordinator that can restart from a compacted log.
+//! Helpers for tests of consumer groups (KIP-848) and streams groups (KIP-1071), with a coordinator
+//! that can restart from a compacted log.
 
 mod consumer;
 mod conversion;
@@ -55,7 +56,7 @@ impl Coordinator {
             now: Now { wall_ms: 0, tick: Duration::ZERO },
             caller: Caller { available_bytes: usize::MAX, ..Caller::default() },
         };
-        this.topic("t", 4);
+        this.create_or_expand_topic("t", 4);
         this.restart();
         this
     }
@@ -65,12 +66,13 @@ impl Coordinator {
         self.publish();
     }
 
+    /// Passes the current metadata and settings to the groups.
     fn publish(&mut self) {
         self.groups.set_cluster(Arc::new((self.image.clone(), self.settings.clone())));
     }
 
     /// Creates or grows a topic.
-    fn topic(&mut self, name: &str, count: i32) {
+    fn create_or_expand_topic(&mut self, name: &str, count: i32) {
         self.apply(&Record::Topic { id: topic_id(name), name: name.into() });
         for index in 0..count {
             let [replicas, isr, elr, adding, removing] = Default::default();
@@ -116,6 +118,7 @@ impl Coordinator {
         assert_eq!(full, compacted);
     }
 
+    /// Appends and commits the records of `effects`, and returns the last reply.
     fn store(&mut self, mut effects: Effects) -> Option<Reply> {
         if !effects.records.is_empty() {
             self.groups.mark_committed();
@@ -129,7 +132,7 @@ impl Coordinator {
         self.store(effects).expect("the request does not wait")
     }
 
-    fn wait(&mut self, seconds: u32) {
+    fn advance_time(&mut self, seconds: u32) {
         self.now.tick += Duration::from_secs(seconds.into());
         self.now.wall_ms += 1000 * i64::from(seconds);
         let effects = self.groups.tick(self.now);
@@ -171,7 +174,7 @@ impl Coordinator {
         };
         let request = CommitRequest {
             group: "g".into(),
-            member: sender(member, epoch),
+            member: member_ref(member, epoch),
             retention_ms: None,
             offsets: vec![offset],
         };
@@ -184,11 +187,11 @@ impl Coordinator {
     }
 }
 
-fn sender(id: &str, generation: i32) -> MemberRef {
+fn member_ref(id: &str, generation: i32) -> MemberRef {
     MemberRef { member_id: id.into(), instance_id: None, generation }
 }
 
-/// A joining member of `g` that subscribes to `t`.
+/// Returns the heartbeat of a member that joins group `g` and subscribes to topic `t`.
 fn member(id: &str) -> ConsumerGroupHeartbeatRequest {
     ConsumerGroupHeartbeatRequest {
         group_id: "g".into(),

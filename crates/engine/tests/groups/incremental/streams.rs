@@ -1,4 +1,4 @@
-//! The streams protocol.
+//! Tests of the streams group protocol (KIP-1071).
 
 use wire::StreamsGroupHeartbeatRequest as Heartbeat;
 use wire::streams_group_heartbeat::request::{
@@ -8,7 +8,7 @@ use wire::streams_group_heartbeat::response;
 
 use super::*;
 
-fn internal(name: &str) -> Vec<TopicInfo> {
+fn internal_topic(name: &str) -> Vec<TopicInfo> {
     vec![TopicInfo { name: name.into(), ..Default::default() }]
 }
 
@@ -20,8 +20,8 @@ fn subtopology(id: &str, source: &str) -> Subtopology {
     }
 }
 
-fn stateful() -> Subtopology {
-    Subtopology { state_changelog_topics: internal("log"), ..subtopology("0", "t") }
+fn stateful_subtopology() -> Subtopology {
+    Subtopology { state_changelog_topics: internal_topic("log"), ..subtopology("0", "t") }
 }
 
 /// Returns the joining heartbeat of a stream thread. The first letter of `id` names its process.
@@ -77,43 +77,45 @@ fn tasks(ids: &Option<Vec<TaskIds>>) -> Vec<i32> {
 #[test]
 fn tasks_wait_for_copartitioned_source_and_internal_topics() {
     let mut c = Coordinator::new("group.streams.initial.rebalance.delay.ms=3000");
-    let writer = Subtopology { repartition_sink_topics: vec!["by-key".into()], ..stateful() };
+    let writer =
+        Subtopology { repartition_sink_topics: vec!["by-key".into()], ..stateful_subtopology() };
     let joined = CopartitionGroup {
         source_topics: vec![0],
         repartition_source_topics: vec![0],
         ..Default::default()
     };
     let join = Subtopology {
-        repartition_source_topics: internal("by-key"),
+        repartition_source_topics: internal_topic("by-key"),
         copartition_groups: vec![joined],
         ..subtopology("1", "u")
     };
     let mut a = thread("a", vec![join, writer]);
     assert_eq!((statuses(&mut c, &mut a), c.summary()), (vec![1, 5], "streams NotReady 1".into()));
-    c.wait(3);
-    c.topic("u", 2);
+    c.advance_time(3);
+    c.create_or_expand_topic("u", 2);
     assert_eq!(statuses(&mut c, &mut a), [3]);
     let missing = heartbeat(&mut c, &mut a).unwrap().missing_topics;
     assert!(
         missing.iter().map(|it| (&*it.name, it.num_partitions)).eq([("log", 4), ("by-key", 2)])
     );
-    missing.iter().for_each(|it| c.topic(&it.name, it.num_partitions));
+    missing.iter().for_each(|it| c.create_or_expand_topic(&it.name, it.num_partitions));
     c.restart();
     assert_eq!(
         (statuses(&mut c, &mut a), tasks(&a.active_tasks)),
         (vec![], vec![0, 1, 2, 3, 0, 1])
     );
     assert_eq!(c.commit("a", a.member_epoch, 0), None);
-    c.topic("t", 5);
+    c.create_or_expand_topic("t", 5);
     a.shutdown_application = true;
     assert_eq!((statuses(&mut c, &mut a), tasks(&a.active_tasks)), (vec![2, 4], vec![]));
 }
 
 #[test]
-fn a_standby_runs_in_another_process_and_takes_over() {
+fn standby_task_runs_in_another_process_and_takes_over() {
     let mut c = Coordinator::new("group.streams.num.standby.replicas=1");
-    c.topic("log", 4);
-    let mut members = Vec::from(["a1", "a2", "b", "c"].map(|id| thread(id, vec![stateful()])));
+    c.create_or_expand_topic("log", 4);
+    let mut members =
+        Vec::from(["a1", "a2", "b", "c"].map(|id| thread(id, vec![stateful_subtopology()])));
     let settle = |c: &mut Coordinator, members: &mut [Heartbeat]| {
         for turn in 0..6 * members.len() {
             heartbeat(c, &mut members[turn % members.len()]).unwrap();
@@ -148,13 +150,19 @@ fn an_invalid_topology_is_rejected_with_its_cause() {
     let mut c = Coordinator::new("");
     let bad_index = CopartitionGroup { source_topics: vec![-1], ..Default::default() };
     for (subtopologies, cause) in [
-        (vec![stateful(), stateful()], "duplicate subtopology"),
-        (vec![stateful(); 1001], "at most 1000"),
+        (vec![stateful_subtopology(), stateful_subtopology()], "duplicate subtopology"),
+        (vec![stateful_subtopology(); 1001], "at most 1000"),
         (vec![subtopology("0", "__consumer_offsets")], "internal topic of the broker"),
         (vec![subtopology("0", "a b")], "may contain only"),
-        (vec![Subtopology { copartition_groups: vec![bad_index], ..stateful() }], "out of range"),
         (
-            vec![Subtopology { repartition_source_topics: internal("r"), ..stateful() }],
+            vec![Subtopology { copartition_groups: vec![bad_index], ..stateful_subtopology() }],
+            "out of range",
+        ),
+        (
+            vec![Subtopology {
+                repartition_source_topics: internal_topic("r"),
+                ..stateful_subtopology()
+            }],
             "no source topic leads",
         ),
     ] {
@@ -166,18 +174,18 @@ fn an_invalid_topology_is_rejected_with_its_cause() {
 }
 
 #[test]
-fn the_topology_and_the_type_change_only_without_members() {
+fn topology_and_group_type_can_change_only_in_an_empty_group() {
     let mut c = Coordinator::new("");
-    heartbeat(&mut c, &mut thread("a", vec![stateful()])).unwrap();
+    heartbeat(&mut c, &mut thread("a", vec![stateful_subtopology()])).unwrap();
     let mut changed = thread("b", vec![subtopology("0", "t")]);
     assert_eq!(
         heartbeat(&mut c, &mut changed).unwrap_err().error,
         GroupError::StreamsInvalidTopologyEpoch
     );
     assert_eq!(c.heartbeat(&mut member("c")), Err(GroupError::GroupIdNotFound));
-    c.wait(45);
+    c.advance_time(45);
     assert_eq!(statuses(&mut c, &mut changed), []);
-    c.wait(45);
+    c.advance_time(45);
     c.heartbeat(&mut member("c")).unwrap();
     c.restart();
     assert_eq!(c.summary(), "consumer Stable 1");
@@ -186,12 +194,12 @@ fn the_topology_and_the_type_change_only_without_members() {
 #[test]
 fn an_existing_repartition_topic_keeps_its_partition_count() {
     let mut c = Coordinator::new("");
-    c.topic("by-key", 2);
+    c.create_or_expand_topic("by-key", 2);
     let writer =
         Subtopology { repartition_sink_topics: vec!["by-key".into()], ..subtopology("0", "t") };
     let reader = Subtopology {
         subtopology_id: "1".into(),
-        repartition_source_topics: internal("by-key"),
+        repartition_source_topics: internal_topic("by-key"),
         ..Default::default()
     };
     let mut a = thread("a", vec![writer, reader]);

@@ -20,9 +20,9 @@ use crate::runner::System;
 pub(in crate::klamm) const NAMES: [&str; 5] =
     ["power_loss_all", "unclean_election", "workers_disconnect", "repair", "restore"];
 
-/// After this long, the bucket has the metadata and the groups' offsets.
+/// The time after which the cluster metadata and the groups' offsets are in remote storage.
 const BACKUP_INTERVAL: Duration = Duration::from_secs(130);
-/// More workers than a job has delivery attempts.
+/// The number of share consumers to disconnect, which exceeds a record's delivery count limit.
 const IDLE_WORKERS: usize = 6;
 
 impl Run {
@@ -60,7 +60,8 @@ impl Run {
         files
     }
 
-    /// The records of `views` on the disks of stopped brokers, up to the first damage of each.
+    /// Returns the records of `views` on the disks of stopped brokers, reading each log up to its
+    /// first corruption.
     fn records_on(&self, brokers: &[i32]) -> BTreeSet<RecordId> {
         let mut records = BTreeSet::new();
         for broker in brokers {
@@ -135,7 +136,8 @@ impl Run {
         self.start(last);
     }
 
-    /// Workers are killed while their fetches wait, and a job arrives before those fetches would time out.
+    /// Share consumers are killed while their fetches are waiting, and a record is produced before
+    /// those fetches would time out.
     async fn disconnect_workers(&self) {
         let ctx = &self.progress.ctx;
         let options = ShareOptions {

@@ -1,7 +1,8 @@
 //! The recovery workload: faults that lose acknowledged records, one after another, while clients keep running.
 //!
-//! The other workloads stay within what the cluster survives. Here a run has three voters and a fourth broker. `views` has
-//! replicas on that broker and two voters, and `orders` has its only replica there.
+//! The other workloads inject only faults that the cluster must tolerate. Here the cluster has
+//! three quorum voters and a fourth broker that is not a voter. The topic `views` has replicas on
+//! the fourth broker and two voters. The topic `orders` has its only replica on the fourth broker.
 
 mod clients;
 mod faults;
@@ -30,7 +31,7 @@ pub(super) use faults::NAMES as FAULTS;
 /// Broker settings of this workload.
 pub(super) const SETTINGS: &[(&str, &str)] = &[("offsets.topic.num.partitions", "1")];
 const TOPICS: [&str; 2] = [ORDERS, VIEWS];
-/// A queue that is idle between its faults.
+/// The topic of a share group that is idle except during the faults that target it.
 const JOBS: &str = "jobs";
 const IDLE_GROUP: &str = "idle";
 /// The broker that is not a voter.
@@ -41,7 +42,7 @@ const CATCH_UP: Duration = Duration::from_secs(150);
 struct Run {
     klamm: Klamm,
     simulation: Simulation,
-    /// The world of the administrator's host.
+    /// The clock, network and other I/O of the administrator's host.
     world: World,
     progress: Rc<Progress>,
 }
@@ -67,7 +68,7 @@ pub(super) async fn run(
     }
     run.assign_replicas().await;
     let producers = run.start_clients();
-    // A group without a committed offset has nothing that could be corrected.
+    // Groups need a committed offset first, or recovery would have no offset to correct.
     while run.admin().fetch_offsets(CLASSIC_GROUP).await.map_or(0, |it| it.len()) < TOPICS.len() {
         run.simulation.sleep(10 * RETRY_BACKOFF).await;
     }
@@ -187,7 +188,7 @@ impl Run {
         }
     }
 
-    /// The records of a topic.
+    /// Returns the records of a topic.
     async fn read_log(&self, topic: &str) -> BTreeSet<RecordId> {
         let partition = TopicPartition::new(topic, 0);
         let read = async || -> Result<_, Error> {
