@@ -99,6 +99,8 @@ fn a_broker_is_drained_under_load_and_a_second_lease_is_refused() {
     assert_eq!(second.code, 1, "{second:?}");
     assert!(second.err.contains("first holds the lease for broker 3"), "{second:?}");
     assert!(second.err.contains("hint: "), "{second:?}");
+    let doctor = up.run("doctor --watch 0s");
+    assert!(doctor.err.contains("broker 3 holds the disruption lease"), "{doctor:?}");
     up.ok("cluster drain 3 --wait --within 60s");
     assert_eq!(broker_field(&up, 3, "replicas"), 0);
     assert_eq!(broker_field(&up, 3, "drained"), true);
@@ -224,6 +226,7 @@ fn blocked_drain_reports_its_obstacle() {
         stuck.err.contains("6 partitions remaining: no other broker can accept the replica"),
         "{stuck:?}"
     );
+    assert_eq!(stuck.err.matches("waiting: no other broker can accept").count(), 1, "{stuck:?}");
     up.ok("cluster undrain 2");
     up.ok("cluster cordon 2");
     let list = up.ok("cluster brokers");

@@ -1,5 +1,6 @@
 //! `klamm cluster drain`, `undrain`, `cordon`, `uncordon` and `unregister`.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use client::Admin;
@@ -75,6 +76,7 @@ async fn wait(admin: &Admin, args: &DrainArgs, mode: DrainMode) -> Result<(), Fa
     };
     let initial = describe_broker(admin, args.broker).await?;
     let bar = output::progress(remaining(&initial), "partitions");
+    let mut reported_blockers = BTreeSet::new();
     loop {
         let details = describe_broker(admin, args.broker).await?;
         bar.set_position(remaining(&initial).saturating_sub(remaining(&details)));
@@ -98,6 +100,11 @@ async fn wait(admin: &Admin, args: &DrainArgs, mode: DrainMode) -> Result<(), Fa
             ));
         }
         bar.set_message(details.drain_blockers.join("; "));
+        for blocker in details.drain_blockers {
+            if bar.is_hidden() && reported_blockers.insert(blocker.clone()) {
+                output::note(format_args!("waiting: {blocker}"));
+            }
+        }
         clock.sleep(POLL_INTERVAL).await;
     }
 }

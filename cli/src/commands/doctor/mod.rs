@@ -89,6 +89,12 @@ pub(crate) fn print_findings(
             for note in &notes {
                 output::note(format_args!("{}; {}", note.problem, note.remedy));
             }
+            for id in facts.brokers.keys().filter(|id| facts.is_restarting(**id)) {
+                output::note(format_args!(
+                    "broker {id} holds the disruption lease; its downtime and lagging replicas \
+                     are not reported until the lease ends"
+                ));
+            }
             facts.unknown.iter().for_each(|it| output::note(format_args!("could not check {it}")));
         }
     }

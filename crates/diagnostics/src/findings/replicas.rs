@@ -16,9 +16,8 @@ pub(super) fn find(facts: &Facts) -> Vec<Finding> {
     let (mut one_replica, mut two_replicas) = (Vec::new(), Vec::new());
     let (mut min_isr_all, mut min_isr_one) = (Vec::new(), Vec::new());
     for (name, topic) in &facts.topics {
-        let replicas = topic.partitions.values().map(|it| it.replicas.len()).min().unwrap_or(0);
-        let min_isr =
-            topic.numeric_config("min.insync.replicas").and_then(|it| usize::try_from(it).ok());
+        let replicas = replication_factor(topic);
+        let min_isr = min_insync_replicas(topic);
         if replicas == 1 {
             one_replica.push(name.clone());
         }
@@ -58,14 +57,15 @@ pub(super) fn find(facts: &Facts) -> Vec<Finding> {
              down",
             |topic| {
                 let min_isr = target - 1;
-                format!(
-                    "run {}, and use at least {target} replicas",
-                    suggested_command(
-                        "topic alter",
-                        topic,
-                        &format!("-c min.insync.replicas={min_isr}")
-                    )
-                )
+                let setting = format!("-c min.insync.replicas={min_isr}");
+                let alter = suggested_command("topic alter", topic, &setting);
+                let topic_facts = &facts.topics[topic];
+                let is_too_high = min_insync_replicas(topic_facts).is_some_and(|it| it > min_isr);
+                match (replication_factor(topic_facts) < target, is_too_high) {
+                    (false, _) => format!("run {alter}"),
+                    (true, false) => add_replicas(topic),
+                    (true, true) => format!("{}; then run {alter}", add_replicas(topic)),
+                }
             },
         ),
         topics_finding(
@@ -103,6 +103,14 @@ fn topics_finding(
     Some(Finding::new(urgency, name, format!("{problem}: {}", abbreviate(topics)), remedy(first)))
 }
 
+fn replication_factor(topic: &TopicFacts) -> usize {
+    topic.partitions.values().map(|it| it.replicas.len()).min().unwrap_or(0)
+}
+
+fn min_insync_replicas(topic: &TopicFacts) -> Option<usize> {
+    topic.numeric_config("min.insync.replicas").and_then(|it| usize::try_from(it).ok())
+}
+
 /// Whether the topic is internal or is consumed by a group.
 fn is_in_use(facts: &Facts, name: &str, topic: &TopicFacts) -> bool {
     let is_for_topic = |offset: &OffsetFacts| offset.topic == name;
@@ -114,16 +122,31 @@ mod tests {
     use super::super::fixtures::{healthy, single_broker};
     use super::*;
 
-    /// Returns the names of the findings when `orders` has the given replication factor and minimum
+    /// Returns the findings when `orders` has the given replication factor and minimum
     /// ISR.
-    fn finding_names(replicas: usize, min_isr: &str, mut facts: Facts) -> Vec<&'static str> {
+    fn findings_with(replicas: usize, min_isr: &str, mut facts: Facts) -> Vec<Finding> {
         let orders = facts.topics.get_mut("orders").unwrap();
         orders.config.insert("min.insync.replicas".to_owned(), min_isr.to_owned());
         for partition in orders.partitions.values_mut() {
             partition.replicas.truncate(replicas);
             partition.isr.truncate(replicas);
         }
-        find(&facts).into_iter().map(|it| it.name).collect()
+        find(&facts)
+    }
+
+    fn finding_names(replicas: usize, min_isr: &str, facts: Facts) -> Vec<&'static str> {
+        findings_with(replicas, min_isr, facts).into_iter().map(|it| it.name).collect()
+    }
+
+    #[test]
+    fn min_isr_remedy_changes_only_the_settings_that_are_wrong() {
+        for (replicas, min_isr, commands) in
+            [(2, "2", [true, false]), (3, "3", [false, true]), (2, "3", [true, true])]
+        {
+            let remedy = &findings_with(replicas, min_isr, healthy())[0].remedy;
+            let suggested = ["topic set-replicas", "topic alter"].map(|it| remedy.contains(it));
+            assert_eq!(suggested, commands, "{remedy}");
+        }
     }
 
     #[test]
