@@ -169,13 +169,16 @@ impl<E: Send + 'static> Process<E> {
         self.signal("TERM")
     }
 
-    /// Sends a signal if the process is still running.
+    /// Sends a signal if the process is still running. For `STOP`, waits until it takes effect.
     ///
     /// # Errors
     /// If the signal cannot be sent.
     pub fn signal(&mut self, signal: &str) -> Result<()> {
         if self.is_running()? {
             send_signal(self.id(), signal).with_context(|| self.name.clone())?;
+            if signal == "STOP" {
+                wait_until_stopped(self.id())?;
+            }
         }
         Ok(())
     }
@@ -252,6 +255,19 @@ pub fn send_signal(pid: u32, signal: &str) -> Result<()> {
         .status()?;
     ensure!(status.success(), "cannot signal {pid}");
     Ok(())
+}
+
+/// Waits until every thread of a process has stopped. One thread receives SIGSTOP, and the others
+/// keep running until that thread is scheduled.
+fn wait_until_stopped(pid: u32) -> Result<()> {
+    let is_running = |thread: std::fs::DirEntry| {
+        let status = std::fs::read_to_string(thread.path().join("status"));
+        status.is_ok_and(|status| !status.contains("(stopped)") && !status.contains("(zombie)"))
+    };
+    wait_until("the process has stopped", STOP_TIMEOUT, || {
+        let threads = std::fs::read_dir(format!("/proc/{pid}/task"));
+        Ok((!threads.into_iter().flatten().flatten().any(is_running)).then_some(()))
+    })
 }
 
 /// Returns a memory field of `/proc/PID/status` in bytes, such as `VmRSS` (current) or `VmHWM`

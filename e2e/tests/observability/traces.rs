@@ -67,14 +67,14 @@ fn slow_request_is_logged_and_exported_with_the_same_trace_id() -> Result<()> {
     let test_start_ms = now_ms();
     let mut producer: Process =
         Process::start("producer", &mut cluster.command("produce orders")?, |_| None)?;
-    producer.write("it has found the leader")?;
+    producer.write("warm-up")?;
     cluster.run_klamm("consume orders --from beginning --count 1")?;
     // On a busy machine, the leader and the ISR may have changed since the topic was created.
     let (leader, controller) =
         (cluster.wait_until_in_sync("orders")?[0].leader, cluster.controller()?);
     let follower = (1..=3)
         .find(|id| ![leader, controller].contains(id))
-        .context("one broker is neither leader nor controller")?;
+        .context("every broker is the leader or the controller")?;
     // The next record waits for the paused follower until it is removed from the ISR.
     cluster.set_paused(follower, true)?;
     producer.write("an order")?;
@@ -87,7 +87,7 @@ fn slow_request_is_logged_and_exported_with_the_same_trace_id() -> Result<()> {
 
     let [start_ms, end_ms] = ["start_ms", "end_ms"].map(|it| span[it].as_i64().unwrap_or_default());
     ensure!(test_start_ms <= start_ms && start_ms + 500 <= end_ms && end_ms <= now_ms(), "{span}");
-    let id = span["trace"].as_str().context("the span has a trace id")?;
+    let id = span["trace"].as_str().context("the span has no trace id")?;
     let line = wait_for_log_line(&cluster, &format!("slow request request={id} api=\"Produce\""))?;
     println!("{line}\n{span}");
     ensure!(line.contains("client_id=\"klamm\"") && span["messaging.client.id"] == "klamm");
