@@ -163,7 +163,7 @@ fn create_topic(target: &Target, settings: &[String]) -> Result<()> {
     let configs = settings
         .iter()
         .map(|setting| {
-            let (name, value) = setting.split_once('=').context("a setting is key=value")?;
+            let (name, value) = setting.split_once('=').context("a setting must be key=value")?;
             Ok(CreatableTopicConfig {
                 name: Str::from(name),
                 value: Some(Str::from(value)),

@@ -94,7 +94,7 @@ fn export(_: &World, _: &RunningBroker, _: i32, _: &str) -> Result<(), &'static 
 async fn probe_bucket(bucket: Arc<dyn Bucket>, rng: Arc<dyn Rng>) {
     match bucket::probe(&*bucket, &*rng).await {
         Ok(Capabilities { conditional_writes: true }) => {
-            tracing::info!("klamm.tier.bucket can be used")
+            tracing::info!("klamm.tier.bucket can be used");
         }
         Ok(Capabilities { conditional_writes: false }) => tracing::warn!(
             "the object store ignores conditional writes, so two clusters that share \

@@ -52,7 +52,7 @@ pub fn build_cached(
     files.sort();
     let mut hasher = DefaultHasher::new();
     for file in &files {
-        hasher.write(file.file_name().context("a file has a name")?.as_encoded_bytes());
+        hasher.write(file.file_name().context("a file has no name")?.as_encoded_bytes());
         hasher.write(&fs::read(file)?);
     }
     let base = dir()?.join("e2e");
@@ -70,7 +70,7 @@ pub fn build_cached(
     let scratch = base.join(format!("{name}-{:016x}.{}", hasher.finish(), std::process::id()));
     fs::create_dir_all(&scratch)?;
     for file in &files {
-        fs::copy(file, scratch.join(file.file_name().context("a file has a name")?))?;
+        fs::copy(file, scratch.join(file.file_name().context("a file has no name")?))?;
     }
     build(&scratch)?;
     std::os::unix::fs::symlink(&scratch, &target)

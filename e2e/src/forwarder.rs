@@ -27,7 +27,7 @@ const CHUNK_BYTES: usize = 64 << 10;
 pub fn run(links: impl Iterator<Item = String>) -> Result<()> {
     let delay = Arc::new(AtomicU64::new(0));
     for link in links {
-        let (listen, target) = link.split_once('=').context("a link is LISTEN=TARGET")?;
+        let (listen, target) = link.split_once('=').context("a link must be LISTEN=TARGET")?;
         forward_all(TcpListener::bind(listen)?, target.parse()?, Arc::clone(&delay));
     }
     for line in stdin().lines() {

@@ -82,10 +82,10 @@ pub fn klamm_binary() -> Result<PathBuf> {
     }
     // Find `target` from `target/debug/deps/clients-0123` or `target/debug/record-frames`.
     let executable = std::env::current_exe()?;
-    let dir = executable.parent().context("an executable has a parent directory")?;
+    let dir = executable.parent().context("an executable has no parent directory")?;
     let profile = if dir.ends_with("deps") { dir.parent() } else { Some(dir) };
-    let profile = profile.context("a test binary is in target/debug/deps")?;
-    let target = profile.parent().context("target/debug has a parent")?;
+    let profile = profile.context("the test binary is not in target/debug/deps")?;
+    let target = profile.parent().context("target/debug has no parent")?;
     // Match `cargo xtask test build`, to avoid a second build with other features.
     let mut cargo = Command::new("cargo");
     cargo

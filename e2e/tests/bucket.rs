@@ -173,7 +173,7 @@ fn store_faults_are_retried_and_never_misinterpreted() {
             is_affected.then_some(fault)
         });
     };
-    let bytes = |path_string: &'static str| Bytes::from_static(path_string.as_bytes());
+    let bytes = |text: &'static str| Bytes::from_static(text.as_bytes());
     run(async {
         let bucket = open(&[
             ("klamm.tier.bucket", "s3://tier"),

@@ -174,7 +174,7 @@ impl BackgroundProcess {
     fn spawn_until_output(mut command: Command) -> Result<Self> {
         let mut process = Self(command.stdout(Stdio::piped()).spawn()?);
         let mut line = String::new();
-        let stdout = process.0.stdout.take().context("stdout is piped")?;
+        let stdout = process.0.stdout.take().context("stdout is not piped")?;
         std::io::BufReader::new(stdout).read_line(&mut line)?;
         ensure!(!line.is_empty(), "the command exited without output");
         print!("{line}");

@@ -47,7 +47,7 @@ pub(crate) struct Args {
     /// The `klamm` binary, built for release.
     #[arg(long)]
     klamm: PathBuf,
-    /// Run three short pairs. Without --only, just the parts replicated and topics.
+    /// Run three short pairs. Unless --only is given, run only `replicated` and `topics`.
     #[arg(long)]
     quick: bool,
     /// Seconds of each measurement at a fixed rate.
@@ -86,7 +86,7 @@ struct Mode {
     rate: u64,
     /// The largest fraction of the machine that other processes, including the idle system, may use
     /// during a valid pair.
-    foreign_cpu_max: f64,
+    other_cpu_max: f64,
 }
 
 /// The parts of the comparison. `cluster` uses three brokers each, with three replicas and a
@@ -94,20 +94,20 @@ struct Mode {
 const PARTS: [&str; 7] =
     ["start", "replicated", "fsync", "restart", "topics", "backlog", "cluster"];
 
-/// 10 MB/s of 1 KiB records. Kafka does not sync in either mode.
+/// 10 MB/s of 1 KiB records. Kafka does not fsync in either mode.
 const MODES: [Mode; 2] = [
     Mode {
         name: "replicated",
         klamm_setting: "klamm.durability=replicated",
 
         rate: 9_765,
-        foreign_cpu_max: FOREIGN_CPU_MAX,
+        other_cpu_max: FOREIGN_CPU_MAX,
     },
     Mode {
         name: "fsync",
         klamm_setting: "klamm.durability=fsync",
         rate: 9_765,
-        foreign_cpu_max: FOREIGN_CPU_MAX,
+        other_cpu_max: FOREIGN_CPU_MAX,
     },
 ];
 
@@ -117,7 +117,7 @@ const CLUSTER_MODE: Mode = Mode {
     klamm_setting: "klamm.durability=replicated",
     // Three Kafka brokers on two cores fall behind at 10 MB/s.
     rate: 976,
-    foreign_cpu_max: 2.0 * FOREIGN_CPU_MAX,
+    other_cpu_max: 2.0 * FOREIGN_CPU_MAX,
 };
 
 /// A running broker or cluster that takes part in the comparison.
@@ -223,7 +223,7 @@ pub(crate) fn run(args: &Args) -> Result<()> {
         klamm.kill()?;
         kafka.kill()?;
         if is_selected("replicated") {
-            run_baseline(args, &dir("floor"))?;
+            run_baseline(args, &dir("baseline"))?;
         }
     }
     if is_selected("restart") {
@@ -288,7 +288,7 @@ fn warm_up(args: &Args, system: &mut impl SystemUnderTest) -> Result<()> {
     let produced = load::produce(&bulk_produce(&target, WARM_UP_BYTES))?;
     load::fetch(&verified_fetch(&target, produced.records))?;
     load::delete_topic(&target)?;
-    // Long polls and small requests run other code.
+    // Also warm up the code paths for long polls and small requests.
     let target = system.target("warm-up-latency", args.partitions)?;
     load::prepare_topic(&target, &settings(None))?;
     measure_latency(
@@ -326,7 +326,7 @@ fn run_pairs<C: SystemUnderTest>(
         for round in [&klamm_result, &kafka_result] {
             save_round(args, round)?;
         }
-        if foreign > mode.foreign_cpu_max {
+        if foreign > mode.other_cpu_max {
             println!("pair {number} is discarded: other processes used {:.1} %", foreign * 100.0);
             continue;
         }
@@ -424,7 +424,7 @@ fn run_baseline(args: &Args, dir: &Path) -> Result<()> {
         baseline.start()?;
         let target = baseline.target("bench", args.partitions)?;
         load::wait_until_listening(&target)?;
-        // As in a broker's round, the pages of the previous round have been free for a while.
+        // Wait for the previous round's page cache to be freed, as the broker rounds do.
         std::thread::sleep(3 * DELETE_DELAY);
         let small = load::produce(&unbatched(&target, MODES[0], args.seconds))?;
         let ProduceStats { bytes, cost, .. } = load::produce(&pipelined(&target, args.bytes))?;
@@ -434,7 +434,9 @@ fn run_baseline(args: &Args, dir: &Path) -> Result<()> {
         rounds.push([1e3 * gb / cost.seconds, cost.server_cpu() / gb, 1e6 * per_record]);
     }
     let [rate, cpu, small] = [0, 1, 2].map(|index| median(rounds.iter().map(|it| it[index])));
-    println!("floor: produce {rate:.0} MB/s at {cpu:.3} s/GB; {small:.1} µs per unbatched record");
+    println!(
+        "baseline: produce {rate:.0} MB/s at {cpu:.3} s/GB; {small:.1} µs per unbatched record"
+    );
     Ok(())
 }
 

@@ -5,10 +5,9 @@
 //! it leads. After a quorum recovery (a majority of controllers was lost), the manifest pointer in
 //! the metadata may be stale, so the leader first looks up the actual remote end offset.
 //!
-//! ```text
-//! manifest ─► leader epochs          last segment ─► producer state
-//! write checkpoints ─► reset the log ─► write checkpoints
-//! ```
+//! Comparing the local log with the remote end offset is called the remote check. A reset restores
+//! the leader epochs from the manifest and the producer state from the last remote segment.
+//! Checkpoints are written before and after it.
 
 use std::rc::Rc;
 use std::sync::Arc;
@@ -64,11 +63,11 @@ async fn try_reset(
         refresh_pointer(manager, partition).await?;
     }
     if partition.borrow().needs_remote_check() {
-        let (id, tier) = (partition.borrow().id(), partition.borrow().tier());
+        let (id, pointer) = (partition.borrow().id(), partition.borrow().tier());
         // The metadata may arrive later than the leader's response.
-        let Some(tier) = tier else { return Ok(()) };
-        let (manifest, producers) = manager.tiers.remote_end_state(id, tier).await?;
-        partition.borrow_mut().plan_remote_reset(&tier, &manifest, producers);
+        let Some(pointer) = pointer else { return Ok(()) };
+        let (manifest, producers) = manager.tiers.remote_end_state(id, pointer).await?;
+        partition.borrow_mut().plan_remote_reset(&pointer, &manifest, producers);
     }
     run_truncations(&manager.replicas, &[Rc::clone(partition)]).await;
     Ok(())
@@ -121,8 +120,9 @@ async fn refresh_pointer(
 }
 
 /// Whether `candidate` may replace `known_pointer`, for a log whose last record is from
-/// `last_epoch`. A manifest from before the recovery is rejected if the log has records from after
-/// it. Those were appended while no bucket was configured, and reuse the manifest's offsets.
+/// `last_epoch`. A manifest from before the recovery is rejected if the log has records that were
+/// appended after the recovery. They were appended while no bucket was configured, and their offsets
+/// overlap the manifest's.
 fn may_replace(
     candidate: &ManifestPointer,
     known_pointer: &ManifestPointer,
@@ -138,11 +138,11 @@ impl TieredStorage {
     async fn remote_end_state(
         self: &Arc<Self>,
         id: PartitionId,
-        tier: ManifestPointer,
+        pointer: ManifestPointer,
     ) -> Result<(Manifest, Producers), RemoteReadError> {
         let now_ms = self.clock.wall_ms();
         self.retry_until_loaded(move |tiers| {
-            let manifest = tiers.manifest(id, &tier)?;
+            let manifest = tiers.manifest(id, &pointer)?;
             let last = match manifest.end() {
                 Some(end) => tiers.find_segment(id, &manifest, end - 1, i64::MIN)?,
                 None => None,

@@ -85,7 +85,7 @@ pub(super) fn gather(kubectl: &Kubectl, cluster: &Value, args: &CollectArgs) -> 
         match page {
             Ok(page) => pages.push((name, page.text)),
             Err(failure) => {
-                facts.record_unknown(&format!("the metrics of {name}"), &failure.message())
+                facts.record_unknown(&format!("the metrics of {name}"), &failure.message());
             }
         }
     }

@@ -9,13 +9,14 @@
 //! | `restart.rs`, `fence.rs` | request a rolling restart; keep a broker stopped |
 //! | `drain.rs` | moves load off a broker |
 //! | `remove.rs`, `replace.rs` | remove a broker; replace its volume |
-//! | `target.rs` | keeps shared commands on the selected Cluster |
+//! | `recover.rs` | recovers a quorum that has lost its majority |
+//! | `target.rs` | makes commands shared with `klamm` connect to the selected Cluster |
 //! | `wait.rs` | waits for an operation to finish |
 //! | `diagnostics.rs` | collects facts from Kubernetes for `doctor` |
 //! | `report.rs` | creates a support bundle, with Events and logs |
 //!
-//! `produce`, `consume`, `topic`, `group`, `txn`, `tier`, `cluster` and `top` are the `klamm`
-//! commands, run behind port forwards that last as long as the command.
+//! The other commands, such as `produce` and `topic`, are the `klamm` commands. They run
+//! behind port forwards that last as long as the command.
 
 use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
 

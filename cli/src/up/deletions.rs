@@ -39,7 +39,8 @@ pub(crate) fn is_pending(disk: &dyn Disk, dir: &Path) -> bool {
     disk.exists(&path(dir))
 }
 
-/// Removes the request file and returns its keys. Entries that cannot be parsed are dropped.
+/// Removes the request file and returns its keys. A malformed file has no keys, and entries of
+/// unknown kinds are dropped.
 pub(super) fn take(disk: &dyn Disk, dir: &Path) -> Vec<Key> {
     let bytes = match disk.read(&path(dir)) {
         Ok(bytes) => bytes,

@@ -51,7 +51,7 @@ struct Args {
     #[arg(long, value_delimiter = ',')]
     faults: Vec<String>,
     /// Tier old segments to an object store that fails intermittently.
-    #[arg(long, conflicts_with = "run_control")]
+    #[arg(long, conflicts_with = "control")]
     bucket: bool,
     /// Instead of broker faults, make the object store unavailable for the whole run, so that the
     /// disks fill up.
@@ -177,7 +177,7 @@ fn run_seed(
     network: Network,
     commit: &str,
 ) -> Result<(Outcome, Network)> {
-    let base = std::env::var_os(DIR_ENV).context("the sandbox has a directory for disks")?;
+    let base = std::env::var_os(DIR_ENV).context("the sandbox has no directory for disks")?;
     let dir = PathBuf::from(base).join(format!("run-{}", plan.seed));
     std::fs::create_dir(&dir)?;
     let (outcome, network) = nemesis::run(plan, product, network, &dir, commit)?;

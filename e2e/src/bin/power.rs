@@ -70,7 +70,7 @@ fn run(args: &Args) -> Result<ExitCode> {
 
 fn run_in_sandbox(args: &Args) -> Result<ExitCode> {
     let dir =
-        PathBuf::from(std::env::var_os(DIR_ENV).context("the sandbox has a directory for disks")?);
+        PathBuf::from(std::env::var_os(DIR_ENV).context("the sandbox has no directory for disks")?);
     let loss = Loss::ALL.into_iter().find(|loss| loss.name() == args.loss);
     let loss = loss.context("unknown kind of loss")?;
     let outcome = power::run(loss, args.rounds, args.seed, &dir, &results::commit()?)?;

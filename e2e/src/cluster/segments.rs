@@ -37,7 +37,7 @@ pub fn commit_manifests(cluster: &Cluster, topic: &str, bucket: &Path) -> Result
     let topic = cluster.describe_topic(1, topic)?;
     for partition in &topic.partitions {
         let (partition_index, leader) = (partition.partition_index, partition.leader_id);
-        let broker_epoch = *broker_epochs.get(&leader).context("the leader is registered")?;
+        let broker_epoch = *broker_epochs.get(&leader).context("the leader is not registered")?;
         let (epoch, id) = (LeaderEpoch(partition.leader_epoch), ObjectId::new(now_ms(), [0; 10]));
         let (object, crc) = manifest(epoch, id).encode();
         let end = i64::from(SEGMENTS_PER_PARTITION);

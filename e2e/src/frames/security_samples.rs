@@ -90,7 +90,7 @@ pub(super) fn public(frames: &mut Vec<Frame>) -> Result<()> {
     })
 }
 
-/// Requests that change nothing when they are allowed, because they name a broker that does not exist.
+/// Privileged requests that change nothing: they are read-only, empty, or name a missing broker.
 pub fn privileged() -> Result<Vec<Frame>> {
     let (mut all, broker_id) = (Vec::new(), 99);
     let frames = &mut all;

@@ -324,7 +324,7 @@ impl<'a> TestContext<'a> {
     pub fn pid(&self, namespace: &str, pod: &str) -> Result<u32> {
         let object = self.api.get(&format!("/api/v1/namespaces/{namespace}/pods/{pod}"))?;
         let pod_cgroup =
-            format!("/pod{}/", object["metadata"]["uid"].as_str().context("a pod has a uid")?);
+            format!("/pod{}/", object["metadata"]["uid"].as_str().context("a pod has no uid")?);
         let is_klamm_process = |pid: &u32| {
             let read = |file| std::fs::read_to_string(format!("/proc/{pid}/{file}"));
             // Skip the pause container, which holds the pod's network.
@@ -368,7 +368,7 @@ impl<'a> TestContext<'a> {
                     && pod["status"]["phase"] == "Running"
             };
             for pod in pods.iter().filter(is_running) {
-                let name = pod["metadata"]["name"].as_str().context("a pod has a name")?;
+                let name = pod["metadata"]["name"].as_str().context("a pod has no name")?;
                 send_signal(self.pid(OPERATOR_NAMESPACE, name)?, "KILL")?;
             }
         }

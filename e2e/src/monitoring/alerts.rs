@@ -79,7 +79,7 @@ impl<'a> Alerts<'a> {
             .query_instant(&format!("last_over_time(ALERTS{{alertstate=\"{state}\"}}[1d])"))?;
         let names = all.iter().map(|alert| {
             let subject = SUBJECT_LABELS.iter().find_map(|label| alert.metric.get(*label));
-            let name = alert.metric.get("alertname").context("an alert has a name")?;
+            let name = alert.metric.get("alertname").context("an alert has no name")?;
             Ok(format!(
                 "{name} of {}",
                 subject.with_context(|| format!("{name} has no subject label"))?

@@ -171,7 +171,7 @@ impl Shared {
             }
             Some(Fault::RepeatsMarker) => {
                 let response = String::from_utf8(self.forward(&line, &request)?)?;
-                let (_, body) = response.split_once("\r\n\r\n").context("an answer has a body")?;
+                let (_, body) = response.split_once("\r\n\r\n").context("an answer has no body")?;
                 xml(
                     200,
                     &body
@@ -228,7 +228,7 @@ fn read_request(client: &mut TcpStream) -> Result<(String, Vec<u8>)> {
         }
     };
     let head = std::str::from_utf8(&request[..end])?;
-    let line = head.lines().next().context("a request has a first line")?.to_owned();
+    let line = head.lines().next().context("a request has no first line")?.to_owned();
     let header = |header_name: &str| {
         let headers = head.lines().filter_map(|line| line.split_once(':'));
         let mut matching = headers.filter(|(name, _)| name.eq_ignore_ascii_case(header_name));

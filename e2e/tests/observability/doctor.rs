@@ -144,7 +144,7 @@ fn run_doctor(cluster: &Cluster, options: &str) -> Result<BTreeMap<String, Strin
     let report: Value =
         serde_json::from_slice(&output.stdout).with_context(|| format!("{output:?}"))?;
     let mut problems: BTreeMap<String, String> = BTreeMap::new();
-    for finding in report["findings"].as_array().context("findings are a list")? {
+    for finding in report["findings"].as_array().context("the findings are not a list")? {
         let text = |key: &str| finding[key].as_str().unwrap_or_default();
         ensure!(!text("remedy").is_empty(), "finding without a remedy: {finding}");
         problems.entry(text("name").to_owned()).or_default().push_str(text("problem"));

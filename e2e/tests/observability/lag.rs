@@ -239,11 +239,11 @@ fn klamm_lags(cluster: &Cluster) -> Result<Lags> {
     let groups: Vec<Value> = serde_json::from_str(&cluster.run_klamm("group list -o json")?)?;
     let mut lags = Lags::new();
     for group in &groups {
-        let group = group["name"].as_str().context("a group has a name")?;
+        let group = group["name"].as_str().context("a group has no name")?;
         let output = cluster.run_klamm(&format!("group describe {group} -o json"))?;
         let output: Value = serde_json::from_str(&output)?;
         let offsets =
-            output["offsets"].as_array().context("the output has a list of offsets")?.iter();
+            output["offsets"].as_array().context("the output has no list of offsets")?.iter();
         lags.extend(sum_lags(
             offsets.filter_map(|it| Some((group, it["topic"].as_str()?, it["lag"].as_i64()))),
         ));

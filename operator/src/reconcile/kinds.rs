@@ -43,8 +43,8 @@ impl Changes {
     }
 
     /// Returns the names of the changed objects, or `None` if anything may have changed.
-    pub(super) fn subjects(&self) -> Option<impl Iterator<Item = &String>> {
-        self.topics.subjects()
+    pub(super) fn changed_keys(&self) -> Option<impl Iterator<Item = &String>> {
+        self.topics.changed_keys()
     }
 
     /// Whether the resource's counterpart on the brokers may have changed.
@@ -56,11 +56,11 @@ impl Changes {
     }
 }
 
-/// Returns the entries of [`Changes::subjects`] that affect a resource. Only kinds that can be idle
+/// Returns the entries of [`Changes::changed_keys`] that affect a resource. Only kinds that can be idle
 /// have any.
-pub(super) fn subjects(resource: &Resource) -> Vec<String> {
+pub(super) fn changed_keys(resource: &Resource) -> Vec<String> {
     let Resource::Topic(topic) = resource else { return Vec::new() };
-    TopicChanges::subjects_of(topic)
+    TopicChanges::keys_of(topic)
 }
 
 /// Whether other resources depend on this one, so that it is reconciled first.

@@ -26,7 +26,7 @@ pub(super) struct Schedule {
 struct IdleResources {
     /// When to next poll the brokers for changes.
     due: Duration,
-    /// The keys, indexed by [`kinds::subjects`].
+    /// The keys, indexed by [`kinds::changed_keys`].
     by_subject: BTreeMap<String, Vec<Key>>,
 }
 
@@ -89,9 +89,9 @@ impl Queue {
     ) {
         let Some(idle) = self.idle.get_mut(cluster) else { return };
         idle.due = now + interval;
-        let affected: BTreeSet<Key> = match changes.subjects() {
-            Some(subjects) => {
-                subjects.filter_map(|it| idle.by_subject.get(it)).flatten().cloned().collect()
+        let affected: BTreeSet<Key> = match changes.changed_keys() {
+            Some(changed_keys) => {
+                changed_keys.filter_map(|it| idle.by_subject.get(it)).flatten().cloned().collect()
             }
             None => idle.by_subject.values().flatten().cloned().collect(),
         };
@@ -137,7 +137,7 @@ impl Queue {
         if let Some(resource) = &schedule.idle_as {
             let idle = self.idle.entry(resource.cluster_key()).or_default();
             idle.due = schedule.due;
-            for subject in kinds::subjects(resource) {
+            for subject in kinds::changed_keys(resource) {
                 let keys = idle.by_subject.entry(subject).or_insert_with(|| Vec::with_capacity(1));
                 keys.push(key.clone());
             }
@@ -164,7 +164,7 @@ impl Queue {
     fn remove_idle(&mut self, key: &Key, resource: &Resource) {
         let cluster = resource.cluster_key();
         let Some(IdleResources { by_subject, .. }) = self.idle.get_mut(&cluster) else { return };
-        for subject in kinds::subjects(resource) {
+        for subject in kinds::changed_keys(resource) {
             let Some(keys) = by_subject.get_mut(&subject) else { continue };
             keys.retain(|it| it != key);
             if keys.is_empty() {

@@ -94,8 +94,8 @@ fn to_rejection(error: &AdminError) -> Rejection {
             RejectionKind::InvalidConfig => TopicReason::InvalidConfig,
             RejectionKind::InvalidReplicas => TopicReason::NotEnoughBrokers,
             RejectionKind::InvalidTopic => TopicReason::InvalidSpec,
-            // Another client changed the topic since it was observed. The next reconcile sees the
-            // new state.
+            // The next reconcile retries from the current state, which another client may have
+            // changed.
             RejectionKind::TopicExists
             | RejectionKind::UnknownTopic
             | RejectionKind::InvalidPartitions

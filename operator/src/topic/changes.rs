@@ -1,5 +1,5 @@
-//! Tracks which topics have changed on the brokers. One request covers all topics, so thousands of
-//! idle Topics cost no more than one.
+//! Tracks which topics have changed on the brokers. One request covers all topics, so idle Topics
+//! add no requests.
 
 use std::time::Duration;
 
@@ -9,8 +9,8 @@ use super::plan::recorded_id;
 use crate::kafka::{Admin, ChangedTopics};
 use crate::now::Now;
 
-/// How often all topics are reconciled regardless of the reported changes. Metadata versions are
-/// not comparable across lineages of the quorum log.
+/// How often all topics are reconciled regardless of the reported changes. A change could be
+/// missed, because metadata versions start over when the quorum is recreated or recovered.
 const FULL_RESYNC_PERIOD: Duration = Duration::from_secs(600);
 
 /// The changes that one Cluster's brokers last reported. Until the first report, any topic may have
@@ -37,13 +37,13 @@ impl TopicChanges {
 
     /// Returns the names of changed topics and the IDs of deleted ones, or `None` if any topic may
     /// have changed.
-    pub(crate) fn subjects(&self) -> Option<impl Iterator<Item = &String>> {
+    pub(crate) fn changed_keys(&self) -> Option<impl Iterator<Item = &String>> {
         let reported = self.reported.as_ref()?;
         Some(reported.names.as_ref()?.iter().chain(&reported.deleted))
     }
 
-    /// Returns the entries of [`Self::subjects`] that would affect this resource.
-    pub(crate) fn subjects_of(topic: &Topic) -> Vec<String> {
+    /// Returns the entries of [`Self::changed_keys`] that would affect this resource.
+    pub(crate) fn keys_of(topic: &Topic) -> Vec<String> {
         [topic.topic_name()].into_iter().chain(recorded_id(topic).map(str::to_owned)).collect()
     }
 

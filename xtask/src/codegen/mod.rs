@@ -35,7 +35,7 @@ pub(crate) type Files = BTreeMap<PathBuf, String>;
 
 /// Runs `cargo xtask codegen`.
 pub(crate) fn run(args: &Args) -> anyhow::Result<()> {
-    let root = Path::new(env!("CARGO_MANIFEST_DIR")).parent().context("xtask has a parent")?;
+    let root = Path::new(env!("CARGO_MANIFEST_DIR")).parent().context("xtask has no parent")?;
     let specs = match jars::fetch() {
         Ok(jars) => spec::load(&jars, &root.join("crates/wire/specs"))?,
         Err(error) if args.check && std::env::var("CI").as_deref() != Ok("true") => {
@@ -69,7 +69,7 @@ fn format(files: &Files) -> anyhow::Result<Files> {
     let mut rust_files = Vec::new();
     for (path, text) in files {
         let path = temp.path().join(path);
-        fs::create_dir_all(path.parent().context("a file has a parent directory")?)?;
+        fs::create_dir_all(path.parent().context("a file has no parent directory")?)?;
         fs::write(&path, text)?;
         if path.extension().is_some_and(|extension| extension == "rs") {
             rust_files.push(path);
@@ -124,7 +124,7 @@ fn replace(dir: &Path, files: &Files) -> anyhow::Result<()> {
     for path in stale_files(dir, files)? {
         match files.get(path.strip_prefix(dir)?) {
             Some(text) => {
-                fs::create_dir_all(path.parent().context("a file has a parent directory")?)?;
+                fs::create_dir_all(path.parent().context("a file has no parent directory")?)?;
                 fs::write(&path, text)?;
             }
             None => fs::remove_file(&path)?,

@@ -117,7 +117,7 @@ metrics! {
     Counter leader_elections_total() = |scrape, out| out.value(scrape.exporter.controller.control.changes().elections);
 
     /// Elections by this node, as the active controller, of a leader that may lack committed
-    /// records. They occur when an administrator requests one, or when all in-sync
+    /// records. They occur when requested or enabled by an administrator, or when all in-sync
     /// replicas lost power or their disks.
     Counter unclean_leader_elections_total() = |scrape, out| {
         out.value(scrape.exporter.controller.control.changes().unclean_elections);

@@ -269,7 +269,7 @@ impl Redaction {
             match (name.as_str(), value) {
                 ("annotations", Value::Object(annotations)) => self.redact_annotations(annotations),
                 ("env" | "httpHeaders", Value::Array(entries)) => {
-                    entries.iter_mut().for_each(hide_value)
+                    entries.iter_mut().for_each(hide_value);
                 }
                 (name, Value::String(text)) if self.is_secret(name) => HIDDEN.clone_into(text),
                 (_, value) => self.value(value),

@@ -118,7 +118,7 @@ impl Harness {
                 add(&|harness| _ = harness.plan(TruncationKind::Full));
             }
             Phase::ResettingToRemote => {
-                add(&|harness| _ = harness.plan(TruncationKind::ToRemoteEnd))
+                add(&|harness| _ = harness.plan(TruncationKind::ToRemoteEnd));
             }
             Phase::Truncating => add(&|harness| _ = harness.step(Event::TruncationFailed)),
             _ => {}

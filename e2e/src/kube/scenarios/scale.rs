@@ -232,7 +232,7 @@ fn path(ctx: &TestContext<'_>, kind: &str) -> String {
 }
 
 fn items(ctx: &TestContext<'_>, path: &str) -> Result<Vec<Value>> {
-    ctx.api().get(path)?["items"].as_array_mut().map(std::mem::take).context("a list has items")
+    ctx.api().get(path)?["items"].as_array_mut().map(std::mem::take).context("a list has no items")
 }
 
 fn create(ctx: &TestContext<'_>, kind: &str, resources: &[String]) -> Result<()> {
@@ -256,7 +256,7 @@ fn for_each_concurrently<T: Sync>(all: &[T], send: impl Fn(&T) -> Result<()> + S
 fn delete_all(ctx: &mut TestContext<'_>, kind: &str) -> Result<()> {
     let (started_at, api, path) = (Instant::now(), ctx.api(), path(ctx, kind));
     for_each_concurrently(&items(ctx, &path)?, |resource| {
-        let name = resource["metadata"]["name"].as_str().context("a resource has a name")?;
+        let name = resource["metadata"]["name"].as_str().context("a resource has no name")?;
         api.delete(&format!("{path}/{name}"))
     })?;
     wait_until_every(

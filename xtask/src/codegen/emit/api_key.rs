@@ -16,7 +16,7 @@ pub(super) fn api_key(specs: &[Spec]) -> anyhow::Result<String> {
     for spec in requests {
         let name =
             spec.name.strip_suffix("Request").context("a request's name must end with Request")?;
-        let key = spec.key.context("a request has an API key")?;
+        let key = spec.key.context("a request has no API key")?;
         let (first, last) = (spec.valid.first, spec.valid.last);
         let _ =
             writeln!(variants, "/// `{name}`, {}.\n{name} = {key},", super::versions_text(spec));

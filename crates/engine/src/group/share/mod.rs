@@ -207,7 +207,7 @@ impl Groups {
         let Some((id, record)) = ShareRecord::decode(encoded)? else { return Ok(false) };
         if encoded.value.is_some() || self.is_share_group(&id) {
             self.with_share_group(&id, UNUSED_TIME, &mut Vec::new(), |step| {
-                step.group.apply(record)
+                step.group.apply(record);
             });
         }
         Ok(true)

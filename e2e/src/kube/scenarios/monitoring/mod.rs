@@ -193,7 +193,7 @@ fn targets(ctx: &TestContext<'_>, monitor: &Value) -> Result<Vec<Target>> {
             if !is_selected(&meta["labels"]) || !meta["deletionTimestamp"].is_null() {
                 continue;
             }
-            let name = meta["name"].as_str().context("a pod has a name")?;
+            let name = meta["name"].as_str().context("a pod has no name")?;
             let address = pod["status"]["podIP"].as_str().context("the pod has no address")?;
             let target_labels = monitor["spec"]["podTargetLabels"].as_array().into_iter().flatten();
             let labels = target_labels
