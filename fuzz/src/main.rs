@@ -4,7 +4,7 @@
 
 use std::sync::LazyLock;
 
-use auth::sasl::oauth::{Expected, KeySet, Token};
+use auth::sasl::oauth::{ExpectedClaims, KeySet, Token};
 use auth::sasl::scram::{Challenge, ClientFirst, Hash, Verifier};
 use wire::frame::RequestHead;
 use wire::record::{Batch, scan};
@@ -29,7 +29,7 @@ fn sasl(message: &[u8]) {
     drop(ClientFirst::parse(message).map(|first| first.challenge(VERIFIER.clone(), "s")));
     assert!(CHALLENGE.verify(message).is_err());
     if let Ok(token) = Token::parse(message) {
-        let expected = Expected {
+        let expected = ExpectedClaims {
             issuer: "i".into(),
             audiences: vec!["a".into()],
             requires_audience: true,
