@@ -221,7 +221,7 @@ impl EventQueue {
             completions.push(complete);
         }
         // While an earlier proposal may still commit, even a reply without records needs a proposal
-        // to settle it. Otherwise a broker that is about to be fenced could be told that it is not.
+        // to settle it. Otherwise a broker that is about to be fenced could get an unfenced response.
         let is_certain = self.in_doubt != Some(base_version);
         let committed = match encoded.is_empty() && is_certain {
             true => Ok(()),

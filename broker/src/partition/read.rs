@@ -136,7 +136,7 @@ impl Partition {
         (self.log.search_timestamp(query), self.settings.tier.filter(|_| has_remote))
     }
 
-    /// Registers a waiting fetch, which is told of the bytes that become readable with this
+    /// Registers a waiting fetch, which is notified of the bytes that become readable with this
     /// isolation. `slot` is this partition's index in the fetch.
     pub(crate) fn watch(&mut self, isolation: FetchIsolation, wait: &Arc<FetchWait>, slot: usize) {
         match isolation {

@@ -1,6 +1,6 @@
 //! An LRU memory cache of remote data. Objects are immutable, so entries never become stale.
 //!
-//! On a miss, the first caller is told to load the entry and later callers share that load, so each
+//! On a miss, the first caller loads the entry and later callers share that load, so each
 //! entry is loaded once.
 
 use std::any::Any;

@@ -367,7 +367,7 @@ mod tests {
         }
     }
 
-    /// An operator who is told that records are lost might delete the ones that remain.
+    /// A false report of lost records might lead an operator to delete the remaining ones.
     #[test]
     fn lost_manifest_is_not_reported_as_lost_records() {
         let simulation = Simulation::new(SimulationOptions::new(1));
