@@ -14,6 +14,11 @@
 //! | API keys and versions | [`ApiKey`] |
 //! | Error codes | [`ErrorCode`] |
 
+#![expect(
+    clippy::disallowed_macros,
+    reason = "the decoders' thread-locals are Send, and are moved out for each use"
+)]
+
 pub mod acl;
 pub mod api_key;
 pub mod codec;

@@ -16,6 +16,7 @@
 pub mod batch;
 pub mod build;
 pub mod compress;
+mod contiguous;
 pub mod control;
 mod decoder;
 mod encoder;

@@ -1,15 +1,15 @@
 //! Validates the records of a batch in one streaming pass. Values and headers are checked and never held in memory.
 
-use std::io::{self, BufRead, BufReader};
+use std::io::{self, BufRead};
 
 use super::batch::{BATCH_LEN_MAX, Batch, Header, TimestampType};
 use super::compress::{Codec, CompressError, corrupt};
+use super::contiguous;
 use super::decoder::Decoder;
 use super::records::RecordError;
 
 /// The largest key that [`scan_keys`] loads, and therefore the largest key of a compacted topic.
 pub const KEY_BYTES_MAX: usize = 64 << 20;
-const BUFFER_BYTES: usize = 64 << 10;
 
 /// An error in reading the records of a batch.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -98,13 +98,11 @@ pub fn scan_decompressed(
         .map(drop)
 }
 
-type Visitor<'a> = dyn FnMut(&RecordSummary, &[u8]) + 'a;
-
 fn scan_batch(
     batch: &Batch<'_>,
     loads_keys: bool,
     bytes_max: usize,
-    visit: &mut Visitor<'_>,
+    visit: &mut impl FnMut(&RecordSummary, &[u8]),
 ) -> Result<Payload, ScanError> {
     let header = batch.header();
     if header.codec()? == Codec::None {
@@ -115,7 +113,15 @@ fn scan_batch(
     }
     let mut fields = FieldReader { bytes_max, ..FieldReader::open(batch)? };
     let len = fields.records(header, loads_keys, visit)?;
-    Ok(Payload { len, is_concatenated: fields.input.get_ref().is_concatenated() })
+    Ok(Payload { len, is_concatenated: fields.input.is_concatenated() })
+}
+
+#[inline]
+fn timestamp(header: &Header, delta: i64) -> i64 {
+    match header.timestamp_type() {
+        TimestampType::CreateTime => header.base_timestamp.wrapping_add(delta),
+        TimestampType::LogAppendTime => header.max_timestamp,
+    }
 }
 
 /// Reads record fields from a stream, never past the end of the current record.
@@ -129,13 +135,12 @@ pub(super) struct FieldReader<R> {
     bytes_max: usize,
 }
 
-impl<'a> FieldReader<BufReader<Decoder<'a>>> {
+impl<'a> FieldReader<Decoder<'a>> {
     pub(super) fn open(batch: &Batch<'a>) -> Result<Self, CompressError> {
         let codec = batch.header().codec()?;
         let decoder =
             Decoder::new(codec, batch.payload()).map_err(|error| corrupt(codec, error))?;
-        let capacity = batch.payload().len().saturating_mul(16).clamp(1 << 10, BUFFER_BYTES);
-        Ok(Self::new(BufReader::with_capacity(capacity, decoder), codec))
+        Ok(Self::new(decoder, codec))
     }
 }
 
@@ -149,12 +154,18 @@ impl<R: BufRead> FieldReader<R> {
         &mut self,
         header: &Header,
         loads_keys: bool,
-        visit: &mut Visitor<'_>,
+        visit: &mut impl FnMut(&RecordSummary, &[u8]),
     ) -> Result<usize, ScanError> {
         let (mut key, mut last_delta) = (Vec::new(), -1);
         let count = u32::try_from(header.record_count).unwrap_or(0);
-        for index in 0..count {
-            self.index = index;
+        while self.index < count {
+            if !loads_keys {
+                self.buffered_records(header, count, &mut last_delta, visit)?;
+                if self.index == count {
+                    break;
+                }
+            }
+            let index = self.index;
             let (size, timestamp) = self.begin_record(header)?;
             let delta = self.varint()?;
             if delta <= last_delta || delta > header.last_offset_delta {
@@ -172,12 +183,47 @@ impl<R: BufRead> FieldReader<R> {
             }
             let offset = header.base_offset.saturating_add(i64::from(delta));
             visit(&RecordSummary { size, offset, timestamp, key_len, is_tombstone }, &key);
+            self.index += 1;
         }
         // Reading to the end also verifies the codec's own checksum.
         match self.input.fill_buf().map_err(|error| corrupt(self.codec, error))?.len() {
             0 => Ok(self.position),
             extra => Err(RecordError::TrailingBytes { index: count, extra }.into()),
         }
+    }
+
+    /// Reads the valid records that lie completely in the input's buffer, which is several times
+    /// faster than reading field by field. Stops before any other record.
+    fn buffered_records(
+        &mut self,
+        header: &Header,
+        count: u32,
+        last_delta: &mut i32,
+        visit: &mut impl FnMut(&RecordSummary, &[u8]),
+    ) -> Result<(), ScanError> {
+        let buffer = self.input.fill_buf().map_err(|error| corrupt(self.codec, error))?;
+        let buffer = &buffer[..buffer.len().min(self.bytes_max.saturating_sub(self.position))];
+        let mut rest = buffer;
+        while self.index < count
+            && let Some((record, after)) = contiguous::parse(rest)
+            && record.offset_delta > *last_delta
+            && record.offset_delta <= header.last_offset_delta
+        {
+            let summary = RecordSummary {
+                size: record.size,
+                offset: header.base_offset.saturating_add(i64::from(record.offset_delta)),
+                timestamp: timestamp(header, record.timestamp_delta),
+                key_len: record.key_len,
+                is_tombstone: record.is_tombstone,
+            };
+            visit(&summary, &[]);
+            (rest, *last_delta) = (after, record.offset_delta);
+            self.index += 1;
+        }
+        let consumed = buffer.len() - rest.len();
+        self.input.consume(consumed);
+        self.position += consumed;
+        Ok(())
     }
 
     /// Reads a record up to its offset delta; returns its size and timestamp.
@@ -189,12 +235,7 @@ impl<R: BufRead> FieldReader<R> {
         }
         self.record_end = self.position + size;
         let _attributes = self.byte()?;
-        let delta = self.zigzag(64)?;
-        let timestamp = match header.timestamp_type() {
-            TimestampType::CreateTime => header.base_timestamp.wrapping_add(delta),
-            TimestampType::LogAppendTime => header.max_timestamp,
-        };
-        Ok((size, timestamp))
+        Ok((size, timestamp(header, self.zigzag(64)?)))
     }
 
     /// Returns the number of unread bytes in the current record.

@@ -98,6 +98,25 @@ proptest! {
         }
     }
 
+    /// A scan for keys never takes the fast path.
+    #[test]
+    fn fast_and_field_by_field_scans_agree(
+        records in prop::collection::vec(record(), 1..6),
+        changes in prop::collection::vec((any::<prop::sample::Index>(), prop_oneof![0..4_u8, any::<u8>()]), 0..3),
+    ) {
+        let mut builder = BatchBuilder::new(Codec::None);
+        records.iter().for_each(|record| { builder.push(record); });
+        let mut bytes = builder.finish();
+        for (position, byte) in changes {
+            *position.get_mut(&mut bytes[HEADER_LEN..]) = byte;
+        }
+        let batch = Batch::parse(&bytes).unwrap();
+        let (mut fast, mut slow) = (Vec::new(), Vec::new());
+        let fast_result = scan::scan(&batch, |summary| fast.push(*summary));
+        let slow_result = scan::scan_keys(&batch, |summary, _| slow.push(*summary));
+        prop_assert_eq!((fast_result.ok(), fast), (slow_result.ok(), slow));
+    }
+
     #[test]
     fn scan_summary_matches_the_record(records in prop::collection::vec(record(), 1..10)) {
         let mut builder = BatchBuilder::default();
