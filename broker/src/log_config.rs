@@ -37,6 +37,7 @@ pub(crate) fn log_config(topic: &TopicConfig, broker: &BrokerConfig, id: Partiti
         tombstone_retention_ms: topic.delete_retention_ms,
         delete: topic.cleanup_policy.delete,
         validate_compressed: topic.validate_compressed,
+        direct_write_min_bytes: u32::try_from(broker.direct_write_min_bytes).ok(),
         producer_id_expiration_ms: i64::from(broker.producer_id_expiration_ms),
         tiering: topic.remote_storage_enable.then_some(TieringConfig {
             copy_enabled: !topic.remote_log_copy_disable,

@@ -58,13 +58,15 @@ fn is_plugin() -> bool {
     path.file_stem().is_some_and(|name| name == kubectl::PLUGIN_NAME)
 }
 
-/// Disables transparent huge pages. Touching one byte makes a whole huge page resident, which would
-/// double an idle broker's memory, and add half under hostile frames. Throughput is the same
-/// without them.
+/// Disables transparent huge pages, except for the buffers of direct writes if the kernel allows
+/// that. Touching one byte makes a whole huge page resident, which would double an idle broker's
+/// memory, and add half under hostile frames.
 fn disable_huge_pages() {
-    // If this fails, the process only uses more memory.
     #[cfg(target_os = "linux")]
-    let _ = rustix::thread::disable_transparent_huge_pages(true);
+    if !world::real::use_huge_pages_on_request() {
+        // If this fails, the process only uses more memory.
+        let _ = rustix::thread::disable_transparent_huge_pages(true);
+    }
 }
 
 /// The index of mimalloc's `purge_delay` option, for which the Rust bindings have no constant.

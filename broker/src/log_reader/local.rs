@@ -134,6 +134,12 @@ fn read_one(
     let outcome =
         partition.read(params.fetch_offset, max_bytes, at_least_one, reader.isolation(), now);
     let offsets = outcome.offsets;
+    // Appends make no difference to a read from remote storage.
+    if let Reader::Consumer { dirty_partitions: Some(dirty), .. } = reader
+        && !matches!(outcome.result, Ok(Location::Remote(_)))
+    {
+        partition.watch_consumer_session(dirty);
+    }
     let mut result = LogReadResult {
         high_watermark: reported(offsets.high_watermark),
         last_stable: reported(offsets.last_stable),

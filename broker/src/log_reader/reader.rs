@@ -17,6 +17,8 @@ pub(crate) enum Reader {
         /// The consumer's rack, or empty if it has none. `None` if its Fetch version cannot read
         /// from followers.
         rack: Option<Arc<str>>,
+        /// The partitions that have changed for its fetch session, if it has one.
+        dirty_partitions: Option<Arc<DirtyPartitions>>,
     },
     /// A tool that compares replicas (replica id -2). It may read from any replica, and gets the
     /// records that this replica knows to be committed.
@@ -62,7 +64,8 @@ impl Reader {
 
     pub(crate) fn dirty_partitions(&self) -> Option<&Arc<DirtyPartitions>> {
         match self {
-            Self::Consumer { .. } | Self::Debugging | Self::Loader { .. } => None,
+            Self::Debugging | Self::Loader { .. } => None,
+            Self::Consumer { dirty_partitions, .. } => dirty_partitions.as_ref(),
             Self::Replica { dirty_partitions, .. } => Some(dirty_partitions),
         }
     }

@@ -221,18 +221,11 @@ impl Partition {
             // Wake the followers at once if consumers fetch from them, because those consumers wait
             // until the follower learns the new high watermark.
             self.follower_sessions.notify(self.id, self.settings.follower_fetch_enabled);
-            match self.uncommitted.take_committed(previous_watermark, watermark) {
-                // A transaction marker advanced the last stable offset by an unknown number of bytes.
-                Some(_)
-                    if previous_stable < previous_watermark
-                        && previous_stable < self.log.last_stable_offset() =>
-                {
-                    self.consumer_waiters.wake_all();
-                }
-                Some(bytes) => self.consumer_waiters.add_available_bytes(bytes),
-                // The committed size is unknown, so each fetch must read again.
-                None => self.consumer_waiters.wake_all(),
-            }
+            // A transaction marker advances the last stable offset by an unknown number of bytes.
+            let ends_transaction = previous_stable < previous_watermark
+                && previous_stable < self.log.last_stable_offset();
+            let bytes = self.uncommitted.take_committed(previous_watermark, watermark);
+            self.notify_consumers(bytes.filter(|_| !ends_transaction));
         }
     }
 

@@ -47,7 +47,7 @@ use crate::ids::PartitionId;
 #[cfg(test)]
 pub(crate) use self::append::AppendResult;
 pub(crate) use self::append::{Acks, AppendOutcome, FlushSchedule};
-pub(crate) use self::dirty_partitions::{DirtyPartitions, FollowerSessions};
+pub(crate) use self::dirty_partitions::{ConsumerSessions, DirtyPartitions, FollowerSessions};
 pub(crate) use self::error::{AppendRejection, PartitionUnavailable};
 pub(crate) use self::fetcher_key::{FetcherKey, FlushPolicy};
 pub(crate) use self::flush::{
@@ -79,6 +79,7 @@ pub(crate) struct Partition {
     follower_waiters: FetchWaiters,
     /// The fetch sessions of followers.
     follower_sessions: FollowerSessions,
+    consumer_sessions: ConsumerSessions,
     /// The sizes of uncommitted writes. They count towards the `min_bytes` of waiting consumer
     /// fetches once the high watermark passes them.
     uncommitted: UncommittedWrites,
@@ -107,6 +108,7 @@ impl Partition {
             consumer_waiters: FetchWaiters::default(),
             follower_waiters: FetchWaiters::default(),
             follower_sessions: FollowerSessions::default(),
+            consumer_sessions: ConsumerSessions::default(),
             uncommitted: UncommittedWrites::new(log.state().end()),
             leader_offsets: LeaderOffsets::default(),
             remote_check: tier::RemoteCheck::default(),

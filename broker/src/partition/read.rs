@@ -96,7 +96,9 @@ impl Partition {
         now: Now,
     ) -> ReadOutcome {
         self.last_used_at = now.tick;
-        if matches!(isolation, FetchIsolation::HighWatermark | FetchIsolation::TxnCommitted) {
+        let is_consumer =
+            matches!(isolation, FetchIsolation::HighWatermark | FetchIsolation::TxnCommitted);
+        if is_consumer {
             self.log.record_consumer_read();
         }
         let offsets = self.offsets();
@@ -108,6 +110,13 @@ impl Partition {
         } else {
             self.locate(ReadRequest { from, limit, max_bytes, at_least_one })
         };
+        match &result {
+            Ok(Location::File(_)) => self.log.record_file_read(now),
+            Ok(Location::Memory(chunks)) if is_consumer && !chunks.is_empty() => {
+                self.log.record_tail_read(now);
+            }
+            Ok(_) | Err(_) => {}
+        }
         let is_local = matches!(result, Ok(Location::Memory(_) | Location::File(_)));
         let aborted = match isolation {
             FetchIsolation::TxnCommitted | FetchIsolation::Replay if is_local => {
@@ -154,9 +163,23 @@ impl Partition {
         self.follower_sessions.add(session);
     }
 
+    /// Subscribes a consumer's fetch session to the next changes of this partition.
+    pub(crate) fn watch_consumer_session(&mut self, session: &Arc<DirtyPartitions>) {
+        self.consumer_sessions.add(session);
+    }
+
+    /// Credits newly readable bytes to waiting consumers. If their number is unknown, each reads again.
+    pub(super) fn notify_consumers(&mut self, bytes: Option<usize>) {
+        match bytes {
+            Some(bytes) => self.consumer_waiters.add_available_bytes(bytes),
+            None => self.consumer_waiters.wake_all(),
+        }
+        self.consumer_sessions.notify(self.id, bytes);
+    }
+
     /// Wakes all waiting fetches, after a change other than an append.
     pub(crate) fn wake_all(&mut self) {
-        self.consumer_waiters.wake_all();
+        self.notify_consumers(None);
         self.follower_waiters.wake_all();
         self.follower_sessions.notify(self.id, true);
     }

@@ -30,7 +30,7 @@ impl FetchWait {
     }
 
     /// Records that `bytes` have become readable in the partition in `slot`.
-    fn add_available_bytes(&self, slot: usize, bytes: usize) {
+    pub(super) fn add_available_bytes(&self, slot: usize, bytes: usize) {
         self.changed.fetch_or(bit(slot), Ordering::Release);
         let bytes = i64::try_from(bytes).unwrap_or(i64::MAX);
         let needed = self.bytes_needed.fetch_sub(bytes, Ordering::AcqRel);

@@ -9,9 +9,7 @@ use std::time::Duration;
 
 use storage::WriteJob;
 use tokio::sync::Notify;
-use tokio::task::JoinHandle;
-use world::Pool;
-use world::tasks::{PeriodicYield, blocking, spawn_local};
+use world::tasks::{PeriodicYield, TaskHandle, blocking, spawn_local};
 
 use super::ReplicaManager;
 use crate::partition::{PartitionRef, flush_all, wait_for_current_flush};
@@ -39,7 +37,7 @@ pub(super) struct Writes {
 impl ReplicaManager {
     /// Writes a partition's queued batches. If that needs the thread pool, returns the task that
     /// was started for it.
-    pub(crate) fn start_write(self: &Rc<Self>, partition: &PartitionRef) -> Option<JoinHandle<()>> {
+    pub(crate) fn start_write(self: &Rc<Self>, partition: &PartitionRef) -> Option<TaskHandle> {
         if partition.borrow().has_write_task() {
             return None;
         }
@@ -49,7 +47,7 @@ impl ReplicaManager {
         let (replicas, partition) = (Rc::clone(self), Rc::clone(partition));
         Some(spawn_local(async move {
             while let Some(job) = next.take() {
-                blocking(&*replicas.node.world.tasks, Pool::Write, move || job.run()).await;
+                blocking(&*replicas.node.world.tasks, job.pool(), move || job.run()).await;
                 let is_outdated = partition.borrow().is_finishing_write();
                 replicas.write(&partition);
                 if is_outdated {

@@ -245,16 +245,13 @@ fn migrate(
     migration: Migration,
     transport: Transport,
 ) {
-    let Migration { shard, mut stream, buffered } = migration;
+    let Migration { shard, stream, buffered } = migration;
     let context =
         Rc::into_inner(context).expect("only the login and ApiVersions have run").detach();
     let shards = guard.server.shards.clone();
     shards.shard(shard).send(Box::new(move |shard| {
         let context = Rc::new(context.attach(Rc::clone(shard)));
-        match stream.move_to_current_shard() {
-            Ok(()) => drop(spawn_local(run(guard, context, stream, transport, buffered))),
-            Err(error) => report_close(&guard.server, &context, &error.into()),
-        }
+        spawn_local(run(guard, context, stream, transport, buffered));
     }));
 }
 

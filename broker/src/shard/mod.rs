@@ -151,7 +151,7 @@ pub(crate) struct Shard {
     pub(crate) frame_buffers: Rc<RefCell<FrameBuffers>>,
     /// The incremental fetch sessions of this shard's connections (KIP-227).
     pub(crate) sessions: RefCell<FetchSessions>,
-    /// The changed partitions of each follower session, by session id.
+    /// The changed partitions of each fetch session, by session id.
     pub(crate) dirty_partitions: RefCell<BTreeMap<i32, Arc<DirtyPartitions>>>,
 }
 

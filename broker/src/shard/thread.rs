@@ -7,8 +7,7 @@ use std::time::Duration;
 
 use storage::Checkpoint;
 use tokio::sync::oneshot;
-use world::clock::LocalFuture;
-use world::tasks::{ShardHandle, spawn_local};
+use world::tasks::{ShardHandle, ShardMain, spawn_local};
 
 use super::inbox::Inbox;
 use super::{Shard, ShardBuilder};
@@ -34,28 +33,29 @@ pub(crate) fn start_shards(
     inboxes: Vec<Inbox>,
     connections: &Arc<ConnectionQuotas>,
 ) -> (RunningShards, Vec<PendingShard>) {
-    let tasks = &builder.logs.node.world.tasks;
-    let mut started = Vec::new();
-    let mut pending = Vec::new();
+    let node = &builder.logs.node;
+    let (mut mains, mut checkpoints, mut pending) = (Vec::new(), Vec::new(), Vec::new());
     for (index, inbox) in inboxes.into_iter().enumerate() {
         let (state_tx, state_rx) = oneshot::channel();
         let (loaded_tx, loaded) = oneshot::channel();
         let (checkpoints_tx, checkpoints_rx) = oneshot::channel();
         let (builder, connections) = (builder.clone(), Arc::clone(connections));
-        let main: Box<dyn FnOnce() -> LocalFuture<()> + Send> = Box::new(move || {
-            Box::pin(run_shard(
-                index,
-                builder,
-                connections,
-                inbox,
-                (state_rx, loaded_tx),
-                checkpoints_tx,
-            ))
+        let main: ShardMain = Box::new(move || {
+            let loading = (state_rx, loaded_tx);
+            Box::pin(run_shard(index, builder, connections, inbox, loading, checkpoints_tx))
         });
-        started.push((tasks.start_shard(format!("shard-{index}"), main), checkpoints_rx));
+        mains.push(main);
+        checkpoints.push(checkpoints_rx);
         pending.push(PendingShard { state_tx, loaded });
     }
-    (started, pending)
+    let tasks = &node.world.tasks;
+    let handles = if node.state().settings.broker.shards_share_thread {
+        tasks.start_shard_group("shard", mains)
+    } else {
+        let start = |(index, main)| tasks.start_shard(format!("shard-{index}"), main);
+        mains.into_iter().enumerate().map(start).collect()
+    };
+    (handles.into_iter().zip(checkpoints).collect(), pending)
 }
 
 /// Has every shard load its logs. Returns `None` if a shard has exited.

@@ -177,7 +177,7 @@ pub(super) async fn read(
     max_bytes: usize,
     committed: bool,
 ) -> LogReadResult {
-    let reader = Reader::Consumer { read_committed: committed, rack: None };
+    let reader = Reader::Consumer { read_committed: committed, rack: None, dirty_partitions: None };
     let reader = LogReader { replicas: &share.replicas, tiers: &share.tiers, reader: &reader };
     reader.read_partition(id, from, max_bytes.clamp(1, READ_BYTES_MAX)).await
 }

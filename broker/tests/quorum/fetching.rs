@@ -316,3 +316,89 @@ fn woken_fetch_returns_every_partition() {
         assert_eq!(results, [(1, false), (1, false), (2, true), (1, false)]);
     });
 }
+
+/// A consumer of two topics, whose session has found both idle several times.
+struct QuietSession {
+    connection: Connection,
+    request: FetchRequest,
+    version: i16,
+}
+
+impl QuietSession {
+    async fn open(cluster: &Cluster, via: i32, version: i16) -> Self {
+        let connection = cluster.connect(via).await.expect("the broker is listening");
+        let metadata = wire::MetadataRequest { topics: None, ..Default::default() };
+        let known = connection.send(&metadata, TIMEOUT).await.expect("the broker responds").topics;
+        let partition =
+            FetchPartition { fetch_offset: 1, partition_max_bytes: 1 << 20, ..Default::default() };
+        let topics = known.into_iter().map(|topic| FetchTopic {
+            topic: topic.name.filter(|_| version < 13).unwrap_or_default(),
+            topic_id: if version < 13 { wire::Uuid::ZERO } else { topic.topic_id },
+            partitions: vec![partition.clone()],
+            ..Default::default()
+        });
+        let request =
+            FetchRequest { session_epoch: 0, topics: topics.collect(), ..Default::default() };
+        let mut session = Self { connection, request, version };
+        assert_eq!(session.fetch(0, 0).await.len(), 2);
+        for _ in 0..3 {
+            assert!(session.fetch(0, 0).await.is_empty());
+        }
+        session
+    }
+
+    async fn fetch(&mut self, min_bytes: usize, max_wait_ms: i32) -> Vec<PartitionData> {
+        (self.request.min_bytes, self.request.max_wait_ms) =
+            (min_bytes.try_into().expect("it is small"), max_wait_ms);
+        let response =
+            self.connection.send_with_version(&self.request, self.version, TIMEOUT).await;
+        let response = response.expect("the fetch is woken");
+        assert_eq!(response.error_code, 0);
+        self.request.topics.clear();
+        self.request.session_id = response.session_id;
+        self.request.session_epoch += 1;
+        response.responses.into_iter().flat_map(|topic| topic.partitions).collect()
+    }
+}
+
+#[test]
+fn idle_partitions_of_a_session_report_records_and_deletion_at_once() {
+    for version in [12, 13] {
+        run_with(163, &[("klamm.shards", "2")], async |cluster| {
+            let via = cluster.wait_until_ready().await;
+            for name in [TOPIC, "other"] {
+                create_on(cluster, via, name, &[via]).await;
+                produce(cluster, name, 1).await;
+            }
+            let producer = cluster.connect(via).await.expect("the broker is listening");
+            let mut between_fetches = QuietSession::open(cluster, via, version).await;
+            let mut waiting = QuietSession::open(cluster, via, version).await;
+            let append_three = async {
+                for _ in 0..3 {
+                    cluster.simulation.sleep(Duration::from_millis(30)).await;
+                    assert_eq!(append(&producer, batch()).await.error_code, 0);
+                }
+            };
+            let (woken, ()) = join(waiting.fetch(3 * batch().len(), 60_000), append_three).await;
+            for partitions in [woken, between_fetches.fetch(0, 0).await] {
+                let sizes = partitions.iter().map(|it| it.records.as_ref().map(Records::len));
+                assert_eq!(sizes.collect::<Vec<_>>(), [Some(3 * batch().len())]);
+            }
+            let delete = async {
+                cluster.simulation.sleep(Duration::from_millis(30)).await;
+                let topic_names = vec![Str::from_static("other")];
+                let request = wire::DeleteTopicsRequest {
+                    topic_names,
+                    timeout_ms: 5000,
+                    ..Default::default()
+                };
+                producer
+                    .send_with_version(&request, 5, TIMEOUT)
+                    .await
+                    .expect("the broker responds");
+            };
+            let (woken, ()) = join(waiting.fetch(1 << 20, 60_000), delete).await;
+            assert_eq!(woken.iter().filter(|it| it.error_code != 0).count(), 1, "{woken:?}");
+        });
+    }
+}

@@ -15,6 +15,8 @@ use crate::{environment, logging, session, user_file};
 
 /// How often a fenced broker checks whether it is still fenced.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
+/// How long a broker that has begun to serve may still run code that only startup needs.
+const STARTUP_TIME: Duration = Duration::from_secs(5);
 
 /// Run a single broker from a properties file.
 #[derive(Debug, clap::Args)]
@@ -73,6 +75,8 @@ pub(crate) fn run(args: &BrokerArgs) -> Result<(), Failure> {
             if let Some(address) = running.http_address() {
                 logging::announce(format_args!("metrics and probes on http://{address}"));
             }
+            world.clock.sleep(STARTUP_TIME).await;
+            world::real::release_startup_pages();
             std::future::pending::<()>().await;
         };
         tokio::select! {

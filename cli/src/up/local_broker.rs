@@ -7,7 +7,7 @@ use broker::{RunningBroker, StartError};
 use config::Settings;
 use futures_util::FutureExt;
 use tokio::sync::oneshot;
-use tokio::task::{JoinHandle, LocalSet};
+use tokio::task::LocalSet;
 use world::World;
 use world::tasks::spawn_local;
 
@@ -28,7 +28,7 @@ pub(super) struct BrokerInstance {
 }
 
 /// Aborts the broker's tasks on this thread when it is dropped.
-struct TaskGuard(JoinHandle<()>);
+struct TaskGuard(world::tasks::TaskHandle);
 
 impl Drop for TaskGuard {
     fn drop(&mut self) {

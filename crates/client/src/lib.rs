@@ -12,6 +12,8 @@
 //!
 //! The consumer group protocol of KIP-848 is not implemented.
 
+#![expect(clippy::disallowed_macros, reason = "a task-local is set only while its task is polled")]
+
 pub mod admin;
 pub mod assignor;
 pub mod cluster;

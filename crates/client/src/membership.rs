@@ -92,7 +92,7 @@ pub struct GroupConsumer {
     consumer: Consumer,
     state: Rc<MemberState>,
     is_joined: bool,
-    heartbeats: Option<tokio::task::JoinHandle<()>>,
+    heartbeats: Option<world::tasks::TaskHandle>,
     committed: BTreeMap<TopicPartition, i64>,
     next_commit_at: Duration,
     /// The partitions of each topic when this member computed the assignment. Empty unless it is

@@ -408,6 +408,24 @@ impl FetchSessions {
         }
     }
 
+    /// Calls [`FetchSessions::mark_dirty`] for every partition of a session.
+    pub fn mark_all_dirty(&mut self, session_id: i32) {
+        if let Some(session) = self.sessions.get_mut(&session_id) {
+            let entries = session.partitions.iter();
+            session.read_order = entries.map(|(key, it)| (it.position, key.clone())).collect();
+        }
+    }
+
+    /// Whether a session exists and identifies its topics by ID.
+    pub fn uses_topic_ids(&self, session_id: i32) -> bool {
+        self.sessions.get(&session_id).is_some_and(|it| it.uses_topic_ids)
+    }
+
+    /// Whether a session exists and belongs to a follower or to a consumer, as `replica` does.
+    pub fn is_owned_by(&self, session_id: i32, replica: Option<BrokerId>) -> bool {
+        self.sessions.get(&session_id).is_some_and(|it| it.replica.is_some() == replica.is_some())
+    }
+
     /// Updates the plan of a waiting fetch with the partitions that were marked dirty since. Result
     /// indexes refer to the updated plan.
     pub fn refresh(&self, plan: &mut FetchPlan) {

@@ -13,6 +13,7 @@ use engine::{Offset, TopicId};
 use wire::record::{Batch, EndMarker, Header};
 use world::{Disk, File, OpenMode};
 
+use crate::segment::direct;
 use crate::segment::index::{AbortedEntry, Entry, OffsetEntry, TimeEntry, read_index_file};
 use crate::segment::name;
 use crate::segment::scan::{Scan, ScanDepth, ScanEnd, end_marker};
@@ -102,9 +103,13 @@ pub fn dump(disk: &dyn Disk, dir: &Path, emit: &mut dyn FnMut(DumpEntry)) -> io:
             Err(error) => problem_entry(&path, error),
         });
     }
+    let logs = entries.iter().filter_map(|entry| name::parse(&entry.name));
+    let last_base = logs.filter(|(_, kind)| *kind == name::LOG).map(|(base, _)| base).max();
     for entry in &entries {
         match name::parse(&entry.name) {
-            Some((base, name::LOG)) => dump_segment(disk, dir, base, emit)?,
+            Some((base, name::LOG)) => {
+                dump_segment(disk, dir, base, Some(base) == last_base, emit)?;
+            }
             Some((offset, name::SNAPSHOT)) => dump_snapshot(disk, dir, offset, emit)?,
             _ => {}
         }
@@ -120,6 +125,7 @@ fn dump_segment(
     disk: &dyn Disk,
     dir: &Path,
     base: Offset,
+    is_last: bool,
     emit: &mut dyn FnMut(DumpEntry),
 ) -> io::Result<()> {
     let path = name::file(dir, base, name::LOG);
@@ -143,6 +149,11 @@ fn dump_segment(
                 times.compare_timestamp(base, &scanned.header, emit);
             }
             Err(ScanEnd::Eof) => break,
+            Err(ScanEnd::Invalid(_))
+                if is_last && direct::is_padding(&*file, scan.position(), size)? =>
+            {
+                break;
+            }
             Err(ScanEnd::Invalid(error)) => {
                 let (position, remaining) = (scan.position(), size - scan.position());
                 emit(problem_entry(

@@ -20,6 +20,7 @@ use crate::partition_metadata::{PartitionMetadataFile, is_same_topic};
 use crate::producer_budget::{ProducerBudget, ProducerShare};
 use crate::recover::{self, LoadParams};
 use crate::segment::cache::FileBudget;
+use crate::segment::direct::DirectWrites;
 use crate::segment::fetch::BUFFER_BYTES;
 use crate::segment::name;
 use crate::tier::RemoteSegmentReader;
@@ -52,6 +53,7 @@ pub struct LogDir {
 struct Inner {
     disk: Arc<dyn Disk>,
     buffers: Arc<BufferPool>,
+    direct_writes: Arc<DirectWrites>,
     metadata_file: Arc<PartitionMetadataFile>,
     file_budget: Arc<FileBudget>,
     producer_budget: Arc<ProducerBudget>,
@@ -185,6 +187,7 @@ impl LogDir {
         let is_same_boot = is_same_boot(&*disk, root).map_err(io_error)?;
         let inner = Inner {
             root: root.to_owned(),
+            direct_writes: DirectWrites::new(&*disk, root),
             disk,
             buffers: BufferPool::new(BUFFER_BYTES, BUFFERS_IDLE_MAX),
             metadata_file: Arc::default(),
@@ -424,7 +427,7 @@ impl LogDir {
         let share = ProducerShare::new(producer_budget.clone());
         PartitionLog::new(
             disk.clone(),
-            buffers.clone(),
+            (buffers.clone(), Arc::clone(&self.inner.direct_writes)),
             metadata_file.clone(),
             Arc::clone(&self.inner.file_budget),
             share,
@@ -446,10 +449,11 @@ impl LogDir {
         RemoteSegmentReader::new(*segment, indexes, epochs, Arc::clone(&self.inner.buffers))
     }
 
-    /// Frees the read buffers that were unused since the last call. Cheap; call it every few
+    /// Frees the buffers that were unused since the last call. Cheap; call it every few
     /// seconds.
     pub fn release_idle_buffers(&self) {
         self.inner.buffers.release_idle();
+        self.inner.direct_writes.buffers.release_idle();
     }
 
     /// Writes the checkpoint files for all partitions at once, dropping any partition that is not

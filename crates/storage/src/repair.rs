@@ -19,6 +19,7 @@ use world::{Disk, File, OpenMode};
 use crate::checkpoint::{Checkpoints, Writer};
 use crate::error::OpenError;
 use crate::log_dir::{CLEAN_SHUTDOWN_MARKER, Checkpoint};
+use crate::segment::direct;
 use crate::segment::index::{AbortedEntry, Entry};
 use crate::segment::name;
 use crate::segment::scan::{Scan, ScanDepth, ScanEnd};
@@ -150,6 +151,11 @@ impl<'a> Repair<'a> {
                         ));
                         (position, offset, epoch) =
                             (scan.position(), scan.next_offset(), scanned.header.leader_epoch);
+                    }
+                    Err(ScanEnd::Invalid(_))
+                        if offset >= end && direct::is_padding(&*file, position, len)? =>
+                    {
+                        return Ok(());
                     }
                     Err(ScanEnd::Invalid(problem)) => break problem,
                     Err(ScanEnd::Eof) if offset >= end || (!is_dense && next_base.is_some()) => {

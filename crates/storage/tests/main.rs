@@ -3,6 +3,7 @@
 mod append_and_read;
 mod compaction;
 mod compression;
+mod direct_writes;
 mod follower_append;
 mod harness;
 mod model;

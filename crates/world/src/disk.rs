@@ -13,6 +13,9 @@ use std::os::fd::BorrowedFd;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+/// The alignment of [`File::write_direct`].
+pub const BLOCK_BYTES: usize = 4096;
+
 /// The mode in which a file is opened.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum OpenMode {
@@ -87,6 +90,11 @@ pub trait Disk: Send + Sync {
     /// Returns `None` if it is unknown, and for a network volume, which can lose writes while this
     /// machine stays up.
     fn boot_id(&self, path: &Path) -> Option<String>;
+
+    /// Whether [`File::write_direct`] bypasses the page cache on the volume that holds `path`.
+    fn supports_direct_writes(&self, _path: &Path) -> bool {
+        false
+    }
 
     /// Reads a whole small file.
     fn read(&self, path: &Path) -> io::Result<Vec<u8>> {
@@ -204,6 +212,12 @@ pub trait File: Send + Sync {
     /// Writes all of `buffers` consecutively at `offset`, in as few system calls as possible. After
     /// an error, a prefix may have been written.
     fn write_all_at(&self, buffers: &[IoSlice<'_>], offset: u64) -> io::Result<()>;
+    /// Like [`File::write_all_at`], but bypasses the page cache where that is possible, and then
+    /// waits for the disk. The data still needs [`File::sync_data`]. The address and length of
+    /// `blocks`, and `offset`, must be multiples of [`BLOCK_BYTES`].
+    fn write_direct(&self, blocks: &[u8], offset: u64) -> io::Result<()> {
+        self.write_all_at(&[IoSlice::new(blocks)], offset)
+    }
     /// Reads up to `buffer.len()` bytes at `offset`. Returns 0 at the end of the file.
     fn read_at(&self, buffer: &mut [u8], offset: u64) -> io::Result<usize>;
     /// Like [`File::read_at`], but reads only from the page cache (`RWF_NOWAIT`). Fails with

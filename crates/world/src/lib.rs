@@ -14,12 +14,19 @@
 //! | [`Tasks`] | Shards, blocking pools, resource usage | Threads | Local tasks on one thread |
 //! | [`Bucket`] | Objects with conditional writes | The `bucket` crate (S3) | In memory |
 
+#![expect(
+    clippy::disallowed_macros,
+    reason = "the executor resets its thread-local before a shard can move"
+)]
+
 use std::sync::Arc;
 
+pub mod block_buffers;
 pub mod bucket;
 pub mod buffers;
 pub mod clock;
 pub mod disk;
+mod executor;
 pub mod net;
 pub mod real;
 pub mod rng;

@@ -10,7 +10,7 @@ use tokio::io::{AsyncRead, AsyncWrite};
 use crate::clock::LocalFuture;
 use crate::disk::File;
 
-/// An ordered, reliable byte stream. TLS can wrap it like a socket.
+/// An ordered, reliable byte stream. TLS can wrap it like a socket, and any shard can use it.
 pub trait Stream: AsyncRead + AsyncWrite + Unpin + Send {
     /// Returns the remote address.
     fn peer(&self) -> SocketAddr;
@@ -35,10 +35,6 @@ pub trait Stream: AsyncRead + AsyncWrite + Unpin + Send {
     /// close.
     fn set_reset_on_close(&self, reset: bool) {
         let _ = reset;
-    }
-    /// Moves the socket from the reactor of the shard that opened it to that of the calling shard.
-    fn move_to_current_shard(&mut self) -> io::Result<()> {
-        Ok(())
     }
     /// Sets the sizes of the kernel's buffers. `None` leaves one to the kernel, which adapts it to the link.
     fn set_buffer_sizes(&self, _send: Option<usize>, _receive: Option<usize>) {}

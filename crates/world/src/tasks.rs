@@ -3,12 +3,17 @@
 
 use std::future::Future;
 use std::pin::Pin;
+use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
 use tokio::sync::oneshot;
 
 use crate::clock::LocalFuture;
+use crate::executor;
+
+/// Builds a shard's main future, on that shard.
+pub type ShardMain = Box<dyn FnOnce() -> LocalFuture<()> + Send>;
 
 /// A thread pool for blocking work. The pools are small, bounded and separate, so that one slow
 /// kind of work cannot starve the others.
@@ -24,6 +29,8 @@ pub enum Pool {
     Clean,
     /// Appends that are large or may block.
     Write,
+    /// Appends that bypass the page cache. They wait for the disk, and must not hold up the others.
+    DirectWrite,
     /// Parsing schemas and validating records.
     Schemas,
     /// Checking and converting batches that are large once they are decompressed.
@@ -38,11 +45,14 @@ pub trait Tasks: Send + Sync {
     /// Starts a shard: a dedicated thread with a current-thread runtime, or a local task in the
     /// simulator. The shard runs the future that `main` returns to completion, and may start more
     /// tasks with [`spawn_local`].
-    fn start_shard(
-        &self,
-        name: String,
-        main: Box<dyn FnOnce() -> LocalFuture<()> + Send>,
-    ) -> ShardHandle;
+    fn start_shard(&self, name: String, main: ShardMain) -> ShardHandle;
+
+    /// Starts shards that share one thread while their combined load is light, and otherwise have
+    /// a thread each (ADR 0007). They are named `name-0`, `name-1` and so on.
+    fn start_shard_group(&self, name: &str, mains: Vec<ShardMain>) -> Vec<ShardHandle> {
+        let start = |(index, main)| self.start_shard(format!("{name}-{index}"), main);
+        mains.into_iter().enumerate().map(start).collect()
+    }
 
     /// Runs `work` on `pool`. Prefer [`blocking`], which returns the result.
     fn run(&self, pool: Pool, work: Box<dyn FnOnce() + Send>);
@@ -113,9 +123,47 @@ pub async fn blocking<T: Send + 'static>(
     result_rx.await.expect("blocking work panicked or the world was shut down")
 }
 
-/// Spawns a task on the calling shard. The task ends with the shard.
-pub fn spawn_local(future: impl Future<Output = ()> + 'static) -> tokio::task::JoinHandle<()> {
-    tokio::task::spawn_local(future)
+/// Spawns a task on the calling shard, or on the calling thread's `LocalSet`. The task ends with it.
+pub fn spawn_local(future: impl Future<Output = ()> + 'static) -> TaskHandle {
+    TaskHandle(if executor::is_running() {
+        Spawned::OnExecutor(executor::spawn(Box::pin(future)))
+    } else {
+        Spawned::OnLocalSet(tokio::task::spawn_local(future))
+    })
+}
+
+/// A future that completes when a task has ended. Dropping it leaves the task running.
+pub struct TaskHandle(Spawned);
+
+enum Spawned {
+    OnExecutor(Arc<executor::TaskState>),
+    OnLocalSet(tokio::task::JoinHandle<()>),
+}
+
+/// A task ended without completing.
+#[derive(Debug, thiserror::Error)]
+#[error("the task panicked or was aborted")]
+pub struct TaskFailed;
+
+impl TaskHandle {
+    /// Drops the task instead of polling it again.
+    pub fn abort(&self) {
+        match &self.0 {
+            Spawned::OnExecutor(task) => task.abort(),
+            Spawned::OnLocalSet(task) => task.abort(),
+        }
+    }
+}
+
+impl Future for TaskHandle {
+    type Output = Result<(), TaskFailed>;
+
+    fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Self::Output> {
+        match &mut self.0 {
+            Spawned::OnExecutor(task) => task.poll_end(cx),
+            Spawned::OnLocalSet(task) => Pin::new(task).poll(cx).map_err(|_| TaskFailed),
+        }
+    }
 }
 
 /// Yields periodically in a long loop, so that the thread's other tasks and I/O make progress. A

@@ -35,7 +35,7 @@ struct Args {
     /// The number of rounds.
     #[arg(long, default_value_t = 20)]
     rounds: u64,
-    /// The random seed.
+    /// The random seed. With an even one, the brokers use direct writes.
     #[arg(long, default_value_t = 0)]
     seed: u64,
 }

@@ -72,13 +72,15 @@ impl Loss {
         }
     }
 
-    fn settings(self) -> Vec<String> {
+    fn settings(self, seed: u64) -> Vec<String> {
         let settings: &[&str] = match self {
             Self::Processes | Self::AllPower => &[],
             // Effectively disable background flushes, so that there is unsynced data to lose.
             Self::OnePower | Self::Unnoticed => &["klamm.flush.interval.ms=60000"],
         };
-        nemesis::SETTINGS.iter().chain(settings).map(ToString::to_string).collect()
+        // The load is too light for direct writes with the default setting.
+        let direct = seed.is_multiple_of(2).then_some(&"klamm.direct.write.min.bytes=0");
+        nemesis::SETTINGS.iter().chain(settings).chain(direct).map(ToString::to_string).collect()
     }
 
     fn durability(self) -> &'static str {
@@ -148,7 +150,7 @@ pub fn run(loss: Loss, rounds: u64, seed: u64, dir: &Path, commit: &str) -> Resu
         count: 3,
         product: Product::klamm()?,
         network: Some(Network::create(&[1, 2, 3])?),
-        settings: loss.settings(),
+        settings: loss.settings(seed),
         prefix: Vec::new(),
         machines: Some(machines),
     };

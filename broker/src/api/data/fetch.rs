@@ -9,9 +9,9 @@
 //! A Fetch does not block on records that exist only in remote storage. A cache miss starts a
 //! background download, which wakes the Fetch as an append would, or serves the next Fetch.
 //!
-//! A follower's session may hold thousands of partitions and is polled continuously. Partitions
-//! without changes are marked quiet, which means that they are skipped until a change marks them
-//! dirty ([`DirtyPartitions`]).
+//! A session may hold thousands of partitions and is polled continuously. Partitions in which it has
+//! caught up are marked quiet, which means that they are skipped until a change marks them dirty
+//! ([`DirtyPartitions`]).
 
 use std::borrow::Cow;
 use std::sync::Arc;
@@ -32,7 +32,7 @@ use super::super::{Body, reject};
 use super::fetch_request::{FetchParams, read_request};
 use super::leader_hint::LeaderHints;
 use crate::ids::PartitionId;
-use crate::log_reader::{LogReadResult, LogReader, PartitionRead, without_empty_batches};
+use crate::log_reader::{LogReadResult, LogReader, PartitionRead, Reader, without_empty_batches};
 use crate::memory::Reservation;
 
 use crate::net::Reply;
@@ -51,8 +51,8 @@ pub(crate) async fn handle(ctx: RequestContext, body: Body) -> Reply {
     let new_session_id = if session.epoch == 0 { new_random_session_id(&ctx) } else { 0 };
     let plan_result = {
         let mut sessions = ctx.shard().sessions.borrow_mut();
-        if let Some(dirty) = params.reader.dirty_partitions() {
-            mark_dirty_partitions(&mut sessions, session.session_id, dirty);
+        if session.epoch > 0 && sessions.is_owned_by(session.session_id, session.replica) {
+            mark_dirty_partitions(&ctx, &mut sessions, session.session_id, &params.reader);
         }
         sessions.begin(session, ctx.now())
     };
@@ -95,9 +95,28 @@ fn new_random_session_id(ctx: &RequestContext) -> i32 {
 }
 
 /// Marks the dirty partitions in the session, so that they are read again.
-fn mark_dirty_partitions(sessions: &mut FetchSessions, session_id: i32, dirty: &DirtyPartitions) {
-    for PartitionId { topic, index } in dirty.take() {
-        sessions.mark_dirty(session_id, &(TopicKey::Id(topic), index));
+fn mark_dirty_partitions(
+    ctx: &RequestContext,
+    sessions: &mut FetchSessions,
+    session_id: i32,
+    reader: &Reader,
+) {
+    let Some(dirty) = reader.dirty_partitions() else { return };
+    let (changed, state) = (dirty.take(), ctx.state());
+    if !reader.is_replica() {
+        let now = ctx.now();
+        // Without its lease, this broker answers with an error for every partition.
+        if dirty.take_full_read(state.version, now.tick) || !ctx.replicas().membership.may_lead(now)
+        {
+            return sessions.mark_all_dirty(session_id);
+        }
+    }
+    let uses_topic_ids = sessions.uses_topic_ids(session_id);
+    for PartitionId { topic, index } in changed {
+        let name = || state.image.topic_by_id(topic).map(|it| TopicKey::Name(Arc::clone(&it.name)));
+        if let Some(topic) = if uses_topic_ids { Some(TopicKey::Id(topic)) } else { name() } {
+            sessions.mark_dirty(session_id, &(topic, index));
+        }
     }
 }
 
@@ -168,7 +187,7 @@ async fn fetch(
             let _waiting = ctx.replicas().counters().waiting_fetches.enter();
             tokio::select! {
                 biased;
-                () = wait.ready() => if !params.reader.is_replica() {
+                () = wait.ready() => if !params.reader.is_replica() && dirty.is_none() {
                     results.retain(|it| it.is_caught_up() && !wait.has_changed(it.plan_index));
                     unchanged = results;
                 },
@@ -180,9 +199,9 @@ async fn fetch(
             }
         }
         *waited += clock.tick().saturating_sub(wait_started_at);
-        if let Some(dirty) = dirty {
+        if dirty.is_some() {
             let mut sessions = ctx.shard().sessions.borrow_mut();
-            mark_dirty_partitions(&mut sessions, plan.session_id(), dirty);
+            mark_dirty_partitions(ctx, &mut sessions, plan.session_id(), &params.reader);
             sessions.refresh(&mut plan);
         }
     }
@@ -294,7 +313,10 @@ async fn finish(
     if let Some(dirty) = params.reader.dirty_partitions() {
         let quiet = results
             .iter()
-            .filter(|result| result.is_idle_follower)
+            .filter(|result| match params.reader.is_replica() {
+                true => result.is_idle_follower,
+                false => result.is_caught_up() && !result.is_final(),
+            })
             .map(|result| &keys[result.plan_index]);
         mark_quiet(ctx.shard(), session_response.session_id, dirty, quiet);
     }
@@ -344,7 +366,7 @@ async fn finish(
     }
 }
 
-/// Marks a follower's caught-up partitions as quiet, so that they are skipped until they become
+/// Marks a session's caught-up partitions as quiet, so that they are skipped until they become
 /// dirty.
 fn mark_quiet<'a>(
     shard: &Shard,
@@ -357,7 +379,7 @@ fn mark_quiet<'a>(
     }
     let mut sessions = shard.sessions.borrow_mut();
     let mut dirty_by_session = shard.dirty_partitions.borrow_mut();
-    if !dirty_by_session.contains_key(&session_id) {
+    if !dirty_by_session.get(&session_id).is_some_and(|known| Arc::ptr_eq(known, dirty)) {
         // When adding a session, also drop the entries of closed sessions.
         dirty_by_session.retain(|id, _| sessions.contains(*id));
         dirty_by_session.insert(session_id, Arc::clone(dirty));

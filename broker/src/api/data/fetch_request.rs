@@ -43,6 +43,10 @@ pub(super) fn read_request(
         .rate(QuotaKind::Fetch)
         .map_or(fetch_max, |rate| fetch_max.min(rate.get() as i32));
     let is_denied = request.replica_id >= 0 && !ctx.is_broker();
+    let session_changes = || {
+        let by_session = ctx.shard().dirty_partitions.borrow();
+        by_session.get(&request.session_id).map_or_else(Arc::default, Arc::clone)
+    };
     let params = FetchParams {
         is_denied,
         max_wait: Duration::from_millis(u64::try_from(request.max_wait_ms).unwrap_or(0)),
@@ -52,17 +56,17 @@ pub(super) fn read_request(
             0.. if !is_denied => Reader::Replica {
                 id: BrokerId(request.replica_id),
                 epoch: request.replica_epoch,
-                dirty_partitions: ctx
-                    .shard()
-                    .dirty_partitions
-                    .borrow()
-                    .get(&request.session_id)
-                    .map_or_else(Arc::default, Arc::clone),
+                dirty_partitions: session_changes(),
             },
             DEBUGGING_REPLICA_ID => Reader::Debugging,
             _ => Reader::Consumer {
                 read_committed: request.isolation_level == 1,
                 rack: (ctx.version >= RACKS_SINCE).then(|| request.rack_id.into()),
+                dirty_partitions: match request.session_epoch {
+                    ..0 => None,
+                    0 => Some(Arc::default()),
+                    1.. => Some(session_changes()),
+                },
             },
         },
     };

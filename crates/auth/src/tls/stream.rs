@@ -54,10 +54,6 @@ impl ReadAhead {
     fn socket(&self) -> &dyn Stream {
         &*self.inner
     }
-
-    fn socket_mut(&mut self) -> &mut dyn Stream {
-        &mut *self.inner
-    }
 }
 
 impl AsyncRead for ReadAhead {
@@ -93,10 +89,6 @@ impl TlsStream {
 
     fn socket(&self) -> &dyn Stream {
         self.inner.get_ref().0
-    }
-
-    fn socket_mut(&mut self) -> &mut dyn Stream {
-        self.inner.get_mut().0
     }
 }
 
@@ -157,10 +149,6 @@ macro_rules! delegate {
 
             fn local(&self) -> SocketAddr {
                 self.socket().local()
-            }
-
-            fn move_to_current_shard(&mut self) -> io::Result<()> {
-                self.socket_mut().move_to_current_shard()
             }
 
             fn set_reset_on_close(&self, resets: bool) {

@@ -381,8 +381,12 @@ settings! {
         /// previous cluster could not detect the takeover, and if the store rejects every `If-Match`.
         tier_takeover: Option<String> = unset("klamm.tier.takeover", Kind::String);
 
-        /// The number of threads that serve partitions and connections; 0 means one per two cores.
+        /// The number of shards, each of which serves partitions and connections on at most one core;
+        /// 0 means one per two cores.
         num_shards: i32 = row("klamm.shards", Kind::Int, "0").valid(Validator::Between(0, 1024));
+        /// Whether all shards run on one thread while they need less than about half a core together.
+        /// That saves the CPU time of waking each other. Under more load, each has its own thread.
+        shards_share_thread: bool = row("klamm.shards.share.thread", Kind::Boolean, "true");
         /// The memory budget shared by requests, responses, caches, queues and group member
         /// metadata; 0 means half of the cgroup memory limit, up to 512 MiB.
         memory_bytes: i64 = row("klamm.memory.bytes", Kind::Long, "0").valid(Validator::AtLeast(0));
@@ -402,6 +406,13 @@ settings! {
         /// The smallest append that runs in the write pool instead of on its shard; 0 moves all.
         write_offload_min_bytes: i32 =
             row("klamm.write.offload.min.bytes", Kind::Int, "131072").valid(Validator::AtLeast(0));
+        /// A partition bypasses the page cache while its writes have this size on average, add up to
+        /// 32 times as much per second, and no reader has needed its files for 30 seconds. This
+        /// needs ext4 or XFS. -1 always uses the page cache. 0 is for tests: it applies to all
+        /// writes, and uses the same padding on other file systems.
+        direct_write_min_bytes: i32 = row("klamm.direct.write.min.bytes", Kind::Int, "65536")
+            .valid(Validator::AtLeast(-1))
+            .cluster_wide();
         /// The maximum time before a written record is flushed to disk.
         flush_interval_ms: i64 = row("klamm.flush.interval.ms", Kind::Long, "1000")
             .valid(Validator::Between(1, 60_000))

@@ -54,6 +54,9 @@ pub struct LogConfig {
     /// Whether to decompress and validate every compressed batch, even if no topic setting requires
     /// it.
     pub validate_compressed: bool,
+    /// `klamm.direct.write.min.bytes`: the average size from which frequent writes may bypass the
+    /// page cache, or `None` if they never do.
+    pub direct_write_min_bytes: Option<u32>,
     /// `producer.id.expiration.ms`: how long the state of an idle producer is kept.
     pub producer_id_expiration_ms: i64,
     /// Set if `remote.storage.enable` is on, so that old segments are uploaded to a bucket.
@@ -179,6 +182,7 @@ impl Default for LogConfig {
             tombstone_retention_ms: 86_400_000,
             delete: true,
             validate_compressed: true,
+            direct_write_min_bytes: Some(64 << 10),
             producer_id_expiration_ms: 86_400_000,
             tiering: None,
         }

@@ -5,9 +5,9 @@ use std::cell::RefCell;
 use std::rc::Rc;
 use std::time::Duration;
 
-use tokio::task::JoinHandle;
 use world::clock::LocalFuture;
 use world::simulated::Simulation;
+use world::tasks::TaskHandle;
 use world::tasks::spawn_local;
 
 use super::{FaultCounts, FaultKind};
@@ -21,7 +21,7 @@ const FINISH_TIMEOUT: Duration = Duration::from_secs(90);
 pub struct MaintenanceTasks {
     /// The number of operations of each kind that took effect.
     fault_counts: Rc<RefCell<FaultCounts>>,
-    tasks: Vec<JoinHandle<()>>,
+    tasks: Vec<TaskHandle>,
 }
 
 impl MaintenanceTasks {

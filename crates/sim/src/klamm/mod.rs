@@ -398,6 +398,11 @@ fn settings(
         // Batches are small here, so the defaults would not exercise these paths.
         ("klamm.zero.copy.min.bytes", "0"),
         ("klamm.write.offload.min.bytes", if seed % 5 < 2 { "0" } else { "256" }),
+        // With 16, logs change between the two kinds of write as their traffic does.
+        (
+            "klamm.direct.write.min.bytes",
+            ["0", "16", "0", "-1", "0", "16", "-1"][(seed % 7) as usize],
+        ),
         ("group.initial.rebalance.delay.ms", "0"),
         ("offsets.topic.num.partitions", "3"),
         ("auto.create.topics.enable", "false"),

@@ -112,6 +112,12 @@ fn read_log(simulation: &Simulation, host: HostId, partition: &Partition) -> Byt
             bytes.extend(disk.read(&path).expect("the file was listed"));
         }
     }
+    // The last segment may end in the zeros of a direct write.
+    let batches = Batches::new(&bytes).map_while(Result::ok);
+    let batch_bytes: usize = batches.map(|batch| batch.bytes().len()).sum();
+    if bytes[batch_bytes..].iter().all(|byte| *byte == 0) {
+        bytes.truncate(batch_bytes);
+    }
     let is_compacted = TOPICS.iter().all(|(topic, _)| **topic != *partition.topic);
     let compacted = is_compacted.then(|| latest_values(&bytes)).flatten();
     compacted.unwrap_or_else(|| bytes.into())

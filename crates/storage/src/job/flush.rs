@@ -240,6 +240,8 @@ fn flush_error(path: &Path, source: io::Error) -> FlushError {
 /// Flushes a log completely, with its indexes and a producer snapshot, so that it can be reopened
 /// without a scan.
 pub struct CloseJob {
+    /// The file that ends in the padding of direct writes, and its length without it.
+    pub(crate) padded: Option<(PathBuf, u64)>,
     /// The final flush, or an error if the log had already failed.
     pub(crate) flush: Result<FlushJob, FlushError>,
     pub(crate) checkpoint: Checkpoint,
@@ -253,6 +255,11 @@ impl CloseJob {
     /// clean, and [`crate::LogDir::close`] must not be called.
     pub fn run(self) -> Result<Checkpoint, FlushError> {
         let mut flush = self.flush?;
+        if let Some((path, size)) = &self.padded {
+            let result =
+                flush.disk.open(path, OpenMode::Write).and_then(|file| file.set_len(*size));
+            ignore_not_found(result).map_err(|error| flush_error(path, error))?;
+        }
         flush.run()?;
         Ok(self.checkpoint)
     }

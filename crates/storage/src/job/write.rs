@@ -1,16 +1,21 @@
-//! The job that appends batches to a segment file, on a thread of the write pool.
+//! The job that appends batches to a segment file, on a thread of a write pool.
 
 use std::io::{self, IoSlice};
 use std::path::Path;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use bytes::Bytes;
-use world::{Disk, File, OpenMode};
+use world::{Disk, File, OpenMode, Pool};
+
+use crate::segment::direct::DirectWriter;
 
 /// Writes queued batches to their segment's file. The batches become part of the log at the next
 /// call to [`crate::PartitionLog::write`].
 #[derive(Clone)]
-pub struct WriteJob(Arc<Mutex<State>>);
+pub struct WriteJob {
+    state: Arc<Mutex<State>>,
+    pool: Pool,
+}
 
 struct State {
     pending: Option<Append>,
@@ -27,26 +32,43 @@ struct Append {
     open: OpenFile,
     position: u64,
     buffers: Vec<Bytes>,
+    direct: Option<Arc<DirectWriter>>,
 }
 
 impl WriteJob {
-    pub(crate) fn new(open: OpenFile, position: u64, buffers: Vec<Bytes>) -> Self {
-        let pending = Some(Append { open, position, buffers });
-        Self(Arc::new(Mutex::new(State { pending, outcome: None })))
+    pub(crate) fn new(
+        open: OpenFile,
+        position: u64,
+        buffers: Vec<Bytes>,
+        direct: Option<Arc<DirectWriter>>,
+    ) -> Self {
+        let pool = if direct.is_some() { Pool::DirectWrite } else { Pool::Write };
+        let pending = Some(Append { open, position, buffers, direct });
+        Self { state: Arc::new(Mutex::new(State { pending, outcome: None })), pool }
+    }
+
+    /// Returns the pool to run the job in.
+    pub fn pool(&self) -> Pool {
+        self.pool
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Opens the file and writes the batches, unless the job has already run or was cancelled.
     /// Performs blocking I/O.
     pub fn run(&self) {
         let mut state = self.state();
-        let Some(Append { open, position, buffers }) = state.pending.take() else { return };
+        let Some(Append { open, position, buffers, direct }) = state.pending.take() else { return };
         state.outcome = Some(open().map(|file| {
-            let slices: Vec<_> = buffers.iter().map(|bytes| IoSlice::new(bytes)).collect();
-            let result = file.write_all_at(&slices, position);
+            let result = match direct {
+                Some(direct) => direct.append(&*file, position, &buffers),
+                None => {
+                    let slices: Vec<_> = buffers.iter().map(|bytes| IoSlice::new(bytes)).collect();
+                    file.write_all_at(&slices, position)
+                }
+            };
             (file, result)
         }));
     }

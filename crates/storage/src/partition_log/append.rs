@@ -360,6 +360,7 @@ impl PartitionLog {
 
     fn write_buffers(&mut self, buffers: &[Bytes]) -> io::Result<()> {
         let active = self.segments.back_mut().expect("the caller created a segment");
+        active.trim(&*self.disk, &self.dir)?;
         let file = active.open(&*self.disk, &self.dir)?;
         let slices: Vec<IoSlice<'_>> = buffers.iter().map(|bytes| IoSlice::new(bytes)).collect();
         file.write_all_at(&slices, active.size)
@@ -377,7 +378,7 @@ impl PartitionLog {
         }
         for queued in run {
             let gap = active.end..queued.header.base_offset;
-            if self.has_readers {
+            if self.has_readers && active.direct.is_none() {
                 active.cache.add(active.size, &queued.header);
             }
             active.record_batch(&queued.header, interval);
@@ -421,6 +422,9 @@ impl PartitionLog {
             self.create_dir()?;
         }
         self.drop_empty_segment(base)?;
+        if let Some(active) = self.segments.back_mut() {
+            active.trim(&*self.disk, &self.dir)?;
+        }
         let file = self.create_log_file(base)?;
         self.add_segment(base, file, queue, now.wall_ms);
         Ok(())

@@ -73,8 +73,12 @@ impl PartitionLog {
         let failure = self.failure.take();
         let can_close = failure.is_some() || !self.flush_state.in_flight;
         assert!(can_close, "a log must not be closed during a flush");
+        let mut padded = None;
         if failure.is_none() {
             if let Some(active) = self.segments.back_mut() {
+                let path = || name::file(&self.dir, active.base, name::LOG);
+                padded = active.direct.is_some().then(|| (path(), active.size));
+                active.mark_trimmed();
                 active.update_time_index();
             }
             if !self.segments.is_empty() && self.flush_state.last_snapshot_offset < self.state.end()
@@ -88,7 +92,7 @@ impl PartitionLog {
             None => Ok(self.make_flush_job(true)),
             Some(reason) => Err(FlushError { path: self.dir, source: io::Error::other(reason) }),
         };
-        CloseJob { flush, checkpoint }
+        CloseJob { padded, flush, checkpoint }
     }
 
     fn has_unsynced(&self) -> bool {
@@ -136,7 +140,7 @@ impl PartitionLog {
         }
         let dirty = self.segments.iter_mut().rev().take_while(|it| it.is_dirty());
         dirty
-            .filter(|it| it.size >= it.evicted_size + 2 * CACHED_BYTES_MIN)
+            .filter(|it| it.direct.is_none() && it.size >= it.evicted_size + 2 * CACHED_BYTES_MIN)
             .filter_map(|segment| {
                 segment.evicted_size = segment.size - CACHED_BYTES_MIN;
                 segment.cache.invalidate(&(0..segment.evicted_size));
@@ -178,7 +182,7 @@ impl PartitionLog {
                     indexes.push(IndexWrite { path, pending, sync });
                 }
             }
-            if segment.is_dirty() {
+            if segment.is_dirty() || (syncs_indexes && segment.was_trimmed) {
                 let path = name::file(&self.dir, segment.base, name::LOG);
                 logs.push((path, segment.file.clone()));
             }

@@ -4,6 +4,7 @@
 //! | --- | --- |
 //! | Validating, queueing and writing batches | `append` |
 //! | Writes on another thread | `staged` |
+//! | Whether writes bypass the page cache | `write_mode` |
 //! | Reads, from memory or as a job | `read` |
 //! | Flushing and closing | `flush` |
 //! | Truncation of a diverged follower | `truncate`, `truncate_job` |
@@ -28,6 +29,7 @@ use crate::partition_metadata::PartitionMetadataFile;
 use crate::producer_budget::ProducerShare;
 use crate::segment::Segment;
 use crate::segment::cache::FileBudget;
+use crate::segment::direct::DirectWrites;
 use crate::swaps::SwapCounter;
 use crate::tail_cache::TailCache;
 
@@ -41,6 +43,7 @@ mod staged;
 mod tier;
 mod truncate;
 mod truncate_job;
+mod write_mode;
 
 use append::QueuedBatch;
 pub use append::detach_from_request;
@@ -56,6 +59,8 @@ pub struct PartitionLog {
     buffers: Arc<BufferPool>,
     metadata_file: Arc<PartitionMetadataFile>,
     file_budget: Arc<FileBudget>,
+    direct_writes: Arc<DirectWrites>,
+    traffic: write_mode::Traffic,
     dir: PathBuf,
     partition: TopicPartition,
     topic_id: TopicId,
@@ -214,7 +219,7 @@ pub enum TimestampQuery {
 impl PartitionLog {
     pub(crate) fn new(
         disk: Arc<dyn Disk>,
-        buffers: Arc<BufferPool>,
+        (buffers, direct_writes): (Arc<BufferPool>, Arc<DirectWrites>),
         metadata_file: Arc<PartitionMetadataFile>,
         file_budget: Arc<FileBudget>,
         mut producer_share: ProducerShare,
@@ -228,6 +233,8 @@ impl PartitionLog {
             buffers,
             metadata_file,
             file_budget,
+            direct_writes,
+            traffic: write_mode::Traffic::default(),
             staged: None,
             roll_requested: None,
             is_truncating: false,

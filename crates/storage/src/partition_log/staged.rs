@@ -16,7 +16,8 @@ use super::append::collect_buffers;
 use super::{PartitionLog, WriteSummary};
 use crate::error::AppendError;
 use crate::job::write::{OpenFile, WriteJob, create_empty};
-use crate::segment::name;
+use crate::segment::direct::DirectWriter;
+use crate::segment::{Segment, name};
 
 /// A write job whose result has not been applied to the log yet.
 pub(super) struct Staged {
@@ -26,6 +27,8 @@ pub(super) struct Staged {
     /// The number of batches that the job writes, from the front of the queue.
     pub(super) count: usize,
     buffers: Vec<Bytes>,
+    /// Set if the job bypasses the page cache.
+    direct: Option<Arc<DirectWriter>>,
 }
 
 impl PartitionLog {
@@ -35,7 +38,7 @@ impl PartitionLog {
     }
 
     /// Returns a job for the next write, unless that write is cheap enough to run inline: smaller
-    /// than `min_bytes`, and to a file that is already open.
+    /// than `min_bytes`, and through the page cache of a file that is already open.
     ///
     /// Call [`Self::write`] after the job has run, or immediately if this returns `None`. Repeat
     /// both calls while batches are queued.
@@ -45,28 +48,40 @@ impl PartitionLog {
         }
         let (new_base, count) = self.plan_run(&self.queue, now);
         self.roll_requested = None;
-        let is_small = count == self.queue.len() && self.queued_bytes() < min_bytes;
-        let (open, position): (OpenFile, u64) = match (new_base, self.segments.back()) {
+        let bytes = self.queue[..count].iter().map(|it| it.header.size).sum();
+        let is_direct = count > 0 && self.choose_direct_write(bytes, now);
+        let previous = self.segments.back().and_then(|active| active.direct.clone());
+        let is_small =
+            count == self.queue.len() && bytes < min_bytes && !is_direct && previous.is_none();
+        let (mut open, position) = match (new_base, self.segments.back()) {
             // Write inline, because the empty active segment must be removed first. This happens
             // only after a truncation or an offset gap.
             (Some(_), Some(active)) if active.size == 0 => return None,
             (Some(base), _) => (self.create_segment(base), 0),
-            (None, Some(active)) => match active.file.clone() {
-                Some(_) if is_small => return None,
-                Some(file) => (Box::new(|| Ok(file)), active.size),
-                None => {
-                    let (disk, path) =
-                        (Arc::clone(&self.disk), name::file(&self.dir, active.base, name::LOG));
-                    (Box::new(move || disk.open(&path, OpenMode::Write)), active.size)
-                }
-            },
+            (None, Some(active)) if is_small && active.file.is_some() => return None,
+            (None, Some(active)) => (self.open_segment(active), active.size),
             (None, None) => unreachable!("the first batch begins a segment"),
         };
+        let direct = match (previous, self.segments.back()) {
+            (Some(previous), _) if is_direct && new_base.is_none() => Some(previous),
+            (previous, active) => {
+                if let Some((previous, active)) = previous.zip(active) {
+                    let (open_padded, size) = (self.open_segment(active), active.size);
+                    open = Box::new(move || {
+                        previous.trim(&*open_padded()?, size).and_then(|()| open())
+                    });
+                }
+                is_direct.then(|| DirectWriter::new(&self.direct_writes))
+            }
+        };
+        if let Some(active) = self.segments.back().filter(|_| is_direct && new_base.is_none()) {
+            active.cache.before_direct_write(active.size);
+        }
         let run = &self.queue[..count];
         let small_bytes = run.iter().filter(|it| it.bytes.is_none()).map(|it| it.header.size).sum();
         let buffers = collect_buffers(run, &mut self.small_batches.split_to(small_bytes).freeze());
-        let job = WriteJob::new(open, position, buffers.clone());
-        self.staged = Some(Box::new(Staged { job: job.clone(), new_base, count, buffers }));
+        let job = WriteJob::new(open, position, buffers.clone(), direct.clone());
+        self.staged = Some(Box::new(Staged { job: job.clone(), new_base, count, buffers, direct }));
         Some(job)
     }
 
@@ -81,6 +96,14 @@ impl PartitionLog {
             .back()
             .is_some_and(|it| Some(it.base) == self.roll_requested && it.size > 0);
         is_requested && !self.is_truncating && self.failure.is_none()
+    }
+
+    fn open_segment(&self, segment: &Segment) -> OpenFile {
+        if let Some(file) = segment.file.clone() {
+            return Box::new(|| Ok(file));
+        }
+        let (disk, path) = (Arc::clone(&self.disk), name::file(&self.dir, segment.base, name::LOG));
+        Box::new(move || disk.open(&path, OpenMode::Write))
     }
 
     fn create_segment(&self, base: Offset) -> OpenFile {
@@ -102,10 +125,10 @@ impl PartitionLog {
         staged: Staged,
         now: Now,
     ) -> Result<WriteSummary, AppendError> {
-        let Staged { job, new_base, count, buffers } = staged;
+        let Staged { job, new_base, count, buffers, direct } = staged;
         job.run();
         let result = job.stop().expect("the job has run").and_then(|(file, result)| {
-            self.set_active_file(file, new_base);
+            self.set_active_file(file, new_base, direct);
             result
         });
         if count == 0 {
@@ -134,7 +157,7 @@ impl PartitionLog {
     pub(super) fn revert_staged(&mut self) {
         let Some(staged) = self.staged.take() else { return };
         if let Some(Ok((file, _))) = staged.job.stop() {
-            self.set_active_file(Arc::clone(&file), staged.new_base);
+            self.set_active_file(Arc::clone(&file), staged.new_base, staged.direct);
             if let Err(error) = self.truncate_staged_bytes(&*file) {
                 self.fail_truncation(&error);
             }
@@ -149,18 +172,30 @@ impl PartitionLog {
         self.drop_empty_segment(self.state.end())
     }
 
-    /// Uses `file` as the active segment's file. With `new_base`, it starts a new active segment.
-    fn set_active_file(&mut self, file: Arc<dyn File>, new_base: Option<Offset>) {
+    /// Uses `file` as the active segment's file, after a job has opened it. With `new_base`, it starts
+    /// a new active segment.
+    fn set_active_file(
+        &mut self,
+        file: Arc<dyn File>,
+        new_base: Option<Offset>,
+        direct: Option<Arc<DirectWriter>>,
+    ) {
+        if let Some(previous) =
+            self.segments.back_mut().filter(|_| new_base.is_some() || direct.is_none())
+        {
+            previous.mark_trimmed();
+        }
         if let Some(base) = new_base {
             if self.segments.is_empty() {
                 self.mark_dir_created();
             }
             self.flush_state.dir_dirty = true;
             let queue = std::mem::take(&mut self.queue);
-            self.add_segment(base, file, &queue, self.last_append_ms);
+            self.add_segment(base, Arc::clone(&file), &queue, self.last_append_ms);
             self.queue = queue;
-        } else if let Some(active) = self.segments.back_mut() {
-            active.file = Some(file);
+        }
+        if let Some(active) = self.segments.back_mut() {
+            (active.file, active.direct) = (Some(file), direct);
         }
     }
 }

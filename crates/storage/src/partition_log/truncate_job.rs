@@ -82,6 +82,7 @@ impl PartitionLog {
             buffers: Arc::clone(&self.buffers),
             metadata_file: Arc::clone(&self.metadata_file),
             file_budget: Arc::clone(&self.file_budget),
+            direct_writes: Arc::clone(&self.direct_writes),
             dir: self.dir.clone(),
             partition: self.partition.clone(),
             config: Arc::clone(&self.config),

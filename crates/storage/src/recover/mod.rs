@@ -4,7 +4,7 @@
 //! Data below the recovery point was flushed and is trusted. If it turns out to be corrupt, the
 //! directory is quarantined, because truncating it would lose acknowledged records. Data above the
 //! recovery point may be torn: each batch is verified, and the log is truncated at the first
-//! invalid one.
+//! invalid one. The zeros that direct writes leave after the last batch are removed without a report.
 //!
 //! ```text
 //! segment 0         segment 4711                          segment 9000
@@ -303,7 +303,12 @@ impl<'a> SegmentLoader<'a> {
             }
             let size = opened.segment.size;
             self.segments.push_back(opened.segment);
-            let Some(problem) = problem else { continue };
+            let Some(problem) = problem else {
+                if opened.is_padded {
+                    self.truncate_tail(&[]).map_err(|source| self.io_error(source))?;
+                }
+                continue;
+            };
             if next_base.is_some_and(|next_base| self.params.is_remote_below(next_base)) {
                 // The cause is an interrupted deletion or corruption. Remote storage has this
                 // segment and all earlier ones.

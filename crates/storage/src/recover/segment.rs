@@ -18,7 +18,7 @@ use crate::error::OpenError;
 use crate::segment::index::{Entry, Index, OffsetEntry, TimeEntry, read_entry};
 use crate::segment::lookup::{IndexLookup, check_entry};
 use crate::segment::scan::{Scan, ScanDepth, ScanEnd};
-use crate::segment::{Segment, name};
+use crate::segment::{Segment, direct, name};
 
 /// The result of opening a segment.
 pub(super) struct OpenedSegment {
@@ -30,6 +30,8 @@ pub(super) struct OpenedSegment {
     pub rebuilt_indexes: Vec<(PathBuf, String)>,
     /// The reason why the valid data ends before the end of the file.
     pub problem: Option<String>,
+    /// Whether the padding of direct writes follows the valid data. That is not a problem.
+    pub is_padded: bool,
 }
 
 /// The trusted prefixes of the offset index and the time index.
@@ -96,6 +98,12 @@ pub(super) fn open(
     let offsets = base..next_base.unwrap_or(Offset::MAX);
     let mut opened =
         scan_tail(params, &*file, (offsets, len), &trusted, flushed_offset).map_err(io_error)?;
+    if opened.problem.is_some()
+        && next_base.is_none_or(|next_base| next_base == opened.segment.end)
+        && direct::is_padding(&*file, opened.segment.size, len).map_err(io_error)?
+    {
+        (opened.problem, opened.is_padded) = (None, true);
+    }
     // An empty index has no file, so it does not count as missing.
     let rebuild_reason = rebuild_reason.filter(|_| opened.segment.offset_index.len() > 0);
     opened.segment.indexes_synced = is_synced && rebuild_reason.is_none();
@@ -220,6 +228,7 @@ fn scan_tail(
         verified_bytes: 0,
         rebuilt_indexes: Vec::new(),
         problem: None,
+        is_padded: false,
     };
     let segment = &mut opened.segment;
     let mut scan = Scan::new(file, segment.size, len, offsets, ScanDepth::Headers)

@@ -265,6 +265,13 @@ impl ReadCache {
         }
     }
 
+    /// Drops the spans whose pages a direct write at `position` evicts.
+    pub(crate) fn before_direct_write(&self, position: u64) {
+        let evicted_from = position.saturating_sub(FOLIO_BYTES_MAX);
+        let spans = &mut self.state().spans;
+        spans.truncate(spans.partition_point(|it| it.bytes.end <= evicted_from));
+    }
+
     /// Drops the spans that overlap `bytes`, because they may be loaded from the disk again.
     pub(crate) fn invalidate(&self, bytes: &Range<u64>) {
         self.state().spans.retain(|it| it.bytes.end <= bytes.start || it.bytes.start >= bytes.end);

@@ -7,6 +7,7 @@
 //! | Index lookups, checked against the log | `lookup` |
 //! | Sequential scans | `scan` |
 //! | Reading batches for a fetch | `fetch` |
+//! | Appends that bypass the page cache | `direct` |
 //! | Recently verified batches | `cache` |
 //! | The copy of the transaction index | `mirror` |
 //! | Lookups by timestamp | `search` |
@@ -24,6 +25,7 @@ use world::{Disk, File, OpenMode};
 use crate::job::SourceSegment;
 
 pub(crate) mod cache;
+pub(crate) mod direct;
 pub(crate) mod fetch;
 pub(crate) mod index;
 pub(crate) mod lookup;
@@ -72,6 +74,10 @@ pub(crate) struct Segment {
     pub cache: Arc<cache::ReadCache>,
     /// Bytes below this position were dropped from the page cache.
     pub evicted_size: u64,
+    /// Set while the file may end in the padding of direct writes.
+    pub direct: Option<Arc<direct::DirectWriter>>,
+    /// Whether padding was removed. The flush that completes the segment then syncs its length.
+    pub was_trimmed: bool,
 }
 
 impl Segment {
@@ -95,6 +101,8 @@ impl Segment {
             file: None,
             cache: Arc::default(),
             evicted_size: 0,
+            direct: None,
+            was_trimmed: false,
         }
     }
 
@@ -177,6 +185,22 @@ impl Segment {
         let file = disk.open(&name::file(dir, self.base, name::LOG), OpenMode::Write)?;
         self.file = Some(file.clone());
         Ok(file)
+    }
+
+    /// Removes the padding of direct writes, if there is any. Performs blocking I/O.
+    pub(crate) fn trim(&mut self, disk: &dyn Disk, dir: &Path) -> io::Result<()> {
+        if let Some(direct) = self.direct.clone() {
+            direct.trim(&*self.open(disk, dir)?, self.size)?;
+            self.mark_trimmed();
+        }
+        Ok(())
+    }
+
+    /// Records that the padding, if there was any, is removed.
+    pub(crate) fn mark_trimmed(&mut self) {
+        if self.direct.take().is_some() {
+            (self.was_trimmed, self.indexes_synced) = (true, false);
+        }
     }
 
     /// Returns the input for [`engine::log::roll`], as if `pending_bytes` more had been written.

@@ -141,9 +141,15 @@ impl LogFixture {
     }
 
     pub fn close(self) -> (Self, RecoveryReport) {
+        self.close_and_check(|| {})
+    }
+
+    /// Shuts down cleanly, calls `check`, and reopens the log.
+    pub fn close_and_check(self, check: impl FnOnce()) -> (Self, RecoveryReport) {
         let Self { disk, root, config, dir, log, epoch, tier, _temp } = self;
         let checkpoint = log.close().run().unwrap();
         dir.close(&[checkpoint]).unwrap();
+        check();
         Self::reopen(disk, root, config, (epoch, tier), _temp).unwrap()
     }
 

@@ -6,12 +6,12 @@ use std::io::{self, IoSlice, Read, Write};
 use std::os::fd::{AsFd, AsRawFd, BorrowedFd};
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::SystemTime;
 
 use rustix::io::Errno;
 
-use super::deferred_close::DeferredClose;
+use super::reclaimer::{DEFERRED_BYTES_MIN, DeferredClose, Reclaimer};
 use crate::disk::{DirEntry, Disk, File, LockGuard, OpenMode, Space, TooManyFiles};
 
 use super::platform;
@@ -23,12 +23,22 @@ const IOV_MAX: usize = 1024;
 #[derive(Debug)]
 pub struct RealDisk {
     boot_id_path: PathBuf,
+    reclaimer: Arc<Reclaimer>,
 }
 
 impl RealDisk {
     /// Creates a disk that reads the kernel's boot ID from `boot_id_path`.
     pub fn new(boot_id_path: PathBuf) -> Self {
-        Self { boot_id_path }
+        Self { boot_id_path, reclaimer: Arc::default() }
+    }
+
+    /// Opens a large file that is about to be deleted, so that the reclaimer frees its space.
+    #[expect(clippy::disallowed_methods, reason = "this is the real Disk implementation")]
+    fn hold_if_large(&self, path: &Path) -> Option<DeferredClose> {
+        fs::symlink_metadata(path)
+            .ok()
+            .filter(|it| it.is_file() && it.len() >= DEFERRED_BYTES_MIN)?;
+        Some(DeferredClose::new(fs::File::open(path).ok()?, &self.reclaimer))
     }
 }
 
@@ -61,7 +71,9 @@ impl Disk for RealDisk {
                 options.write(true).create_new(true);
             }
         }
-        Ok(Arc::new(RealFile(DeferredClose::new(options.open(path).map_err(with_path(path))?))))
+        let file =
+            DeferredClose::new(options.open(path).map_err(with_path(path))?, &self.reclaimer);
+        Ok(Arc::new(RealFile { direct: OnceLock::new(), file }))
     }
 
     /// Reads to the end: pipes and the files in `/proc` and cgroups report a length of 0.
@@ -72,10 +84,18 @@ impl Disk for RealDisk {
 
     #[expect(clippy::disallowed_methods, reason = "this is the real Disk implementation")]
     fn remove_file(&self, path: &Path) -> io::Result<()> {
+        let _held = self.hold_if_large(path);
         fs::remove_file(path).map_err(with_path(path))
     }
 
     fn remove_dir_all(&self, path: &Path) -> io::Result<()> {
+        if fs::symlink_metadata(path).is_ok_and(|it| it.is_dir()) {
+            // The removal of the directory reports any error.
+            let entries = self.read_dir(path).unwrap_or_default();
+            for entry in entries.iter().filter(|entry| entry.len >= DEFERRED_BYTES_MIN) {
+                let _ = self.remove_file(&path.join(&entry.name));
+            }
+        }
         match fs::remove_dir_all(path) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
             other => other.map_err(with_path(path)),
@@ -84,6 +104,7 @@ impl Disk for RealDisk {
 
     #[expect(clippy::disallowed_methods, reason = "this is the real Disk implementation")]
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
+        let _replaced = self.hold_if_large(to);
         fs::rename(from, to).map_err(with_path(from))
     }
 
@@ -176,6 +197,10 @@ impl Disk for RealDisk {
         Ok(Box::new(RealLock { _file: file }))
     }
 
+    fn supports_direct_writes(&self, path: &Path) -> bool {
+        platform::supports_direct_writes(path)
+    }
+
     fn boot_id(&self, path: &Path) -> Option<String> {
         if platform::is_remote(path) {
             return None;
@@ -193,7 +218,12 @@ struct RealLock {
 
 impl LockGuard for RealLock {}
 
-struct RealFile(DeferredClose);
+struct RealFile {
+    /// A second descriptor that bypasses the page cache, opened on first use. It is dropped first,
+    /// so that `file` can be the last one.
+    direct: OnceLock<Option<fs::File>>,
+    file: DeferredClose,
+}
 
 impl File for RealFile {
     fn write_all_at(&self, buffers: &[IoSlice<'_>], mut offset: u64) -> io::Result<()> {
@@ -210,11 +240,11 @@ impl File for RealFile {
                 // Write the rest of a partially written buffer. This is rare, so a separate call is
                 // acceptable.
                 rustix::io::retry_on_intr(|| {
-                    rustix::io::pwrite(&*self.0, &buffers[next][consumed..], offset)
+                    rustix::io::pwrite(&*self.file, &buffers[next][consumed..], offset)
                 })
             } else {
                 let slices = &buffers[next..buffers.len().min(next + IOV_MAX)];
-                rustix::io::retry_on_intr(|| rustix::io::pwritev(&*self.0, slices, offset))
+                rustix::io::retry_on_intr(|| rustix::io::pwritev(&*self.file, slices, offset))
             }?;
             if written == 0 {
                 return Err(io::ErrorKind::WriteZero.into());
@@ -229,9 +259,20 @@ impl File for RealFile {
         Ok(())
     }
 
+    fn write_direct(&self, blocks: &[u8], offset: u64) -> io::Result<()> {
+        let direct = self.direct.get_or_init(|| platform::open_direct(&self.file));
+        match direct.as_ref().map(|direct| direct.write_all_at(blocks, offset)) {
+            // The device needs a larger alignment, or the disk filled up within a block.
+            Some(Err(error)) if error.kind() == io::ErrorKind::InvalidInput => {}
+            Some(result) => return result,
+            None => {}
+        }
+        self.write_all_at(&[IoSlice::new(blocks)], offset)
+    }
+
     fn read_at(&self, buffer: &mut [u8], offset: u64) -> io::Result<usize> {
         loop {
-            match self.0.read_at(buffer, offset) {
+            match self.file.read_at(buffer, offset) {
                 Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
                 other => return other,
             }
@@ -239,44 +280,45 @@ impl File for RealFile {
     }
 
     fn read_at_nowait(&self, buffer: &mut [u8], offset: u64) -> io::Result<usize> {
-        platform::read_cached(&self.0, buffer, offset)
+        platform::read_cached(&self.file, buffer, offset)
     }
 
     fn len(&self) -> io::Result<u64> {
-        Ok(self.0.metadata()?.len())
+        Ok(self.file.metadata()?.len())
     }
 
     fn modified_ms(&self) -> io::Result<i64> {
-        let modified = self.0.metadata()?.modified()?;
+        let modified = self.file.metadata()?.modified()?;
         let since_epoch = modified.duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
         Ok(i64::try_from(since_epoch.as_millis()).unwrap_or(i64::MAX))
     }
 
     fn set_len(&self, len: u64) -> io::Result<()> {
-        self.0.set_len(len)
+        self.file.set_len(len)
     }
 
     fn preallocate(&self, len: u64) -> io::Result<()> {
         if len == 0 {
             return Ok(());
         }
-        platform::preallocate(&self.0, len)
+        platform::preallocate(&self.file, len)
     }
 
     fn sync_data(&self) -> io::Result<()> {
-        self.0.sync_data()
+        self.file.reclaimer.record_sync();
+        self.file.sync_data()
     }
 
     fn drop_cached(&self, offset: u64, len: u64) {
-        platform::drop_cached(&self.0, offset, len);
+        platform::drop_cached(&self.file, offset, len);
     }
 
     fn is_resident(&self, offset: u64, len: u64) -> bool {
-        platform::is_resident(&self.0, offset, len)
+        platform::is_resident(&self.file, offset, len)
     }
 
     fn descriptor(&self) -> Option<BorrowedFd<'_>> {
-        Some(self.0.as_fd())
+        Some(self.file.as_fd())
     }
 }
 
@@ -304,6 +346,19 @@ mod tests {
         file.read_exact_at(&mut actual, 0).unwrap();
         assert_eq!(actual, expected);
         assert_eq!(file.read_at_nowait(&mut actual[..10], expected.len() as u64).unwrap(), 0);
+    }
+
+    #[test]
+    fn direct_write_replaces_cached_bytes_and_falls_back_if_it_is_refused() {
+        let dir = tempfile::tempdir().unwrap();
+        let file = disk(dir.path()).open(&dir.path().join("f"), OpenMode::CreateNew).unwrap();
+        file.write_all_at(&[IoSlice::new(&[1; 5000])], 0).unwrap();
+        let buffer = vec![2; 3 * 4096];
+        let aligned = buffer.as_ptr().align_offset(4096);
+        file.write_direct(&buffer[aligned..][..4096], 4096).unwrap();
+        file.write_direct(&buffer[..7], 8192).unwrap();
+        let content = disk(dir.path()).read(&dir.path().join("f")).unwrap();
+        assert_eq!(content, [vec![1; 4096], vec![2; 4096 + 7]].concat());
     }
 
     #[test]

@@ -7,10 +7,12 @@ use std::os::fd::{AsRawFd, BorrowedFd};
 use std::path::Path;
 use std::time::Duration;
 
-use rustix::fs::{Advice, AtFlags, CWD, FallocateFlags, RenameFlags};
+use rustix::fs::{Advice, AtFlags, CWD, FallocateFlags, Mode, OFlags, RenameFlags};
 use rustix::io::{Errno, ReadWriteFlags};
 
 use crate::tasks::ResourceUsage;
+
+const FD_DIR: &str = "/proc/self/fd";
 
 /// Reads from the page cache at `offset`. Fails with `WouldBlock` if the data is not cached.
 pub(super) fn read_cached(file: &File, buffer: &mut [u8], offset: u64) -> io::Result<usize> {
@@ -51,7 +53,7 @@ pub(super) fn exchange(from: &Path, to: &Path) -> io::Result<()> {
 
 /// Creates a hard link to an open file.
 pub(super) fn link(descriptor: i32, path: &Path) -> io::Result<()> {
-    let from = format!("/proc/self/fd/{descriptor}");
+    let from = format!("{FD_DIR}/{descriptor}");
     Ok(rustix::fs::linkat(CWD, from, CWD, path, AtFlags::SYMLINK_FOLLOW)?)
 }
 
@@ -78,6 +80,59 @@ pub(super) fn is_remote(path: &Path) -> bool {
     let fs_type =
         rustix::fs::statfs(path).ok().and_then(|volume| u32::try_from(volume.f_type).ok());
     fs_type.is_some_and(|fs_type| NETWORK_FS_TYPES.contains(&fs_type))
+}
+
+/// The `statfs` magic numbers of ext4 and XFS, which keep direct writes coherent with the page cache.
+const DIRECT_FS_TYPES: [u32; 2] = [0xEF53, 0x5846_5342];
+
+fn is_direct_fs(volume: rustix::io::Result<rustix::fs::StatFs>) -> bool {
+    volume.is_ok_and(|it| u32::try_from(it.f_type).is_ok_and(|it| DIRECT_FS_TYPES.contains(&it)))
+}
+
+/// Whether [`open_direct`] can work for files under `path`.
+pub(super) fn supports_direct_writes(path: &Path) -> bool {
+    is_direct_fs(rustix::fs::statfs(path)) && Path::new(FD_DIR).exists()
+}
+
+/// Opens a file again, for writes that bypass the page cache.
+pub(super) fn open_direct(file: &File) -> Option<File> {
+    let path = format!("{FD_DIR}/{}", file.as_raw_fd());
+    let flags = OFlags::WRONLY | OFlags::DIRECT | OFlags::CLOEXEC;
+    is_direct_fs(rustix::fs::fstatfs(file))
+        .then(|| rustix::fs::open(path, flags, Mode::empty()).ok().map(File::from))?
+}
+
+/// Opens a file again for writing, even if it was deleted.
+pub(super) fn reopen_for_writing(file: &File) -> io::Result<File> {
+    File::options().write(true).open(format!("{FD_DIR}/{}", file.as_raw_fd()))
+}
+
+/// Whether memory pages have 4 KiB.
+pub(super) fn has_small_pages() -> bool {
+    page_bytes() == 4096
+}
+
+fn page_bytes() -> u64 {
+    #[expect(unsafe_code, reason = "the standard library does not expose the page size")]
+    // SAFETY: `sysconf` has no preconditions.
+    let bytes = unsafe { libc::sysconf(libc::_SC_PAGESIZE) };
+    bytes.unsigned_abs()
+}
+
+/// Whether no other descriptor, in any process, has this file open. Returns `false` if that is unknown.
+pub(super) fn is_only_descriptor(file: &File) -> bool {
+    // The kernel grants a write lease only then. Opening the file while the lease is held would
+    // send a signal, for which SIGURG is chosen because it is ignored.
+    const F_SETSIG: libc::c_int = 10;
+    let control = |command: libc::c_int, argument: libc::c_int| {
+        #[expect(unsafe_code, reason = "no dependency wraps leases")]
+        // SAFETY: the descriptor is open, and these commands take an integer.
+        let result = unsafe { libc::fcntl(file.as_raw_fd(), command, argument) };
+        result == 0
+    };
+    control(F_SETSIG, libc::SIGURG)
+        && control(libc::F_SETLEASE, libc::F_WRLCK)
+        && control(libc::F_SETLEASE, libc::F_UNLCK)
 }
 
 /// Advises the kernel to drop a range from the page cache.
@@ -116,12 +171,50 @@ pub(super) fn usage() -> Option<ResourceUsage> {
 /// Returns the number of open descriptors. Since Linux 6.2, it is the size of `/proc/self/fd`.
 /// Listing ten thousand entries would take longer than the rest of a metrics scrape.
 fn open_files() -> io::Result<u64> {
-    const FD_DIR: &str = "/proc/self/fd";
     Ok(match rustix::fs::stat(FD_DIR)?.st_size {
         // Exclude the descriptor of the listing itself.
         0 => (read_dir(FD_DIR)?.count() as u64).saturating_sub(1),
         count => count.unsigned_abs(),
     })
+}
+
+/// Unmaps the pages of the executable's code and constants. They stay in the page cache.
+pub(super) fn unmap_executable_pages() -> Option<()> {
+    let (maps, executable) =
+        (read_to_string("/proc/self/maps").ok()?, std::env::current_exe().ok()?);
+    for line in maps.lines().filter(|line| executable.to_str().is_some_and(|it| line.ends_with(it)))
+    {
+        let mut fields = line.split(' ');
+        let (range, permissions, offset) = (fields.next()?, fields.next()?, fields.next()?);
+        // A later read-only mapping holds relocated addresses, which differ from the file.
+        if permissions == "r-xp" || (permissions == "r--p" && offset == "00000000") {
+            let (start, end) = range.split_once('-')?;
+            let (start, end) =
+                (usize::from_str_radix(start, 16).ok()?, usize::from_str_radix(end, 16).ok()?);
+            #[expect(
+                unsafe_code,
+                reason = "no safe wrapper exists for advice that can discard data"
+            )]
+            // SAFETY: these mappings are never written, so the next access finds the same bytes in the file.
+            unsafe {
+                libc::madvise(start as *mut libc::c_void, end - start, libc::MADV_DONTNEED);
+            }
+        }
+    }
+    Some(())
+}
+
+/// Returns whether the process now gets huge pages only where it asks for them.
+pub(super) fn use_huge_pages_on_request() -> bool {
+    /// `PR_THP_DISABLE_EXCEPT_ADVISED`, since Linux 6.18.
+    const EXCEPT_ADVISED: libc::c_ulong = 1 << 1;
+    let (disable, unused): (libc::c_ulong, libc::c_ulong) = (1, 0);
+    #[expect(unsafe_code, reason = "no dependency wraps this flag")]
+    // SAFETY: the call takes only integers.
+    let result =
+        unsafe { libc::prctl(libc::PR_SET_THP_DISABLE, disable, EXCEPT_ADVISED, unused, unused) };
+    let mode = || read_to_string("/sys/kernel/mm/transparent_hugepage/enabled");
+    result == 0 || mode().is_ok_and(|mode| mode.contains("[madvise]"))
 }
 
 /// Fills `bytes` from the kernel's random number generator.
@@ -149,15 +242,11 @@ fn counts_all_pages(file: &File, offset: u64, len: u64) -> bool {
     // Pages that are cached, dirty, under writeback, evicted and recently evicted.
     let mut counts = [0_u64; 5];
     #[expect(unsafe_code, reason = "no dependency wraps this system call")]
-    // SAFETY: the arrays have the layouts of `cachestat_range` and `cachestat`, and outlive the call. `sysconf`
-    // has no preconditions.
-    let (result, page) = unsafe {
-        (
-            libc::syscall(SYS_CACHESTAT, file.as_raw_fd(), range.as_ptr(), counts.as_mut_ptr(), 0),
-            libc::sysconf(libc::_SC_PAGESIZE),
-        )
+    // SAFETY: the arrays have the layouts of `cachestat_range` and `cachestat`, and outlive the call.
+    let result = unsafe {
+        libc::syscall(SYS_CACHESTAT, file.as_raw_fd(), range.as_ptr(), counts.as_mut_ptr(), 0)
     };
-    let page = page.unsigned_abs();
+    let page = page_bytes();
     result == 0 && counts[0] == (offset + len).div_ceil(page) - offset / page
 }
 

@@ -1,6 +1,6 @@
 //! The real implementations: the kernel's clock, files, sockets, random numbers and threads.
 //!
-//! Each module maps one trait to system calls, without any policy. Linux-specific calls are in
+//! Most modules map one trait to system calls. Linux-specific calls are in
 //! `linux.rs`, and `portable.rs` provides the same functions for other Unix systems.
 
 use std::num::NonZeroUsize;
@@ -12,10 +12,12 @@ use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use crate::World;
 
 mod clock;
-mod deferred_close;
 mod disk;
 mod net;
+mod reclaimer;
 mod rng;
+mod shard_group;
+mod shard_load;
 mod tasks;
 
 #[cfg(target_os = "linux")]
@@ -64,6 +66,21 @@ impl World {
             tasks: Arc::new(RealTasks::new(cores)),
         }
     }
+}
+
+/// Removes the executable's pages from the process's resident memory, until they are used again.
+/// Call it once after startup, which touches much that a running broker does not need. The kernel
+/// can then reclaim those pages first.
+pub fn release_startup_pages() {
+    // On failure, the pages stay mapped.
+    let _ = platform::unmap_executable_pages();
+}
+
+/// Restricts transparent huge pages to the buffers that ask for them. Returns `false` if the kernel
+/// cannot do that.
+#[cfg(target_os = "linux")]
+pub fn use_huge_pages_on_request() -> bool {
+    linux::use_huge_pages_on_request()
 }
 
 /// Raises the soft limit on open files to the hard limit. Shells and containers default to about a

@@ -5,11 +5,12 @@ use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, TcpListener, TcpStream, ToSocketAddrs};
 use std::os::fd::AsFd;
 use std::pin::Pin;
-use std::task::{Context, Poll, ready};
+use std::task::{Context, Poll, Waker, ready};
 use std::time::Duration;
 
 use rustix::net::{AddressFamily, SocketFlags, SocketType, sockopt};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use tokio::runtime::{self, Handle};
 
 use super::platform;
 use crate::clock::LocalFuture;
@@ -165,6 +166,16 @@ struct RealStream {
     peer: SocketAddr,
     local: SocketAddr,
     socket: tokio::net::TcpStream,
+    /// The runtime whose reactor watches the socket.
+    runtime: runtime::Id,
+    /// The last tasks that read and wrote, which may be waiting for that reactor.
+    wakers: [Waker; 2],
+}
+
+#[derive(Clone, Copy)]
+enum Direction {
+    Read,
+    Write,
 }
 
 impl RealStream {
@@ -172,10 +183,26 @@ impl RealStream {
         // Responses are written in full, so Nagle's algorithm would only delay them.
         socket.set_nodelay(true)?;
         let (peer, local) = (canonical(socket.peer_addr()?), canonical(socket.local_addr()?));
-        Ok(Self { peer, local, socket })
+        let wakers = [Waker::noop().clone(), Waker::noop().clone()];
+        Ok(Self { peer, local, socket, runtime: Handle::current().id(), wakers })
     }
 
-    fn socket(&mut self) -> Pin<&mut tokio::net::TcpStream> {
+    /// Returns the socket, after moving it to this thread's reactor if another one watches it.
+    /// Every event would otherwise wake two threads. If the move fails, that still works.
+    fn socket(
+        &mut self,
+        direction: Direction,
+        cx: &Context<'_>,
+    ) -> Pin<&mut tokio::net::TcpStream> {
+        let current = Handle::current().id();
+        if current != self.runtime
+            && let Ok(duplicate) = self.socket.as_fd().try_clone_to_owned()
+            && let Ok(socket) = tokio::net::TcpStream::from_std(duplicate.into())
+        {
+            (self.socket, self.runtime) = (socket, current);
+            self.wakers.iter().for_each(Waker::wake_by_ref);
+        }
+        self.wakers[direction as usize].clone_from(cx.waker());
         Pin::new(&mut self.socket)
     }
 }
@@ -202,19 +229,13 @@ impl Stream for RealStream {
     ) -> Poll<io::Result<usize>> {
         let file = file.descriptor().ok_or(io::ErrorKind::Unsupported)?;
         loop {
-            ready!(self.socket.poll_write_ready(cx))?;
+            ready!(self.socket(Direction::Write, cx).poll_write_ready(cx))?;
             let send = || platform::send_file(self.socket.as_fd(), file, offset, len);
             match self.socket.try_io(tokio::io::Interest::WRITABLE, send) {
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => {}
                 sent => return Poll::Ready(sent),
             }
         }
-    }
-
-    fn move_to_current_shard(&mut self) -> io::Result<()> {
-        let duplicate = self.socket.as_fd().try_clone_to_owned()?;
-        self.socket = tokio::net::TcpStream::from_std(duplicate.into())?;
-        Ok(())
     }
 
     fn set_buffer_sizes(&self, send: Option<usize>, receive: Option<usize>) {
@@ -239,7 +260,7 @@ impl AsyncRead for RealStream {
         cx: &mut Context<'_>,
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
-        self.socket().poll_read(cx, buffer)
+        self.socket(Direction::Read, cx).poll_read(cx, buffer)
     }
 }
 
@@ -249,7 +270,7 @@ impl AsyncWrite for RealStream {
         cx: &mut Context<'_>,
         bytes: &[u8],
     ) -> Poll<io::Result<usize>> {
-        self.socket().poll_write(cx, bytes)
+        self.socket(Direction::Write, cx).poll_write(cx, bytes)
     }
 
     fn poll_write_vectored(
@@ -257,7 +278,7 @@ impl AsyncWrite for RealStream {
         cx: &mut Context<'_>,
         buffers: &[io::IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
-        self.socket().poll_write_vectored(cx, buffers)
+        self.socket(Direction::Write, cx).poll_write_vectored(cx, buffers)
     }
 
     fn is_write_vectored(&self) -> bool {
@@ -265,11 +286,11 @@ impl AsyncWrite for RealStream {
     }
 
     fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        self.socket().poll_flush(cx)
+        Pin::new(&mut self.socket).poll_flush(cx)
     }
 
     fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        self.socket().poll_shutdown(cx)
+        self.socket(Direction::Write, cx).poll_shutdown(cx)
     }
 }
 
@@ -298,7 +319,7 @@ mod tests {
     #[test]
     fn wildcard_address_accepts_ipv4_and_ipv6() {
         let mut listener = RealNet::new().listen("0.0.0.0:0".parse().unwrap(), 16).unwrap();
-        let runtime = tokio::runtime::Builder::new_current_thread().enable_io().build().unwrap();
+        let runtime = runtime::Builder::new_current_thread().enable_io().build().unwrap();
         for host in [IpAddr::from(Ipv4Addr::LOCALHOST), IpAddr::from(Ipv6Addr::LOCALHOST)] {
             if TcpListener::bind((host, 0)).is_err() {
                 println!("this machine does not have {host}");
@@ -312,16 +333,15 @@ mod tests {
 
     #[test]
     fn a_moved_stream_outlives_its_first_reactor_and_keeps_its_buffer_sizes() {
-        let runtime = || tokio::runtime::Builder::new_current_thread().enable_io().build().unwrap();
+        let runtime = || runtime::Builder::new_current_thread().enable_io().build().unwrap();
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let first = runtime();
         let socket = first.block_on(tokio::net::TcpStream::connect(listener.local_addr().unwrap()));
-        let mut stream = RealStream::new(socket.unwrap()).unwrap();
+        let mut stream = first.block_on(async { RealStream::new(socket.unwrap()).unwrap() });
         stream.set_buffer_sizes(Some(10_000), Some(30_000));
         io::Write::write_all(&mut listener.accept().unwrap().0, &[7]).unwrap();
         drop(first);
         runtime().block_on(async {
-            stream.move_to_current_shard().unwrap();
             assert_eq!(stream.read_u8().await.unwrap(), 7);
         });
         // Linux doubles the requested sizes.
@@ -382,7 +402,7 @@ mod tests {
                 })
             }),
         );
-        let runtime = tokio::runtime::Builder::new_current_thread().build().unwrap();
+        let runtime = runtime::Builder::new_current_thread().build().unwrap();
         for shard in [acceptor, server, client] {
             runtime.block_on(shard).unwrap();
         }

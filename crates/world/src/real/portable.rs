@@ -40,11 +40,39 @@ pub(super) fn is_remote(_path: &Path) -> bool {
     false
 }
 
+/// Returns `false`, because there is no portable way to bypass the page cache.
+pub(super) fn supports_direct_writes(_path: &Path) -> bool {
+    false
+}
+
+pub(super) fn open_direct(_file: &File) -> Option<File> {
+    None
+}
+
+/// Fails, because there is no portable way to open a descriptor's file.
+pub(super) fn reopen_for_writing(_file: &File) -> io::Result<File> {
+    Err(io::ErrorKind::Unsupported.into())
+}
+
+pub(super) fn has_small_pages() -> bool {
+    false
+}
+
+/// Returns `false`, because other descriptors cannot be detected.
+pub(super) fn is_only_descriptor(_file: &File) -> bool {
+    false
+}
+
 /// Does nothing, because dropping cached pages is only a hint.
 pub(super) fn drop_cached(_file: &File, _offset: u64, _len: u64) {}
 
 /// Returns `None`, because no portable call reports all of the values.
 pub(super) fn usage() -> Option<ResourceUsage> {
+    None
+}
+
+/// Returns `None`, because there is no portable list of a process's mappings.
+pub(super) fn unmap_executable_pages() -> Option<()> {
     None
 }
 
@@ -77,6 +105,12 @@ mod tests {
 
     #[test]
     fn portable_functions_follow_the_linux_contracts() {
+        let temp = tempfile::tempfile().unwrap();
+        assert!(!supports_direct_writes(Path::new(".")) && open_direct(&temp).is_none());
+        assert!(
+            !is_only_descriptor(&temp) && !has_small_pages() && reopen_for_writing(&temp).is_err()
+        );
+        assert_eq!(unmap_executable_pages(), None);
         let mut random = [0; 64];
         fill_random(&mut random).unwrap();
         assert_ne!(random, [0; 64]);

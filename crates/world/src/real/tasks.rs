@@ -3,13 +3,15 @@
 
 use std::any::Any;
 use std::collections::VecDeque;
+use std::io;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::thread::{self, JoinHandle};
 
-use super::platform;
-use crate::clock::LocalFuture;
-use crate::tasks::{Pool, ResourceUsage, ShardHandle, Tasks};
+use tokio::runtime::Runtime;
+
+use super::{platform, shard_group};
+use crate::tasks::{Pool, ResourceUsage, ShardHandle, ShardMain, Tasks};
 
 /// The lowest thread limit of a pool. Machines with more cores get one thread per core.
 pub const POOL_THREADS_MIN: usize = 4;
@@ -22,7 +24,7 @@ pub const POOL_QUEUE_MAX: usize = 16 * 1024;
 /// threads. Shards end when their main futures do.
 pub struct RealTasks {
     cores: usize,
-    pools: [ThreadPool; 7],
+    pools: [ThreadPool; 8],
 }
 
 impl RealTasks {
@@ -38,6 +40,7 @@ impl RealTasks {
             ThreadPool::new("write", threads, || {}),
             ThreadPool::new("schemas", threads, || {}),
             ThreadPool::new("codecs", threads, || {}),
+            ThreadPool::new("direct-write", 2 * threads, || {}),
         ];
         Self { cores: cores.max(1), pools }
     }
@@ -48,11 +51,11 @@ impl Tasks for RealTasks {
         self.cores
     }
 
-    fn start_shard(
-        &self,
-        name: String,
-        main: Box<dyn FnOnce() -> LocalFuture<()> + Send>,
-    ) -> ShardHandle {
+    fn start_shard_group(&self, name: &str, mains: Vec<ShardMain>) -> Vec<ShardHandle> {
+        shard_group::start(name, mains)
+    }
+
+    fn start_shard(&self, name: String, main: ShardMain) -> ShardHandle {
         let (handle, exit_tx) = ShardHandle::new();
         let run = move || {
             let result = catch_unwind(AssertUnwindSafe(|| run_shard(main)));
@@ -77,6 +80,7 @@ impl Tasks for RealTasks {
             Pool::Write => &self.pools[4],
             Pool::Schemas => &self.pools[5],
             Pool::Codecs => &self.pools[6],
+            Pool::DirectWrite => &self.pools[7],
         };
         thread_pool.run(work);
     }
@@ -87,19 +91,20 @@ impl Tasks for RealTasks {
 }
 
 /// Runs a shard's main future and the tasks that it spawns on the calling thread.
-fn run_shard(main: Box<dyn FnOnce() -> LocalFuture<()> + Send>) -> Result<(), String> {
-    let runtime = tokio::runtime::Builder::new_current_thread()
-        .enable_all()
-        // Only name resolution uses tokio's blocking threads.
-        .max_blocking_threads(1)
-        .build()
-        .map_err(|error| format!("cannot start a shard's reactor: {error}"))?;
+fn run_shard(main: ShardMain) -> Result<(), String> {
+    let runtime =
+        new_runtime().map_err(|error| format!("cannot start a shard's reactor: {error}"))?;
     let local = tokio::task::LocalSet::new();
     local.block_on(&runtime, async move { main().await });
     Ok(())
 }
 
-fn panic_message(panic: &(dyn Any + Send)) -> String {
+pub(super) fn new_runtime() -> io::Result<Runtime> {
+    // Only name resolution uses tokio's blocking threads.
+    tokio::runtime::Builder::new_current_thread().enable_all().max_blocking_threads(1).build()
+}
+
+pub(super) fn panic_message(panic: &(dyn Any + Send)) -> String {
     let text = panic
         .downcast_ref::<&str>()
         .map(|text| (*text).to_owned())

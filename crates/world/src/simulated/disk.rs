@@ -5,7 +5,7 @@ use std::io::{self, IoSlice};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
 
-use crate::disk::{DirEntry, Disk, File, LockGuard, OpenMode, Space};
+use crate::disk::{BLOCK_BYTES, DirEntry, Disk, File, LockGuard, OpenMode, Space};
 
 use super::clock::true_wall_ms;
 use super::host::{Process, SimulationCore, locked};
@@ -222,6 +222,10 @@ impl Disk for SimulatedDisk {
         Ok(Box::new(SimulatedLock { drive: Arc::clone(&self.drive), inode, run_id }))
     }
 
+    fn supports_direct_writes(&self, _path: &Path) -> bool {
+        true
+    }
+
     fn boot_id(&self, _path: &Path) -> Option<String> {
         Some(format!("{}-boot-{}", self.process.name, locked(&self.drive.state).boot_count))
     }
@@ -283,6 +287,15 @@ impl File for SimulatedFile {
             }
             state.volume.write(self.inode, &bytes, offset)
         })
+    }
+
+    fn write_direct(&self, blocks: &[u8], offset: u64) -> io::Result<()> {
+        let parts = [blocks.as_ptr().addr() as u64, blocks.len() as u64, offset];
+        assert!(
+            parts.iter().all(|it| it % BLOCK_BYTES as u64 == 0),
+            "a direct write is not aligned"
+        );
+        self.write_all_at(&[IoSlice::new(blocks)], offset)
     }
 
     fn read_at(&self, buffer: &mut [u8], offset: u64) -> io::Result<usize> {

@@ -19,7 +19,7 @@ use super::random::SeededRng;
 pub struct PoolLatency {
     /// The delay of [`Pool::Flush`].
     pub flush: Range<Duration>,
-    /// The delay of [`Pool::Read`], [`Pool::Write`], [`Pool::Schemas`] and [`Pool::Codecs`].
+    /// The delay of [`Pool::Read`], the write pools, [`Pool::Schemas`] and [`Pool::Codecs`].
     pub read: Range<Duration>,
     /// The delay of [`Pool::Files`] and [`Pool::Clean`].
     pub files: Range<Duration>,
@@ -72,7 +72,9 @@ impl Tasks for SimulatedTasks {
             let latency = locked(&self.latency);
             let range = match pool {
                 Pool::Flush => &latency.flush,
-                Pool::Read | Pool::Write | Pool::Schemas | Pool::Codecs => &latency.read,
+                Pool::Read | Pool::Write | Pool::DirectWrite | Pool::Schemas | Pool::Codecs => {
+                    &latency.read
+                }
                 Pool::Files | Pool::Clean => &latency.files,
             };
             locked(&self.rng).duration(range)
