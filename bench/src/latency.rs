@@ -39,6 +39,9 @@ pub(crate) struct Args {
     /// Records per batch.
     #[arg(long, default_value_t = 10)]
     pub(crate) batch_records: u64,
+    /// Consecutive batches for the same partition, as with a sticky partitioner.
+    #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u64).range(1..))]
+    pub(crate) sticky_batches: u64,
 }
 
 #[derive(Clone, Debug, serde::Serialize)]
@@ -59,7 +62,8 @@ pub(crate) fn run(args: &Args) -> Result<LatencyStats> {
     let interval_ns = 1_000_000_000 / args.rate;
     let leaders = args.target.leaders()?;
     let partitions = u64::from(args.target.partitions.unsigned_abs());
-    let partition_of = |number: u64| i32::try_from(number % partitions).unwrap_or(0);
+    let partition_of =
+        |number: u64| i32::try_from(number / args.sticky_batches % partitions).unwrap_or(0);
     let (histogram, cost) = std::thread::scope(|scope| -> Result<_> {
         let (mut senders, mut ack_readers, mut consumers) = (BTreeMap::new(), vec![], vec![]);
         for (index, leader) in leaders.iter().enumerate() {
@@ -144,10 +148,18 @@ fn consume(
     let mut next_offsets: BTreeMap<i32, i64> =
         leader.partitions.iter().map(|partition| (*partition, 0)).collect();
     let mut last_sequences: BTreeMap<i32, u64> = BTreeMap::new();
-    let mut count = 0;
+    // As in clients, a request names only the partitions that have advanced (KIP-227).
+    let mut changed = next_offsets.clone();
+    let (mut count, mut session_id, mut session_epoch) = (0, 0, 0);
     while count < total {
-        let request = fetch_request(&args.target.topic, &next_offsets, 1 << 20);
+        let mut request = fetch_request(&args.target.topic, &std::mem::take(&mut changed), 1 << 20);
+        request.topics.retain(|topic| !topic.partitions.is_empty());
+        (request.session_id, request.session_epoch) = (session_id, session_epoch);
+        request.max_bytes = 50 << 20;
         let response = connection.call(&request, FETCH_VERSION)?;
+        ensure!(response.error_code == 0, "fetch: error {}", response.error_code);
+        ensure!(response.session_id != 0, "the broker created no fetch session");
+        (session_id, session_epoch) = (response.session_id, session_epoch + 1);
         let now = u64::try_from(epoch.elapsed().as_nanos())?;
         for partition in response.responses.into_iter().flat_map(|topic| topic.partitions) {
             ensure!(partition.error_code == 0, "fetch: error {}", partition.error_code);
@@ -168,6 +180,7 @@ fn consume(
             ensure!(in_order, "partition {index}: a record was duplicated or reordered");
             if end >= 0 {
                 next_offsets.insert(index, end);
+                changed.insert(index, end);
             }
         }
     }

@@ -353,14 +353,22 @@ fn run_producer(args: &ProduceArgs, producer: &Assignment, plan: ProducerPlan) -
 
 /// Encodes a Produce request with acks=all.
 pub(crate) fn produce_frame(topic: &str, partition: i32, batch: Bytes) -> Result<Bytes> {
-    let data = PartitionProduceData {
-        index: partition,
+    produce_frame_for(topic, [(partition, batch)])
+}
+
+/// Like [`produce_frame`], with a batch for each of several partitions.
+pub(crate) fn produce_frame_for(
+    topic: &str,
+    batches: impl IntoIterator<Item = (i32, Bytes)>,
+) -> Result<Bytes> {
+    let data = batches.into_iter().map(|(index, batch)| PartitionProduceData {
+        index,
         records: Some(Records::from(batch)),
         ..Default::default()
-    };
+    });
     let topic = TopicProduceData {
         name: Str::from(topic),
-        partition_data: vec![data],
+        partition_data: data.collect(),
         ..Default::default()
     };
     let request = ProduceRequest {

@@ -6,6 +6,7 @@
 //! ```
 
 use anyhow::{Result, ensure};
+use bytes::Bytes;
 use wire::record::{BatchBuilder, Batches, Codec, Limits, NewRecord, Record};
 
 pub(crate) const HEADER_BYTES: usize = 20;
@@ -117,6 +118,28 @@ pub(crate) fn records(
         }
     }
     Ok(next)
+}
+
+/// Returns a batch of JSON-like text, which compresses to a third or less. `seed` varies the content.
+pub(crate) fn text_batch(codec: Codec, records: usize, record_bytes: usize, seed: usize) -> Bytes {
+    const WORDS: [&str; 10] = [
+        "order", "payment", "user", "created", "updated", "shipped", "region", "amount",
+        "currency", "status",
+    ];
+    let random = filler(seed + records * record_bytes);
+    let mut fields = random[seed..].chunks_exact(4).map(|bytes| {
+        let word = |byte: u8| WORDS[usize::from(byte) % WORDS.len()];
+        let number = u16::from_be_bytes([bytes[2], bytes[3]]);
+        format!(r#"{{"{}":"{}-{number}"}},"#, word(bytes[0]), word(bytes[1]))
+    });
+    let mut builder = BatchBuilder::new(codec);
+    for _ in 0..records {
+        let value: Vec<u8> =
+            fields.by_ref().flat_map(String::into_bytes).take(record_bytes).collect();
+        let value = Some(value.into());
+        builder.push(&NewRecord { timestamp: now_ms(), key: None, value, headers: Vec::new() });
+    }
+    builder.finish().freeze()
 }
 
 /// Returns deterministic pseudo-random bytes, from a 64-bit linear congruential generator.

@@ -32,22 +32,27 @@ pub(crate) struct BenchCluster {
 }
 
 impl BenchCluster {
-    pub(crate) fn klamm(binary: &Path, memory: u64) -> Result<Self> {
-        Self::start("klamm", Product::Klamm(binary.to_owned()), memory)
+    pub(crate) fn klamm(binary: &Path, memory: u64, settings: &[String]) -> Result<Self> {
+        Self::start("klamm", Product::Klamm(binary.to_owned()), memory, settings)
     }
 
     pub(crate) fn kafka(memory: u64) -> Result<Self> {
-        Self::start("kafka", Product::kafka()?, memory)
+        Self::start("kafka", Product::kafka()?, memory, &[])
     }
 
-    fn start(name: &'static str, product: Product, memory: u64) -> Result<Self> {
+    fn start(
+        name: &'static str,
+        product: Product,
+        memory: u64,
+        settings: &[String],
+    ) -> Result<Self> {
         let cgroup =
             MemoryCgroup::new(&format!("{name}-cluster"), memory.saturating_mul(MEMORY_FACTOR))?;
         let cluster = Cluster::launch(ClusterSpec {
             count: BROKERS,
             product,
             network: None,
-            settings: vec!["min.insync.replicas=2".to_owned()],
+            settings: [&["min.insync.replicas=2".to_owned()], settings].concat(),
             prefix: cgroup.prefix(),
             machines: None,
         })?;

@@ -10,6 +10,7 @@ pub(crate) mod cgroup;
 mod cluster;
 pub(crate) mod process;
 mod report;
+mod shapes;
 mod topics;
 
 use std::path::{Path, PathBuf};
@@ -41,6 +42,8 @@ const STARTUP_SAMPLES: usize = 5;
 const IDLE_TIME: Duration = Duration::from_secs(10);
 /// How long both systems take to remove deleted files.
 const DELETE_DELAY: Duration = Duration::from_secs(2);
+/// How long to wait for a broker to close deleted files.
+const RECLAIM_SECONDS_MAX: u32 = 60;
 
 #[derive(clap::Args)]
 pub(crate) struct Args {
@@ -68,9 +71,12 @@ pub(crate) struct Args {
     /// Bytes on disk at a restart after kill -9.
     #[arg(long, default_value_t = 12 * GB)]
     restart_bytes: u64,
-    /// Only these parts: start, replicated, fsync, restart, topics, backlog, cluster.
+    /// Only these parts: start, replicated, fsync, shapes, restart, topics, backlog, cluster.
     #[arg(long, value_delimiter = ',')]
     only: Vec<String>,
+    /// A further broker setting for Klamm, `key=value`.
+    #[arg(long = "set")]
+    settings: Vec<String>,
     /// Also append each round to this file, as a line of JSON.
     #[arg(long)]
     out: Option<PathBuf>,
@@ -91,8 +97,8 @@ struct Mode {
 
 /// The parts of the comparison. `cluster` uses three brokers each, with three replicas and a
 /// minimum ISR of two.
-const PARTS: [&str; 7] =
-    ["start", "replicated", "fsync", "restart", "topics", "backlog", "cluster"];
+const PARTS: [&str; 8] =
+    ["start", "replicated", "fsync", "shapes", "restart", "topics", "backlog", "cluster"];
 
 /// 10 MB/s of 1 KiB records. Kafka does not fsync in either mode.
 const MODES: [Mode; 2] = [
@@ -155,6 +161,8 @@ pub(crate) struct Round {
     mode: &'static str,
     peer: &'static str,
     produce: ProduceStats,
+    /// One consumer that starts after the producers have finished.
+    first_fetch: FetchStats,
     fetch: FetchStats,
     /// One record per request, without concurrent consumers.
     small: ProduceStats,
@@ -205,20 +213,23 @@ pub(crate) fn run(args: &Args) -> Result<()> {
     if is_selected("start") {
         compare_startup(args, &jars, &dir("starts"))?;
     }
-    let mut klamm = BrokerProcess::klamm(&args.klamm, &dir("klamm"), args.memory)?;
+    let mut klamm = BrokerProcess::klamm(&args.klamm, &dir("klamm"), args.memory, &args.settings)?;
     let mut kafka = BrokerProcess::kafka(&jars, &dir("kafka"), args.memory)?;
-    if is_selected("replicated") || is_selected("fsync") {
+    if ["replicated", "fsync", "shapes"].into_iter().any(is_selected) {
         klamm.start_and_write("first", 1)?;
         kafka.start_and_write("first", 1)?;
         std::thread::sleep(IDLE_TIME);
         let idle = |system: &BrokerProcess| anyhow::Ok(resident_bytes(system.pid()?)? as f64 / MIB);
-        print_ratio("idle memory in MiB", idle(&klamm)?, idle(&kafka)?, 0.08);
+        print_ratio("idle memory in MiB", idle(&klamm)?, idle(&kafka)?, 0.07);
         for system in [&mut klamm, &mut kafka] {
             warm_up(args, system).with_context(|| format!("{}'s warm-up", system.name))?;
         }
         for mode in MODES.iter().filter(|mode| is_selected(mode.name)) {
             let pairs = run_pairs(args, *mode, &mut klamm, &mut kafka)?;
             println!("\n### {}\n\n{}", mode.name, report::table(&pairs)?);
+        }
+        if is_selected("shapes") {
+            println!("\n### shapes\n\n{}", shapes::run(args, &kafka, &dir("shapes"))?);
         }
         klamm.kill()?;
         kafka.kill()?;
@@ -251,7 +262,7 @@ fn print_ratio(name: &str, klamm_result: f64, kafka_result: f64, target: f64) {
 
 /// Runs the comparison with three brokers each.
 fn compare_clusters(args: &Args) -> Result<()> {
-    let mut klamm = BenchCluster::klamm(&args.klamm, args.memory)?;
+    let mut klamm = BenchCluster::klamm(&args.klamm, args.memory, &args.settings)?;
     let mut kafka = BenchCluster::kafka(args.memory)?;
     for system in [&mut klamm, &mut kafka] {
         warm_up(args, system).with_context(|| format!("{}'s warm-up", system.name()))?;
@@ -265,7 +276,7 @@ fn compare_clusters(args: &Args) -> Result<()> {
 fn compare_startup(args: &Args, jars: &Kafka, dir: &Path) -> Result<()> {
     let (mut klamm_result, mut kafka_result) = (Vec::new(), Vec::new());
     for _ in 0..STARTUP_SAMPLES {
-        let mut klamm = BrokerProcess::klamm(&args.klamm, dir, args.memory)?;
+        let mut klamm = BrokerProcess::klamm(&args.klamm, dir, args.memory, &args.settings)?;
         klamm_result.push(klamm.start_and_write("first", 1)?.as_secs_f64());
         klamm.erase()?;
         let mut kafka = BrokerProcess::kafka(jars, dir, args.memory)?;
@@ -297,7 +308,7 @@ fn warm_up(args: &Args, system: &mut impl SystemUnderTest) -> Result<()> {
         if system.name() == "kafka" { WARM_UP_SECONDS } else { 1 },
     )?;
     load::delete_topic(&target)?;
-    std::thread::sleep(DELETE_DELAY);
+    wait_for_deletion(&target.pids)?;
     system.pause()
 }
 
@@ -359,18 +370,51 @@ fn run_round(
     };
     let [latency_topic, small_topic, after_delete_topic, bulk_topic] =
         [topic("latency")?, topic("small")?, topic("after-delete")?, topic("bulk")?];
+    let pids = bulk_topic.pids.clone();
     let latency = measure_latency(&latency_topic, mode, args.seconds)?;
     let small = load::produce(&unbatched(&small_topic, mode, args.seconds))?;
     load::fetch(&verified_fetch(&small_topic, small.records))?;
     let produce = load::produce(&pipelined(&bulk_topic, args.bytes))?;
+    // Klamm does not keep bulk data without readers in the page cache, so the first read fills it.
+    let first_fetch =
+        load::fetch(&FetchArgs { verify: false, ..verified_fetch(&bulk_topic, produce.records) })?;
     let fetch = fetch_concurrently(&bulk_topic, produce.records)?;
     load::fetch(&verified_fetch(&bulk_topic, produce.records))?;
     load::delete_topic(&bulk_topic)?;
     let after_delete = measure_latency(&after_delete_topic, mode, args.seconds)?;
     [latency_topic, small_topic, after_delete_topic].iter().try_for_each(load::delete_topic)?;
-    std::thread::sleep(DELETE_DELAY);
+    wait_for_deletion(&pids)?;
     system.pause()?;
-    Ok(Round { mode: mode.name, peer: system.name(), produce, fetch, small, latency, after_delete })
+    Ok(Round {
+        mode: mode.name,
+        peer: system.name(),
+        produce,
+        first_fetch,
+        fetch,
+        small,
+        latency,
+        after_delete,
+    })
+}
+
+/// Waits until the brokers have freed the space of deleted topics, which would disturb the next round.
+fn wait_for_deletion(pids: &[u32]) -> Result<()> {
+    std::thread::sleep(DELETE_DELAY);
+    for pid in pids {
+        let is_deleted = |entry: std::fs::DirEntry| {
+            entry
+                .path()
+                .read_link()
+                .is_ok_and(|it| it.to_string_lossy().ends_with(".log (deleted)"))
+        };
+        for _ in 0..RECLAIM_SECONDS_MAX {
+            if !std::fs::read_dir(format!("/proc/{pid}/fd"))?.flatten().any(is_deleted) {
+                break;
+            }
+            std::thread::sleep(Duration::from_secs(1));
+        }
+    }
+    Ok(())
 }
 
 fn measure_latency(target: &Target, mode: Mode, seconds: u64) -> Result<LatencyStats> {
@@ -382,6 +426,7 @@ fn measure_latency(target: &Target, mode: Mode, seconds: u64) -> Result<LatencyS
         record_bytes: RECORD_BYTES,
         // With a request for each record, Kafka falls seconds behind on two cores.
         batch_records: 10,
+        sticky_batches: 1,
     })
 }
 

@@ -42,14 +42,14 @@ pub(crate) struct BrokerProcess {
 }
 
 impl BrokerProcess {
-    pub(crate) fn klamm(binary: &Path, dir: &Path, memory: u64) -> Result<Self> {
+    pub(crate) fn klamm(binary: &Path, dir: &Path, memory: u64, extra: &[String]) -> Result<Self> {
         let address = free_address()?;
         let settings = [
             format!("listeners=PLAINTEXT://{address}"),
             format!("log.dirs={}", dir.join("data").display()),
             format!("klamm.http.listener={}", free_address()?),
         ];
-        let command = launch::broker(binary, settings);
+        let command = launch::broker(binary, settings.into_iter().chain(extra.iter().cloned()));
         Self::new("klamm", address, dir, &command, memory)
     }
 

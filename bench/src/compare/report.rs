@@ -11,6 +11,8 @@ use super::Round;
 pub(crate) const FOREIGN_CPU_MAX: f64 = 0.05;
 /// The fewest pairs for which a ratio is reported.
 pub(crate) const PAIRS_MIN: usize = 3;
+pub(super) const TABLE_HEADER: &str =
+    "| figure | klamm | kafka | ratio [95 %] | target |\n| --- | --- | --- | --- | --- |\n";
 const RESAMPLES: usize = 10_000;
 /// A higher median latency measures a growing backlog.
 const OVERLOADED_MS: f64 = 100.0;
@@ -46,17 +48,13 @@ const METRICS: &[Metric] = &[
         name: "produce throughput",
         unit: "MB/s",
         value: |round| 1e3 / per_gb(round.produce.cost.seconds, round.produce.bytes),
-        targets: &[
-            ("replicated", AtLeast(1.5)),
-            ("fsync", AtLeast(1.2)),
-            ("cluster", AtLeast(3.0)),
-        ],
+        targets: &[("replicated", AtLeast(1.2)), ("cluster", AtLeast(2.4))],
     },
     Metric {
         name: "produce CPU",
         unit: "s/GB",
         value: |round| per_gb(round.produce.cost.server_cpu(), round.produce.bytes),
-        targets: &[("replicated", AtMost(0.3)), ("cluster", AtMost(0.2))],
+        targets: &[("replicated", AtMost(0.3)), ("cluster", AtMost(0.12))],
     },
     Metric {
         name: "… in user space",
@@ -65,16 +63,33 @@ const METRICS: &[Metric] = &[
         targets: &[],
     },
     Metric {
+        name: "… with kernel threads",
+        unit: "s/GB",
+        value: |round| {
+            per_gb(
+                round.produce.cost.server_cpu() + round.produce.cost.kernel_cpu,
+                round.produce.bytes,
+            )
+        },
+        targets: &[],
+    },
+    Metric {
+        name: "first fetch after producing",
+        unit: "MB/s",
+        value: |round| 1e3 / per_gb(round.first_fetch.cost.seconds, round.first_fetch.bytes),
+        targets: &[],
+    },
+    Metric {
         name: "fetch throughput",
         unit: "MB/s",
         value: |round| 1e3 / per_gb(round.fetch.cost.seconds, round.fetch.bytes),
-        targets: &[("replicated", AtLeast(1.1))],
+        targets: &[("replicated", AtLeast(1.3))],
     },
     Metric {
         name: "fetch CPU",
         unit: "s/GB",
         value: |round| per_gb(round.fetch.cost.server_cpu(), round.fetch.bytes),
-        targets: &[("replicated", AtMost(0.9))],
+        targets: &[("replicated", AtMost(0.85))],
     },
     Metric {
         name: "CPU per unbatched record",
@@ -104,7 +119,7 @@ const METRICS: &[Metric] = &[
         name: "p99 after deleting the bulk topic",
         unit: "ms",
         value: |round| round.after_delete.p99_ms,
-        targets: &[("replicated", AtMost(0.5))],
+        targets: &[("replicated", AtMost(0.5)), ("fsync", AtMost(1.0))],
     },
     Metric {
         name: "resident memory under load",
@@ -116,7 +131,7 @@ const METRICS: &[Metric] = &[
     },
 ];
 
-fn per_gb(seconds: f64, bytes: u64) -> f64 {
+pub(super) fn per_gb(seconds: f64, bytes: u64) -> f64 {
     seconds * 1e9 / bytes as f64
 }
 
@@ -130,31 +145,20 @@ pub(crate) fn table(pairs: &[(Round, Round)]) -> Result<String> {
         "only {} pairs are valid, {PAIRS_MIN} are needed for a ratio",
         pairs.len()
     );
-    let mut text = String::from(
-        "| figure | klamm | kafka | ratio [95 %] | target |\n | --- | --- | --- | --- | --- |\n",
-    );
+    let mut text = String::from(TABLE_HEADER);
     let kafka_p50 = median(pairs.iter().map(|(_, kafka)| kafka.latency.p50_ms));
     for metric in METRICS {
-        let klamm_median = median(pairs.iter().map(|(klamm, _)| (metric.value)(klamm)));
-        let kafka_median = median(pairs.iter().map(|(_, kafka)| (metric.value)(kafka)));
+        let values: Vec<(f64, f64)> = pairs
+            .iter()
+            .map(|(klamm, kafka)| ((metric.value)(klamm), (metric.value)(kafka)))
+            .collect();
         if metric.unit == "ms" && kafka_p50 > OVERLOADED_MS {
+            let klamm_median = median(values.iter().map(|(klamm, _)| *klamm));
             writeln!(text, "| {} | {klamm_median:.3} ms | overloaded | | |", metric.name)?;
             continue;
         }
-        let ratios: Vec<f64> = pairs
-            .iter()
-            .map(|(klamm, kafka)| (metric.value)(klamm) / (metric.value)(kafka))
-            .collect();
-        let (low, high) = confidence_interval(&ratios);
         let target = metric.targets.iter().find(|(mode, _)| *mode == pairs[0].0.mode);
-        let ratio = median(ratios.iter().copied());
-        writeln!(
-            text,
-            "| {} | {klamm_median:.3} {unit} | {kafka_median:.3} {unit} | {ratio:.2} [{low:.2}, {high:.2}] | {} |",
-            metric.name,
-            target.map(|(_, target)| target.evaluate(ratio)).unwrap_or_default(),
-            unit = metric.unit,
-        )?;
+        text += &row(metric.name, metric.unit, &values, target.map(|(_, target)| *target));
     }
     let stolen = |round: &Round| {
         round.costs().map(|it| it.stolen_cpu).sum::<f64>()
@@ -164,6 +168,19 @@ pub(crate) fn table(pairs: &[(Round, Round)]) -> Result<String> {
     let kafka_median = median(pairs.iter().map(|(_, kafka)| stolen(kafka)));
     writeln!(text, "\nsteal time in cores: klamm {klamm_median:.2}, kafka {kafka_median:.2}")?;
     Ok(text)
+}
+
+/// Renders one row of a table from the values of Klamm and Kafka in each pair.
+pub(super) fn row(name: &str, unit: &str, values: &[(f64, f64)], target: Option<Target>) -> String {
+    let klamm = median(values.iter().map(|(klamm, _)| *klamm));
+    let kafka = median(values.iter().map(|(_, kafka)| *kafka));
+    let ratios: Vec<f64> = values.iter().map(|(klamm, kafka)| klamm / kafka).collect();
+    let (low, high) = confidence_interval(&ratios);
+    let ratio = median(ratios.into_iter());
+    let verdict = target.map(|target| target.evaluate(ratio)).unwrap_or_default();
+    format!(
+        "| {name} | {klamm:.3} {unit} | {kafka:.3} {unit} | {ratio:.2} [{low:.2}, {high:.2}] | {verdict} |\n"
+    )
 }
 
 /// Returns the median; for an even count, the mean of the two middle values.

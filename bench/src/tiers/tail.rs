@@ -86,6 +86,7 @@ fn p99_ms(tails: &[Target; 2], catch_up: Option<&FetchArgs>) -> Result<[f64; 2]>
             warm_up: 3,
             record_bytes,
             batch_records: 1,
+            sticky_batches: 1,
         })
     };
     let [tiered_p99, control_p99] = std::thread::scope(|scope| {
