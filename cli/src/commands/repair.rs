@@ -15,7 +15,8 @@ pub(crate) enum RepairCommand {
     /// Remove corrupt batches from a partition's log and keep the rest
     #[command(
         after_help = "Use this only if no other replica has the records. The broker must be stopped. The \
-                      remaining records keep their offsets, and lost offsets are not reused. Each \
+                      remaining records keep their offsets, and lost offsets are not reused, except \
+                      after the last valid batch of a broker that had crashed. Each \
                       original segment is kept as *.log.damaged.\n\n\
                       Without --yes, the command reports what would be lost and exits with 1."
     )]

@@ -153,6 +153,18 @@ fn zeros_in_place_of_flushed_batches_or_before_other_bytes_are_damage() {
 }
 
 #[test]
+fn more_zeros_than_preallocation_explains_are_reported() {
+    let mut fixture = LogFixture::new(config(1 << 30));
+    write(&mut fixture, &[100]);
+    let size = fixture.log.size_bytes();
+    write(&mut fixture, &[900_000; 3]);
+    let (path, len) = last_segment(&fixture);
+    let file = fixture.disk.open(&path, OpenMode::Write).unwrap();
+    file.set_len(size).and_then(|()| file.set_len(len)).unwrap();
+    assert_eq!(fixture.kill().unwrap().1.truncated.map(|it| it.bytes), Some(len - size));
+}
+
+#[test]
 fn a_dump_finds_no_problem_in_padding() {
     let mut fixture = LogFixture::new(config(1 << 20));
     write(&mut fixture, &[100]);

@@ -4,7 +4,7 @@
 //! Data below the recovery point was flushed and is trusted. If it turns out to be corrupt, the
 //! directory is quarantined, because truncating it would lose acknowledged records. Data above the
 //! recovery point may be torn: each batch is verified, and the log is truncated at the first
-//! invalid one. The zeros that direct writes leave after the last batch are removed without a report.
+//! invalid one. The zeros that direct writes leave after the last batch are removed, and do not count as damage.
 //!
 //! ```text
 //! segment 0         segment 4711                          segment 9000
@@ -305,6 +305,10 @@ impl<'a> SegmentLoader<'a> {
             self.segments.push_back(opened.segment);
             let Some(problem) = problem else {
                 if opened.is_padded {
+                    tracing::info!(
+                        partition = %self.params.partition, end, bytes = len - size,
+                        "removing preallocated space from the end of a segment"
+                    );
                     self.truncate_tail(&[]).map_err(|source| self.io_error(source))?;
                 }
                 continue;

@@ -113,7 +113,10 @@ impl DirectWriter {
         let start = end.position - end.partial_block.len() as u64;
         let len = end.partial_block.len() + batches.iter().map(Bytes::len).sum::<usize>();
         let padded_len = len.next_multiple_of(BLOCK_BYTES);
-        end.preallocate(file, start + padded_len as u64);
+        // A kill after preallocating for a larger write would leave more zeros than `is_padding` allows.
+        if padded_len <= BUFFER_BYTES {
+            end.preallocate(file, start + padded_len as u64);
+        }
         self.shared.buffers.with(padded_len, |blocks| {
             let mut filled = 0;
             for part in [&end.partial_block[..]].into_iter().chain(batches.iter().map(|it| &it[..]))
@@ -125,6 +128,7 @@ impl DirectWriter {
             blocks[len..].fill(0);
             file.write_direct(blocks, start)?;
             end.position = start + len as u64;
+            end.file_len = end.file_len.max(start + padded_len as u64);
             end.partial_block.clear();
             end.partial_block.extend_from_slice(&blocks[len - len % BLOCK_BYTES..len]);
             Ok(())
@@ -141,7 +145,10 @@ impl DirectWriter {
 /// Whether the bytes of `file` from `position` to its end at `len` are the padding of direct writes.
 pub(crate) fn is_padding(file: &dyn File, mut position: u64, len: u64) -> io::Result<bool> {
     const READ_BYTES: u64 = 256 << 10;
-    if position >= len || !len.is_multiple_of(BLOCK) {
+    // The last write may not have happened. More zeros than that mean that records were lost.
+    let bytes_max =
+        BUFFER_BYTES as u64 + (len / PREALLOCATION_DIVISOR).min(PREALLOCATION_MAX) + BLOCK;
+    if position >= len || len - position > bytes_max || !len.is_multiple_of(BLOCK) {
         return Ok(false);
     }
     let mut buffer = Vec::new();
