@@ -3,6 +3,7 @@
 
 use std::ffi::OsString;
 use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicU32, Ordering};
 
 use anyhow::{Context, Result, ensure};
 
@@ -25,7 +26,9 @@ impl MemoryCgroup {
         } else {
             (root, "memory.max")
         };
-        let dir = parent.join(format!("klamm-bench-{}-{name}", std::process::id()));
+        static CREATED: AtomicU32 = AtomicU32::new(0);
+        let number = CREATED.fetch_add(1, Ordering::Relaxed);
+        let dir = parent.join(format!("klamm-bench-{}-{name}-{number}", std::process::id()));
         std::fs::create_dir(&dir)
             .with_context(|| format!("{}: control groups need root", dir.display()))?;
         let group = Self { dir };

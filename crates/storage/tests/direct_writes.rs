@@ -69,7 +69,7 @@ fn padding(fixture: &LogFixture) -> Vec<usize> {
 fn batches_of_any_size_are_read_back_after_a_kill_that_is_not_reported_as_damage() {
     let mut fixture = LogFixture::new(config(1 << 30));
     let jobs: [&[usize]; 6] =
-        [&[9_000], &[10], &[4_000, 20_000, 1], &[900_000; 3], &[3_000_000], &[10]];
+        [&[9_000], &[10], &[4_000, 20_000, 1], &[900_000; 3], &[3_000_000], &[5_000]];
     let mut expected: Vec<_> = jobs.iter().flat_map(|sizes| write(&mut fixture, sizes)).collect();
     assert!(padding(&fixture)[0] > 100_000, "space is preallocated");
     assert_eq!(values(&mut fixture), expected);
