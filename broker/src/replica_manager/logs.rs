@@ -179,7 +179,9 @@ impl ReplicaManager {
                 }
                 let is_same_boot = self.logs.log_dir.is_same_boot();
                 if recovered.missing_offsets > 0
-                    && (is_same_boot || settings.durability == Durability::Fsync)
+                    && (is_same_boot
+                        || self.logs.log_dir.was_clean()
+                        || settings.durability == Durability::Fsync)
                 {
                     self.shortened_logs.borrow_mut().push((id, LogDamage::Shortened));
                 } else if recovered.truncated.is_some() && is_same_boot {

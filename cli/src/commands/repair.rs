@@ -15,8 +15,8 @@ pub(crate) enum RepairCommand {
     /// Remove corrupt batches from a partition's log and keep the rest
     #[command(
         after_help = "Use this only if no other replica has the records. The broker must be stopped. The \
-                      remaining records keep their offsets, and lost offsets are not reused, except \
-                      after the last valid batch of a broker that had crashed. Each \
+                      remaining records keep their offsets, and lost offsets are not reused unless the \
+                      damage hides where the log ended. Groups past the new end are then moved back. Each \
                       original segment is kept as *.log.damaged.\n\n\
                       Without --yes, the command reports what would be lost and exits with 1."
     )]
@@ -63,6 +63,12 @@ pub(crate) fn run(RepairCommand::Log(args): &RepairCommand) -> Result<(), Failur
         return output::line("no corrupt batch found");
     }
     table.print()?;
+    if let Some(end) = repair.uncertain_end {
+        output::note(format_args!(
+            "the damage reaches the end of the log, so records from offset {end} on may be lost too; \
+             new records start at {end}, and groups past it are moved back"
+        ));
+    }
     if !args.yes {
         return Err(Failure::new("nothing was changed").hint("add --yes to accept this loss"));
     }

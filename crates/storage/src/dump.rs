@@ -150,7 +150,7 @@ fn dump_segment(
             }
             Err(ScanEnd::Eof) => break,
             Err(ScanEnd::Invalid(_))
-                if is_last && direct::is_padding(&*file, scan.position(), size)? =>
+                if is_last && direct::is_padding(&*file, scan.position(), size, false)? =>
             {
                 break;
             }

@@ -4,6 +4,10 @@
 //! offsets, so no offset is reused and committed offsets stay valid. An abort marker that the transaction index lists is
 //! written again, or its records would take the outcome of their producer's next transaction. Where the index may be
 //! incomplete, open transactions are aborted.
+//!
+//! If the damage reaches the end of the log, the checkpoints and the index show only the least that was lost. The repair
+//! then leaves the high watermark above the new end, so that the broker reports a shortened log and the controller
+//! lowers the groups' offsets (ADR 0026).
 
 use std::collections::BTreeMap;
 use std::io::{self, IoSlice};
@@ -20,7 +24,7 @@ use crate::checkpoint::{Checkpoints, Writer};
 use crate::error::OpenError;
 use crate::log_dir::{CLEAN_SHUTDOWN_MARKER, Checkpoint};
 use crate::segment::direct;
-use crate::segment::index::{AbortedEntry, Entry};
+use crate::segment::index::{AbortedEntry, Entry, OffsetEntry};
 use crate::segment::name;
 use crate::segment::scan::{Scan, ScanDepth, ScanEnd};
 
@@ -72,6 +76,9 @@ pub struct Repair<'a> {
     pub damage: Vec<Damage>,
     /// Offsets from the log's start that have no local segment. Normal for a tiered topic.
     pub missing_start: Range<Offset>,
+    /// The new log end offset, if the damage reaches the end of the log. More offsets may have been
+    /// in use.
+    pub uncertain_end: Option<Offset>,
     _lock: Box<dyn LockGuard>,
 }
 
@@ -119,6 +126,7 @@ impl<'a> Repair<'a> {
             open_transactions: BTreeMap::new(),
             damage: Vec::new(),
             missing_start,
+            uncertain_end: None,
             _lock: lock,
         };
         for (index, base) in bases.iter().enumerate() {
@@ -134,14 +142,19 @@ impl<'a> Repair<'a> {
         let was_clean =
             recovery_point > 0 && self.disk.exists(&self.root.join(CLEAN_SHUTDOWN_MARKER));
         let end = next_base.unwrap_or(recovery_point);
-        let limit =
-            if next_base.is_some() || was_clean { end } else { base + Offset::from(i32::MAX) };
+        // A broker that crashed can stop cleanly later, without ever opening this log. So even
+        // then, batches may follow the recovery point.
+        let limit = next_base.unwrap_or(base + Offset::from(i32::MAX));
         let (mut position, mut offset, mut epoch) = (0, base, 0);
         loop {
             let mut scan = Scan::new(&*file, position, len, offset..limit, ScanDepth::Checksums)
                 .dense(is_dense);
             let problem = loop {
                 match scan.step()? {
+                    // The checksum does not cover the base offset, and a compacted log has gaps.
+                    Ok(scanned) if was_clean && offset < end && scan.next_offset() > end => {
+                        break format!("offset {} is out of range", scanned.header.base_offset);
+                    }
                     Ok(scanned) => {
                         self.track_transaction(&scanned.header);
                         self.damage.extend(self.check_leader_epoch(
@@ -153,7 +166,8 @@ impl<'a> Repair<'a> {
                             (scan.position(), scan.next_offset(), scanned.header.leader_epoch);
                     }
                     Err(ScanEnd::Invalid(_))
-                        if offset >= end && direct::is_padding(&*file, position, len)? =>
+                        if offset >= end
+                            && direct::is_padding(&*file, position, len, next_base.is_some())? =>
                     {
                         return Ok(());
                     }
@@ -165,7 +179,13 @@ impl<'a> Repair<'a> {
                 }
             };
             let next_valid = next_valid_batch(&*file, position + 1..len, offset..limit)?;
-            let (next_position, next_offset) = next_valid.unwrap_or((len, end.max(offset)));
+            let (next_position, next_offset) = match (next_valid, next_base) {
+                (Some(next), _) => next,
+                (None, Some(next_base)) => (len, next_base.max(offset)),
+                (None, None) => {
+                    (len, *self.uncertain_end.insert(self.known_end(base)?.max(offset)))
+                }
+            };
             let (bytes, offsets) = (position..next_position, offset..next_offset);
             let unknown_producers = self.unknown_outcomes(&*file, &bytes, &offsets)?;
             let problem = match unknown_producers.len() {
@@ -176,6 +196,18 @@ impl<'a> Repair<'a> {
             self.damage.push(Damage { segment: base, bytes, offsets, problem, replacement });
             (position, offset) = (next_position, next_offset);
         }
+    }
+
+    /// Returns the offset that the last segment is known to have reached.
+    fn known_end(&self, base: Offset) -> io::Result<Offset> {
+        let path = name::file(self.dir, base, name::INDEX);
+        let bytes = if self.disk.exists(&path) { self.disk.read(&path)? } else { Vec::new() };
+        let entries = bytes.chunks_exact(OffsetEntry::LEN).map(OffsetEntry::decode);
+        // The index has no checksum, but a wrong entry only leaves offsets unused.
+        let indexed = entries.rev().find(|it| it.position > 0 && it.offset < i32::MAX as u32);
+        let Checkpoint { recovery_point, high_watermark, .. } = self.checkpoint;
+        let indexed_end = indexed.map_or(base, |it| base + Offset::from(it.offset) + 1);
+        Ok(indexed_end.max(recovery_point).max(high_watermark))
     }
 
     /// Returns a correction if the batch has the wrong leader epoch. The checksum does not cover
@@ -202,7 +234,10 @@ impl<'a> Repair<'a> {
     ///
     /// # Errors
     /// Fails if a file cannot be written. It is safe to run the repair again.
-    pub fn remove_damage(&self) -> io::Result<()> {
+    pub fn remove_damage(&self) -> Result<(), RepairError> {
+        if let Some(end) = self.uncertain_end {
+            self.change_checkpoint(|entry| entry.high_watermark = end + 1)?;
+        }
         for damage in self.damage.chunk_by(|a, b| a.segment == b.segment) {
             let base = damage[0].segment;
             let [log, temporary, swap, original] =
@@ -334,14 +369,20 @@ impl<'a> Repair<'a> {
     /// # Errors
     /// Fails if the checkpoints cannot be read or written.
     pub fn advance_start(&self) -> Result<(), RepairError> {
+        self.change_checkpoint(|entry| {
+            entry.log_start = entry.log_start.max(self.missing_start.end)
+        })
+    }
+
+    fn change_checkpoint(&self, change: impl FnOnce(&mut Checkpoint)) -> Result<(), RepairError> {
         let stored = Checkpoints::read(self.disk, self.root)?;
         let mut checkpoints: Vec<Checkpoint> =
             stored.log_starts.keys().filter_map(|it| stored.get(it)).collect();
-        for entry in
-            checkpoints.iter_mut().filter(|entry| entry.partition == self.checkpoint.partition)
-        {
-            entry.log_start = entry.log_start.max(self.missing_start.end);
-        }
+        let partition = &self.checkpoint.partition;
+        checkpoints.retain(|entry| entry.partition != *partition);
+        let mut entry = stored.get(partition).unwrap_or_else(|| self.checkpoint.clone());
+        change(&mut entry);
+        checkpoints.push(entry);
         Ok(Writer::default().write(self.disk, self.root, &checkpoints)?)
     }
 }

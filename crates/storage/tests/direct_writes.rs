@@ -50,7 +50,7 @@ fn values(fixture: &mut LogFixture) -> Vec<String> {
     fixture.records(0).into_iter().map(|(_, value)| value).collect()
 }
 
-/// Returns the number of bytes after the last batch of each segment, which must all be zero.
+/// Returns the number of bytes after the last batch of each segment, which must be padding.
 fn padding(fixture: &LogFixture) -> Vec<usize> {
     let dir = fixture.partition_dir();
     let logs =
@@ -59,7 +59,8 @@ fn padding(fixture: &LogFixture) -> Vec<usize> {
         let bytes = fixture.disk.read(&dir.join(entry.name)).unwrap();
         let used: usize =
             Batches::new(&bytes).map_while(Result::ok).map(|it| it.bytes().len()).sum();
-        assert!(bytes[used..].iter().all(|byte| *byte == 0), "old bytes follow the last batch");
+        let other: Vec<u8> = bytes[used..].iter().copied().filter(|byte| *byte != 0).collect();
+        assert!(used == bytes.len() || other == b"KEND", "old bytes follow the last batch");
         bytes.len() - used
     })
     .collect()
@@ -150,18 +151,21 @@ fn zeros_in_place_of_flushed_batches_or_before_other_bytes_are_damage() {
     };
     assert!(matches!(zeroed(true, 0), Err(OpenError::Quarantined { .. })));
     assert_eq!(zeroed(false, 1).unwrap(), Some(1));
+    assert_eq!(zeroed(false, 0).unwrap(), Some(1));
 }
 
 #[test]
-fn more_zeros_than_preallocation_explains_are_reported() {
-    let mut fixture = LogFixture::new(config(1 << 30));
-    write(&mut fixture, &[100]);
-    let size = fixture.log.size_bytes();
-    write(&mut fixture, &[900_000; 3]);
-    let (path, len) = last_segment(&fixture);
-    let file = fixture.disk.open(&path, OpenMode::Write).unwrap();
-    file.set_len(size).and_then(|()| file.set_len(len)).unwrap();
-    assert_eq!(fixture.kill().unwrap().1.truncated.map(|it| it.bytes), Some(len - size));
+fn a_zeroed_tail_is_reported_however_short_it_is() {
+    for sizes in [&[100][..], &[900_000; 3]] {
+        let mut fixture = LogFixture::new(config(1 << 30));
+        write(&mut fixture, &[100]);
+        let size = fixture.log.size_bytes();
+        write(&mut fixture, sizes);
+        let (path, len) = last_segment(&fixture);
+        let file = fixture.disk.open(&path, OpenMode::Write).unwrap();
+        file.set_len(size).and_then(|()| file.set_len(len)).unwrap();
+        assert_eq!(fixture.kill().unwrap().1.truncated.map(|it| it.bytes), Some(len - size));
+    }
 }
 
 #[test]

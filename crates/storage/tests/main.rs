@@ -8,6 +8,7 @@ mod follower_append;
 mod harness;
 mod model;
 mod recovery;
+mod repair;
 mod tiered_compaction;
 mod tiering;
 mod transactions;

@@ -4,7 +4,7 @@
 //! Data below the recovery point was flushed and is trusted. If it turns out to be corrupt, the
 //! directory is quarantined, because truncating it would lose acknowledged records. Data above the
 //! recovery point may be torn: each batch is verified, and the log is truncated at the first
-//! invalid one. The zeros that direct writes leave after the last batch are removed, and do not count as damage.
+//! invalid one. The padding that direct writes leave after the last batch is removed, and is not damage.
 //!
 //! ```text
 //! segment 0         segment 4711                          segment 9000

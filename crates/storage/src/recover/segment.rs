@@ -100,7 +100,8 @@ pub(super) fn open(
         scan_tail(params, &*file, (offsets, len), &trusted, flushed_offset).map_err(io_error)?;
     if opened.problem.is_some()
         && next_base.is_none_or(|next_base| next_base == opened.segment.end)
-        && direct::is_padding(&*file, opened.segment.size, len).map_err(io_error)?
+        && direct::is_padding(&*file, opened.segment.size, len, next_base.is_some())
+            .map_err(io_error)?
     {
         (opened.problem, opened.is_padded) = (None, true);
     }

@@ -1,14 +1,14 @@
 //! Appends that bypass the page cache (ADR 0021).
 //!
-//! A direct write covers whole blocks. It repeats the segment's last partial block and ends with
-//! zeros, and the file is extended ahead of it with more zeros:
+//! A direct write covers whole blocks. It repeats the segment's last partial block, and ends with a
+//! marker and zeros. The file is extended ahead of it with more zeros:
 //!
 //! ```text
-//! │ earlier batches   │ new batches         │ 0 0 │ 0 0 0 0 0 0 0 0 │
-//!                 └──────── one write ────────────┘  preallocated
+//! │ earlier batches   │ new batches   │ marker │ 0 0 │ 0 0 0 0 0 0 0 0 │
+//!                 └──────── one write ───────────────┘  preallocated
 //! ```
 //!
-//! No batch starts with zeros, and old data is never reused, so this padding cannot be read as
+//! The marker is not a valid batch, and old data is never reused, so this padding cannot be read as
 //! records. It is removed before a normal write, a roll and a clean shutdown, and by recovery.
 
 use std::io;
@@ -21,7 +21,10 @@ use world::disk::BLOCK_BYTES;
 use world::{Disk, File};
 
 const BLOCK: u64 = BLOCK_BYTES as u64;
-/// A buffer's space for the repeated block and the zeros.
+/// Follows the last batch, and distinguishes padding from batches that were overwritten with zeros.
+/// Read as a batch, it has a length of 0.
+const END_MARKER: &[u8; 16] = b"\0\0\0\0\0\0\0\0\0\0\0\0KEND";
+/// A buffer's space for the repeated block, the marker and the zeros.
 const BUFFER_OVERHEAD: usize = 2 * BLOCK_BYTES;
 /// A file is extended by this fraction of its size at a time, up to the maximum.
 const PREALLOCATION_DIVISOR: u64 = 16;
@@ -54,13 +57,14 @@ struct FileEnd {
     /// The bytes between the last block boundary and `position`.
     partial_block: Vec<u8>,
     file_len: u64,
+    has_marker: bool,
 }
 
 impl FileEnd {
     fn read(file: &dyn File, position: u64) -> io::Result<Self> {
         let mut partial_block = vec![0; (position % BLOCK) as usize];
         file.read_exact_at(&mut partial_block, position - position % BLOCK)?;
-        Ok(Self { position, partial_block, file_len: file.len()? })
+        Ok(Self { position, partial_block, file_len: file.len()?, has_marker: false })
     }
 
     /// Extends the file beyond `needed`. A write inside the file needs no allocation and no change
@@ -112,9 +116,10 @@ impl DirectWriter {
     fn write_once(&self, file: &dyn File, end: &mut FileEnd, batches: &[Bytes]) -> io::Result<()> {
         let start = end.position - end.partial_block.len() as u64;
         let len = end.partial_block.len() + batches.iter().map(Bytes::len).sum::<usize>();
-        let padded_len = len.next_multiple_of(BLOCK_BYTES);
-        // A kill after preallocating for a larger write would leave more zeros than `is_padding` allows.
-        if padded_len <= BUFFER_BYTES {
+        let marker_end = len + END_MARKER.len();
+        let padded_len = marker_end.next_multiple_of(BLOCK_BYTES);
+        // After a kill, zeros without a marker would look like damage.
+        if end.has_marker {
             end.preallocate(file, start + padded_len as u64);
         }
         self.shared.buffers.with(padded_len, |blocks| {
@@ -124,10 +129,11 @@ impl DirectWriter {
                 blocks[filled..filled + part.len()].copy_from_slice(part);
                 filled += part.len();
             }
+            blocks[len..marker_end].copy_from_slice(END_MARKER);
             // The buffer still holds the batches of another write.
-            blocks[len..].fill(0);
+            blocks[marker_end..].fill(0);
             file.write_direct(blocks, start)?;
-            end.position = start + len as u64;
+            (end.position, end.has_marker) = (start + len as u64, true);
             end.file_len = end.file_len.max(start + padded_len as u64);
             end.partial_block.clear();
             end.partial_block.extend_from_slice(&blocks[len - len % BLOCK_BYTES..len]);
@@ -143,14 +149,27 @@ impl DirectWriter {
 }
 
 /// Whether the bytes of `file` from `position` to its end at `len` are the padding of direct writes.
-pub(crate) fn is_padding(file: &dyn File, mut position: u64, len: u64) -> io::Result<bool> {
-    const READ_BYTES: u64 = 256 << 10;
-    // The last write may not have happened. More zeros than that mean that records were lost.
-    let bytes_max =
-        BUFFER_BYTES as u64 + (len / PREALLOCATION_DIVISOR).min(PREALLOCATION_MAX) + BLOCK;
-    if position >= len || len - position > bytes_max || !len.is_multiple_of(BLOCK) {
+///
+/// `is_complete` means that the next segment continues where the batches end. Then the marker is not
+/// needed, and a power loss during the removal of the padding may have erased it.
+pub(crate) fn is_padding(
+    file: &dyn File,
+    position: u64,
+    len: u64,
+    is_complete: bool,
+) -> io::Result<bool> {
+    let mut marker = [0; END_MARKER.len()];
+    let zeros_start = position + marker.len() as u64;
+    if zeros_start > len {
         return Ok(false);
     }
+    file.read_exact_at(&mut marker, position)?;
+    let is_end = marker == *END_MARKER || (is_complete && marker == [0; END_MARKER.len()]);
+    Ok(is_end && is_zeroed(file, zeros_start, len)?)
+}
+
+fn is_zeroed(file: &dyn File, mut position: u64, len: u64) -> io::Result<bool> {
+    const READ_BYTES: u64 = 256 << 10;
     let mut buffer = Vec::new();
     while position < len {
         buffer.resize((len - position).min(READ_BYTES) as usize, 0);
