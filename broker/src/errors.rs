@@ -7,8 +7,8 @@ use engine::log::{AdmitError, SequenceError};
 use engine::metadata::{
     AcquireLeaseError, AlterConfigsError, AlterPartitionError, CommitTierError,
     CreatePartitionsError, CreateTopicError, DeleteTopicError, DrainBrokerError, ElectLeaderError,
-    FeatureProblem, ForgetBrokerError, LevelTooLow, ReassignError, SecurityError, UnknownBroker,
-    UnregisterBrokerError, UpdateFeaturesError,
+    FeatureProblem, ForgetBrokerError, LevelTooLow, MirrorError, ReassignError, SecurityError,
+    UnknownBroker, UnregisterBrokerError, UpdateFeaturesError,
 };
 use engine::txn::TxnError;
 use storage::{AppendError, ReadError};
@@ -132,6 +132,7 @@ impl KafkaCode for CreatePartitionsError {
             Self::Duplicate => ErrorCode::InvalidRequest,
             Self::UnknownTopic { .. } => ErrorCode::UnknownTopicOrPartition,
             Self::Internal | Self::NotIncreased { .. } => ErrorCode::InvalidPartitions,
+            Self::Mirrored(_) => ErrorCode::PolicyViolation,
             Self::ReplicationFactor { .. } => ErrorCode::InvalidReplicationFactor,
             Self::InvalidAssignment(_) => ErrorCode::InvalidReplicaAssignment,
             Self::TooManyPartitions { .. } => ErrorCode::PolicyViolation,
@@ -167,6 +168,18 @@ impl KafkaCode for ReassignError {
 impl KafkaCode for UnknownBroker {
     fn code(&self) -> ErrorCode {
         ErrorCode::BrokerIdNotRegistered
+    }
+}
+
+impl KafkaCode for MirrorError {
+    fn code(&self) -> ErrorCode {
+        match self {
+            Self::LevelTooLow(error) => error.code(),
+            Self::NotFound(_) => ErrorCode::ResourceNotFound,
+            Self::AlreadyExists(_) => ErrorCode::DuplicateResource,
+            Self::Invalid(_) => ErrorCode::InvalidRequest,
+            Self::Refused(_) => ErrorCode::PolicyViolation,
+        }
     }
 }
 
@@ -223,6 +236,7 @@ impl KafkaCode for UpdateFeaturesError {
             | FeatureProblem::Schemas
             | FeatureProblem::Controller(_)
             | FeatureProblem::HasSecurityState
+            | FeatureProblem::HasMirror(_)
             | FeatureProblem::Broker { .. }
             | FeatureProblem::Downgrade(_)
             | FeatureProblem::Upgrade(_)

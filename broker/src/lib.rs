@@ -20,6 +20,7 @@ mod log_reader;
 mod memory;
 mod metadata;
 mod metrics;
+mod mirror;
 mod net;
 mod node;
 mod partition;

@@ -26,10 +26,12 @@ pub(crate) enum Purpose {
     ShareGroups,
     /// Transaction markers and partition verification.
     Transactions,
+    /// The progress of mirrors, and the group offsets that they copy.
+    Mirrors,
 }
 
 impl Purpose {
-    const ALL: [Self; 8] = [
+    const ALL: [Self; 9] = [
         Self::Replication,
         Self::Controller,
         Self::Quorum,
@@ -38,6 +40,7 @@ impl Purpose {
         Self::SchemaRegistry,
         Self::ShareGroups,
         Self::Transactions,
+        Self::Mirrors,
     ];
 
     /// Returns the prefix and suffix that surround the node id in the client id.
@@ -50,6 +53,7 @@ impl Purpose {
             Self::Transactions => ("broker-", "-txn"),
             Self::ShareGroups => ("broker-", "-share"),
             Self::SchemaRegistry => ("broker-", "-schemas"),
+            Self::Mirrors => ("broker-", "-mirror"),
             Self::GroupLag => ("broker-", "-lag"),
         }
     }

@@ -49,6 +49,9 @@ pub(crate) enum Command {
     /// List, register, check, delete and import schemas
     #[command(subcommand)]
     Schema(commands::schema::SchemaCommand),
+    /// Copy topics from another cluster with their offsets, and cut or fail over
+    #[command(subcommand)]
+    Mirror(commands::mirror::MirrorCommand),
     /// Inspect and maintain tiered storage
     Tier(commands::tier::TierArgs),
     /// List, create and delete users, and change their passwords
@@ -66,7 +69,7 @@ pub(crate) enum Command {
     Consume(commands::consume::ConsumeArgs),
     /// Send dead letters back to the topic that they came from
     Redrive(commands::redrive::RedriveArgs),
-    /// Show Clusters, Topics, ConsumerGroups, Users and Schemas with their conditions
+    /// Show Clusters, Topics, ConsumerGroups, Users, Schemas and Mirrors with their conditions
     Get(commands::get::GetArgs),
     /// Delete the resources in manifests, following their deletion policy
     Delete(commands::delete::DeleteArgs),
@@ -103,6 +106,7 @@ pub(crate) fn run(args: Args) -> Result<(), Failure> {
         Command::Topic(args) => commands::topic::run(&args),
         Command::Group(args) => commands::group::run(&args),
         Command::Schema(command) => commands::schema::run(&command),
+        Command::Mirror(command) => commands::mirror::run(&command),
         Command::Txn(command) => commands::txn::run(&command),
         Command::Tier(args) => commands::tier::run(&args),
         Command::User(args) => access::user::run(&args),

@@ -5,7 +5,7 @@
 use std::collections::BTreeSet;
 
 use crds::rules::HasRules;
-use crds::{Cluster, ConsumerGroup, Schema, Topic, User, schema};
+use crds::{Cluster, ConsumerGroup, Mirror, Schema, Topic, User, schema};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
@@ -125,6 +125,7 @@ fn local_validation_and_crd_agree_on_every_object() {
             "Topic" => check::<Topic>(&case),
             "User" => check::<User>(&case),
             "Schema" => check::<Schema>(&case),
+            "Mirror" => check::<Mirror>(&case),
             "ConsumerGroup" => check::<ConsumerGroup>(&case),
             other => panic!("{}: unknown kind {other}", case.case),
         }
@@ -143,6 +144,7 @@ fn every_rule_is_violated_by_some_object() {
                 "Topic" => violated_rules::<Topic>(old.as_ref(), &new),
                 "User" => violated_rules::<User>(old.as_ref(), &new),
                 "Schema" => violated_rules::<Schema>(old.as_ref(), &new),
+                "Mirror" => violated_rules::<Mirror>(old.as_ref(), &new),
                 _ => violated_rules::<ConsumerGroup>(old.as_ref(), &new),
             });
         }
@@ -151,6 +153,7 @@ fn every_rule_is_violated_by_some_object() {
         .chain(rule_ids::<Topic>())
         .chain(rule_ids::<User>())
         .chain(rule_ids::<Schema>())
+        .chain(rule_ids::<Mirror>())
         .chain(rule_ids::<ConsumerGroup>());
     let missing: Vec<_> = all.filter(|rule| !violated.contains(rule)).collect();
     assert!(missing.is_empty(), "no object violates {missing:?}");
@@ -178,6 +181,7 @@ fn no_rule_exceeds_the_cel_cost_budget() {
     check_costs::<Topic>();
     check_costs::<User>();
     check_costs::<Schema>();
+    check_costs::<Mirror>();
     check_costs::<ConsumerGroup>();
 }
 

@@ -15,6 +15,13 @@ const OTHER_TEXT: &[&str] = &[
     "ConsumerGroup spec.reset.to.snapshot",
     "ConsumerGroup spec.reset.to.timestamp",
     "ConsumerGroup spec.reset.token",
+    // The brokers limit what these patterns match to the namespace's grant.
+    "Mirror spec.excludeTopics[]",
+    "Mirror spec.groups[]",
+    "Mirror spec.topics[]",
+    "Mirror spec.source.bootstrap",
+    "Mirror spec.source.schemaRegistry",
+    "Mirror spec.source.secretName",
     "Schema spec.references[].name",
     "Schema spec.schema",
     "Topic spec.retention.time",

@@ -702,3 +702,15 @@
   kind: Cluster
   spec: {storage: {size: 1Gi}, listeners: [{name: far, port: 9094, nodeAddressTypes: [ExternalIP]}]}
   errors: [spec.listeners]
+
+# --- Mirrors
+
+- case: a Mirror that cuts over
+  kind: Mirror
+  old_spec: {clusterRef: {name: a}, source: {bootstrap: "b:9092"}, topics: [c]}
+  spec: {clusterRef: {name: a}, source: {bootstrap: "b:9092"}, topics: [c], state: CutOver}
+- case: a Mirror that moves and takes back its failover
+  kind: Mirror
+  old_spec: {clusterRef: {name: a}, source: {bootstrap: "b:9092"}, topics: [c], state: FailedOver}
+  spec: {clusterRef: {name: b}, source: {bootstrap: "b:9092"}, topics: [c]}
+  errors: [spec.clusterRef, spec.state]

@@ -18,6 +18,7 @@ pub mod cluster;
 pub mod consumer_group;
 pub mod kafka;
 pub mod kubernetes;
+pub mod mirror;
 pub mod now;
 pub mod platform;
 mod platform_error;

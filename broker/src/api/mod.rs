@@ -12,6 +12,7 @@ mod data;
 mod forward;
 mod group;
 mod maintenance;
+mod mirrors;
 mod offsets;
 mod pipeline;
 mod placement;
@@ -167,6 +168,8 @@ api_table! {
         DescribeBrokers => maintenance::describe_brokers,
         ForgetBroker => maintenance::forget_broker,
         BalanceCluster => maintenance::balance_cluster,
+        AlterMirror => mirrors::alter_mirror,
+        DescribeMirrors => mirrors::describe_mirrors,
     }
     brokers {
         QuorumMessage => cluster::quorum_message,
@@ -178,6 +181,7 @@ api_table! {
         AllocateProducerIds => cluster::allocate_producer_ids,
         CommitTier => cluster::commit_tier,
         DescribeReplicaLogs => cluster::describe_replica_logs,
+        SyncMirror => mirrors::sync_mirror,
         FetchSchemas => schemas::fetch_schemas,
         ReadShareGroupState => share::read_share_group_state,
         WriteShareGroupState => share::write_share_group_state,

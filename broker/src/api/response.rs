@@ -233,6 +233,9 @@ codes! {
     DescribeBrokersResponse { [] no_throttle_time }
     ForgetBrokerResponse { [] no_throttle_time }
     BalanceClusterResponse { [] no_throttle_time }
+    AlterMirrorResponse { [] no_throttle_time }
+    DescribeMirrorsResponse { [] no_throttle_time }
+    SyncMirrorResponse { [] no_throttle_time }
     QuorumMessageResponse { [] no_throttle_time }
     FetchMetadataResponse { [] no_throttle_time }
     EnvelopeResponse { [] no_throttle_time }

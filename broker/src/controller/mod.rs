@@ -59,7 +59,7 @@ pub(crate) struct ActiveController {
     pub(crate) quorum: QuorumRef,
     pub(crate) metadata_budget: MetadataBudget,
     /// Whether topic names that differ only in case would share a directory.
-    ignores_case: bool,
+    pub(crate) ignores_case: bool,
     heartbeats: HeartbeatTracker,
     /// When the disruption lease expires.
     lease_clock: Mutex<LeaseClock>,

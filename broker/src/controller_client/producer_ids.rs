@@ -38,7 +38,9 @@ impl ProducerIdManager {
     ) -> Result<i64, ProducerIdError> {
         const TIMEOUT: Duration = Duration::from_secs(5);
         loop {
-            if let Some(id) = self.take_producer_id() {
+            if let Some(id) =
+                self.take_producer_id(lifecycle.node.state().image.producer_id_jump().from)
+            {
                 return Ok(id);
             }
             let request = AllocateProducerIdsRequest {
@@ -60,9 +62,10 @@ impl ProducerIdManager {
         }
     }
 
-    fn take_producer_id(&self) -> Option<i64> {
+    /// A block below `retired_below` is discarded, because mirrored topics may contain its ids.
+    fn take_producer_id(&self, retired_below: i64) -> Option<i64> {
         let mut ids = self.producer_ids.lock().expect("the lock is not poisoned");
-        if ids.remaining == 0 {
+        if ids.remaining == 0 || ids.next < retired_below {
             return None;
         }
         let id = ids.next;

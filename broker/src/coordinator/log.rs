@@ -74,6 +74,8 @@ impl<S: CoordinatorShard> CoordinatorLog<S> for InternalPartition {
             | AppendRejection::StorageLimit { .. }
             | AppendRejection::Unverified(_)
             | AppendRejection::Unvalidated(_)
+            | AppendRejection::Mirrored(_)
+            | AppendRejection::RetiredProducer
             | AppendRejection::ReadOnlyCopy => Unavailable::NotCoordinator,
         })
     }

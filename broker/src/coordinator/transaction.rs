@@ -70,6 +70,7 @@ impl CoordinatorShard for Transactions {
 
     fn on_metadata(&mut self, state: &Arc<State>) {
         self.set_expiration_ms(state.settings.broker.transactional_id_expiration_ms.into());
+        self.retire_producer_ids(state.image.producer_id_jump().from);
     }
 
     /// Deleted partitions are skipped when the markers are written.

@@ -18,6 +18,7 @@ use crate::controller::ActiveController;
 use crate::log_manager::LogManager;
 use crate::memory::{MemoryBudget, MemoryPool};
 use crate::metrics::Metrics;
+use crate::mirror::Mirrors;
 use crate::net::ConnectionQuotas;
 use crate::node::Node;
 use crate::readiness::Readiness;
@@ -48,6 +49,7 @@ pub(crate) struct Exporter {
     pub(crate) offset_memory: MemoryBudget,
     pub(crate) transaction_memory: MemoryBudget,
     pub(crate) registry: Option<Arc<Registry>>,
+    pub(crate) mirrors: Arc<Mirrors>,
     pub(crate) group_lag: GroupLagCache,
 }
 

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use engine::Now;
 use engine::metadata::PartitionHealth;
 use tokio::sync::{mpsc, oneshot};
+use wire::describe_mirrors::response::DescribedMirror;
 use world::disk::Space;
 use world::tasks::{Pool, ResourceUsage, blocking};
 
@@ -32,6 +33,8 @@ pub(super) struct Scrape {
     pub(super) topics: Vec<TopicStats>,
     pub(super) share: BTreeMap<Arc<str>, ShareStats>,
     pub(super) groups: Option<Arc<GroupLag>>,
+    /// Empty unless this node is the active controller.
+    pub(super) mirrors: Vec<DescribedMirror>,
     pub(super) space: Option<Space>,
     pub(super) usage: Option<ResourceUsage>,
 }
@@ -91,6 +94,7 @@ impl Scrape {
             topics: topics(&exporter.metrics, &logs),
             logs,
             groups: exporter.group_lag.on_scrape(now.tick),
+            mirrors: exporter.mirrors.describe(&exporter.node, None, false),
             space,
             usage,
             exporter: Arc::clone(exporter),

@@ -1,5 +1,7 @@
 //! Why a partition is unavailable or rejects a batch, and the Kafka error codes for that.
 
+use std::sync::Arc;
+
 use storage::AppendError;
 use wire::ErrorCode;
 
@@ -64,6 +66,16 @@ pub(crate) enum AppendRejection {
     /// The cluster is a read-only copy.
     #[error("this cluster is a read-only copy; hint: produce to the cluster that owns the bucket")]
     ReadOnlyCopy,
+    /// The topic belongs to the mirror with this name.
+    #[error(
+        "the topic is read-only while mirror {0} copies it; hint: produce to the source, or cut over"
+    )]
+    Mirrored(Arc<str>),
+    /// The topic may have copied batches with this producer's ID.
+    #[error(
+        "the producer's id is older than the mirror that copied this topic; hint: restart the producer"
+    )]
+    RetiredProducer,
     /// The ISR is smaller than `min.insync.replicas`.
     #[error("{in_sync} replica(s) are in sync, but min.insync.replicas is {min_isr}")]
     NotEnoughReplicas { in_sync: usize, min_isr: i32 },
@@ -76,7 +88,9 @@ impl KafkaCode for AppendRejection {
             Self::Unavailable(error) => error.code(),
             // Retriable: a retry succeeds once retention has freed space.
             Self::StorageLimit { .. } => ErrorCode::KafkaStorageError,
-            Self::ReadOnlyCopy => ErrorCode::PolicyViolation,
+            Self::ReadOnlyCopy | Self::Mirrored(_) | Self::RetiredProducer => {
+                ErrorCode::PolicyViolation
+            }
             Self::Unverified(ErrorCode::ProducerFenced) => ErrorCode::InvalidProducerEpoch,
             // As in Kafka: not all producers retry a coordinator's errors in a Produce response.
             Self::Unverified(code) if code.is_retriable() => ErrorCode::NotEnoughReplicas,

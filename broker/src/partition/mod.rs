@@ -18,6 +18,7 @@ mod flush;
 mod follower;
 mod leader;
 mod maintenance;
+mod mirror;
 mod read;
 mod readded;
 mod scheduling;
@@ -55,6 +56,7 @@ pub(crate) use self::flush::{
     wait_for_jobs, wait_until_flushed,
 };
 pub(crate) use self::follower::FetchOutcome;
+pub(crate) use self::mirror::MirrorRole;
 pub(crate) use self::read::{FetchIsolation, Location};
 pub(crate) use self::settings::Settings;
 pub(crate) use self::tier::UploadBacklog;

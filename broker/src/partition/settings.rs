@@ -1,5 +1,6 @@
 //! The settings and the assignment that a partition runs with.
 
+use super::MirrorRole;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -42,6 +43,7 @@ pub(crate) struct Settings {
     pub(crate) delete_remote_data: bool,
     /// Whether the cluster is a read-only copy of another cluster's bucket.
     pub(crate) is_read_only: bool,
+    pub(crate) mirror: MirrorRole,
 }
 
 impl Settings {

@@ -68,6 +68,7 @@ fn follower_on(disk: Arc<dyn Disk>, dir: &Path) -> Partition {
         copy_lag_max_ms: i64::MAX,
         delete_remote_data: false,
         is_read_only: false,
+        mirror: super::MirrorRole::None,
     };
     let log_dir = LogDir::open(disk, dir).expect("the directory is empty");
     let name = TopicPartition::new("orders", id.index);

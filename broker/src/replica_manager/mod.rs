@@ -45,7 +45,7 @@ use crate::log_manager::LogManager;
 use crate::metrics::ShardCounters;
 use crate::node::Node;
 use crate::partition::{
-    Acks, AppendOutcome, AppendRejection, FlushSchedule, Partition, PartitionRef,
+    Acks, AppendOutcome, AppendRejection, FlushSchedule, MirrorRole, Partition, PartitionRef,
     PartitionUnavailable, flush, flush_after, flush_all,
 };
 use crate::router::Router;
@@ -210,6 +210,11 @@ impl ReplicaManager {
         let now = self.now();
         let writable = self.partition(id).map_err(AppendRejection::from).and_then(|partition| {
             self.check_append(&partition.borrow(), origin, acks, now)?;
+            let role = partition.borrow().mirror_role().clone();
+            if role != MirrorRole::None {
+                let header = Header::parse(&batch).ok().filter(|_| origin.is_client());
+                role.check_producer(header.map_or(-1, |it| it.producer_id))?;
+            }
             Ok(partition)
         });
         let partition = match writable {

@@ -12,7 +12,7 @@ use super::ReplicaManager;
 use crate::ids::PartitionId;
 use crate::log_config::log_config;
 use crate::metadata::State;
-use crate::partition::Settings;
+use crate::partition::{MirrorRole, Settings};
 
 /// Default settings that tier the internal topics whenever there is a bucket, so that a restore
 /// recovers group offsets that are about a minute old.
@@ -71,6 +71,7 @@ impl ReplicaManager {
             delete_remote_data: !topic_config.remote_storage_enable
                 && topic_config.remote_log_delete_on_disable,
             is_read_only: state.image.is_read_only_copy(),
+            mirror: MirrorRole::of(topic, &state.image),
         })
     }
 }

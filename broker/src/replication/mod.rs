@@ -23,6 +23,7 @@ use crate::tier::RemoteLogManager;
 
 pub(crate) use corrupt_replicas::{replace_corrupt_replicas, resign_at_startup};
 pub(crate) use isr::run_isr_updates;
+pub(crate) use session::{FetchSessionClient, partition_id};
 
 /// The replica fetchers of one shard, and the partitions assigned to them.
 pub(crate) struct FetcherManager {

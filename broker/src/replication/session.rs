@@ -14,28 +14,28 @@ const INVALID_OFFSET: i64 = -1;
 
 /// The partitions and fetch parameters that the leader has cached for this fetcher.
 #[derive(Default)]
-pub(super) struct FetchSessionClient {
+pub(crate) struct FetchSessionClient {
     id: i32,
     epoch: i32,
     partitions: BTreeMap<PartitionId, PartitionFetch>,
 }
 
 /// The session fields of a Fetch request.
-pub(super) struct SessionUpdate {
-    pub(super) session_id: i32,
-    pub(super) session_epoch: i32,
-    pub(super) topics: Vec<FetchTopic>,
-    pub(super) forgotten: Vec<ForgottenTopic>,
+pub(crate) struct SessionUpdate {
+    pub(crate) session_id: i32,
+    pub(crate) session_epoch: i32,
+    pub(crate) topics: Vec<FetchTopic>,
+    pub(crate) forgotten: Vec<ForgottenTopic>,
 }
 
 impl FetchSessionClient {
     /// Whether the leader has no session yet, so that the next request must be a full fetch.
-    pub(super) fn is_new(&self) -> bool {
+    pub(crate) fn is_new(&self) -> bool {
         self.epoch == 0
     }
 
     /// Whether the session would contain any partition after applying `changes`.
-    pub(super) fn has_partitions_after(
+    pub(crate) fn has_partitions_after(
         &self,
         changes: &BTreeMap<PartitionId, Option<PartitionFetch>>,
     ) -> bool {
@@ -45,7 +45,7 @@ impl FetchSessionClient {
 
     /// Applies `changes` and returns the fields that report them to the leader. `None` removes a
     /// partition.
-    pub(super) fn update(
+    pub(crate) fn update(
         &mut self,
         changes: BTreeMap<PartitionId, Option<PartitionFetch>>,
     ) -> SessionUpdate {
@@ -92,13 +92,13 @@ impl FetchSessionClient {
     }
 
     /// Returns the parameters with which the leader is serving a partition.
-    pub(super) fn params(&self, id: PartitionId) -> Option<&PartitionFetch> {
+    pub(crate) fn params(&self, id: PartitionId) -> Option<&PartitionFetch> {
         self.partitions.get(&id)
     }
 
     /// Handles a response. A top-level error ends the session, and the next request creates a new
     /// one.
-    pub(super) fn on_response(&mut self, response: &FetchResponse) {
+    pub(crate) fn on_response(&mut self, response: &FetchResponse) {
         if response.error_code != 0 || response.session_id == 0 {
             *self = Self::default();
             return;
@@ -118,7 +118,7 @@ impl FetchSessionClient {
     }
 }
 
-pub(super) fn partition_id(topic: Uuid, index: i32) -> PartitionId {
+pub(crate) fn partition_id(topic: Uuid, index: i32) -> PartitionId {
     PartitionId { topic, index }
 }
 

@@ -22,6 +22,7 @@ use crate::coordinator::GroupCoordinator;
 use crate::ids::PartitionId;
 use crate::log_manager::LogManager;
 use crate::memory::MemoryBudget;
+use crate::mirror::{MirrorLeaders, Mirrors};
 use crate::net::FrameBuffers;
 use crate::partition::{DirtyPartitions, PartitionRef};
 use crate::peer_connections::PeerConnections;
@@ -51,6 +52,7 @@ pub(crate) struct ShardBuilder {
     pub(crate) transaction_memory: MemoryBudget,
     pub(crate) registry: Option<Arc<Registry>>,
     pub(crate) decompressor: Arc<Decompressor>,
+    pub(crate) mirrors: Arc<Mirrors>,
     pub(crate) routers: Routers,
 }
 
@@ -104,6 +106,7 @@ impl ShardBuilder {
                 self.decompressor,
                 routers.admission,
             );
+            let mirrors = MirrorLeaders::new(&replicas, &tiers, self.mirrors);
             let share = ShareDependencies {
                 replicas: Rc::clone(&replicas),
                 tiers,
@@ -124,6 +127,7 @@ impl ShardBuilder {
                 groups,
                 transactions,
                 admission,
+                mirrors,
                 registry,
                 remote_log,
                 channel,
@@ -139,6 +143,7 @@ pub(crate) struct Shard {
     pub(crate) transactions: Rc<TransactionManager>,
     pub(crate) admission: Rc<Admission>,
     pub(crate) share: Rc<SharePartitions>,
+    pub(crate) mirrors: Rc<MirrorLeaders>,
     /// `None` while the schema registry is off.
     pub(crate) registry: Option<Arc<Registry>>,
     replication: FetcherManager,
@@ -182,6 +187,7 @@ impl PartitionListener for Shard {
         };
         self.replication.assign(partition, key);
         reset_to_remote_end(&self.remote_log, partition);
+        self.mirrors.on_changed(partition);
         let epoch = partition.borrow().leader_epoch();
         self.share.follow_leadership(id, is_leader.then_some(epoch));
         match &*topic {

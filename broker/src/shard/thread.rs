@@ -16,7 +16,7 @@ use crate::controller_client::ControllerChannel;
 use crate::log_manager::strays;
 use crate::metadata::State;
 use crate::net::{ConnectionQuotas, until_true};
-use crate::{replication, share, tier};
+use crate::{mirror, replication, share, tier};
 
 /// The running shards, each with its thread handle and a receiver for its final checkpoints.
 pub(crate) type RunningShards = Vec<(ShardHandle, oneshot::Receiver<Vec<Checkpoint>>)>;
@@ -119,6 +119,7 @@ async fn shard_main(
         }
     }
     drain(&shard, &connections, &mut inbox).await;
+    shard.mirrors.close();
     shard.share.close();
     shard.groups.close();
     shard.transactions.coordinator.close();
@@ -149,6 +150,11 @@ async fn load_shard(shard: &Rc<Shard>, controller: &Arc<ActiveController>, state
     spawn_local(tier::scrub(Rc::clone(&shard.remote_log)));
     spawn_local(share::resume_dead_letters(Rc::clone(&shard.share)));
     spawn_local(Rc::clone(replicas).apply_metadata(state));
+    shard.mirrors.start();
+    if replicas.index == replicas.router.len() - 1 {
+        // On the control thread, TLS handshakes with the sources would delay heartbeats.
+        spawn_local(mirror::supervise(Arc::clone(controller), Arc::clone(&shard.mirrors.shared)));
+    }
     if replicas.index == 0 {
         spawn_local(tier::pace(Arc::clone(&shard.remote_log.tiers), Arc::clone(&replicas.logs)));
         spawn_local(strays::run_cleanup(Arc::clone(&replicas.logs)));

@@ -163,6 +163,10 @@ fn append(
     let replicas = &manager.replicas;
     replicas.check_writable(id, Origin::Coordinator, Acks::All).map_err(|error| error.code())?;
     let partition = replicas.partition(id).map_err(|error| error.code())?;
+    if partition.borrow().mirror_role().check_producer(marker.producer.id).is_err() {
+        // The transaction's records were rejected, and a marker could end a copied transaction.
+        return Ok(Box::pin(ready(Ok(()))));
+    }
     partition.borrow().producers().verify_marker(marker).map_err(|error| error.code())?;
     let Marker { producer, commit, coordinator_epoch, .. } = marker;
     manager.verifications.invalidate(id, producer.id);

@@ -457,3 +457,55 @@ groups:
             Failed records are kept and retried. A partition stops delivering once they reach its limit of records in
             flight.
           runbook_url: docs/runbooks/dead-letters.md
+
+      # During a first copy the age of the lag grows too, but the number of missing records falls.
+      - alert: KlammMirrorBehind
+        expr: |
+          max by (namespace, klamm_io_cluster, mirror) (klamm_mirror_lag_seconds) > 300
+          and on (namespace, klamm_io_cluster, mirror) klamm_mirror_state{state=~"Mirroring|CuttingOver"}
+          unless on (namespace, klamm_io_cluster, mirror) delta(klamm_mirror_lag_records[10m]) < 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: >-
+            Mirror {{ $labels.mirror }} in {{ $labels.namespace }}/{{ $labels.klamm_io_cluster }} is
+            {{ $value | humanizeDuration }} behind
+          description: It is not catching up. A failover would lose the records that only the source has.
+          runbook_url: docs/runbooks/mirrors.md
+
+      - alert: KlammMirrorDegraded
+        expr: |
+          max by (namespace, klamm_io_cluster, mirror, reason) (
+            klamm_mirror_problem{reason=~"SourceUnavailable|WrongSource|PartitionFailing|TopicNotMirrored|.*NotCopied"}
+          )
+          unless on (namespace, klamm_io_cluster, mirror) klamm_mirror_state{state="Paused"}
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: >-
+            Mirror {{ $labels.mirror }} in {{ $labels.namespace }}/{{ $labels.klamm_io_cluster }} reports
+            {{ $labels.reason }}
+          description: Something is not being copied. The mirror's status has the cause.
+          runbook_url: docs/runbooks/mirrors.md
+
+      - alert: KlammMirrorStopped
+        expr: max by (namespace, klamm_io_cluster, mirror) (klamm_mirror_stopped_partitions) > 0
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: >-
+            Mirror {{ $labels.mirror }} in {{ $labels.namespace }}/{{ $labels.klamm_io_cluster }} has stopped
+            {{ $value }} partition(s)
+          description: They could no longer be exact copies, and do not resume by themselves.
+          runbook_url: docs/runbooks/mirrors.md
+
+      - alert: KlammMirrorLateWrites
+        expr: max by (namespace, klamm_io_cluster, mirror) (klamm_mirror_late_records) > 0
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: >-
+            The source of mirror {{ $labels.mirror }} in {{ $labels.namespace }}/{{ $labels.klamm_io_cluster }} has
+            {{ $value }} record(s) beyond the promotion
+          description: They are not copied, so this cluster's consumers will not get them.
+          runbook_url: docs/runbooks/mirrors.md

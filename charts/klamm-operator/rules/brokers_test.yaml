@@ -265,3 +265,28 @@ tests:
                 The broker could not open these logs. Their partitions have one replica fewer until the disk is repaired or
                 replaced.
               runbook_url: docs/runbooks/records-damaged.md
+
+  - name: mirror alerts spare a first copy, a paused mirror and notices
+    interval: 1m
+    input_series:
+      - {series: 'klamm_mirror_state{mirror="slow",state="Mirroring"}', values: '1x60'}
+      - {series: 'klamm_mirror_lag_seconds{mirror="slow"}', values: '0+30x60'}
+      - {series: 'klamm_mirror_lag_records{mirror="slow"}', values: '0+1000x60'}
+      - {series: 'klamm_mirror_state{mirror="first copy",state="Mirroring"}', values: '1x60'}
+      - {series: 'klamm_mirror_lag_seconds{mirror="first copy"}', values: '0+60x60'}
+      - {series: 'klamm_mirror_lag_records{mirror="first copy"}', values: '100000-1000x60'}
+      - {series: 'klamm_mirror_state{mirror="paused",state="Paused"}', values: '1x60'}
+      - {series: 'klamm_mirror_lag_seconds{mirror="paused"}', values: '0+60x60'}
+      - {series: 'klamm_mirror_problem{mirror="paused",reason="SourceUnavailable"}', values: '1x60'}
+      - {series: 'klamm_mirror_problem{mirror="notice",reason="GroupRunsHere"}', values: '1x60'}
+      - {series: 'klamm_mirror_problem{mirror="no rights",reason="GroupsNotCopied"}', values: '1x60'}
+      - {series: 'klamm_mirror_stopped_partitions{mirror="diverged"}', values: '0x9 1x50'}
+      - {series: 'klamm_mirror_late_records{mirror="bypassed"}', values: '0x9 3x50'}
+    promql_expr_test:
+      - expr: max by (alertname, mirror) (max_over_time(ALERTS{alertstate="firing"}[1h]))
+        eval_time: 1h
+        exp_samples:
+          - {labels: '{alertname="KlammMirrorBehind",mirror="slow"}', value: 1}
+          - {labels: '{alertname="KlammMirrorDegraded",mirror="no rights"}', value: 1}
+          - {labels: '{alertname="KlammMirrorStopped",mirror="diverged"}', value: 1}
+          - {labels: '{alertname="KlammMirrorLateWrites",mirror="bypassed"}', value: 1}

@@ -104,13 +104,13 @@ tolerations: {{- toYaml . | nindent 2 }}
 {{/* What the operator does with resources of a namespace. Brokers' pods are made by StatefulSets; it marks who is to be restarted, and ends one. */}}
 {{- define "klamm.rules" -}}
 - apiGroups: [klamm.io]
-  resources: [clusters, topics, consumergroups, users, schemas]
+  resources: [clusters, topics, consumergroups, users, schemas, mirrors]
   verbs: [get, list, watch, patch]
 - apiGroups: [klamm.io]
-  resources: [clusters/status, topics/status, consumergroups/status, users/status, schemas/status]
+  resources: [clusters/status, topics/status, consumergroups/status, users/status, schemas/status, mirrors/status]
   verbs: [patch]
 - apiGroups: [klamm.io]
-  resources: [clusters/finalizers, topics/finalizers, consumergroups/finalizers, users/finalizers, schemas/finalizers]
+  resources: [clusters/finalizers, topics/finalizers, consumergroups/finalizers, users/finalizers, schemas/finalizers, mirrors/finalizers]
   verbs: [update]
 - apiGroups: [apps]
   resources: [statefulsets]

@@ -14,7 +14,7 @@ use crate::output::{self, Format, FormatParser, Table};
 use crate::session;
 use crate::status_file::{self, StatusFile};
 
-/// Show Clusters, Topics, ConsumerGroups, Users and Schemas with their conditions.
+/// Show Clusters, Topics, ConsumerGroups, Users, Schemas and Mirrors with their conditions.
 #[derive(Debug, clap::Args)]
 #[command(
     after_help = "Resources are read from the status.json of a `klamm up` that runs in this \
@@ -49,6 +49,8 @@ enum KindArg {
     Users,
     #[value(alias = "schema", alias = "kls")]
     Schemas,
+    #[value(alias = "mirror", alias = "klm")]
+    Mirrors,
 }
 
 impl KindArg {
@@ -57,6 +59,7 @@ impl KindArg {
             Self::All => true,
             Self::Users => kind == Kind::User,
             Self::Schemas => kind == Kind::Schema,
+            Self::Mirrors => kind == Kind::Mirror,
             Self::Clusters => kind == Kind::Cluster,
             Self::Topics => kind == Kind::Topic,
             Self::Groups => kind == Kind::ConsumerGroup,
@@ -125,6 +128,7 @@ pub(crate) fn table(kind: Kind) -> Table {
             &["CLUSTER", "READY", "BROKERS", "DESIRED", "STATUS", "BOOTSTRAP", "MESSAGE"]
         }
         Kind::Schema => &["SCHEMA", "CLUSTER", "SUBJECT", "VERSION", "READY", "STATUS", "MESSAGE"],
+        Kind::Mirror => &["MIRROR", "CLUSTER", "STATE", "LAG", "READY", "STATUS", "MESSAGE"],
         Kind::User => &["USER", "CLUSTER", "PRINCIPAL", "SECRET", "READY", "STATUS", "MESSAGE"],
         Kind::Topic => {
             &["TOPIC", "CLUSTER", "PARTITIONS", "REPLICAS", "READY", "STATUS", "MESSAGE"]
@@ -164,6 +168,13 @@ pub(crate) fn row(resource: &Resource) -> Vec<String> {
                 message,
             ]
         }
+        Resource::Mirror(it) => {
+            let observed = it.status.clone().unwrap_or_default();
+            let lag = observed.lag.map_or(String::new(), |lag| lag.records.to_string());
+            let (cluster, state) =
+                (it.spec.cluster_ref.name.clone(), observed.state.unwrap_or_default());
+            vec![name, cluster, state, lag, ready, status, message]
+        }
         Resource::User(it) => {
             let resource_status = it.status.clone().unwrap_or_default();
             let (principal, secret) = (
@@ -197,6 +208,10 @@ fn from_brokers(args: &GetArgs) -> Result<(), Failure> {
     if args.kind == KindArg::Schemas {
         return Err(Failure::new("Schema resources need a running `klamm up`")
             .hint("set --data-dir, or list the subjects with `klamm schema list`"));
+    }
+    if args.kind == KindArg::Mirrors {
+        return Err(Failure::new("Mirror resources need a running `klamm up`")
+            .hint("set --data-dir, or ask the brokers with `klamm mirror status`"));
     }
     if args.kind == KindArg::Users {
         return Err(Failure::new("User resources need a running `klamm up`")

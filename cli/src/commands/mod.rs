@@ -10,6 +10,7 @@ pub(crate) mod doctor;
 pub(crate) mod get;
 pub(crate) mod group;
 pub(crate) mod import;
+pub(crate) mod mirror;
 pub(crate) mod operator;
 pub(crate) mod produce;
 pub(crate) mod redrive;

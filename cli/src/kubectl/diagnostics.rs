@@ -52,8 +52,13 @@ pub(super) fn gather(kubectl: &Kubectl, cluster: &Value, args: &CollectArgs) -> 
     });
     facts.is_kubernetes = true;
     let mut resources = vec![cluster.clone()];
-    for kind in ["topics.klamm.io", "consumergroups.klamm.io", "users.klamm.io", "schemas.klamm.io"]
-    {
+    for kind in [
+        "topics.klamm.io",
+        "consumergroups.klamm.io",
+        "users.klamm.io",
+        "schemas.klamm.io",
+        "mirrors.klamm.io",
+    ] {
         match kubectl.resources_of(cluster, kind) {
             Ok((mut items, partial_failure)) => {
                 // Schemas describe users' data, which does not belong in a support bundle.

@@ -102,6 +102,9 @@ enum Command {
     /// List, describe and abort transactions
     #[command(subcommand)]
     Txn(txn::TxnCommand),
+    /// Check, inspect, verify and promote mirrors
+    #[command(subcommand)]
+    Mirror(crate::commands::mirror::MirrorCommand),
     /// List, register, check, delete and import schemas
     #[command(subcommand)]
     Schema(schema::SchemaCommand),
@@ -181,6 +184,7 @@ pub(crate) fn run() -> Result<(), Failure> {
         Command::Acl(args) => forwarded(&|| access::acl::run(&args)),
         Command::Quota(args) => forwarded(&|| access::quota::run(&args)),
         Command::Schema(command) => forwarded(&|| schema::run(&command)),
+        Command::Mirror(command) => forwarded(&|| crate::commands::mirror::run(&command)),
         Command::Txn(command) => forwarded(&|| txn::run(&command)),
         Command::Tier(args) => forwarded(&|| tier::run(&args)),
     }

@@ -140,7 +140,16 @@ impl Kubectl {
         let (mut items, partial_failure) =
             match is_shared.then(|| self.get(&[kind, "--all-namespaces"])) {
                 Some(Ok(all)) => (all, None),
-                other => (self.get(&[kind])?, other.and_then(Result::err)),
+                other => match self.get(&[kind]) {
+                    // Nothing in the Cluster tells whether its operator predates Mirrors.
+                    Err(failure)
+                        if kind == "mirrors.klamm.io"
+                            && failure.message().contains("resource type") =>
+                    {
+                        (Vec::new(), None)
+                    }
+                    items => (items?, other.and_then(Result::err)),
+                },
             };
         items.retain(|it| refers_to(it, cluster));
         Ok((items, partial_failure))

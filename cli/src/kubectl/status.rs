@@ -39,6 +39,7 @@ pub(super) fn show(kubectl: &Kubectl, cluster: &Value) -> Result<(), Failure> {
         ("consumergroups.klamm.io", "GROUP"),
         ("users.klamm.io", "USER"),
         ("schemas.klamm.io", "SCHEMA"),
+        ("mirrors.klamm.io", "MIRROR"),
     ] {
         let (resources, partial_failure) = kubectl.resources_of(cluster, kind)?;
         let mut table = Table::new(&[heading, "READY", "MESSAGE"]);

@@ -34,7 +34,7 @@ pub(crate) struct SecurityArgs {
     pub(crate) profile: Option<String>,
     /// Use a client.properties file for Java or librdkafka
     #[arg(long, global = true, help_heading = HEADING, value_name = "FILE", env = "KLAMM_COMMAND_CONFIG", hide_env_values = true)]
-    command_config: Option<PathBuf>,
+    pub(crate) command_config: Option<PathBuf>,
     /// Connect with TLS; implied by the other --tls flags
     #[arg(long, global = true, help_heading = HEADING)]
     tls: bool,

@@ -117,7 +117,7 @@ fn a_level_is_finalized_and_lowered_again() {
     assert_eq!(level(), 5, "a new cluster has the highest level");
     let features = up.ok("cluster features");
     assert!(
-        features.contains("klamm.metadata.version") && features.contains("1 to 5"),
+        features.contains("klamm.metadata.version") && features.contains("1 to 6"),
         "{features}"
     );
     let refused = up.run("cluster finalize --level 1");

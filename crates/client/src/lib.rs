@@ -26,6 +26,7 @@ pub mod membership;
 pub mod metadata;
 pub mod partitioner;
 pub mod producer;
+pub mod remote_registry;
 pub mod share;
 pub mod trace;
 pub mod transactional;

@@ -20,6 +20,7 @@ pub mod group;
 pub mod ids;
 pub mod log;
 pub mod metadata;
+pub mod mirror;
 pub mod now;
 pub mod replication;
 pub mod security;

@@ -370,7 +370,7 @@ impl<'a> Repair<'a> {
     /// Fails if the checkpoints cannot be read or written.
     pub fn advance_start(&self) -> Result<(), RepairError> {
         self.change_checkpoint(|entry| {
-            entry.log_start = entry.log_start.max(self.missing_start.end)
+            entry.log_start = entry.log_start.max(self.missing_start.end);
         })
     }
 

@@ -26,6 +26,7 @@ pub mod error_code;
 pub mod frame;
 mod generated;
 mod message;
+pub mod mirror;
 pub mod record;
 mod trace;
 pub mod uuid;

@@ -2,10 +2,11 @@
 
 use crate::cluster::ClusterReason;
 use crate::consumer_group::{GroupDeletionPolicy, GroupReason};
+use crate::mirror::MirrorReason;
 use crate::registry::{SchemaDeletionPolicy, SchemaReason};
 use crate::topic::{TopicDeletionPolicy, TopicReason};
 use crate::user::UserReason;
-use crate::{Cluster, ClusterRef, ConsumerGroup, Schema, Topic, User};
+use crate::{Cluster, ClusterRef, ConsumerGroup, Mirror, Schema, Topic, User};
 
 /// The constants of a kind.
 pub(crate) trait ResourceType {
@@ -178,5 +179,36 @@ impl ResourcePolicy for Schema {
 
     fn deletion_protection(&self) -> Option<bool> {
         self.spec.deletion_protection
+    }
+}
+
+impl ResourceType for Mirror {
+    const NOUN: &str = "mirror";
+
+    fn reasons() -> Vec<(&'static str, &'static str)> {
+        MirrorReason::ALL.iter().map(|it| (it.as_str(), it.meaning())).collect()
+    }
+}
+
+impl ResourcePolicy for Mirror {
+    fn cluster_ref(&self) -> Option<&ClusterRef> {
+        Some(&self.spec.cluster_ref)
+    }
+
+    /// A mirror's name is derived from its resource's key, so two resources never want the same one.
+    fn managed_name(&self) -> Option<String> {
+        None
+    }
+
+    fn has_managed(&self) -> bool {
+        self.status.as_ref().is_some_and(|status| status.state.is_some())
+    }
+
+    fn deletes_data(&self) -> bool {
+        false
+    }
+
+    fn deletion_protection(&self) -> Option<bool> {
+        None
     }
 }

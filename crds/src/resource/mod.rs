@@ -12,7 +12,9 @@ use kube::{CustomResourceExt as _, Resource as _};
 use serde_json::Value;
 
 use crate::resource::kinds::ResourceType;
-use crate::{Cluster, ClusterRef, Condition, ConsumerGroup, FieldError, Schema, Topic, User};
+use crate::{
+    Cluster, ClusterRef, Condition, ConsumerGroup, FieldError, Mirror, Schema, Topic, User,
+};
 
 /// Defines [`Kind`] and [`Resource`], with every operation that needs a case for each kind.
 macro_rules! resource_kinds {
@@ -172,6 +174,8 @@ resource_kinds! {
     User => "users",
     /// A subject of the schema registry.
     Schema => "schemas",
+    /// A copy of another cluster's topics.
+    Mirror => "mirrors",
 }
 
 impl Resource {

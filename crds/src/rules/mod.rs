@@ -12,12 +12,13 @@ use serde::Serialize;
 use serde_json::{Value, json};
 
 use crate::{
-    Cluster, ClusterSpec, ConsumerGroup, ConsumerGroupSpec, SchemaSpec, Topic, TopicSpec, User,
-    UserSpec, schema,
+    Cluster, ClusterSpec, ConsumerGroup, ConsumerGroupSpec, Mirror, MirrorSpec, SchemaSpec, Topic,
+    TopicSpec, User, UserSpec, schema,
 };
 
 mod cluster;
 mod consumer_group;
+mod mirror;
 mod registry;
 mod topic;
 mod user;
@@ -146,6 +147,18 @@ impl HasRules for crate::Schema {
     }
 }
 
+impl HasRules for Mirror {
+    type Spec = MirrorSpec;
+
+    fn spec(&self) -> &MirrorSpec {
+        &self.spec
+    }
+
+    fn rules() -> &'static [Rule<MirrorSpec>] {
+        mirror::RULES
+    }
+}
+
 impl HasRules for ConsumerGroup {
     type Spec = ConsumerGroupSpec;
 
@@ -187,6 +200,11 @@ pub fn rule_violations<T: HasRules>(old: Option<&T>, new: &T) -> Vec<FieldError>
 /// Adds the Cluster's rules to its schema.
 pub(crate) fn cluster_spec(schema: &mut Schema) {
     insert(schema, cluster::RULES);
+}
+
+/// Adds the Mirror's rules to its schema.
+pub(crate) fn mirror_spec(schema: &mut Schema) {
+    insert(schema, mirror::RULES);
 }
 
 /// Adds the Topic's rules to its schema.

@@ -121,6 +121,9 @@ pub fn privileged() -> Result<Vec<Frame>> {
     add(frames, |_| RestartCheckRequest::default())?;
     add(frames, |_| DescribeBrokersRequest::default())?;
     add(frames, |_| BalanceClusterRequest::default())?;
+    add(frames, |_| AlterMirrorRequest::default())?;
+    add(frames, |_| DescribeMirrorsRequest::default())?;
+    add(frames, |_| SyncMirrorRequest::default())?;
     add(frames, |_| QuorumMessageRequest::default())?;
     add(frames, |_| EnvelopeRequest::default())?;
     super::share_samples::add_privileged(frames)?;

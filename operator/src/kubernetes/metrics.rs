@@ -168,7 +168,7 @@ const SECTIONS: &[Section<Snapshot>] = &[
     Section {
         title: "Resources",
         rows: rows! { Snapshot;
-            /// Number of Clusters, Topics, ConsumerGroups, Users and Schemas, by kind.
+            /// Number of Clusters, Topics, ConsumerGroups, Users, Schemas and Mirrors, by kind.
             Gauge operator_resources(kind) = |snapshot, out| {
                 for kind in Kind::ALL {
                     let count = snapshot.resources.iter().filter(|(key, _)| key.kind == kind).count();

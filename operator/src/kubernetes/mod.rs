@@ -123,6 +123,18 @@ impl Kubernetes {
         inputs.image = pods::image(cluster, &cache).unwrap_or_else(|| self.image.clone());
         inputs.operator_namespace.clone_from(&self.namespace);
         inputs.is_openshift = self.is_openshift.get();
+        // Pods from before mirrors get the volume, and the restart, only once a Mirror needs it.
+        let (sets, resources) = (cache.stateful_sets(cluster), self.resources());
+        let volumes =
+            sets.iter().filter_map(|set| set["spec"]["template"]["spec"]["volumes"].as_array());
+        inputs.mounts_mirror_credentials = sets.is_empty()
+            || volumes.flatten().any(|it| it["name"] == render::MIRROR_VOLUME)
+            || resources.mirrors(&crds::resource::key(Kind::Cluster, &cluster.metadata)).any(
+                |it| {
+                    it.spec.source.secret_name.is_some()
+                        && crate::mirror::plan::definition(it, cluster).is_ok()
+                },
+            );
         // Like the image, the pull Secrets are fixed at creation, so that changing the operator
         // restarts no broker.
         inputs.pull_secrets = match cache.stateful_sets(cluster).first() {

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::rc::Rc;
 
-use crds::{Cluster, Key, Kind, Resource, Schema, User};
+use crds::{Cluster, Key, Kind, Mirror, Resource, Schema, User};
 use imbl::OrdMap;
 
 /// Resources by key. Copies share memory, and comparing two of them skips what they share.
@@ -111,6 +111,14 @@ impl Resources {
     pub fn schemas(&self, cluster: &Key) -> impl Iterator<Item = &Schema> {
         self.starting_at(cluster, Kind::Schema).filter_map(|resource| match resource {
             Resource::Schema(schema) => Some(schema.as_ref()),
+            _ => None,
+        })
+    }
+
+    /// Returns the Mirrors of a Cluster.
+    pub fn mirrors(&self, cluster: &Key) -> impl Iterator<Item = &Mirror> {
+        self.starting_at(cluster, Kind::Mirror).filter_map(|resource| match resource {
+            Resource::Mirror(mirror) => Some(mirror.as_ref()),
             _ => None,
         })
     }

@@ -123,6 +123,9 @@ pub(super) async fn reconcile(
             ))
             .await
         }
+        Resource::Mirror(it) => {
+            Box::pin(super::mirror::reconcile(platform, it, resources, state, now)).await
+        }
         Resource::Topic(it) => {
             super::topic::reconcile(platform, it, resources, parent_state(), state, now).await
         }

@@ -15,6 +15,7 @@
 mod cluster;
 mod consumer_group;
 mod kinds;
+mod mirror;
 mod queue;
 mod schema;
 mod status;

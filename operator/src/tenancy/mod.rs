@@ -38,7 +38,7 @@ pub enum DenialReason {
 }
 
 /// The names that the resources of a namespace may use.
-enum Scope<'a> {
+pub(crate) enum Scope<'a> {
     /// No names, because the Cluster does not accept the namespace.
     Excluded,
     /// All names: this is the Cluster's own namespace, or the Cluster has no grants.
@@ -48,7 +48,7 @@ enum Scope<'a> {
 }
 
 impl<'a> Scope<'a> {
-    fn for_namespace(namespace: &str, cluster: &'a Cluster) -> Self {
+    pub(crate) fn for_namespace(namespace: &str, cluster: &'a Cluster) -> Self {
         let cluster_namespace = cluster.metadata.namespace.as_deref().unwrap_or("default");
         let grants = cluster.spec.authorization.as_ref().map_or(&[][..], |it| &it.namespaces);
         if !cluster.spec.allowed_namespaces.allows(namespace, cluster_namespace) {

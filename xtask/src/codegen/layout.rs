@@ -9,7 +9,7 @@ use super::names::snake;
 use super::spec::{Kind, Spec};
 
 /// The directory of each API, by key. The generator fails for a key that is not listed.
-const DIRS: [(&str, &[i16]); 14] = [
+const DIRS: [(&str, &[i16]); 15] = [
     ("data", &[0, 1, 2, 21, 23, 10_012, 10_014]),
     ("group", &[10, 11, 12, 13, 14, 15, 16, 42, 68, 69]),
     ("offsets", &[8, 9, 47, 10_000]),
@@ -21,6 +21,7 @@ const DIRS: [(&str, &[i16]); 14] = [
     ("quorum", &[80, 81, 10_001, 10_002]),
     ("controller", &[56, 62, 63, 67, 10_013, 10_017]),
     ("maintenance", &[10_003, 10_004, 10_005, 10_006, 10_007, 10_008, 10_009, 10_010, 10_011]),
+    ("mirrors", &[10_018, 10_019, 10_020]),
     ("share", &[76, 77, 78, 79, 84, 85, 90, 91, 92]),
     ("streams", &[88, 89]),
     ("schemas", &[10_015, 10_016]),

@@ -47,6 +47,7 @@ pub(super) fn dashboard() -> Dashboard {
             bucket(),
             security(),
             schemas(),
+            mirrors(),
         ],
     }
 }
@@ -447,4 +448,42 @@ fn schemas() -> Row {
         ),
     ];
     Row { title: "Schemas", panels }
+}
+
+fn mirrors() -> Row {
+    let panels = vec![
+        Panel::time_series(
+            "Mirror lag in time",
+            "s",
+            "How much a failover would lose. It also grows while the source is unreachable.",
+            "{{mirror}}",
+            "max by (mirror) (klamm_mirror_lag_seconds{of})",
+        )
+        .with_width(6),
+        Panel::time_series(
+            "Mirror lag in records",
+            "short",
+            "Offsets that only the source has.",
+            "{{mirror}}",
+            "max by (mirror) (klamm_mirror_lag_records{of})",
+        )
+        .with_width(6),
+        Panel::time_series(
+            "Mirror throughput",
+            "Bps",
+            "Bytes read from the source.",
+            "{{mirror}}",
+            ["sum by (mirror) (", &rate("klamm_mirror_copied_bytes_total"), ")"].concat(),
+        )
+        .with_width(6),
+        Panel::time_series(
+            "Mirror problems",
+            "short",
+            "Empty while all is well. `klamm mirror status` has the causes.",
+            "{{mirror}} {{reason}}",
+            "max by (mirror, reason) (klamm_mirror_problem{of})",
+        )
+        .with_width(6),
+    ];
+    Row { title: "Mirrors", panels }
 }

@@ -32,7 +32,7 @@ const BROKER_LAYERS: &[&[&str]] = &[
     &["coordinator", "registry"],
     &["transactions"],
     &["admission"],
-    &["share"],
+    &["mirror", "share"],
     &["shard"],
     &["api"],
     &["exporter"],

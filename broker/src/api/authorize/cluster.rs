@@ -70,7 +70,8 @@ impl_brokers_only_rule!(
     AllocateProducerIdsRequest,
     CommitTierRequest,
     DescribeReplicaLogsRequest,
-    FetchSchemasRequest
+    FetchSchemasRequest,
+    SyncMirrorRequest
 );
 
 /// Implements the rule for APIs that need one operation on the cluster and have a top-level error
@@ -111,6 +112,8 @@ impl_cluster_rule! {
     RestartCheckRequest: |_| Describe;
     WatchMetadataRequest: |_| Describe;
     ValidateConfigRequest: |_| DescribeConfigs;
+    DescribeMirrorsRequest: |_| Describe;
+    AlterMirrorRequest: |_| Alter;
     DrainBrokerRequest: |_| Alter;
     CordonBrokerRequest: |_| Alter;
     ForgetBrokerRequest: |_| Alter;

@@ -14,6 +14,7 @@ mod bucket;
 mod client_metrics;
 mod cluster;
 mod groups;
+mod mirrors;
 mod process;
 mod replication;
 mod requests;
@@ -49,6 +50,7 @@ pub(super) const SECTIONS: &[Section<Scrape>] = &[
     Section { title: "Share groups", rows: share::ROWS },
     Section { title: "Transactions", rows: transactions::ROWS },
     Section { title: "Schemas", rows: schemas::ROWS },
+    Section { title: "Mirrors", rows: mirrors::ROWS },
     Section { title: "Client metrics", rows: client_metrics::ROWS },
     Section { title: "Storage", rows: storage::ROWS },
     Section { title: "Bucket", rows: bucket::ROWS },

@@ -1,24 +1,14 @@
 //! `klamm schema import`: copies another registry. It checks everything before it writes, and can be repeated.
 
-use std::collections::BTreeSet;
-
-use client::Admin;
-use client::admin::schemas::escape;
-use schemas::registry::{Context, FEATURE_LEVEL_MAX, Request, State, decide, split_subject};
+use schemas::registry::FEATURE_LEVEL_MAX;
+use schemas::registry::import::{read, remove_unsupported, write};
 use serde_json::{Value, json};
 
-use super::source::{Source, SourceArgs};
-use super::{Common, get, items, text, versions_path};
+use super::source::SourceArgs;
+use super::{Common, get};
 use crate::failure::Failure;
 use crate::output::{self, pluralize};
 use crate::session;
-
-/// The settings that are copied, with their names in a response and in a request.
-const SETTINGS: [(&str, &str); 3] = [
-    ("compatibilityLevel", "compatibility"),
-    ("normalize", "normalize"),
-    ("validateNewSchemas", "validateNewSchemas"),
-];
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct ImportArgs {
@@ -31,25 +21,16 @@ pub(crate) struct ImportArgs {
     common: Common,
 }
 
-struct Contents {
-    /// The versions, each with whether it is soft-deleted. A version comes after those that it
-    /// references.
-    versions: Vec<(Value, bool)>,
-    /// The settings, each with its subject or context, or with `None` for the whole registry.
-    configs: Vec<(Option<String>, Value)>,
-    /// The subjects that have a mode of their own.
-    modes: Vec<String>,
-}
-
 pub(super) async fn run(args: &ImportArgs) -> Result<(), Failure> {
-    let (source, admin) = (Source::new(&args.source, session::world())?, args.common.admin()?);
+    let (source, admin) = (args.source.open(session::world())?, args.common.admin()?);
     let mut previous = get(&admin, "/mode").await?;
     if previous["mode"] == "IMPORT" {
         // An earlier import was killed.
         previous["mode"] = "READWRITE".into();
     }
-    let mut contents = read(&source).await?;
-    let max_id = contents.versions.iter().filter_map(|(it, _)| it["id"].as_i64()).max();
+    let mut contents =
+        read(&async |target: &str| source.get(target).await).await.map_err(Failure::new)?;
+    let mode = contents.import_mode();
     let level = admin.features().await?.get("klamm.schema.version").map(|it| it.finalized);
     let skipped = remove_unsupported(&mut contents, level.unwrap_or(FEATURE_LEVEL_MAX));
     skipped.iter().for_each(|it| output::warning(output::printable(it)));
@@ -58,19 +39,22 @@ pub(super) async fn run(args: &ImportArgs) -> Result<(), Failure> {
         return Err(Failure::new(format!("{count} cannot be imported, so nothing was changed"))
             .hint("use --skip-unsupported to import the others"));
     }
-    let mode = json!({"mode": "IMPORT", "reservedMaxId": max_id});
     let reserved = admin.registry("PUT", "/mode?force=true", &mode).await?;
     if reserved["reservedMaxId"] != mode["reservedMaxId"] && !skipped.is_empty() {
         output::warning("this broker is too old to reserve the ids of skipped versions");
     }
+    let send = async |method: &str, target: &str, body: &Value| {
+        admin.registry(method, target, body).await.map_err(|error| error.to_string())
+    };
     let written = tokio::select! {
         biased;
         _ = session::shutdown_signal() => Err(Failure::new("the import was interrupted")),
-        written = write(&admin, &contents) => written,
+        written = write(&send, &contents) => written.map_err(Failure::new),
     };
     let restored = admin.registry("PUT", "/mode", &previous).await;
-    written
+    let warnings = written
         .map_err(|it| it.or_hint("what was imported is kept, and the import can be repeated"))?;
+    warnings.iter().for_each(|it| output::warning(output::printable(it)));
     restored?;
     if !contents.modes.is_empty() {
         let subjects = contents.modes.join(", ");
@@ -82,197 +66,4 @@ pub(super) async fn run(args: &ImportArgs) -> Result<(), Failure> {
         line += &format!(", skipped {}", skipped.len());
     }
     args.common.print(&json!({"versions": count, "skipped": skipped}), &line)
-}
-
-async fn read(source: &Source) -> Result<Contents, Failure> {
-    let subjects = source.get("/subjects?deleted=true").await?;
-    let subjects = subjects
-        .as_array()
-        .ok_or_else(|| Failure::new("the URL is not that of a schema registry"))?;
-    let (mut versions, mut modes) = (Vec::new(), Vec::new());
-    let mut configs = vec![(None, source.get("/config").await?)];
-    let mut contexts: BTreeSet<_> =
-        subjects.iter().map(|it| split_subject(text(it)).0.to_owned()).collect();
-    // This also lists contexts that have only settings. Not every registry has the route.
-    let listed = source.get("/contexts").await.unwrap_or_default();
-    contexts.extend(
-        items(&listed).iter().map(text).filter(|it| *it != ".").map(|it| format!(":{it}:")),
-    );
-    for context in contexts.iter().filter(|it| !it.is_empty()) {
-        // Read the effective settings, because in Confluent's registry a context does not inherit
-        // those of the default context.
-        let path = format!("/config/{}?defaultToGlobal=true", escape(context));
-        configs.push((Some(context.clone()), source.get(&path).await?));
-        modes.extend(read_only_mode(source, context).await);
-    }
-    for subject in subjects.iter().map(text) {
-        let (path, escaped) = (versions_path(subject), escape(subject));
-        // In this order, a version that is registered between the two requests is not mistaken for
-        // a deleted one.
-        let (all_versions, live_versions) =
-            (source.get(&format!("{path}?deleted=true")).await?, source.get(&path).await?);
-        for number in items(&all_versions) {
-            versions.push((
-                source.get(&format!("{path}/{number}?deleted=true")).await?,
-                !items(&live_versions).contains(number),
-            ));
-        }
-        configs.push((Some(subject.to_owned()), source.get(&format!("/config/{escaped}")).await?));
-        modes.extend(read_only_mode(source, subject).await);
-    }
-    Ok(Contents { versions: in_reference_order(versions), configs, modes })
-}
-
-/// Describes the subject's mode if it is read-only. Errors are ignored: not every registry has
-/// modes, and they only cause a warning.
-async fn read_only_mode(source: &Source, subject: &str) -> Option<String> {
-    let response = source.get(&format!("/mode/{}", escape(subject))).await.ok()?;
-    let mode = text(&response["mode"]);
-    mode.starts_with("READONLY").then(|| format!("{subject} ({mode})"))
-}
-
-/// Sorts versions after those that they reference. Versions with a reference that the source
-/// registry lacks come last.
-fn in_reference_order(mut pending: Vec<(Value, bool)>) -> Vec<(Value, bool)> {
-    let (mut ordered, mut ordered_keys) = (Vec::new(), BTreeSet::new());
-    loop {
-        let before = ordered.len();
-        ordered.extend(pending.extract_if(.., |(it, _)| {
-            let context = split_subject(text(&it["subject"])).0;
-            items(&it["references"]).iter().all(|it| ordered_keys.contains(&key(context, it)))
-        }));
-        if ordered.len() == before {
-            ordered.append(&mut pending);
-            return ordered;
-        }
-        ordered_keys.extend(ordered[before..].iter().map(|(it, _)| key("", it)));
-    }
-}
-
-/// The context, subject and number of a version, or of a reference in `context`.
-fn key(context: &str, version: &Value) -> (String, String, Option<i64>) {
-    let subject = text(&version["subject"]);
-    let (subject_context, name) = split_subject(subject);
-    let context = if name == subject { context } else { subject_context };
-    (context.to_owned(), name.to_owned(), version["version"].as_i64())
-}
-
-fn name(version: &Value) -> String {
-    format!("version {} of {}", version["version"], version["subject"])
-}
-
-/// Tries the import on an empty registry in memory. Removes the versions that it refuses, and returns the reasons.
-fn remove_unsupported(contents: &mut Contents, feature_level: i16) -> Vec<String> {
-    let context = Context {
-        allows: &|_, _| true,
-        bytes_max: usize::MAX,
-        restores: 0,
-        feature_level,
-        cluster_id: "",
-    };
-    let (mut state, mut reasons) = (State::default(), Vec::new());
-    let mut apply = |method: &str, target: String, body: &Value| {
-        let request = Request { method: method.to_owned(), target, body: body.to_string().into() };
-        let decision = decide(&state, &context, &request);
-        for record in &decision.records {
-            state.apply(&record.key, record.value.as_deref()).expect("this build wrote it");
-        }
-        let response: Value = serde_json::from_str(&decision.response.body).unwrap_or_default();
-        (decision.response.status != 200).then(|| text(&response["message"]).to_owned())
-    };
-    apply("PUT", "/mode".to_owned(), &json!({"mode": "IMPORT"}));
-    contents.versions.retain(|(version, _)| {
-        let error = apply("POST", versions_path(text(&version["subject"])), version);
-        error.map(|it| reasons.push(format!("cannot import {}: {it}", name(version)))).is_none()
-    });
-    let subjects = contents.versions.iter().map(|(it, _)| text(&it["subject"]));
-    let retained: BTreeSet<&str> = subjects.flat_map(|it| [it, split_subject(it).0]).collect();
-    let is_context = |name: &str| feature_level >= 2 && split_subject(name).1.is_empty();
-    contents.configs.retain(|(name, _)| {
-        name.as_deref().is_none_or(|it| retained.contains(it) || is_context(it))
-    });
-    reasons
-}
-
-async fn write(admin: &Admin, contents: &Contents) -> Result<(), Failure> {
-    let mut deletions = Vec::new();
-    for (version, is_deleted) in &contents.versions {
-        let subject = versions_path(text(&version["subject"]));
-        let path = format!("{subject}/{}", version["version"]);
-        // A repeated import must not restore versions that were deleted in this registry.
-        let stored = admin.registry("GET", &format!("{path}?deleted=true"), &Value::Null).await;
-        if stored.is_ok_and(|it| it["deleted"] == true && it["id"] == version["id"]) {
-            continue;
-        }
-        let registered = admin.registry("POST", &subject, version).await;
-        registered
-            .map_err(|error| Failure::new(format!("cannot import {}: {error}", name(version))))?;
-        deletions.extend(is_deleted.then_some(path));
-    }
-    for path in deletions.iter().rev() {
-        admin.registry("DELETE", path, &Value::Null).await?;
-    }
-    for (subject, config) in &contents.configs {
-        let Value::Object(config) = config else { continue };
-        let path =
-            subject.as_ref().map_or("/config".to_owned(), |it| format!("/config/{}", escape(it)));
-        let mut settings = json!({});
-        for (key, value) in config.iter().filter(|(_, it)| !it.is_null()) {
-            match SETTINGS.iter().find(|it| it.0 == key) {
-                Some((_, name)) => settings[name] = value.clone(),
-                None if *value == false => {}
-                None => output::warning(output::printable(&format!("{path}: {key} is not copied"))),
-            }
-        }
-        admin.registry("PUT", &path, &settings).await?;
-    }
-    Ok(())
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_schema_is_imported_after_its_variant_with_metadata() {
-        let version = |id: i32, metadata: Value| {
-            (
-                json!({"subject": format!("s{id}"), "version": 1, "id": id, "schema": "\"int\"", "metadata": metadata}),
-                false,
-            )
-        };
-        let versions = vec![version(2, json!({"properties": {"a": "1"}})), version(1, Value::Null)];
-        let configs = vec![(Some(":.empty:".to_owned()), json!({}))];
-        let mut contents = Contents { versions, configs, modes: Vec::new() };
-        assert_eq!(remove_unsupported(&mut contents, FEATURE_LEVEL_MAX), [""; 0]);
-        assert_eq!(contents.configs.len(), 1);
-    }
-
-    #[test]
-    fn every_unsupported_version_and_what_depends_on_it_is_listed() {
-        let version = |id: i32, subject: &str, schema: Value, references: Value| {
-            let version = json!({
-                "subject": subject, "version": 1, "id": id, "schemaType": "JSON",
-                "schema": schema.to_string(), "references": references,
-            });
-            (version, false)
-        };
-        let uses = |subject| json!([{"name": "a.json", "subject": subject, "version": 1}]);
-        let draft = "https://json-schema.org/draft/2020-12/schema";
-        let versions = in_reference_order(vec![
-            version(1, "user", json!({"$ref": "a.json"}), uses("dynamic")),
-            version(2, "dynamic", json!({"$schema": draft, "$dynamicRef": "#a"}), Value::Null),
-            version(1, ":.c:user", json!({"$ref": "a.json"}), uses("s")),
-            version(5, ":.c:s", json!({"type": "null"}), Value::Null),
-            version(4, "orphan", json!({}), uses("missing")),
-            version(5, "good", json!({}), Value::Null),
-        ]);
-        let configs = [None, Some("good"), Some("user"), Some(":.c:")]
-            .map(|it| (it.map(str::to_owned), json!({})));
-        let mut contents = Contents { versions, configs: configs.into(), modes: Vec::new() };
-        assert_eq!(remove_unsupported(&mut contents, FEATURE_LEVEL_MAX).len(), 3);
-        let retained: Vec<_> =
-            contents.versions.iter().map(|(it, _)| text(&it["subject"])).collect();
-        assert_eq!((retained, contents.configs.len()), (vec![":.c:s", "good", ":.c:user"], 3));
-    }
 }

@@ -1,18 +1,12 @@
-//! Reads another registry over HTTP. Redirects are not followed.
+//! The flags that name another registry.
 
 use std::path::PathBuf;
-use std::time::Duration;
 
-use auth::tls::{Tls, TlsOptions};
-use base64::prelude::{BASE64_STANDARD, Engine};
-use client::http::{self, Request};
-use serde_json::Value;
+use client::remote_registry::{INVALID_URL, RemoteRegistry};
 use world::World;
 
 use crate::failure::Failure;
 use crate::security::password;
-
-const TIMEOUT: Duration = Duration::from_secs(30);
 
 #[derive(Debug, clap::Args)]
 pub(super) struct SourceArgs {
@@ -29,85 +23,14 @@ pub(super) struct SourceArgs {
     source_ca: Option<String>,
 }
 
-pub(super) struct Source {
-    world: World,
-    authority: String,
-    address: (String, u16),
-    base_path: String,
-    tls: Option<Tls>,
-    authorization: Option<String>,
-}
-
-impl Source {
-    pub(super) fn new(args: &SourceArgs, world: World) -> Result<Self, Failure> {
-        let invalid = || Failure::usage("expected an http: or https: URL without credentials");
-        let request = Request::get(&args.url).body(()).map_err(|_| invalid())?;
-        let authority = request
-            .uri()
-            .authority()
-            .filter(|it| !it.as_str().contains('@'))
-            .ok_or_else(invalid)?;
-        let (tls, port) = match request.uri().scheme_str() {
-            Some("http") => (None, 80),
-            Some("https") => {
-                let trust =
-                    args.source_ca.clone().map(|path| auth::Source::File("--source-ca", path));
-                let options = TlsOptions { trust, ..TlsOptions::default() };
-                let tls =
-                    options.read(&*world.disk).and_then(|it| Tls::new(&options, &it, &world.clock));
-                (Some(tls.map_err(Failure::new)?), 443)
-            }
-            _ => return Err(invalid()),
-        };
-        let password = args.source_password_file.as_deref().map(password::read).transpose()?;
-        let pair = args
-            .source_user
-            .as_ref()
-            .zip(password)
-            .map(|(user, password)| format!("{user}:{password}"));
-        Ok(Self {
-            authority: authority.to_string(),
-            address: (
-                authority.host().trim_matches(['[', ']']).to_owned(),
-                authority.port_u16().unwrap_or(port),
-            ),
-            base_path: request.uri().path().trim_end_matches('/').to_owned(),
-            authorization: pair.map(|pair| format!("Basic {}", BASE64_STANDARD.encode(pair))),
-            world,
-            tls,
+impl SourceArgs {
+    pub(super) fn open(&self, world: World) -> Result<RemoteRegistry, Failure> {
+        let password = self.source_password_file.as_deref().map(password::read).transpose()?;
+        let user_info = self.source_user.as_ref().zip(password);
+        let user_info = user_info.map(|(user, password)| format!("{user}:{password}"));
+        let trust = self.source_ca.clone().map(|path| auth::Source::File("--source-ca", path));
+        RemoteRegistry::new(world, &self.url, user_info.as_deref(), trust).map_err(|error| {
+            if error == INVALID_URL { Failure::usage(error) } else { Failure::new(error) }
         })
-    }
-
-    /// Returns `null` for status 404.
-    pub(super) async fn get(&self, target: &str) -> Result<Value, Failure> {
-        let result = tokio::select! {
-            biased;
-            result = Box::pin(self.exchange(target)) => result,
-            () = self.world.clock.sleep(TIMEOUT) => Err("no response within 30 s".into()),
-        };
-        result.map_err(|error| {
-            Failure::new(format!("cannot read {target} from {}: {error}", self.authority))
-        })
-    }
-
-    async fn exchange(&self, target: &str) -> Result<Value, Box<dyn std::error::Error>> {
-        let (host, port) = &self.address;
-        let mut stream = self.world.net.connect(host, *port).await?;
-        if let Some(tls) = &self.tls {
-            stream = tls.connect(stream, host).await?;
-        }
-        let mut request =
-            Request::get(format!("{}{target}", self.base_path)).header("host", &self.authority);
-        if let Some(authorization) = &self.authorization {
-            request = request.header("authorization", authorization);
-        }
-        let response = http::send(stream, request.body(String::new())?).await?;
-        match response.status().as_u16() {
-            200 => {
-                Ok(serde_json::from_str(response.body()).map_err(|_| "the response is not JSON")?)
-            }
-            404 => Ok(Value::Null),
-            _ => Err(format!("HTTP status {}", response.status()).into()),
-        }
     }
 }

@@ -27,6 +27,11 @@ impl LocalPlatform {
         count: i32,
     ) -> Result<DesiredBrokers, PlatformError> {
         let mut desired = DesiredBrokers::from_cluster(cluster, count);
+        let key = key_of(cluster);
+        let credentials =
+            self.secrets.namespace(&key.namespace).join(operator::mirror::secret_name(&key.name));
+        let setting = desired.config.entry("klamm.mirror.credentials.dir".to_owned());
+        setting.or_insert_with(|| credentials.display().to_string());
         if !cluster.spec.requires_security() {
             return Ok(desired);
         }
@@ -36,7 +41,6 @@ impl LocalPlatform {
                 blocked.unwrap_or_else(|| "the brokers have no certificates".to_owned()),
             ));
         };
-        let key = key_of(cluster);
         let directory = self.secrets.namespace(&key.namespace).display().to_string();
         let layout = Layout {
             broker_secret: &format!("{directory}/{}", broker_secret_name(&key.name)),

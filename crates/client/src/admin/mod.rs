@@ -14,6 +14,7 @@ pub mod features;
 mod group_types;
 pub mod groups;
 pub mod maintenance;
+pub mod mirrors;
 pub mod offsets;
 pub mod placement;
 pub mod quorum;

@@ -436,6 +436,10 @@ settings! {
         http_listener: String = row("klamm.http.listener", Kind::String, "127.0.0.1:9644");
         /// Runs the schema registry. Set it on all nodes.
         schema_registry_enable: bool = row("klamm.schema.registry.enable", Kind::Boolean, "false");
+        /// A directory, such as a mounted Secret, with a client properties file `NAME.properties` for
+        /// each mirror source that needs TLS or SASL. The files can change without a restart.
+        mirror_credentials_dir: String =
+            row("klamm.mirror.credentials.dir", Kind::String, "/etc/klamm-mirrors");
         /// The `host:port` of the schema registry's REST API; empty disables the port.
         schema_registry_listener: String =
             row("klamm.schema.registry.listener", Kind::String, "127.0.0.1:8081");

@@ -7,6 +7,7 @@
 //! | `load.rs` | partitions, offsets and groups, from standard Kafka requests |
 //! | `status.rs` | settings, voters, feature levels and maintenance state |
 //! | `transactions.rs` | open transactions that hold back partitions |
+//! | `mirrors.rs` | the status of each mirror |
 //! | `growth.rs` | records produced and consumed between two samples |
 //! | `rows.rs` | a summary row for each broker, topic and group |
 //! | `http.rs` | a broker's `/metrics` page and clock offset |
@@ -24,6 +25,7 @@ use serde::{Deserialize, Serialize};
 mod growth;
 pub mod http;
 mod load;
+pub mod mirrors;
 pub mod rows;
 pub mod status;
 pub mod transactions;
@@ -58,6 +60,8 @@ pub struct Facts {
     pub groups: BTreeMap<String, GroupFacts>,
     /// The oldest open transaction of partitions that have one.
     pub transactions: Vec<transactions::TransactionFacts>,
+    /// The mirrors.
+    pub mirrors: Vec<mirrors::MirrorFacts>,
     /// The voters of the metadata quorum and their progress.
     pub voters: Vec<VoterFacts>,
     /// The feature levels, by feature name.

@@ -39,7 +39,12 @@ pub(super) async fn add_open(admin: &Admin, facts: &mut Facts) {
 }
 
 async fn find_open(admin: &Admin, facts: &Facts) -> Result<Vec<TransactionFacts>, Error> {
-    let available = facts.partitions().filter(|(_, _, it)| it.end.is_some_and(|end| end > 0));
+    // The source's coordinators end the transactions of a mirrored topic.
+    let mirrored: BTreeSet<&str> =
+        facts.mirrors.iter().flat_map(|it| &it.read_only_topics).map(String::as_str).collect();
+    let available = facts
+        .partitions()
+        .filter(|(topic, _, it)| it.end.is_some_and(|end| end > 0) && !mirrored.contains(topic));
     let available: BTreeSet<_> =
         available.map(|(topic, index, _)| TopicPartition::new(topic, index)).collect();
     let stable = admin.list_offsets(OffsetSpec::Latest, &available, Isolation::Committed).await?;

@@ -14,6 +14,7 @@
 //! | `retention.rs` | records deleted before they are consumed |
 //! | `resources.rs` | problems reported in resource conditions |
 //! | `bucket.rs` | failing bucket requests |
+//! | `mirrors.rs` | mirrors that are behind, stopped or bypassed |
 //! | `versions.rs` | incomplete upgrades |
 //! | `clients.rs` | clients with old protocol versions |
 //! | `leaders.rs`, `racks.rs` | uneven leadership and rack placement |
@@ -41,6 +42,7 @@ mod groups;
 mod leaders;
 mod logs;
 mod memory;
+mod mirrors;
 mod partitions;
 mod quorum;
 mod racks;
@@ -116,6 +118,7 @@ pub fn findings(facts: &Facts) -> Vec<Finding> {
         transactions::find,
         groups::find,
         bucket::find,
+        mirrors::find,
         replicas::find,
         security::find,
         clocks::find,

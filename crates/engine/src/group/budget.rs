@@ -74,6 +74,9 @@ impl Groups {
             Request::Commit(it) if !self.admits_commit(&it.group, &it.offsets) => {
                 Some(Reply::Commit(CommitReply::error(it, FULL)))
             }
+            Request::Import(it) if !self.admits_commit(&it.group, &it.offsets) => {
+                Some(Reply::Import(Err(FULL)))
+            }
             Request::Reset(it) => {
                 let offsets = it.targets.iter().map(|it| (&it.partition, &*it.metadata));
                 let is_admitted = self.is_share_group(&it.group)

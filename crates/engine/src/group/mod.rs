@@ -34,6 +34,7 @@ mod error;
 mod expire;
 mod fetch;
 mod header;
+mod import;
 mod incremental;
 mod lag;
 mod offset_store;
@@ -52,6 +53,7 @@ mod typed;
 pub use budget::RetainedMemory;
 pub use cluster::ClusterView;
 pub use error::GroupError;
+pub use import::{ImportReply, ImportRequest};
 pub use incremental::{Caller, HeartbeatError, Principal, StreamsReply};
 pub use lag::{GroupProgress, Lag, Position, ReadableRange};
 pub use records::{EncodedRecord, RecordError};
@@ -257,6 +259,10 @@ impl Groups {
             Request::Reset(request) => {
                 let (result, output) = self.reset(&request, now);
                 (Some(Reply::Reset(result)), output)
+            }
+            Request::Import(request) => {
+                let (result, output) = self.import(&request, now);
+                (Some(Reply::Import(result)), output)
             }
         };
         records.extend(output.0);

@@ -24,6 +24,8 @@ pub(super) struct CommittedOffset {
     /// The leader epoch of the partition's latest log truncation at the time of the commit. A later
     /// truncation may lower the offset when it is read.
     pub(super) truncation_epoch: Option<LeaderEpoch>,
+    /// Whether a mirror copied the offset from its source.
+    pub(super) is_imported: bool,
 }
 
 /// The value to store in [`CommittedOffset::truncation_epoch`].
@@ -58,6 +60,7 @@ impl CommittedOffset {
             expires_at_ms,
             topic_id: to_commit.topic_id,
             truncation_epoch: truncation_epoch(image, &to_commit.partition),
+            is_imported: false,
         }
     }
 }

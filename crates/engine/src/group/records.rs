@@ -39,6 +39,8 @@ const RESET_VALUE: i16 = 0;
 const TOPIC_ID_HEADER: &[u8] = b"topic-id";
 /// The header with [`CommittedOffset::truncation_epoch`], if there is one.
 const TRUNCATION_EPOCH_HEADER: &[u8] = b"truncation-epoch";
+/// The header that marks [`CommittedOffset::is_imported`].
+const IMPORTED_HEADER: &[u8] = b"mirrored";
 /// An upper bound for a record's size in a batch, excluding its key, value and headers.
 const RECORD_OVERHEAD: usize = 24;
 
@@ -53,12 +55,14 @@ pub struct EncodedRecord {
     pub topic_id: TopicId,
     /// For an offset, the leader epoch of its partition's latest log truncation at commit time.
     pub truncation_epoch: Option<LeaderEpoch>,
+    /// Whether this is an offset that a mirror copied.
+    pub is_imported: bool,
 }
 
 impl EncodedRecord {
     /// A record without headers.
     pub(super) fn new(key: Bytes, value: Option<Bytes>) -> Self {
-        Self { key, value, topic_id: TopicId::ZERO, truncation_epoch: None }
+        Self { key, value, topic_id: TopicId::ZERO, truncation_epoch: None, is_imported: false }
     }
 
     /// Converts a record from a batch. Returns `None` if it has no key, which every coordinator
@@ -73,12 +77,13 @@ impl EncodedRecord {
             value: record.value.map(Bytes::copy_from_slice),
             topic_id: id.map_or(TopicId::ZERO, wire::Uuid),
             truncation_epoch: epoch.map(|it| LeaderEpoch(i32::from_be_bytes(it))),
+            is_imported: header(IMPORTED_HEADER).is_some(),
         })
     }
 
     /// Converts to a record that can be added to a batch.
     pub fn into_record(self, timestamp: i64) -> NewRecord {
-        let Self { key, value, topic_id, truncation_epoch } = self;
+        let Self { key, value, topic_id, truncation_epoch, is_imported } = self;
         let mut headers = Vec::new();
         if !topic_id.is_zero() {
             let id = Bytes::copy_from_slice(&topic_id.0);
@@ -87,6 +92,9 @@ impl EncodedRecord {
         if let Some(epoch) = truncation_epoch {
             let epoch = Bytes::copy_from_slice(&epoch.0.to_be_bytes());
             headers.push((Bytes::from_static(TRUNCATION_EPOCH_HEADER), Some(epoch)));
+        }
+        if is_imported {
+            headers.push((Bytes::from_static(IMPORTED_HEADER), Some(Bytes::new())));
         }
         NewRecord { timestamp, key: Some(key), value, headers }
     }
@@ -198,6 +206,7 @@ impl GroupRecord {
                     counter.fixed(
                         committed.truncation_epoch.map_or(0, |_| TRUNCATION_EPOCH_HEADER.len() + 6),
                     );
+                    counter.fixed(usize::from(committed.is_imported) * (IMPORTED_HEADER.len() + 2));
                 }
             }
             Self::Group { group, value } => {
@@ -258,7 +267,8 @@ impl GroupRecord {
                 let value = committed.as_ref().map(encode_offset).transpose()?;
                 let key = encode_versioned(*OFFSET_KEYS.end(), &key, 0)?;
                 let truncation_epoch = committed.as_ref().and_then(|it| it.truncation_epoch);
-                Ok(EncodedRecord { key, value, topic_id, truncation_epoch })
+                let is_imported = committed.as_ref().is_some_and(|it| it.is_imported);
+                Ok(EncodedRecord { key, value, topic_id, truncation_epoch, is_imported })
             }
             Self::Group { group, value } => {
                 let key = GroupMetadataKey { group: Str::from(&**group), ..Default::default() };
@@ -354,7 +364,7 @@ fn decode_offset(
     mut value: Reader,
     record: &EncodedRecord,
 ) -> Result<CommittedOffset, RecordError> {
-    let EncodedRecord { topic_id, truncation_epoch, .. } = *record;
+    let EncodedRecord { topic_id, truncation_epoch, is_imported, .. } = *record;
     let version = value.i16()?;
     let value = OffsetCommitValue::decode_exact(value.take_rest(), version)?;
     Ok(CommittedOffset {
@@ -366,6 +376,7 @@ fn decode_offset(
         // Kafka stores the topic ID in the value.
         topic_id: if topic_id.is_zero() { value.topic_id } else { topic_id },
         truncation_epoch,
+        is_imported,
     })
 }
 
@@ -510,6 +521,7 @@ mod tests {
                 value: Some("value".into()),
                 topic_id,
                 truncation_epoch,
+                is_imported: truncation_epoch.is_some(),
             };
             let mut batch = BatchBuilder::new(Codec::None);
             batch.push(&record.clone().into_record(5));

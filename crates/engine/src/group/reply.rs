@@ -30,6 +30,8 @@ pub enum Reply {
     DeleteGroup(Result<(), GroupError>),
     /// ResetGroupOffsets.
     Reset(Result<ResetReply, GroupError>),
+    /// The reply to an import of a mirror's offsets.
+    Import(Result<super::ImportReply, GroupError>),
     /// Signals that the result of [`Groups::share_step`](super::Groups::share_step) may now be
     /// sent.
     Share,

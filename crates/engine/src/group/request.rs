@@ -30,6 +30,8 @@ pub enum Request {
     DeleteGroup(Arc<str>),
     /// ResetGroupOffsets, a Klamm API.
     Reset(ResetRequest),
+    /// The offsets that a mirror has read from its source.
+    Import(super::ImportRequest),
 }
 
 /// A JoinGroup request.

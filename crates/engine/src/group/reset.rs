@@ -194,6 +194,7 @@ impl GroupHeader {
                     step.cluster.image(),
                     &target.partition,
                 ),
+                is_imported: false,
             }),
         }));
         records.extend(self.evicted_journal_tombstones(step.config));

@@ -8,8 +8,8 @@ use wire::{
 
 use super::{
     Caller, CommitReply, CommitRequest, DeleteOffsetsReply, DeleteOffsetsRequest, GroupError,
-    HeartbeatError, JoinReply, JoinRequest, LeaveReply, LeaveRequest, Reply, Request, ResetReply,
-    ResetRequest, StreamsReply, SyncReply, SyncRequest,
+    HeartbeatError, ImportReply, ImportRequest, JoinReply, JoinRequest, LeaveReply, LeaveRequest,
+    Reply, Request, ResetReply, ResetRequest, StreamsReply, SyncReply, SyncRequest,
 };
 
 /// One kind of [`Request`].
@@ -64,6 +64,7 @@ typed_requests! {
     DeleteOffsetsRequest => DeleteOffsets(Result<DeleteOffsetsReply, GroupError>), |it| (it);
     DeleteGroup => DeleteGroup(Result<(), GroupError>), |it| (it.0);
     ResetRequest => Reset(Result<ResetReply, GroupError>), |it| (it);
+    ImportRequest => Import(Result<ImportReply, GroupError>), |it| (it);
     ConsumerHeartbeat => ConsumerHeartbeat(Result<ConsumerGroupHeartbeatResponse, HeartbeatError>),
         |it| (Box::new(it.0), it.1);
     StreamsHeartbeat => StreamsHeartbeat(Result<Box<StreamsReply>, HeartbeatError>),

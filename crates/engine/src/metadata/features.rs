@@ -50,6 +50,8 @@ pub(super) const LEVEL_UNCLEAN_RECOVERY: i16 = 5;
 /// Adds [`Record::Config`] for client metrics subscriptions, and for the principals that set a
 /// group's dead-letter configs.
 pub(super) const LEVEL_ADDED_RESOURCES: i16 = 5;
+/// Adds [`Record::Mirror`], [`Record::MirrorLink`] and [`Record::ProducerIdJump`].
+pub const LEVEL_MIRRORS: i16 = 6;
 
 /// A feature that this build supports.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -62,7 +64,7 @@ pub struct Feature {
 
 /// All features that this build supports.
 pub const FEATURES: &[Feature] = &[
-    Feature { name: METADATA_VERSION, levels: LEVEL_INITIAL..=LEVEL_UNCLEAN_RECOVERY },
+    Feature { name: METADATA_VERSION, levels: LEVEL_INITIAL..=LEVEL_MIRRORS },
     Feature { name: SHARE_VERSION, levels: 0..=2 },
     Feature { name: TRANSACTION_VERSION, levels: 0..=2 },
     Feature { name: GROUP_VERSION, levels: 0..=1 },
@@ -196,6 +198,9 @@ pub enum FeatureProblem {
     /// Dropping ACLs could grant access, so even an unsafe downgrade is refused.
     #[error("the cluster has ACLs, SCRAM credentials or quotas; hint: delete them first")]
     HasSecurityState,
+    /// Dropping a mirror would let producers write to its topics.
+    #[error("mirror {0} exists; hint: promote or delete its topics, and delete it")]
+    HasMirror(Arc<str>),
 }
 
 fn levels(supported: Option<&SupportedFeature>) -> String {
@@ -326,6 +331,9 @@ impl Controller<'_> {
         if level < LEVEL_SECURITY && self.image.security().records().next().is_some() {
             return Err(FeatureProblem::HasSecurityState);
         }
+        if let Some((name, _)) = self.image.mirrors().next().filter(|_| level < LEVEL_MIRRORS) {
+            return Err(FeatureProblem::HasMirror(Arc::clone(name)));
+        }
         let tiered = self.image.topics().find(|topic| !topic.manifest_pointers.is_empty());
         if let Some(topic) = tiered.filter(|_| level < LEVEL_TIERED_STORAGE) {
             return Err(FeatureProblem::Tiered(topic.name.clone()));
@@ -408,6 +416,9 @@ impl Controller<'_> {
             state.filter(|(_, removal_record)| removal_record.level() > level).collect();
         if level < LEVEL_UNCLEAN_RECOVERY {
             unsupported.extend(self.recovery_state_removals());
+        }
+        if level < LEVEL_MIRRORS {
+            unsupported.extend(self.mirror_state_removals());
         }
         for resource in self.image.configured_resources().filter(|it| it.level() > level) {
             let description = match resource {

@@ -28,6 +28,7 @@ mod internal;
 #[cfg(test)]
 mod invariants_test;
 mod maintenance;
+mod mirrors;
 mod names;
 mod partitions;
 pub mod placement;
@@ -45,13 +46,16 @@ pub use configs::{
 };
 pub use controller::{Controller, Decision};
 pub use features::{
-    FEATURES, Feature, FeatureProblem, FeatureUpdate, GROUP_VERSION, LevelTooLow, METADATA_VERSION,
-    SCHEMA_VERSION, SHARE_VERSION, STREAMS_VERSION, SupportedFeature, TRANSACTION_VERSION,
-    UpdateFeaturesError, UpdateType,
+    FEATURES, Feature, FeatureProblem, FeatureUpdate, GROUP_VERSION, LEVEL_MIRRORS, LevelTooLow,
+    METADATA_VERSION, SCHEMA_VERSION, SHARE_VERSION, STREAMS_VERSION, SupportedFeature,
+    TRANSACTION_VERSION, UpdateFeaturesError, UpdateType,
 };
 pub use health::{PartitionChangeCounts, PartitionHealth};
 pub use heartbeat::{Heartbeat, HeartbeatReply};
-pub use image::{Broker, Drain, Image, Lease, LogTruncation, Partition, Topic, TopicChange};
+pub use image::{
+    Broker, Drain, Image, Lease, LogTruncation, Mirror, MirrorLink, Partition, ProducerIdJump,
+    Promotion, Topic, TopicChange,
+};
 pub use incarnation::{
     ClusterIncarnation, RestoreError, RestoreSource, RestoredTopic, is_epoch_skip,
 };
@@ -63,6 +67,7 @@ pub use maintenance::{
     AcquireLeaseError, BrokerLoad, DrainBlocker, DrainBrokerError, DrainProgress,
     ForgetBrokerError, LeaseClock, NotHeld, RestartCheck, RestartImpact, Voter, broker_loads,
 };
+pub use mirrors::{AlterMirror, MirrorError, SourceTopic, TopicProgress, TopicSync};
 pub use names::{TopicNameError, check_topic_name, topic_names_collide};
 pub use partitions::{
     AlterPartition, AlterPartitionError, AlterPartitionReply, CommitTier, CommitTierError,

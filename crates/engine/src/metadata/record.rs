@@ -10,10 +10,10 @@ use crate::security::SecurityRecord;
 use crate::tier::ManifestPointer;
 
 use super::features::{
-    LEVEL_ADDED_RESOURCES, LEVEL_INITIAL, LEVEL_MAINTENANCE, LEVEL_SECURITY, LEVEL_TIERED_STORAGE,
-    LEVEL_UNCLEAN_RECOVERY,
+    LEVEL_ADDED_RESOURCES, LEVEL_INITIAL, LEVEL_MAINTENANCE, LEVEL_MIRRORS, LEVEL_SECURITY,
+    LEVEL_TIERED_STORAGE, LEVEL_UNCLEAN_RECOVERY,
 };
-use super::image::{Broker, Drain, Lease, Partition};
+use super::image::{Broker, Drain, Lease, Mirror, MirrorLink, Partition, ProducerIdJump};
 use super::incarnation::ClusterIncarnation;
 
 /// One change to the cluster metadata.
@@ -146,6 +146,22 @@ pub enum Record {
         /// Whether objects remain to be deleted.
         is_pending: bool,
     },
+    /// Creates, changes or removes a mirror.
+    Mirror {
+        /// The mirror's name.
+        name: Arc<str>,
+        /// Its complete state, or `None` to remove it.
+        mirror: Option<Arc<Mirror>>,
+    },
+    /// Sets or removes a topic's link to its mirror.
+    MirrorLink {
+        /// The topic ID.
+        topic_id: TopicId,
+        /// The complete link.
+        link: Option<Arc<MirrorLink>>,
+    },
+    /// Records the jump of the producer IDs before the first mirror.
+    ProducerIdJump(ProducerIdJump),
 }
 
 /// The part of the metadata that a record changes.
@@ -170,6 +186,9 @@ impl Record {
             | Self::PendingRemoteDeletion { .. }
             | Self::ClusterIncarnation { .. } => LEVEL_TIERED_STORAGE,
             Self::Security(_) => LEVEL_SECURITY,
+            Self::Mirror { .. } | Self::MirrorLink { .. } | Self::ProducerIdJump(_) => {
+                LEVEL_MIRRORS
+            }
             Self::Config { resource, .. } => resource.level(),
             Self::Partition { partition, .. } if partition.has_recovery_state() => {
                 LEVEL_UNCLEAN_RECOVERY
@@ -213,6 +232,9 @@ impl Record {
             | Self::ManifestPointer { .. }
             | Self::PendingRemoteDeletion { .. }
             | Self::Security(_)
+            | Self::Mirror { .. }
+            | Self::MirrorLink { .. }
+            | Self::ProducerIdJump(_)
             | Self::ClusterIncarnation { .. } => None,
         }
     }

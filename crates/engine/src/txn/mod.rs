@@ -91,6 +91,8 @@ pub struct Transactions {
     timers: BTreeSet<(Duration, Arc<str>)>,
     waiting: BTreeMap<Arc<str>, Vec<(Token, Request)>>,
     memory_bytes: usize,
+    /// Producer ids below this one are replaced at their next initialization.
+    retired_below: i64,
 }
 
 impl Transactions {
@@ -104,12 +106,18 @@ impl Transactions {
             timers: BTreeSet::new(),
             waiting: BTreeMap::new(),
             memory_bytes: 0,
+            retired_below: 0,
         }
     }
 
     /// Changes how long an unused transactional id is kept.
     pub fn set_expiration_ms(&mut self, expiration_ms: i64) {
         self.config.expiration_ms = expiration_ms;
+    }
+
+    /// Retires the producer ids below `id`, which mirrored topics may contain too.
+    pub fn retire_producer_ids(&mut self, id: i64) {
+        self.retired_below = id;
     }
 
     /// Replays a record.
@@ -200,7 +208,7 @@ impl Transactions {
             }
             (_, None) => Err(TxnError::UnknownProducer),
             (&Operation::Init { timeout_ms, expected }, Some(next)) => {
-                next.init(timeout_ms, expected, spare)
+                next.init(timeout_ms, expected, spare, next.producer.id < self.retired_below)
             }
             (Operation::Add(producer, partitions), Some(next)) => {
                 next.add(*producer, partitions, request.may_grow, now.wall_ms)

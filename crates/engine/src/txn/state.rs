@@ -77,6 +77,11 @@ pub struct Transaction {
     pub(super) is_bumped: bool,
 }
 
+/// Returns the first epoch of a new producer id.
+fn replacement(spare: Option<i64>) -> Reply {
+    Ok(ProducerEpoch { id: spare.ok_or(TxnError::NeedsProducerId)?, epoch: 0 })
+}
+
 impl Transaction {
     pub(super) fn new(producer: ProducerEpoch, timeout_ms: i32) -> Self {
         Self {
@@ -97,6 +102,7 @@ impl Transaction {
         timeout_ms: i32,
         expected: Option<ProducerEpoch>,
         spare: Option<i64>,
+        is_retired: bool,
     ) -> Reply {
         let is_retry = expected.is_some() && expected == self.previous;
         if expected.is_some_and(|it| it != self.successor()) && !is_retry {
@@ -110,7 +116,8 @@ impl Transaction {
             }
             State::Empty if is_retry => Ok(self.producer),
             State::Empty | State::CompleteCommit | State::CompleteAbort => {
-                *self = Self { previous: expected, ..Self::new(self.bumped(spare)?, timeout_ms) };
+                let producer = if is_retired { replacement(spare) } else { self.bumped(spare) }?;
+                *self = Self { previous: expected, ..Self::new(producer, timeout_ms) };
                 Ok(self.producer)
             }
         }
@@ -236,7 +243,7 @@ impl Transaction {
         if self.producer.epoch < i16::MAX - 1 {
             return Ok(ProducerEpoch { epoch: self.producer.epoch + 1, ..self.producer });
         }
-        Ok(ProducerEpoch { id: spare.ok_or(TxnError::NeedsProducerId)?, epoch: 0 })
+        replacement(spare)
     }
 
     fn check_owner(&self, producer: ProducerEpoch) -> Result<(), TxnError> {

@@ -557,7 +557,10 @@ fn print_reply(reply: &Reply) -> String {
         Reply::Commit(result) => per_partition(&result.partitions),
         Reply::DeleteOffsets(Ok(result)) => per_partition(&result.partitions),
         Reply::DeleteOffsets(Err(code)) | Reply::Reset(Err(code)) => code.to_string(),
-        Reply::ConsumerHeartbeat(_) | Reply::StreamsHeartbeat(_) | Reply::Share => {
+        Reply::ConsumerHeartbeat(_)
+        | Reply::StreamsHeartbeat(_)
+        | Reply::Share
+        | Reply::Import(_) => {
             unreachable!("scripts use the classic protocol")
         }
         Reply::Reset(Ok(reset)) => {

@@ -6,6 +6,7 @@ mod check;
 mod contexts;
 mod contract;
 mod error;
+pub mod import;
 mod read;
 mod register;
 mod request;

@@ -229,7 +229,7 @@ impl PartitionLog {
         Ok(summary)
     }
 
-    fn check_in_service(&self) -> Result<(), AppendError> {
+    pub(super) fn check_in_service(&self) -> Result<(), AppendError> {
         match &self.failure {
             None => Ok(()),
             Some(reason) => Err(AppendError::Failed(reason.clone())),
@@ -248,7 +248,7 @@ impl PartitionLog {
         }
     }
 
-    fn enqueue(
+    pub(super) fn enqueue(
         &mut self,
         header: Header,
         marker: Option<EndMarker>,

@@ -36,6 +36,7 @@ use crate::tail_cache::TailCache;
 mod append;
 mod compact;
 mod flush;
+mod mirrored;
 mod read;
 mod remove;
 mod set_aside;

@@ -791,6 +791,36 @@ pub(crate) const CODECS: &[Codecs] = &[
         java: None,
     },
     Codecs {
+        wire_codec: wire_codec::<wire::AlterMirrorRequest>(),
+        reference_codec: None,
+        java: None,
+    },
+    Codecs {
+        wire_codec: wire_codec::<wire::AlterMirrorResponse>(),
+        reference_codec: None,
+        java: None,
+    },
+    Codecs {
+        wire_codec: wire_codec::<wire::DescribeMirrorsRequest>(),
+        reference_codec: None,
+        java: None,
+    },
+    Codecs {
+        wire_codec: wire_codec::<wire::DescribeMirrorsResponse>(),
+        reference_codec: None,
+        java: None,
+    },
+    Codecs {
+        wire_codec: wire_codec::<wire::SyncMirrorRequest>(),
+        reference_codec: None,
+        java: None,
+    },
+    Codecs {
+        wire_codec: wire_codec::<wire::SyncMirrorResponse>(),
+        reference_codec: None,
+        java: None,
+    },
+    Codecs {
         wire_codec: wire_codec::<wire::OffsetCommitRequest>(),
         reference_codec: Some(reference_codec::<kafka_protocol::messages::OffsetCommitRequest>()),
         java: Some("org.apache.kafka.common.message.OffsetCommitRequestData"),

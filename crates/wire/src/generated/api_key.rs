@@ -222,6 +222,12 @@ pub enum ApiKey {
     FetchSchemas = 10016,
     /// `DescribeReplicaLogs`, version 0.
     DescribeReplicaLogs = 10017,
+    /// `AlterMirror`, version 0.
+    AlterMirror = 10018,
+    /// `DescribeMirrors`, version 0.
+    DescribeMirrors = 10019,
+    /// `SyncMirror`, version 0.
+    SyncMirror = 10020,
 }
 
 /// The name and versions of one API.
@@ -346,6 +352,9 @@ impl ApiKey {
         Self::SchemaRegistry,
         Self::FetchSchemas,
         Self::DescribeReplicaLogs,
+        Self::AlterMirror,
+        Self::DescribeMirrors,
+        Self::SyncMirror,
     ];
 
     pub(crate) const fn info(self) -> ApiInfo {
@@ -1108,6 +1117,27 @@ impl ApiKey {
             },
             Self::DescribeReplicaLogs => ApiInfo {
                 name: "DescribeReplicaLogs",
+                first: 0,
+                last: 0,
+                latest_unstable: false,
+                flexible_from: 0,
+            },
+            Self::AlterMirror => ApiInfo {
+                name: "AlterMirror",
+                first: 0,
+                last: 0,
+                latest_unstable: false,
+                flexible_from: 0,
+            },
+            Self::DescribeMirrors => ApiInfo {
+                name: "DescribeMirrors",
+                first: 0,
+                last: 0,
+                latest_unstable: false,
+                flexible_from: 0,
+            },
+            Self::SyncMirror => ApiInfo {
+                name: "SyncMirror",
                 first: 0,
                 last: 0,
                 latest_unstable: false,

@@ -91,6 +91,8 @@ pub const PULL_SECRETS_ANNOTATION: &str = "klamm.io/pull-secrets";
 pub const LISTENER_LABEL: &str = "klamm.io/listener";
 /// On pods whose internal listener is configured with TLS.
 pub const INTERNAL_TLS_ANNOTATION: &str = "klamm.io/internal-tls";
+/// The name of the volume with the credentials of mirrors.
+pub const MIRROR_VOLUME: &str = "klamm-mirrors";
 /// The environment variable with the address of the pod's Kubernetes node.
 const NODE_ADDRESS: &str = "NODE_ADDRESS";
 /// The port for inter-broker and administrative traffic.
@@ -131,6 +133,8 @@ pub struct RenderInputs {
     pub pull_secrets: Vec<String>,
     /// The content of the brokers' Secret, if the Cluster uses one.
     pub tls: Option<Rc<BrokerTls>>,
+    /// Whether the pods mount the credentials of mirrors.
+    pub mounts_mirror_credentials: bool,
 }
 
 /// Renders the objects of `cluster`, in the order in which they are applied. Objects that need an

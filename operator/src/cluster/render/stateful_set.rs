@@ -24,6 +24,8 @@ use crate::security::{self, settings::referenced_secrets};
 const USER_ID: i64 = 65_532;
 /// The mount path of the properties files.
 const CONFIG_DIR: &str = "/etc/klamm";
+/// The default of `klamm.mirror.credentials.dir`. Leaving it unset keeps older images working.
+const MIRROR_CREDENTIALS_DIR: &str = "/etc/klamm-mirrors";
 /// The number of startup probes, one second apart, that may fail while a broker opens its logs.
 const STARTUP_FAILURE_THRESHOLD: i32 = 3600;
 /// How many seconds before the end of its grace period a stopping broker gives up waiting for the
@@ -206,6 +208,11 @@ fn config_volumes(ctx: &RenderContext<'_>) -> Vec<(String, String, Value)> {
         let ca = storage.ca_config_map.as_ref();
         let ca = ca.map(|name| json!({ "configMap": { "name": name, "optional": true } }));
         sources.extend(ca.map(|it| ("bucket-ca", BUCKET_CA_DIR, it)));
+    }
+    if ctx.inputs.mounts_mirror_credentials {
+        let name = crate::mirror::secret_name(ctx.cluster_name());
+        let source = json!({ "secret": { "secretName": name, "optional": true } });
+        sources.push((super::MIRROR_VOLUME, MIRROR_CREDENTIALS_DIR, source));
     }
     let secret = |name: &str| json!({ "secret": { "secretName": name } });
     if ctx.has_internal_tls() || ctx.cluster.spec.has_secured_listener() {

@@ -116,6 +116,27 @@ impl ShareStep<'_> {
         self.write(self.start_offset_records(offsets))
     }
 
+    /// Advances start offsets in mirrored topics to the source's. Returns `false` if the group has
+    /// members on this cluster.
+    pub fn import_offsets(
+        &mut self,
+        mut offsets: BTreeMap<PartitionKey, Offset>,
+    ) -> Result<bool, ShareError> {
+        if self.check_empty().is_err() {
+            return Ok(false);
+        }
+        let image = self.cluster.image();
+        offsets.retain(|key, offset| {
+            let start = self.group.snapshot(*key, image).and_then(|it| it.start());
+            start < Some(*offset)
+                && image.topic_by_id(key.0).is_some_and(|it| it.active_link().is_some())
+        });
+        if !offsets.is_empty() {
+            self.alter_offsets(&offsets)?;
+        }
+        Ok(true)
+    }
+
     /// Removes the state of topics from an empty group. Returns those that had state.
     pub fn delete_offsets(
         &mut self,

@@ -10,12 +10,14 @@
 mod brokers;
 mod configs;
 mod maintenance;
+mod mirrors;
 mod partition;
 mod primitives;
 mod remote_storage;
 mod security;
 
 use self::primitives::{Reader, Writer};
+use super::image::ProducerIdJump;
 use super::record::Record;
 
 /// The reason a metadata record cannot be decoded.
@@ -79,6 +81,9 @@ const CLUSTER_INCARNATION: u8 = 18;
 const ACL: u8 = 19;
 const CREDENTIAL: u8 = 20;
 const QUOTA: u8 = 21;
+const MIRROR: u8 = 22;
+const MIRROR_LINK: u8 = 23;
+const PRODUCER_ID_JUMP: u8 = 24;
 
 impl Record {
     /// Appends the encoded record to `out`.
@@ -175,6 +180,9 @@ impl Record {
                 w.bool(*is_pending);
             }
             Self::Security(record) => w.security(record),
+            Self::Mirror { name, mirror } => w.mirror(name, mirror.as_deref()),
+            Self::MirrorLink { topic_id, link } => w.mirror_link(*topic_id, link.as_deref()),
+            Self::ProducerIdJump(jump) => w.producer_id_jump(*jump),
             Self::ClusterIncarnation { incarnation } => {
                 w.header(CLUSTER_INCARNATION);
                 w.incarnation(*incarnation);
@@ -237,6 +245,16 @@ impl Record {
                 index: r.i32("index")?,
                 pointer: r.manifest_pointer()?,
             },
+            MIRROR => {
+                Self::Mirror { name: r.string("mirror")?, mirror: r.optional(Reader::mirror)? }
+            }
+            MIRROR_LINK => Self::MirrorLink {
+                topic_id: r.uuid("topic id")?,
+                link: r.optional(Reader::mirror_link)?,
+            },
+            PRODUCER_ID_JUMP => {
+                Self::ProducerIdJump(ProducerIdJump { from: r.i64("from")?, to: r.i64("to")? })
+            }
             ACL => Self::Security(r.acl()?),
             CREDENTIAL => Self::Security(r.credential()?),
             QUOTA => Self::Security(r.quota()?),

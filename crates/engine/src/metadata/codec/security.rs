@@ -9,19 +9,23 @@ use super::{ACL, CREDENTIAL, DecodeRecordError, QUOTA};
 use crate::security::{Credential, Entity, EntityName, QuotaKind, Rate, SecurityRecord};
 
 impl Writer<'_> {
+    pub(super) fn acl_fields(&mut self, acl: &Acl) {
+        self.bytes(&[
+            acl.resource_type as u8,
+            acl.pattern_type as u8,
+            acl.operation as u8,
+            acl.permission as u8,
+        ]);
+        for text in [&acl.resource_name, &acl.principal, &acl.host] {
+            self.string(text);
+        }
+    }
+
     pub(super) fn security(&mut self, record: &SecurityRecord) {
         match record {
             SecurityRecord::Acl(acl, is_present) => {
                 self.header(ACL);
-                self.bytes(&[
-                    acl.resource_type as u8,
-                    acl.pattern_type as u8,
-                    acl.operation as u8,
-                    acl.permission as u8,
-                ]);
-                for text in [&acl.resource_name, &acl.principal, &acl.host] {
-                    self.string(text);
-                }
+                self.acl_fields(acl);
                 self.bool(*is_present);
             }
             SecurityRecord::Credential((user, mechanism), credential) => {
@@ -62,13 +66,16 @@ impl Writer<'_> {
 
 impl Reader<'_> {
     pub(super) fn acl(&mut self) -> Result<SecurityRecord, DecodeRecordError> {
+        Ok(SecurityRecord::Acl(self.acl_fields()?, self.bool("is present")?))
+    }
+
+    pub(super) fn acl_fields(&mut self) -> Result<Arc<Acl>, DecodeRecordError> {
         let codes = self.array("ACL")?.map(u8::cast_signed);
         let acl = Acl::from_parts(
             codes,
             [&self.string("resource")?, &self.string("principal")?, &self.string("host")?],
         );
-        let acl = acl.ok_or(DecodeRecordError::Invalid { field: "ACL" })?;
-        Ok(SecurityRecord::Acl(Arc::new(acl), self.bool("is present")?))
+        acl.map(Arc::new).ok_or(DecodeRecordError::Invalid { field: "ACL" })
     }
 
     pub(super) fn credential(&mut self) -> Result<SecurityRecord, DecodeRecordError> {

@@ -1,7 +1,7 @@
 //! Estimates the memory that the cluster metadata uses, so that the controller can reject requests
 //! that would exceed the limit (ADR 0030).
 
-use super::{Image, Partition, Topic};
+use super::{Image, Mirror, MirrorLink, Partition, Topic};
 use crate::metadata::internal::is_internal;
 use crate::metadata::record::{Record, Resource};
 use crate::security::SecurityRecord;
@@ -40,6 +40,16 @@ impl Footprint {
 
     fn partition(partition: &Partition) -> Self {
         Self { bytes: PARTITION_BYTES as i64, replicas: partition.replicas.len() as i64 }
+    }
+
+    fn mirror(mirror: Option<&Mirror>) -> Self {
+        let settings = mirror.into_iter().flat_map(|it| it.spec.to_settings());
+        settings.map(|(_, value)| Self::entry(&[&value])).fold(Self::default(), Self::plus)
+    }
+
+    /// Only counts what is there from the start, so that the limit never prevents a promotion.
+    fn link(link: Option<&MirrorLink>) -> Self {
+        Self::from_bytes(ENTRY_BYTES).presence_change(false, link.is_some())
     }
 
     pub(super) fn plus(self, other: Self) -> Self {
@@ -136,6 +146,14 @@ impl Image {
                 Some(size(value.as_deref()).plus(size(before.map(String::as_str)).times(-1)))
             }
             Record::Security(record) => Some(self.security_change(record)),
+            Record::Mirror { name, mirror } => {
+                let before = Footprint::mirror(self.mirror(name).map(AsRef::as_ref));
+                Some(Footprint::mirror(mirror.as_deref()).plus(before.times(-1)))
+            }
+            Record::MirrorLink { topic_id, link } => self.topic_by_id(*topic_id).map(|topic| {
+                let before = Footprint::link(topic.link.as_deref());
+                Footprint::link(link.as_deref()).plus(before.times(-1))
+            }),
             _ => None,
         };
         change.unwrap_or_default()
@@ -146,7 +164,11 @@ impl Image {
         let settings =
             config.iter().map(|(key, value)| Footprint::entry(&[&topic.name, key, value]));
         let partitions = topic.partitions.iter().map(Footprint::partition);
-        settings.chain(partitions).fold(Footprint::from_bytes(TOPIC_BYTES), Footprint::plus)
+        let link = Footprint::link(topic.link.as_deref());
+        settings
+            .chain(partitions)
+            .chain([link])
+            .fold(Footprint::from_bytes(TOPIC_BYTES), Footprint::plus)
     }
 
     fn security_change(&self, record: &SecurityRecord) -> Footprint {

@@ -8,12 +8,14 @@ mod brokers;
 mod configs;
 mod maintenance;
 mod memory;
+mod mirrors;
 mod partition;
 mod remote_storage;
 mod topics;
 
 pub use brokers::Broker;
 pub use maintenance::{Drain, Lease};
+pub use mirrors::{Mirror, MirrorLink, ProducerIdJump, Promotion};
 pub use partition::{LogTruncation, Partition};
 pub use topics::{Topic, TopicChange};
 
@@ -48,6 +50,8 @@ pub struct Image {
     /// The number of partitions in all topics.
     partitions: usize,
     next_producer_id: i64,
+    producer_id_jump: ProducerIdJump,
+    mirrors: OrdMap<Arc<str>, Arc<Mirror>>,
     /// The generation of the cluster that owns remote storage. See [`Image::incarnation`].
     incarnation: Option<ClusterIncarnation>,
     last_broker_epoch: i64,
@@ -129,6 +133,13 @@ impl Image {
             }
             Record::ClusterIncarnation { incarnation } => self.incarnation = *incarnation,
             Record::Security(record) => self.security.apply(record),
+            Record::Mirror { name, mirror } => self.set_mirror(name, mirror.as_ref()),
+            Record::MirrorLink { topic_id, link } => {
+                if let Some(topic) = self.topic_mut(*topic_id) {
+                    topic.link.clone_from(link);
+                }
+            }
+            Record::ProducerIdJump(jump) => self.producer_id_jump = *jump,
             Record::PendingRemoteDeletion { topic_id, is_pending: true } => {
                 Arc::make_mut(&mut self.pending_remote_deletions).insert(*topic_id);
             }
@@ -176,6 +187,9 @@ impl Image {
                 let owner = topic.owner.clone();
                 records.push(Record::ClaimTopic { topic_id: topic.id, owner });
             }
+            if topic.link.is_some() {
+                records.push(Record::MirrorLink { topic_id: topic.id, link: topic.link.clone() });
+            }
             let pointers = topic.manifest_pointers.iter();
             records.extend(pointers.map(|(index, pointer)| Record::ManifestPointer {
                 topic_id: topic.id,
@@ -183,6 +197,13 @@ impl Image {
                 pointer: *pointer,
             }));
         }
+        if self.producer_id_jump != ProducerIdJump::default() {
+            records.push(Record::ProducerIdJump(self.producer_id_jump));
+        }
+        records.extend(self.mirrors().map(|(name, mirror)| Record::Mirror {
+            name: Arc::clone(name),
+            mirror: Some(Arc::clone(mirror)),
+        }));
         records.extend(self.security.records().map(Record::Security));
         let pending_remote_deletions = self.pending_remote_deletions();
         records.extend(

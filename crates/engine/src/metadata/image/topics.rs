@@ -6,7 +6,7 @@ use std::sync::Arc;
 use config::{Durability, TopicConfig};
 use imbl::ordmap::DiffItem;
 
-use super::{Image, Partition};
+use super::{Image, MirrorLink, Partition};
 use crate::ids::TopicId;
 use crate::metadata::internal::is_internal;
 use crate::metadata::names::metric_name;
@@ -27,6 +27,8 @@ pub struct Topic {
     /// For each partition that has ever had data in remote storage, the pointer to the manifest
     /// that lists its remote segments.
     pub manifest_pointers: BTreeMap<i32, ManifestPointer>,
+    /// Set if a mirror copies or has copied the topic.
+    pub link: Option<Arc<MirrorLink>>,
 }
 
 impl Topic {
@@ -75,7 +77,14 @@ impl Image {
             return;
         }
         let (name, partitions, manifest_pointers) = (name.clone(), Vec::new(), BTreeMap::new());
-        let topic = Topic { id, name: name.clone(), partitions, owner: None, manifest_pointers };
+        let topic = Topic {
+            id,
+            name: name.clone(),
+            partitions,
+            owner: None,
+            manifest_pointers,
+            link: None,
+        };
         self.topic_names_by_id.insert(id, name.clone());
         self.similar_names.insert(collision_entry(&name));
         self.topics.insert(name, Arc::new(topic));
@@ -187,7 +196,10 @@ impl Image {
     /// them if the topic's settings changed. A topic may have thousands of partitions, and most
     /// changes affect one.
     pub fn changed_partitions(&self, topic: &Topic, older: &Self) -> Vec<i32> {
-        let old = older.topic_by_id(topic.id).filter(|_| self.has_same_config(topic, older));
+        let is_promoted = |it: &Topic| it.link.as_ref().map(|link| link.promotion.is_some());
+        let old = older.topic_by_id(topic.id).filter(|old| {
+            self.has_same_config(topic, older) && is_promoted(old) == is_promoted(topic)
+        });
         let is_same = |old: &Topic, index: i32| {
             let (state, pointer) = (topic.partition(index), topic.manifest_pointers.get(&index));
             old.partition(index) == state && old.manifest_pointers.get(&index) == pointer

@@ -157,7 +157,11 @@ impl Controller<'_> {
         let is_restored = |record: &Record| match record {
             // Per-broker settings do not apply to the new brokers.
             Record::Config { resource, .. } => !matches!(resource, Resource::Broker(_)),
-            Record::PendingRemoteDeletion { .. } | Record::Security(_) => true,
+            Record::PendingRemoteDeletion { .. }
+            | Record::Security(_)
+            | Record::Mirror { .. }
+            | Record::MirrorLink { .. }
+            | Record::ProducerIdJump(_) => true,
             _ => false,
         };
         records.extend(previous.to_records().into_iter().filter(is_restored));

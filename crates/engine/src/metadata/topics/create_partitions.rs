@@ -33,6 +33,9 @@ pub enum CreatePartitionsError {
     /// Maps to `INVALID_PARTITIONS`.
     #[error("cannot add partitions to an internal topic: its keys are mapped by partition count")]
     Internal,
+    /// Maps to `POLICY_VIOLATION`.
+    #[error("mirror {0} copies the topic; hint: add the partitions in its source")]
+    Mirrored(String),
     /// Maps to `INVALID_PARTITIONS`.
     #[error(
         "the topic has {current} partitions and {found} were requested; the partition count can \
@@ -69,6 +72,15 @@ impl Controller<'_> {
         topics: Vec<NewPartitions>,
         validate_only: bool,
     ) -> Decision<Vec<(String, Result<(), CreatePartitionsError>)>> {
+        self.create_partitions_as(topics, false).unless_validate_only(validate_only)
+    }
+
+    /// Like [`Self::create_partitions`]. Only a mirror may add partitions to a mirrored topic.
+    pub(in crate::metadata) fn create_partitions_as(
+        &self,
+        topics: Vec<NewPartitions>,
+        is_mirror: bool,
+    ) -> Decision<Vec<(String, Result<(), CreatePartitionsError>)>> {
         let mut occurrences = count_occurrences(topics.iter().map(|topic| topic.topic.clone()));
         let mut budget = PartitionBudget::new(self);
         let mut decision = Decision::reply_only(Vec::with_capacity(occurrences.len()));
@@ -76,18 +88,19 @@ impl Controller<'_> {
             let result = match occurrences.remove(&topic.topic) {
                 None => continue,
                 Some(1) => self
-                    .add_partitions(&topic, &mut budget)
+                    .add_partitions(&topic, is_mirror, &mut budget)
                     .map(|records| decision.records.extend(records)),
                 Some(_) => Err(CreatePartitionsError::Duplicate),
             };
             decision.reply.push((topic.topic, result));
         }
-        decision.unless_validate_only(validate_only)
+        decision
     }
 
     fn add_partitions(
         &self,
         request: &NewPartitions,
+        is_mirror: bool,
         budget: &mut PartitionBudget,
     ) -> Result<Vec<Record>, CreatePartitionsError> {
         let topic = self
@@ -96,6 +109,9 @@ impl Controller<'_> {
             .ok_or_else(|| CreatePartitionsError::UnknownTopic { name: request.topic.clone() })?;
         if is_internal(&topic.name) {
             return Err(CreatePartitionsError::Internal);
+        }
+        if let Some(link) = topic.active_link().filter(|_| !is_mirror) {
+            return Err(CreatePartitionsError::Mirrored(link.mirror.to_string()));
         }
         let current = topic.partitions.len();
         let added = usize::try_from(request.count)

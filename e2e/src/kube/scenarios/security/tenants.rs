@@ -160,6 +160,7 @@ fn destructive_spec(field: &NameField) -> Result<Value> {
             "acls": [{ "resource": "Topic", "name": "b.own", "operations": ["All"] }],
         }),
         (Kind::Cluster, _) => bail!("a Cluster names nothing in another cluster"),
+        (Kind::Mirror, _) => bail!("a Mirror has patterns, which the brokers limit to the grant"),
     })
 }
 

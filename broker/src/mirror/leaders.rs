@@ -1,0 +1,216 @@
+//! The mirrored partitions that a shard leads: starts their copiers, reports their progress, and aborts
+//! the source's open transactions after a promotion.
+
+use std::cell::RefCell;
+use std::collections::{BTreeMap, BTreeSet};
+use std::rc::Rc;
+use std::sync::Arc;
+use std::time::Duration;
+
+use engine::TopicId;
+use engine::metadata::Topic;
+use tokio::sync::Notify;
+use wire::record::{BatchBuilder, ControlType, EndMarker};
+use wire::sync_mirror::response::{OpenTransaction, PartitionProgress};
+use world::tasks::{TaskHandle, spawn_local};
+
+use super::copier::Copier;
+use super::{Mirrors, lock};
+use crate::ids::PartitionId;
+use crate::metadata::State;
+use crate::partition::{MirrorRole, PartitionRef};
+use crate::replica_manager::ReplicaManager;
+use crate::tier::TieredStorage;
+
+const ABORT_BACKOFF: Duration = Duration::from_millis(100);
+/// How many open transactions are reported for a partition.
+const REPORTED_TRANSACTIONS_MAX: usize = 100;
+
+type RunningCopier = (Rc<Copier>, TaskHandle);
+
+/// See the module documentation.
+pub(crate) struct MirrorLeaders {
+    pub(crate) shared: Arc<Mirrors>,
+    replicas: Rc<ReplicaManager>,
+    tiers: Arc<TieredStorage>,
+    copiers: RefCell<BTreeMap<Arc<str>, RunningCopier>>,
+    /// Promoted partitions with open transactions.
+    to_abort: RefCell<BTreeSet<PartitionId>>,
+    aborts_due: Notify,
+    tasks: RefCell<Vec<TaskHandle>>,
+}
+
+impl MirrorLeaders {
+    pub(crate) fn new(
+        replicas: &Rc<ReplicaManager>,
+        tiers: &Arc<TieredStorage>,
+        shared: Arc<Mirrors>,
+    ) -> Rc<Self> {
+        Rc::new(Self {
+            shared,
+            replicas: Rc::clone(replicas),
+            tiers: Arc::clone(tiers),
+            copiers: RefCell::default(),
+            to_abort: RefCell::default(),
+            aborts_due: Notify::new(),
+            tasks: RefCell::default(),
+        })
+    }
+
+    /// Starts the background tasks, once the shard has loaded its logs.
+    pub(crate) fn start(self: &Rc<Self>) {
+        let tasks = [
+            spawn_local(Rc::clone(self).follow_metadata()),
+            spawn_local(Rc::clone(self).run_aborts()),
+        ];
+        self.tasks.borrow_mut().extend(tasks);
+    }
+
+    pub(crate) fn close(&self) {
+        let copiers = self.copiers.take().into_values().map(|(_, task)| task);
+        self.tasks.take().into_iter().chain(copiers).for_each(|task| task.abort());
+    }
+
+    async fn follow_metadata(self: Rc<Self>) {
+        let mut states = self.replicas.node.states();
+        loop {
+            let state = Arc::clone(&states.borrow_and_update());
+            self.assign(&state);
+            if states.changed().await.is_err() {
+                return;
+            }
+        }
+    }
+
+    fn assign(&self, state: &State) {
+        let mut copiers = self.copiers.borrow_mut();
+        copiers.retain(|name, (copier, task)| {
+            let mirror = state.image.mirror(name);
+            let is_current =
+                mirror.is_some_and(|it| it.state.is_copying() && it.spec == copier.spec);
+            if !is_current {
+                task.abort();
+            }
+            is_current
+        });
+        lock(&self.shared.traffic).retain(|name, _| state.image.mirror(name).is_some());
+        let context = (&state.image, &self.replicas.node.security.config);
+        for (name, mirror) in state.image.mirrors().filter(|(_, it)| it.state.is_copying()) {
+            let (copier, _) = copiers.entry(Arc::clone(name)).or_insert_with(|| {
+                let copier =
+                    Copier::new(&self.replicas, &self.tiers, &self.shared, name, &mirror.spec);
+                (Rc::clone(&copier), spawn_local(copier.run()))
+            });
+            let topics = state.image.mirrored_topics(name);
+            let writable = topics.filter(|(topic, _)| mirror.may_write(context, &topic.name));
+            copier.assign(writable.flat_map(|(topic, link)| {
+                let running =
+                    self.led_partitions(topic).filter(|it| !link.stopped.contains_key(&it.index));
+                running.map(move |id| (id, &**topic, &**link))
+            }));
+        }
+    }
+
+    fn led_partitions<'a>(&'a self, topic: &'a Topic) -> impl Iterator<Item = PartitionId> + 'a {
+        let replicas = &self.replicas;
+        let led =
+            (0..).zip(&topic.partitions).filter(|(_, it)| it.leader == Some(replicas.node.id));
+        let ids = led.map(|(index, _)| PartitionId { topic: topic.id, index });
+        ids.filter(|id| id.shard(replicas.router.len()) == replicas.index)
+    }
+
+    /// Describes the partitions of `topics` that this shard leads.
+    pub(crate) fn report(&self, name: &str, topics: &[TopicId]) -> Vec<PartitionProgress> {
+        if !self.replicas.node.lifecycle.is_serving() {
+            // Opening a partition before its log is loaded would create an empty one.
+            return Vec::new();
+        }
+        let state = self.replicas.node.state();
+        let is_copying = state.image.mirror(name).is_none_or(|it| it.state.is_copying());
+        let copier = self.copiers.borrow().get(name).map(|(copier, _)| Rc::clone(copier));
+        let topics = topics.iter().filter_map(|id| state.image.topic_by_id(*id));
+        let describe = |id: PartitionId| {
+            let partition = self.replicas.partition(id).ok()?;
+            let partition = partition.borrow();
+            let open = partition.producers().open_transactions().take(REPORTED_TRANSACTIONS_MAX);
+            let mut progress = PartitionProgress {
+                topic_id: id.topic,
+                index: id.index,
+                start_offset: partition.offsets().start,
+                high_watermark: partition.offsets().high_watermark,
+                end_offset: partition.next_offset(),
+                is_copying,
+                open_transactions: open
+                    .map(|(first_offset, producer_id)| OpenTransaction {
+                        producer_id,
+                        first_offset,
+                        ..Default::default()
+                    })
+                    .collect(),
+                ..Default::default()
+            };
+            copier.iter().for_each(|it| it.describe(id, &mut progress));
+            partition.is_watermark_current().then_some(progress)
+        };
+        topics.flat_map(|topic| self.led_partitions(topic)).filter_map(describe).collect()
+    }
+
+    /// Takes note of a partition whose role or settings have changed.
+    pub(crate) fn on_changed(&self, partition: &PartitionRef) {
+        let partition = partition.borrow();
+        if matches!(partition.mirror_role(), MirrorRole::Promoted { .. })
+            && partition.is_leader()
+            && partition.producers().open_transactions().next().is_some()
+        {
+            self.to_abort.borrow_mut().insert(partition.id());
+            self.aborts_due.notify_one();
+        }
+    }
+
+    /// No coordinator of this cluster would ever end the copied transactions. Every leader checks for
+    /// them, because an earlier one's markers may not have been replicated.
+    async fn run_aborts(self: Rc<Self>) {
+        loop {
+            self.aborts_due.notified().await;
+            while !self.to_abort.borrow().is_empty() {
+                let pending = self.to_abort.take().into_iter();
+                let remaining: Vec<_> =
+                    pending.filter(|id| self.abort_copied_transactions(*id)).collect();
+                self.to_abort.borrow_mut().extend(remaining);
+                self.replicas.node.world.clock.sleep(ABORT_BACKOFF).await;
+            }
+        }
+    }
+
+    /// Returns whether the partition has to be checked again.
+    fn abort_copied_transactions(&self, id: PartitionId) -> bool {
+        let Ok(partition) = self.replicas.partition(id) else { return false };
+        let (state, now) = (self.replicas.node.state(), self.replicas.now());
+        let markers: Vec<_> = {
+            let partition = partition.borrow();
+            if !partition.is_leader()
+                || !matches!(partition.mirror_role(), MirrorRole::Promoted { .. })
+            {
+                return false;
+            }
+            let producers = partition.producers();
+            let copied =
+                producers.open_transactions().filter(|(_, id)| !state.image.is_local_producer(*id));
+            let marker = |(_, id)| {
+                let producer = producers.get(id)?;
+                let marker = EndMarker {
+                    kind: ControlType::Abort,
+                    coordinator_epoch: producer.coordinator_epoch,
+                };
+                Some(BatchBuilder::end_marker(id, producer.epoch, marker, now.wall_ms))
+            };
+            copied.filter_map(marker).collect()
+        };
+        // A failed write reopens the transactions.
+        let is_pending = !markers.is_empty() || partition.borrow().has_queued();
+        for marker in markers {
+            drop(self.replicas.append_internal(id, marker));
+        }
+        is_pending
+    }
+}

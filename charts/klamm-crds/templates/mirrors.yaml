@@ -1,0 +1,286 @@
+# Generated from crds/src; hint: KLAMM_UPDATE=1 cargo test -p crds --test generated
+apiVersion: apiextensions.k8s.io/v1
+kind: CustomResourceDefinition
+metadata:
+  annotations:
+    helm.sh/resource-policy: keep
+  name: mirrors.klamm.io
+spec:
+  group: klamm.io
+  names:
+    categories:
+    - klamm
+    kind: Mirror
+    plural: mirrors
+    shortNames:
+    - klm
+    singular: mirror
+  scope: Namespaced
+  versions:
+  - additionalPrinterColumns:
+    - jsonPath: .spec.clusterRef.name
+      name: Cluster
+      type: string
+    - jsonPath: .status.state
+      name: State
+      type: string
+    - jsonPath: .status.topics
+      name: Topics
+      type: integer
+    - jsonPath: .status.lag.records
+      name: Lag
+      type: integer
+    - jsonPath: .status.conditions[?(@.type=="Ready")].status
+      name: Ready
+      type: string
+    - jsonPath: .status.conditions[?(@.type=="Ready")].reason
+      name: Status
+      type: string
+    - jsonPath: .metadata.creationTimestamp
+      name: Age
+      type: date
+    name: v1alpha1
+    schema:
+      openAPIV3Schema:
+        description: >-
+          A copy of another cluster's topics with the same offsets. Deleting it keeps the
+          topics.
+        properties:
+          spec:
+            description: Desired state of a Mirror.
+            properties:
+              acls:
+                default: false
+                description: |-
+                  Whether to copy the ACLs of the topics and groups, and those of transactional ids. Only allowed
+                  in the Cluster's namespace.
+                type: boolean
+              adoptExisting:
+                default: false
+                description: |-
+                  Whether topics that already have records become read-only and continue from the source. Use it
+                  to reverse a mirror. Empty topics are always adopted.
+                type: boolean
+              clusterRef:
+                description: The Cluster that receives the copy. Immutable.
+                properties:
+                  name:
+                    description: The Cluster's name.
+                    maxLength: 253
+                    minLength: 1
+                    type: string
+                  namespace:
+                    description: The Cluster's namespace. Defaults to the namespace of this resource.
+                    maxLength: 63
+                    minLength: 1
+                    type: string
+                required:
+                - name
+                type: object
+              excludeTopics:
+                description: Regular expressions for topics to leave out.
+                items:
+                  maxLength: 1024
+                  minLength: 1
+                  type: string
+                maxItems: 100
+                type: array
+              followLogStart:
+                default: false
+                description: |-
+                  Whether records that the source deletes are deleted here too. Otherwise only this cluster's
+                  retention applies.
+                type: boolean
+              groups:
+                description: >-
+                  Regular expressions for the groups whose offsets are copied. If omitted, none
+                  are.
+                items:
+                  maxLength: 1024
+                  minLength: 1
+                  type: string
+                maxItems: 100
+                type: array
+              rateLimit:
+                description: The bytes per second that each broker may read from the source.
+                maxLength: 24
+                maximum: 999999999999999
+                minimum: 0
+                pattern: ^[0-9]{1,15}(\.[0-9]{1,3})?(Ki|Mi|Gi|Ti|Pi|Ei|k|M|G|T|P|E)?$
+                x-kubernetes-int-or-string: true
+              replicas:
+                description: >-
+                  The replication factor of new topics. Defaults to the source's or the
+                  Cluster's, whichever is higher.
+                format: int32
+                maximum: 32
+                minimum: 1
+                type: integer
+              source:
+                description: "The cluster to read from: Kafka 2.8 or later, or Klamm."
+                properties:
+                  bootstrap:
+                    description: The bootstrap servers as `HOST:PORT`, separated by commas.
+                    maxLength: 4096
+                    minLength: 3
+                    type: string
+                  schemaRegistry:
+                    description: |-
+                      The URL of the source's schema registry, to copy its schemas with their ids. This Cluster's
+                      registry accepts no others meanwhile. Only allowed in the Cluster's namespace.
+                    maxLength: 1024
+                    minLength: 1
+                    type: string
+                  secretName:
+                    description: |-
+                      A Secret in this namespace with the TLS and SASL settings. It has the keys of a User's Secret,
+                      and its `bootstrap.servers` must list the servers above.
+                    maxLength: 253
+                    minLength: 1
+                    type: string
+                required:
+                - bootstrap
+                type: object
+              state:
+                default: Mirroring
+                description: |-
+                  `Mirroring` copies, and `Paused` does not. `CutOver` makes the topics writable once the source
+                  is idle and nothing is missing. `FailedOver` does so at once, without the source. Neither can be undone.
+                enum:
+                - Mirroring
+                - Paused
+                - CutOver
+                - FailedOver
+                type: string
+              topics:
+                description: >-
+                  Regular expressions that match the whole names of the topics to copy. New
+                  matches are picked up.
+                items:
+                  maxLength: 1024
+                  minLength: 1
+                  type: string
+                maxItems: 100
+                minItems: 1
+                type: array
+            required:
+            - clusterRef
+            - source
+            - topics
+            type: object
+            x-kubernetes-validations:
+            - fieldPath: .clusterRef
+              message: "is immutable; hint: add a second Mirror"
+              rule: self.clusterRef == oldSelf.clusterRef
+            - fieldPath: .state
+              message: cannot leave FailedOver
+              rule: oldSelf.state != 'FailedOver' || self.state == 'FailedOver'
+          status:
+            description: Observed state of a Mirror.
+            nullable: true
+            properties:
+              abortedTransactions:
+                description: The number of transactions, counted per partition, that a failover aborted.
+                format: int32
+                type: integer
+              conditions:
+                description: Current conditions of the Mirror. The resource reference lists their reasons.
+                items:
+                  description: One aspect of the resource's current state.
+                  properties:
+                    lastTransitionTime:
+                      description: When the status last changed, RFC 3339.
+                      format: date-time
+                      maxLength: 40
+                      type: string
+                    message:
+                      default: ""
+                      description: Human-readable details, with a hint if action is needed.
+                      maxLength: 4096
+                      type: string
+                    observedGeneration:
+                      description: The `metadata.generation` that this condition reflects.
+                      format: int64
+                      type: integer
+                    reason:
+                      description: Machine-readable reason for the status.
+                      maxLength: 64
+                      minLength: 1
+                      type: string
+                    status:
+                      description: "Status of the condition: `True`, `False`, or `Unknown` if it cannot be determined."
+                      enum:
+                      - "True"
+                      - "False"
+                      - Unknown
+                      type: string
+                    type:
+                      description: Type of the condition, for example `Ready`.
+                      maxLength: 64
+                      minLength: 1
+                      type: string
+                  required:
+                  - lastTransitionTime
+                  - reason
+                  - status
+                  - type
+                  type: object
+                maxItems: 16
+                type: array
+                x-kubernetes-list-map-keys:
+                - type
+                x-kubernetes-list-type: map
+              lag:
+                description: How far the copy is behind.
+                properties:
+                  records:
+                    description: The offsets that only the source has.
+                    format: int64
+                    type: integer
+                  seconds:
+                    description: How long ago the source had nothing that is missing here.
+                    format: int64
+                    type: integer
+                  secondsRemaining:
+                    description: The estimated time to catch up, if the lag is shrinking.
+                    format: int64
+                    type: integer
+                required:
+                - records
+                - seconds
+                type: object
+              name:
+                description: "The name in `klamm mirror`: the resource's, or `NAMESPACE_NAME` outside the Cluster's namespace."
+                maxLength: 320
+                type: string
+              observedGeneration:
+                description: The `metadata.generation` that this status reflects.
+                format: int64
+                type: integer
+              partitions:
+                description: The number of partitions.
+                format: int32
+                type: integer
+              state:
+                description: A value of `spec.state`, or `CuttingOver` or `FailingOver` on the way there.
+                maxLength: 32
+                type: string
+              stoppedPartitions:
+                description: The number of partitions that are no longer copied.
+                format: int32
+                type: integer
+              topics:
+                description: The number of topics.
+                format: int32
+                type: integer
+            type: object
+        required:
+        - spec
+        title: Mirror
+        type: object
+    selectableFields:
+    - jsonPath: .spec.clusterRef.name
+    served: true
+    storage: true
+    subresources:
+      status: {}

@@ -1,0 +1,174 @@
+//! `klamm mirror`: copies topics from another cluster with their offsets, and promotes them.
+
+mod check;
+mod define;
+mod promote;
+mod status;
+mod verify;
+
+use std::path::PathBuf;
+
+use client::Admin;
+use client::admin::mirrors::{
+    DescribedMirror, MirrorChange, MirrorOperation, MirrorSpec, MirrorState, spec_of,
+};
+
+use crate::failure::Failure;
+use crate::options::{Connect, with_default_port};
+use crate::{output, session};
+
+/// Copy topics from another cluster with their offsets, and cut or fail over.
+#[derive(Debug, clap::Subcommand)]
+pub(crate) enum MirrorCommand {
+    /// Report what a mirror would copy, and what would not carry over; exits with 1 on an error
+    Check(check::CheckArgs),
+    /// Start copying from another cluster
+    Create(define::CreateArgs),
+    /// Show the state, lag and problems of mirrors
+    #[command(visible_aliases = ["list", "ls"])]
+    Status(status::StatusArgs),
+    /// Read both clusters and compare their records; exits with 1 if they differ
+    Verify(verify::VerifyArgs),
+    /// Make the topics writable, once the source is idle and nothing is missing
+    Cutover(promote::CutoverArgs),
+    /// Make the topics writable now, without the source
+    Failover(promote::FailoverArgs),
+    /// Cut over, and make the source follow this cluster; both must be Klamm
+    Reverse(promote::ReverseArgs),
+    /// Stop copying for now
+    Pause(Target),
+    /// Continue copying
+    Resume(Target),
+    /// Compare the stopped partitions with the source again
+    Retry(Target),
+    /// Delete a mirror and keep its topics; they stay read-only unless they were promoted
+    Delete(Target),
+}
+
+#[derive(Debug, clap::Args)]
+pub(crate) struct Target {
+    /// Name of the mirror
+    name: String,
+    #[command(flatten)]
+    connect: Connect,
+}
+
+/// How this command, rather than the brokers, reaches the source.
+#[derive(Debug, clap::Args)]
+struct SourceArgs {
+    /// client.properties file with which this command connects to the source
+    #[arg(long, value_name = "FILE", conflicts_with = "source_profile")]
+    source_config: Option<PathBuf>,
+    /// Profile with which this command connects to the source
+    #[arg(long, value_name = "NAME")]
+    source_profile: Option<String>,
+}
+
+impl SourceArgs {
+    /// The servers in a file or profile take precedence, so that its credentials go nowhere else.
+    fn admin(&self, bootstrap: &[String], connect: &Connect) -> Result<Admin, Failure> {
+        let mut source =
+            Connect::plaintext(bootstrap.iter().flat_map(|it| with_default_port(it)).collect());
+        source.bootstrap_source.is_flag = false;
+        source.timeout = connect.timeout;
+        source.security.command_config.clone_from(&self.source_config);
+        source.security.profile.clone_from(&self.source_profile);
+        session::admin(&source)
+    }
+}
+
+/// Describes an error of the source. The usual hints name the flags for this cluster.
+fn source_failure(error: impl std::fmt::Display) -> Failure {
+    Failure::new(format!("the source: {error}"))
+        .hint("check its address, and give its TLS and SASL settings with --source-config")
+}
+
+/// Runs the subcommand.
+pub(crate) fn run(command: &MirrorCommand) -> Result<(), Failure> {
+    session::run(Box::pin(async {
+        match command {
+            MirrorCommand::Check(args) => check::run(args).await,
+            MirrorCommand::Create(args) => define::create(args).await,
+            MirrorCommand::Status(args) => status::run(args).await,
+            MirrorCommand::Verify(args) => verify::run(args).await,
+            MirrorCommand::Cutover(args) => promote::cutover(args).await,
+            MirrorCommand::Failover(args) => promote::failover(args).await,
+            MirrorCommand::Reverse(args) => promote::reverse(args).await,
+            MirrorCommand::Pause(target) => {
+                change_state(target, MirrorState::Paused, "paused").await
+            }
+            MirrorCommand::Resume(target) => {
+                change_state(target, MirrorState::Mirroring, "resumed").await
+            }
+            MirrorCommand::Retry(Target { name, connect }) => {
+                session::admin(connect)?
+                    .alter_mirror(MirrorChange::new(name, MirrorOperation::Retry))
+                    .await?;
+                output::line(format_args!("mirror {name} checks its stopped partitions again"))
+            }
+            MirrorCommand::Delete(target) => delete(target).await,
+        }
+    }))
+}
+
+async fn describe(
+    admin: &Admin,
+    name: &str,
+    include_topics: bool,
+) -> Result<DescribedMirror, Failure> {
+    let found = admin.describe_mirrors(Some(name), include_topics).await?.pop();
+    found.ok_or_else(|| {
+        Failure::new(format!("there is no mirror {name}"))
+            .hint("list them with `klamm mirror status`")
+    })
+}
+
+fn state_of(mirror: &DescribedMirror) -> Result<MirrorState, Failure> {
+    MirrorState::parse(&mirror.state).ok_or_else(too_new)
+}
+
+fn definition_of(mirror: &DescribedMirror) -> Result<MirrorSpec, Failure> {
+    spec_of(mirror).ok_or_else(too_new)
+}
+
+fn too_new() -> Failure {
+    Failure::new("a newer version of klamm has defined this mirror").hint("upgrade this command")
+}
+
+async fn set_state(admin: &Admin, name: &str, state: MirrorState) -> Result<(), client::Error> {
+    admin
+        .alter_mirror(MirrorChange {
+            state: Some(state),
+            ..MirrorChange::new(name, MirrorOperation::SetState)
+        })
+        .await
+}
+
+async fn change_state(
+    Target { name, connect }: &Target,
+    state: MirrorState,
+    verb: &str,
+) -> Result<(), Failure> {
+    set_state(&session::admin(connect)?, name, state).await?;
+    output::line(format_args!("{verb} mirror {name}"))
+}
+
+async fn delete(Target { name, connect }: &Target) -> Result<(), Failure> {
+    let admin = session::admin(connect)?;
+    let mirror = describe(&admin, name, false).await?;
+    admin.alter_mirror(MirrorChange::new(name, MirrorOperation::Delete)).await?;
+    if let Some(owner) =
+        mirror.owner.as_deref().filter(|_| mirror.state != MirrorState::Detached.name())
+    {
+        output::warning(output::printable(&format!(
+            "{owner} creates the mirror again if it still exists"
+        )));
+    }
+    if mirror.topic_count > 0 && !state_of(&mirror)?.is_promoted() {
+        output::note(format_args!(
+            "its topics stay read-only; create the mirror again to continue, or make them writable with \
+             `klamm mirror failover {name}`"
+        ));
+    }
+    output::line(format_args!("deleted mirror {name}"))
+}

@@ -1,0 +1,278 @@
+//! `klamm mirror cutover`, `failover` and `reverse`. The controller promotes; these commands ask and watch.
+
+use std::time::Duration;
+
+use client::Admin;
+use client::admin::mirrors::{
+    DescribedMirror, MirrorChange, MirrorOperation, MirrorSpec, MirrorState, ProblemReason,
+};
+
+use super::status::{self, PROBLEM_GRACE, Progress, find_problem};
+use super::{SourceArgs, Target, definition_of, describe, set_state, source_failure, state_of};
+use crate::failure::Failure;
+use crate::options::{duration, with_default_port};
+use crate::output::{self, Format, FormatParser, pluralize};
+use crate::session;
+
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
+
+#[derive(Debug, clap::Args)]
+#[command(
+    after_help = "Stop the source's producers and consumers first. If the cut-over is refused or you press \
+                        Ctrl-C, the mirror goes on as before. If this command is killed, the brokers go on with \
+                        the cut-over; run it again to follow that."
+)]
+pub(crate) struct CutoverArgs {
+    /// How long to wait for the source's clients to stop, instead of refusing
+    #[arg(long, value_name = "TIME", value_parser = duration)]
+    wait: Option<Duration>,
+    /// Output format
+    #[arg(short, long, value_name = "FORMAT", default_value = "text", value_parser = FormatParser)]
+    output: Format,
+    #[command(flatten)]
+    target: Target,
+}
+
+#[derive(Debug, clap::Args)]
+#[command(
+    after_help = "Records that were not copied yet are left behind, and open transactions are aborted. \
+                        Without --yes, the command reports what is known to be missing and exits with 1."
+)]
+pub(crate) struct FailoverArgs {
+    /// Make the change
+    #[arg(long)]
+    yes: bool,
+    /// Output format
+    #[arg(short, long, value_name = "FORMAT", default_value = "text", value_parser = FormatParser)]
+    output: Format,
+    #[command(flatten)]
+    target: Target,
+}
+
+#[derive(Debug, clap::Args)]
+#[command(
+    after_help = "The mirror is replaced by one with the same name and patterns in the former source. \
+                        The command can be repeated after a failure."
+)]
+pub(crate) struct ReverseArgs {
+    /// Addresses at which the source's brokers reach this cluster [default: its advertised ones]
+    #[arg(long, value_name = "HOST:PORT", value_delimiter = ',', value_parser = with_default_port)]
+    address: Vec<String>,
+    /// The source's brokers read this cluster's TLS and SASL settings from NAME.properties in their
+    /// klamm.mirror.credentials.dir
+    #[arg(long, value_name = "NAME")]
+    credentials: Option<String>,
+    /// URL of this cluster's schema registry; required if the mirror copies schemas
+    #[arg(long, value_name = "URL")]
+    schema_registry: Option<String>,
+    #[command(flatten)]
+    source: SourceArgs,
+    #[command(flatten)]
+    target: Target,
+}
+
+pub(super) async fn cutover(args: &CutoverArgs) -> Result<(), Failure> {
+    let admin = session::admin(&args.target.connect)?;
+    report(&cut_over(&admin, &args.target.name, args.wait).await?, args.output)
+}
+
+async fn cut_over(
+    admin: &Admin,
+    name: &str,
+    wait: Option<Duration>,
+) -> Result<DescribedMirror, Failure> {
+    let before = state_of(&describe(admin, name, false).await?)?;
+    set_state(admin, name, MirrorState::CutOver).await?;
+    let refusal = tokio::select! {
+        biased;
+        _ = session::shutdown_signal() => "interrupted".to_owned(),
+        outcome = watch(admin, name, wait) => match outcome? {
+            None => return describe(admin, name, true).await,
+            Some(refusal) => refusal,
+        },
+    };
+    // Otherwise the next pause in the source's traffic would promote the topics.
+    let previous = if before == MirrorState::Paused { before } else { MirrorState::Mirroring };
+    let reverted = set_state(admin, name, previous).await;
+    let mirror = describe(admin, name, true).await?;
+    if state_of(&mirror)?.is_promoted() {
+        return Ok(mirror);
+    }
+    reverted.map_err(|error| Failure::new(format!("the cut-over is still pending: {error}")))?;
+    Err(Failure::new(format!("mirror {name} was not cut over: {refusal}")))
+}
+
+/// Waits for a promotion. Returns the reason to give up instead, if there is one.
+async fn watch(
+    admin: &Admin,
+    name: &str,
+    wait: Option<Duration>,
+) -> Result<Option<String>, Failure> {
+    let clock = &admin.cluster().world().clock;
+    let started = clock.tick();
+    let (mut progress, mut healthy_at) = (Progress::new(started), started);
+    loop {
+        let (mirror, now) = (describe(admin, name, false).await?, clock.tick());
+        match state_of(&mirror)? {
+            MirrorState::CutOver | MirrorState::FailedOver => return Ok(None),
+            MirrorState::FailingOver => {}
+            MirrorState::CuttingOver => {
+                let is_final =
+                    |it| matches!(it, ProblemReason::SourceInUse | ProblemReason::PartitionStopped);
+                let is_late = now >= started + wait.unwrap_or_default();
+                match (find_problem(&mirror, is_final), find_problem(&mirror, |it| !it.is_wait())) {
+                    (Some(problem), _) if is_late => return Ok(Some(problem)),
+                    (_, Some(problem)) if is_late && now >= healthy_at + PROBLEM_GRACE => {
+                        return Ok(Some(problem));
+                    }
+                    (_, Some(_)) => {}
+                    (_, None) => healthy_at = now,
+                }
+            }
+            other => {
+                return Err(Failure::new(format!(
+                    "someone has changed the mirror's state to {}",
+                    other.name()
+                )));
+            }
+        }
+        progress.show(&mirror, now);
+        clock.sleep(POLL_INTERVAL).await;
+    }
+}
+
+fn report(mirror: &DescribedMirror, format: Format) -> Result<(), Failure> {
+    if format == Format::Json {
+        return output::json(&status::to_json(mirror));
+    }
+    let verb = if state_of(mirror)? == MirrorState::CutOver { "cut" } else { "failed" };
+    let topics = pluralize(mirror.topics.len(), "topic");
+    output::line(format_args!("{verb} over mirror {}: {topics} can be written to", mirror.name))?;
+    let unknown =
+        mirror.topics.iter().flat_map(|it| &it.partitions).filter(|it| it.end_offset < 0).count();
+    if unknown > 0 {
+        let count = pluralize(unknown, "partition");
+        output::warning(format_args!(
+            "{count} had no leader; open transactions there are aborted, but not listed"
+        ));
+    }
+    match status::aborted(mirror) {
+        table if !table.is_empty() => table.print(),
+        _ if verb == "failed" => output::line("no open transaction was found"),
+        _ => Ok(()),
+    }
+}
+
+pub(super) async fn failover(args: &FailoverArgs) -> Result<(), Failure> {
+    let (name, admin) = (&args.target.name, session::admin(&args.target.connect)?);
+    let mirror = describe(&admin, name, false).await?;
+    if !args.yes && !state_of(&mirror)?.is_promoted() {
+        let loss = match (mirror.lag_records, mirror.lag_ms) {
+            (..0, _) | (_, ..0) => {
+                "it is not known how many records only the source has".to_owned()
+            }
+            (records, ms) => format!(
+                "a failover would lose at least {}, and at most what the source received in the last {} s",
+                pluralize(records.unsigned_abs() as usize, "record"),
+                ms / 1000 + 1
+            ),
+        };
+        return Err(Failure::new(format!("nothing was changed; {loss}")).hint(
+            "add --yes to accept this loss, or use `klamm mirror cutover` if the source is up",
+        ));
+    }
+    set_state(&admin, name, MirrorState::FailedOver).await?;
+    if let Some(owner) =
+        mirror.owner.as_deref().filter(|_| mirror.state != MirrorState::Detached.name())
+    {
+        output::note(output::printable(&format!("also set spec.state of {owner} to FailedOver")));
+    }
+    watch(&admin, name, None).await?;
+    report(&describe(&admin, name, true).await?, args.output)
+}
+
+pub(super) async fn reverse(args: &ReverseArgs) -> Result<(), Failure> {
+    let (name, admin) = (&args.target.name, session::admin(&args.target.connect)?);
+    let mirror = describe(&admin, name, false).await?;
+    if let Some(owner) = mirror.owner.as_deref() {
+        return Err(Failure::new(format!("{owner} manages mirror {name}")).hint(
+            "set its state to CutOver and wait, delete it, and apply a Mirror with adoptExisting to the other Cluster",
+        ));
+    }
+    let spec = definition_of(&mirror)?;
+    let source = args.source.admin(&spec.bootstrap, &args.target.connect)?;
+    let reversed = reversed(args, &admin, spec).await?;
+    let cluster_id = source.describe_cluster().await.map_err(source_failure)?.cluster_id;
+    if mirror.source_cluster_id.as_deref() != Some(&cluster_id) {
+        return Err(Failure::new(format!(
+            "cluster {cluster_id} is not the one that mirror {name} has copied from"
+        )));
+    }
+    if !source
+        .features()
+        .await
+        .map_err(source_failure)?
+        .contains_key(engine::metadata::METADATA_VERSION)
+    {
+        return Err(Failure::new("the source is not Klamm, so it cannot have a mirror"));
+    }
+    // A paused mirror changes nothing, and shows that the source accepts the definition.
+    let existing = source.describe_mirrors(Some(name), false).await.map_err(source_failure)?.pop();
+    if existing.as_ref().is_some_and(|it| {
+        definition_of(it)
+            .is_ok_and(|it| (&it.topics, it.adopt_existing) != (&reversed.topics, true))
+    }) {
+        return Err(Failure::new(format!("the source has another mirror {name}"))
+            .hint("delete it there first"));
+    }
+    let change = MirrorChange {
+        spec: Some(&reversed),
+        state: Some(MirrorState::Paused),
+        ..MirrorChange::new(name, MirrorOperation::Apply)
+    };
+    source.alter_mirror(change).await.map_err(source_failure)?;
+    let promoted = match cut_over(&admin, name, None).await {
+        Ok(promoted) => promoted,
+        Err(failure) => {
+            let _ = source.alter_mirror(MirrorChange::new(name, MirrorOperation::Delete)).await;
+            return Err(failure);
+        }
+    };
+    report(&promoted, Format::Text)?;
+    set_state(&source, name, MirrorState::Mirroring).await.map_err(source_failure)?;
+    status::wait_until_caught_up(&source, name).await.map_err(|failure| {
+        Failure::new(format!(
+            "this cluster is writable, but the source does not follow it: {}",
+            failure.message()
+        ))
+        .hint("see `klamm mirror status` there, fix the cause, and repeat this command")
+    })?;
+    admin.alter_mirror(MirrorChange::new(name, MirrorOperation::Delete)).await?;
+    output::line(format_args!(
+        "mirror {name} now runs in the former source, whose topics are read-only"
+    ))
+}
+
+async fn reversed(
+    args: &ReverseArgs,
+    admin: &Admin,
+    spec: MirrorSpec,
+) -> Result<MirrorSpec, Failure> {
+    if spec.schema_registry.is_some() && args.schema_registry.is_none() {
+        return Err(Failure::usage("the mirror copies schemas")
+            .hint("give this cluster's registry with --schema-registry"));
+    }
+    let mut bootstrap = args.address.clone();
+    if bootstrap.is_empty() {
+        bootstrap = admin
+            .describe_cluster()
+            .await?
+            .brokers
+            .into_iter()
+            .map(|it| it.address)
+            .take(5)
+            .collect();
+    }
+    let (credentials, schema_registry) = (args.credentials.clone(), args.schema_registry.clone());
+    Ok(MirrorSpec { bootstrap, credentials, schema_registry, adopt_existing: true, ..spec })
+}

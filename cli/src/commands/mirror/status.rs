@@ -1,0 +1,298 @@
+//! `klamm mirror status`.
+
+use std::time::Duration;
+
+use client::Admin;
+use client::admin::mirrors::{DescribedMirror, ProblemReason};
+use serde_json::{Value, json};
+
+use super::{describe, state_of};
+use crate::failure::Failure;
+use crate::options::Connect;
+use crate::output::{self, Format, FormatParser, Table, pluralize, printable};
+use crate::session;
+
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
+/// How long a wait tolerates a problem.
+pub(super) const PROBLEM_GRACE: Duration = Duration::from_secs(15);
+/// How often progress is printed if there is no terminal.
+const LOG_INTERVAL: Duration = Duration::from_secs(10);
+/// A mirror that is at most this far behind has caught up.
+const CAUGHT_UP_MS: i64 = 3000;
+
+#[derive(Debug, clap::Args)]
+pub(crate) struct StatusArgs {
+    /// Name of the mirror [default: all]
+    name: Option<String>,
+    /// List each partition instead of each topic
+    #[arg(long, requires = "name")]
+    partitions: bool,
+    /// First show the progress until the mirror has caught up
+    #[arg(long, requires = "name")]
+    wait: bool,
+    /// Output format
+    #[arg(short, long, value_name = "FORMAT", default_value = "text", value_parser = FormatParser)]
+    output: Format,
+    #[command(flatten)]
+    connect: Connect,
+}
+
+pub(super) async fn run(args: &StatusArgs) -> Result<(), Failure> {
+    let admin = session::admin(&args.connect)?;
+    let Some(name) = &args.name else {
+        let mirrors = admin.describe_mirrors(None, false).await?;
+        return match args.output {
+            Format::Json => output::json(&mirrors.iter().map(to_json).collect::<Vec<_>>()),
+            Format::Text if mirrors.is_empty() => output::line("no mirrors"),
+            Format::Text => summary(&mirrors).print(),
+        };
+    };
+    if args.wait {
+        wait_until_caught_up(&admin, name).await?;
+    }
+    let mirror = describe(&admin, name, true).await?;
+    if args.output == Format::Json {
+        return output::json(&to_json(&mirror));
+    }
+    summary(std::slice::from_ref(&mirror)).print()?;
+    let mut problems = Table::new(&["PROBLEM", "CAUSE"]);
+    mirror.problems.iter().for_each(|it| problems.row([&*it.reason, &*it.message]));
+    let topics = if args.partitions { partitions(&mirror) } else { topics(&mirror) };
+    for table in [topics, aborted(&mirror), problems].into_iter().filter(|it| !it.is_empty()) {
+        output::line("")?;
+        table.print()?;
+    }
+    Ok(())
+}
+
+fn known(number: i64) -> Option<i64> {
+    (number >= 0).then_some(number)
+}
+
+fn number(value: i64) -> String {
+    known(value).map_or("-".to_owned(), |it| it.to_string())
+}
+
+fn duration(ms: i64) -> String {
+    match ms / 1000 {
+        _ if ms < 0 => "-".to_owned(),
+        0..10 => format!("{:.1}s", ms as f64 / 1000.0),
+        seconds @ 10..120 => format!("{seconds}s"),
+        seconds @ 120..7200 => format!("{}m", seconds / 60),
+        seconds => format!("{}h{:02}m", seconds / 3600, seconds % 3600 / 60),
+    }
+}
+
+fn source(mirror: &DescribedMirror) -> String {
+    let servers = mirror.settings.iter().filter(|it| it.key == "bootstrap");
+    servers.map(|it| &*it.value).collect::<Vec<_>>().join(",")
+}
+
+fn summary(mirrors: &[DescribedMirror]) -> Table {
+    let mut table = Table::new(&[
+        "MIRROR",
+        "STATE",
+        "SOURCE",
+        "TOPICS",
+        "GROUPS",
+        "LAG",
+        "BEHIND",
+        "TIME LEFT",
+        "PROBLEMS",
+    ]);
+    for mirror in mirrors {
+        let mut reasons: Vec<&str> = mirror.problems.iter().map(|it| &*it.reason).collect();
+        reasons.dedup();
+        table.row([
+            mirror.name.to_string(),
+            mirror.state.to_string(),
+            source(mirror),
+            mirror.topic_count.to_string(),
+            mirror.group_count.to_string(),
+            number(mirror.lag_records),
+            duration(mirror.lag_ms),
+            duration(mirror.remaining_ms),
+            reasons.join(","),
+        ]);
+    }
+    table
+}
+
+fn lag(end: i64, source_end: i64) -> Option<i64> {
+    Some((known(source_end)? - known(end)?).max(0))
+}
+
+fn topics(mirror: &DescribedMirror) -> Table {
+    let mut table = Table::new(&["TOPIC", "PARTITIONS", "STOPPED", "LAG", "BEHIND"]);
+    for topic in &mirror.topics {
+        let partitions = || topic.partitions.iter();
+        let lag = partitions()
+            .filter_map(|it| lag(it.end_offset, it.source_end_offset))
+            .reduce(|a, b| a + b);
+        table.row([
+            topic.name.to_string(),
+            partitions().count().to_string(),
+            partitions().filter(|it| it.stop_reason.is_some()).count().to_string(),
+            number(lag.unwrap_or(-1)),
+            duration(partitions().map(|it| it.lag_ms).max().unwrap_or(-1)),
+        ]);
+    }
+    table
+}
+
+fn partitions(mirror: &DescribedMirror) -> Table {
+    let mut table =
+        Table::new(&["TOPIC", "PARTITION", "COPIED UP TO", "SOURCE END", "BEHIND", "STOPPED"]);
+    for topic in &mirror.topics {
+        for it in &topic.partitions {
+            let (name, reason) =
+                (topic.name.to_string(), it.stop_reason.as_deref().unwrap_or_default().to_owned());
+            table.row([
+                name,
+                it.index.to_string(),
+                number(it.end_offset),
+                number(it.source_end_offset),
+                duration(it.lag_ms),
+                reason,
+            ]);
+        }
+    }
+    table
+}
+
+pub(super) fn aborted(mirror: &DescribedMirror) -> Table {
+    let mut table = Table::new(&["ABORTED IN TOPIC", "PARTITION", "PRODUCER ID", "FIRST OFFSET"]);
+    for it in &mirror.aborted {
+        table.row([
+            it.topic.to_string(),
+            it.index.to_string(),
+            it.producer_id.to_string(),
+            it.first_offset.to_string(),
+        ]);
+    }
+    table
+}
+
+pub(super) fn to_json(mirror: &DescribedMirror) -> Value {
+    let seconds = |ms: i64| known(ms).map(|it| it as f64 / 1000.0);
+    let partitions = mirror.topics.iter().flat_map(|topic| {
+        topic.partitions.iter().map(|it| {
+            json!({
+                "topic": &*topic.name, "partition": it.index, "endOffset": known(it.end_offset),
+                "sourceEndOffset": known(it.source_end_offset), "lagSeconds": seconds(it.lag_ms),
+                "stopReason": it.stop_reason.as_deref(),
+            })
+        })
+    });
+    let aborted = mirror.aborted.iter().map(|it| {
+        json!({"topic": &*it.topic, "partition": it.index, "producerId": it.producer_id, "firstOffset": it.first_offset})
+    });
+    let problems =
+        mirror.problems.iter().map(|it| json!({"reason": &*it.reason, "message": &*it.message}));
+    json!({
+        "name": &*mirror.name,
+        "state": &*mirror.state,
+        "stateSince": output::time(mirror.state_since_ms),
+        "owner": mirror.owner.as_deref(),
+        "source": source(mirror),
+        "sourceClusterId": mirror.source_cluster_id.as_deref(),
+        "topicCount": mirror.topic_count,
+        "partitionCount": mirror.partition_count,
+        "stoppedPartitions": mirror.stopped_partitions,
+        "groupCount": mirror.group_count,
+        "groupOffsetsAgeSeconds": seconds(mirror.groups_age_ms),
+        "lagRecords": known(mirror.lag_records),
+        "lagSeconds": seconds(mirror.lag_ms),
+        "secondsRemaining": seconds(mirror.remaining_ms),
+        "lateRecords": mirror.late_records,
+        "problems": problems.collect::<Vec<_>>(),
+        "partitions": partitions.collect::<Vec<_>>(),
+        "aborted": aborted.collect::<Vec<_>>(),
+    })
+}
+
+/// Returns the first problem for which `is_wanted` holds, as text. Notices do not count.
+pub(super) fn find_problem(
+    mirror: &DescribedMirror,
+    is_wanted: impl Fn(ProblemReason) -> bool,
+) -> Option<String> {
+    let counts = |reason: &str| {
+        ProblemReason::parse(reason).is_some_and(|it| !it.is_notice() && is_wanted(it))
+    };
+    mirror
+        .problems
+        .iter()
+        .find(|it| counts(&it.reason))
+        .map(|it| format!("{}: {}", it.reason, it.message))
+}
+
+/// Shows how much is left to copy: on a terminal as a bar, and otherwise as a line now and then.
+pub(super) struct Progress {
+    bar: indicatif::ProgressBar,
+    initial_lag: i64,
+    logged_at: Duration,
+}
+
+impl Progress {
+    pub(super) fn new(now: Duration) -> Self {
+        let style = indicatif::ProgressStyle::with_template("{bar:30} {percent:>3}% {msg}");
+        let bar = indicatif::ProgressBar::new(1).with_style(style.expect("the template is valid"));
+        Self {
+            bar: bar.with_finish(indicatif::ProgressFinish::AndClear),
+            initial_lag: 0,
+            logged_at: now,
+        }
+    }
+
+    pub(super) fn show(&mut self, mirror: &DescribedMirror, now: Duration) {
+        let lag = mirror.lag_records.max(0);
+        let mut text = format!(
+            "{} left, time left {}",
+            pluralize(lag as usize, "record"),
+            duration(mirror.remaining_ms)
+        );
+        text.extend(find_problem(mirror, |_| true).map(|it| format!("; {}", printable(&it))));
+        self.initial_lag = self.initial_lag.max(lag);
+        self.bar.set_length(self.initial_lag.unsigned_abs());
+        self.bar.set_position(self.initial_lag.abs_diff(lag));
+        if self.bar.is_hidden() && now >= self.logged_at + LOG_INTERVAL {
+            self.logged_at = now;
+            output::note(&text);
+        }
+        self.bar.set_message(text);
+    }
+}
+
+pub(super) async fn wait_until_caught_up(admin: &Admin, name: &str) -> Result<(), Failure> {
+    let clock = &admin.cluster().world().clock;
+    let started = clock.tick();
+    let (mut progress, mut healthy_at) = (Progress::new(started), started);
+    loop {
+        let mirror = describe(admin, name, true).await?;
+        if !state_of(&mirror)?.is_copying() {
+            return Err(Failure::new(format!(
+                "mirror {name} is not copying: its state is {}",
+                mirror.state
+            )));
+        }
+        match find_problem(&mirror, |it| !it.is_wait()) {
+            Some(problem) if clock.tick() >= healthy_at + PROBLEM_GRACE => {
+                return Err(Failure::new(problem));
+            }
+            Some(_) => {}
+            None if is_caught_up(&mirror, clock.tick() - started) => return Ok(()),
+            None => healthy_at = clock.tick(),
+        }
+        progress.show(&mirror, clock.tick());
+        clock.sleep(POLL_INTERVAL).await;
+    }
+}
+
+/// The lag in seconds starts at zero, so a mirror with records left must have been watched for longer.
+fn is_caught_up(mirror: &DescribedMirror, waited: Duration) -> bool {
+    let mut partitions = mirror.topics.iter().flat_map(|it| &it.partitions);
+    let is_recent = mirror.lag_ms <= CAUGHT_UP_MS && waited.as_millis() as i64 > 2 * CAUGHT_UP_MS;
+    mirror.topic_count > 0
+        && partitions.all(|it| lag(it.end_offset, it.source_end_offset).is_some())
+        && (is_recent || (mirror.lag_records == 0 && waited >= 2 * POLL_INTERVAL))
+}

@@ -1,0 +1,275 @@
+//! Copies the contents of one registry to another, with their ids. The caller sends the requests.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
+use serde_json::{Value, json};
+
+use super::{Context, Request, State, decide, split_subject};
+
+/// The settings that are copied, with their names in a response and in a request.
+const SETTINGS: [(&str, &str); 3] = [
+    ("compatibilityLevel", "compatibility"),
+    ("normalize", "normalize"),
+    ("validateNewSchemas", "validateNewSchemas"),
+];
+
+/// What a registry holds.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Contents {
+    /// The versions, each with whether it is soft-deleted. A version comes after those that it
+    /// references.
+    pub versions: Vec<(Value, bool)>,
+    /// The settings, each with its subject or context, or with `None` for the whole registry.
+    configs: Vec<(Option<String>, Value)>,
+    /// The subjects that have a mode of their own.
+    pub modes: Vec<String>,
+}
+
+impl Contents {
+    /// The body of the request that puts a registry into import mode and reserves these ids.
+    pub fn import_mode(&self) -> Value {
+        let max_id = self.versions.iter().filter_map(|(it, _)| it["id"].as_i64()).max();
+        json!({"mode": "IMPORT", "reservedMaxId": max_id})
+    }
+
+    /// Returns what was added or changed since `earlier`.
+    #[must_use]
+    pub fn changed_since(&self, earlier: &Self) -> Self {
+        let known: BTreeMap<_, _> =
+            earlier.versions.iter().map(|it| (key("", &it.0), it)).collect();
+        let versions = self.versions.iter().filter(|it| known.get(&key("", &it.0)) != Some(it));
+        let known: BTreeMap<_, _> = earlier.configs.iter().map(|(name, it)| (name, it)).collect();
+        let configs = self.configs.iter().filter(|(name, it)| known.get(name) != Some(&it));
+        Self {
+            versions: versions.cloned().collect(),
+            configs: configs.cloned().collect(),
+            modes: Vec::new(),
+        }
+    }
+}
+
+/// Sends a GET request to the source, and returns `null` for status 404.
+pub trait Get: AsyncFn(&str) -> Result<Value, String> {}
+impl<T: AsyncFn(&str) -> Result<Value, String>> Get for T {}
+
+/// Reads a whole registry.
+///
+/// # Errors
+/// If a request fails, or the server is not a registry.
+pub async fn read(get: &impl Get) -> Result<Contents, String> {
+    let subjects = get("/subjects?deleted=true").await?;
+    let subjects = subjects.as_array().ok_or("the URL is not that of a schema registry")?;
+    let (mut versions, mut modes) = (Vec::new(), Vec::new());
+    let mut configs = vec![(None, get("/config").await?)];
+    let mut contexts: BTreeSet<_> =
+        subjects.iter().map(|it| split_subject(text(it)).0.to_owned()).collect();
+    // This also lists contexts that have only settings. Not every registry has the route.
+    let listed = get("/contexts").await.unwrap_or_default();
+    contexts.extend(
+        items(&listed).iter().map(text).filter(|it| *it != ".").map(|it| format!(":{it}:")),
+    );
+    for context in contexts.iter().filter(|it| !it.is_empty()) {
+        // Read the effective settings, because in Confluent's registry a context does not inherit
+        // those of the default context.
+        let path = format!("/config/{}?defaultToGlobal=true", escape(context));
+        configs.push((Some(context.clone()), get(&path).await?));
+        modes.extend(read_only_mode(get, context).await);
+    }
+    for subject in subjects.iter().map(text) {
+        let (path, escaped) = (versions_path(subject), escape(subject));
+        // In this order, a version that is registered between the two requests is not mistaken for
+        // a deleted one.
+        let (all_versions, live_versions) =
+            (get(&format!("{path}?deleted=true")).await?, get(&path).await?);
+        for number in items(&all_versions) {
+            versions.push((
+                get(&format!("{path}/{number}?deleted=true")).await?,
+                !items(&live_versions).contains(number),
+            ));
+        }
+        configs.push((Some(subject.to_owned()), get(&format!("/config/{escaped}")).await?));
+        modes.extend(read_only_mode(get, subject).await);
+    }
+    Ok(Contents { versions: in_reference_order(versions), configs, modes })
+}
+
+/// Describes the subject's mode if it is read-only. Errors are ignored: not every registry has
+/// modes, and they only cause a warning.
+async fn read_only_mode(get: &impl Get, subject: &str) -> Option<String> {
+    let response = get(&format!("/mode/{}", escape(subject))).await.ok()?;
+    let mode = text(&response["mode"]);
+    mode.starts_with("READONLY").then(|| format!("{subject} ({mode})"))
+}
+
+/// Sorts versions after those that they reference. Versions with a reference that the source
+/// registry lacks come last.
+fn in_reference_order(mut pending: Vec<(Value, bool)>) -> Vec<(Value, bool)> {
+    let (mut ordered, mut ordered_keys) = (Vec::new(), BTreeSet::new());
+    loop {
+        let before = ordered.len();
+        ordered.extend(pending.extract_if(.., |(it, _)| {
+            let context = split_subject(text(&it["subject"])).0;
+            items(&it["references"]).iter().all(|it| ordered_keys.contains(&key(context, it)))
+        }));
+        if ordered.len() == before {
+            ordered.append(&mut pending);
+            return ordered;
+        }
+        ordered_keys.extend(ordered[before..].iter().map(|(it, _)| key("", it)));
+    }
+}
+
+/// The context, subject and number of a version, or of a reference in `context`.
+fn key(context: &str, version: &Value) -> (String, String, Option<i64>) {
+    let subject = text(&version["subject"]);
+    let (subject_context, name) = split_subject(subject);
+    let context = if name == subject { context } else { subject_context };
+    (context.to_owned(), name.to_owned(), version["version"].as_i64())
+}
+
+fn name(version: &Value) -> String {
+    format!("version {} of {}", version["version"], version["subject"])
+}
+
+/// Tries the import on an empty registry in memory. Removes the versions that it refuses, and returns the reasons.
+pub fn remove_unsupported(contents: &mut Contents, feature_level: i16) -> Vec<String> {
+    let context = Context {
+        allows: &|_, _| true,
+        bytes_max: usize::MAX,
+        restores: 0,
+        feature_level,
+        cluster_id: "",
+    };
+    let (mut state, mut reasons) = (State::default(), Vec::new());
+    let mut apply = |method: &str, target: String, body: &Value| {
+        let request = Request { method: method.to_owned(), target, body: body.to_string().into() };
+        let decision = decide(&state, &context, &request);
+        for record in &decision.records {
+            state.apply(&record.key, record.value.as_deref()).expect("this build wrote it");
+        }
+        let response: Value = serde_json::from_str(&decision.response.body).unwrap_or_default();
+        (decision.response.status != 200).then(|| text(&response["message"]).to_owned())
+    };
+    apply("PUT", "/mode".to_owned(), &json!({"mode": "IMPORT"}));
+    contents.versions.retain(|(version, _)| {
+        let error = apply("POST", versions_path(text(&version["subject"])), version);
+        error.map(|it| reasons.push(format!("cannot import {}: {it}", name(version)))).is_none()
+    });
+    let subjects = contents.versions.iter().map(|(it, _)| text(&it["subject"]));
+    let retained: BTreeSet<&str> = subjects.flat_map(|it| [it, split_subject(it).0]).collect();
+    let is_context = |name: &str| feature_level >= 2 && split_subject(name).1.is_empty();
+    contents.configs.retain(|(name, _)| {
+        name.as_deref().is_none_or(|it| retained.contains(it) || is_context(it))
+    });
+    reasons
+}
+
+/// Writes to a registry that is in import mode. `send` takes a method, a target and a body. Returns a
+/// warning for each setting that is not copied.
+///
+/// # Errors
+/// If the registry refuses a request. What was written stays.
+pub async fn write(
+    send: &impl AsyncFn(&str, &str, &Value) -> Result<Value, String>,
+    contents: &Contents,
+) -> Result<Vec<String>, String> {
+    let (mut deletions, mut warnings) = (Vec::new(), Vec::new());
+    for (version, is_deleted) in &contents.versions {
+        let subject = versions_path(text(&version["subject"]));
+        let path = format!("{subject}/{}", version["version"]);
+        // A repeated import must not restore versions that were deleted in this registry.
+        let stored = send("GET", &format!("{path}?deleted=true"), &Value::Null).await;
+        if stored.is_ok_and(|it| it["deleted"] == true && it["id"] == version["id"]) {
+            continue;
+        }
+        let registered = send("POST", &subject, version).await;
+        registered.map_err(|error| format!("cannot import {}: {error}", name(version)))?;
+        deletions.extend(is_deleted.then_some(path));
+    }
+    for path in deletions.iter().rev() {
+        send("DELETE", path, &Value::Null).await?;
+    }
+    for (subject, config) in &contents.configs {
+        let Value::Object(config) = config else { continue };
+        let path =
+            subject.as_ref().map_or("/config".to_owned(), |it| format!("/config/{}", escape(it)));
+        let mut settings = json!({});
+        for (key, value) in config.iter().filter(|(_, it)| !it.is_null()) {
+            match SETTINGS.iter().find(|it| it.0 == key) {
+                Some((_, name)) => settings[name] = value.clone(),
+                None if *value == false => {}
+                None => warnings.push(format!("{path}: {key} is not copied")),
+            }
+        }
+        send("PUT", &path, &settings).await?;
+    }
+    Ok(warnings)
+}
+
+fn escape(subject: &str) -> String {
+    const ESCAPED: &percent_encoding::AsciiSet =
+        &NON_ALPHANUMERIC.remove(b'-').remove(b'_').remove(b'.');
+    utf8_percent_encode(subject, ESCAPED).to_string()
+}
+
+fn versions_path(subject: &str) -> String {
+    format!("/subjects/{}/versions", escape(subject))
+}
+
+fn items(list: &Value) -> &[Value] {
+    list.as_array().map_or(&[], Vec::as_slice)
+}
+
+fn text(value: &Value) -> &str {
+    value.as_str().unwrap_or_default()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::FEATURE_LEVEL_MAX;
+    use super::*;
+
+    #[test]
+    fn a_schema_is_imported_after_its_variant_with_metadata() {
+        let version = |id: i32, metadata: Value| {
+            (
+                json!({"subject": format!("s{id}"), "version": 1, "id": id, "schema": "\"int\"", "metadata": metadata}),
+                false,
+            )
+        };
+        let versions = vec![version(2, json!({"properties": {"a": "1"}})), version(1, Value::Null)];
+        let configs = vec![(Some(":.empty:".to_owned()), json!({}))];
+        let mut contents = Contents { versions, configs, modes: Vec::new() };
+        assert_eq!(remove_unsupported(&mut contents, FEATURE_LEVEL_MAX), [""; 0]);
+        assert_eq!(contents.configs.len(), 1);
+    }
+
+    #[test]
+    fn every_unsupported_version_and_what_depends_on_it_is_listed() {
+        let version = |id: i32, subject: &str, schema: Value, references: Value| {
+            let version = json!({
+                "subject": subject, "version": 1, "id": id, "schemaType": "JSON",
+                "schema": schema.to_string(), "references": references,
+            });
+            (version, false)
+        };
+        let uses = |subject| json!([{"name": "a.json", "subject": subject, "version": 1}]);
+        let draft = "https://json-schema.org/draft/2020-12/schema";
+        let versions = in_reference_order(vec![
+            version(1, "user", json!({"$ref": "a.json"}), uses("dynamic")),
+            version(2, "dynamic", json!({"$schema": draft, "$dynamicRef": "#a"}), Value::Null),
+            version(1, ":.c:user", json!({"$ref": "a.json"}), uses("s")),
+            version(5, ":.c:s", json!({"type": "null"}), Value::Null),
+            version(4, "orphan", json!({}), uses("missing")),
+            version(5, "good", json!({}), Value::Null),
+        ]);
+        let configs = [None, Some("good"), Some("user"), Some(":.c:")]
+            .map(|it| (it.map(str::to_owned), json!({})));
+        let mut contents = Contents { versions, configs: configs.into(), modes: Vec::new() };
+        assert_eq!(remove_unsupported(&mut contents, FEATURE_LEVEL_MAX).len(), 3);
+        let retained: Vec<_> =
+            contents.versions.iter().map(|(it, _)| text(&it["subject"])).collect();
+        assert_eq!((retained, contents.configs.len()), (vec![":.c:s", "good", ":.c:user"], 3));
+    }
+}

@@ -1,0 +1,193 @@
+//! Reconciles one Mirror: publishes its credentials, applies its definition, and writes its status.
+
+use client::Admin;
+use client::admin::mirrors::{MirrorChange, MirrorOperation, MirrorState};
+use crds::conditions::{self, READY, RECONCILING, STALLED};
+use crds::mirror::MirrorReason;
+use crds::resource::cluster_key;
+use crds::{Cluster, Condition, Kind, Mirror, MirrorStatus, Resource};
+
+use super::kinds::ResourceState;
+use super::status::{emit_events, write_status};
+use super::{ReconcileResult, Requeue};
+use crate::mirror::{Problem, credentials, plan, status};
+use crate::now::Now;
+use crate::platform::{Platform, PlatformError, Resources};
+use crate::security::SecurityPlatform;
+
+/// The first level of `klamm.metadata.version` with mirrors.
+const LEVEL_MIRRORS: i16 = 6;
+
+pub(super) async fn reconcile(
+    platform: &dyn Platform,
+    mirror: &Mirror,
+    resources: &Resources,
+    state: &mut ResourceState,
+    now: Now,
+) -> ReconcileResult {
+    let key = crds::resource::key(Kind::Mirror, &mirror.metadata);
+    let old = mirror.status.clone().unwrap_or_default();
+    let mut status =
+        MirrorStatus { observed_generation: mirror.metadata.generation, ..old.clone() };
+    let cluster = resources.cluster(&cluster_key(&mirror.spec.cluster_ref, &mirror.metadata));
+    let cluster = cluster.filter(|it| it.metadata.deletion_timestamp.is_none());
+    let (reason, message) = if mirror.metadata.deletion_timestamp.is_some() {
+        match delete(platform, mirror, cluster).await {
+            Ok(()) => {
+                return ReconcileResult { requeue: Requeue::Settled, ..ReconcileResult::RETRY };
+            }
+            Err(problem) => problem,
+        }
+    } else {
+        apply(platform, mirror, cluster, &mut status).await.unwrap_or_else(|problem| problem)
+    };
+    let (active, requeue) = match reason {
+        MirrorReason::Mirroring
+        | MirrorReason::Paused
+        | MirrorReason::CutOver
+        | MirrorReason::FailedOver => (READY, Requeue::Settled),
+        MirrorReason::Starting | MirrorReason::Promoting => (RECONCILING, Requeue::Soon),
+        MirrorReason::Degraded | MirrorReason::ClusterNotReady | MirrorReason::StepFailed => {
+            (RECONCILING, Requeue::Retry)
+        }
+        MirrorReason::InvalidSecret => (STALLED, Requeue::Retry),
+        _ => (STALLED, Requeue::Settled),
+    };
+    let ready = Condition {
+        type_: READY.to_owned(),
+        status: (active == READY).into(),
+        reason: reason.as_str().to_owned(),
+        message,
+        observed_generation: status.observed_generation,
+        last_transition_time: now.rfc3339(),
+    };
+    conditions::set_ready(&mut status.conditions, ready, active);
+    let is_recent = state
+        .status_written_at
+        .is_some_and(|at| now.tick < at + platform.limits().lag_update_interval);
+    let has_new_lag_only = status == MirrorStatus { lag: status.lag, ..old.clone() };
+    let mut written = false;
+    if status != old && !(is_recent && has_new_lag_only) {
+        emit_events(platform, &key, &old.conditions, &status.conditions);
+        let new = Mirror { status: Some(status), ..mirror.clone() };
+        written = write_status(platform, Resource::Mirror(Box::new(new)), state, now).await;
+    }
+    ReconcileResult { requeue, written, ..ReconcileResult::RETRY }
+}
+
+fn not_ready(cause: impl std::fmt::Display) -> Problem {
+    (MirrorReason::ClusterNotReady, cause.to_string())
+}
+
+fn step_failed(cause: impl std::fmt::Display) -> Problem {
+    (MirrorReason::StepFailed, cause.to_string())
+}
+
+/// Connects to the brokers. There is no client if they cannot have mirrors yet.
+async fn connect<'a>(
+    platform: &'a dyn Platform,
+    cluster: &Cluster,
+) -> Result<(&'a dyn SecurityPlatform, Option<Admin>), Problem> {
+    let security = platform.security().ok_or_else(|| not_ready("the brokers cannot be reached"))?;
+    let admin = security
+        .admin_client(&crds::resource::key(Kind::Cluster, &cluster.metadata))
+        .map_err(not_ready)?;
+    let features = admin.features().await.map_err(not_ready)?;
+    let has_mirrors =
+        features.get("klamm.metadata.version").is_some_and(|it| it.finalized >= LEVEL_MIRRORS);
+    Ok((security, has_mirrors.then_some(admin)))
+}
+
+/// Sends a change in the resource's name.
+async fn alter(admin: &Admin, mirror: &Mirror, change: MirrorChange<'_>) -> Result<(), Problem> {
+    let owner = crds::resource::key(Kind::Mirror, &mirror.metadata).to_string();
+    admin.alter_mirror(MirrorChange { owner: Some(&owner), ..change }).await.map_err(|error| {
+        match error.is_retriable() {
+            true => not_ready(error),
+            false => (MirrorReason::Refused, error.to_string()),
+        }
+    })
+}
+
+/// Treats a refusal as success: the mirror does not exist, is not this resource's, or is past copying.
+fn unless_refused(result: Result<(), Problem>) -> Result<(), Problem> {
+    result.or_else(|problem| if problem.0 == MirrorReason::Refused { Ok(()) } else { Err(problem) })
+}
+
+async fn apply(
+    platform: &dyn Platform,
+    mirror: &Mirror,
+    cluster: Option<&Cluster>,
+    status: &mut MirrorStatus,
+) -> Result<Problem, Problem> {
+    let cluster = cluster.ok_or_else(|| {
+        let key = cluster_key(&mirror.spec.cluster_ref, &mirror.metadata);
+        (MirrorReason::ClusterNotFound, format!("{key} does not exist"))
+    })?;
+    let (name, state) = (plan::name(mirror), plan::state(mirror));
+    let (security, admin) = connect(platform, cluster).await?;
+    let admin = admin.ok_or_else(|| {
+        not_ready("the brokers are too old for mirrors; hint: upgrade and finalize them")
+    })?;
+    let spec = match plan::definition(mirror, cluster) {
+        Ok(spec) => spec,
+        Err(problem) if problem.0 == MirrorReason::Refused => return Err(problem),
+        Err(denial) => {
+            let pause = MirrorChange {
+                state: Some(MirrorState::Paused),
+                ..MirrorChange::new(&name, MirrorOperation::SetState)
+            };
+            unless_refused(alter(&admin, mirror, pause).await)?;
+            (status.state, status.lag) = (None, None);
+            return Err(denial);
+        }
+    };
+    // A pause or a failover must not depend on the source's Secret.
+    let published =
+        credentials::publish(security, mirror, cluster).await.map_err(|error| match error {
+            PlatformError::Invalid(message) => (MirrorReason::InvalidSecret, message),
+            error => step_failed(error),
+        });
+    let needs_source = matches!(state, MirrorState::Mirroring | MirrorState::CutOver);
+    let change = MirrorChange {
+        spec: Some(&spec),
+        state: Some(state),
+        ..MirrorChange::new(&name, MirrorOperation::Apply)
+    };
+    let applied = match published {
+        Err(problem) if needs_source => Err(problem),
+        Ok(()) | Err(_) => alter(&admin, mirror, change).await,
+    };
+    let described = admin.describe_mirrors(Some(&name), false).await.map_err(not_ready)?;
+    let owner = crds::resource::key(Kind::Mirror, &mirror.metadata).to_string();
+    let own = described.iter().find(|it| it.owner.as_deref() == Some(&owner));
+    match (own.map(|it| status::update(status, it)), applied) {
+        // After a cut-over, the source and its Secret may be gone.
+        (Some(ready @ (MirrorReason::CutOver, _)), Err((MirrorReason::InvalidSecret, _))) => {
+            Ok(ready)
+        }
+        (_, Err(problem)) => Err(problem),
+        (ready, Ok(())) => Ok(ready.unwrap_or((MirrorReason::Starting, String::new()))),
+    }
+}
+
+async fn delete(
+    platform: &dyn Platform,
+    mirror: &Mirror,
+    cluster: Option<&Cluster>,
+) -> Result<(), Problem> {
+    if let Some(cluster) = cluster {
+        let (security, admin) = connect(platform, cluster).await?;
+        if let Some(admin) = admin {
+            let name = plan::name(mirror);
+            unless_refused(
+                alter(&admin, mirror, MirrorChange::new(&name, MirrorOperation::Delete)).await,
+            )?;
+        }
+        credentials::publish(security, mirror, cluster).await.map_err(step_failed)?;
+    }
+    platform
+        .remove_finalizer(&crds::resource::key(Kind::Mirror, &mirror.metadata))
+        .await
+        .map_err(step_failed)
+}
