@@ -22,6 +22,8 @@ jobs:
             arguments: --workload queues --brokers 3 --jobs 4 --seeds ${{ github.run_number }}0000..${{ github.run_number }}5000
           - name: simulate
             arguments: --workload recovery --brokers 3 --jobs 4 --seeds ${{ github.run_number }}0000..${{ github.run_number }}5000
+          - name: simulate
+            arguments: --workload mirror --brokers 3 --jobs 4 --seeds ${{ github.run_number }}0000..${{ github.run_number }}5000
           - { name: exactly-once, arguments: "" }
           - { name: schemas, arguments: "" }
           - name: nemesis

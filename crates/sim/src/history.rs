@@ -54,6 +54,8 @@ pub enum Event {
     Transaction(TxnEvent),
     /// An event of the recovery workload.
     Recovery(crate::checks::recovery::RecoveryEvent),
+    /// Both sides of a mirrored partition at the end of a run.
+    Mirrored(Box<crate::checks::mirror::Comparison>),
     /// Clients intend to produce to this partition, whether or not they ever succeed.
     ProduceTarget {
         /// The partition.

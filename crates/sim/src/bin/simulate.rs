@@ -93,8 +93,10 @@ fn main() -> ExitCode {
         tracing_subscriber::fmt().with_env_filter(levels).without_time().init();
     }
     let outcome = match args.seed {
-        _ if args.workload == Workload::Recovery && args.brokers != 3 => {
-            Err(anyhow::anyhow!("the recovery workload needs --brokers 3"))
+        _ if matches!(args.workload, Workload::Recovery | Workload::Mirror)
+            && args.brokers != 3 =>
+        {
+            Err(anyhow::anyhow!("this workload needs --brokers 3"))
         }
         Some(seed) => run_seed(seed, &args),
         None => run_campaign(&args),

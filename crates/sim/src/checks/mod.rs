@@ -9,7 +9,6 @@ mod bucket_swept;
 mod bucket_whole;
 mod committed_offset_not_lost;
 mod converges;
-pub mod groups;
 mod loss_bounded;
 mod no_acked_loss;
 mod no_duplicate;
@@ -17,14 +16,14 @@ mod nothing_invented;
 mod offsets_dense;
 mod one_owner_per_generation;
 mod order_per_partition;
-pub mod queues;
 mod reads_agree;
 mod reads_intact;
 mod recovers;
-pub mod recovery;
 mod replicas_agree;
-pub mod transactions;
 mod watermark_monotonic;
+mod workloads;
+
+pub use workloads::{groups, mirror, queues, recovery, transactions};
 
 /// The result of a check.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

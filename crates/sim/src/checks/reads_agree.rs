@@ -44,6 +44,7 @@ pub(super) fn check(history: &History) -> CheckResult {
             | Event::BucketState { .. }
             | Event::PowerLost { .. }
             | Event::Recovery(_)
+            | Event::Mirrored(_)
             | Event::Transaction(_)
             | Event::GroupOwnership(_)
             | Event::GroupsEnd(_)

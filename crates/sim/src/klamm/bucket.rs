@@ -12,8 +12,14 @@ use world::{Bucket, World};
 use super::{ClientContext, RETRY_BACKOFF};
 use crate::history::Event;
 
-/// The grace period before brokers delete an orphan.
-pub(super) const GRACE_MS: &str = "60000";
+/// Broker settings of a run with a bucket.
+pub(super) const SETTINGS: [(&str, &str); 3] = [
+    ("klamm.tier.bucket", "s3://simulate"),
+    // The grace period before brokers delete an orphan.
+    ("klamm.tier.grace.ms", "60000"),
+    // How often brokers check for segments to delete.
+    ("log.retention.check.interval.ms", "5000"),
+];
 /// The time by which brokers must have deleted all orphans.
 const CLEANUP_TIME: Duration = Duration::from_secs(90);
 

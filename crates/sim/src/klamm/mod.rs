@@ -9,6 +9,7 @@
 //! | `rebalance` | replaces them in the workload of consumer and streams groups |
 //! | `queues` | replaces them in the share group workload |
 //! | `recovery` | replaces them and the fault schedule in runs that lose records |
+//! | `mirror` | does the same with a second cluster, which this one copies |
 //! | `moves` | reassigns replicas and elects leaders, given several brokers |
 //! | `maintenance` | voter changes, drains, leases, balancing, and adding and removing a broker |
 //! | `bucket` | looks for orphaned and missing objects at the end |
@@ -40,6 +41,7 @@ use crate::runner::{SharedHistory, System};
 mod bucket;
 mod group;
 mod maintenance;
+mod mirror;
 mod moves;
 mod produce;
 mod queues;
@@ -80,6 +82,8 @@ pub enum Workload {
     Queues,
     /// Groups that keep running through power losses, unclean elections, repairs and restores. Needs three brokers.
     Recovery,
+    /// A mirror of a second cluster, which ends in a cut-over, a failover or a loss in the source. Needs three brokers.
+    Mirror,
 }
 
 /// A cluster of real brokers as the system under test. Create one for each run.
@@ -98,6 +102,8 @@ pub struct Klamm {
     is_spare_in_use: Rc<Cell<bool>>,
     /// Whether brokers restore the cluster from the bucket.
     is_restoring: Rc<Cell<bool>>,
+    /// Whether this is the source of the mirror workload, which has its own id and no bucket.
+    is_source: bool,
     workload: Workload,
 }
 
@@ -112,6 +118,7 @@ impl Klamm {
             corrupted: Rc::default(),
             is_spare_in_use: Rc::default(),
             is_restoring: Rc::default(),
+            is_source: false,
             workload: Workload::Records,
         }
     }
@@ -139,11 +146,16 @@ impl System for Klamm {
             Workload::Groups => &checks::groups::ALL,
             Workload::Queues => &checks::queues::ALL,
             Workload::Recovery => &checks::recovery::ALL,
+            Workload::Mirror => &checks::mirror::ALL,
         }
     }
 
     fn scripted_faults(&self) -> &'static [&'static str] {
-        if self.workload == Workload::Recovery { &recovery::FAULTS } else { &[] }
+        match self.workload {
+            Workload::Recovery => &recovery::FAULTS,
+            Workload::Mirror => &mirror::FAULTS,
+            _ => &[],
+        }
     }
 
     fn script(
@@ -151,8 +163,12 @@ impl System for Klamm {
         simulation: &Simulation,
         history: &SharedHistory,
     ) -> Option<LocalFuture<FaultCounts>> {
-        let run = || recovery::run(self.clone(), simulation.clone(), Rc::clone(history));
-        (self.workload == Workload::Recovery).then(|| Box::pin(run()) as LocalFuture<FaultCounts>)
+        let (klamm, simulation, history) = (self.clone(), simulation.clone(), Rc::clone(history));
+        match self.workload {
+            Workload::Recovery => Some(Box::pin(recovery::run(klamm, simulation, history))),
+            Workload::Mirror => Some(Box::pin(mirror::run(klamm, simulation, history))),
+            _ => None,
+        }
     }
 
     fn tests_bucket_gc(&self) -> bool {
@@ -187,16 +203,20 @@ impl System for Klamm {
             Workload::Groups => rebalance::SETTINGS,
             Workload::Queues => queues::SETTINGS,
             Workload::Recovery => recovery::SETTINGS,
+            Workload::Mirror => transactions::SETTINGS,
         };
         let restore = self.is_restoring.get().then_some(("klamm.tier.restore", "true"));
-        let extra: Vec<_> = extra.iter().copied().chain(restore).collect();
+        let id = self.is_source.then_some(("klamm.cluster.id", mirror::SOURCE_ID));
+        let has_bucket = self.has_bucket(simulation);
+        let tiering = bucket::SETTINGS.into_iter().filter(|_| has_bucket);
+        let extra: Vec<_> = tiering.chain(extra.iter().copied()).chain(restore).chain(id).collect();
         let settings = settings(simulation.seed(), voters, (self.id(host), host), &extra);
         let (sim, failing) = (simulation.clone(), Rc::clone(&self.failing));
         simulation.start(host, move |world| {
             Box::pin(async move {
                 // Choose between a controlled shutdown, as on SIGTERM, and an immediate stop.
                 let is_graceful = draw(&world, "careful", 2) == 0;
-                let bucket = bucket::is_used(sim.seed()).then(|| sim.bucket(host));
+                let bucket = has_bucket.then(|| sim.bucket(host));
                 let running = match broker::Broker::start(world, settings, bucket).await {
                     Ok(running) => running,
                     Err(error) if failing.borrow().contains(&host) => {
@@ -288,7 +308,7 @@ impl System for Klamm {
     }
 
     fn has_bucket(&self, simulation: &Simulation) -> bool {
-        bucket::is_used(simulation.seed())
+        bucket::is_used(simulation.seed()) && !self.is_source
     }
 
     fn start_clients(&self, simulation: &Simulation, history: &SharedHistory) {
@@ -298,7 +318,7 @@ impl System for Klamm {
             Workload::Transactions => return transactions::start(simulation, &ctx),
             Workload::Groups => return rebalance::start(simulation, &ctx),
             Workload::Queues => return queues::start(simulation, &ctx),
-            Workload::Recovery => unreachable!("its script starts the clients"),
+            Workload::Recovery | Workload::Mirror => unreachable!("its script starts the clients"),
         }
         for partition in TOPICS.into_iter().flat_map(|(topic, _)| partitions(topic)) {
             ctx.record(Event::ProduceTarget { partition });
@@ -359,7 +379,7 @@ impl System for Klamm {
             for broker in corrupted {
                 replicas::read_from_broker(&world, &ctx, broker).await;
             }
-            replicas::compare(&world, &ctx, &sim, &hosts).await;
+            replicas::compare(&world, &ctx, &sim, &hosts, |_| true).await;
         })
     }
 }
@@ -414,15 +434,6 @@ fn settings(
     ]
     .map(|(key, value)| (key.to_owned(), value.to_owned()))
     .into();
-    if bucket::is_used(seed) {
-        let bucket_settings = [
-            ("klamm.tier.bucket", "s3://simulate"),
-            ("klamm.tier.grace.ms", bucket::GRACE_MS),
-            // How often brokers check for segments to delete.
-            ("log.retention.check.interval.ms", "5000"),
-        ];
-        settings.extend(bucket_settings.map(|(key, value)| (key.to_owned(), value.to_owned())));
-    }
     settings.extend(extra.iter().map(|&(key, value)| (key.to_owned(), value.to_owned())));
     config::Settings::resolve(settings).expect("the settings are valid")
 }
@@ -443,6 +454,8 @@ async fn create_topics(world: World, ctx: Rc<ClientContext>) {
 
 /// The state shared by all clients of a run.
 struct ClientContext {
+    /// The prefix of the brokers' host names.
+    prefix: &'static str,
     brokers: usize,
     has_bucket: bool,
     history: SharedHistory,
@@ -453,7 +466,7 @@ struct ClientContext {
 impl ClientContext {
     fn new(brokers: usize, seed: u64, history: SharedHistory) -> Self {
         let (has_bucket, producers, commits) = (bucket::is_used(seed), Cell::new(0), Cell::new(0));
-        Self { brokers, has_bucket, history, producers, commits }
+        Self { prefix: BROKER_PREFIX, brokers, has_bucket, history, producers, commits }
     }
 
     fn record(&self, event: Event) {
@@ -475,7 +488,7 @@ impl ClientContext {
         let brokers = self.brokers as u64;
         let first = draw(world, "bootstrap", brokers);
         let addresses = (0..brokers)
-            .map(|offset| format!("{BROKER_PREFIX}{}:{PORT}", (first + offset) % brokers));
+            .map(|offset| format!("{}{}:{PORT}", self.prefix, (first + offset) % brokers));
         let options = ClusterOptions {
             bootstrap: addresses.collect(),
             request_timeout: REQUEST_TIMEOUT,

@@ -19,14 +19,16 @@ const IN_SYNC_TIMEOUT: Duration = Duration::from_secs(20);
 /// when its last member expires.
 const CONVERGENCE_TIMEOUT: Duration = Duration::from_secs(15);
 
-/// Records each partition's ISR and the log of each replica.
+/// Records the ISR and the replicas' logs for each partition of the selected topics.
 pub(super) async fn compare(
     world: &World,
     ctx: &ClientContext,
     simulation: &Simulation,
     hosts: &[HostId],
+    is_selected: fn(&str) -> bool,
 ) {
-    let states = wait_until_in_sync(world, ctx).await;
+    let mut states = wait_until_in_sync(world, ctx).await;
+    states.retain(|(partition, ..)| is_selected(&partition.topic));
     for (partition, replicas, in_sync) in &states {
         let (partition, replicas) = (partition.clone(), replicas.clone());
         let in_sync = in_sync.clone();
@@ -112,10 +114,11 @@ fn read_log(simulation: &Simulation, host: HostId, partition: &Partition) -> Byt
             bytes.extend(disk.read(&path).expect("the file was listed"));
         }
     }
-    // The last segment may end in the zeros of a direct write.
+    // The last segment may end in the padding of a direct write: zeros and an end marker.
     let batches = Batches::new(&bytes).map_while(Result::ok);
     let batch_bytes: usize = batches.map(|batch| batch.bytes().len()).sum();
-    if bytes[batch_bytes..].iter().all(|byte| *byte == 0) {
+    let padding: Vec<u8> = bytes[batch_bytes..].iter().copied().filter(|it| *it != 0).collect();
+    if padding.is_empty() || padding == b"KEND" {
         bytes.truncate(batch_bytes);
     }
     let is_compacted = TOPICS.iter().all(|(topic, _)| **topic != *partition.topic);

@@ -50,6 +50,11 @@ fn the_recovery_workload_is_deterministic_and_keeps_its_properties() {
     check(Workload::Recovery);
 }
 
+#[test]
+fn the_mirror_workload_is_deterministic_and_keeps_its_properties() {
+    check(Workload::Mirror);
+}
+
 fn check(workload: Workload) {
     let panics = PanicRecorder::install();
     let run =

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use super::{Check, CheckResult};
+use crate::checks::{Check, CheckResult};
 use crate::history::{Event, History};
 
 /// The group IDs: a consumer group with both classic and KIP-848 members, and a streams group.

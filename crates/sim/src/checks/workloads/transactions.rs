@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::{Check, CheckResult};
+use crate::checks::{Check, CheckResult};
 use crate::history::{Event, History};
 use crate::txn_history::{BATCH, COMPACTED, Txn, TxnEvent, all_workers_commit};
 

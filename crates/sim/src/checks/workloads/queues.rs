@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::{Check, CheckResult};
+use crate::checks::{Check, CheckResult};
 use crate::history::{Event, History, Moment};
 
 /// The group's `share.delivery.count.limit`.

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use super::{Check, CheckResult};
+use crate::checks::{Check, CheckResult};
 use crate::history::{Event, History, RecordId};
 
 /// The consumers that must read every record that the logs keep.

@@ -1,0 +1,7 @@
+//! The properties of the workloads other than the default one.
+
+pub mod groups;
+pub mod mirror;
+pub mod queues;
+pub mod recovery;
+pub mod transactions;
