@@ -21,6 +21,7 @@ mod latency;
 mod limits;
 mod load;
 mod metrics;
+mod mirror;
 mod payload;
 mod queues;
 mod rebalance;
@@ -62,6 +63,8 @@ enum Command {
     Compaction(compaction::Args),
     /// Measure the cost of `/metrics` with many partitions and groups.
     Metrics(metrics::Args),
+    /// Compare the CPU cost of a mirror with `MirrorMaker` 2, and measure its cut-over and memory.
+    Mirror(mirror::Args),
     /// Compare with Apache Kafka how fast a large consumer group admits one more member.
     Rebalance(rebalance::Args),
     /// Fill each kind of state in 256 MiB, and measure latency beside batches that expand to gigabytes.
@@ -92,6 +95,7 @@ fn main() -> Result<()> {
         Command::Schemas(args) => schemas::run(&args),
         Command::Security(args) => security::run(&args),
         Command::Transactions(args) => transactions::run(&args),
+        Command::Mirror(args) => mirror::run(&args),
         Command::Metrics(args) => metrics::run(&args),
     }
 }

@@ -11,6 +11,7 @@ mod kafka_tools;
 mod kill9;
 mod limits;
 mod log_format;
+mod mirrors;
 mod mutated_frames;
 mod nemesis;
 mod observability;

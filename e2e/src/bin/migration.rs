@@ -1,4 +1,5 @@
-//! Follows `docs/operations/migrate-from-strimzi.md` from Apache Kafka to three brokers: `cargo xtask check migration`.
+//! Follows `docs/operations/migrate-from-strimzi.md` from three secured Kafka brokers, while brokers on
+//! both sides are killed: `cargo xtask check migration`.
 
 #![allow(
     clippy::print_stdout,
@@ -6,205 +7,265 @@
     reason = "real processes run in real time"
 )]
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::process::Command;
-use std::time::Duration;
+use std::thread::sleep;
+use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
 use clap::Parser;
 use e2e::cache;
-use e2e::cluster::Cluster;
-use e2e::kafka::{KAFKA_VERSION, Kafka};
+use e2e::cluster::{Cluster, Product};
+use e2e::event::Event;
+use e2e::kafka::Kafka;
+use e2e::library::{Library, Program, Timeouts};
+use e2e::order::Order;
 use e2e::process::{Process, wait_until_every};
-use e2e::server::klamm_binary;
-use serde_json::{Value, json};
+use e2e::security::{PASSWORD, write_credentials};
 
-const GUIDE: &str = include_str!("../../../docs/operations/migrate-from-strimzi.md");
 const TIMEOUT: Duration = Duration::from_secs(240);
-const PARTITIONS: usize = 3;
-/// Records that are deleted from each source partition, so that untranslated offsets would skip some.
-const DELETED: u64 = 500;
+const LIBRARIES: [Library; 3] = [Library::Java, Library::Python, Library::FranzGo];
+const TIMEOUTS: Timeouts = Timeouts { session_ms: 30_000, heartbeat_ms: 1000 };
+/// The orders that each library produces in one step.
+const STEP: u64 = 300;
+/// The records that each transaction of `Mirrored.java` writes to `payments`.
+const PAYMENTS: usize = 12;
+const SHARED_SETTINGS: [&str; 4] = [
+    "group.initial.rebalance.delay.ms=0",
+    "offsets.topic.num.partitions=3",
+    "transaction.state.log.num.partitions=3",
+    "log.cleaner.backoff.ms=2000",
+];
 
-/// Migrate a topic and two groups from Apache Kafka with MirrorMaker 2, under load. Needs Java, Maven and kcat.
+/// Mirror three Kafka brokers with TLS and SASL under load and faults, and cut over. Needs Java, Maven, Go and Python.
 #[derive(Parser)]
 #[command(name = "cargo xtask check migration")]
-struct Args {}
+struct Args {
+    /// How long brokers are killed.
+    #[arg(long, default_value_t = 600)]
+    seconds: u64,
+}
 
 fn main() -> Result<()> {
-    Args::parse();
-    let kafka = Kafka::find()?.context("Java and Maven are needed")?;
-    let dir = tempfile::tempdir()?;
-    let broker = kafka.start(dir.path(), "")?;
-    let cluster = Cluster::start(
-        3,
-        &["group.initial.rebalance.delay.ms=0", "offsets.topic.num.partitions=3"],
-    )?;
-    let (source, target) = (broker.address.to_string(), cluster.bootstrap());
-    prepare_source(&kafka, &source, dir.path())?;
-    cluster.run_klamm(&format!("topic create orders -p {PARTITIONS} --replicas 3"))?;
+    let (args, dir) = (Args::parse(), tempfile::tempdir()?);
+    let programs = LIBRARIES.into_iter().map(Library::build).collect::<Result<Vec<_>>>()?;
+    let mut source = start_source(dir.path())?;
+    let credentials = format!("klamm.mirror.credentials.dir={}", dir.path().display());
+    let mut target = Cluster::start(3, &[&SHARED_SETTINGS[..], &[&credentials]].concat())?;
+    let secure = write_client_config(&source, dir.path())?;
+    let mut orders = Orders { programs, next: 0 };
+    orders.produce(&source)?;
+    let writers = start_writers(&source)?;
 
-    let mut load = Load::start(&source)?;
-    let (mut shop, mut lagging) = (member(&source, "shop")?, member(&source, "behind")?);
-    load.send_until("both groups read", || Ok(count(&shop) > 0 && count(&lagging) > 0))?;
-    let target_consumer = kcat(&target, "-C -u -t orders")?;
-    let mut mirror = start_mirror(&kafka, &source, &target, dir.path())?;
-    load.send_until("records are copied", || Ok(count(&target_consumer) > 0))
-        .with_context(|| mirror.recent_output())?;
-    let initial_count = count(&shop);
-    load.send_until("the first half is read", || Ok(count(&lagging) > initial_count + 10_000))?;
-    lagging.stop()?;
-    load.send_until("the second half is read", || Ok(count(&shop) > initial_count + 20_000))?;
+    let (config, selection) = (dir.path().join("kafka.properties"), "--topics .* --groups .*");
+    let config = format!("--source-config {}", config.display());
+    println!(
+        "{}",
+        target.run_klamm(&format!("mirror check --source {secure} {selection} {config}"))?
+    );
+    target.run_klamm(&format!(
+        "mirror create from-kafka --source {secure} {selection} --credentials kafka"
+    ))?;
+    let kills = kill_brokers([&mut source, &mut target], Duration::from_secs(args.seconds))?;
+    println!("killed {} Kafka brokers and {} Klamm brokers", kills[0], kills[1]);
+    target.run_klamm("mirror status from-kafka --wait")?;
+    let refusal =
+        target.run_klamm("mirror cutover from-kafka").err().context("it cut over under load")?;
+    ensure!(format!("{refusal:#}").contains("still written to"), "{refusal:#}");
 
-    let migrated = load.finish()?;
-    wait("the group catches up", || Ok(numbers(&shop).len() as u64 == migrated))?;
-    shop.stop()?;
-    wait("Klamm has every record", || Ok(numbers(&target_consumer).into_iter().eq(0..migrated)))?;
-    for group in ["shop", "behind"] {
-        wait("the group has offsets", || has_offsets(&cluster, group))
-            .with_context(|| mirror.recent_output())?;
+    // The groups stop with records left to read.
+    let read_before = orders.consume(&source, &[const { BTreeSet::new() }; 3])?;
+    orders.produce(&source)?;
+    stop_writers(writers)?;
+    let started = Instant::now();
+    target
+        .run_klamm("mirror cutover from-kafka --wait 2m")
+        .with_context(|| target.recent_output())?;
+    println!("the cut-over took {:.1?}", started.elapsed());
+    println!("{}", target.run_klamm(&format!("mirror verify from-kafka {config}"))?);
+    let compare = ["compare", &source.bootstrap(), &target.bootstrap()];
+    println!("Java reads the same on both: {}", cache::run(mirrored()?.args(compare))?);
+    drop(source);
+
+    orders.produce(&target)?;
+    orders.consume(&target, &read_before)?;
+    println!("each group has read each of {} orders once", orders.next);
+    check_new_transactions(&target)
+}
+
+/// Starts Kafka with the topics, and a user that has only the ACLs that the docs list.
+fn start_source(dir: &Path) -> Result<Cluster> {
+    let tls = write_credentials(dir)?;
+    let secured = [
+        "listener.name.secure.sasl.enabled.mechanisms=SCRAM-SHA-512",
+        "listener.name.secure.scram-sha-512.sasl.jaas.config=org.apache.kafka.common.security.scram.ScramLoginModule required;",
+        "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer",
+        "super.users=User:ANONYMOUS",
+    ];
+    let settings: Vec<_> =
+        tls.iter().map(String::as_str).chain(secured).chain(SHARED_SETTINGS).collect();
+    let source = Cluster::start_product(Product::kafka()?, 3, &settings)?;
+    let compacted = [
+        ("cleanup.policy", "compact"),
+        ("segment.ms", "10000"),
+        ("min.cleanable.dirty.ratio", "0.01"),
+    ];
+    source.create_topic_with("balances", 3, &compacted)?;
+    ["orders", "payments"].into_iter().try_for_each(|topic| source.create_topic(topic, 3))?;
+    for command in [
+        &format!("user create mirror --password-file {}/password", dir.display()),
+        "acl add --user mirror --topic * --operation Read --operation DescribeConfigs",
+        "acl add --user mirror --group * --operation Describe",
+    ] {
+        source.run_klamm(command)?;
     }
-    mirror.terminate()?;
-    mirror.wait(TIMEOUT)?;
-    println!("{migrated} records produced to Kafka, {} copied, none lost", count(&target_consumer));
+    Ok(source)
+}
 
-    let mut load = Load { next: migrated, ..Load::start(&target)? };
-    load.send()?;
-    let total = load.finish()?;
-    for (group, before) in [("shop", shop), ("behind", lagging)] {
-        let after = member(&target, group)?;
-        let is_complete = || Ok(numbers(&before).union(&numbers(&after)).copied().eq(0..total));
-        wait(&format!("{group} has read every record"), is_complete)?;
-        let repeated = numbers(&before).intersection(&numbers(&after)).count();
-        println!(
-            "group {group}: {} read on Kafka, {repeated} repeated, none skipped",
-            count(&before)
-        );
-        ensure!(repeated < count(&before), "{group} started over");
+/// Writes the mirror's credentials, and returns the addresses of the secured listener.
+fn write_client_config(source: &Cluster, dir: &Path) -> Result<String> {
+    let addresses: Vec<_> = source.http_addresses().iter().map(|(_, it)| it.to_string()).collect();
+    let servers = addresses.join(",");
+    let text = format!(
+        "bootstrap.servers={servers}\nsecurity.protocol=SASL_SSL\nsasl.mechanism=SCRAM-SHA-512\n\
+         sasl.username=mirror\nsasl.password={PASSWORD}\nssl.truststore.location={}/ca.crt\n",
+        dir.display()
+    );
+    std::fs::write(dir.join("kafka.properties"), text)?;
+    Ok(servers)
+}
+
+fn mirrored() -> Result<Command> {
+    let (kafka, mut java) =
+        (Kafka::find()?.context("Java and Maven are needed")?, Command::new("java"));
+    java.args(["-Xmx1g", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-cp"])
+        .arg(kafka.classpath());
+    java.arg(concat!(env!("CARGO_MANIFEST_DIR"), "/clients/mirror/Mirrored.java"));
+    Ok(java)
+}
+
+/// Starts two transactional producers, and waits for their first commits.
+fn start_writers(cluster: &Cluster) -> Result<Vec<Process<String>>> {
+    let start = |codec: &str| {
+        let mut command = mirrored()?;
+        command.args(["load", &cluster.bootstrap(), &format!("writer-{codec}"), codec]);
+        let parse = |line: &str| u64::from_str_radix(line, 16).is_ok().then(|| line.to_owned());
+        let writer = Process::start("writer", &mut command, parse)?;
+        wait("a transaction commits", || Ok(writer.with_events(<[_]>::len) > 0))
+            .with_context(|| writer.recent_output())?;
+        Ok(writer)
+    };
+    ["none", "zstd"].into_iter().map(start).collect()
+}
+
+/// Returns the names of the committed transactions.
+fn stop_writers(writers: Vec<Process<String>>) -> Result<Vec<String>> {
+    let mut committed = Vec::new();
+    for mut writer in writers {
+        writer.close_input();
+        ensure!(writer.wait(TIMEOUT)?.success(), "{}", writer.recent_output());
+        committed.extend(writer.take_events().into_iter().map(|it| it.event));
     }
+    Ok(committed)
+}
+
+/// Kills one broker of each cluster at a time, and returns how many of each.
+fn kill_brokers(mut clusters: [&mut Cluster; 2], duration: Duration) -> Result<[usize; 2]> {
+    let (deadline, mut kills) = (Instant::now() + duration, [0, 0]);
+    let [source, target] = &mut clusters;
+    while Instant::now() < deadline {
+        let victim = source.ids()[kills[0] % 3];
+        source.kill(victim)?;
+        kills[0] += 1;
+        for step in 0..3 {
+            let id = target.ids()[kills[1] % 3];
+            sleep(Duration::from_millis(700 * (1 + kills[1] as u64 % 5)));
+            target.kill(id)?;
+            kills[1] += 1;
+            if step == kills[0] % 3 {
+                source.start_broker(victim)?;
+            }
+            sleep(Duration::from_secs(2));
+            target.start_broker(id)?;
+            target.wait_until_ready(id)?;
+            target.wait_until_in_sync("payments")?;
+        }
+        source.wait_until_ready(victim)?;
+        for topic in ["payments", "balances", "__transaction_state"] {
+            source.wait_until_in_sync(topic)?;
+        }
+    }
+    Ok(kills)
+}
+
+/// The same transactional ids go on in the promoted topics.
+fn check_new_transactions(target: &Cluster) -> Result<()> {
+    let writers = start_writers(target)?;
+    sleep(Duration::from_secs(5));
+    let committed = stop_writers(writers)?;
+    wait("each new transaction is committed once", || {
+        let (output, mut counts) =
+            (target.run_klamm("consume payments -e")?, BTreeMap::<_, usize>::new());
+        output.lines().for_each(|name| *counts.entry(name).or_default() += 1);
+        Ok(committed.iter().all(|name| counts.get(name.as_str()) == Some(&PAYMENTS)))
+    })?;
+    println!("{} new transactions are complete", committed.len());
     Ok(())
 }
 
-/// Produces consecutive numbers with acks=all.
-struct Load {
-    producer: Process<u64>,
+/// Numbered orders, which each library produces idempotently and reads in its own group.
+struct Orders {
+    programs: Vec<Program>,
     next: u64,
 }
 
-impl Load {
-    fn start(bootstrap: &str) -> Result<Self> {
-        Ok(Self {
-            producer: kcat(bootstrap, "-P -t orders -K : -X enable.idempotence=true")?,
-            next: 0,
-        })
-    }
-
-    fn send(&mut self) -> Result<()> {
-        for number in self.next..self.next + 250 {
-            self.producer.write(&format!("{number}:{number}"))?;
-            self.next = number + 1;
+impl Orders {
+    fn produce(&mut self, cluster: &Cluster) -> Result<()> {
+        for program in &self.programs {
+            let order = |number| Order::placed(number, 1200, Order::yesterday_ms());
+            let mut producer = program.produce(&cluster.bootstrap(), "orders", &order(0))?;
+            (self.next..self.next + STEP)
+                .try_for_each(|it| program.feed(&mut producer, &order(it)))?;
+            producer.close_input();
+            ensure!(producer.wait(TIMEOUT)?.success(), "{}", producer.recent_output());
+            self.next += STEP;
         }
         Ok(())
     }
 
-    fn send_until(
-        &mut self,
-        description: &str,
-        condition: impl Fn() -> Result<bool>,
-    ) -> Result<()> {
-        wait(description, || self.send().and_then(|()| condition()))
+    /// Each group must read exactly the orders that it has not read before. Returns those.
+    fn consume(&self, cluster: &Cluster, before: &[BTreeSet<u64>]) -> Result<Vec<BTreeSet<u64>>> {
+        let read = |(program, before): (&Program, &BTreeSet<u64>)| {
+            let name = program.library().name();
+            let mut member = program.consume(&cluster.bootstrap(), "orders", name, TIMEOUTS)?;
+            let expected: Vec<u64> = (0..self.next).filter(|it| !before.contains(it)).collect();
+            wait(&format!("{name} has read everything"), || {
+                Ok(numbers(&member).len() >= expected.len())
+            })
+            .with_context(|| member.recent_output())?;
+            member.stop()?;
+            ensure!(numbers(&member) == expected, "{name} has skipped or repeated orders");
+            Ok(expected.into_iter().collect())
+        };
+        self.programs.iter().zip(before).map(read).collect()
     }
+}
 
-    /// Waits for all acknowledgements, and returns the next number.
-    fn finish(mut self) -> Result<u64> {
-        self.producer.close_input();
-        ensure!(self.producer.wait(TIMEOUT)?.success(), "{}", self.producer.recent_output());
-        Ok(self.next)
-    }
+/// Returns the numbers of the orders that a member has read, sorted.
+fn numbers(member: &Process) -> Vec<u64> {
+    let number = |event: &Event| match event {
+        Event::Record(record) => Order::parse_number(&record.value),
+        _ => None,
+    };
+    let mut numbers: Vec<u64> =
+        member.with_events(|all| all.iter().filter_map(|it| number(&it.event)).collect());
+    numbers.sort_unstable();
+    numbers
 }
 
 fn wait(description: &str, mut condition: impl FnMut() -> Result<bool>) -> Result<()> {
     wait_until_every(Duration::from_millis(250), description, TIMEOUT, || {
         Ok(condition()?.then_some(()))
     })
-}
-
-fn kcat(bootstrap: &str, arguments: &str) -> Result<Process<u64>> {
-    Process::start(
-        "kcat",
-        Command::new("kcat").args(["-q", "-b", bootstrap]).args(arguments.split(' ')),
-        |line| line.parse().ok(),
-    )
-}
-
-fn member(bootstrap: &str, group: &str) -> Result<Process<u64>> {
-    kcat(bootstrap, &format!("-u -X auto.offset.reset=earliest -G {group} orders"))
-}
-
-fn count(consumer: &Process<u64>) -> usize {
-    consumer.with_events(<[_]>::len)
-}
-
-fn numbers(consumer: &Process<u64>) -> BTreeSet<u64> {
-    consumer.with_events(|read| read.iter().map(|it| it.event).collect())
-}
-
-fn has_offsets(cluster: &Cluster, group: &str) -> Result<bool> {
-    let Ok(described) = cluster.run_klamm(&format!("group describe {group} -o json")) else {
-        return Ok(false);
-    };
-    let described: Value = serde_json::from_str(&described)?;
-    Ok(described["offsets"].as_array().is_some_and(|it| it.len() == PARTITIONS))
-}
-
-fn prepare_source(kafka: &Kafka, source: &str, dir: &Path) -> Result<()> {
-    let klamm = |line: String| {
-        cache::run(
-            Command::new(klamm_binary()?)
-                .args(line.split(' '))
-                .args(["-b", source, "--timeout=1m"])
-                .current_dir(dir),
-        )
-    };
-    klamm(format!("topic create orders -p {PARTITIONS}"))?;
-    std::fs::write(dir.join("old"), "old\n".repeat(DELETED as usize))?;
-    let mut offsets = Vec::new();
-    for partition in 0..PARTITIONS {
-        klamm(format!("produce orders -p {partition} --file old"))?;
-        offsets.push(json!({ "topic": "orders", "partition": partition, "offset": DELETED }));
-    }
-    let file = dir.join("delete.json").display().to_string();
-    std::fs::write(&file, json!({ "version": 1, "partitions": offsets }).to_string())?;
-    let output = kafka.run_tool(
-        "org.apache.kafka.tools.DeleteRecordsCommand",
-        &["--bootstrap-server", source, "--offset-json-file", &file],
-    )?;
-    ensure!(output.matches(&format!("low_watermark: {DELETED}")).count() == PARTITIONS, "{output}");
-    Ok(())
-}
-
-fn start_mirror(kafka: &Kafka, source: &str, target: &str, dir: &Path) -> Result<Process<()>> {
-    let jars = cache::dir()?.join(format!("mirror-maker-{KAFKA_VERSION}"));
-    for artifact in ["connect-mirror", "connect-mirror-client"] {
-        if !jars.join(format!("{artifact}-{KAFKA_VERSION}.jar")).exists() {
-            let _lock = cache::lock()?;
-            let mut maven = Command::new("mvn");
-            maven.args(["-q", "-B", "org.apache.maven.plugins:maven-dependency-plugin:3.8.1:copy"]);
-            maven.arg(format!("-Dartifact=org.apache.kafka:{artifact}:{KAFKA_VERSION}"));
-            cache::run(
-                maven.arg(format!("-DoutputDirectory={}", jars.display())).current_dir(dir),
-            )?;
-        }
-    }
-    let block = GUIDE.split("```properties\n").nth(1).and_then(|it| it.split("```").next());
-    let settings = block
-        .context("the guide has no settings")?
-        .replace("KAFKA:9092", source)
-        .replace("KLAMM:9092", target);
-    std::fs::write(dir.join("mm2.properties"), settings)?;
-    let mut java = Command::new("java");
-    java.args(["-Xmx512M", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-cp"]);
-    java.arg(std::env::join_paths([kafka.classpath(), jars.join("*")])?);
-    java.args(["org.apache.kafka.connect.mirror.MirrorMaker", "mm2.properties"]).current_dir(dir);
-    Process::start("MirrorMaker", &mut java, |_| None)
 }

@@ -15,7 +15,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::{Duration, Instant};
 
-use anyhow::{Context, Result, bail, ensure};
+use anyhow::{Context, Result, ensure};
 use tempfile::TempDir;
 use wire::create_topics::request::{CreatableTopic, CreatableTopicConfig};
 use wire::describe_quorum::request as quorum;
@@ -34,7 +34,7 @@ use crate::process::{Process, wait_until, wrap_command};
 use crate::requests::{get, send_request};
 use crate::server::free_port;
 
-pub use product::Product;
+pub use product::{Product, SECOND_CLUSTER};
 
 /// The timeout for all replicas to be in sync.
 const SETTLE_TIMEOUT: Duration = Duration::from_secs(90);
@@ -109,8 +109,15 @@ impl Cluster {
     /// # Errors
     /// If the brokers do not form a cluster in time.
     pub fn start(count: i32, settings: &[&str]) -> Result<Self> {
+        Self::start_product(Product::klamm()?, count, settings)
+    }
+
+    /// Like [`Cluster::start`], with either product.
+    ///
+    /// # Errors
+    /// If the brokers do not form a cluster in time.
+    pub fn start_product(product: Product, count: i32, settings: &[&str]) -> Result<Self> {
         let settings = settings.iter().map(ToString::to_string).collect();
-        let product = Product::klamm()?;
         let (network, prefix, machines) = (None, Vec::new(), None);
         Self::launch(ClusterSpec { count, product, network, settings, prefix, machines })
     }
@@ -274,12 +281,12 @@ impl Cluster {
     /// Builds a `klamm` command for the cluster from space-separated arguments.
     ///
     /// # Errors
-    /// If the brokers are Apache Kafka.
+    /// If the binary cannot be built.
     pub fn command(&self, command_line: &str) -> Result<Command> {
-        let Product::Klamm(binary) = &self.product else {
-            bail!("klamm commands are not available with Kafka brokers")
+        let mut command = match &self.product {
+            Product::Klamm(binary) => launch::isolated(binary),
+            Product::Kafka(_) => launch::isolated(&crate::server::klamm_binary()?),
         };
-        let mut command = launch::isolated(binary);
         command.args(command_line.split_whitespace()).env("KLAMM_BOOTSTRAP", self.bootstrap());
         Ok(command)
     }

@@ -13,6 +13,9 @@ use crate::server::klamm_binary;
 
 /// 22 characters of URL-safe base64, as both products require.
 const CLUSTER_ID: &str = "ZTJlLWNsdXN0ZXItb2YtMw";
+const KAFKA_CLUSTER_ID: &str = "ZTJlLWthZmthLWNsdXN0ZQ";
+/// The setting that gives a second Klamm cluster its own ID.
+pub const SECOND_CLUSTER: &str = "klamm.cluster.id=ZTJlLXNlY29uZC1jbHVzdA";
 /// The JVM options of Kafka's start script.
 const JVM_OPTIONS: [&str; 7] = [
     "-Xms1G",
@@ -115,11 +118,14 @@ fn prepare(
     file: &Path,
 ) -> Result<()> {
     let (ip, address) = (node.address.ip(), node.address);
+    // Kafka has no HTTP listener, so that port is free for a `SECURE` one.
+    let has_secure = settings.iter().any(|it| it.starts_with("listener.name.secure."));
+    let secure = if has_secure { format!(",SECURE://{}", node.http) } else { String::new() };
     let text = format!(
         "process.roles=broker,controller\nnode.id={}\ncontroller.quorum.voters={}\n\
-         listeners=PLAINTEXT://{address},CONTROLLER://{ip}:{}\n\
-         advertised.listeners=PLAINTEXT://{address}\ncontroller.listener.names=CONTROLLER\n\
-         listener.security.protocol.map=CONTROLLER:PLAINTEXT,PLAINTEXT:PLAINTEXT\n\
+         listeners=PLAINTEXT://{address}{secure},CONTROLLER://{ip}:{}\n\
+         advertised.listeners=PLAINTEXT://{address}{secure}\ncontroller.listener.names=CONTROLLER\n\
+         listener.security.protocol.map=CONTROLLER:PLAINTEXT,PLAINTEXT:PLAINTEXT,SECURE:SASL_SSL\n\
          inter.broker.listener.name=PLAINTEXT\nlog.dirs={}\n{}\n",
         node.id,
         voters(nodes, |node| node.controller_port),
@@ -131,8 +137,8 @@ fn prepare(
     let formatted = node.machine.data_dir.join("meta.properties");
     if !formatted.exists() {
         let file = file.to_str().context("the directory's path is not UTF-8")?;
-        let output =
-            tools.run_tool("kafka.tools.StorageTool", &["format", "-t", CLUSTER_ID, "-c", file])?;
+        let output = tools
+            .run_tool("kafka.tools.StorageTool", &["format", "-t", KAFKA_CLUSTER_ID, "-c", file])?;
         ensure!(formatted.exists(), "format: {output}");
     }
     Ok(())

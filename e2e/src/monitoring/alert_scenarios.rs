@@ -154,6 +154,17 @@ const SCENARIOS: &[AlertScenario] = &[
         },
         alerts: &["KlammDeadLettersFailing"],
     },
+    AlertScenario {
+        name: "mirrors-fail",
+        brokers: 1,
+        inject: break_mirrors,
+        alerts: &[
+            "KlammMirrorBehind",
+            "KlammMirrorDegraded",
+            "KlammMirrorLateWrites",
+            "KlammMirrorStopped",
+        ],
+    },
 ];
 
 /// Returns the names of all scenarios.
@@ -378,6 +389,29 @@ fn delete_segment(fixture: &mut Fixture) -> Result<()> {
     fixture.stop(1)?;
     fs::remove_file(&fixture.segments()?[1])?;
     fixture.start(1)
+}
+
+/// Writes to the source after a cut-over, creates a mirrored topic again, and then kills the source.
+fn break_mirrors(fixture: &mut Fixture) -> Result<()> {
+    let (mut source, cluster) =
+        (Cluster::start(1, &[crate::cluster::SECOND_CLUSTER])?, &fixture.cluster);
+    for name in ["moved", "replaced"] {
+        source.run_klamm(&format!("topic create {name} -p 1"))?;
+        cluster.run_klamm(&format!(
+            "mirror create {name} --source {} --topics {name} --wait",
+            source.bootstrap()
+        ))?;
+    }
+    cluster.run_klamm("mirror cutover moved")?;
+    source.produce("moved", "late\n")?;
+    source.run_klamm("topic delete replaced")?;
+    source.run_klamm("topic create replaced -p 1")?;
+    let is_reported = || {
+        let status = cluster.run_klamm("mirror status -o json")?;
+        Ok((status.contains("LateWrites") && status.contains("SourceRecreated")).then_some(()))
+    };
+    wait_until("both problems are reported", SHORT_TIMEOUT, is_reported)?;
+    source.kill(1).map(drop)
 }
 
 /// Opens connections without closing any.

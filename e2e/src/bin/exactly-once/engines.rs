@@ -15,7 +15,7 @@ use crate::harness::{
 };
 
 const PER_ROUND: u64 = 200;
-const CUSTOMERS: u64 = 20;
+pub(crate) const CUSTOMERS: u64 = 20;
 const ALL: Range<u64> = 0..ROUNDS * PER_ROUND;
 
 fn cents(id: u64) -> u64 {
@@ -32,12 +32,12 @@ fn total(customer: u64, last: u64) -> u64 {
 }
 
 /// `{prefix}{customer},count,cents` for each customer.
-fn totals(prefix: &str) -> Vec<String> {
+pub(crate) fn totals(prefix: &str) -> Vec<String> {
     let count = ALL.end / CUSTOMERS;
     (0..CUSTOMERS).map(|it| format!("{prefix}{it},{count},{}", total(it, ALL.end - 1))).collect()
 }
 
-fn feed(bootstrap: &str, topic: &str, round: u64) -> Result<()> {
+pub(crate) fn feed(bootstrap: &str, topic: &str, round: u64) -> Result<()> {
     let ids = round * PER_ROUND..(round + 1) * PER_ROUND;
     produce(bootstrap, topic, ids.map(|id| format!("c{}:{}", id % CUSTOMERS, order(id))))
 }
@@ -66,12 +66,21 @@ pub(crate) fn streams(protocol: &str) -> Result<()> {
     let second = (protocol == "streams").then(|| start("second")).transpose()?;
     let output = || consume(&bootstrap, "customer-totals");
     worker.run_with_kills(&mut cluster, |round| feed(&bootstrap, "orders", round), output)?;
-    worker.expect(&totals("shop-"), || {
-        let updates = output()?;
-        let latest: BTreeMap<_, _> = updates.iter().map(|it| (it.split(',').next(), it)).collect();
-        Ok(latest.into_values().cloned().collect())
-    })?;
+    worker.expect(&totals("shop-"), || latest_totals(&bootstrap))?;
     second.map_or(Ok(()), |second| streams_tool(&bootstrap, [worker, second]))
+}
+
+/// The last line of each customer in the output of the Streams example.
+pub(crate) fn latest_totals(bootstrap: &str) -> Result<Vec<String>> {
+    let updates = consume(bootstrap, "customer-totals")?;
+    let latest: BTreeMap<_, _> = updates.iter().map(|it| (it.split(',').next(), it)).collect();
+    Ok(latest.into_values().cloned().collect())
+}
+
+/// The expected output of the Flink example after this many rounds.
+pub(crate) fn running_totals(rounds: u64) -> Vec<String> {
+    let line = |id| format!("{id},c{},{}", id % CUSTOMERS, total(id % CUSTOMERS, id));
+    (0..rounds * PER_ROUND).map(line).collect()
 }
 
 /// Runs `kafka-streams-groups` against the live group, and then against the empty one.
@@ -109,8 +118,7 @@ pub(crate) fn flink() -> Result<()> {
     let mut worker = Worker::start(command)?;
     let output = || consume(&bootstrap, "running-totals");
     worker.run_with_kills(&mut cluster, |round| feed(&bootstrap, "orders", round), output)?;
-    let expected = ALL.map(|id| format!("{id},c{},{}", id % CUSTOMERS, total(id % CUSTOMERS, id)));
-    worker.expect(&expected.collect::<Vec<_>>(), output)
+    worker.expect(&running_totals(ROUNDS), output)
 }
 
 pub(crate) fn spark() -> Result<()> {

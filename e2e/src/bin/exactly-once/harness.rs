@@ -120,6 +120,12 @@ impl Worker {
         Ok(())
     }
 
+    /// Sends SIGTERM, and waits for the exit.
+    pub(crate) fn stop(mut self) -> Result<()> {
+        self.process.terminate()?;
+        self.process.wait(TIMEOUT).map(drop)
+    }
+
     pub(crate) fn kill_and_restart(&mut self) -> Result<()> {
         self.check()?;
         self.process.kill()?;

@@ -9,6 +9,7 @@
 mod debezium;
 mod engines;
 mod harness;
+mod moves;
 mod queues;
 mod transfers;
 
@@ -35,6 +36,8 @@ enum Scenario {
     StreamsProtocol,
     Debezium,
     Flink,
+    StreamsMove,
+    FlinkMove,
     Spark,
     LogShipping,
     Jobs,
@@ -55,6 +58,8 @@ fn main() -> Result<()> {
             Scenario::StreamsProtocol => engines::streams("streams"),
             Scenario::Debezium => debezium::run(),
             Scenario::Flink => engines::flink(),
+            Scenario::StreamsMove => moves::streams(true).and_then(|()| moves::streams(false)),
+            Scenario::FlinkMove => moves::flink(),
             Scenario::Spark => engines::spark(),
             Scenario::LogShipping => engines::log_shipping(),
             Scenario::Jobs => queues::jobs(),

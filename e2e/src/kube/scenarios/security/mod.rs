@@ -11,6 +11,7 @@ use crate::kube::{Scenario, TestContext};
 
 mod certificates;
 mod migration;
+mod mirrors;
 mod recreation;
 mod tenants;
 mod users;
@@ -61,6 +62,14 @@ pub(super) const ALL: &[Scenario] = &[
         is_smoke: true,
         needs_testbed: true,
         run: recreation::run,
+    },
+    Scenario {
+        number: 93,
+        name: "a standby mirrors a secured Cluster, switches direction twice, fails over and is followed again",
+        time_limit: Duration::from_secs(600),
+        is_smoke: false,
+        needs_testbed: true,
+        run: mirrors::run,
     },
 ];
 

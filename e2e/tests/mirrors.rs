@@ -1,0 +1,103 @@
+//! `klamm mirror` between real brokers. The simulator covers faults, and `cargo xtask check migration` Kafka.
+
+use std::time::Duration;
+
+use anyhow::{Context, Result};
+use e2e::cluster::{Cluster, SECOND_CLUSTER};
+use e2e::process::wait_until;
+
+const TIMEOUT: Duration = Duration::from_secs(60);
+const SMALL: [&str; 2] =
+    ["offsets.topic.num.partitions=1", "transaction.state.log.num.partitions=1"];
+
+/// The source has `orders` with three records, of which the group `shop` has read two.
+fn start(options: &str) -> Result<(Cluster, Cluster)> {
+    let (source, copy) =
+        (Cluster::start(1, &[SMALL[0], SMALL[1], SECOND_CLUSTER])?, Cluster::start(1, &SMALL)?);
+    source.run_klamm("topic create orders -p 1 -c retention.ms=123456789")?;
+    source.produce("orders", "a\nb\nc\n")?;
+    source.commit("shop", "orders", &[2])?;
+    copy.run_klamm(&format!(
+        "mirror create m --source {} --topics orders.* --groups .* --wait {options}",
+        source.bootstrap()
+    ))?;
+    Ok((source, copy))
+}
+
+fn wait_for(cluster: &Cluster, command: &str, expected: &str) -> Result<()> {
+    let mut last = String::new();
+    let found = wait_until(&format!("`{command}` prints {expected}"), TIMEOUT, || {
+        last = cluster.run_klamm(command).unwrap_or_else(|error| format!("{error:#}"));
+        Ok(last.contains(expected).then_some(()))
+    });
+    found.context(last)
+}
+
+fn error<T>(result: Result<T>) -> String {
+    result.map_or_else(|error| format!("{error:#}"), |_| "no error".to_owned())
+}
+
+#[test]
+fn a_cut_over_moves_records_and_groups_and_then_reports_late_writes() -> Result<()> {
+    let (source, copy) = start("")?;
+    assert!(error(copy.produce("orders", "x\n")).contains("mirror m"));
+    assert!(copy.run_klamm("topic describe orders")?.contains("123456789"));
+    source.run_klamm("topic create orders-new -p 2")?;
+    source.produce("orders-new", "n\n")?;
+    copy.run_klamm("mirror cutover m --wait 30s")?;
+    copy.produce("orders", "d\n")?;
+    assert_eq!(copy.run_klamm("consume orders -g shop -e")?, "c\nd\n");
+    assert_eq!(copy.run_klamm("consume orders-new -e")?, "n\n");
+    copy.run_klamm("mirror verify m")?;
+    source.produce("orders", "late\n")?;
+    wait_for(&copy, "doctor", "offsets 3 to 3 of the source were not copied")
+}
+
+#[test]
+fn an_open_transaction_blocks_a_cut_over_and_is_aborted_by_a_failover() -> Result<()> {
+    let (mut source, copy) = start("")?;
+    let producer = source.open_transaction("billing", "orders")?;
+    assert!(error(copy.run_klamm("mirror cutover m")).contains("open transaction"));
+    let findings = copy.run_klamm("doctor").unwrap_or_else(|error| format!("{error:#}"));
+    assert!(!findings.contains("no coordinator knows"), "{findings}");
+    source.kill(1)?;
+    assert!(error(copy.run_klamm("mirror failover m")).contains("--yes"));
+    let report = copy.run_klamm("mirror failover m --yes")?;
+    assert!(
+        report.lines().any(|it| it.starts_with("orders") && it.contains(&producer.to_string())),
+        "{report}"
+    );
+    copy.produce("orders", "d\n")?;
+    wait_for(&copy, "consume orders -e", "a\nb\nc\nd")
+}
+
+#[test]
+fn a_reversal_continues_the_topics_and_groups_in_the_former_source() -> Result<()> {
+    let (source, copy) = start("")?;
+    copy.run_klamm("mirror reverse m")?;
+    assert!(error(source.produce("orders", "x\n")).contains("mirror m"));
+    copy.produce("orders", "d\n")?;
+    assert_eq!(copy.run_klamm("consume orders -g shop -e")?, "c\nd\n");
+    source.run_klamm("mirror reverse m")?;
+    source.produce("orders", "e\n")?;
+    assert_eq!(source.run_klamm("consume orders -g shop -e")?, "e\n");
+    wait_for(&copy, "consume orders -e", "a\nb\nc\nd\ne")
+}
+
+#[test]
+fn deletions_in_the_source_and_of_the_mirror_keep_the_records() -> Result<()> {
+    let (source, copy) = start("")?;
+    source.run_klamm("topic delete orders")?;
+    wait_for(&copy, "mirror status m", "SourceTopicDeleted")?;
+    source.run_klamm("topic create orders -p 1")?;
+    source.produce("orders", "1\n2\n3\n4\n")?;
+    wait_for(&copy, "mirror status m", "SourceRecreated")?;
+    assert!(error(copy.run_klamm("mirror cutover m")).contains("SourceRecreated"));
+    assert_eq!(copy.run_klamm("consume orders -e")?, "a\nb\nc\n");
+    copy.run_klamm("topic delete orders")?;
+    wait_for(&copy, "mirror verify m -o json", "\"records\": 4")?;
+    copy.run_klamm("mirror delete m")?;
+    assert_eq!(copy.run_klamm("consume orders -e")?, "1\n2\n3\n4\n");
+    assert!(error(copy.produce("orders", "x\n")).contains("mirror m"));
+    Ok(())
+}
