@@ -54,6 +54,13 @@ pub enum Event {
     Transaction(TxnEvent),
     /// An event of the recovery workload.
     Recovery(crate::checks::recovery::RecoveryEvent),
+    /// A new mirror had its time to copy a record.
+    FirstMirrored {
+        /// The partition.
+        partition: Partition,
+        /// The leader epochs of the copied record and of the copy's leader, if a record arrived.
+        epochs: Option<(i32, i32)>,
+    },
     /// Both sides of a mirrored partition at the end of a run.
     Mirrored(Box<crate::checks::mirror::Comparison>),
     /// Clients intend to produce to this partition, whether or not they ever succeed.

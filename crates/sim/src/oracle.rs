@@ -62,6 +62,7 @@ impl<'a> OffsetOracle<'a> {
                 | Event::BucketState { .. }
                 | Event::PowerLost { .. }
                 | Event::Recovery(_)
+                | Event::FirstMirrored { .. }
                 | Event::Mirrored(_)
                 | Event::Transaction(_)
                 | Event::GroupOwnership(_)

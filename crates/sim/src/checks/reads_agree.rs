@@ -44,6 +44,7 @@ pub(super) fn check(history: &History) -> CheckResult {
             | Event::BucketState { .. }
             | Event::PowerLost { .. }
             | Event::Recovery(_)
+            | Event::FirstMirrored { .. }
             | Event::Mirrored(_)
             | Event::Transaction(_)
             | Event::GroupOwnership(_)

@@ -206,10 +206,11 @@ impl System for Klamm {
             Workload::Mirror => transactions::SETTINGS,
         };
         let restore = self.is_restoring.get().then_some(("klamm.tier.restore", "true"));
-        let id = self.is_source.then_some(("klamm.cluster.id", mirror::SOURCE_ID));
+        let source = mirror::SOURCE_SETTINGS.into_iter().filter(|_| self.is_source);
         let has_bucket = self.has_bucket(simulation);
         let tiering = bucket::SETTINGS.into_iter().filter(|_| has_bucket);
-        let extra: Vec<_> = tiering.chain(extra.iter().copied()).chain(restore).chain(id).collect();
+        let extra: Vec<_> =
+            tiering.chain(extra.iter().copied()).chain(restore).chain(source).collect();
         let settings = settings(simulation.seed(), voters, (self.id(host), host), &extra);
         let (sim, failing) = (simulation.clone(), Rc::clone(&self.failing));
         simulation.start(host, move |world| {

@@ -114,20 +114,26 @@ impl Comparison {
     }
 }
 
-/// Java consumers distrust metadata whose leader epoch is below that of a record they have read.
+/// Followers truncate by leader epoch, and Java consumers distrust metadata whose epoch is below that
+/// of a record they have read.
 fn copy_has_local_epochs(history: &History) -> CheckResult {
-    check_each(
-        history,
-        |_| true,
-        |Comparison { copy, .. }| {
-            (copy.record_epoch > copy.leader_epoch).then(|| {
-                format!(
-                    "a record has epoch {}, and the leader {}",
-                    copy.record_epoch, copy.leader_epoch
-                )
-            })
-        },
-    )
+    let mut result = CheckResult::default();
+    for (_, event) in history.events() {
+        let (partition, epochs) = match event {
+            Event::FirstMirrored { partition, epochs } => (partition, *epochs),
+            Event::Mirrored(it) => {
+                (&it.partition, Some((it.copy.record_epoch, it.copy.leader_epoch)))
+            }
+            _ => continue,
+        };
+        result.expect(epochs.is_some_and(|(record, leader)| record <= leader), || match epochs {
+            Some((record, leader)) => {
+                format!("{partition}: a record has epoch {record}, and the leader {leader}")
+            }
+            None => format!("{partition}: no new record was replicated"),
+        });
+    }
+    result
 }
 
 fn copy_has_required_records(history: &History) -> CheckResult {

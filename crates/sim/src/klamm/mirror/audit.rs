@@ -1,6 +1,7 @@
 //! Reads both clusters at the end of the mirror workload.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use client::admin::OffsetSpec;
 use client::{Admin, Consumer, ConsumerOptions, Error, Isolation, TopicPartition};
@@ -9,10 +10,52 @@ use super::clients::RecordSets;
 use super::{GROUP, Run, Side, partitions};
 use crate::checks::mirror::{Comparison, Ending, Log};
 use crate::history::Event;
-use crate::klamm::{ORDERS, VIEWS, parse_value, partition, replicas};
+use crate::klamm::{ORDERS, RETRY_BACKOFF, VIEWS, parse_value, partition, replicas};
+
+/// How long a healthy mirror may take to copy its first records.
+const FIRST_COPY: Duration = Duration::from_secs(20);
 
 impl Run {
-    pub(super) async fn audit(&self, mut required: RecordSets) {
+    /// Checks the first copied records. Wrong leader epochs can stall replication, and would make the
+    /// rest of the run take very long. Returns whether to go on.
+    pub(super) async fn audit_first_copy(&self) -> bool {
+        let mut is_sound = true;
+        for name in partitions() {
+            let epochs = self.simulation.timeout(FIRST_COPY, self.first_epochs(&name)).await;
+            is_sound &= epochs.is_some_and(|(record, leader)| record <= leader);
+            let partition = partition(&name.topic, name.partition);
+            self.copy.clients.ctx.record(Event::FirstMirrored { partition, epochs });
+        }
+        is_sound
+    }
+
+    /// Waits for a record that was written after the source's restart. Returns its leader epoch in the
+    /// copy, and that of the copy's leader.
+    async fn first_epochs(&self, name: &TopicPartition) -> (i32, i32) {
+        let names = [name.clone()].into();
+        let list = async |admin: &Admin| {
+            admin.offsets_or_end(OffsetSpec::Latest, &names, Isolation::Uncommitted).await
+        };
+        let starts = self.retry(&self.source, list).await;
+        let read = async |admin: &Admin| loop {
+            let options = ConsumerOptions {
+                isolation: Isolation::Uncommitted,
+                on_out_of_range: None,
+                ..ConsumerOptions::default()
+            };
+            let mut consumer = Consumer::new(admin.cluster().clone(), options);
+            consumer.assign(starts.clone());
+            if let Some(record) = consumer.poll().await?.first() {
+                let topic = admin.cluster().topic(&name.topic, false).await?;
+                return Ok((record.leader_epoch, topic.partitions[&name.partition].leader_epoch));
+            }
+            self.simulation.sleep(RETRY_BACKOFF).await;
+        };
+        self.retry(&self.copy, read).await
+    }
+
+    /// Records both sides of each partition. Returns whether any has stopped.
+    pub(super) async fn audit(&self, mut required: RecordSets) -> bool {
         let mirror = self.wait_for(|_| true).await;
         let fetch_offsets = async |admin: &Admin| admin.fetch_offsets(GROUP).await;
         let source_offsets = self.retry(&self.source, fetch_offsets).await;
@@ -42,6 +85,7 @@ impl Run {
         }
         let (ctx, hosts) = (&self.copy.clients.ctx, &self.copy.hosts);
         replicas::compare(&self.world, ctx, &self.simulation, hosts, |topic| topic == ORDERS).await;
+        mirror.stopped_partitions > 0
     }
 
     /// Reads a partition. After a promotion, this also waits for its transactions to end.
@@ -51,12 +95,13 @@ impl Run {
                 .offsets_or_end(OffsetSpec::Latest, &[name.clone()].into(), Isolation::Uncommitted)
                 .await?;
             let mut log = Log { end: ends.get(name).copied().unwrap_or(0), ..Log::default() };
+            // In this order, compaction between the reads cannot make a record look aborted.
             for (isolation, records) in [
-                (Isolation::Uncommitted, &mut log.records),
                 (Isolation::Committed, &mut log.committed),
+                (Isolation::Uncommitted, &mut log.records),
             ] {
                 if isolation == Isolation::Committed && self.ending == Ending::SourceLoss {
-                    break;
+                    continue;
                 }
                 let options = ConsumerOptions {
                     isolation,

@@ -9,7 +9,7 @@ use crate::checks::mirror::Ending;
 use crate::runner::System;
 
 /// The names of the faults and endings in reports.
-pub(in crate::klamm) const NAMES: [&str; 11] = [
+pub(in crate::klamm) const NAMES: [&str; 12] = [
     "source_restart",
     "copy_restart",
     "copy_power_loss",
@@ -21,7 +21,10 @@ pub(in crate::klamm) const NAMES: [&str; 11] = [
     "cutover",
     "failover",
     "source_loss",
+    PARTITION_STOPPED,
 ];
+/// Counts the runs in which a loss in the source had an effect.
+pub(super) const PARTITION_STOPPED: &str = "partition_stopped";
 
 pub(super) fn name_of(ending: Ending) -> &'static str {
     NAMES[8 + ending as usize]

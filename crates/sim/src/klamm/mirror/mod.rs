@@ -29,7 +29,9 @@ use crate::runner::{SharedHistory, System};
 
 pub(super) use faults::NAMES as FAULTS;
 
-pub(super) const SOURCE_ID: &str = "c291cmNlLW9mLW1pcnJvcg";
+/// The source flushes rarely, so that a power loss takes records that were copied.
+pub(super) const SOURCE_SETTINGS: [(&str, &str); 2] =
+    [("klamm.cluster.id", "c291cmNlLW9mLW1pcnJvcg"), ("klamm.flush.interval.ms", "10000")];
 const SOURCE_PREFIX: &str = "source-";
 const MIRROR: &str = "copy";
 const GROUP: &str = "readers";
@@ -69,13 +71,19 @@ pub(super) async fn run(
     run.restart_one(&run.source).await;
     run.create_mirror().await;
     let mut counts = FaultCounts::new();
+    // In the other runs, the faults begin while the topics are being created.
+    if run.simulation.seed().is_multiple_of(2) && !run.audit_first_copy().await {
+        return counts;
+    }
     for _ in 0..2 + run.draw("rounds", 4) {
         run.sleep_up_to("calm", 3000).await;
         *counts.entry(run.inject().await).or_default() += 1;
     }
     run.wait_for(|it| it.topic_count == 2).await;
     let required = run.end(&producers).await;
-    run.audit(required).await;
+    if run.audit(required).await {
+        counts.insert(faults::PARTITION_STOPPED, 1);
+    }
     counts.insert(faults::name_of(run.ending), 1);
     counts
 }
