@@ -109,6 +109,16 @@ impl From<RegistryError> for Failure {
     }
 }
 
+impl From<records::Error> for Failure {
+    fn from(error: records::Error) -> Self {
+        match error {
+            records::Error::Client(error) => error.into(),
+            records::Error::Registry(error) => error.into(),
+            other => Self::new(other),
+        }
+    }
+}
+
 impl From<io::Error> for Failure {
     fn from(error: io::Error) -> Self {
         if error.kind() == io::ErrorKind::BrokenPipe {

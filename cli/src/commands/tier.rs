@@ -153,7 +153,7 @@ async fn partitions(admin: &Admin, names: &[String]) -> Result<BTreeSet<TopicPar
     let mut metadata = admin.topics((!names.is_empty()).then_some(names)).await?;
     for name in names {
         if !metadata.topics.contains_key(name) {
-            metadata.topics.insert(name.clone(), super::topic::select::find(admin, name).await?);
+            metadata.topics.insert(name.clone(), records::position::find_topic(admin, name).await?);
         }
     }
     let partitions = metadata.topics.iter().flat_map(|(name, topic)| {

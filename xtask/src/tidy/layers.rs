@@ -19,6 +19,7 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
     ("auth", &["world", "patterns"]),
     ("client", &["auth", "wire", "world"]),
     ("diagnostics", &["client", "crds", "wire", "world"]),
+    ("records", &["client", "crds", "patterns", "schemas", "wire"]),
     ("bucket", &["config", "world"]),
     (
         "broker",
@@ -43,6 +44,7 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
             "broker",
             "operator",
             "diagnostics",
+            "records",
             "patterns",
             "bucket",
             "crds",

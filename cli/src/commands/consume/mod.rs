@@ -10,6 +10,7 @@ use client::{
     Isolation, TopicPartition,
 };
 use indicatif::ProgressBar;
+use records::filter::Filter;
 
 use super::schema::{DecodeArgs, Decoder};
 use super::topic::select;
@@ -19,13 +20,12 @@ use crate::output::{self, Format, FormatParser};
 use crate::session;
 
 mod format;
-pub(crate) mod start;
 mod worker;
 
 pub(crate) use format::delimiter;
 
 use format::RecordFormat;
-use start::Start;
+use records::position::{self, Start};
 
 /// Consume records and print them.
 #[derive(Debug, clap::Args)]
@@ -46,7 +46,7 @@ pub(crate) struct ConsumeArgs {
     /// Start position: beginning, end, an offset, -N (the last N of each partition), or @TIME such as @2026-11-21 or @-1h. With
     /// --group: beginning or end, for partitions without a committed offset [default: end;
     /// beginning with --group, --until or --exit-at-end]
-    #[arg(short = 's', long, value_name = "WHERE", value_parser = start::parse, allow_hyphen_values = true)]
+    #[arg(short = 's', long, value_name = "WHERE", value_parser = position::parse, allow_hyphen_values = true)]
     from: Option<Start>,
     /// Only these partitions, separated by commas
     #[arg(short, long, value_name = "PARTITIONS", value_delimiter = ',', conflicts_with = "group")]
@@ -58,8 +58,12 @@ pub(crate) struct ConsumeArgs {
     #[arg(short, long)]
     exit_at_end: bool,
     /// Exit before this position, written as for --from, or at the current end if that comes first
-    #[arg(long, value_name = "WHERE", value_parser = start::parse, allow_hyphen_values = true, conflicts_with = "group")]
+    #[arg(long, value_name = "WHERE", value_parser = position::parse, allow_hyphen_values = true, conflicts_with = "group")]
     until: Option<Start>,
+    /// Print only the records that match, such as 'value.total > 100 and header.source = "web"'. Add
+    /// --decode for fields of records with a schema. A group also commits the other records
+    #[arg(short = 'w', long = "where", value_name = "FILTER", value_parser = Filter::parse, conflicts_with = "queue")]
+    filter: Option<Filter>,
     /// Output format: text uses --format, json prints one object per line
     #[arg(short, long, value_name = "FORMAT", default_value = "text", value_parser = FormatParser)]
     output: Format,
@@ -118,8 +122,8 @@ async fn consume_assigned(
     let from = args.from.unwrap_or(default);
     let mut offsets = BTreeMap::new();
     for topic in topics {
-        let partitions = start::partitions(&admin, topic, &args.partition).await?;
-        offsets.extend(start::resolve(&admin, from, &partitions, read_options.isolation).await?);
+        let partitions = position::partitions(&admin, topic, &args.partition).await?;
+        offsets.extend(position::resolve(&admin, from, &partitions, read_options.isolation).await?);
     }
     let all_partitions = offsets.keys().cloned().collect();
     let ends = ends(&admin, args, &all_partitions, read_options.isolation).await?;
@@ -172,14 +176,15 @@ async fn add_partitions(
     let known = consumer.positions();
     let mut added = BTreeSet::new();
     for topic in topics {
-        added.extend(start::partitions(admin, topic, &[]).await?);
+        added.extend(position::partitions(admin, topic, &[]).await?);
     }
     added.retain(|partition| !known.contains_key(partition));
     if added.is_empty() {
         return Ok(());
     }
     let offsets =
-        start::resolve(admin, Start::Beginning, &added, consumer_options(args).isolation).await?;
+        position::resolve(admin, Start::Beginning, &added, consumer_options(args).isolation)
+            .await?;
     for (partition, offset) in offsets {
         consumer.seek(partition, offset);
     }
@@ -198,7 +203,7 @@ async fn ends(
     }
     let mut ends = admin.offsets_or_end(OffsetSpec::Latest, partitions, isolation).await?;
     if let Some(until) = args.until {
-        for (partition, limit) in start::resolve(admin, until, partitions, isolation).await? {
+        for (partition, limit) in position::resolve(admin, until, partitions, isolation).await? {
             ends.entry(partition).and_modify(|end| *end = limit.min(*end));
         }
     }
@@ -238,7 +243,7 @@ async fn consume_in_group(
     let read_options = consumer_options(args);
     let mut all_partitions = BTreeSet::new();
     for topic in topics {
-        all_partitions.extend(start::partitions(&admin, topic, &[]).await?);
+        all_partitions.extend(position::partitions(&admin, topic, &[]).await?);
     }
     let ends = ends(&admin, args, &all_partitions, read_options.isolation).await?;
     let mut member = GroupConsumer::new(cluster, options, read_options);
@@ -304,6 +309,7 @@ struct Printer {
     out: BufWriter<io::Stdout>,
     format: Option<RecordFormat>,
     decoder: Decoder,
+    filter: Option<Filter>,
     printed: u64,
     count: Option<u64>,
     progress: Option<ProgressBar>,
@@ -321,18 +327,22 @@ impl Printer {
             out: BufWriter::new(io::stdout()),
             format: (args.output == Format::Text).then(|| args.format.clone()),
             decoder: Decoder::new(&args.decoding, cluster),
+            filter: args.filter.clone(),
             printed: 0,
             count: args.count,
             progress,
         }
     }
 
-    /// Writes a record. Returns whether `--count` has been reached.
+    /// Writes a record that matches the filter. Returns whether `--count` has been reached.
     async fn print(&mut self, record: &ConsumedRecord) -> Result<bool, Failure> {
         if self.count == Some(0) {
             return Ok(true);
         }
         let record = &*self.decoder.decode(record).await?;
+        if self.filter.as_ref().is_some_and(|it| !it.matches(record)) {
+            return Ok(false);
+        }
         match &self.format {
             Some(format) => format.write(record, &mut self.out)?,
             None => format::write_json(record, &mut self.out)?,

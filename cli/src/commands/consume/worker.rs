@@ -9,10 +9,11 @@ use std::time::Duration;
 
 use client::share::{Ack, Delivery, ShareConsumer, ShareOptions};
 use client::{Admin, Cluster, ConsumedRecord, Error, Isolation, TopicPartition};
+use records::position;
 use wire::ErrorCode;
 use world::tasks::{Pool, blocking};
 
-use super::{ConsumeArgs, Printer, start};
+use super::{ConsumeArgs, Printer};
 use crate::failure::Failure;
 use crate::{output, session};
 
@@ -53,7 +54,7 @@ pub(super) async fn run(
     }
     let (admin, mut partitions) = (Admin::new(cluster.clone()), BTreeSet::new());
     for topic in topics {
-        partitions.extend(start::partitions(&admin, topic, &[]).await?);
+        partitions.extend(position::partitions(&admin, topic, &[]).await?);
     }
     let options =
         ShareOptions { strict_max_records: true, ..ShareOptions::new(group, topics.to_vec()) };
@@ -92,7 +93,7 @@ impl Worker<'_> {
             return Ok(());
         }
         let offsets =
-            start::resolve(&self.admin, from, &uninitialized, Isolation::Uncommitted).await?;
+            position::resolve(&self.admin, from, &uninitialized, Isolation::Uncommitted).await?;
         match self.admin.alter_share_offsets(group, &offsets).await {
             // Another worker joined the group first.
             Err(error) if error.code() == Some(ErrorCode::NonEmptyGroup) => {

@@ -2,15 +2,15 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use client::admin::{GroupKind, GroupReset, OffsetSpec};
+use client::admin::{GroupKind, GroupReset};
 use client::{Admin, Isolation, TopicPartition};
 use serde::Serialize;
 
-use crate::commands::consume::start::{self, Start};
 use crate::failure::Failure;
 use crate::options::Connect;
 use crate::output::{self, Format, FormatParser, Table};
 use crate::session;
+use records::position::{self, Start, clamp_to_log};
 
 /// Reset a group's committed offsets.
 #[derive(Debug, clap::Args)]
@@ -52,7 +52,7 @@ pub(super) struct ResetArgs {
 #[group(required = true, multiple = false)]
 struct Target {
     /// Target: beginning, end, an offset, -N from the end, or @TIME such as @2026-11-21 or @-1h
-    #[arg(short, long, value_name = "WHERE", value_parser = start::parse, allow_hyphen_values = true)]
+    #[arg(short, long, value_name = "WHERE", value_parser = position::parse, allow_hyphen_values = true)]
     to: Option<Start>,
     /// Move the committed offsets forward by this many records, or back if it is negative
     #[arg(long, value_name = "RECORDS", allow_negative_numbers = true)]
@@ -131,7 +131,7 @@ async fn targets(
     };
     let selected = partitions(admin, args, source, kind).await?;
     if let Some(to) = args.target.to {
-        return start::resolve(admin, to, &selected, Isolation::Uncommitted).await;
+        return Ok(position::resolve(admin, to, &selected, Isolation::Uncommitted).await?);
     }
     let (committed, shift) = (admin.group_offsets(source, kind).await?, args.target.shift_by);
     let target = |partition: TopicPartition| match committed.get(&partition) {
@@ -162,26 +162,9 @@ async fn partitions(
     }
     let mut selected = BTreeSet::new();
     for topic in &args.topic {
-        selected.extend(start::partitions(admin, topic, &args.partition).await?);
+        selected.extend(position::partitions(admin, topic, &args.partition).await?);
     }
     Ok(selected)
-}
-
-/// Clamps each offset to the range between its partition's log start and end offsets.
-async fn clamp_to_log(
-    admin: &Admin,
-    offsets: BTreeMap<TopicPartition, i64>,
-) -> Result<BTreeMap<TopicPartition, i64>, Failure> {
-    let selected: BTreeSet<_> = offsets.keys().cloned().collect();
-    let starts =
-        admin.list_offsets(OffsetSpec::Earliest, &selected, Isolation::Uncommitted).await?;
-    let ends = admin.list_offsets(OffsetSpec::Latest, &selected, Isolation::Uncommitted).await?;
-    let clamp = |(partition, offset): (TopicPartition, i64)| {
-        let start = starts.get(&partition).map_or(0, |listed| listed.offset);
-        let end = ends.get(&partition).map_or(offset, |listed| listed.offset);
-        (partition, offset.clamp(start, end.max(start)))
-    };
-    Ok(offsets.into_iter().map(clamp).collect())
 }
 
 fn new_token(admin: &Admin) -> String {

@@ -10,8 +10,8 @@ use serde::{Deserialize, Deserializer};
 use serde_json::Value;
 
 use super::input::Record;
-use crate::commands::consume::start::parse_time;
 use crate::output;
+use records::position::parse_time;
 
 /// Fields that say where a record was read. They do not apply to its copy.
 const ORIGIN_FIELDS: [&str; 5] = ["topic", "partition", "offset", "tstype", "broker"];

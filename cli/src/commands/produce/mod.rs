@@ -7,13 +7,15 @@ use std::time::Duration;
 use clap::ValueEnum;
 use client::{Acks, Delivered, Producer, ProducerOptions, ProducerRecord};
 use indicatif::{ProgressBar, ProgressStyle};
+use records::codec::Encoder;
+use records::position;
 use serde::Serialize;
 use tokio::sync::mpsc;
 use wire::record::Codec;
 use world::tasks::spawn_local;
 
-use super::consume::{delimiter, start};
-use super::schema::{EncodeArgs, Encoder};
+use super::consume::delimiter;
+use super::schema::EncodeArgs;
 use crate::failure::Failure;
 use crate::options::Connect;
 use crate::output::{self, Format, FormatParser};
@@ -57,7 +59,7 @@ pub(crate) struct ProduceArgs {
     partition: Option<i32>,
     /// Timestamp for all records: milliseconds since 1970, or a time such as 2026-11-21T09:00:00Z
     /// [default: now]
-    #[arg(short = 'T', long, value_name = "TIME", value_parser = start::parse_time)]
+    #[arg(short = 'T', long, value_name = "TIME", value_parser = position::parse_time)]
     timestamp: Option<i64>,
     /// Send empty keys and values as null; a null value is a tombstone in a compacted topic
     #[arg(short = 'Z', long)]
@@ -176,7 +178,7 @@ pub(crate) fn run(args: &ProduceArgs) -> Result<(), Failure> {
         let existing =
             cluster.retry(async || cluster.topics([args.topic.as_str()].into()).await).await?;
         let is_new = existing.is_empty();
-        let encoder = Box::pin(Encoder::new(&args.encoding, &cluster, &args.topic)).await?;
+        let encoder = Box::pin(args.encoding.encoder(&cluster, &args.topic)).await?;
         let producer = match &args.transactional_id {
             Some(id) => {
                 let timeout_ms =

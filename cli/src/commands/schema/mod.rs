@@ -7,10 +7,10 @@ mod show;
 mod source;
 
 use client::Admin;
-use client::admin::schemas::escape;
+use records::codec::{get, items, text, versions_path};
 use serde_json::Value;
 
-pub(crate) use self::codec::{DecodeArgs, Decoder, EncodeArgs, Encoder};
+pub(crate) use self::codec::{DecodeArgs, Decoder, EncodeArgs};
 use crate::failure::Failure;
 use crate::options::Connect;
 use crate::output::{self, Format, FormatParser};
@@ -69,20 +69,4 @@ pub(crate) fn run(command: &SchemaCommand) -> Result<(), Failure> {
             SchemaCommand::Import(args) => import::run(args).await,
         }
     }))
-}
-
-async fn get(admin: &Admin, target: &str) -> Result<Value, Failure> {
-    Ok(admin.registry("GET", target, &Value::Null).await?)
-}
-
-fn versions_path(subject: &str) -> String {
-    format!("/subjects/{}/versions", escape(subject))
-}
-
-fn items(list: &Value) -> &[Value] {
-    list.as_array().map_or(&[], Vec::as_slice)
-}
-
-fn text(value: &Value) -> &str {
-    value.as_str().unwrap_or_default()
 }

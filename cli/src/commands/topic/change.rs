@@ -8,10 +8,10 @@ use client::{Isolation, TopicPartition};
 use super::internal::Confirmation;
 use super::select::{self, Patterns};
 use super::validated_config;
-use crate::commands::consume::start;
 use crate::failure::Failure;
 use crate::options::Connect;
 use crate::{output, session};
+use records::position;
 
 /// Create topics.
 #[derive(Debug, clap::Args)]
@@ -131,8 +131,8 @@ pub(super) struct TrimArgs {
     /// Topic name
     topic: String,
     /// Delete records before this position: end, an offset, or @TIME
-    #[arg(long, value_name = "WHERE", value_parser = start::parse)]
-    before: start::Start,
+    #[arg(long, value_name = "WHERE", value_parser = position::parse)]
+    before: position::Start,
     /// Only these partitions, separated by commas
     #[arg(short, long, value_name = "PARTITIONS", value_delimiter = ',')]
     partition: Vec<i32>,
@@ -146,9 +146,9 @@ pub(super) fn trim(args: &TrimArgs) -> Result<(), Failure> {
     args.confirmation.check(&args.topic, "trimming it")?;
     session::run(async {
         let admin = session::admin(&args.connect)?;
-        let partitions = start::partitions(&admin, &args.topic, &args.partition).await?;
+        let partitions = position::partitions(&admin, &args.topic, &args.partition).await?;
         let before =
-            start::resolve(&admin, args.before, &partitions, Isolation::Uncommitted).await?;
+            position::resolve(&admin, args.before, &partitions, Isolation::Uncommitted).await?;
         let ends =
             admin.list_offsets(OffsetSpec::Latest, &partitions, Isolation::Uncommitted).await?;
         for (partition, offset) in &before {

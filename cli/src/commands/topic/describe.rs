@@ -81,7 +81,7 @@ pub(super) fn run(args: &DescribeArgs) -> Result<(), Failure> {
 }
 
 async fn describe(admin: &Admin, name: &str, with_defaults: bool) -> Result<TopicDetails, Failure> {
-    let topic = select::find(admin, name).await?;
+    let topic = records::position::find_topic(admin, name).await?;
     // A partition without a leader has no offsets to report.
     let with_leader = topic.partitions.iter().filter(|(_, partition)| partition.leader.is_some());
     let partitions: BTreeSet<_> =

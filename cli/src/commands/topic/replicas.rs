@@ -7,10 +7,10 @@ use std::time::Duration;
 use client::admin::placement;
 use client::{Admin, TopicPartition};
 
-use crate::commands::consume::start;
 use crate::failure::Failure;
 use crate::options::{Connect, Wait};
 use crate::{output, session};
+use records::position;
 
 /// How often to poll the progress of reassignments.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
@@ -83,7 +83,7 @@ type Reassignments = BTreeMap<TopicPartition, Option<Vec<i32>>>;
 pub(super) fn reassign(args: &ReassignArgs) -> Result<(), Failure> {
     session::run(async {
         let admin = session::admin(&args.connect)?;
-        let mut partitions = start::partitions(&admin, &args.topic, &args.partition).await?;
+        let mut partitions = position::partitions(&admin, &args.topic, &args.partition).await?;
         if args.cancel && args.partition.is_empty() {
             let moving = admin.list_reassignments().await?;
             partitions.retain(|partition| moving.contains_key(partition));
@@ -101,7 +101,7 @@ pub(super) fn reassign(args: &ReassignArgs) -> Result<(), Failure> {
 pub(super) fn set_replicas(args: &SetReplicasArgs) -> Result<(), Failure> {
     session::run(async {
         let admin = session::admin(&args.connect)?;
-        let topic = &super::select::find(&admin, &args.topic).await?;
+        let topic = &position::find_topic(&admin, &args.topic).await?;
         let brokers = admin.describe_brokers().await?;
         let moves = admin.list_reassignments().await?;
         let to = usize::from(args.to);
@@ -198,7 +198,7 @@ pub(super) fn elect_leaders(args: &ElectLeadersArgs) -> Result<(), Failure> {
         let partitions: Option<Vec<TopicPartition>> = match &args.topic {
             None => None,
             Some(topic) => {
-                let partitions = start::partitions(&admin, topic, &args.partition).await?;
+                let partitions = position::partitions(&admin, topic, &args.partition).await?;
                 Some(partitions.into_iter().collect())
             }
         };

@@ -1,6 +1,6 @@
 //! Finds the topics that a command line names, literally or by pattern.
 
-use client::{Admin, TopicMetadata};
+use client::Admin;
 use patterns::Re2;
 
 use crate::failure::Failure;
@@ -51,21 +51,4 @@ pub(crate) async fn names(
 pub(super) fn no_match(patterns: &[String]) -> Failure {
     Failure::new(format!("no topic matches {}", patterns.join(" or ")))
         .hint("a pattern must match the whole name, such as 'orders-.*'")
-}
-
-/// The current metadata of a topic.
-pub(crate) async fn find(admin: &Admin, name: &str) -> Result<TopicMetadata, Failure> {
-    if let Some(topic) = admin.topics(Some(&[name.to_owned()])).await?.topics.remove(name) {
-        return Ok(topic);
-    }
-    // This lookup fails if the topic was refused for another reason, such as a missing ACL.
-    let cluster = admin.cluster();
-    cluster.invalidate_cache();
-    cluster.retry(async || cluster.topics([name].into()).await).await?.remove(name).ok_or_else(
-        || {
-            Failure::new(format!("topic {name} does not exist")).hint(
-                "list topics with `klamm topic list`, or create one with `klamm topic create`",
-            )
-        },
-    )
 }

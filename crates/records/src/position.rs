@@ -1,15 +1,15 @@
-//! Start positions on the command line: `beginning`, `end`, `42`, `-10` or `@time`.
+//! Positions in a partition: `beginning`, `end`, `42`, `-10` or `@time`.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use client::admin::OffsetSpec;
-use client::{Admin, Isolation, TopicPartition};
+use client::{Admin, Isolation, TopicMetadata, TopicPartition};
 
-use crate::failure::Failure;
+use crate::Error;
 
 /// The position at which to start in each partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Start {
+pub enum Start {
     /// The log start offset.
     Beginning,
     /// The end of the log.
@@ -25,14 +25,14 @@ pub(crate) enum Start {
 }
 
 /// Parses a [`Start`], accepting the syntax of kcat and rpk.
-pub(crate) fn parse(text: &str) -> Result<Start, String> {
+pub fn parse(text: &str) -> Result<Start, String> {
     match text {
         "beginning" | "start" | "earliest" | "oldest" => return Ok(Start::Beginning),
         "end" | "latest" | "newest" => return Ok(Start::End),
         _ => {}
     }
     if let Some(age) = text.strip_prefix("@-").filter(|it| it.ends_with(char::is_alphabetic)) {
-        let age = crate::options::duration(age)?;
+        let age = crds::Span(age.to_owned()).duration().map_err(|error| error.to_string())?;
         return Ok(Start::Ago(age.as_millis().try_into().unwrap_or(i64::MAX)));
     }
     if let Some(time) = text.strip_prefix('@') {
@@ -58,7 +58,7 @@ pub(crate) fn parse(text: &str) -> Result<Start, String> {
 }
 
 /// Parses a time given in milliseconds since the Unix epoch or in RFC 3339 format.
-pub(crate) fn parse_time(text: &str) -> Result<i64, String> {
+pub fn parse_time(text: &str) -> Result<i64, String> {
     if let Ok(ms) = text.parse::<i64>() {
         return if ms >= 0 { Ok(ms) } else { Err("the time must not be negative".to_owned()) };
     }
@@ -70,17 +70,34 @@ pub(crate) fn parse_time(text: &str) -> Result<i64, String> {
     })
 }
 
+/// Returns the current metadata of a topic.
+pub async fn find_topic(admin: &Admin, name: &str) -> Result<TopicMetadata, Error> {
+    if let Some(topic) = admin.topics(Some(&[name.to_owned()])).await?.topics.remove(name) {
+        return Ok(topic);
+    }
+    // This lookup fails if the topic was refused for another reason, such as a missing ACL.
+    let cluster = admin.cluster();
+    cluster.invalidate_cache();
+    cluster.retry(async || cluster.topics([name].into()).await).await?.remove(name).ok_or_else(|| {
+        Error::NotFound(format!(
+            "topic {name} does not exist; hint: list topics with `klamm topic list`, or create one with \
+             `klamm topic create`"
+        ))
+    })
+}
+
 /// Returns the partitions of `topic`, limited to `only` unless that is empty.
-pub(crate) async fn partitions(
+pub async fn partitions(
     admin: &Admin,
     topic: &str,
     only: &[i32],
-) -> Result<BTreeSet<TopicPartition>, Failure> {
-    let metadata = crate::commands::topic::select::find(admin, topic).await?;
+) -> Result<BTreeSet<TopicPartition>, Error> {
+    let metadata = find_topic(admin, topic).await?;
     if let Some(missing) = only.iter().find(|index| !metadata.partitions.contains_key(*index)) {
         let last = metadata.partitions.len().saturating_sub(1);
-        return Err(Failure::new(format!("topic {topic} has no partition {missing}"))
-            .hint(format!("its partitions are 0 to {last}")));
+        return Err(Error::NotFound(format!(
+            "topic {topic} has no partition {missing}; hint: its partitions are 0 to {last}"
+        )));
     }
     let indexes =
         metadata.partitions.keys().filter(|index| only.is_empty() || only.contains(index));
@@ -89,12 +106,12 @@ pub(crate) async fn partitions(
 
 /// Resolves `start` to an offset in each partition. An absolute offset is not checked against the
 /// log's range.
-pub(crate) async fn resolve(
+pub async fn resolve(
     admin: &Admin,
     start: Start,
     partitions: &BTreeSet<TopicPartition>,
     isolation: Isolation,
-) -> Result<BTreeMap<TopicPartition, i64>, Failure> {
+) -> Result<BTreeMap<TopicPartition, i64>, Error> {
     Ok(match start {
         Start::Beginning => {
             admin.offsets_or_end(OffsetSpec::Earliest, partitions, isolation).await?
@@ -118,6 +135,23 @@ pub(crate) async fn resolve(
             ends.into_iter().map(last_offset).collect()
         }
     })
+}
+
+/// Clamps each offset to the range between its partition's log start and end offsets.
+pub async fn clamp_to_log(
+    admin: &Admin,
+    offsets: BTreeMap<TopicPartition, i64>,
+) -> Result<BTreeMap<TopicPartition, i64>, Error> {
+    let selected: BTreeSet<_> = offsets.keys().cloned().collect();
+    let starts =
+        admin.list_offsets(OffsetSpec::Earliest, &selected, Isolation::Uncommitted).await?;
+    let ends = admin.list_offsets(OffsetSpec::Latest, &selected, Isolation::Uncommitted).await?;
+    let clamp = |(partition, offset): (TopicPartition, i64)| {
+        let start = starts.get(&partition).map_or(0, |listed| listed.offset);
+        let end = ends.get(&partition).map_or(offset, |listed| listed.offset);
+        (partition, offset.clamp(start, end.max(start)))
+    };
+    Ok(offsets.into_iter().map(clamp).collect())
 }
 
 #[cfg(test)]

@@ -1,0 +1,115 @@
+//! Takes JSON apart without converting it, so that numbers keep all their digits.
+
+use std::borrow::Cow;
+
+use serde::de::IgnoredAny;
+
+/// Splits the first value off `text`.
+fn split_value(text: &[u8]) -> Option<(&[u8], &[u8])> {
+    let text = text.trim_ascii_start();
+    let mut values = serde_json::Deserializer::from_slice(text).into_iter::<IgnoredAny>();
+    values.next()?.ok()?;
+    Some(text.split_at(values.byte_offset()))
+}
+
+fn skip(text: &[u8], byte: u8) -> Option<&[u8]> {
+    text.trim_ascii_start().strip_prefix(&[byte])
+}
+
+/// Checks that `text` is exactly one JSON value.
+pub fn validate(text: &[u8]) -> Result<(), serde_json::Error> {
+    serde_json::from_slice::<IgnoredAny>(text).map(drop)
+}
+
+/// The names and values of an object, up to the first syntax error. Anything else has none.
+pub fn members(object: &[u8]) -> impl Iterator<Item = (Cow<'_, [u8]>, &[u8])> {
+    let mut rest = skip(object, b'{');
+    std::iter::from_fn(move || {
+        let (name, after) = split_value(rest?)?;
+        let (value, after) = split_value(skip(after, b':')?)?;
+        rest = skip(after, b',');
+        Some((string(name)?, value))
+    })
+}
+
+/// The first member of an object with this name.
+pub fn member<'a>(object: &'a [u8], name: &str) -> Option<&'a [u8]> {
+    members(object).find(|(it, _)| **it == *name.as_bytes()).map(|(_, value)| value)
+}
+
+/// The items of an array, up to the first syntax error. Anything else has none.
+pub fn elements(array: &[u8]) -> impl Iterator<Item = &[u8]> {
+    let mut rest = skip(array, b'[');
+    std::iter::from_fn(move || {
+        let (value, after) = split_value(rest?)?;
+        rest = skip(after, b',');
+        Some(value)
+    })
+}
+
+/// The content of a string, without its quotes and escapes.
+pub fn string(value: &[u8]) -> Option<Cow<'_, [u8]>> {
+    let content = value.strip_prefix(b"\"")?.strip_suffix(b"\"")?;
+    if !content.contains(&b'\\') {
+        return Some(Cow::Borrowed(content));
+    }
+    serde_json::from_slice::<String>(value).ok().map(|it| Cow::Owned(it.into_bytes()))
+}
+
+/// Indents an object or array. Returns `None` for anything else, or if it is nested too deeply to read.
+pub fn indent(text: &str) -> Option<String> {
+    const DEPTH_MAX: usize = 32;
+    if !text.trim_start().starts_with(['{', '[']) || validate(text.as_bytes()).is_err() {
+        return None;
+    }
+    let (mut out, mut depth, mut rest) = (String::new(), 0, text.trim());
+    let break_line = |out: &mut String, depth| {
+        out.extend(["\n"].into_iter().chain(std::iter::repeat_n("  ", depth)));
+    };
+    while let Some(first) = rest.chars().next() {
+        let length =
+            if "{}[],:".contains(first) { 1 } else { split_value(rest.as_bytes())?.0.len() };
+        let (token, after) = rest.split_at(length);
+        rest = after.trim_start();
+        if matches!(token, "}" | "]") {
+            depth -= 1;
+            if !out.ends_with(['{', '[']) {
+                break_line(&mut out, depth);
+            }
+        }
+        out.push_str(token);
+        depth += usize::from(matches!(token, "{" | "["));
+        match token {
+            _ if depth > DEPTH_MAX => return None,
+            "{" | "[" | "," if !rest.starts_with(['}', ']']) => break_line(&mut out, depth),
+            ":" => out.push(' '),
+            _ => {}
+        }
+    }
+    Some(out)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn values_keep_their_digits() {
+        let text = br#" {"a\u0062": [0.10, 123456789012345678901234567890 ], "c": {"d": "}"}}"#;
+        let numbers: Vec<_> = elements(member(text, "ab").unwrap()).collect();
+        assert_eq!(numbers, [&b"0.10"[..], b"123456789012345678901234567890"]);
+        assert_eq!(member(text, "c"), Some(&br#"{"d": "}"}"#[..]));
+        assert_eq!(member(b"[1]", "a").or(member(b"{}", "a")), None);
+    }
+
+    #[test]
+    fn indenting_changes_only_white_space() {
+        let indented = indent(r#"{"a":[],"b":[9007199254740993,"x,{"]}"#).unwrap();
+        assert_eq!(
+            indented,
+            "{\n  \"a\": [],\n  \"b\": [\n    9007199254740993,\n    \"x,{\"\n  ]\n}"
+        );
+        assert_eq!(indent("{"), None);
+        assert_eq!(indent(&("[".repeat(5000) + &"]".repeat(5000))), None);
+    }
+}
