@@ -4,21 +4,22 @@ use std::time::Duration;
 
 use anyhow::{Context, Result};
 use e2e::cluster::{Cluster, SECOND_CLUSTER};
-use e2e::process::wait_until;
+use e2e::process::{Process, wait_until};
+use e2e::server::free_port;
 
 const TIMEOUT: Duration = Duration::from_secs(60);
 const SMALL: [&str; 2] =
     ["offsets.topic.num.partitions=1", "transaction.state.log.num.partitions=1"];
 
 /// The source has `orders` with three records, of which the group `shop` has read two.
-fn start(options: &str) -> Result<(Cluster, Cluster)> {
+fn start() -> Result<(Cluster, Cluster)> {
     let (source, copy) =
         (Cluster::start(1, &[SMALL[0], SMALL[1], SECOND_CLUSTER])?, Cluster::start(1, &SMALL)?);
     source.run_klamm("topic create orders -p 1 -c retention.ms=123456789")?;
     source.produce("orders", "a\nb\nc\n")?;
     source.commit("shop", "orders", &[2])?;
     copy.run_klamm(&format!(
-        "mirror create m --source {} --topics orders.* --groups .* --wait {options}",
+        "mirror create m --source {} --topics orders.* --groups .* --wait",
         source.bootstrap()
     ))?;
     Ok((source, copy))
@@ -39,7 +40,7 @@ fn error<T>(result: Result<T>) -> String {
 
 #[test]
 fn a_cut_over_moves_records_and_groups_and_then_reports_late_writes() -> Result<()> {
-    let (source, copy) = start("")?;
+    let (source, copy) = start()?;
     assert!(error(copy.produce("orders", "x\n")).contains("mirror m"));
     assert!(copy.run_klamm("topic describe orders")?.contains("123456789"));
     source.run_klamm("topic create orders-new -p 2")?;
@@ -50,12 +51,16 @@ fn a_cut_over_moves_records_and_groups_and_then_reports_late_writes() -> Result<
     assert_eq!(copy.run_klamm("consume orders-new -e")?, "n\n");
     copy.run_klamm("mirror verify m")?;
     source.produce("orders", "late\n")?;
-    wait_for(&copy, "doctor", "offsets 3 to 3 of the source were not copied")
+    wait_for(&copy, "doctor", "offsets 3 to 3 of the source were not copied")?;
+    assert!(error(copy.run_klamm("mirror verify m")).contains("differ"));
+    source.run_klamm("topic create orders-late -p 1")?;
+    source.produce("orders-late", "late\n")?;
+    wait_for(&copy, "mirror status m", "orders-late-0: offsets 0 to 0")
 }
 
 #[test]
 fn an_open_transaction_blocks_a_cut_over_and_is_aborted_by_a_failover() -> Result<()> {
-    let (mut source, copy) = start("")?;
+    let (mut source, copy) = start()?;
     let producer = source.open_transaction("billing", "orders")?;
     assert!(error(copy.run_klamm("mirror cutover m")).contains("open transaction"));
     let findings = copy.run_klamm("doctor").unwrap_or_else(|error| format!("{error:#}"));
@@ -73,7 +78,7 @@ fn an_open_transaction_blocks_a_cut_over_and_is_aborted_by_a_failover() -> Resul
 
 #[test]
 fn a_reversal_continues_the_topics_and_groups_in_the_former_source() -> Result<()> {
-    let (source, copy) = start("")?;
+    let (source, copy) = start()?;
     copy.run_klamm("mirror reverse m")?;
     assert!(error(source.produce("orders", "x\n")).contains("mirror m"));
     copy.produce("orders", "d\n")?;
@@ -86,7 +91,7 @@ fn a_reversal_continues_the_topics_and_groups_in_the_former_source() -> Result<(
 
 #[test]
 fn deletions_in_the_source_and_of_the_mirror_keep_the_records() -> Result<()> {
-    let (source, copy) = start("")?;
+    let (source, copy) = start()?;
     source.run_klamm("topic delete orders")?;
     wait_for(&copy, "mirror status m", "SourceTopicDeleted")?;
     source.run_klamm("topic create orders -p 1")?;
@@ -99,5 +104,32 @@ fn deletions_in_the_source_and_of_the_mirror_keep_the_records() -> Result<()> {
     copy.run_klamm("mirror delete m")?;
     assert_eq!(copy.run_klamm("consume orders -e")?, "1\n2\n3\n4\n");
     assert!(error(copy.produce("orders", "x\n")).contains("mirror m"));
+    Ok(())
+}
+
+#[test]
+fn a_strict_topic_resource_keeps_the_mirrored_retention() -> Result<()> {
+    let (source, dir) = (start()?.0, tempfile::tempdir()?);
+    let (head, cluster) = ("apiVersion: klamm.io/v1alpha1\nkind:", "clusterRef: {name: demo}");
+    let manifest = format!(
+        "{head} Cluster\nmetadata: {{name: demo}}\nspec: {{replicas: 1, storage: {{size: 1Gi}}}}\n---\n\
+         {head} Topic\nmetadata: {{name: orders}}\nspec: {{{cluster}, partitions: 1, configPolicy: Strict}}\n---\n\
+         {head} Mirror\nmetadata: {{name: m}}\nspec: {{{cluster}, source: {{bootstrap: '{}'}}, topics: [orders], state: CutOver}}\n",
+        source.bootstrap()
+    );
+    let (mut up, address) =
+        (source.command("up -f - --http off")?, format!("127.0.0.1:{}", free_port()?));
+    let mut up: Process =
+        Process::start("up", up.args(["--listen", &address]).current_dir(&dir), |_| None)?;
+    up.write(&manifest)?;
+    up.close_input();
+    wait_for(&source, &format!("mirror status -b {address}"), "CutOver")?;
+    // Once this is reverted, the operator has seen the mirror's settings too.
+    source.run_klamm(&format!("topic alter orders -c flush.messages=7 -b {address}"))?;
+    let describe = || source.run_klamm(&format!("topic describe orders -b {address}"));
+    wait_until("drift is reverted", TIMEOUT, || {
+        Ok((!describe()?.contains("flush.messages")).then_some(()))
+    })?;
+    assert!(describe()?.contains("123456789"), "{}", up.recent_output());
     Ok(())
 }

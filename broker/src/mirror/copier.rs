@@ -46,7 +46,10 @@ pub(super) struct Entry {
     pub(super) start: Offset,
     /// No fetch is sent before this monotonic time.
     pub(super) retry_at: Duration,
+    /// Why the last fetch or append failed. The next response clears it.
     pub(super) error: Option<String>,
+    /// Why the local partition accepts no records at the moment.
+    pub(super) write_error: Option<String>,
 }
 
 /// See the module documentation.
@@ -64,6 +67,8 @@ pub(super) struct Copier {
     /// The number of source brokers that are fetched from.
     pub(super) fetcher_count: Cell<usize>,
     pub(super) refresh_due: Notify,
+    /// Why the last read of the source's metadata failed.
+    refresh_error: RefCell<Option<String>>,
 }
 
 impl Copier {
@@ -85,6 +90,7 @@ impl Copier {
             source: RefCell::default(),
             fetcher_count: Cell::new(0),
             refresh_due: Notify::new(),
+            refresh_error: RefCell::default(),
         })
     }
 
@@ -108,6 +114,7 @@ impl Copier {
                 start: 0,
                 retry_at: Duration::ZERO,
                 error: None,
+                write_error: None,
             });
             Some((id, entry))
         });
@@ -121,7 +128,11 @@ impl Copier {
     pub(super) fn describe(&self, id: PartitionId, progress: &mut PartitionProgress) {
         if let Some(entry) = self.entries.borrow().get(&id) {
             progress.is_verified = entry.state == CopyState::Copying;
-            progress.last_error = entry.error.as_ref().map(Str::from);
+            let (node, refresh_error) = (self.replicas.node.id, self.refresh_error.borrow());
+            let local =
+                entry.write_error.as_ref().map(|it| format!("broker {node} of this cluster: {it}"));
+            progress.last_error =
+                local.or(refresh_error.clone()).or(entry.error.clone()).map(Str::from);
             if let CopyState::Stopped(reason) = entry.state {
                 progress.stop_reason = Some(reason.name().into());
             }
@@ -152,12 +163,9 @@ impl Copier {
             };
             drop(refresh);
             pause = if result.is_ok() { REFRESH_BACKOFF } else { FAILURE_BACKOFF };
-            if let Err((_, cause)) = result {
+            self.refresh_error.replace(result.err().map(|(_, cause)| cause));
+            if self.refresh_error.borrow().is_some() {
                 self.source.take();
-                self.entries
-                    .borrow_mut()
-                    .values_mut()
-                    .for_each(|it| it.error = Some(cause.clone()));
                 self.refresh_due.notify_one();
             }
             for (leader, _) in self.entries.borrow().values().filter_map(|it| it.source_leader) {

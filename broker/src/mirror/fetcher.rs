@@ -270,7 +270,8 @@ impl Fetcher<'_> {
         let (writable, now) = (self.writable(id), self.copier.replicas.now());
         let (mut is_waiting, mut is_behind) = (true, false);
         let next = self.with_entry(id, |entry| {
-            let partition = writable.map_err(|error| entry.error = error).ok()?;
+            entry.write_error = writable.as_ref().err().cloned().flatten();
+            let partition = writable.ok()?;
             let offsets = partition.borrow().offsets();
             is_waiting = entry.start > offsets.start;
             if entry.start.min(offsets.high_watermark) > offsets.start {

@@ -103,6 +103,8 @@ pub(super) enum Position {
     Start,
     LastStable,
     HighWatermark,
+    /// The first record from this time on. A partition without one counts as an error.
+    Since(i64),
 }
 
 /// Asks all leaders at once. Returns the offsets that are available, and the first error.
@@ -130,7 +132,11 @@ pub(super) async fn list_offsets(
         topics.last_mut().expect("one was added").partitions.push(ListOffsetsPartition {
             partition_index: partition.partition,
             current_leader_epoch: state.leader_epoch,
-            timestamp: if position == Position::Start { -2 } else { -1 },
+            timestamp: match position {
+                Position::Start => -2,
+                Position::LastStable | Position::HighWatermark => -1,
+                Position::Since(ms) => ms,
+            },
             ..Default::default()
         });
     }

@@ -204,7 +204,7 @@ impl Error {
                      address with -b",
             ),
             Self::Disconnected { is_private: true, .. } => Some(
-                "this request needs an internal listener of a Klamm broker; point -b at the \
+                "this request needs an internal listener of a recent Klamm broker; point -b at the \
                  inter.broker.listener.name listener, or use `kubectl klamm` on Kubernetes",
             ),
             Self::Disconnected { .. } => Some(

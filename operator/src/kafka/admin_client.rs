@@ -306,6 +306,7 @@ impl Admin for client::Admin {
             let response = self.describe_configs(&resource, false).await.map_err(admin_error)?;
             let setting = |entry: ConfigEntry| Setting {
                 is_override: entry.source == ConfigSource::Topic,
+                is_mirrored: entry.is_mirrored,
                 value: entry.value.unwrap_or_default(),
             };
             Ok(response.into_iter().map(|(key, entry)| (key, setting(entry))).collect())

@@ -295,6 +295,8 @@ pub struct Setting {
     pub value: String,
     /// Whether the value is set on the topic, and not inherited from a default.
     pub is_override: bool,
+    /// Whether a mirror has copied the override from its source.
+    pub is_mirrored: bool,
 }
 
 /// A topic to create.

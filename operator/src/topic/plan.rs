@@ -178,7 +178,9 @@ fn config_changes(
         ConfigPolicy::Merge => {}
         ConfigPolicy::Strict => {
             let unlisted = observed.config.iter().filter(|(key, setting)| {
+                // A mirror's retention and compaction protect the copied records, so they are not drift.
                 setting.is_override
+                    && !setting.is_mirrored
                     && !settings.contains_key(*key)
                     && !topic.spec.unmanaged_config.contains(*key)
             });

@@ -249,10 +249,17 @@ impl Admin for Model {
             Some(it) => {
                 let mut config = BTreeMap::from([(
                     "retention.ms".to_owned(),
-                    Setting { value: "604800000".to_owned(), is_override: false },
+                    Setting {
+                        value: "604800000".to_owned(),
+                        is_override: false,
+                        is_mirrored: false,
+                    },
                 )]);
                 config.extend(it.config.iter().map(|(key, value)| {
-                    (key.clone(), Setting { value: value.clone(), is_override: true })
+                    (
+                        key.clone(),
+                        Setting { value: value.clone(), is_override: true, is_mirrored: false },
+                    )
                 }));
                 Ok(config)
             }

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use client::admin::MIRRORED_TAG;
 use config::{ConfigDescription, Settings};
 use engine::metadata::{Resource, check_topic_name};
 use wire::describe_configs::request::DescribeConfigsResource;
@@ -45,7 +46,10 @@ pub(crate) async fn handle(
         let described = match requested.resource_type {
             Resource::BROKER_LOGGER => loggers::describe(&ctx, &requested.resource_name),
             _ => describe(&ctx, &state, &requested).map(|settings| {
-                settings.into_iter().map(|it| describe_setting(it, options)).collect()
+                let mut settings: Vec<_> =
+                    settings.into_iter().map(|it| describe_setting(it, options)).collect();
+                mark_mirrored(&state, &requested, &mut settings);
+                settings
             }),
         };
         resource_result(requested, described)
@@ -76,6 +80,33 @@ fn describe(
         Resource::Group(_) | Resource::GroupAuthors(_) => state.settings.describe_group(&overrides),
         Resource::ClientMetrics(_) => Settings::describe_subscription(&overrides),
     })
+}
+
+/// Lets the operator tell a mirror's settings from drift.
+fn mark_mirrored(
+    state: &State,
+    requested: &DescribeConfigsResource,
+    settings: &mut [DescribeConfigsResourceResult],
+) {
+    let Ok(resource @ Resource::Topic(_)) =
+        Resource::parse(requested.resource_type, &requested.resource_name)
+    else {
+        return;
+    };
+    let Some(link) = state.image.topic(&requested.resource_name).and_then(|it| it.link.as_ref())
+    else {
+        return;
+    };
+    let overrides = state.image.config(&resource);
+    for setting in settings {
+        if link
+            .settings
+            .get(&*setting.name)
+            .is_some_and(|it| overrides.get(&*setting.name) == Some(it))
+        {
+            setting.unknown.push(MIRRORED_TAG, bytes::Bytes::new());
+        }
+    }
 }
 
 fn resource_result(

@@ -1,12 +1,14 @@
 //! Cut-over, failover, and the watch on the source afterwards. A new controller starts each of them again.
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
-use engine::TopicId;
+use client::TopicPartition;
 use engine::metadata::Promotion;
 use engine::mirror::PartitionLag;
+use engine::{Offset, TopicId};
 use wire::mirror::ProblemReason;
 
 use super::Supervisor;
@@ -97,7 +99,7 @@ impl Supervisor {
         let mut topics = state.image.mirrored_topics(&self.name).map(|(topic, _)| topic);
         let deleted = self.deleted_topics.borrow();
         let unseen = topics.find(|topic| {
-            !source.partitions.contains_key(&client::TopicPartition::new(&*topic.name, 0))
+            !source.partitions.contains_key(&TopicPartition::new(&*topic.name, 0))
                 && !deleted.contains(&*topic.name)
         })?;
         catching_up(format!("topic {} has not been compared with the source", unseen.name))
@@ -143,10 +145,9 @@ impl Supervisor {
     /// Reports records that the source has beyond the promotion. A source that is gone is no problem.
     pub(super) async fn watch_late_writes(&self) {
         let Ok(source) = self.source_ends().await else { return };
-        let (state, now_ms, mut problems) =
-            (self.node.state(), self.node.now().wall_ms, Vec::new());
+        let Ok(mut late) = self.writes_to_new_topics().await else { return };
+        let (state, now_ms) = (self.node.state(), self.node.now().wall_ms);
         let mut status = lock(&self.status);
-        status.late_records = 0;
         for (partition, id) in &source.partitions {
             let lag = status.partitions.entry(*id).or_insert_with(|| PartitionLag::new(now_ms));
             lag.source_end = source.ends.get(partition).copied().or(lag.source_end);
@@ -158,16 +159,45 @@ impl Supervisor {
             let end =
                 promotion.map_or(-1, |it| it.ends.get(id.index as usize).copied().unwrap_or(0));
             if let Some(source_end) = lag.source_end.filter(|it| end >= 0 && *it > end) {
-                status.late_records += source_end - end;
-                let last = source_end - 1;
-                problems.push((
-                    ProblemReason::LateWrites,
-                    format!("{partition}: offsets {end} to {last} of the source were not copied"),
-                ));
+                late.insert(partition.clone(), end..source_end);
             }
         }
+        status.late_records = late.values().map(|it| it.end - it.start).sum();
         drop(status);
-        self.report(Stage::Promotion, problems);
+        let problems = late.into_iter().map(|(partition, Range { start, end })| {
+            let message = format!(
+                "{partition}: offsets {start} to {} of the source were not copied",
+                end - 1
+            );
+            (ProblemReason::LateWrites, message)
+        });
+        self.report(Stage::Promotion, problems.collect());
+    }
+
+    /// Finds records since the promotion in matching topics that the mirror does not have.
+    async fn writes_to_new_topics(
+        &self,
+    ) -> Result<BTreeMap<TopicPartition, Range<Offset>>, Problem> {
+        let (cluster, metadata) = self.source_metadata(None).await?;
+        let state = self.node.state();
+        let is_linked = |name: &str| state.image.topic(name).is_some_and(|it| it.link.is_some());
+        let topics = metadata
+            .topics
+            .iter()
+            .filter(|(name, _)| self.selection.has_topic(name) && !is_linked(name));
+        let partitions = topics.flat_map(|(name, it)| {
+            it.partitions.keys().map(move |index| TopicPartition::new(name, *index))
+        });
+        let since = Position::Since(self.mirror.state_since_ms);
+        let (starts, _) =
+            source::list_offsets(&cluster, &metadata, &partitions.collect(), since).await;
+        let written = starts.keys().cloned().collect();
+        let (ends, _) =
+            source::list_offsets(&cluster, &metadata, &written, Position::HighWatermark).await;
+        Ok(ends
+            .into_iter()
+            .filter_map(|(it, end)| Some((it.clone(), *starts.get(&it)?..end)))
+            .collect())
     }
 }
 

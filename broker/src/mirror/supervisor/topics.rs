@@ -82,6 +82,7 @@ impl Supervisor {
                             |key: &str| Some((key.to_owned(), all.get(key)?.value.clone()?));
                         COPIED_SETTINGS.into_iter().filter_map(value).collect()
                     }),
+                    is_selected: self.selection.has_topic(name),
                     empty_local: state
                         .image
                         .topic(name)
@@ -128,12 +129,21 @@ impl Supervisor {
 
     async fn sync_acls(&self, source: &Admin) -> Result<(), String> {
         self.check_may_alter_cluster()?;
+        if !self.node.security.config.has_authorizer() {
+            return Err("this cluster does not enforce ACLs; hint: turn on authorization, or do not copy ACLs".to_owned());
+        }
         let all =
             source.describe_acls(&AclFilter::default()).await.map_err(|error| error.to_string())?;
         let (state, name) = (self.node.state(), Arc::clone(&self.name));
         let topics: Vec<&str> =
             state.image.mirrored_topics(&self.name).map(|(it, _)| &*it.name).collect();
-        let acls = all.into_iter().filter(|it| self.selection.has_acl(it, &topics)).collect();
+        let groups = match self.mirror.spec.groups.is_empty() {
+            true => Vec::new(),
+            false => source.list_groups().await.map_err(|error| error.to_string())?,
+        };
+        let groups: Vec<&str> =
+            groups.iter().map(|it| &*it.id).filter(|it| self.selection.has_group(it)).collect();
+        let acls = self.selection.acls(&all, &topics, &groups);
         self.decide(move |it| it.sync_mirror_acls(&name, &acls)).await?
     }
 

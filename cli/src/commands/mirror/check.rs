@@ -133,11 +133,7 @@ impl Check {
         if self.metadata.cluster_id == Some(self.local.describe_cluster().await?.cluster_id) {
             self.report.add(Level::Error, "source", "it has this cluster's own id");
         }
-        let features = self.local.features().await?;
-        if features
-            .get(engine::metadata::METADATA_VERSION)
-            .is_none_or(|it| it.finalized < engine::metadata::LEVEL_MIRRORS)
-        {
+        if !self.local.supports_mirrors().await? {
             self.report.add(
                 Level::Error,
                 "this cluster",
@@ -379,20 +375,17 @@ impl Check {
         match self.source.describe_acls(&AclFilter::default()).await {
             Ok(acls) => {
                 let topics: Vec<&str> = self.metadata.topics.keys().map(String::as_str).collect();
-                let related = acls.iter().filter(|it| self.selection.has_acl(it, &topics)).count();
-                let (count, reason) = match self.spec.acls {
-                    true => (
-                        acls.len() - related,
-                        "they concern the cluster, or other topics and groups",
-                    ),
-                    false => (related, "add --acls to copy them"),
-                };
-                if count > 0 {
-                    self.report.add(
-                        Level::Warning,
-                        "ACLs",
-                        format!("{count} not copied; {reason}"),
+                let groups: Vec<&str> = self.report.groups.iter().map(String::as_str).collect();
+                let copied = self.selection.acls(&acls, &topics, &groups);
+                let count = acls.iter().filter(|it| !copied.contains(it)).count();
+                if self.spec.acls && count > 0 {
+                    let message = format!(
+                        "{count} not copied as they are; wildcards and prefixes become one ACL per mirrored topic or \
+                         group, and the ACLs of other resources are left out"
                     );
+                    self.report.add(Level::Warning, "ACLs", message);
+                } else if !self.spec.acls && !copied.is_empty() {
+                    self.report.add(Level::Warning, "ACLs", "not copied; add --acls to copy them");
                 }
             }
             Err(error) if self.spec.acls => {

@@ -22,7 +22,7 @@ pub(super) struct Definition {
     /// Regular expression for the groups whose offsets are copied; can be repeated [default: none]
     #[arg(long, value_name = "REGEX")]
     groups: Vec<String>,
-    /// Also copy the ACLs of the topics and groups, and those of transactional ids
+    /// Also copy the ACLs of the topics and groups, and those of their producers' transactional ids
     #[arg(long)]
     acls: bool,
     /// Also copy the schemas of the source's registry, with their ids
@@ -89,6 +89,11 @@ pub(super) async fn create(args: &CreateArgs) -> Result<(), Failure> {
         ..args.definition.spec()
     };
     engine::mirror::check_spec(name, &spec).map_err(Failure::usage)?;
+    if !admin.supports_mirrors().await? {
+        return Err(Failure::new("this cluster cannot have mirrors").hint(
+            "upgrade its brokers to this version of Klamm, and run `klamm cluster finalize`",
+        ));
+    }
     let operation = if args.replace { MirrorOperation::Apply } else { MirrorOperation::Create };
     admin
         .alter_mirror(MirrorChange { spec: Some(&spec), ..MirrorChange::new(name, operation) })

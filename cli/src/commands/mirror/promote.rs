@@ -208,13 +208,11 @@ pub(super) async fn reverse(args: &ReverseArgs) -> Result<(), Failure> {
             "cluster {cluster_id} is not the one that mirror {name} has copied from"
         )));
     }
-    if !source
-        .features()
-        .await
-        .map_err(source_failure)?
-        .contains_key(engine::metadata::METADATA_VERSION)
-    {
-        return Err(Failure::new("the source is not Klamm, so it cannot have a mirror"));
+    if !source.supports_mirrors().await.map_err(source_failure)? {
+        return Err(Failure::new(
+            "the source is not Klamm, or has not finalized a version with mirrors",
+        )
+        .hint("use `klamm mirror cutover` to move without a way back"));
     }
     // A paused mirror changes nothing, and shows that the source accepts the definition.
     let existing = source.describe_mirrors(Some(name), false).await.map_err(source_failure)?.pop();

@@ -104,7 +104,14 @@ pub(super) async fn run(args: &VerifyArgs) -> Result<(), Failure> {
     // In this order, a growing source never seems to end below the copy.
     let mut local = ranges(&admin, &partitions).await?;
     let remote = ranges(&source, &partitions).await.map_err(source_failure)?;
-    if state_of(&mirror)?.is_promoted() {
+    let stop_reasons: BTreeMap<_, _> = (mirror.topics.iter())
+        .flat_map(|topic| topic.partitions.iter().map(move |it| (topic, it)))
+        .filter_map(|(topic, it)| {
+            Some((TopicPartition::new(&*topic.name, it.index), it.stop_reason.as_deref()?))
+        })
+        .collect();
+    let is_promoted = state_of(&mirror)?.is_promoted();
+    if is_promoted {
         local
             .iter_mut()
             .for_each(|(partition, range)| range.end = range.end.min(reported[partition].max(0)));
@@ -132,10 +139,65 @@ pub(super) async fn run(args: &VerifyArgs) -> Result<(), Failure> {
     let mut outcomes: BTreeMap<&str, Outcome> = BTreeMap::new();
     while let Some((partition, result)) = results.next().await {
         let new = || Outcome { topic: partition.topic.clone(), ..Outcome::default() };
-        outcomes.entry(&partition.topic).or_insert_with(new).add(result?);
+        let mut outcome = result?;
+        if let Some(source) = remote.get(partition).filter(|_| outcome.differences.is_empty()) {
+            let retention = [&settings, &source_settings].map(|all| {
+                ["retention.ms", "retention.bytes"]
+                    .map(|key| all.get(&partition.topic)?.get(key)?.value.clone())
+            });
+            let stop_reason = stop_reasons.get(partition).copied();
+            let missing = find_missing(
+                (&local[partition], source),
+                stop_reason,
+                is_promoted,
+                retention[0] == retention[1],
+            );
+            outcome.differences.extend(missing.map(|it| format!("{partition}: {it}")));
+        }
+        outcomes.entry(&partition.topic).or_insert_with(new).add(outcome);
     }
     progress.finish_and_clear();
+    for (name, topic) in source.topics(Some(&names)).await.map_err(source_failure)?.topics {
+        let copied = partitions.iter().filter(|it| it.topic == name).count();
+        if let Some(outcome) =
+            outcomes.get_mut(name.as_str()).filter(|_| topic.partitions.len() > copied)
+        {
+            let count = topic.partitions.len();
+            outcome
+                .differences
+                .push(format!("{name}: the source has {count} partitions, and the copy {copied}"));
+        }
+    }
     print(&outcomes.into_values().collect::<Vec<_>>(), args.output)
+}
+
+/// Describes the source's offsets that the copy lacks, unless they are ordinary lag or have expired on
+/// both sides.
+fn find_missing(
+    (copy, source): (&Range<i64>, &Range<i64>),
+    stop_reason: Option<&str>,
+    is_promoted: bool,
+    has_same_retention: bool,
+) -> Option<String> {
+    if let Some(reason) = stop_reason {
+        Some(format!("it is no longer copied: {reason}"))
+    } else if is_promoted && source.end > copy.end {
+        Some(format!("offsets {} to {} were not copied", copy.end, source.end - 1))
+    } else if source.start > copy.end && copy.end > 0 {
+        Some(format!(
+            "the source deleted offsets {} to {} before they were copied",
+            copy.end,
+            source.start - 1
+        ))
+    } else if source.start < copy.start.min(source.end) && !has_same_retention {
+        Some(format!(
+            "this cluster's retention has deleted offsets {} to {}",
+            source.start,
+            copy.start - 1
+        ))
+    } else {
+        None
+    }
 }
 
 async fn ranges(
@@ -168,7 +230,11 @@ fn print(outcomes: &[Outcome], format: Format) -> Result<(), Failure> {
         for it in outcomes {
             let numbers = [it.records, it.commits, it.aborts, it.compacted, it.only_in_source]
                 .map(|it| it.to_string());
-            let result = if it.differences.is_empty() { "same" } else { "DIFFERENT" };
+            let result = match (it.differences.is_empty(), it.only_in_source) {
+                (false, _) => "DIFFERENT",
+                (true, 0) => "same",
+                (true, _) => "same where both have records",
+            };
             table.row([it.topic.clone()].into_iter().chain(numbers).chain([result.to_owned()]));
         }
         table.print()?;
@@ -347,5 +413,26 @@ impl<'a> Reader<'a> {
         };
         Batch::parse(&batches).map_err(corrupt)?;
         Ok(batches)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_lag_and_common_retention_explain_missing_offsets() {
+        let is_missing = |copy, source, stop, is_promoted, same| {
+            find_missing((&copy, &source), stop, is_promoted, same).is_some()
+        };
+        assert!(!is_missing(0..5, 0..9, None, false, true), "lag");
+        assert!(
+            !is_missing(3..9, 0..9, None, false, true),
+            "the source is about to delete them too"
+        );
+        assert!(is_missing(3..9, 0..9, None, false, false));
+        assert!(is_missing(0..5, 0..9, None, true, true));
+        assert!(is_missing(0..5, 7..9, None, false, true));
+        assert!(is_missing(0..0, 0..9, Some("UnsupportedFormat"), false, true));
     }
 }

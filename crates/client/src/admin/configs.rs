@@ -59,6 +59,9 @@ impl fmt::Display for ConfigResource {
     }
 }
 
+/// Klamm's tagged field on a topic override that a mirror has copied. It is empty.
+pub const MIRRORED_TAG: u32 = 10_000;
+
 /// A setting and its value.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ConfigEntry {
@@ -68,6 +71,8 @@ pub struct ConfigEntry {
     pub value: Option<String>,
     /// The source of the value.
     pub source: ConfigSource,
+    /// Whether the value is a topic override that a mirror has copied.
+    pub is_mirrored: bool,
     /// Whether changing the setting requires a restart.
     pub is_read_only: bool,
     /// Whether the value is hidden.
@@ -267,6 +272,7 @@ fn config_entry(result: DescribeConfigsResourceResult) -> (String, ConfigEntry) 
         name: result.name.to_string(),
         value: result.value.map(|value| value.to_string()),
         source: ConfigSource::from_number(result.config_source),
+        is_mirrored: result.unknown.as_slice().iter().any(|it| it.tag == MIRRORED_TAG),
         is_read_only: result.read_only,
         is_sensitive: result.is_sensitive,
         documentation: result.documentation.map(|text| text.to_string()),

@@ -77,6 +77,26 @@ impl Admin {
             .await
     }
 
+    /// Returns the finalized level of a feature, if it has one. Unlike [`Self::features`], this works on
+    /// every listener, and with Kafka.
+    ///
+    /// # Errors
+    /// If no broker responds.
+    pub async fn finalized_level(&self, feature: &str) -> Result<Option<i16>, Error> {
+        let request = ApiVersionsRequest {
+            client_software_name: Str::from_static("klamm"),
+            client_software_version: Str::from_static(env!("CARGO_PKG_VERSION")),
+            ..Default::default()
+        };
+        let response =
+            self.cluster.retry(async || self.cluster.send_to_any(&request).await).await?;
+        Ok(response
+            .finalized_features
+            .iter()
+            .find(|it| *it.name == *feature)
+            .map(|it| it.max_version_level))
+    }
+
     /// Finalizes a new level of a feature. With `validate_only`, only checks that the update is
     /// possible.
     ///

@@ -36,6 +36,11 @@ pub fn spec_of(mirror: &DescribedMirror) -> Option<MirrorSpec> {
 }
 
 impl Admin {
+    /// Whether the cluster is Klamm, at a feature level with mirrors.
+    pub async fn supports_mirrors(&self) -> Result<bool, Error> {
+        Ok(self.finalized_level("klamm.metadata.version").await? >= Some(6))
+    }
+
     /// Creates, changes or deletes a mirror.
     pub async fn alter_mirror(&self, change: MirrorChange<'_>) -> Result<(), Error> {
         let settings = change.spec.map(MirrorSpec::to_settings).unwrap_or_default().into_iter();

@@ -29,7 +29,7 @@ pub mod voters;
 
 pub use acls::{Acl, AclFilter, Operation, PatternType, Permission, ResourceType};
 pub use brokers::{BrokerDescription, ClusterDescription, LogDirDescription};
-pub use configs::{ConfigEntry, ConfigResource, ConfigSource};
+pub use configs::{ConfigEntry, ConfigResource, ConfigSource, MIRRORED_TAG};
 pub use credentials::{CredentialInfo, NewCredential};
 pub use features::{FeatureDescription, UpgradeType};
 pub use group_types::GroupKind;

@@ -28,10 +28,13 @@ pub struct MirrorFacts {
 
 /// Fills [`Facts::mirrors`].
 pub(super) async fn add(admin: &Admin, facts: &mut Facts) {
+    if !admin.supports_mirrors().await.is_ok_and(|it| it) {
+        return;
+    }
     match admin.describe_mirrors(None, true).await {
         Ok(mirrors) => facts.mirrors = mirrors.iter().map(to_facts).collect(),
-        // Kafka and older versions of Klamm have no mirrors.
-        Err(Error::Unsupported { .. }) => {}
+        // The listener serves no private requests, which is reported with the brokers' states.
+        Err(Error::Disconnected { is_private: true, .. }) => {}
         Err(error) => facts.record_unknown("mirrors", &error),
     }
 }

@@ -1,8 +1,8 @@
 //! Tests of feature level finalization, and of the registrations that it rejects.
 
 use super::{
-    FEATURES, FeatureProblem, FeatureUpdate, LEVEL_INITIAL, LEVEL_MAINTENANCE,
-    LEVEL_UNCLEAN_RECOVERY, METADATA_VERSION, SupportedFeature, UpdateFeaturesError, UpdateType,
+    FEATURES, FeatureProblem, FeatureUpdate, LEVEL_INITIAL, LEVEL_MAINTENANCE, METADATA_VERSION,
+    SupportedFeature, UpdateFeaturesError, UpdateType,
 };
 use crate::ids::BrokerId;
 use crate::metadata::invariants_test::{Cluster, registration};
@@ -97,7 +97,7 @@ fn older_broker_can_register_until_the_level_is_finalized() {
 fn level_changes_only_in_the_requested_direction() {
     for kind in UPDATE_TYPES {
         let mut cluster = Cluster::with_brokers(1);
-        let highest = LEVEL_MIRRORS;
+        let highest = crate::metadata::LEVEL_MIRRORS;
         assert_eq!(cluster.update(highest, kind), Ok(()), "the level is already finalized");
         let supported = FeatureProblem::Controller(1..=highest);
         for level in [i16::MIN, -1, 0, highest + 1, i16::MAX] {

@@ -1,7 +1,9 @@
 //! Which topics, groups, settings and ACLs a mirror copies, and the limits of its definition.
 
+use std::collections::BTreeSet;
+
 use patterns::Re2;
-use wire::acl::{Acl, PatternType, ResourceType};
+use wire::acl::{Acl, Operation, PatternType, Permission, ResourceType};
 use wire::mirror::MirrorSpec;
 
 /// The topic settings that follow the source. The others describe its brokers and disks.
@@ -69,18 +71,45 @@ impl Selection {
         self.spec.is_in_scope(id) && matches_any(&self.groups, id)
     }
 
-    /// Whether an ACL can concern the clients of the mirrored `topics`.
-    pub fn has_acl(&self, acl: &Acl, topics: &[&str]) -> bool {
-        let name = acl.resource_name.as_str();
-        let is_prefix = acl.pattern_type == PatternType::Prefixed;
-        match acl.resource_type {
-            ResourceType::Topic if is_prefix => topics.iter().any(|it| it.starts_with(name)),
-            ResourceType::Topic => name == "*" || topics.contains(&name),
-            ResourceType::Group if is_prefix || name == "*" => !self.groups.is_empty(),
-            ResourceType::Group => self.has_group(name),
-            ResourceType::TransactionalId => true,
-            _ => false,
+    /// Returns the ACLs that give the source's users the same rights on the mirrored `topics` and
+    /// `groups`. A wildcard or prefix becomes one ACL per name, or it would open other resources here.
+    /// Transactional ids are not selected by name, so those of the topics' producers are copied whole.
+    pub fn acls(&self, source: &[Acl], topics: &[&str], groups: &[&str]) -> BTreeSet<Acl> {
+        let mut copied = BTreeSet::new();
+        for acl in source {
+            let (pattern, is_prefix) =
+                (acl.resource_name.as_str(), acl.pattern_type == PatternType::Prefixed);
+            let names = match acl.resource_type {
+                ResourceType::Topic => topics,
+                ResourceType::Group if is_prefix || pattern == "*" => groups,
+                ResourceType::Group if self.has_group(pattern) => &[pattern],
+                _ => &[],
+            };
+            let covers = |name: &&&str| {
+                if is_prefix {
+                    name.starts_with(pattern)
+                } else {
+                    pattern == "*" || pattern == **name
+                }
+            };
+            // A group may be named `*`, which an ACL would take for all groups.
+            copied.extend(names.iter().filter(covers).filter(|it| **it != "*").map(|name| Acl {
+                resource_name: (*name).to_owned(),
+                pattern_type: PatternType::Literal,
+                ..acl.clone()
+            }));
         }
+        let writes = copied.iter().filter(|it| {
+            (it.resource_type, it.permission) == (ResourceType::Topic, Permission::Allow)
+                && matches!(it.operation, Operation::Write | Operation::All)
+        });
+        let producers: BTreeSet<_> = writes.map(|it| it.principal.clone()).collect();
+        let transactional = source.iter().filter(|it| {
+            it.resource_type == ResourceType::TransactionalId
+                && (it.permission == Permission::Deny || producers.contains(&it.principal))
+        });
+        copied.extend(transactional.cloned());
+        copied
     }
 }
 
@@ -161,6 +190,45 @@ mod tests {
             selected(&MirrorSpec { scope: vec!["orders-*".into()], ..spec() }),
             ["orders-eu"]
         );
+    }
+
+    #[test]
+    fn copied_acls_name_only_what_is_mirrored() {
+        let acl = |principal: &str, resource_type, name: &str, operation| Acl {
+            resource_type,
+            resource_name: name.trim_end_matches('+').to_owned(),
+            pattern_type: if name.ends_with('+') {
+                PatternType::Prefixed
+            } else {
+                PatternType::Literal
+            },
+            principal: principal.to_owned(),
+            host: "*".to_owned(),
+            operation,
+            permission: Permission::Allow,
+        };
+        let source = [
+            acl("reader", ResourceType::Topic, "*", Operation::Read),
+            acl("reader", ResourceType::Group, "*", Operation::Read),
+            acl("reader", ResourceType::TransactionalId, "*", Operation::Write),
+            acl("writer", ResourceType::Topic, "orders-+", Operation::Write),
+            acl("writer", ResourceType::Topic, "other", Operation::Write),
+            acl("writer", ResourceType::TransactionalId, "w+", Operation::Write),
+            acl("writer", ResourceType::Cluster, "kafka-cluster", Operation::All),
+        ];
+        let expected = [
+            acl("reader", ResourceType::Topic, "orders", Operation::Read),
+            acl("reader", ResourceType::Topic, "orders-eu", Operation::Read),
+            acl("reader", ResourceType::Group, "shop", Operation::Read),
+            acl("writer", ResourceType::Topic, "orders-eu", Operation::Write),
+            source[5].clone(),
+        ];
+        let copied = Selection::new(&spec()).unwrap().acls(
+            &source,
+            &["orders", "orders-eu"],
+            &["shop", "*"],
+        );
+        assert_eq!(copied, expected.into());
     }
 
     #[test]

@@ -171,7 +171,8 @@ impl Controller<'_> {
                 // A repeated resource, which already has its result.
                 None => continue,
                 Some(1) => self.check_resource(&resource).and_then(|()| {
-                    let overrides = new_overrides(&resource, request)?;
+                    let overrides =
+                        self.with_mirrored(&resource, new_overrides(&resource, request)?);
                     self.check_overrides(&resource, &overrides)?;
                     if matches!(resource, Resource::ClientMetrics(_))
                         && !overrides.is_empty()
@@ -190,6 +191,14 @@ impl Controller<'_> {
             decision.reply.push((resource, result));
         }
         decision
+    }
+
+    /// In a mirrored topic, a removed override falls back to the source's value. This cluster's default
+    /// could delete what the source keeps.
+    fn with_mirrored(&self, resource: &Resource, overrides: Overrides) -> Overrides {
+        let Resource::Topic(name) = resource else { return overrides };
+        let link = self.image.topic(name).and_then(|it| it.active_link());
+        link.into_iter().flat_map(|it| it.settings.clone()).chain(overrides).collect()
     }
 
     fn check_resource(&self, resource: &Resource) -> Result<(), AlterConfigsError> {

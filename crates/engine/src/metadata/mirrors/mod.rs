@@ -221,9 +221,13 @@ impl Controller<'_> {
     fn delete_mirror(&self, name: &Arc<str>, mirror: &Mirror, now_ms: i64) -> Vec<Record> {
         let (promoted, active): (Vec<_>, Vec<_>) =
             self.image.mirrored_topics(name).partition(|(_, link)| link.promotion.is_some());
-        let anonymous = MirrorLink { promotion: Some(Default::default()), ..MirrorLink::default() };
+        let anonymous = |link: &MirrorLink| MirrorLink {
+            promotion: Some(Default::default()),
+            settings: link.settings.clone(),
+            ..MirrorLink::default()
+        };
         let mut records: Vec<Record> =
-            promoted.into_iter().map(|(topic, _)| link_record(topic, anonymous.clone())).collect();
+            promoted.into_iter().map(|(topic, link)| link_record(topic, anonymous(link))).collect();
         if active.is_empty() && !mirror.holds_registry {
             records.push(Record::Mirror { name: Arc::clone(name), mirror: None });
         } else if mirror.state != MirrorState::Detached {

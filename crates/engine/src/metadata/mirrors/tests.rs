@@ -4,6 +4,7 @@ use config::Properties;
 use wire::mirror::{ProblemReason, StopReason};
 
 use super::*;
+use crate::metadata::AlterConfigs;
 use crate::metadata::image::Promotion;
 use crate::metadata::invariants_test::Cluster;
 use crate::metadata::record::Resource;
@@ -33,6 +34,7 @@ fn source_topic(id: u8, partitions: i32, retention_ms: &str) -> SourceTopic {
         partitions,
         replication_factor: 3,
         settings: Some(Properties::from([("retention.ms".to_owned(), retention_ms.to_owned())])),
+        is_selected: true,
         empty_local: None,
         random_bits: [u64::from(id), 1],
     }
@@ -120,6 +122,19 @@ fn partitions_and_settings_follow_unless_they_are_set_here() {
     cluster.run(|_| Decision { records: vec![local], reply: () });
     cluster.sync(source_topic(1, 5, "3000"));
     assert_eq!(cluster.retention(), "9");
+    let reset = AlterConfigs { resource: Resource::Topic("t".into()), configs: Vec::new() };
+    cluster.run(|it| it.alter_configs(vec![reset], false));
+    assert_eq!(cluster.retention(), "2000", "the last copied value applies, not the default");
+    cluster.sync(source_topic(1, 5, "3000"));
+    assert_eq!(cluster.retention(), "3000");
+}
+
+#[test]
+fn a_topic_that_no_longer_matches_is_not_created() {
+    let mut cluster = Cluster::with_brokers(3);
+    cluster.alter(MirrorOperation::Create, None).unwrap();
+    cluster.sync(SourceTopic { is_selected: false, ..source_topic(1, 2, "1000") });
+    assert!(cluster.image.topic("t").is_none());
 }
 
 #[test]

@@ -29,6 +29,8 @@ pub struct SourceTopic {
     pub replication_factor: i16,
     /// The effective settings, if they could be read.
     pub settings: Option<Properties>,
+    /// Whether it matches the patterns. Otherwise it is only kept up to date, and never created.
+    pub is_selected: bool,
     /// The ID of the local topic with this name, if that has never had a record.
     pub empty_local: Option<TopicId>,
     /// Random bits for the ID of a new topic.
@@ -73,6 +75,9 @@ impl Controller<'_> {
         let (mut new_topics, mut links, mut grown) = (Vec::new(), BTreeMap::new(), Vec::new());
         for source in &sync.topics {
             let local = self.image.topic(&source.name);
+            if !source.is_selected && local.and_then(|it| it.active_link()).is_none() {
+                continue;
+            }
             let link = match self.link_for(sync, mirror, source, security) {
                 Ok(link) => link,
                 Err(cause) => {
@@ -228,7 +233,7 @@ impl Controller<'_> {
     }
 
     /// Returns the overrides that make the topic behave like the source's. A setting that someone
-    /// else has set or removed on this cluster no longer follows.
+    /// else has set on this cluster does not follow.
     fn follow_settings(
         &self,
         source: &SourceTopic,
