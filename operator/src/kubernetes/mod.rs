@@ -597,7 +597,7 @@ fn has_finalizer(resource: &Resource) -> bool {
 fn needs_finalizer(resource: &Resource) -> bool {
     match resource {
         Resource::Cluster(it) => it.spec.storage.on_delete == VolumePolicy::Delete,
-        Resource::User(_) => true,
+        Resource::User(_) | Resource::Mirror(_) => true,
         _ => crate::tenancy::deletes_data(resource),
     }
 }
