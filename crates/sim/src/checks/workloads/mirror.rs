@@ -23,6 +23,8 @@ pub struct Log {
     pub records: BTreeMap<i64, RecordId>,
     /// The records that a `read_committed` consumer gets.
     pub committed: BTreeMap<i64, RecordId>,
+    /// The log start offset. It is above zero if a power loss took the first segment before any flush.
+    pub start: i64,
     /// The high watermark.
     pub end: i64,
     /// The highest leader epoch of a record.
@@ -105,7 +107,10 @@ impl Comparison {
     /// The first copied offset at which the two sides have different records.
     fn first_difference(&self) -> Option<i64> {
         let (source, copy) = (&self.source.records, &self.copy.records);
-        let offsets = source.keys().chain(copy.keys()).filter(|it| **it < self.copied_end);
+        let offsets = source
+            .keys()
+            .chain(copy.keys())
+            .filter(|it| (self.source.start..self.copied_end).contains(*it));
         let differs = |offset: &&i64| match (source.get(offset), copy.get(offset)) {
             (Some(a), Some(b)) => a != b,
             _ => !self.is_compacted,

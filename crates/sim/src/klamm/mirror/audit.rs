@@ -91,10 +91,17 @@ impl Run {
     /// Reads a partition. After a promotion, this also waits for its transactions to end.
     async fn read(&self, side: &Side, name: &TopicPartition) -> Log {
         let read = async |admin: &Admin| -> Result<Log, Error> {
-            let ends = admin
-                .offsets_or_end(OffsetSpec::Latest, &[name.clone()].into(), Isolation::Uncommitted)
-                .await?;
-            let mut log = Log { end: ends.get(name).copied().unwrap_or(0), ..Log::default() };
+            let names = [name.clone()].into();
+            let bound = async |spec| {
+                Ok::<_, Error>(
+                    admin.offsets_or_end(spec, &names, Isolation::Uncommitted).await?[name],
+                )
+            };
+            let mut log = Log {
+                start: bound(OffsetSpec::Earliest).await?,
+                end: bound(OffsetSpec::Latest).await?,
+                ..Log::default()
+            };
             // In this order, compaction between the reads cannot make a record look aborted.
             for (isolation, records) in [
                 (Isolation::Committed, &mut log.committed),
@@ -109,7 +116,7 @@ impl Run {
                     ..ConsumerOptions::default()
                 };
                 let mut consumer = Consumer::new(admin.cluster().clone(), options);
-                consumer.assign(BTreeMap::from([(name.clone(), 0)]));
+                consumer.assign(BTreeMap::from([(name.clone(), log.start)]));
                 while consumer.positions()[name] < log.end {
                     for record in consumer.poll().await? {
                         let id = parse_value(record.value.unwrap_or_default())
