@@ -73,6 +73,8 @@ pub(crate) enum Command {
     Get(commands::get::GetArgs),
     /// Delete the resources in manifests, following their deletion policy
     Delete(commands::delete::DeleteArgs),
+    /// Serve the web console and the HTTP API for records
+    Console(commands::console::ConsoleArgs),
     /// Show live activity of brokers, topics and groups
     Top(commands::top::TopArgs),
     /// Diagnose a cluster and suggest fixes, or inspect a log on disk
@@ -94,7 +96,7 @@ pub(crate) fn run(args: Args) -> Result<(), Failure> {
     let default_level = match &args.command {
         Command::Broker(_) | Command::Operator(_) => "info",
         // The live view shows events itself.
-        Command::Up(_) => "warn",
+        Command::Up(_) | Command::Console(_) => "warn",
         _ => "error",
     };
     logging::start(args.log_format, default_level)?;
@@ -102,6 +104,7 @@ pub(crate) fn run(args: Args) -> Result<(), Failure> {
         Command::Up(args) => up::run(&args),
         Command::Broker(args) => commands::broker::run(&args),
         Command::Operator(args) => commands::operator::run(&args),
+        Command::Console(args) => commands::console::run(&args),
         Command::Cluster(args) => commands::cluster::run(&args),
         Command::Topic(args) => commands::topic::run(&args),
         Command::Group(args) => commands::group::run(&args),

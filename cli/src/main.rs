@@ -17,6 +17,7 @@ use clap::Parser;
 mod args;
 mod collect;
 mod commands;
+mod console_address;
 mod environment;
 mod failure;
 mod kubectl;

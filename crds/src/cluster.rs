@@ -91,6 +91,10 @@ pub struct ClusterSpec {
     /// Runs a schema registry in the brokers, on port 8081. Changing this restarts them.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub schema_registry: Option<SchemaRegistry>,
+    /// Runs the web console and the HTTP API behind the Service `NAME-console`, on port 8080.
+    /// `klamm up` ignores this, and always serves them.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub console: Option<crate::console::Console>,
     /// Broker settings by their Kafka names, for example `log.retention.hours`. Values are strings,
     /// numbers or booleans.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]

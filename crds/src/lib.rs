@@ -26,23 +26,22 @@ pub mod admission;
 pub mod cluster;
 pub mod cluster_ref;
 pub mod conditions;
+pub mod console;
 pub mod consumer_group;
-pub mod duration;
 pub mod listener;
 pub mod mirror;
 pub mod names;
 pub mod parse;
-pub mod quantity;
 pub mod registry;
 pub mod resource;
 pub mod rules;
-pub mod scalar;
 pub mod schema;
 pub mod security;
 pub mod template;
 pub mod tiering;
 pub mod topic;
 pub mod user;
+mod values;
 pub mod yaml;
 
 pub use cluster::{Cluster, ClusterSpec, ClusterStatus};
@@ -59,6 +58,7 @@ pub use resource::{Key, Kind, Resource};
 pub use rules::{FieldError, validate};
 pub use topic::{Topic, TopicSpec, TopicStatus};
 pub use user::{User, UserSpec, UserStatus};
+pub use values::{duration, quantity, scalar};
 
 /// The API group of all kinds.
 pub const GROUP: &str = "klamm.io";

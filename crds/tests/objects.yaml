@@ -714,3 +714,23 @@
   old_spec: {clusterRef: {name: a}, source: {bootstrap: "b:9092"}, topics: [c], state: FailedOver}
   spec: {clusterRef: {name: b}, source: {bootstrap: "b:9092"}, topics: [c]}
   errors: [spec.clusterRef, spec.state]
+
+# --- The console
+
+- case: a console
+  kind: Cluster
+  spec: {storage: {size: 1Gi}, console: {}}
+- case: a console beside a listener with client certificates
+  kind: Cluster
+  spec:
+    storage: {size: 1Gi}
+    console: {replicas: 2}
+    listeners: [{name: a, port: 9092, tls: true, authentication: {type: TLS}}, {name: b, port: 9094, authentication: {type: SCRAM}}]
+- case: a console that would need a client certificate
+  kind: Cluster
+  spec: {storage: {size: 1Gi}, console: {}, listeners: [{name: a, port: 9092, tls: true, authentication: {type: TLS}}]}
+  errors: [spec.console]
+- case: single sign-on without an issuer
+  kind: Cluster
+  spec: {storage: {size: 1Gi}, console: {oidc: {clientId: a}}}
+  errors: [spec.console]

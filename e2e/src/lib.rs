@@ -49,7 +49,6 @@ pub mod forwarder;
 pub mod frames;
 pub mod history;
 pub mod kafka;
-pub mod kcat;
 pub mod kube;
 pub mod launch;
 pub mod library;
@@ -61,6 +60,7 @@ pub mod order;
 pub mod order_scenario;
 pub mod power;
 pub mod process;
+mod programs;
 pub mod report;
 pub mod requests;
 #[path = "../../crates/sim/src/results.rs"]
@@ -70,3 +70,5 @@ pub mod sandbox;
 pub mod security;
 pub mod server;
 pub mod volume;
+
+pub use programs::{console, kcat};

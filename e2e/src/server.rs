@@ -326,7 +326,7 @@ impl Server {
         match &self.launch {
             LaunchTarget::Klamm { binary } => {
                 let mut command = launch::isolated(binary);
-                command.arg("up").arg("--file").arg(self.resources_path());
+                command.args(["up", "--console", "off", "--file"]).arg(self.resources_path());
                 command.arg("--data-dir").arg(self.data_dir());
                 let first = format!("127.0.0.1:{}", self.port);
                 command.args(["--listen", &first, "--http", "off"]);

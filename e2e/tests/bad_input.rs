@@ -64,7 +64,17 @@ impl Fixture {
 
     fn up(&self, data_dir: &str) -> Process {
         let mut command = self.command();
-        command.args(["up", "--file", "shop.yaml", "--http", "off", "--data-dir", data_dir]);
+        command.args([
+            "up",
+            "--file",
+            "shop.yaml",
+            "--http",
+            "off",
+            "--console",
+            "off",
+            "--data-dir",
+            data_dir,
+        ]);
         command.arg("--listen").arg(self.address());
         Process::start("klamm up", &mut command, |_| None).unwrap()
     }

@@ -4,6 +4,7 @@ mod bad_input;
 mod bucket;
 mod clients;
 mod compatibility;
+mod console;
 mod ecosystem;
 mod failover;
 mod kafka_features;

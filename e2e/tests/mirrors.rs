@@ -117,8 +117,10 @@ fn a_strict_topic_resource_keeps_the_mirrored_retention() -> Result<()> {
          {head} Mirror\nmetadata: {{name: m}}\nspec: {{{cluster}, source: {{bootstrap: '{}'}}, topics: [orders], state: CutOver}}\n",
         source.bootstrap()
     );
-    let (mut up, address) =
-        (source.command("up -f - --http off")?, format!("127.0.0.1:{}", free_port()?));
+    let (mut up, address) = (
+        source.command("up -f - --http off --console off")?,
+        format!("127.0.0.1:{}", free_port()?),
+    );
     let mut up: Process =
         Process::start("up", up.args(["--listen", &address]).current_dir(&dir), |_| None)?;
     up.write(&manifest)?;

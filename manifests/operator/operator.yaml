@@ -30,7 +30,7 @@ rules:
     resources: [clusters/finalizers, topics/finalizers, consumergroups/finalizers, users/finalizers, schemas/finalizers]
     verbs: [update]
   - apiGroups: [apps]
-    resources: [statefulsets]
+    resources: [statefulsets, deployments]
     verbs: [get, list, watch, create, patch, delete]
   - apiGroups: [""]
     resources: [services, configmaps]

@@ -230,6 +230,59 @@ spec:
                   numbers or booleans.
                 maxProperties: 256
                 type: object
+              console:
+                description: |-
+                  Runs the web console and the HTTP API behind the Service `NAME-console`, on port 8080.
+                  `klamm up` ignores this, and always serves them.
+                properties:
+                  listener:
+                    description: |-
+                      The listener that the console connects to. Its authentication and network policy apply to the
+                      console's users. Defaults to the first internal listener that does not need client certificates.
+                    maxLength: 15
+                    minLength: 1
+                    type: string
+                  oidc:
+                    description: Single sign-on with the issuer of the listener, which must use `OAuth`.
+                    properties:
+                      clientId:
+                        description: The client's id.
+                        maxLength: 256
+                        minLength: 1
+                        type: string
+                      clientSecretName:
+                        description: >-
+                          A Secret with the client's secret in `clientSecret`. If omitted, the client is
+                          public.
+                        maxLength: 253
+                        minLength: 1
+                        pattern: ^[a-z0-9][a-z0-9.-]*$
+                        type: string
+                      scope:
+                        description: The scopes to request, separated by spaces. Defaults to `openid`.
+                        maxLength: 1024
+                        minLength: 1
+                        type: string
+                    required:
+                    - clientId
+                    type: object
+                  readOnly:
+                    description: Whether all changes are refused, including producing records.
+                    type: boolean
+                  replicas:
+                    description: The number of pods. Defaults to 1.
+                    format: int32
+                    maximum: 32
+                    minimum: 1
+                    type: integer
+                  url:
+                    description: >-
+                      The URL at which users reach the console through an Ingress or Gateway, without
+                      a path.
+                    maxLength: 300
+                    pattern: ^https?://[a-zA-Z0-9.:-]+/?$
+                    type: string
+                type: object
               deletionProtection:
                 default: false
                 description: |-
@@ -1399,6 +1452,11 @@ spec:
             - fieldPath: .schemaRegistry
               message: needs port 8081, which a listener uses
               rule: "!has(self.schemaRegistry) || !has(self.listeners) || self.listeners.all(it, it.port != 8081)"
+            - fieldPath: .console
+              message: >-
+                needs a listener in listeners that does not use client certificates, and for
+                oidc one with OAuth
+              rule: "!has(self.console) || (has(self.listeners) && size(self.listeners) > 0 ? self.listeners.exists(it, (!has(self.console.listener) || it.name == self.console.listener) && (has(it.authentication) ? it.authentication.type == 'OAuth' || (it.authentication.type == 'SCRAM' && !has(self.console.oidc)) : !has(self.console.oidc))) : !has(self.console.listener) && !has(self.console.oidc))"
           status:
             description: Observed state of a Cluster.
             nullable: true

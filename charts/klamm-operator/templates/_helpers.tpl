@@ -113,7 +113,7 @@ tolerations: {{- toYaml . | nindent 2 }}
   resources: [clusters/finalizers, topics/finalizers, consumergroups/finalizers, users/finalizers, schemas/finalizers, mirrors/finalizers]
   verbs: [update]
 - apiGroups: [apps]
-  resources: [statefulsets]
+  resources: [statefulsets, deployments]
   verbs: [get, list, watch, create, patch, delete]
 - apiGroups: [""]
   resources: [services, configmaps]

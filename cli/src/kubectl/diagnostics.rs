@@ -104,7 +104,7 @@ pub(super) fn selector(cluster: &Value) -> String {
 
 /// Fetches a pod's `/metrics` page through a port forward.
 pub(super) fn metrics(kubectl: &Kubectl, pod: &str) -> Result<MetricsPage, Failure> {
-    forward::with_pod_forward(kubectl, pod, HTTP_PORT, |port| {
+    forward::with_forward(kubectl, &format!("pod/{pod}"), &format!(":{HTTP_PORT}"), |port| {
         session::run(async {
             http::metrics(&session::world(), "127.0.0.1", port).await.map_err(Failure::new)
         })

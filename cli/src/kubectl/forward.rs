@@ -70,15 +70,15 @@ pub(super) fn with_forwards(
     result
 }
 
-/// Forwards a free local port to `pod_port` of a pod, and runs `work` with the local port.
-pub(super) fn with_pod_forward<T>(
+/// Forwards a local port to `target`, such as `pod/NAME`, and runs `work` with that port. `ports` is
+/// `LOCAL:REMOTE`, or `:REMOTE` for any free port.
+pub(super) fn with_forward<T>(
     kubectl: &Kubectl,
-    pod: &str,
-    pod_port: u16,
+    target: &str,
+    ports: &str,
     work: impl FnOnce(u16) -> Result<T, Failure>,
 ) -> Result<T, Failure> {
-    let (target, ports) = (format!("pod/{pod}"), format!(":{pod_port}"));
-    let mut child = kubectl.spawn(&["port-forward", "--address=127.0.0.1", &target, &ports])?;
+    let mut child = kubectl.spawn(&["port-forward", "--address=127.0.0.1", target, ports])?;
     let line = wait_until_open(&mut child)?;
     let result = match parse_local_port(&line) {
         Some(port) => {

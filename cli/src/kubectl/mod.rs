@@ -27,6 +27,7 @@ use crate::failure::Failure;
 use crate::logging::{self, LogFormat};
 use crate::options::Wait;
 
+mod console;
 mod diagnostics;
 mod drain;
 mod fence;
@@ -93,6 +94,8 @@ enum Command {
     Produce(produce::ProduceArgs),
     /// Consume records and print them
     Consume(consume::ConsumeArgs),
+    /// Open the web console
+    Console(console::ConsoleArgs),
     /// Send dead letters back to the topic that they came from
     Redrive(redrive::RedriveArgs),
     /// List, describe, create, alter, reassign and delete topics
@@ -164,6 +167,7 @@ pub(crate) fn run() -> Result<(), Failure> {
         Command::Doctor(args) => diagnostics::run_doctor(&kubectl, &cluster, &args),
         Command::Report(args) => report::run(&kubectl, &cluster, &args),
         Command::Forward => forward::run_until_stopped(&kubectl, &cluster),
+        Command::Console(args) => console::run(&kubectl, &cluster, &args),
         Command::Produce(args) => forwarded(&|| produce::run(&args)),
         Command::Consume(args) => forwarded(&|| consume::run(&args)),
         Command::Redrive(args) => forwarded(&|| redrive::run(&args)),

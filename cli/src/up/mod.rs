@@ -8,6 +8,7 @@
 //! | `platform` | implements the operator's `Platform`, and saves the status for `klamm get` |
 //! | `local_broker` | runs one broker inside this process |
 //! | `control` | serves `klamm cluster kill`, `stop` and `start` |
+//! | `console` | serves the web console |
 //! | `stats`, `view` | sample the cluster and display it |
 //!
 //! All decisions about resources are made by the planners in `operator`. Data must never be lost by
@@ -23,6 +24,7 @@ use world::World;
 use crate::failure::Failure;
 use crate::{environment, session};
 
+mod console;
 pub(crate) mod control;
 pub(crate) mod deletions;
 pub(crate) mod files;
@@ -35,6 +37,7 @@ mod settings;
 mod stats;
 mod view;
 
+use self::console::LocalConsole;
 use files::Files;
 use platform::LocalPlatform;
 use settings::CommandLine;
@@ -72,6 +75,9 @@ pub(crate) struct UpArgs {
     /// ports
     #[arg(long, value_name = "HOST:PORT", default_value = "127.0.0.1:8081")]
     pub(crate) schema_registry: String,
+    /// Address of the web console and the HTTP API, or "off" [default: 127.0.0.1:8080, if that is free]
+    #[arg(long, value_name = "HOST:PORT")]
+    pub(crate) console: Option<String>,
     /// Override a broker setting; may be repeated
     #[arg(long, value_name = "KEY=VALUE")]
     pub(crate) set: Vec<String>,
@@ -92,9 +98,10 @@ pub(crate) fn run(args: &UpArgs) -> Result<(), Failure> {
         let mut files = Files::open(&args.file)?;
         let platform =
             Rc::new(LocalPlatform::new(world.clone(), args, command_line, files.declared())?);
+        let console = LocalConsole::start(args.console.as_deref())?;
         let result = {
             let control = control::ControlServer::default();
-            let work = reconcile_loop(&world, &platform, &mut files, &control);
+            let work = reconcile_loop(&world, &platform, &mut files, &control, console);
             tokio::select! {
                 biased;
                 stopped = session::shutdown_signal() => stopped,
@@ -113,10 +120,11 @@ async fn reconcile_loop(
     platform: &Rc<LocalPlatform>,
     files: &mut Files,
     control: &control::ControlServer,
+    mut console: Option<LocalConsole>,
 ) -> Result<(), Failure> {
     let mut reconciler = Reconciler::new(Rc::clone(platform) as Rc<dyn operator::Platform>);
     let mut stats = Stats::default();
-    let mut view = View::new(world.clock.tick());
+    let mut view = View::new(world.clock.tick(), console.as_ref().map(|it| it.url.clone()));
     let mut pass = reconciler.reconcile_all(Now::from_clock(&*world.clock)).await;
     let mut due = world.clock.tick() + pass.next;
     platform.check_started()?;
@@ -145,7 +153,9 @@ async fn reconcile_loop(
         control.open(platform);
         let problems =
             files.problems().into_iter().chain(duplicates.clone()).chain(save_error).collect();
-        view.show(&platform.snapshot(problems), &stats, world)?;
+        let snapshot = platform.snapshot(problems);
+        console.iter_mut().for_each(|it| it.update(platform, &snapshot, world));
+        view.show(&snapshot, &stats, world)?;
         world.clock.sleep(POLL_INTERVAL).await;
     }
 }

@@ -23,6 +23,7 @@ const MAX_EVENTS_SHOWN: usize = 5;
 pub(super) struct View {
     /// `None` if the output is not a terminal.
     screen: Option<Screen>,
+    console_url: Option<String>,
     started: Duration,
     due: Duration,
     printed_events: u64,
@@ -32,9 +33,10 @@ pub(super) struct View {
 
 impl View {
     /// Creates the view for a run that began at `started`.
-    pub(super) fn new(started: Duration) -> Self {
+    pub(super) fn new(started: Duration, console_url: Option<String>) -> Self {
         Self {
             screen: Screen::is_terminal().then(Screen::default),
+            console_url,
             started,
             due: Duration::ZERO,
             printed_events: 0,
@@ -56,7 +58,10 @@ impl View {
             return Ok(());
         }
         self.due = now + DRAW_INTERVAL;
-        let lines = lines(snapshot, stats, now.saturating_sub(self.started));
+        let mut lines = lines(snapshot, stats, now.saturating_sub(self.started));
+        if let Some(url) = &self.console_url {
+            lines.insert(1, Line::from(format!("console on {url}")));
+        }
         screen.draw(&lines, "`klamm get` shows them")
     }
 
@@ -66,6 +71,9 @@ impl View {
             if !snapshot.bootstrap.is_empty() {
                 let (bootstrap, dir) = (&snapshot.bootstrap, snapshot.dir.display());
                 output::line(format_args!("listening on {bootstrap}, data in {dir}"))?;
+                self.console_url
+                    .iter()
+                    .try_for_each(|url| output::line(format_args!("console on {url}")))?;
             }
         }
         let new = usize::try_from(snapshot.event_count - self.printed_events).unwrap_or(usize::MAX);

@@ -7,7 +7,8 @@ fn manifests_are_read_from_pipes() {
     let topic = "apiVersion: klamm.io/v1alpha1\nkind: Topic\nmetadata: {name: t}\nspec: {clusterRef: {name: demo}}\n";
     for file in ["/dev/stdin", "-"] {
         let dir = tempfile::tempdir().unwrap();
-        let line = ["up", "--listen", "127.0.0.1:0", "--http", "off", "-f", file];
+        let line =
+            ["up", "--listen", "127.0.0.1:0", "--http", "off", "--console", "off", "-f", file];
         let up =
             Background::start(klamm(dir.path()).args(line), &format!("{ONE_BROKER}---\n{topic}"));
         up.wait_for("Topic default/t Created");

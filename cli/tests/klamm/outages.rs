@@ -81,7 +81,7 @@ fn a_graceful_stop_is_not_logged_as_a_lost_heartbeat() {
     let (dir, ports) = (tempfile::tempdir().unwrap(), Ports::reserve(3));
     let address = |id: u16| format!("127.0.0.1:{}", ports.first + id - 1);
     let mut up = klamm(dir.path());
-    up.args(["up", "--listen", &address(1), "--http", "off", "-f", "-"]);
+    up.args(["up", "--listen", &address(1), "--http", "off", "--console", "off", "-f", "-"]);
     up.args(["--set", "broker.session.timeout.ms=10000"]);
     up.env("KLAMM_LOG", "warn,broker::controller::sessions=debug");
     let up = Background::start(&mut up, &ONE_BROKER.replace("replicas: 1", "replicas: 3"));

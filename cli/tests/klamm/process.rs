@@ -117,7 +117,7 @@ pub(crate) fn write(path: &Path, text: &(impl AsRef<[u8]> + ?Sized)) {
 
 fn spawn(dir: &Path, listen: &str, arguments: &[&str]) -> (Child, Receiver<String>) {
     let mut child = klamm(dir)
-        .args(["up", "--listen", listen, "--http", "off"])
+        .args(["up", "--listen", listen, "--http", "off", "--console", "off"])
         .args(arguments)
         .stdout(Stdio::piped())
         .spawn()

@@ -165,6 +165,11 @@ impl Login {
 }
 
 impl TokenSource {
+    /// A token that is never renewed.
+    pub fn fixed(token: String) -> Self {
+        Self { endpoint: Endpoint::File(Source::Inline("the token", token)), post: None }
+    }
+
     /// Gets a current token.
     pub async fn token(&self, world: &World) -> Result<String, Error> {
         let body = self.endpoint.fetch(world, self.post.clone()).await?;

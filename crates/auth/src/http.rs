@@ -46,7 +46,7 @@ impl Endpoint {
             })
     }
 
-    /// Reads the document. With an `Authorization` header and a form, the request is a POST.
+    /// Reads the document. With an `Authorization` header, which may be empty, and a form, the request is a POST.
     pub async fn fetch(
         &self,
         world: &World,
@@ -129,11 +129,16 @@ async fn request(
         .header(USER_AGENT, "klamm");
     let request = match post {
         None => request.body(String::new()),
-        Some((authorization, form)) => request
-            .method("POST")
-            .header(AUTHORIZATION, authorization)
-            .header(CONTENT_TYPE, "application/x-www-form-urlencoded")
-            .body(form),
+        Some((authorization, form)) => {
+            let request =
+                request.method("POST").header(CONTENT_TYPE, "application/x-www-form-urlencoded");
+            if authorization.is_empty() {
+                request
+            } else {
+                request.header(AUTHORIZATION, authorization)
+            }
+            .body(form)
+        }
     };
     let (mut sender, connection) =
         hyper::client::conn::http1::handshake(TokioIo::new(stream)).await.map_err(Error::new)?;

@@ -445,4 +445,24 @@ pub(super) const RULES: &[Rule<ClusterSpec>] = &[
             new.schema_registry.is_none() || new.listeners.iter().all(|it| it.port != REGISTRY_PORT)
         }),
     },
+    Rule {
+        field: ".console",
+        cel: "!has(self.console) || (has(self.listeners) && size(self.listeners) > 0 ? self.listeners.exists(it, \
+              (!has(self.console.listener) || it.name == self.console.listener) && (has(it.authentication) ? \
+              it.authentication.type == 'OAuth' || (it.authentication.type == 'SCRAM' && !has(self.console.oidc)) : \
+              !has(self.console.oidc))) : !has(self.console.listener) && !has(self.console.oidc))",
+        message: "needs a listener in listeners that does not use client certificates, and for oidc one with OAuth",
+        predicate: Predicate::Always(|new| {
+            new.console.as_ref().is_none_or(|console| {
+                let is_usable =
+                    |it: crate::listener::Listener| match it.authentication.map(|it| it.type_) {
+                        Some(AuthenticationType::OAuth) => true,
+                        Some(AuthenticationType::Tls) => false,
+                        Some(AuthenticationType::Scram) | None => console.oidc.is_none(),
+                    };
+                (console.listener.is_none() || !new.listeners.is_empty())
+                    && new.console_listener().is_some_and(is_usable)
+            })
+        }),
+    },
 ];

@@ -20,6 +20,7 @@ use crate::platform::Resources;
 pub(super) enum WatchedKind {
     Resource(Kind),
     StatefulSet,
+    Deployment,
     Pod,
     Claim,
     Service,
@@ -37,6 +38,7 @@ impl WatchedKind {
             Self::Ingress,
             Self::TlsRoute,
             Self::StatefulSet,
+            Self::Deployment,
             Self::Pod,
             Self::Claim,
             Self::Service,
@@ -52,6 +54,7 @@ impl WatchedKind {
         match self {
             Self::Resource(kind) => (crds::GROUP, crds::VERSION, kind.as_str(), kind.plural()),
             Self::StatefulSet => ("apps", "v1", "StatefulSet", "statefulsets"),
+            Self::Deployment => ("apps", "v1", "Deployment", "deployments"),
             Self::Pod => ("", "v1", "Pod", "pods"),
             Self::Claim => ("", "v1", "PersistentVolumeClaim", "persistentvolumeclaims"),
             Self::Service => ("", "v1", "Service", "services"),
@@ -287,6 +290,7 @@ impl Cache {
     ) -> Vec<Rc<Value>> {
         let key = crds::resource::key(Kind::Cluster, &cluster.metadata);
         let kinds = [
+            WatchedKind::Deployment,
             WatchedKind::Service,
             WatchedKind::ConfigMap,
             WatchedKind::DisruptionBudget,

@@ -106,7 +106,7 @@ impl BrokerTls {
         to_data([
             ("security.protocol", "SSL".to_owned()),
             ("ssl.truststore.type", "PEM".to_owned()),
-            ("ssl.truststore.certificates", self.cluster_cas.values().cloned().collect()),
+            ("ssl.truststore.certificates", self.trusted_cluster_cas()),
             ("ssl.keystore.type", "PEM".to_owned()),
             ("ssl.keystore.certificate.chain", self.operator.full_chain()),
             ("ssl.keystore.key", self.operator.key.clone()),
@@ -114,11 +114,16 @@ impl BrokerTls {
         ])
     }
 
+    /// The certificates of the cluster CAs, in PEM.
+    pub(crate) fn trusted_cluster_cas(&self) -> String {
+        self.cluster_cas.values().cloned().collect()
+    }
+
     pub(super) fn files(&self) -> Data {
         to_data([
             (settings::INTERNAL_KEYSTORE, self.broker.keystore()),
             (settings::LISTENER_KEYSTORE, self.listener.keystore()),
-            (settings::CLUSTER_CAS, self.cluster_cas.values().cloned().collect()),
+            (settings::CLUSTER_CAS, self.trusted_cluster_cas()),
             (settings::CLIENT_CAS, self.client_cas.values().cloned().collect()),
             (settings::REVOKED, self.revoked.join("\n")),
             (settings::MIGRATION, self.migration().to_owned()),

@@ -11,7 +11,7 @@ use super::broker_tls::Authorizer;
 
 pub(super) const INTERNAL_KEYSTORE: &str = "internal.pem";
 pub(super) const LISTENER_KEYSTORE: &str = "listener.pem";
-pub(super) const CLUSTER_CAS: &str = "cluster-ca.crt";
+pub(crate) const CLUSTER_CAS: &str = "cluster-ca.crt";
 pub(super) const CLIENT_CAS: &str = "client-ca.crt";
 pub(super) const REVOKED: &str = "revoked";
 pub(super) const MIGRATION: &str = "migration";

@@ -55,8 +55,14 @@ fn secured_reason(
     }
     if !unauthenticated.is_empty() {
         let hint = "see docs/operations/kubernetes-security.md";
-        let message =
-            format!("unauthenticated listeners: {}; hint: {hint}", unauthenticated.join(", "));
+        let is_console_open =
+            cluster.spec.console_listener().is_some_and(|it| it.authentication.is_none());
+        let console =
+            if is_console_open { "; the console is open to anyone who can reach it" } else { "" };
+        let message = format!(
+            "unauthenticated listeners: {}{console}; hint: {hint}",
+            unauthenticated.join(", ")
+        );
         return (ClusterReason::Unauthenticated, message);
     }
     if cluster.spec.authorization.is_none() {

@@ -36,6 +36,7 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
             "patterns",
         ],
     ),
+    ("console", &["auth", "client", "crds", "diagnostics", "records", "wire", "world"]),
     ("operator", &["auth", "crds", "client", "config", "world", "collectors"]),
     (
         "klamm",
@@ -43,6 +44,7 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
             "auth",
             "broker",
             "operator",
+            "console",
             "diagnostics",
             "records",
             "patterns",

@@ -81,6 +81,20 @@ impl LocalPlatform {
             .map_err(|error| PlatformError::Failed(error.to_string()))
     }
 
+    /// The settings with which anyone can reach the first client listener. They identify no user.
+    pub(in crate::up) fn client_tls(
+        &self,
+        resources: &[crds::Resource],
+    ) -> std::collections::BTreeMap<String, String> {
+        let has_tls = |it: &crds::Resource| matches!(it, crds::Resource::Cluster(it) if it.spec.client_listeners().first().is_some_and(|it| it.tls));
+        let active = self.active.borrow();
+        let tls = active.tls.as_ref().filter(|_| resources.iter().any(has_tls));
+        let mut properties = tls.map(|it| it.admin_properties()).unwrap_or_default();
+        properties
+            .retain(|key, _| key == "security.protocol" || key.starts_with("ssl.truststore."));
+        properties
+    }
+
     fn secret_error(&self, namespace: &str, name: &str, error: &std::io::Error) -> PlatformError {
         PlatformError::Invalid(format!(
             "{}: {error}",

@@ -8,6 +8,7 @@
 //! | `stateful_set.rs` | One StatefulSet per pool |
 //! | `services.rs` | Services and the connection ConfigMap |
 //! | `policies.rs` | The PodDisruptionBudget and the NetworkPolicy |
+//! | `console.rs` | The web console's objects, all named `NAME-console` |
 //!
 //! | Object | Name | Purpose |
 //! | --- | --- | --- |
@@ -31,6 +32,7 @@ use serde_json::{Value, json};
 
 use crate::security::BrokerTls;
 
+mod console;
 mod external;
 mod fnv;
 mod node_addresses;
@@ -144,6 +146,7 @@ pub fn render(cluster: &Cluster, inputs: &RenderInputs) -> Rendered {
     let ctx = RenderContext { cluster, inputs, nodes: nodes(&cluster.spec) };
     let mut objects = services::render(&ctx);
     objects.extend(policies::render(&ctx));
+    objects.extend(console::render(&ctx));
     let pending_listeners = services::missing_addresses(&ctx);
     // A new listener can be left out until it has its addresses, unless it may be meant to replace another.
     let mut deployable = cluster.clone();

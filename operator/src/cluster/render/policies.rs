@@ -53,8 +53,15 @@ fn network_policy(ctx: &RenderContext<'_>) -> Value {
     }
     let builtin =
         [(i32::from(HTTP_PORT), metrics), (i32::from(INTERNAL_PORT), vec![brokers, operator])];
-    let ports =
-        listeners(ctx).into_iter().map(|it| (it.port, it.network_policy_peers)).chain(builtin);
+    let console_listener = ctx.cluster.spec.console_listener().map(|it| it.name);
+    let ports = listeners(ctx).into_iter().map(|it| {
+        let is_added =
+            !it.network_policy_peers.is_empty() && console_listener.as_ref() == Some(&it.name);
+        let console = is_added
+            .then(|| json!({ "podSelector": { "matchLabels": super::console::selector(ctx) } }));
+        (it.port, it.network_policy_peers.into_iter().chain(console).collect())
+    });
+    let ports = ports.chain(builtin);
     let ports = ports.chain(
         ctx.cluster.spec.registry_listener().map(|it| (REGISTRY_PORT, it.network_policy_peers)),
     );

@@ -180,7 +180,7 @@ fn pod_template(
 
 /// Renders the pod's security context. OpenShift assigns user and group IDs per namespace, and
 /// rejects pods that request others.
-fn security_context(ctx: &RenderContext<'_>) -> Value {
+pub(super) fn security_context(ctx: &RenderContext<'_>) -> Value {
     let mut context = json!({
         "runAsNonRoot": true,
         "fsGroupChangePolicy": "OnRootMismatch",
@@ -328,14 +328,14 @@ fn container(ctx: &RenderContext<'_>, template: &Template, roles: PoolRoles) -> 
         "startupProbe": probe("/startupz", 1, STARTUP_FAILURE_THRESHOLD),
         "livenessProbe": probe("/livez", 10, 6),
         "readinessProbe": probe("/readyz", 2, 2),
-        "securityContext": {
-            "allowPrivilegeEscalation": false,
-            "readOnlyRootFilesystem": true,
-            "capabilities": { "drop": ["ALL"] },
-        },
+        "securityContext": container_security_context(),
         "volumeMounts": mounts(ctx),
         "terminationMessagePolicy": "FallbackToLogsOnError",
     })
+}
+
+pub(super) fn container_security_context() -> Value {
+    json!({ "allowPrivilegeEscalation": false, "readOnlyRootFilesystem": true, "capabilities": { "drop": ["ALL"] } })
 }
 
 fn resources(template: &Template) -> Value {

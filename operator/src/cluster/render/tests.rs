@@ -384,3 +384,27 @@ fn the_registry_port_follows_its_listener() {
     ));
     assert!(json!(objects).to_string().contains("klamm.schema.registry.security.listener=APPS"));
 }
+
+#[test]
+fn the_console_gets_no_keys_and_only_the_peers_of_its_listener() {
+    let peers = json!([{ "namespaceSelector": { "matchLabels": { "team": "shop" } } }]);
+    let listener =
+        json!({ "name": "client", "port": 9092, "tls": true, "networkPolicyPeers": peers });
+    let mut spec = json!({ "storage": { "size": "1Gi" }, "listeners": [listener] });
+    let without = config_hash(&cluster(&spec), &default_inputs());
+    spec["console"] = json!({});
+    assert_eq!(config_hash(&cluster(&spec), &default_inputs()), without, "brokers restart");
+    let objects = render(&cluster(&spec), &default_inputs()).objects;
+    let pod = &find(&objects, "Deployment", "demo-console")["spec"]["template"];
+    let items = json!([{ "key": "cluster-ca.crt", "path": "tls-ca" }]);
+    assert_eq!(
+        pod["spec"]["volumes"][0]["projected"]["sources"],
+        json!([{ "secret": { "name": "demo-broker-tls", "items": items } }])
+    );
+    assert!(pod["metadata"]["labels"][super::CLUSTER_LABEL].is_null());
+    assert_eq!(
+        find(&objects, "NetworkPolicy", "demo-console")["spec"]["ingress"][0]["from"],
+        peers
+    );
+    assert!(find(&objects, "NetworkPolicy", "demo").to_string().contains("klamm.io/console"));
+}

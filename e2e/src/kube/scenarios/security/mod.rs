@@ -10,6 +10,7 @@ use super::upgrades::{FIRST_RELEASE, from_release};
 use crate::kube::{Scenario, TestContext};
 
 mod certificates;
+mod console;
 mod migration;
 mod mirrors;
 mod recreation;
@@ -70,6 +71,14 @@ pub(super) const ALL: &[Scenario] = &[
         is_smoke: false,
         needs_testbed: true,
         run: mirrors::run,
+    },
+    Scenario {
+        number: 94,
+        name: "a live stream from two console replicas has no gap or duplicate when they are killed",
+        time_limit: Duration::from_secs(400),
+        is_smoke: false,
+        needs_testbed: true,
+        run: console::run,
     },
 ];
 

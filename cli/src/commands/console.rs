@@ -1,0 +1,121 @@
+//! `klamm console`: serves the web console and the HTTP API for a cluster.
+
+use std::path::PathBuf;
+use std::time::Duration;
+
+use console::{Environment, OidcOptions, Options, Target};
+
+use crate::console_address::{DEFAULT_ADDRESS, listen};
+use crate::failure::Failure;
+use crate::options::{self, Connect};
+use crate::{output, session, user_file};
+
+/// Serve the web console and the HTTP API for records.
+#[derive(Debug, clap::Args)]
+#[command(
+    after_help = "Users log in with their own passwords or tokens, so give only the TLS settings. With a \
+                        login or client certificate, every visitor acts as that user, and the console listens \
+                        only on loopback."
+)]
+pub(crate) struct ConsoleArgs {
+    /// Address to listen on
+    #[arg(long, value_name = "HOST:PORT", default_value = DEFAULT_ADDRESS)]
+    listen: String,
+    /// URL at which users reach the console, such as that of a proxy that adds TLS
+    #[arg(long, value_name = "URL", value_parser = origin)]
+    url: Option<String>,
+    /// Also answer to this host name, besides localhost, IP addresses and that of --url; may be repeated
+    #[arg(long, value_name = "NAME")]
+    allow_host: Vec<String>,
+    /// Refuse all changes, including producing records
+    #[arg(long)]
+    read_only: bool,
+    /// How long a login lasts
+    #[arg(long, value_name = "TIME", default_value = "8h", value_parser = options::duration)]
+    session_lifetime: Duration,
+    #[command(flatten)]
+    oidc: OidcArgs,
+    #[command(flatten)]
+    connect: Connect,
+}
+
+#[derive(Debug, clap::Args)]
+struct OidcArgs {
+    /// Offer single sign-on with this OpenID Connect issuer; its redirect URI is /login/callback
+    #[arg(long, value_name = "URL", requires = "oidc_client_id")]
+    oidc_issuer: Option<String>,
+    /// The console's client id at the issuer
+    #[arg(long, value_name = "ID", requires = "oidc_issuer")]
+    oidc_client_id: Option<String>,
+    /// File with the client's secret, unless it is a public client
+    #[arg(long, value_name = "FILE", requires = "oidc_issuer")]
+    oidc_client_secret_file: Option<PathBuf>,
+    /// Scopes to request, separated by spaces
+    #[arg(long, value_name = "SCOPES", default_value = "openid")]
+    oidc_scope: String,
+    /// PEM file of the issuer's CA certificates [default: the system's]
+    #[arg(long, value_name = "FILE", requires = "oidc_issuer")]
+    oidc_ca: Option<String>,
+}
+
+impl OidcArgs {
+    fn options(&self) -> Result<Option<OidcOptions>, Failure> {
+        let Some((issuer, client_id)) = self.oidc_issuer.clone().zip(self.oidc_client_id.clone())
+        else {
+            return Ok(None);
+        };
+        let secret = self
+            .oidc_client_secret_file
+            .as_deref()
+            .map(user_file::text)
+            .transpose()
+            .map_err(Failure::new)?;
+        Ok(Some(OidcOptions {
+            issuer,
+            client_id,
+            client_secret: secret.map(|it| it.trim().to_owned()),
+            scope: self.oidc_scope.clone(),
+            trust: self.oidc_ca.clone().map(|path| auth::Source::File("--oidc-ca", path)),
+        }))
+    }
+}
+
+fn origin(url: &str) -> Result<String, &'static str> {
+    let url = url.trim_end_matches('/').to_ascii_lowercase();
+    let host = url.strip_prefix("https://").or(url.strip_prefix("http://"));
+    match host.filter(|it| !it.is_empty() && !it.contains(['/', '?', '#', '@', ' '])) {
+        Some(_) => Ok(url),
+        None => Err("expected http://HOST[:PORT] or https://HOST[:PORT], without a path"),
+    }
+}
+
+pub(crate) fn run(args: &ConsoleArgs) -> Result<(), Failure> {
+    let options = Options {
+        public_url: args.url.clone(),
+        allowed_hosts: args.allow_host.clone(),
+        is_read_only: args.read_only,
+        session_lifetime: args.session_lifetime,
+        oidc: args.oidc.options()?,
+    };
+    let properties = session::properties(&args.connect.or_default_profile()?)?;
+    let has_key = |key: &String| {
+        (key.starts_with("ssl.keystore.") || key.starts_with("ssl.key.")) && !key.ends_with(".type")
+    };
+    let client::ClusterOptions { bootstrap, security, .. } = session::options(&args.connect)?;
+    let has_identity = security.login.is_some() || properties.keys().any(has_key);
+    session::run(async {
+        let (world, environment) = (session::world(), Environment::default());
+        let listener = listen(&world, &args.listen)?;
+        if has_identity && !listener.local().ip().is_loopback() {
+            return Err(Failure::usage("every visitor would act with these credentials")
+                .hint("listen on 127.0.0.1, or leave the credentials out so that users log in"));
+        }
+        environment.set_target(Target { bootstrap, security, has_identity });
+        output::line(format_args!("console on http://{}", listener.local()))?;
+        tokio::select! {
+            biased;
+            stopped = session::shutdown_signal() => stopped,
+            () = Box::pin(console::serve(world, options, environment, listener)) => Ok(()),
+        }
+    })
+}

@@ -1,0 +1,68 @@
+//! The state that all requests share, and what a handler gets.
+
+use std::rc::Rc;
+use std::sync::Arc;
+
+use client::Admin;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use world::World;
+
+use crate::http::Request;
+use crate::oidc::Oidc;
+use crate::problem::{Problem, Result};
+use crate::sessions::{Session, Sessions};
+use crate::{Environment, Options};
+
+const STREAMS_MAX: usize = 2000;
+const SCANS_MAX: usize = 8;
+
+pub(crate) struct Console {
+    pub(crate) world: World,
+    pub(crate) options: Options,
+    pub(crate) environment: Environment,
+    pub(crate) sessions: Sessions,
+    pub(crate) oidc: Option<Oidc>,
+    streams: Arc<Semaphore>,
+    /// Reads of a backlog take turns, because each holds megabytes of records.
+    pub(crate) scans: Semaphore,
+}
+
+impl Console {
+    pub(crate) fn new(world: World, options: Options, environment: Environment) -> Self {
+        Self {
+            sessions: Sessions::new(world.clone(), environment.clone(), options.session_lifetime),
+            oidc: options.oidc.clone().map(Oidc::new),
+            streams: Arc::new(Semaphore::new(STREAMS_MAX)),
+            scans: Semaphore::new(SCANS_MAX),
+            world,
+            options,
+            environment,
+        }
+    }
+
+    /// Admits a request that has its own connections to the brokers.
+    pub(crate) fn admit_stream(&self) -> Result<OwnedSemaphorePermit> {
+        let permit = Arc::clone(&self.streams).try_acquire_owned();
+        permit.map_err(|_| {
+            Problem::too_many(format_args!(
+                "the console serves {STREAMS_MAX} streams and long polls at once"
+            ))
+        })
+    }
+}
+
+pub(crate) struct Context {
+    pub(crate) console: Rc<Console>,
+    pub(crate) session: Rc<Session>,
+    pub(crate) request: Request,
+}
+
+impl Context {
+    pub(crate) fn admin(&self) -> &Admin {
+        &self.session.admin
+    }
+
+    pub(crate) fn now_ms(&self) -> i64 {
+        self.console.world.clock.wall_ms()
+    }
+}

@@ -1,0 +1,223 @@
+//! A picture of where records go: from mirrors to topics, to groups and queues, and to dead-letter topics.
+
+use std::collections::BTreeMap;
+
+use diagnostics::facts::{Facts, rows};
+use maud::{Markup, html};
+
+use super::widgets::{count, empty, is_searched, rate, search, shorten};
+use super::{Page, queues};
+use crate::context::Context;
+use crate::http::url;
+use crate::problem::Result;
+
+/// The most topics in the picture. Those with the most traffic and lag come first.
+const TOPICS_MAX: usize = 30;
+const GROUPS_MAX: usize = 60;
+const NODE: (usize, usize) = (196, 52);
+const STEP: (usize, usize) = (276, 68);
+const TOP: usize = 30;
+const LABEL_LENGTH: usize = 23;
+
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Column {
+    Mirrors,
+    Topics,
+    Groups,
+    DeadLetters,
+}
+
+type Key = (Column, String);
+
+struct Node {
+    key: Key,
+    detail: String,
+    is_behind: bool,
+}
+
+#[derive(Default)]
+struct Graph {
+    /// In the order in which they are drawn within their columns.
+    nodes: Vec<Node>,
+    /// With the records per second, if they are known.
+    edges: Vec<(Key, Key, Option<f64>)>,
+}
+
+impl Graph {
+    fn add(&mut self, column: Column, name: &str, detail: String, is_behind: bool) -> Key {
+        let key = (column, name.to_owned());
+        if self.nodes.iter().all(|it| it.key != key) {
+            self.nodes.push(Node { key: key.clone(), detail, is_behind });
+        }
+        key
+    }
+}
+
+pub(crate) async fn page(ctx: &Context) -> Result<Page> {
+    let facts = ctx.session.samples.current(ctx.admin()).await?;
+    let (graph, omitted) = build(ctx, &facts).await;
+    let content = html! {
+        (search(ctx, "Filter by topic or group"))
+        div.card id="flow" data-live {
+            @if graph.nodes.is_empty() {
+                (empty("Nothing to draw", "Topics appear here with the groups that read them."))
+            } @else {
+                (draw(&graph))
+                @if omitted > 0 { p.muted { (omitted) " quieter topics are not shown. Use the filter to find them." } }
+            }
+        }
+    };
+    Ok(Page::new("flow", "Flow", content))
+}
+
+/// Also returns how many topics were left out.
+async fn build(ctx: &Context, facts: &Facts) -> (Graph, usize) {
+    let mut readers = BTreeMap::<&str, BTreeMap<&str, (i64, Option<i64>)>>::new();
+    for (id, group) in facts.groups.iter().filter(|(id, _)| !id.starts_with("klamm-redrive:")) {
+        for offset in &group.offsets {
+            let (lag, consumed) = readers.entry(&offset.topic).or_default().entry(id).or_default();
+            (*lag, *consumed) =
+                (*lag + facts.lag(offset), offset.consumed.map(|it| it + consumed.unwrap_or(0)));
+        }
+    }
+    let mut dead_letters = BTreeMap::new();
+    for (id, _) in facts.groups.iter().filter(|(_, it)| it.kind == "share").take(GROUPS_MAX) {
+        dead_letters.extend(queues::dead_letter_topic(ctx, id).await.map(|it| (id.as_str(), it)));
+    }
+    let all = rows::topics(facts);
+    let mut topics: Vec<_> = all.iter().filter(|it| !facts.topics[&it.name].is_internal).collect();
+    topics.retain(|it| {
+        let groups = readers.get(&*it.name);
+        (groups.is_some() || !dead_letters.values().any(|name| *name == it.name))
+            && (is_searched(ctx, &it.name)
+                || groups.is_some_and(|it| it.keys().any(|id| is_searched(ctx, id))))
+    });
+    topics.sort_by_key(|it| {
+        std::cmp::Reverse((it.records_in_per_second.unwrap_or(0.0) as i64, it.lag))
+    });
+    let omitted = topics.drain(topics.len().min(TOPICS_MAX)..).count();
+    topics.sort_by_key(|it| (!readers.contains_key(&*it.name), &it.name));
+    let (mirrors, groups) =
+        (super::mirrors::describe(ctx).await.unwrap_or_default(), rows::groups(facts));
+    let mut graph = Graph::default();
+    for topic in topics {
+        let detail = format!(
+            "{} in · {}",
+            rate(topic.records_in_per_second),
+            diagnostics::text::bytes(topic.bytes)
+        );
+        let from = graph.add(Column::Topics, &topic.name, detail, false);
+        for mirror in mirrors.iter().filter(|it| it.topics.iter().any(|it| *it.name == *topic.name))
+        {
+            let detail = format!("{} · lag {}", mirror.state, count(mirror.lag_records.max(0)));
+            let key = graph.add(Column::Mirrors, &mirror.name, detail, !mirror.problems.is_empty());
+            graph.edges.push((
+                key,
+                from.clone(),
+                topic.records_in_per_second.filter(|_| mirror.lag_ms >= 0),
+            ));
+        }
+        for (id, (_, consumed)) in readers.get(&*topic.name).into_iter().flatten() {
+            let drawn = graph.nodes.iter().filter(|it| it.key.0 == Column::Groups).count();
+            let Some(group) =
+                groups.iter().find(|it| it.name == *id).filter(|_| drawn < GROUPS_MAX)
+            else {
+                continue;
+            };
+            let kind = if group.kind == "share" { "queue" } else { "group" };
+            let is_behind = group.lag > 0
+                && group.lag as f64 > 30.0 * group.records_out_per_second.unwrap_or(0.0);
+            let to = graph.add(
+                Column::Groups,
+                id,
+                format!(
+                    "{kind} · {} · lag {}",
+                    rate(group.records_out_per_second),
+                    count(group.lag)
+                ),
+                is_behind,
+            );
+            graph.edges.push((from.clone(), to.clone(), facts.per_second(*consumed)));
+            if let Some(letters) =
+                dead_letters.get(id).and_then(|name| all.iter().find(|it| it.name == *name))
+            {
+                let total: i64 =
+                    facts.topics[&letters.name].partitions.values().filter_map(|it| it.end).sum();
+                let key = graph.add(
+                    Column::DeadLetters,
+                    &letters.name,
+                    format!("{} written", count(total)),
+                    total > 0,
+                );
+                graph.edges.push((to, key, letters.records_in_per_second));
+            }
+        }
+    }
+    (graph, omitted)
+}
+
+/// Gives each node its top left corner. A node is level with its first neighbor if there is room.
+fn lay_out(graph: &Graph, columns: &[Column]) -> BTreeMap<Key, (usize, usize)> {
+    let (mut places, mut free) = (BTreeMap::<Key, (usize, usize)>::new(), BTreeMap::new());
+    for node in &graph.nodes {
+        let neighbors = graph.edges.iter().filter_map(|(from, to, _)| {
+            if *to == node.key { Some(from) } else { (*from == node.key).then_some(to) }
+        });
+        let level = neighbors.filter_map(|it| places.get(it)).map(|(_, y)| *y).min();
+        // A topic starts below the groups of the one before, so that lines rarely cross.
+        let below = free.get(&Column::Groups).copied().filter(|_| node.key.0 == Column::Topics);
+        let y = free.get(&node.key.0).copied().max(level).max(below).unwrap_or(TOP);
+        free.insert(node.key.0, y + STEP.1);
+        places.insert(
+            node.key.clone(),
+            (2 + columns.iter().take_while(|it| **it != node.key.0).count() * STEP.0, y),
+        );
+    }
+    places
+}
+
+fn draw(graph: &Graph) -> Markup {
+    let titles = [
+        (Column::Mirrors, "Mirrors"),
+        (Column::Topics, "Topics"),
+        (Column::Groups, "Groups and queues"),
+        (Column::DeadLetters, "Dead letters"),
+    ];
+    let titles: Vec<_> = titles
+        .into_iter()
+        .filter(|(column, _)| graph.nodes.iter().any(|it| it.key.0 == *column))
+        .collect();
+    let places = lay_out(graph, &titles.iter().map(|(it, _)| *it).collect::<Vec<_>>());
+    let (width, height) = (
+        4 + (titles.len() - 1) * STEP.0 + NODE.0,
+        places.values().map(|(_, y)| y + NODE.1 + 2).max().unwrap_or(0),
+    );
+    html! {
+        svg.flow viewBox={ "0 0 " (width) " " (height) } width=(width) role="group" aria-label="Flow of records" {
+            @for (index, (_, title)) in titles.iter().enumerate() { text.heading x=(2 + index * STEP.0) y="14" { (title) } }
+            @for (from, to, per_second) in &graph.edges {
+                @let ((x1, y1), (x2, y2)) = (places[from], places[to]);
+                @let (x1, y1, y2) = (x1 + NODE.0, y1 + NODE.1 / 2, y2 + NODE.1 / 2);
+                @let middle = x1.midpoint(x2);
+                path.active[per_second.is_some_and(|it| it > 0.0)] d=(format!("M{x1},{y1} C{middle},{y1} {middle},{y2} {x2},{y2}")) {
+                    title { (from.1) " to " (to.1) ": " (rate(*per_second)) }
+                }
+            }
+            @for Node { key: key @ (column, name), detail, is_behind } in &graph.nodes {
+                @let (x, y) = places[key];
+                @let link = match column {
+                    Column::Mirrors => "/ui/mirrors".to_owned(),
+                    Column::Topics => url("/ui/topic", &[("name", name)]),
+                    Column::Groups => url("/ui/group", &[("id", name)]),
+                    Column::DeadLetters => url("/ui/records", &[("topic", name)]),
+                };
+                a.behind[*is_behind] href=(link) {
+                    title { (name) }
+                    rect x=(x) y=(y) width=(NODE.0) height=(NODE.1) rx="8" {}
+                    text.label x=(x + 12) y=(y + 21) { (shorten(name, LABEL_LENGTH)) }
+                    text.detail x=(x + 12) y=(y + 39) { (detail) }
+                }
+            }
+        }
+    }
+}

@@ -1,0 +1,337 @@
+//! The list of groups, one group, and its reset and deletion.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use client::admin::{GroupDescription, GroupKind, GroupReset, OffsetSpec, ShareOffset};
+use client::{Isolation, TopicPartition};
+use crds::Resource;
+use diagnostics::facts::rows;
+use diagnostics::text::pluralize;
+use maud::{Markup, html};
+use records::position;
+
+use super::chart::chart;
+use super::widgets::{
+    UNKNOWN, action_button, age, ask, badge, card, count, empty, form_button, group_link, hidden,
+    is_confirmed, is_searched, paginate, rate, search, shorten, size, stat, table, topic_link,
+};
+use super::{Outcome, Page, declared, queues};
+use crate::context::Context;
+use crate::problem::{Problem, Result};
+use crate::sample::GROUPS_MAX;
+use crate::sessions::random_token;
+
+/// The rows of a reset's preview, and the members that a page lists.
+const LISTED_MAX: usize = 200;
+
+fn state_badge(state: &str) -> Markup {
+    badge(
+        match state {
+            "Stable" => "good",
+            "Empty" | "Dead" => "plain",
+            _ => "warn",
+        },
+        state,
+    )
+}
+
+fn kind_name(kind: &str) -> &str {
+    if kind == "share" { "queue" } else { kind }
+}
+
+pub(crate) async fn list(ctx: &Context) -> Result<Page> {
+    let (facts, mut listed) =
+        (ctx.session.samples.current(ctx.admin()).await?, ctx.admin().list_groups().await?);
+    let sampled: BTreeMap<_, _> =
+        rows::groups(&facts).into_iter().map(|it| (it.name.clone(), it)).collect();
+    let is_partial = listed.len() > GROUPS_MAX;
+    listed.retain(|it| is_searched(ctx, &it.id));
+    listed.sort_by(|a, b| a.id.cmp(&b.id));
+    let (shown, links) = paginate(ctx, &listed);
+    let rows = html! {
+        @for group in shown {
+            tr {
+                td { (group_link(&group.id)) }
+                td { (state_badge(&group.state)) }
+                @if let Some(row) = sampled.get(&group.id) {
+                    @let topics: BTreeSet<_> = facts.groups[&group.id].offsets.iter().map(|it| &it.topic).collect();
+                    td { (kind_name(&row.kind)) }
+                    td { @for topic in topics.iter().take(2) { (topic_link(topic)) " " } @if topics.len() > 2 { "and " (topics.len() - 2) " more" } }
+                    td.number { (row.members) }
+                    td.number { (rate(row.records_out_per_second)) }
+                    td.number { (count(row.lag)) }
+                } @else {
+                    td.muted colspan="5" { (UNKNOWN) }
+                }
+            }
+        }
+    };
+    let content = html! {
+        (search(ctx, "Filter groups"))
+        div.card id="groups" data-live {
+            @if listed.is_empty() {
+                (empty("No groups", "Start one with `klamm consume TOPIC --group NAME`. Groups that you may not describe are not listed."))
+            } @else {
+                (table(&["Group", "State", "Type", "Topics", "#Members", "#Records out", "#Lag"], &rows)) (links)
+                @if is_partial { p.muted { "The list measures " (GROUPS_MAX) " groups. Open another one to see its lag." } }
+            }
+        }
+    };
+    Ok(Page::new("groups", "Groups and queues", content))
+}
+
+async fn describe(
+    ctx: &Context,
+) -> Result<(&str, GroupDescription, BTreeMap<TopicPartition, ShareOffset>)> {
+    let id = ctx.request.text("id");
+    let group = ctx
+        .admin()
+        .describe_group(id)
+        .await?
+        .ok_or_else(|| Problem::not_found(format_args!("group {id} does not exist")))?;
+    let offsets = ctx.admin().group_offsets(id, group.kind).await?;
+    Ok((id, group, offsets))
+}
+
+/// A group's position in one partition.
+struct Position {
+    partition: TopicPartition,
+    committed: i64,
+    end: Option<i64>,
+    lag: Option<i64>,
+    lag_ms: Option<i64>,
+}
+
+async fn positions(
+    ctx: &Context,
+    offsets: &BTreeMap<TopicPartition, ShareOffset>,
+) -> Result<Vec<Position>> {
+    let admin = ctx.admin();
+    // One partition without a leader must not hide the others.
+    let topics = admin
+        .topics(Some(&Vec::from_iter(
+            offsets.keys().map(|it| it.topic.clone()).collect::<BTreeSet<_>>(),
+        )))
+        .await?
+        .topics;
+    let is_led = |it: &&TopicPartition| {
+        topics
+            .get(&it.topic)
+            .and_then(|topic| topic.partitions.get(&it.partition)?.leader)
+            .is_some()
+    };
+    let led = offsets.keys().filter(is_led).cloned().collect();
+    let ends = admin
+        .list_offsets(OffsetSpec::Latest, &led, Isolation::Uncommitted)
+        .await
+        .unwrap_or_default();
+    let unread = ends
+        .iter()
+        .map(|(it, end)| (it.clone(), offsets[it].start..end.offset))
+        .filter(|(_, it)| it.start >= 0 && !it.is_empty());
+    let mut unread: BTreeMap<_, _> = unread.collect();
+    let finished = admin.partitions_with_only_markers(unread.clone()).await;
+    unread.retain(|it, _| !finished.contains(it));
+    let times = admin
+        .list_timestamps(&unread.iter().map(|(it, range)| (it.clone(), range.start)).collect())
+        .await
+        .unwrap_or_default();
+    let position = |(partition, offset): (&TopicPartition, &ShareOffset)| {
+        let end = ends.get(partition).map(|it| it.offset);
+        let lag =
+            offset.lag.or(end.map(|_| unread.get(partition).map_or(0, |it| it.end - it.start)));
+        let lag_ms =
+            times.get(partition).filter(|it| **it >= 0).map(|it| (ctx.now_ms() - it).max(0));
+        Position {
+            partition: partition.clone(),
+            committed: offset.start,
+            end,
+            lag,
+            lag_ms: if lag == Some(0) { Some(0) } else { lag_ms },
+        }
+    };
+    Ok(offsets.iter().map(position).collect())
+}
+
+pub(crate) async fn page(ctx: &Context) -> Result<Page> {
+    let (id, group, offsets) = describe(ctx).await?;
+    let positions = positions(ctx, &offsets).await?;
+    let (lag, lag_ms) = (
+        positions.iter().filter_map(|it| it.lag).sum::<i64>(),
+        positions.iter().filter_map(|it| it.lag_ms).max(),
+    );
+    let history = ctx.session.samples.record_group(
+        id,
+        ctx.now_ms(),
+        [lag as f64, lag_ms.unwrap_or(0) as f64 / 1000.0],
+    );
+    let topics: BTreeSet<&str> = offsets.keys().map(|it| &*it.topic).collect();
+    let pending = offsets.values().map(|it| it.pending_dead_letters).sum();
+    let dead_letters = if group.kind == GroupKind::Share {
+        Some(Box::pin(queues::section(ctx, id, &topics, pending)).await)
+    } else {
+        None
+    };
+    let content = html! {
+        @if let Some(notice) = declared::notice(ctx, |it| matches!(it, Resource::ConsumerGroup(it) if it.group_id() == id)) { (notice) }
+        div.stack id="group" data-live {
+            dl.stats {
+                (stat("State", state_badge(&group.state)))
+                (stat("Type", kind_name(group.kind.name())))
+                (stat("Members", size(group.members.len())))
+                (stat("Lag", count(lag)))
+                (stat("Oldest unread record", age(lag_ms)))
+            }
+            div.columns { (chart("Lag in records", &history, &[(0, "Now")])) (chart("Lag in seconds", &history, &[(1, "Now")])) }
+            @if let Some(section) = dead_letters { (section) }
+            (card("Partitions", &show_positions(ctx, &positions, &group)))
+            (card("Members", &members(&group)))
+        }
+    };
+    let actions = html! {
+        (form_button(ctx, "Reset offsets", "group/reset", "Preview", &html! {
+            (hidden(&[("id", id)]))
+            label { "To" input name="to" list="targets" required placeholder="beginning, end, an offset, -100, @-1h or @2026-11-21T09:00:00Z"; }
+            datalist id="targets" { @for it in ["beginning", "end", "@-15m", "@-1h", "@-24h"] { option value=(it) {} } }
+            div.columns {
+                label { "Topic" select name="topic" { option value="" { "All topics" } @for topic in &topics { option { (topic) } } } }
+                label { "Partition" input name="partition" type="number" min="0" placeholder="All"; }
+            }
+        }))
+        (action_button(ctx, "Delete", "risky", "group/delete", &[("id", id)]))
+    };
+    Ok(Page::new(
+        "groups",
+        if id.is_empty() { "Empty group id".to_owned() } else { shorten(id, 200) },
+        content,
+    )
+    .with_actions(actions))
+}
+
+fn show_positions(ctx: &Context, positions: &[Position], group: &GroupDescription) -> Markup {
+    let (shown, links) = paginate(ctx, positions);
+    let rows = html! {
+        @for it in shown {
+            tr {
+                td { (topic_link(&it.partition.topic)) }
+                td.number { (it.partition.partition) }
+                td.number { (it.committed) }
+                td.number { (it.end.map_or(UNKNOWN.to_owned(), |it| it.to_string())) }
+                td.number { (it.lag.map_or(UNKNOWN.to_owned(), count)) }
+                td.number { (age(it.lag_ms)) }
+                td.name { (group.members.iter().find(|member| member.partitions.contains(&it.partition)).map_or(UNKNOWN.to_owned(), |it| shorten(&it.client_id, 60))) }
+            }
+        }
+    };
+    if positions.is_empty() {
+        return empty("No committed offsets", "Lag is measured from the group's first commit on.");
+    }
+    html! { (table(&["Topic", "#Partition", "#Committed", "#End", "#Lag", "#Behind", "Client"], &rows)) (links) }
+}
+
+fn members(group: &GroupDescription) -> Markup {
+    let rows = html! {
+        @for it in group.members.iter().take(LISTED_MAX) {
+            tr {
+                td.name { (shorten(&it.client_id, 100)) }
+                td { (it.host.trim_start_matches('/')) }
+                td.name.muted { (shorten(it.instance_id.as_ref().unwrap_or(&it.id), 100)) }
+                td.number { (it.partitions.len()) }
+            }
+        }
+    };
+    if group.members.is_empty() {
+        empty("No members", "No consumer of this group is running.")
+    } else {
+        table(&["Client", "Host", "Member", "#Partitions"], &rows)
+    }
+}
+
+/// Shows the new offsets first. The confirmation carries them, so exactly those are applied, and only once.
+pub(crate) async fn reset(ctx: &Context) -> Result<Outcome> {
+    let (request, admin, (id, group, committed)) =
+        (&ctx.request, ctx.admin(), describe(ctx).await?);
+    if is_confirmed(ctx) {
+        let offsets: Vec<(String, i32, i64)> =
+            serde_json::from_str(request.text("offsets")).map_err(Problem::invalid)?;
+        let offsets = offsets
+            .into_iter()
+            .map(|(topic, index, offset)| (TopicPartition::new(topic, index), offset))
+            .collect();
+        let reset = GroupReset {
+            group: id.to_owned(),
+            token: request.required("token")?.to_owned(),
+            fence: request.flag("fence"),
+            offsets,
+        };
+        admin.reset_group_offsets(&reset).await?;
+        return Ok(Outcome::done(format!("Reset {}", pluralize(reset.offsets.len(), "partition"))));
+    }
+    let to = request
+        .parse_with("to", position::parse)?
+        .ok_or_else(|| Problem::invalid("the target is required"))?;
+    let only = Vec::from_iter(request.number("partition")?);
+    let selected = match request.required("topic") {
+        Ok(topic) => position::partitions(admin, topic, &only).await?,
+        Err(_) => committed
+            .keys()
+            .filter(|it| only.iter().all(|index| *index == it.partition))
+            .cloned()
+            .collect(),
+    };
+    if selected.is_empty() {
+        return Err(Problem::invalid("the group has no offsets in these partitions"));
+    }
+    let offsets = position::clamp_to_log(
+        admin,
+        position::resolve(admin, to, &selected, Isolation::Uncommitted).await?,
+    )
+    .await?;
+    let change = |partition, to: i64| {
+        committed.get(partition).filter(|it| it.start >= 0).map(|it| to - it.start)
+    };
+    let changes = || offsets.iter().filter_map(|(it, to)| change(it, *to));
+    let rows = html! {
+        @for (partition, to) in offsets.iter().take(LISTED_MAX) {
+            tr {
+                td.name { (partition) }
+                td.number { (committed.get(partition).map_or(UNKNOWN.to_owned(), |it| it.start.to_string())) }
+                td.number { (to) }
+            }
+        }
+    };
+    let consequence = html! {
+        p {
+            strong.name { (id) } " will skip " strong { (count(changes().filter(|it| *it > 0).sum())) } " records, and read "
+            strong { (count(-changes().filter(|it| *it < 0).sum::<i64>())) } " again."
+        }
+        @if !group.members.is_empty() { p { "Its " (pluralize(group.members.len(), "member")) " will be removed, and rejoin at the new offsets." } }
+        (table(&["Partition", "#From", "#To"], &rows))
+    };
+    let listed: Vec<_> = offsets.iter().map(|(it, to)| (&it.topic, it.partition, to)).collect();
+    let (offsets, token) =
+        (serde_json::json!(listed).to_string(), format!("console-{}", random_token()));
+    let extra = [
+        ("offsets", &*offsets),
+        ("token", &token),
+        ("fence", if group.members.is_empty() { "false" } else { "true" }),
+    ];
+    Ok(ask(ctx, "Reset the offsets?", &consequence, "Reset the offsets", &extra))
+}
+
+pub(crate) async fn delete(ctx: &Context) -> Result<Outcome> {
+    let (id, _, offsets) = describe(ctx).await?;
+    if is_confirmed(ctx) {
+        ctx.admin().delete_group(id).await?;
+        return Ok(Outcome::Done {
+            message: format!("Deleted {id}"),
+            next: Some("/ui/groups".to_owned()),
+        });
+    }
+    let unwritten: u64 = offsets.values().map(|it| it.pending_dead_letters).sum();
+    let consequence = html! {
+        p { "This destroys the position of " strong.name { (id) } " in " (pluralize(offsets.len(), "partition")) ". Its consumers would start anew." }
+        @if unwritten > 0 { p { strong { (unwritten) " dead letters that are not written yet are discarded too." } } }
+    };
+    Ok(ask(ctx, "Delete the group?", &consequence, "Delete the group", &[]))
+}

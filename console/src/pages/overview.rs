@@ -1,0 +1,125 @@
+//! The cluster's health, traffic, brokers and quorum.
+
+use diagnostics::facts::{Facts, rows};
+use diagnostics::findings::{Urgency, findings};
+use diagnostics::text::{bytes, pluralize};
+use maud::{Markup, html};
+
+use super::Page;
+use super::chart::chart;
+use super::widgets::{UNKNOWN, badge, card, count, rate, size, stat, table, with_code};
+use crate::context::Context;
+use crate::problem::Result;
+
+pub(crate) async fn page(ctx: &Context) -> Result<Page> {
+    let (samples, admin) = (&ctx.session.samples, ctx.admin());
+    let mut facts = Facts::clone(&*samples.current(admin).await?);
+    let mut diagnosis = Facts::clone(&*samples.diagnosis(admin).await?);
+    // The brokers never see these, so their ACLs cannot be applied one by one.
+    if admin.may_describe_cluster().await.unwrap_or(false) {
+        diagnosis.resources = ctx.console.environment.resources().iter().map(Into::into).collect();
+    }
+    // A broker that is down is not in the metadata, but its replicas are.
+    let replicas = facts.partitions().flat_map(|(.., it)| it.replicas.iter().copied());
+    for id in
+        replicas.chain(diagnosis.brokers.keys().copied()).collect::<std::collections::BTreeSet<_>>()
+    {
+        let known = diagnosis.brokers.get(&id).filter(|it| !it.is_serving);
+        facts.brokers.entry(id).or_insert_with(|| known.cloned().unwrap_or_default());
+    }
+    facts.controller = diagnosis.controller;
+    let (topics, totals) =
+        (facts.topics.values().filter(|it| !it.is_internal), samples.totals.borrow());
+    let stored = facts
+        .brokers
+        .values()
+        .filter_map(|it| Some(it.storage.as_ref()?.log_bytes))
+        .reduce(i64::saturating_add);
+    let content = html! {
+        div.stack id="overview" data-live {
+            (health(&diagnosis))
+            dl.stats {
+                (stat("Brokers up", format!("{} of {}", facts.brokers.values().filter(|it| it.is_up).count(), facts.brokers.len())))
+                (stat("Topics", size(topics.clone().count())))
+                (stat("Partitions", size(topics.map(|it| it.partitions.len()).sum())))
+                (stat("Groups", size(facts.groups.len())))
+                (stat("On disk", stored.map_or(UNKNOWN.to_owned(), bytes)))
+            }
+            div.columns {
+                (chart("Records per second", &totals, &[(0, "In"), (1, "Out")]))
+                (chart("Lag of all groups", &totals, &[(2, "Records")]))
+            }
+            (card("Brokers", &brokers(&facts, &diagnosis)))
+        }
+    };
+    Ok(Page::new("overview", "Overview", content)
+        .with_actions(html! { span.muted { "Cluster " code { (facts.cluster_id) } } }))
+}
+
+fn health(facts: &Facts) -> Markup {
+    // Every page says so.
+    let found: Vec<_> =
+        findings(facts).into_iter().filter(|it| it.name != "listener-unauthenticated").collect();
+    let (tone, summary) = match found.first().map(|it| it.urgency) {
+        None if facts.unknown.is_empty() => ("good", "No problems found".to_owned()),
+        None => ("good", "No problems found in what you may see".to_owned()),
+        Some(urgency) => (tone_of(urgency), pluralize(found.len(), "finding")),
+    };
+    html! {
+        section class={ "card health " (tone) } {
+            h2 { (summary) }
+            @for finding in &found {
+                div.finding {
+                    (badge(tone_of(finding.urgency), &finding.urgency.to_string()))
+                    div { p.sentence { (finding.problem) } p.muted.sentence { (with_code(&finding.remedy)) } }
+                }
+            }
+            @if !facts.unknown.is_empty() {
+                details id="unchecked" {
+                    summary.muted { (pluralize(facts.unknown.len(), "check")) " could not be run" }
+                    ul { @for cause in facts.unknown.iter().take(20) { li.sentence { (cause) } } }
+                }
+            }
+        }
+    }
+}
+
+fn tone_of(urgency: Urgency) -> &'static str {
+    match urgency {
+        Urgency::Now => "bad",
+        Urgency::Soon => "warn",
+        Urgency::Sometime => "info",
+    }
+}
+
+fn brokers(facts: &Facts, diagnosis: &Facts) -> Markup {
+    let rows = html! {
+        @for row in rows::brokers(facts) {
+            @let broker = &facts.brokers[&row.id];
+            tr {
+                td { strong { (row.id) } " " span.muted { (broker.address) @if let Some(rack) = &broker.rack { ", " (rack) } } }
+                td { (badge(if broker.is_up { "good" } else { "bad" }, row.state)) }
+                td {
+                    @match diagnosis.voters.iter().find(|it| it.id == row.id) {
+                        _ if row.controller && !diagnosis.voters.is_empty() => (badge("info", "leader")),
+                        Some(voter) => { "voter" @if let Some(lag @ 1..) = voter.lag { ", " (count(lag)) " behind" } },
+                        None => (UNKNOWN),
+                    }
+                }
+                td.number { (size(row.leaders)) }
+                td.number { (size(row.in_sync)) " of " (size(row.replicas)) }
+                td.number { (rate(row.records_in_per_second)) }
+                td.number { (row.log_bytes.map_or(UNKNOWN.to_owned(), bytes)) }
+                td.number {
+                    @if let Some(percent) = row.volume_percent {
+                        meter min="0" max="100" high="85" value=(percent) aria-label="Disk in use" {} " " (percent) "%"
+                    }
+                }
+            }
+        }
+    };
+    table(
+        &["Broker", "State", "Quorum", "#Leaders", "#In sync", "#Records in", "#Logs", "#Disk"],
+        &rows,
+    )
+}

@@ -1,0 +1,224 @@
+//! The parts that pages are made of.
+
+use maud::{Markup, Render, html};
+
+use super::Outcome;
+use crate::context::Context;
+use crate::http::url;
+use crate::problem::Problem;
+
+const ROWS_PER_PAGE: usize = 100;
+/// Stands for a value that is not known.
+pub(super) const UNKNOWN: &str = "–";
+
+/// Formats a count with separators: `1,234,567`.
+pub(super) fn count(value: i64) -> String {
+    let digits = value.unsigned_abs().to_string();
+    let groups: Vec<_> = digits.as_bytes().rchunks(3).rev().map(String::from_utf8_lossy).collect();
+    format!("{}{}", if value < 0 { "-" } else { "" }, groups.join(","))
+}
+
+pub(super) fn size(value: usize) -> String {
+    count(i64::try_from(value).unwrap_or(i64::MAX))
+}
+
+pub(super) fn rate(per_second: Option<f64>) -> String {
+    match per_second {
+        None => UNKNOWN.to_owned(),
+        Some(it) if it > 0.0 && it < 10.0 => format!("{it:.1}/s"),
+        Some(it) => format!("{}/s", count(it.round() as i64)),
+    }
+}
+
+pub(super) fn age(ms: Option<i64>) -> String {
+    ms.map_or(UNKNOWN.to_owned(), diagnostics::text::age)
+}
+
+/// Formats a timestamp in UTC.
+pub(super) fn time(ms: i64) -> String {
+    let timestamp = jiff::Timestamp::from_millisecond(ms).ok().filter(|_| ms >= 0);
+    timestamp.map_or(ms.to_string(), |it| it.strftime("%Y-%m-%d %H:%M:%S%.3f").to_string())
+}
+
+/// Shortens text to `length` characters.
+pub(super) fn shorten(text: &str, length: usize) -> String {
+    text.char_indices().nth(length).map_or(text.to_owned(), |(end, _)| format!("{}…", &text[..end]))
+}
+
+/// `tone` is `good`, `warn`, `bad`, `info` or `plain`.
+pub(super) fn badge(tone: &str, text: &str) -> Markup {
+    html! { span class={ "badge " (tone) } { (text) } }
+}
+
+pub(super) fn topic_link(name: &str) -> Markup {
+    html! { a.name href=(url("/ui/topic", &[("name", name)])) { (name) } }
+}
+
+pub(super) fn group_link(id: &str) -> Markup {
+    html! { a.name href=(url("/ui/group", &[("id", id)])) { @if id.is_empty() { em { "empty id" } } (shorten(id, 200)) } }
+}
+
+pub(crate) fn problem(problem: &Problem) -> Markup {
+    html! {
+        div.notice.bad role="alert" {
+            p.sentence { (problem.message) }
+            @if let Some(hint) = &problem.hint { p.sentence { (with_code(hint)) } }
+        }
+    }
+}
+
+/// Shows the parts between backticks as code.
+pub(super) fn with_code(text: &str) -> Markup {
+    html! { @for (index, part) in text.split('`').enumerate() { @if index % 2 == 1 { code { (part) } } @else { (part) } } }
+}
+
+pub(super) fn empty(title: &str, advice: &str) -> Markup {
+    html! { div.empty { strong { (title) } p { (with_code(advice)) } } }
+}
+
+pub(super) fn stat(label: &str, value: impl Render) -> Markup {
+    html! { div.stat { dt { (label) } dd { (value) } } }
+}
+
+pub(super) fn card(title: &str, content: &Markup) -> Markup {
+    html! { section.card { h2 { (title) } (content) } }
+}
+
+/// A heading that starts with `#` belongs to a column of numbers.
+pub(super) fn table(headings: &[&str], rows: &Markup) -> Markup {
+    html! {
+        div.table {
+            table {
+                thead { tr { @for heading in headings {
+                    th.number[heading.starts_with('#')] scope="col" {
+                        @if heading.is_empty() { span.unseen { "Actions" } } (heading.trim_start_matches('#'))
+                    }
+                } } }
+                tbody { (rows) }
+            }
+        }
+    }
+}
+
+/// The field that narrows a list while the user types.
+pub(super) fn search(ctx: &Context, label: &str) -> Markup {
+    html! {
+        form.search role="search" data-search {
+            input type="search" name="q" value=(ctx.request.text("q")) placeholder=(label) aria-label=(label);
+        }
+    }
+}
+
+pub(super) fn is_searched(ctx: &Context, text: &str) -> bool {
+    let wanted = ctx.request.text("q").trim();
+    wanted.is_empty() || text.to_lowercase().contains(&wanted.to_lowercase())
+}
+
+/// Returns the requested page of `items`, and the links to the others.
+pub(super) fn paginate<'a, T>(ctx: &Context, items: &'a [T]) -> (&'a [T], Markup) {
+    let pages = items.len().div_ceil(ROWS_PER_PAGE).max(1);
+    let page = ctx.request.text("page").parse().unwrap_or(1).clamp(1, pages);
+    let link = |page: usize| ctx.request.url_with(&[("page", &page.to_string())]);
+    let (start, end) = ((page - 1) * ROWS_PER_PAGE, items.len().min(page * ROWS_PER_PAGE));
+    let links = html! {
+        @if pages > 1 {
+            nav.pages aria-label="Parts of the list" {
+                span.muted { (size(start + 1)) " to " (size(end)) " of " (size(items.len())) }
+                @if page > 1 { a.button.small href=(link(page - 1)) { "Previous" } }
+                @if page < pages { a.button.small href=(link(page + 1)) { "Next" } }
+            }
+        }
+    };
+    (&items[start..end], links)
+}
+
+pub(super) fn hidden(fields: &[(&str, &str)]) -> Markup {
+    html! { @for (name, value) in fields { input type="hidden" name=(name) value=(value); } }
+}
+
+pub(super) fn select(label: &str, name: &str, options: &[&str], selected: &str) -> Markup {
+    html! {
+        label { (label) select name=(name) { @for option in options { option value=(option) selected[*option == selected] { (option) } } } }
+    }
+}
+
+/// A button that opens a form in a dialog. A read-only console has neither.
+pub(super) fn form_button(
+    ctx: &Context,
+    label: &str,
+    action: &str,
+    submit: &str,
+    fields: &Markup,
+) -> Markup {
+    let id = action.replace('/', "-");
+    html! {
+        @if !ctx.console.options.is_read_only {
+            button type="button" data-opens=(id) { (label) }
+            dialog id=(id) aria-label=(label) {
+                form.stack method="post" action={ "/ui/" (action) } data-action {
+                    h2 { (label) }
+                    (fields)
+                    (form_end(&html! { button.primary { (submit) } }))
+                }
+            }
+        }
+    }
+}
+
+fn form_end(submit: &Markup) -> Markup {
+    html! { div data-result {} div.actions { button type="button" data-closes { "Cancel" } (submit) } }
+}
+
+/// A button that posts an action with fixed fields.
+pub(super) fn action_button(
+    ctx: &Context,
+    label: &str,
+    class: &str,
+    action: &str,
+    fields: &[(&str, &str)],
+) -> Markup {
+    html! {
+        @if !ctx.console.options.is_read_only {
+            form method="post" action={ "/ui/" (action) } data-action { (hidden(fields)) button class=(class) { (label) } }
+        }
+    }
+}
+
+pub(super) fn is_confirmed(ctx: &Context) -> bool {
+    ctx.request.flag("confirmed")
+}
+
+/// Asks before a destructive action. The answer repeats the request with `extra` and `confirmed`.
+pub(super) fn ask(
+    ctx: &Context,
+    title: &str,
+    consequence: &Markup,
+    button: &str,
+    extra: &[(&str, &str)],
+) -> Outcome {
+    let fields: Vec<_> =
+        extra.iter().copied().chain([("confirmed", "true")]).chain(ctx.request.fields()).collect();
+    Outcome::Ask(html! {
+        form.stack method="post" action=(ctx.request.path) data-action {
+            h2 { (title) }
+            (consequence)
+            (hidden(&fields))
+            (form_end(&html! { button.danger { (button) } }))
+        }
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn numbers_are_exact_and_text_is_cut_between_characters() {
+        assert_eq!(
+            [0, 999, -1000, i64::MAX].map(count),
+            ["0", "999", "-1,000", "9,223,372,036,854,775,807"]
+        );
+        assert_eq!([shorten("größer", 3), shorten("grö", 3)], ["grö…", "grö"]);
+        assert_eq!([time(86_400_001), time(-1)], ["1970-01-02 00:00:00.001", "-1"]);
+    }
+}

@@ -1,0 +1,119 @@
+//! The error of a request: an HTTP status, a cause and an optional hint.
+
+use std::fmt::Display;
+
+use client::admin::schemas::RegistryError;
+use hyper::StatusCode;
+use wire::ErrorCode;
+
+pub(crate) type Result<T> = std::result::Result<T, Problem>;
+
+#[derive(Clone, Debug)]
+pub(crate) struct Problem {
+    pub(crate) status: StatusCode,
+    pub(crate) message: String,
+    pub(crate) hint: Option<String>,
+}
+
+impl Problem {
+    /// Errors of other crates have their hint in the message.
+    pub(crate) fn new(status: StatusCode, message: impl Display) -> Self {
+        let text = message.to_string();
+        let (message, hint) =
+            text.split_once("; hint: ").map_or((&*text, None), |(it, hint)| (it, Some(hint)));
+        Self { status, message: message.to_owned(), hint: hint.map(str::to_owned) }
+    }
+
+    pub(crate) fn invalid(message: impl Display) -> Self {
+        Self::new(StatusCode::UNPROCESSABLE_ENTITY, message)
+    }
+
+    pub(crate) fn not_found(message: impl Display) -> Self {
+        Self::new(StatusCode::NOT_FOUND, message)
+    }
+
+    pub(crate) fn forbidden(message: impl Display) -> Self {
+        Self::new(StatusCode::FORBIDDEN, message)
+    }
+
+    pub(crate) fn unauthorized(message: impl Display) -> Self {
+        Self::new(StatusCode::UNAUTHORIZED, message)
+    }
+
+    pub(crate) fn unavailable(message: impl Display) -> Self {
+        Self::new(StatusCode::SERVICE_UNAVAILABLE, message)
+    }
+
+    pub(crate) fn too_many(message: impl Display) -> Self {
+        Self::new(StatusCode::TOO_MANY_REQUESTS, message)
+    }
+
+    /// The body of an error in the HTTP API.
+    pub(crate) fn to_json(&self) -> serde_json::Value {
+        serde_json::json!({ "error_code": self.status.as_u16(), "message": self.message, "hint": self.hint })
+    }
+}
+
+impl From<client::Error> for Problem {
+    fn from(error: client::Error) -> Self {
+        use client::Error::{Authentication, CorruptBatch, Disconnected, Unsupported};
+        let status = match (&error, error.code()) {
+            (Authentication { .. }, _) => StatusCode::UNAUTHORIZED,
+            (Disconnected { is_private: true, .. }, _) => {
+                let cause = "the brokers do not serve this on the console's listener; hint: it needs an internal \
+                             listener, or a Klamm cluster with ACLs";
+                return Self::new(StatusCode::NOT_IMPLEMENTED, cause);
+            }
+            (Unsupported { .. }, _) | (_, Some(ErrorCode::SecurityDisabled)) => {
+                StatusCode::NOT_IMPLEMENTED
+            }
+            (CorruptBatch { .. }, _) => StatusCode::BAD_GATEWAY,
+            (_, Some(code)) if code.name().ends_with("AUTHORIZATION_FAILED") => {
+                return Self::forbidden(format_args!(
+                    "{error}; hint: ask an administrator for the missing ACL"
+                ));
+            }
+            (
+                _,
+                Some(
+                    ErrorCode::UnknownTopicOrPartition
+                    | ErrorCode::UnknownTopicId
+                    | ErrorCode::GroupIdNotFound,
+                ),
+            ) => StatusCode::NOT_FOUND,
+            (_, Some(ErrorCode::TopicAlreadyExists | ErrorCode::NonEmptyGroup)) => {
+                StatusCode::CONFLICT
+            }
+            (_, Some(ErrorCode::OffsetOutOfRange)) => StatusCode::RANGE_NOT_SATISFIABLE,
+            (_, Some(_)) if !error.is_retriable() => StatusCode::UNPROCESSABLE_ENTITY,
+            _ => StatusCode::SERVICE_UNAVAILABLE,
+        };
+        // The client's own hints name flags of the command line.
+        Self::new(status, error)
+    }
+}
+
+impl From<RegistryError> for Problem {
+    fn from(error: RegistryError) -> Self {
+        match error {
+            RegistryError::Client(error) => error.into(),
+            RegistryError::Refused { code, message } => {
+                // The first three digits of a registry's error code are its HTTP status.
+                let status =
+                    u16::try_from(if code < 1000 { code } else { code / 100 }).unwrap_or(0);
+                Self::new(StatusCode::from_u16(status).unwrap_or(StatusCode::BAD_GATEWAY), message)
+            }
+        }
+    }
+}
+
+impl From<records::Error> for Problem {
+    fn from(error: records::Error) -> Self {
+        match error {
+            records::Error::Client(error) => error.into(),
+            records::Error::Registry(error) => error.into(),
+            records::Error::NotFound(message) => Self { hint: None, ..Self::not_found(message) },
+            records::Error::Invalid(message) => Self::invalid(message),
+        }
+    }
+}

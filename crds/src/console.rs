@@ -1,0 +1,68 @@
+//! The fields of a Cluster that concern the web console.
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+use crate::ClusterSpec;
+use crate::listener::{Listener, ListenerType};
+use crate::security::AuthenticationType;
+
+/// The port of the console's pods and Service.
+pub const CONSOLE_PORT: u16 = 8080;
+
+/// The web console and HTTP API of a Cluster.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
+pub struct Console {
+    /// The listener that the console connects to. Its authentication and network policy apply to the
+    /// console's users. Defaults to the first internal listener that does not need client certificates.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(min = 1, max = 15))]
+    pub listener: Option<String>,
+    /// The number of pods. Defaults to 1.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(range(min = 1, max = 32))]
+    pub replicas: Option<i32>,
+    /// Whether all changes are refused, including producing records.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub read_only: bool,
+    /// The URL at which users reach the console through an Ingress or Gateway, without a path.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(max = 300), regex(pattern = r"^https?://[a-zA-Z0-9.:-]+/?$"))]
+    pub url: Option<String>,
+    /// Single sign-on with the issuer of the listener, which must use `OAuth`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub oidc: Option<ConsoleOidc>,
+}
+
+/// The console's client at the identity provider. Its redirect URI is `/login/callback`.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
+pub struct ConsoleOidc {
+    /// The client's id.
+    #[schemars(length(min = 1, max = 256))]
+    pub client_id: String,
+    /// A Secret with the client's secret in `clientSecret`. If omitted, the client is public.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(min = 1, max = 253), regex(pattern = r"^[a-z0-9][a-z0-9.-]*$"))]
+    pub client_secret_name: Option<String>,
+    /// The scopes to request, separated by spaces. Defaults to `openid`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(min = 1, max = 1024))]
+    pub scope: Option<String>,
+}
+
+impl ClusterSpec {
+    /// The listener that the console uses; `None` if the console is off.
+    pub fn console_listener(&self) -> Option<Listener> {
+        let console = self.console.as_ref()?;
+        let listeners = self.client_listeners().into_iter();
+        let named =
+            listeners.filter(|it| console.listener.as_ref().is_none_or(|name| *name == it.name));
+        named.min_by_key(|it| {
+            let has = |type_| it.authentication.as_ref().is_some_and(|it| it.type_ == type_);
+            let lacks_issuer = console.oidc.is_some() && !has(AuthenticationType::OAuth);
+            (has(AuthenticationType::Tls), lacks_issuer, it.type_ != ListenerType::Internal)
+        })
+    }
+}

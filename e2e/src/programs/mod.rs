@@ -1,0 +1,4 @@
+//! Programs that tests run against brokers.
+
+pub mod console;
+pub mod kcat;
