@@ -24,11 +24,14 @@ jobs:
             arguments: --workload recovery --brokers 3 --jobs 4 --seeds ${{ github.run_number }}0000..${{ github.run_number }}5000
           - name: simulate
             arguments: --workload mirror --brokers 3 --jobs 4 --seeds ${{ github.run_number }}0000..${{ github.run_number }}5000
+          - name: simulate
+            arguments: --via-bucket --brokers 3 --jobs 4 --seeds ${{ github.run_number }}00000..${{ github.run_number }}20000
           - { name: exactly-once, arguments: "" }
           - { name: schemas, arguments: "" }
           - name: nemesis
             arguments: --runs 5 --seed ${{ github.run_number }}0
           - { name: migration, arguments: "" }
+          - { name: cost, arguments: "" }
           - { name: limits, arguments: "" }
           - { name: mutants, arguments: "" }
           - { name: conformance, arguments: "" }

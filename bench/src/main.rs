@@ -16,6 +16,7 @@ mod baseline;
 mod compaction;
 mod compare;
 mod connection;
+mod console;
 mod disks;
 mod latency;
 mod limits;
@@ -63,6 +64,8 @@ enum Command {
     Compaction(compaction::Args),
     /// Measure the cost of `/metrics` with many partitions and groups.
     Metrics(metrics::Args),
+    /// Measure the web console's topic list, searches and live streams.
+    Console(console::Args),
     /// Compare the CPU cost of a mirror with `MirrorMaker` 2, and measure its cut-over and memory.
     Mirror(mirror::Args),
     /// Compare with Apache Kafka how fast a large consumer group admits one more member.
@@ -95,6 +98,7 @@ fn main() -> Result<()> {
         Command::Schemas(args) => schemas::run(&args),
         Command::Security(args) => security::run(&args),
         Command::Transactions(args) => transactions::run(&args),
+        Command::Console(args) => console::run(&args),
         Command::Mirror(args) => mirror::run(&args),
         Command::Metrics(args) => metrics::run(&args),
     }

@@ -37,6 +37,7 @@ mod security;
 mod server;
 mod shard;
 mod share;
+mod staging;
 mod tier;
 mod trace;
 mod transactions;

@@ -73,6 +73,18 @@ impl Node {
             .unwrap_or(preferred)
     }
 
+    /// Whether this broker and the one with this ID both have racks, and different ones.
+    pub(crate) fn is_in_other_rack(&self, state: &State, id: BrokerId) -> bool {
+        let rack = state.image.broker(id).and_then(|it| it.rack.as_deref());
+        rack.is_some_and(|rack| self.is_other_rack(state, rack))
+    }
+
+    /// Whether this broker has a rack, and `rack` names a different one.
+    pub(crate) fn is_other_rack(&self, state: &State, rack: &str) -> bool {
+        let own = state.image.broker(self.id).and_then(|it| it.rack.as_deref());
+        !rack.is_empty() && own.is_some_and(|own| !own.is_empty() && own != rack)
+    }
+
     /// A node's first registered listener, or else its address in `controller.quorum.voters`.
     pub(crate) fn address_of(&self, node: BrokerId) -> Option<(String, u16)> {
         let state = self.state();

@@ -79,6 +79,8 @@ pub(crate) enum Command {
     Top(commands::top::TopArgs),
     /// Diagnose a cluster and suggest fixes, or inspect a log on disk
     Doctor(commands::doctor::DoctorArgs),
+    /// Estimate the monthly cost of traffic between zones
+    Cost(commands::cost::CostArgs),
     /// Repair a stopped broker's data directory
     #[command(subcommand)]
     Repair(commands::repair::RepairCommand),
@@ -123,6 +125,7 @@ pub(crate) fn run(args: Args) -> Result<(), Failure> {
         Command::Delete(args) => commands::delete::run(&args),
         Command::Top(args) => commands::top::run(&args),
         Command::Doctor(args) => commands::doctor::run(&args),
+        Command::Cost(args) => commands::cost::run(&args),
         Command::Repair(command) => commands::repair::run(&command),
         Command::Import(command) => commands::import::run(&command),
         Command::Report(args) => commands::report::run(&args),

@@ -57,6 +57,17 @@ impl Cursor {
         }
     }
 
+    /// The start of all partitions of a topic.
+    pub(crate) async fn earliest(admin: &Admin, topic: &str) -> Result<Self> {
+        let (topic_id, partitions) = (
+            position::find_topic(admin, topic).await?.id,
+            position::partitions(admin, topic, &[]).await?,
+        );
+        let positions =
+            admin.offsets_or_end(OffsetSpec::Earliest, &partitions, Isolation::Uncommitted).await?;
+        Ok(Self { topic_id, offsets: BTreeMap::new() }.with_positions(positions))
+    }
+
     /// The start or end of the same partitions.
     pub(crate) async fn bound(
         &self,

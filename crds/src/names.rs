@@ -41,7 +41,7 @@ pub struct NameField {
     pub target: Target,
     /// How the resource uses that object.
     pub usage: Usage,
-    /// Whether it defaults to the resource's name.
+    /// Whether it names the object that the resource manages, and so has a default.
     pub is_identity: bool,
 }
 
@@ -71,6 +71,7 @@ pub const FIELDS: &[NameField] = &[
     identity(Kind::ConsumerGroup, &["groupId"], Target::Group),
     field(Kind::ConsumerGroup, &["queue", "deadLetterTopic"], Target::Topic, Usage::Manage),
     field(Kind::ConsumerGroup, &["reset", "topics", EACH, "name"], Target::Topic, Usage::Read),
+    identity(Kind::Connect, &["groupId"], Target::Group),
     identity(Kind::Schema, &["subject"], Target::Subject),
     field(Kind::Schema, &["references", EACH, "subject"], Target::Subject, Usage::Read),
     field(Kind::User, &["producer", "topics", EACH], Target::Topic, Usage::Manage),
@@ -130,7 +131,7 @@ pub fn mentioned(resource: &Resource) -> Vec<(&'static NameField, String)> {
         let mut names = Vec::new();
         collect(&spec, field.path, &mut names);
         if names.is_empty() && field.is_identity {
-            names.push(resource.key().name);
+            names.extend(resource.policy().managed_name());
         }
         references.extend(names.into_iter().map(|name| (field, name)));
     }

@@ -171,7 +171,7 @@ fn default_grace_period() -> i64 {
     DEFAULT_GRACE_PERIOD_SECONDS
 }
 
-fn open_object(_: &mut SchemaGenerator) -> Schema {
+pub(crate) fn open_object(_: &mut SchemaGenerator) -> Schema {
     json_schema!({ "type": "object", "x-kubernetes-preserve-unknown-fields": true })
 }
 

@@ -75,10 +75,18 @@ pub struct TopicSpec {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub compression: Option<Compression>,
     /// When a write is acknowledged (`klamm.durability`). `Replicated`: after the in-sync replicas
-    /// have it in memory. `Fsync`: after `min.insync.replicas` replicas have also flushed it to
+    /// have it in memory. `Fsync`: after they have also flushed it to
     /// disk. Defaults to `Fsync` with one replica, otherwise `Replicated`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub durability: Option<Durability>,
+    /// `Bucket` replicates to other racks through the Cluster's bucket, which avoids charges for traffic
+    /// between zones and adds about half a second to each write (`klamm.replication.path`).
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub replication_path: Option<ReplicationPath>,
+    /// The rack whose brokers lead the partitions whenever they can (`klamm.leader.rack`).
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(min = 1, max = 255))]
+    pub leader_rack: Option<String>,
     /// Validates produced records against the Cluster's schema registry.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub validation: Option<Validation>,
@@ -147,12 +155,21 @@ pub enum Compression {
     Zstd,
 }
 
+/// How followers in other racks get new records.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub enum ReplicationPath {
+    /// From the leader.
+    Direct,
+    /// Through the bucket.
+    Bucket,
+}
+
 /// When a write is acknowledged.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub enum Durability {
     /// After the in-sync replicas have it in memory.
     Replicated,
-    /// After `min.insync.replicas` replicas have also flushed it to disk.
+    /// After the in-sync replicas have also flushed it to disk.
     Fsync,
 }
 

@@ -5,7 +5,7 @@
 use std::collections::BTreeSet;
 
 use crds::rules::HasRules;
-use crds::{Cluster, ConsumerGroup, Mirror, Schema, Topic, User, schema};
+use crds::{Cluster, Connect, Connector, ConsumerGroup, Mirror, Schema, Topic, User, schema};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
@@ -126,6 +126,8 @@ fn local_validation_and_crd_agree_on_every_object() {
             "User" => check::<User>(&case),
             "Schema" => check::<Schema>(&case),
             "Mirror" => check::<Mirror>(&case),
+            "Connect" => check::<Connect>(&case),
+            "Connector" => check::<Connector>(&case),
             "ConsumerGroup" => check::<ConsumerGroup>(&case),
             other => panic!("{}: unknown kind {other}", case.case),
         }
@@ -145,6 +147,8 @@ fn every_rule_is_violated_by_some_object() {
                 "User" => violated_rules::<User>(old.as_ref(), &new),
                 "Schema" => violated_rules::<Schema>(old.as_ref(), &new),
                 "Mirror" => violated_rules::<Mirror>(old.as_ref(), &new),
+                "Connect" => violated_rules::<Connect>(old.as_ref(), &new),
+                "Connector" => violated_rules::<Connector>(old.as_ref(), &new),
                 _ => violated_rules::<ConsumerGroup>(old.as_ref(), &new),
             });
         }
@@ -154,6 +158,8 @@ fn every_rule_is_violated_by_some_object() {
         .chain(rule_ids::<User>())
         .chain(rule_ids::<Schema>())
         .chain(rule_ids::<Mirror>())
+        .chain(rule_ids::<Connect>())
+        .chain(rule_ids::<Connector>())
         .chain(rule_ids::<ConsumerGroup>());
     let missing: Vec<_> = all.filter(|rule| !violated.contains(rule)).collect();
     assert!(missing.is_empty(), "no object violates {missing:?}");
@@ -182,6 +188,8 @@ fn no_rule_exceeds_the_cel_cost_budget() {
     check_costs::<User>();
     check_costs::<Schema>();
     check_costs::<Mirror>();
+    check_costs::<Connect>();
+    check_costs::<Connector>();
     check_costs::<ConsumerGroup>();
 }
 

@@ -159,3 +159,19 @@ fn samples_are_valid_and_declare_distinct_resources() {
     }
     assert!(!keys.is_empty());
 }
+
+/// These files list the kinds by hand, or are rendered by a scenario that needs Helm.
+#[test]
+fn the_manifests_and_roles_cover_every_kind() {
+    let root = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("../manifests");
+    for plural in crds::Kind::ALL.map(crds::Kind::plural) {
+        for (file, expected) in [
+            ("kustomization.yaml", format!("crds/{plural}.yaml")),
+            ("operator/operator.yaml", format!("{plural}/status")),
+            ("crds/roles.yaml", plural.to_owned()),
+        ] {
+            let text = std::fs::read_to_string(root.join(file)).unwrap();
+            assert!(text.contains(&expected), "{file} lacks {expected}");
+        }
+    }
+}

@@ -8,6 +8,26 @@ use serde_json::{Value, json};
 
 /// Text fields that name nothing in the cluster, or only objects in the resource's own namespace.
 const OTHER_TEXT: &[&str] = &[
+    // These become a User and Topics, which are checked like any others.
+    "Connect spec.acls[].host",
+    "Connect spec.acls[].name",
+    "Connect spec.consumer.groups[]",
+    "Connect spec.consumer.topics[]",
+    "Connect spec.producer.topics[]",
+    "Connect spec.producer.transactionalIds[]",
+    "Connect spec.storageTopics.configs",
+    "Connect spec.storageTopics.offsets",
+    "Connect spec.storageTopics.status",
+    "Connect spec.image",
+    "Connect spec.listener",
+    "Connect spec.plugins[].image",
+    "Connect spec.plugins[].localPath",
+    "Connect spec.plugins[].name",
+    "Connect spec.plugins[].path",
+    "Connect spec.secrets[]",
+    "Connector spec.class",
+    "Connector spec.connectRef.name",
+    "Connector spec.reset.token",
     "ConsumerGroup spec.lag.stallAfter",
     "ConsumerGroup spec.queue.lockDuration",
     "ConsumerGroup spec.reset.deadline",
@@ -24,6 +44,7 @@ const OTHER_TEXT: &[&str] = &[
     "Mirror spec.source.secretName",
     "Schema spec.references[].name",
     "Schema spec.schema",
+    "Topic spec.leaderRack",
     "Topic spec.retention.time",
     "Topic spec.tiering.localTime",
     "Topic spec.unmanagedConfig[]",
@@ -46,7 +67,7 @@ fn text_fields(schema: &Value, path: &str, fields: &mut BTreeSet<String>) {
         text_fields(items, &format!("{path}{EACH}"), fields);
     }
     for (name, field) in schema["properties"].as_object().into_iter().flatten() {
-        if name != "clusterRef" {
+        if name != "clusterRef" && name != "template" {
             text_fields(field, &format!("{path}.{name}"), fields);
         }
     }

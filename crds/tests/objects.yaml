@@ -734,3 +734,38 @@
   kind: Cluster
   spec: {storage: {size: 1Gi}, console: {oidc: {clientId: a}}}
   errors: [spec.console]
+
+# --- Connect
+
+- case: a Connect that scales and gains a plugin
+  kind: Connect
+  old_spec: {clusterRef: {name: a}}
+  spec: {clusterRef: {name: a}, replicas: 3, plugins: [{name: b, image: c}]}
+- case: a Connect that would leave its offsets behind
+  kind: Connect
+  old_spec: {clusterRef: {name: a}}
+  spec: {clusterRef: {name: b}, groupId: c, storageTopics: {configs: d, offsets: e, status: f}}
+  errors: [spec.clusterRef, spec.groupId, spec.storageTopics]
+- case: a Connect with two sources for a plugin, and an ACL without a name
+  kind: Connect
+  spec:
+    clusterRef: {name: a}
+    plugins: [{name: b, image: c, volume: {emptyDir: {}}}]
+    acls: [{resource: Topic, operations: [Read]}]
+  errors: [spec.plugins, spec.acls]
+- case: a Connector that moves to other workers
+  kind: Connector
+  old_spec: {connectRef: {name: a}, class: B}
+  spec: {connectRef: {name: b}, class: B}
+  errors: [spec.connectRef]
+
+# --- Racks
+
+- case: a Topic that sets its replication path and leader rack twice
+  kind: Topic
+  spec:
+    clusterRef: {name: a}
+    replicationPath: Bucket
+    leaderRack: b
+    config: {klamm.replication.path: direct, klamm.leader.rack: c}
+  errors: [spec.replicationPath, spec.leaderRack]

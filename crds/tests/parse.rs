@@ -189,7 +189,7 @@ fn missing_or_unknown_kind_and_api_version_get_hints() {
     check(
         "apiVersion: klamm.io/v1alpha1\n",
         &expect![
-            "orders.yaml:1:1: kind: is required; hint: one of Cluster, Topic, ConsumerGroup, User, Schema, Mirror"
+            "orders.yaml:1:1: kind: is required; hint: one of Cluster, Topic, ConsumerGroup, User, Schema, Mirror, Connect, Connector"
         ],
     );
     check(
@@ -211,7 +211,7 @@ fn missing_or_unknown_kind_and_api_version_get_hints() {
     check(
         "apiVersion: klamm.io/v1alpha1\nkind: Bridge\n",
         &expect![[
-            r#"orders.yaml:2:1: kind: unknown kind: "Bridge"; hint: one of Cluster, Topic, ConsumerGroup, User, Schema, Mirror"#
+            r#"orders.yaml:2:1: kind: unknown kind: "Bridge"; hint: one of Cluster, Topic, ConsumerGroup, User, Schema, Mirror, Connect, Connector"#
         ]],
     );
     check(

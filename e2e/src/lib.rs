@@ -71,4 +71,4 @@ pub mod security;
 pub mod server;
 pub mod volume;
 
-pub use programs::{console, kcat};
+pub use programs::{connect, console, kcat, postgres};

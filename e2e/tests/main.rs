@@ -4,6 +4,7 @@ mod bad_input;
 mod bucket;
 mod clients;
 mod compatibility;
+mod connect;
 mod console;
 mod ecosystem;
 mod failover;

@@ -10,7 +10,7 @@ metadata:
     rbac.authorization.k8s.io/aggregate-to-admin: "true"
 rules:
   - apiGroups: [klamm.io]
-    resources: [clusters, clusters/scale, topics, consumergroups, users, schemas, mirrors]
+    resources: [clusters, clusters/scale, topics, consumergroups, users, schemas, mirrors, connects, connects/scale, connectors]
     verbs: [get, list, watch]
 ---
 apiVersion: rbac.authorization.k8s.io/v1
@@ -23,5 +23,5 @@ metadata:
     rbac.authorization.k8s.io/aggregate-to-admin: "true"
 rules:
   - apiGroups: [klamm.io]
-    resources: [clusters, clusters/scale, topics, consumergroups, users, schemas, mirrors]
+    resources: [clusters, clusters/scale, topics, consumergroups, users, schemas, mirrors, connects, connects/scale, connectors]
     verbs: [create, update, patch, delete, deletecollection]

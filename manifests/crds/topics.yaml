@@ -133,6 +133,13 @@ spec:
                 - Adopt
                 - Fail
                 type: string
+              leaderRack:
+                description: >-
+                  The rack whose brokers lead the partitions whenever they can
+                  (`klamm.leader.rack`).
+                maxLength: 255
+                minLength: 1
+                type: string
               maxMessageBytes:
                 description: Maximum size of a record batch, for example `1Mi` (`max.message.bytes`).
                 maxLength: 24
@@ -164,6 +171,14 @@ spec:
                 maximum: 15
                 minimum: 1
                 type: integer
+              replicationPath:
+                description: |-
+                  `Bucket` replicates to other racks through the Cluster's bucket, which avoids charges for traffic
+                  between zones and adds about half a second to each write (`klamm.replication.path`).
+                enum:
+                - Direct
+                - Bucket
+                type: string
               retention:
                 description: Retention limits by time and size.
                 properties:

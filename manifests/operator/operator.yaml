@@ -21,14 +21,17 @@ metadata:
     app.kubernetes.io/version: "0.2.0-dev"
 rules:
   - apiGroups: [klamm.io]
-    resources: [clusters, topics, consumergroups, users, schemas]
+    resources: [clusters, topics, consumergroups, users, schemas, mirrors, connects, connectors]
     verbs: [get, list, watch, patch]
   - apiGroups: [klamm.io]
-    resources: [clusters/status, topics/status, consumergroups/status, users/status, schemas/status]
+    resources: [clusters/status, topics/status, consumergroups/status, users/status, schemas/status, mirrors/status, connects/status, connectors/status]
     verbs: [patch]
   - apiGroups: [klamm.io]
-    resources: [clusters/finalizers, topics/finalizers, consumergroups/finalizers, users/finalizers, schemas/finalizers]
+    resources: [clusters/finalizers, topics/finalizers, consumergroups/finalizers, users/finalizers, schemas/finalizers, mirrors/finalizers, connects/finalizers, connectors/finalizers]
     verbs: [update]
+  - apiGroups: [klamm.io]
+    resources: [topics, users] # for Connect workers
+    verbs: [create, delete]
   - apiGroups: [apps]
     resources: [statefulsets, deployments]
     verbs: [get, list, watch, create, patch, delete]

@@ -15,6 +15,8 @@
 //! between Kubernetes and `klamm up` are behind [`Platform`].
 
 pub mod cluster;
+pub mod connect;
+mod connector;
 pub mod consumer_group;
 pub mod kafka;
 pub mod kubernetes;

@@ -60,6 +60,12 @@ pub fn settings(spec: &TopicSpec) -> Result<BTreeMap<String, String>, Rejection>
         };
         set("klamm.durability", name.to_owned());
     }
+    if let Some(path) = spec.replication_path {
+        set("klamm.replication.path", format!("{path:?}").to_lowercase());
+    }
+    if let Some(rack) = &spec.leader_rack {
+        set("klamm.leader.rack", rack.clone());
+    }
     if let Some(it) = &spec.validation {
         set("klamm.schema.validation.mode", format!("{:?}", it.mode).to_lowercase());
         for (part, level, subject) in

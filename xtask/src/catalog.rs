@@ -12,6 +12,7 @@ type Program = (&'static str, &'static str);
 /// The binaries of the `e2e` crate.
 const CHECKS: &[Program] = &[
     ("conformance", "The test suites of kafka-go and librdkafka. Needs root."),
+    ("cost", "Replication through the bucket, its faults, and balancing by traffic. Needs root."),
     ("dashboards", "All dashboard and alert queries, against Prometheus and three brokers."),
     ("exactly-once", "Transactional clients and the examples, while processes are killed."),
     ("failover", "The pause in acknowledgements when a broker fails, compared with Kafka."),
@@ -30,6 +31,7 @@ const BENCHMARKS: &[Program] = &[
     ("compaction", "A compacted topic while brokers are killed, compared with Kafka."),
     ("limits", "Each kind of state in 256 MiB, and batches that expand. Needs root."),
     ("metrics", "The cost of /metrics with 10,000 partitions and 1,000 groups."),
+    ("console", "The console's topic list, searches and live streams."),
     ("mirror", "A mirror's CPU, compared with MirrorMaker 2; its cut-over and memory."),
     ("queues", "Share group throughput, compared with Kafka."),
     ("rebalance", "Adding a member to a large consumer group, compared with Kafka."),

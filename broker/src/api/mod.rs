@@ -49,7 +49,7 @@ pub(crate) use pipeline::start;
 /// Declares the APIs that this broker serves, with one handler file per API.
 ///
 /// Klamm's private APIs ([`ApiKey::is_private`]) and the inter-broker APIs are privileged: they are
-/// served only on internal listeners and never advertised.
+/// never advertised, and `check_listener` decides where they are served.
 macro_rules! api_table {
     (
         raw { $($raw_api:ident => $raw_module:ident::$raw_file:ident,)* }
@@ -141,6 +141,7 @@ api_table! {
         AlterReplicaLogDirs => topics::alter_replica_log_dirs,
         ValidateConfig => maintenance::validate_config,
         WatchMetadata => maintenance::watch_metadata,
+        DescribeTraffic => maintenance::describe_traffic,
         SchemaRegistry => schemas::schema_registry,
     }
     controller {

@@ -231,6 +231,7 @@ codes! {
     DrainBrokerResponse { [] no_throttle_time }
     CordonBrokerResponse { [] no_throttle_time }
     DescribeBrokersResponse { [] no_throttle_time }
+    DescribeTrafficResponse { [] no_throttle_time }
     ForgetBrokerResponse { [] no_throttle_time }
     BalanceClusterResponse { [] no_throttle_time }
     AlterMirrorResponse { [] no_throttle_time }

@@ -8,9 +8,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use engine::BrokerId;
-use engine::metadata::balance::{BalanceRound, PartitionSizes};
+use engine::metadata::balance::{BalanceRound, Loads, PartitionSizes};
 use futures_util::future::join_all;
-use wire::{DescribeLogDirsRequest, DescribeLogDirsResponse};
+use wire::{DescribeLogDirsRequest, DescribeTrafficRequest, DescribeTrafficResponse};
 use world::watch;
 
 use super::ActiveController;
@@ -20,6 +20,7 @@ use crate::peer::Purpose;
 
 /// The delay between rounds while balancing is in progress or blocked.
 const ROUND_INTERVAL: Duration = Duration::from_secs(1);
+const LEADER_RACK_DELAY: Duration = Duration::from_secs(2);
 /// How long a broker may take to report its partition sizes.
 const SIZES_TIMEOUT: Duration = Duration::from_secs(2);
 
@@ -27,6 +28,9 @@ const SIZES_TIMEOUT: Duration = Duration::from_secs(2);
 pub(crate) trait LocalSizes {
     /// The size in bytes of every open partition.
     async fn partition_sizes(&self) -> BTreeMap<PartitionId, u64>;
+
+    /// The write rate of every open partition, and the space for logs.
+    async fn traffic(&self) -> DescribeTrafficResponse;
 }
 
 /// Runs the balancer forever, on request or automatically if that is enabled.
@@ -74,8 +78,8 @@ async fn run_round(active: &Arc<ActiveController>, local: &impl LocalSizes) -> b
     }
     let moves_max = state.settings.broker.balance_moves_max;
     let moves_max = usize::try_from(moves_max).expect("the setting is at least 2");
-    let sizes = partition_sizes(active, local).await;
-    let decision = active.control.decide(move |c| c.advance_balance(&sizes, moves_max)).await;
+    let loads = measure_loads(active, local).await;
+    let decision = active.control.decide(move |c| c.advance_balance(&loads, moves_max)).await;
     match decision {
         Ok(BalanceRound { blocker: Some(blocker), .. }) => {
             tracing::debug!(hold = %blocker, "balancing is paused");
@@ -93,14 +97,45 @@ async fn run_round(active: &Arc<ActiveController>, local: &impl LocalSizes) -> b
     }
 }
 
-/// Returns the size of each partition's largest replica. Brokers that do not respond are left out.
-pub(crate) async fn partition_sizes(
+/// Asks all live brokers for the balancer's inputs. Those that do not respond are left out.
+pub(crate) async fn measure_loads(
+    active: &Arc<ActiveController>,
+    local: &impl LocalSizes,
+) -> Loads {
+    let mut loads = Loads { sizes: partition_sizes(active, local).await, ..Loads::default() };
+    let state = active.node.state();
+    let request = DescribeTrafficRequest { include_partitions: true, ..Default::default() };
+    let traffic_of = async |id: BrokerId| match id == active.node.id {
+        true => Some((id, local.traffic().await)),
+        false => Some((id, ask(active, id, &request).await?)),
+    };
+    for (id, response) in join_all(state.image.live_brokers().map(|(id, _)| traffic_of(id)))
+        .await
+        .into_iter()
+        .flatten()
+    {
+        loads.capacities.extend(
+            (response.capacity_bytes > 0).then(|| (id, response.capacity_bytes.unsigned_abs())),
+        );
+        for partition in &response.partitions {
+            let Some(topic) = state.image.topic(&partition.topic) else { continue };
+            // A broker that has just started has seen only part of the last minute.
+            let rate = loads.rates.entry((topic.id, partition.index)).or_default();
+            *rate = partition.bytes_per_second.unsigned_abs().max(*rate);
+        }
+    }
+    loads
+}
+
+/// Returns the size of each partition's largest replica.
+async fn partition_sizes(
     active: &Arc<ActiveController>,
     local: &impl LocalSizes,
 ) -> PartitionSizes {
     let state = active.node.state();
     let peers = state.image.live_brokers().map(|(id, _)| id).filter(|id| *id != active.node.id);
-    let requests = peers.map(|id| describe_log_dirs(active, id));
+    let request = DescribeLogDirsRequest { topics: None, ..Default::default() };
+    let requests = peers.map(|id| ask(active, id, &request));
     let mut sizes: PartitionSizes = BTreeMap::new();
     let mut add = |key, bytes: u64| {
         let size = sizes.entry(key).or_default();
@@ -123,20 +158,20 @@ pub(crate) async fn partition_sizes(
     sizes
 }
 
-async fn describe_log_dirs(
+async fn ask<R: wire::Request>(
     active: &ActiveController,
     id: BrokerId,
-) -> Option<DescribeLogDirsResponse> {
+    request: &R,
+) -> Option<R::Response> {
     let (host, port) = active.node.address_of(id)?;
     let exchange = async {
         let connection = active.node.peers.connect(&host, port, Purpose::Controller).await?;
-        let request = DescribeLogDirsRequest { topics: None, ..Default::default() };
-        connection.send(&request, SIZES_TIMEOUT).await
+        connection.send(request, SIZES_TIMEOUT).await
     };
     let response: Result<_, client::Error> = exchange.await;
     response
         .inspect_err(|error| {
-            tracing::debug!(broker = id.0, %error, "cannot get partition sizes from broker");
+            tracing::debug!(broker = id.0, %error, "cannot get the load of a broker");
         })
         .ok()
 }
@@ -160,6 +195,31 @@ pub(crate) async fn run_preferred_leader_election(active: Arc<ActiveController>)
                     tracing::debug!(%error, "preferred leader election failed; will retry");
                     break;
                 }
+            }
+        }
+    }
+}
+
+/// Moves leadership into each topic's `klamm.leader.rack`, whether or not balancing is enabled. Runs forever.
+pub(crate) async fn run_leader_racks(active: Arc<ActiveController>) {
+    let mut states = active.node.states();
+    while states.changed().await.is_ok() {
+        // Waiting bounds the scans of all topics, and lets a broker that has just rejoined settle.
+        active.node.world.clock.sleep(LEADER_RACK_DELAY).await;
+        let state = Arc::clone(&states.borrow_and_update());
+        if active.node.leadership().is_active
+            && !state.controller().restore_leader_racks().records.is_empty()
+        {
+            #[expect(
+                clippy::redundant_closure_for_method_calls,
+                reason = "the path has a fixed lifetime"
+            )]
+            let decision = active.control.decide(|c| c.restore_leader_racks()).await;
+            match decision {
+                Ok(moved) => {
+                    tracing::info!(partitions = moved, "moved leaders to their topics' racks");
+                }
+                Err(error) => tracing::debug!(%error, "cannot move leaders to their topics' racks"),
             }
         }
     }

@@ -37,7 +37,7 @@ use crate::memory::MetadataBudget;
 use crate::node::Node;
 use crate::quorum::{Quorum, QuorumRef};
 
-pub(crate) use balance::{LocalSizes, partition_sizes};
+pub(crate) use balance::{LocalSizes, measure_loads};
 pub(crate) use leases::{ACQUIRE, RELEASE, RENEW};
 pub(crate) use min_isr::apply_min_isr;
 pub(crate) use requests::granted_session_timeout;
@@ -110,6 +110,7 @@ impl ActiveController {
         spawn_local(reassignments::run_reassignments(Arc::clone(self)));
         spawn_local(unclean_recovery::run(Arc::clone(self), local.clone()));
         spawn_local(balance::run_balancer(Arc::clone(self), local));
+        spawn_local(balance::run_leader_racks(Arc::clone(self)));
         spawn_local(balance::run_preferred_leader_election(Arc::clone(self)));
     }
 

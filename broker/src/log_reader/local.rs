@@ -2,9 +2,11 @@
 
 use std::rc::Rc;
 
+use engine::replication::via_bucket::{Fallback, Route};
 use engine::{LeaderEpoch, Now};
 use storage::{ReadError, ReadRequest};
 use wire::ErrorCode;
+use wire::record::Batches;
 
 use super::reader::{
     Reader, check_epoch, check_follower_read, check_leader_read, is_readable_follower,
@@ -192,6 +194,42 @@ fn read_one(
         let is_at_end = params.fetch_offset == offsets.end;
         result.is_idle_follower = is_at_end && partition.is_in_sync(*id);
     }
+    if let (Reader::Replica { id: follower, cross_rack: Some(bucket), .. }, Ok(location)) =
+        (reader, &outcome.result)
+        && partition.replicates_via_bucket()
+        && partition.is_in_sync(*follower)
+        && params.fetch_offset < offsets.end
+        && params.max_bytes > 0
+        && is_worth_uploading(location)
+    {
+        let route = match bucket {
+            Err(reason) => Route::Direct(*reason),
+            Ok(()) => {
+                if partition.staging().is_none() {
+                    partition.set_staging(Some(offsets.high_watermark), now);
+                    replicas.staging.borrow_mut().insert(*id);
+                }
+                // A download takes so long that the limit per partition would cap the throughput.
+                let route = partition
+                    .staging()
+                    .map(|it| it.route(*follower, params.fetch_offset, budget, now.tick));
+                route.unwrap_or(Route::Direct(Fallback::Behind))
+            }
+        };
+        match route {
+            Route::Direct(_) => result.route = Some(route),
+            Route::Wait => return LogReadResult { route: Some(route), ..result },
+            Route::Download(ref ranges) => {
+                let bytes = ranges.iter().map(|it| it.len as usize).sum();
+                let fits = bytes <= budget || at_least_one;
+                return if fits {
+                    LogReadResult { route: Some(route), bytes, ..result }
+                } else {
+                    result
+                };
+            }
+        }
+    }
     match outcome.result {
         Ok(Location::Memory(chunks)) => result.set_records(replicas, *id, Ok(chunks)),
         Ok(Location::File(mut file)) => {
@@ -222,4 +260,18 @@ fn read_one(
         Err(error) => result.set_records(replicas, *id, Err(error)),
     }
     result
+}
+
+/// Whether a follower should wait for an upload of these records. Transaction markers alone go directly,
+/// because a commit would otherwise wait twice.
+fn is_worth_uploading(location: &Location) -> bool {
+    match location {
+        Location::Memory(chunks) => {
+            let mut batches =
+                chunks.iter().flat_map(|chunk| Batches::new(chunk).map_while(Result::ok));
+            chunks.is_empty() || batches.any(|batch| !batch.header().is_control())
+        }
+        Location::File(_) => true,
+        Location::Remote(_) => false,
+    }
 }

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use engine::fetch_session::PartitionFetch;
+use engine::replication::via_bucket::Fallback;
 use engine::{BrokerId, LeaderEpoch};
 use wire::ErrorCode;
 
@@ -36,6 +37,8 @@ pub(crate) enum Reader {
         epoch: i64,
         /// The partitions that have changed for its fetch session.
         dirty_partitions: Arc<DirtyPartitions>,
+        /// Set if it is in another rack: whether it can get records through the bucket, or why not.
+        cross_rack: Option<Result<(), Fallback>>,
     },
 }
 

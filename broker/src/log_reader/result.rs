@@ -7,6 +7,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use engine::fetch_session::ReadSummary;
 use engine::log::compact::{AbortedRange, AbortedTransactions};
+use engine::replication::via_bucket::{ObjectRange, Route};
 use engine::tier::ManifestPointer;
 use engine::{BrokerId, LeaderEpoch};
 use storage::FileRange;
@@ -77,6 +78,8 @@ pub(crate) struct LogReadResult {
     pub(crate) is_idle_follower: bool,
     /// Whether the error is expected to clear soon, so that the Fetch keeps waiting.
     pub(crate) is_transient: bool,
+    /// Set if a follower could get these records through the bucket. `bytes` counts a download too.
+    pub(crate) route: Option<Route>,
 }
 
 impl LogReadResult {
@@ -107,6 +110,7 @@ impl LogReadResult {
             throttle: None,
             is_idle_follower: false,
             is_transient: false,
+            route: None,
         }
     }
 
@@ -136,7 +140,27 @@ impl LogReadResult {
     }
 
     /// Records the metrics of a result that is about to be sent.
-    pub(crate) fn record_metrics(&self, counters: &ShardCounters, is_replica: bool) {
+    pub(crate) fn record_metrics(
+        &self,
+        counters: &ShardCounters,
+        is_replica: bool,
+        is_cross_rack: bool,
+    ) {
+        match self.route {
+            Some(Route::Download(_)) => return counters.via_bucket_bytes.add(self.bytes as u64),
+            Some(Route::Direct(reason)) => {
+                counters.fallback_bytes[reason as usize].add(self.bytes as u64);
+            }
+            Some(Route::Wait) | None => {}
+        }
+        if is_cross_rack {
+            let counter = if is_replica {
+                &counters.cross_rack_replication_bytes
+            } else {
+                &counters.cross_rack_consumer_bytes
+            };
+            counter.add(self.bytes as u64);
+        }
         if is_replica {
             counters.replication_sent_bytes.add(self.bytes as u64);
         } else if self.bytes > 0 {
@@ -321,6 +345,9 @@ impl LogReadResult {
             }),
             ..Default::default()
         };
+        if let Some(Route::Download(ranges)) = &self.route {
+            partition.unknown.push(ObjectRange::TAG, ObjectRange::encode(ranges).into());
+        }
         if let Some((epoch, end_offset)) = self.diverging {
             partition.diverging_epoch =
                 EpochEndOffset { epoch: epoch.0, end_offset, ..Default::default() };

@@ -110,6 +110,16 @@ pub(crate) struct ShardCounters {
     pub(crate) replication_received_bytes: Counter,
     /// Bytes replicated to other brokers.
     pub(crate) replication_sent_bytes: Counter,
+    /// Bytes sent to followers in other racks.
+    pub(crate) cross_rack_replication_bytes: Counter,
+    /// Bytes sent to consumers that named another rack.
+    pub(crate) cross_rack_consumer_bytes: Counter,
+    /// Bytes written to leaders that may replicate through the bucket.
+    pub(crate) via_bucket_written_bytes: Counter,
+    /// Bytes that followers were told to download.
+    pub(crate) via_bucket_bytes: Counter,
+    /// Bytes that went directly instead, indexed by [`engine::replication::via_bucket::Fallback`].
+    pub(crate) fallback_bytes: [Counter; engine::replication::via_bucket::Fallback::NAMES.len()],
     /// Partition reads for consumers, indexed by [`ReadOrigin`].
     pub(crate) reads: [Counter; ReadOrigin::NAMES.len()],
     /// Indexed by [`super::Topics::slot`].
@@ -145,6 +155,11 @@ impl ShardCounters {
             waiting_produces: Gauge::default(),
             replication_received_bytes: Counter::default(),
             replication_sent_bytes: Counter::default(),
+            cross_rack_replication_bytes: Counter::default(),
+            cross_rack_consumer_bytes: Counter::default(),
+            via_bucket_written_bytes: Counter::default(),
+            via_bucket_bytes: Counter::default(),
+            fallback_bytes: Default::default(),
             reads: Default::default(),
             topics: (0..topics).map(|_| TopicTraffic::default()).collect(),
         }

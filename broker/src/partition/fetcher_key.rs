@@ -10,6 +10,8 @@ pub(crate) struct FetcherKey {
     pub(crate) leader: BrokerId,
     /// When fetched records are flushed.
     pub(crate) flush_policy: FlushPolicy,
+    /// Whether records may come through the bucket. Other partitions must not wait for those downloads.
+    pub(crate) via_bucket: bool,
 }
 
 /// Whether a follower must flush records before its next fetch offset acknowledges them.
@@ -33,6 +35,6 @@ impl FetcherKey {
             Durability::Replicated => FlushPolicy::NoFlush,
             Durability::Fsync => FlushPolicy::BeforeEachFetch,
         };
-        Self { leader, flush_policy }
+        Self { leader, flush_policy, via_bucket: false }
     }
 }

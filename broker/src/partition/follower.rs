@@ -41,7 +41,9 @@ impl Partition {
     /// follower.
     pub(crate) fn fetcher_key(&self) -> Option<FetcherKey> {
         let is_in_sync = self.settings.partition_state.isr.contains(&self.settings.broker_id);
-        Some(FetcherKey::new(self.replica.remote_leader()?, self.settings.durability, is_in_sync))
+        let key =
+            FetcherKey::new(self.replica.remote_leader()?, self.settings.durability, is_in_sync);
+        Some(FetcherKey { via_bucket: is_in_sync && self.settings.replicates_via_bucket, ..key })
     }
 
     /// Whether replication to this follower is throttled.

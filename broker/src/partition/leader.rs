@@ -8,6 +8,8 @@ use config::Durability;
 use engine::fetch_session::PartitionFetch;
 use engine::replication::leader::{self, IsrProposal};
 use engine::replication::replica_selector::select_read_replica;
+use engine::replication::traffic::TrafficMeter;
+use engine::replication::via_bucket::Staging;
 use engine::{BrokerId, Now, Offset};
 
 use super::Partition;
@@ -43,7 +45,7 @@ impl Partition {
     ) {
         let end = self.log.state().end();
         if let Some(progress) = self.replica.progress_mut() {
-            progress.on_fetch(leader::FollowerFetch {
+            let fetch = leader::FollowerFetch {
                 follower,
                 broker_epoch: epoch,
                 offset: request.fetch_offset,
@@ -51,9 +53,43 @@ impl Partition {
                 leader_end: end,
                 may_join,
                 now,
-            });
+            };
+            if self.settings.replicates_via_bucket {
+                progress.on_delayed_fetch(fetch);
+            } else {
+                progress.on_fetch(fetch);
+            }
             self.maybe_advance_high_watermark();
         }
+    }
+
+    /// Whether followers in other racks may get new records through the bucket.
+    pub(crate) fn replicates_via_bucket(&self) -> bool {
+        self.settings.replicates_via_bucket
+    }
+
+    /// Returns the staged records, if this replica still leads in their epoch.
+    pub(crate) fn staging(&mut self) -> Option<&mut Staging> {
+        let (epoch, is_used) =
+            (self.leader_epoch(), self.is_leader() && self.replicates_via_bucket());
+        self.staging.take_if(|it| !is_used || it.epoch() != epoch);
+        self.staging.as_deref_mut()
+    }
+
+    /// Starts staging at this offset, or stops it.
+    pub(crate) fn set_staging(&mut self, from: Option<Offset>, now: Now) {
+        self.staging = from.map(|from| Box::new(Staging::new(self.leader_epoch(), from, now.tick)));
+    }
+
+    /// Records a write. Catching up is not traffic that leadership would bring.
+    pub(crate) fn record_traffic(&mut self, bytes: u64, now: Now) {
+        if self.settings.partition_state.isr.contains(&self.settings.broker_id) {
+            self.traffic.record(bytes, now.tick);
+        }
+    }
+
+    pub(crate) fn traffic(&self) -> TrafficMeter {
+        self.traffic
     }
 
     /// Whether a follower is in sync.

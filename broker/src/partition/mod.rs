@@ -92,6 +92,9 @@ pub(crate) struct Partition {
     /// Whether this replica may have been removed from the assignment and added again since its log
     /// was written.
     may_be_readded: bool,
+    /// The records that this leader has uploaded for its followers.
+    staging: Option<Box<engine::replication::via_bucket::Staging>>,
+    traffic: engine::replication::traffic::TrafficMeter,
     jobs: flush::Jobs,
     scheduled: scheduling::Scheduled,
     /// The index of the topic's metric counters.
@@ -116,6 +119,8 @@ impl Partition {
             remote_check: tier::RemoteCheck::default(),
             corrupt_segment: None,
             may_be_readded: false,
+            staging: None,
+            traffic: engine::replication::traffic::TrafficMeter::default(),
             jobs: flush::Jobs::default(),
             scheduled: scheduling::Scheduled::default(),
             metrics_index: 0,

@@ -27,6 +27,8 @@ pub(crate) struct Settings {
     pub(crate) follower_throttled: bool,
     /// Whether consumers may fetch from followers (KIP-392).
     pub(crate) follower_fetch_enabled: bool,
+    /// Whether followers in other racks may get new records through the bucket.
+    pub(crate) replicates_via_bucket: bool,
     /// This broker's ID.
     pub(crate) broker_id: BrokerId,
     /// The partition's leader, replicas and ISR.

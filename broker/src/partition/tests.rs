@@ -61,6 +61,7 @@ fn follower_on(disk: Arc<dyn Disk>, dir: &Path) -> Partition {
         leader_throttled: false,
         follower_throttled: false,
         follower_fetch_enabled: false,
+        replicates_via_bucket: false,
         broker_id: BrokerId(2),
         partition_state,
         delete_delay: Duration::ZERO,

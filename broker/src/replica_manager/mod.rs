@@ -88,6 +88,8 @@ pub(crate) struct ReplicaManager {
     writes_due: Notify,
     /// The partitions with possibly unflushed writes, queued for the periodic flush.
     unflushed: RefCell<Vec<PartitionRef>>,
+    /// The partitions that may have records to upload for their followers.
+    pub(crate) staging: RefCell<std::collections::BTreeSet<PartitionId>>,
     tail_bytes: Cell<usize>,
     open_files: OpenFiles,
     writes: writes::Writes,
@@ -120,6 +122,7 @@ impl ReplicaManager {
             pending_writes: RefCell::default(),
             writes_due: Notify::new(),
             unflushed: RefCell::default(),
+            staging: RefCell::default(),
             tail_bytes: Cell::new(0),
             open_files: OpenFiles::new(&logs.node, router.len()),
             is_low_on_space: Cell::new(false),
@@ -310,7 +313,8 @@ impl ReplicaManager {
             let (tail, size) = (partition.tail_bytes(), partition.size_bytes());
             let end = partition.offsets().end;
             let was_leader = partition.is_leader();
-            let schedule = partition.write(self.now());
+            let now = self.now();
+            let schedule = partition.write(now);
             if let Some(reason) = partition.failure() {
                 self.logs.disk_failure.report(reason);
             }
@@ -319,6 +323,10 @@ impl ReplicaManager {
             let written = partition.size_bytes().saturating_sub(size);
             self.logs.storage.add(written);
             self.count_written(written);
+            partition.record_traffic(written, now);
+            if was_leader && partition.replicates_via_bucket() {
+                self.counters().via_bucket_written_bytes.add(written);
+            }
             if was_leader {
                 let records = partition.offsets().end.abs_diff(end);
                 self.counters().record_received(partition.topic_metrics_index(), written, records);

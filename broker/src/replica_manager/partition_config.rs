@@ -62,6 +62,10 @@ impl ReplicaManager {
                 .contains(id.index, self.node.id.0),
             follower_fetch_enabled: state.settings.broker.replica_selector
                 == ReplicaSelector::RackAware,
+            replicates_via_bucket: topic_config.replication_path == "bucket"
+                && state.settings.broker.tier_bucket.is_some()
+                && !is_internal(&topic.name)
+                && partition.replicas.iter().any(|id| self.node.is_in_other_rack(state, *id)),
             broker_id: self.node.id,
             partition_state: partition.clone(),
             delete_delay: Duration::from_millis(topic_config.file_delete_delay_ms.unsigned_abs()),

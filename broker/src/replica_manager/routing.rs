@@ -2,15 +2,20 @@
 
 use std::collections::BTreeMap;
 use std::rc::Rc;
+use std::sync::Arc;
 
 use bytes::BytesMut;
 use engine::log::admit::Origin;
 use storage::ReadError;
 use tokio::sync::oneshot;
+use wire::describe_traffic::response::PartitionTraffic;
+use wire::{DescribeTrafficResponse, Str};
+use world::tasks::{Pool, blocking};
 
 use super::ReplicaManager;
 use crate::controller::{LocalShards, LocalSizes};
 use crate::ids::PartitionId;
+use crate::partition::Partition;
 use crate::partition::{Acks, AppendOutcome};
 use crate::router::Router;
 
@@ -101,5 +106,38 @@ impl LocalSizes for Router<ReplicaManager> {
             sizes.extend(shard_sizes.await.unwrap_or_default());
         }
         sizes
+    }
+
+    async fn traffic(&self) -> DescribeTrafficResponse {
+        let mut response = DescribeTrafficResponse::default();
+        for index in 0..self.len() {
+            let partitions = self.shard(index).call(|replicas| {
+                let now = replicas.now().tick;
+                let describe = |partition: &Partition| {
+                    let traffic = partition.traffic();
+                    (traffic.total() > 0).then(|| PartitionTraffic {
+                        topic: Str::from(&*partition.name().topic),
+                        index: partition.id().index,
+                        bytes: traffic.total().cast_signed(),
+                        bytes_per_second: traffic.bytes_per_second(now).cast_signed(),
+                        ..Default::default()
+                    })
+                };
+                replicas
+                    .open_partitions()
+                    .iter()
+                    .filter_map(|it| describe(&it.borrow()))
+                    .collect::<Vec<_>>()
+            });
+            response.partitions.extend(partitions.await.unwrap_or_default());
+        }
+        if let Some(logs) = self.shard(0).call(|replicas| Arc::clone(&replicas.logs)).await {
+            let (disk, path) = (Arc::clone(&logs.node.world.disk), logs.log_dir.path().to_owned());
+            let volume =
+                blocking(&*logs.node.world.tasks, Pool::Files, move || disk.space(&path)).await;
+            let capacity = volume.map(|it| it.total).into_iter().chain(logs.storage.limit()).min();
+            response.capacity_bytes = capacity.and_then(|it| it.try_into().ok()).unwrap_or(0);
+        }
+        response
     }
 }

@@ -202,7 +202,7 @@ impl Fetcher {
                 response = connection.send(&request, RESPONSE_TIMEOUT + max_wait(&request)) => response,
                 () = self.interrupt(replicas, generation, &connection) => return Disconnect::Reconnect,
             };
-            let response = match response {
+            let mut response = match response {
                 Ok(response) => response,
                 Err(error) => {
                     if matches!(error, client::Error::TimedOut { .. }) {
@@ -216,6 +216,14 @@ impl Fetcher {
             self.response_bytes_max.set(next_response_limit(request.max_bytes, Some(received)));
             if response.error_code == 0 {
                 *backoff = BACKOFF_MIN;
+                if self.key.via_bucket {
+                    Box::pin(super::download::fill_in(
+                        &self.remote_log.tiers,
+                        &session,
+                        &mut response,
+                    ))
+                    .await;
+                }
                 self.process_response(replicas, &session, &response).await;
             } else {
                 replicas.node.world.clock.sleep(BACKOFF_MIN).await;
@@ -292,7 +300,15 @@ impl Fetcher {
             }
         };
         let update = session.update(params);
+        // Naming its rack is how a follower asks for object ranges instead of records.
+        let accepts_downloads = self.key.via_bucket && self.remote_log.tiers.accepts_downloads();
+        let rack = state
+            .image
+            .broker(replicas.node.id)
+            .filter(|_| accepts_downloads)
+            .and_then(|it| it.rack.as_deref());
         Some(FetchRequest {
+            rack_id: rack.map(wire::Str::from).unwrap_or_default(),
             replica_state: ReplicaState {
                 replica_id: replicas.node.id.0,
                 replica_epoch: replicas.membership.epoch(),

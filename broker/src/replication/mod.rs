@@ -7,6 +7,7 @@
 //! [`engine::replication::follower`] decides what a response means for each log.
 
 mod corrupt_replicas;
+mod download;
 mod fetcher;
 mod isr;
 mod session;

@@ -221,6 +221,7 @@ fn start_remote_storage(
     spawn_local(executor.run());
     spawn_local(tier::start_first_incarnation(Arc::clone(controller)));
     spawn_local(tier::collect_deleted_topics(Arc::clone(tiers), Arc::clone(controller)));
+    spawn_local(tier::collect_replication_objects(Arc::clone(tiers), Arc::clone(controller)));
     spawn_local(Arc::clone(tiers).monitor_disk_space());
     spawn_local(tier::upload_metadata_snapshots(Arc::clone(tiers), Arc::clone(&controller.node)));
     if broker.tier_restore == Restore::Full {

@@ -157,6 +157,12 @@ async fn load_shard(shard: &Rc<Shard>, controller: &Arc<ActiveController>, state
     }
     if replicas.index == 0 {
         spawn_local(tier::pace(Arc::clone(&shard.remote_log.tiers), Arc::clone(&replicas.logs)));
+        if shard.remote_log.tiers.is_enabled() {
+            spawn_local(crate::staging::run(
+                Rc::clone(replicas),
+                Arc::clone(&shard.remote_log.tiers),
+            ));
+        }
         spawn_local(strays::run_cleanup(Arc::clone(&replicas.logs)));
     }
 }

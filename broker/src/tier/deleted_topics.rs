@@ -154,7 +154,8 @@ impl TieredStorage {
         // One key per topic is enough.
         while let Some(first) = self.requests.first_key(after.take()).await? {
             let Some(id) = topic_of(&first) else {
-                after = Some(first);
+                let is_replication = first.starts_with(engine::replication::via_bucket::PREFIX);
+                after = Some(if is_replication { "replication0".to_owned() } else { first });
                 continue;
             };
             // `0` follows `/` in key order, so this skips the rest of the topic.

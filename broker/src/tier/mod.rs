@@ -83,6 +83,7 @@ pub(crate) use metadata_snapshot::upload_metadata_snapshots;
 pub(crate) use owner::start_first_incarnation;
 pub(crate) use read::{RemoteOffsetQuery, RemoteReadError, RemoteRecords};
 pub(crate) use remote_log_manager::{RemoteLogManager, request_orphan_cleanup, run_remote_tasks};
+pub(crate) use requests::replication::collect_replication_objects;
 pub(crate) use requests::{RequestExecutor, RequestStats};
 pub(crate) use reset::reset_to_remote_end;
 pub(crate) use restore::{cluster_id_to_restore, restore, run_read_only_copy};
@@ -118,6 +119,7 @@ pub(crate) struct TieredStorage {
     /// Allows one remote compaction pass at a time.
     compaction_permit: Arc<Semaphore>,
     repairs: repair::Repairs,
+    replication: requests::replication::Status,
     /// Whether each uploaded segment is read back.
     verifies_uploads: bool,
     /// Limits the concurrent cache loads.
@@ -175,6 +177,7 @@ impl TieredStorage {
             transfer_permits: Semaphore::new(upload::IN_FLIGHT_MIB_MAX),
             compaction_permit: Arc::new(Semaphore::new(1)),
             repairs: repair::Repairs::default(),
+            replication: requests::replication::Status::default(),
             verifies_uploads: settings.tier_verify_interval_ms > 0,
             load_permits: Semaphore::new(MAX_CONCURRENT_LOADS),
             fence_reason: Mutex::default(),
@@ -237,6 +240,11 @@ impl TieredStorage {
     /// Returns the request counts for each operation.
     pub(crate) fn request_stats(&self) -> impl Iterator<Item = RequestStats> {
         self.requests.stats()
+    }
+
+    /// Returns the number of requests at the price of a PUT, and at that of a GET.
+    pub(crate) fn billed_requests(&self) -> (u64, u64) {
+        self.requests.billed_requests()
     }
 
     /// Returns the size of the memory cache in bytes.

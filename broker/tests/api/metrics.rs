@@ -104,7 +104,7 @@ fn every_defined_metric_is_reported() {
                     // No client has pushed metrics.
                     "client_gauge" | "client_counter_total" | "client_metrics_pushes_total" => true,
                     "process_start_time_seconds" => false,
-                    _ => ["Bucket", "Schemas"].contains(&chapter.title) || !is_supported,
+                    _ => ["Bucket", "Schemas", "Mirrors"].contains(&chapter.title) || !is_supported,
                 };
                 assert_eq!(page.contains(&type_line), !is_missing, "{}", metric.name);
             }

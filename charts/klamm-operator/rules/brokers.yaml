@@ -265,10 +265,23 @@ groups:
           runbook_url: docs/runbooks/open-files.md
 
       # By kind: what fails is asked seldom, so reads that go well would hide that nothing can be written.
+      - alert: KlammReplicationBypassesBucket
+        expr: |
+          sum by (namespace, klamm_io_cluster) (rate(klamm_replication_bucket_fallback_bytes_total{reason!="quiet"}[5m]))
+          > 0.1 * sum by (namespace, klamm_io_cluster) (rate(klamm_replication_bucket_bytes_total[5m]))
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: >-
+            {{ $labels.namespace }}/{{ $labels.klamm_io_cluster }} replicates {{ $value | humanize }}B/s between zones
+            instead of through the bucket
+          description: No records are at risk, but that traffic may be charged for.
+          runbook_url: docs/runbooks/bucket.md
+
       - alert: KlammBucketFails
         expr: |
           max by (namespace, klamm_io_cluster) (
-            sum by (namespace, klamm_io_cluster, kind) (rate(klamm_bucket_request_errors_total[5m]))
+            sum by (namespace, klamm_io_cluster, kind) (rate(klamm_bucket_request_errors_total{kind!~"replication_.*"}[5m]))
             / sum by (namespace, klamm_io_cluster, kind) (rate(klamm_bucket_requests_total[5m])) > 0.2
           )
         for: 15m

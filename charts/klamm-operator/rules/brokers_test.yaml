@@ -290,3 +290,18 @@ tests:
           - {labels: '{alertname="KlammMirrorDegraded",mirror="no rights"}', value: 1}
           - {labels: '{alertname="KlammMirrorStopped",mirror="diverged"}', value: 1}
           - {labels: '{alertname="KlammMirrorLateWrites",mirror="bypassed"}', value: 1}
+
+  - name: a fallback from the bucket alerts, unless the broker is only quiet
+    interval: 1m
+    input_series:
+      - {series: 'klamm_replication_bucket_bytes_total{klamm_io_cluster="failing"}', values: '0x30'}
+      - series: 'klamm_replication_bucket_fallback_bytes_total{klamm_io_cluster="failing",reason="upload"}'
+        values: '0+6000x30'
+      - {series: 'klamm_replication_bucket_bytes_total{klamm_io_cluster="quiet"}', values: '0x30'}
+      - series: 'klamm_replication_bucket_fallback_bytes_total{klamm_io_cluster="quiet",reason="quiet"}'
+        values: '0+6000x30'
+    promql_expr_test:
+      - expr: count by (alertname, klamm_io_cluster) (ALERTS{alertstate="firing"})
+        eval_time: 30m
+        exp_samples:
+          - {value: 1, labels: '{alertname="KlammReplicationBypassesBucket",klamm_io_cluster="failing"}'}

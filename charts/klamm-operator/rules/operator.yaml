@@ -58,7 +58,7 @@ groups:
           runbook_url: docs/runbooks/cluster-not-ready.md
 
       - alert: KlammStalled
-        expr: max by (resource, reason) (klamm_operator_condition{type="Stalled"}) > 0
+        expr: max by (resource, reason) (klamm_operator_condition{type="Stalled", reason!="TaskFailed"}) > 0
         for: 15m
         labels: {severity: warning}
         annotations:
@@ -67,6 +67,28 @@ groups:
           description: >-
             The resource cannot reach its desired state without intervention. See its Stalled condition for the cause.
           runbook_url: docs/runbooks/stalled.md
+
+      - alert: KlammConnectorFailing
+        expr: max by (resource) (increase(klamm_operator_connector_restarts_total[3m])) > 0
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: >-
+            {{ $labels.resource }} has been failing for 10 minutes
+          description: Its tasks are restarted and fail again. Its status has the cause.
+          runbook_url: docs/runbooks/connect.md
+
+      - alert: KlammConnectWorkersMissing
+        expr: |
+          max by (resource) (klamm_operator_connect_workers{state="ready"})
+          < max by (resource) (klamm_operator_connect_workers{state="desired"})
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: >-
+            {{ $labels.resource }} has lacked a worker for 15 minutes
+          description: The remaining workers, if any, run all tasks. See the Ready condition for the cause.
+          runbook_url: docs/runbooks/connect.md
 
       - alert: KlammRolloutBlocked
         expr: max by (resource) (klamm_operator_condition{type="RolloutBlocked"}) > 0

@@ -92,3 +92,19 @@ tests:
         values: '1x4 stale'
     promql_expr_test:
       - {expr: 'count_over_time(ALERTS{alertstate="firing"}[2h])', eval_time: 2h, exp_samples: []}
+
+  - name: a connector that keeps failing and a missing worker alert, but a single restart does not
+    interval: 1m
+    input_series:
+      - {series: 'klamm_operator_connector_restarts_total{resource="Connector shop/failing"}', values: '0+12x30'}
+      - {series: 'klamm_operator_connector_restarts_total{resource="Connector shop/once"}', values: '0x15 1x15'}
+      - series: 'klamm_operator_condition{resource="Connector shop/failing",type="Stalled",reason="TaskFailed"}'
+        values: '1x30'
+      - {series: 'klamm_operator_connect_workers{resource="Connect shop/etl",state="desired"}', values: '2x30'}
+      - {series: 'klamm_operator_connect_workers{resource="Connect shop/etl",state="ready"}', values: '1x30'}
+    promql_expr_test:
+      - expr: count by (alertname, resource) (ALERTS{alertstate="firing",resource!=""})
+        eval_time: 30m
+        exp_samples:
+          - {value: 1, labels: '{alertname="KlammConnectorFailing",resource="Connector shop/failing"}'}
+          - {value: 1, labels: '{alertname="KlammConnectWorkersMissing",resource="Connect shop/etl"}'}

@@ -104,14 +104,17 @@ tolerations: {{- toYaml . | nindent 2 }}
 {{/* What the operator does with resources of a namespace. Brokers' pods are made by StatefulSets; it marks who is to be restarted, and ends one. */}}
 {{- define "klamm.rules" -}}
 - apiGroups: [klamm.io]
-  resources: [clusters, topics, consumergroups, users, schemas, mirrors]
+  resources: [clusters, topics, consumergroups, users, schemas, mirrors, connects, connectors]
   verbs: [get, list, watch, patch]
 - apiGroups: [klamm.io]
-  resources: [clusters/status, topics/status, consumergroups/status, users/status, schemas/status, mirrors/status]
+  resources: [clusters/status, topics/status, consumergroups/status, users/status, schemas/status, mirrors/status, connects/status, connectors/status]
   verbs: [patch]
 - apiGroups: [klamm.io]
-  resources: [clusters/finalizers, topics/finalizers, consumergroups/finalizers, users/finalizers, schemas/finalizers, mirrors/finalizers]
+  resources: [clusters/finalizers, topics/finalizers, consumergroups/finalizers, users/finalizers, schemas/finalizers, mirrors/finalizers, connects/finalizers, connectors/finalizers]
   verbs: [update]
+- apiGroups: [klamm.io]
+  resources: [topics, users] # for Connect workers
+  verbs: [create, delete]
 - apiGroups: [apps]
   resources: [statefulsets, deployments]
   verbs: [get, list, watch, create, patch, delete]

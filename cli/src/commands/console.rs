@@ -97,12 +97,9 @@ pub(crate) fn run(args: &ConsoleArgs) -> Result<(), Failure> {
         session_lifetime: args.session_lifetime,
         oidc: args.oidc.options()?,
     };
-    let properties = session::properties(&args.connect.or_default_profile()?)?;
-    let has_key = |key: &String| {
-        (key.starts_with("ssl.keystore.") || key.starts_with("ssl.key.")) && !key.ends_with(".type")
-    };
     let client::ClusterOptions { bootstrap, security, .. } = session::options(&args.connect)?;
-    let has_identity = security.login.is_some() || properties.keys().any(has_key);
+    let has_identity = security.login.is_some()
+        || security.tls.as_ref().is_some_and(|it| it.certificate.is_some());
     session::run(async {
         let (world, environment) = (session::world(), Environment::default());
         let listener = listen(&world, &args.listen)?;

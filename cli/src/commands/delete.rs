@@ -43,8 +43,10 @@ pub(crate) fn run(args: &DeleteArgs) -> Result<(), Failure> {
     let world = session::world();
     let mut by_dir: BTreeMap<PathBuf, Vec<Key>> = BTreeMap::new();
     for resource in files::Files::open(&args.file)?.declared().into_values() {
-        let cluster = resource.cluster_key().name;
-        let dir = args.data_dir.clone().unwrap_or_else(|| default_data_dir(&cluster));
+        let dir = match &args.data_dir {
+            Some(dir) => dir.clone(),
+            None => default_data_dir(&cluster_name(&*world.disk, &resource)?),
+        };
         by_dir.entry(dir).or_default().push(resource.key());
     }
     if by_dir.is_empty() {
@@ -69,6 +71,20 @@ pub(crate) fn run(args: &DeleteArgs) -> Result<(), Failure> {
             wait(&world, &dir, &keys, args.timeout).await?;
         }
         Ok(())
+    })
+}
+
+/// Returns the name of a resource's Cluster. A Connector names only its Connect, which is looked up.
+fn cluster_name(disk: &dyn Disk, resource: &Resource) -> Result<String, Failure> {
+    if resource.kind() != Kind::Connector {
+        return Ok(resource.cluster_key().name);
+    }
+    let files = status_file::find(disk, None)?;
+    let mut known = files.iter().flat_map(|file| file.resources.iter().chain(&file.deleted));
+    let connect = known.find(|it| it.key() == resource.parent_key());
+    connect.map(|it| it.cluster_key().name).ok_or_else(|| {
+        Failure::new(format!("no `klamm up` in this directory has {}", resource.parent_key()))
+            .hint("set --data-dir")
     })
 }
 

@@ -51,6 +51,10 @@ enum KindArg {
     Schemas,
     #[value(alias = "mirror", alias = "klm")]
     Mirrors,
+    #[value(alias = "connect", alias = "klcn")]
+    Connects,
+    #[value(alias = "connector", alias = "klcr")]
+    Connectors,
 }
 
 impl KindArg {
@@ -60,6 +64,8 @@ impl KindArg {
             Self::Users => kind == Kind::User,
             Self::Schemas => kind == Kind::Schema,
             Self::Mirrors => kind == Kind::Mirror,
+            Self::Connects => kind == Kind::Connect,
+            Self::Connectors => kind == Kind::Connector,
             Self::Clusters => kind == Kind::Cluster,
             Self::Topics => kind == Kind::Topic,
             Self::Groups => kind == Kind::ConsumerGroup,
@@ -129,6 +135,8 @@ pub(crate) fn table(kind: Kind) -> Table {
         }
         Kind::Schema => &["SCHEMA", "CLUSTER", "SUBJECT", "VERSION", "READY", "STATUS", "MESSAGE"],
         Kind::Mirror => &["MIRROR", "CLUSTER", "STATE", "LAG", "READY", "STATUS", "MESSAGE"],
+        Kind::Connect => &["CONNECT", "CLUSTER", "WORKERS", "READY", "STATUS", "MESSAGE"],
+        Kind::Connector => &["CONNECTOR", "CONNECT", "TYPE", "TASKS", "READY", "STATUS", "MESSAGE"],
         Kind::User => &["USER", "CLUSTER", "PRINCIPAL", "SECRET", "READY", "STATUS", "MESSAGE"],
         Kind::Topic => {
             &["TOPIC", "CLUSTER", "PARTITIONS", "REPLICAS", "READY", "STATUS", "MESSAGE"]
@@ -175,6 +183,23 @@ pub(crate) fn row(resource: &Resource) -> Vec<String> {
                 (it.spec.cluster_ref.name.clone(), observed.state.unwrap_or_default());
             vec![name, cluster, state, lag, ready, status, message]
         }
+        Resource::Connect(it) => {
+            let workers = number(it.status.as_ref().map(|it| it.ready_replicas));
+            vec![name, it.spec.cluster_ref.name.clone(), workers, ready, status, message]
+        }
+        Resource::Connector(it) => {
+            let observed = it.status.clone().unwrap_or_default();
+            let tasks = format!("{}/{}", observed.running_tasks, observed.tasks.len());
+            vec![
+                name,
+                it.spec.connect_ref.name.clone(),
+                observed.type_.unwrap_or_default(),
+                tasks,
+                ready,
+                status,
+                message,
+            ]
+        }
         Resource::User(it) => {
             let resource_status = it.status.clone().unwrap_or_default();
             let (principal, secret) = (
@@ -212,6 +237,10 @@ fn from_brokers(args: &GetArgs) -> Result<(), Failure> {
     if args.kind == KindArg::Mirrors {
         return Err(Failure::new("Mirror resources need a running `klamm up`")
             .hint("set --data-dir, or ask the brokers with `klamm mirror status`"));
+    }
+    if matches!(args.kind, KindArg::Connects | KindArg::Connectors) {
+        return Err(Failure::new("Connect and Connector resources need a running `klamm up`")
+            .hint("set --data-dir"));
     }
     if args.kind == KindArg::Users {
         return Err(Failure::new("User resources need a running `klamm up`")

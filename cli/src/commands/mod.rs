@@ -6,6 +6,7 @@ pub(crate) mod cluster;
 pub(crate) mod completions;
 pub(crate) mod console;
 pub(crate) mod consume;
+pub(crate) mod cost;
 pub(crate) mod delete;
 pub(crate) mod doctor;
 pub(crate) mod get;

@@ -58,12 +58,18 @@ pub(super) fn gather(kubectl: &Kubectl, cluster: &Value, args: &CollectArgs) -> 
         "users.klamm.io",
         "schemas.klamm.io",
         "mirrors.klamm.io",
+        "connects.klamm.io",
+        "connectors.klamm.io",
     ] {
         match kubectl.resources_of(cluster, kind) {
             Ok((mut items, partial_failure)) => {
-                // Schemas describe users' data, which does not belong in a support bundle.
-                for schema in items.iter_mut().filter(|it| it["kind"] == "Schema") {
-                    schema["spec"].take();
+                // Schemas and connectors describe users' data and systems, which do not belong in a support bundle.
+                for item in items
+                    .iter_mut()
+                    .filter(|it| matches!(text(&it["kind"]), "Schema" | "Connect" | "Connector"))
+                {
+                    item["spec"].take();
+                    item["metadata"]["annotations"].take();
                 }
                 resources.extend(items);
                 if let Some(failure) = partial_failure {

@@ -86,6 +86,8 @@ enum Command {
     Top(top::TopArgs),
     /// Diagnose a Cluster and suggest fixes
     Doctor(doctor::ExamineArgs),
+    /// Estimate the monthly cost of traffic between zones
+    Cost(crate::commands::cost::CostArgs),
     /// Create a support bundle
     Report(report::KubernetesReportArgs),
     /// Forward a local port to each broker until Ctrl-C
@@ -163,6 +165,7 @@ pub(crate) fn run() -> Result<(), Failure> {
     };
     match args.command {
         Command::Status => status::show(&kubectl, &cluster),
+        Command::Cost(args) => forwarded(&|| crate::commands::cost::run(&args)),
         Command::Top(args) => forwarded(&|| top::run(&args)),
         Command::Doctor(args) => diagnostics::run_doctor(&kubectl, &cluster, &args),
         Command::Report(args) => report::run(&kubectl, &cluster, &args),

@@ -135,15 +135,22 @@ impl Kubectl {
         if kind == "schemas.klamm.io" && cluster["spec"]["schemaRegistry"].is_null() {
             return Ok((Vec::new(), None));
         }
+        let mut connects = Vec::new();
+        if kind == "connectors.klamm.io" {
+            connects = self.resources_of(cluster, "connects.klamm.io")?.0;
+            if connects.is_empty() {
+                return Ok((Vec::new(), None));
+            }
+        }
         let is_shared =
             matches!(text(&cluster["spec"]["allowedNamespaces"]["from"]), "All" | "Names");
         let (mut items, partial_failure) =
             match is_shared.then(|| self.get(&[kind, "--all-namespaces"])) {
                 Some(Ok(all)) => (all, None),
                 other => match self.get(&[kind]) {
-                    // Nothing in the Cluster tells whether its operator predates Mirrors.
+                    // Nothing in the Cluster tells whether its operator predates these kinds.
                     Err(failure)
-                        if kind == "mirrors.klamm.io"
+                        if matches!(kind, "mirrors.klamm.io" | "connects.klamm.io")
                             && failure.message().contains("resource type") =>
                     {
                         (Vec::new(), None)
@@ -151,7 +158,14 @@ impl Kubectl {
                     items => (items?, other.and_then(Result::err)),
                 },
             };
-        items.retain(|it| refers_to(it, cluster));
+        let is_run_by = |it: &Value, connect: &Value| {
+            let metadata = &connect["metadata"];
+            it["spec"]["connectRef"]["name"] == metadata["name"]
+                && it["metadata"]["namespace"] == metadata["namespace"]
+        };
+        items.retain(|it| {
+            refers_to(it, cluster) || connects.iter().any(|connect| is_run_by(it, connect))
+        });
         Ok((items, partial_failure))
     }
 }

@@ -40,6 +40,8 @@ pub(super) fn show(kubectl: &Kubectl, cluster: &Value) -> Result<(), Failure> {
         ("users.klamm.io", "USER"),
         ("schemas.klamm.io", "SCHEMA"),
         ("mirrors.klamm.io", "MIRROR"),
+        ("connects.klamm.io", "CONNECT"),
+        ("connectors.klamm.io", "CONNECTOR"),
     ] {
         let (resources, partial_failure) = kubectl.resources_of(cluster, kind)?;
         let mut table = Table::new(&[heading, "READY", "MESSAGE"]);

@@ -7,6 +7,7 @@
 //! | `resources` | holds the declared resources and their status |
 //! | `platform` | implements the operator's `Platform`, and saves the status for `klamm get` |
 //! | `local_broker` | runs one broker inside this process |
+//! | `worker` | runs one Kafka Connect worker as a child process |
 //! | `control` | serves `klamm cluster kill`, `stop` and `start` |
 //! | `console` | serves the web console |
 //! | `stats`, `view` | sample the cluster and display it |
@@ -36,6 +37,7 @@ mod secrets;
 mod settings;
 mod stats;
 mod view;
+mod worker;
 
 use self::console::LocalConsole;
 use files::Files;

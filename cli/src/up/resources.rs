@@ -24,6 +24,8 @@ pub(super) struct Resources {
     unmanaged: BTreeMap<Key, Resource>,
     /// Clusters that no file declares but that keep running.
     undeclared_clusters: BTreeSet<Key>,
+    /// Resources that the operator declares for a Connect.
+    generated: BTreeSet<Key>,
     /// Resources deleted by `klamm delete`. Their documents are ignored until they change.
     deleted: BTreeMap<Key, Resource>,
     /// Clusters to delete once all other deletions have finished.
@@ -48,8 +50,12 @@ impl Resources {
         self.rejected.clear();
         self.is_changed = true;
         let declared_keys: BTreeSet<Key> = declared.keys().cloned().collect();
-        let undeclared: Vec<Key> =
-            self.managed.keys().filter(|it| !declared_keys.contains(*it)).cloned().collect();
+        let undeclared: Vec<Key> = self
+            .managed
+            .keys()
+            .filter(|it| !declared_keys.contains(*it) && !self.generated.contains(*it))
+            .cloned()
+            .collect();
         for key in undeclared {
             if key.kind == Kind::Cluster {
                 self.undeclared_clusters.insert(key);
@@ -88,6 +94,22 @@ impl Resources {
         }
     }
 
+    /// Declares a resource on the operator's behalf. The caller has validated the change.
+    pub(super) fn generate(&mut self, new: Resource) {
+        let key = new.key();
+        self.generated.insert(key.clone());
+        if self.managed.get(&key).is_some_and(|old| old.same_spec(&new)) {
+            return;
+        }
+        let old = self.managed.get(&key).or_else(|| self.unmanaged.get(&key));
+        if let Ok(resource) = merge(old, new.clone()).or_else(|_| merge(None, new)) {
+            self.unmanaged.remove(&key);
+            self.deleted.remove(&key);
+            self.managed.insert(key, resource);
+            self.is_changed = true;
+        }
+    }
+
     /// Marks resources for deletion, and returns whether any was marked. A Cluster is marked only
     /// once no other deletion is in progress, because those need its brokers.
     pub(super) fn delete_all(&mut self, keys: Vec<Key>, now: &str) -> bool {
@@ -104,7 +126,7 @@ impl Resources {
     }
 
     /// Marks a resource for deletion. Returns `false` if it is unknown or already marked.
-    fn delete(&mut self, key: &Key, now: &str) -> bool {
+    pub(super) fn delete(&mut self, key: &Key, now: &str) -> bool {
         let resource = self.managed.get(key).or_else(|| self.unmanaged.get(key));
         let Some(resource) = resource.filter(|it| !is_being_deleted(it)) else { return false };
         let mut value = Resource::to_json(resource);
@@ -120,7 +142,7 @@ impl Resources {
     pub(super) fn release(&mut self, key: &Key) {
         self.is_changed = true;
         self.undeclared_clusters.remove(key);
-        if let Some(resource) = self.managed.remove(key) {
+        if let Some(resource) = self.managed.remove(key).filter(|_| !self.generated.remove(key)) {
             self.deleted.insert(key.clone(), resource);
         }
     }

@@ -6,7 +6,7 @@ use std::os::unix::fs::{DirBuilderExt as _, PermissionsExt as _};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use crds::{Kind, User};
+use crds::Key;
 use operator::security::Secret;
 use world::Disk;
 
@@ -81,10 +81,9 @@ impl SecretFiles {
         self.disk.write_atomic(&dir.join(RECORD_FILE), &serde_json::to_vec(secret)?)
     }
 
-    /// Removes the Secret that was generated for a User.
-    pub(super) fn remove(&self, user: &User) -> io::Result<()> {
-        let (key, name) = (crds::resource::key(Kind::User, &user.metadata), user.secret_name());
-        let owner = self.read(&key.namespace, &name)?.and_then(|secret| secret.owner);
+    /// Removes the Secret `name`, if it was generated for the resource with this key.
+    pub(super) fn remove(&self, key: &Key, name: &str) -> io::Result<()> {
+        let owner = self.read(&key.namespace, name)?.and_then(|secret| secret.owner);
         if owner.is_some_and(|it| it.kind == key.kind.as_str() && it.name == key.name) {
             self.disk.remove_dir_all(&self.namespace(&key.namespace).join(name))?;
         }

@@ -121,16 +121,21 @@ fn lines(snapshot: &Snapshot, stats: &Stats, uptime: Duration) -> Vec<Line> {
         let brokers = format!("{brokers}/{}", it.spec.node_count());
         clusters.row([resource.key().name, ready, brokers, reason, message]);
     }
-    let others = [(Kind::User, "USER"), (Kind::Schema, "SCHEMA"), (Kind::Mirror, "MIRROR")].map(
-        |(kind, heading)| {
-            let mut table = Table::new(&[heading, "READY", "STATUS", ""]);
-            for resource in of_kind(kind) {
-                let (ready, reason, message) = ready_columns(snapshot, resource);
-                table.row([resource.key().name, ready, reason, message]);
-            }
-            table
-        },
-    );
+    let others = [
+        (Kind::User, "USER"),
+        (Kind::Schema, "SCHEMA"),
+        (Kind::Mirror, "MIRROR"),
+        (Kind::Connect, "CONNECT"),
+        (Kind::Connector, "CONNECTOR"),
+    ]
+    .map(|(kind, heading)| {
+        let mut table = Table::new(&[heading, "READY", "STATUS", ""]);
+        for resource in of_kind(kind) {
+            let (ready, reason, message) = ready_columns(snapshot, resource);
+            table.row([resource.key().name, ready, reason, message]);
+        }
+        table
+    });
     let others = others.into_iter().filter(|table| !table.is_empty());
     for table in
         [clusters, topics(snapshot, stats), groups(snapshot, stats)].into_iter().chain(others)

@@ -107,3 +107,56 @@ fn the_namespace_and_cluster_name_can_be_changed_and_node_ports_keep_their_addre
     let types = serde_json::json!(cluster.spec.listeners[0].node_address_types);
     assert_eq!((&types[0], &types[1]), (&"InternalIP".into(), &"ExternalDNS".into()));
 }
+
+#[test]
+fn connectors_keep_their_offsets_and_secrets() {
+    let input = r#"
+apiVersion: kafka.strimzi.io/v1beta2
+kind: KafkaConnect
+metadata: {name: etl}
+spec:
+  bootstrapServers: shop-kafka-bootstrap:9092
+  config: {group.id: etl, offset.storage.topic: etl-offsets, exactly.once.source.support: enabled}
+---
+apiVersion: kafka.strimzi.io/v1beta2
+kind: KafkaConnector
+metadata: {name: archive, labels: {strimzi.io/cluster: etl}}
+spec:
+  class: a.Sink
+  pause: true
+  config: {topics: "orders, refunds", login: "u:${secrets:shop/db:password}"}
+"#;
+    let output = import(input, &["--strict"]);
+    assert_eq!(output.code, 0, "{output:?}");
+    let specs: Vec<_> =
+        crds::parse(&output.out, "").into_iter().map(|it| it.unwrap().spec_json()).collect();
+    assert_eq!(specs[0]["clusterRef"]["name"], "shop");
+    assert_eq!((&specs[0]["groupId"], &specs[0]["exactlyOnce"]), (&"etl".into(), &true.into()));
+    assert_eq!(specs[0]["storageTopics"]["offsets"], "etl-offsets");
+    assert_eq!(specs[0]["secrets"].to_string(), r#"["db"]"#);
+    assert_eq!(specs[0]["consumer"]["topics"].to_string(), r#"["orders","refunds"]"#);
+    assert_eq!(specs[1]["state"], "Paused");
+    assert_eq!(specs[1]["config"]["login"], "u:${secret:db:password}");
+    assert_eq!(specs[1]["config"]["consumer.override.group.id"], "connect-archive");
+}
+
+#[test]
+fn mirror_maker_becomes_a_mirror_only_if_it_keeps_topic_names() {
+    let input = |policy: &str| {
+        format!(
+            "apiVersion: kafka.strimzi.io/v1beta2\nkind: KafkaMirrorMaker2\nmetadata: {{name: copy}}\nspec:\n  \
+             clusters: [{{alias: a, bootstrapServers: 'old:9092'}}, {{alias: b, bootstrapServers: 'shop-kafka-bootstrap:9092'}}]\n  \
+             mirrors: [{{sourceCluster: a, targetCluster: b, topicsPattern: 'x.*,y', \
+             sourceConnector: {{config: {{replication.policy.class: org.apache.kafka.connect.mirror.{policy}}}}}}}]\n"
+        )
+    };
+    let output = import(&input("IdentityReplicationPolicy"), &[]);
+    let spec = crds::parse(&output.out, "").remove(0).unwrap().spec_json();
+    assert_eq!(
+        (&spec["source"]["bootstrap"], &spec["clusterRef"]["name"]),
+        (&"old:9092".into(), &"shop".into())
+    );
+    assert_eq!(spec["topics"].to_string(), r#"["x.*","y"]"#);
+    let output = import(&input("DefaultReplicationPolicy"), &[]);
+    assert!(output.code == 1 && output.err.contains("it renames topics"), "{output:?}");
+}

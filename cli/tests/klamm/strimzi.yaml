@@ -49,5 +49,5 @@ spec:
     acls: [{resource: {type: topic, name: hr., patternType: prefix}, operations: [All], type: deny}]
 ---
 apiVersion: kafka.strimzi.io/v1
-kind: KafkaConnect
-metadata: {name: connect}
+kind: KafkaBridge
+metadata: {name: bridge}

@@ -1,10 +1,11 @@
-//! A picture of where records go: from mirrors to topics, to groups and queues, and to dead-letter topics.
+//! A picture of where records go: from mirrors and connectors to topics, to groups, queues and connectors, and to dead-letter topics.
 
 use std::collections::BTreeMap;
 
 use diagnostics::facts::{Facts, rows};
 use maud::{Markup, html};
 
+use super::connectors::Connector;
 use super::widgets::{count, empty, is_searched, rate, search, shorten};
 use super::{Page, queues};
 use crate::context::Context;
@@ -17,11 +18,13 @@ const GROUPS_MAX: usize = 60;
 const NODE: (usize, usize) = (196, 52);
 const STEP: (usize, usize) = (276, 68);
 const TOP: usize = 30;
+/// Tells a source connector from a mirror, whose name has no spaces.
+const CONNECTOR_PREFIX: &str = "connector ";
 const LABEL_LENGTH: usize = 23;
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Column {
-    Mirrors,
+    Sources,
     Topics,
     Groups,
     DeadLetters,
@@ -99,7 +102,7 @@ async fn build(ctx: &Context, facts: &Facts) -> (Graph, usize) {
     topics.sort_by_key(|it| (!readers.contains_key(&*it.name), &it.name));
     let (mirrors, groups) =
         (super::mirrors::describe(ctx).await.unwrap_or_default(), rows::groups(facts));
-    let mut graph = Graph::default();
+    let (mut graph, connectors) = (Graph::default(), super::connectors::find(ctx, facts).await);
     for topic in topics {
         let detail = format!(
             "{} in · {}",
@@ -110,12 +113,23 @@ async fn build(ctx: &Context, facts: &Facts) -> (Graph, usize) {
         for mirror in mirrors.iter().filter(|it| it.topics.iter().any(|it| *it.name == *topic.name))
         {
             let detail = format!("{} · lag {}", mirror.state, count(mirror.lag_records.max(0)));
-            let key = graph.add(Column::Mirrors, &mirror.name, detail, !mirror.problems.is_empty());
+            let key = graph.add(Column::Sources, &mirror.name, detail, !mirror.problems.is_empty());
             graph.edges.push((
                 key,
                 from.clone(),
                 topic.records_in_per_second.filter(|_| mirror.lag_ms >= 0),
             ));
+        }
+        for source in
+            connectors.iter().filter(|it| it.group.is_none() && it.topics.contains(&topic.name))
+        {
+            let key = graph.add(
+                Column::Sources,
+                &format!("{CONNECTOR_PREFIX}{}", source.name),
+                source.summary(),
+                source.has_failed(),
+            );
+            graph.edges.push((key, from.clone(), topic.records_in_per_second));
         }
         for (id, (_, consumed)) in readers.get(&*topic.name).into_iter().flatten() {
             let drawn = graph.nodes.iter().filter(|it| it.key.0 == Column::Groups).count();
@@ -127,14 +141,16 @@ async fn build(ctx: &Context, facts: &Facts) -> (Graph, usize) {
             let kind = if group.kind == "share" { "queue" } else { "group" };
             let is_behind = group.lag > 0
                 && group.lag as f64 > 30.0 * group.records_out_per_second.unwrap_or(0.0);
+            let sink = connectors.iter().find(|it| it.group.as_deref() == Some(*id));
+            let activity = sink.map_or_else(
+                || format!("{kind} · {}", rate(group.records_out_per_second)),
+                Connector::summary,
+            );
+            let is_behind = is_behind || sink.is_some_and(Connector::has_failed);
             let to = graph.add(
                 Column::Groups,
                 id,
-                format!(
-                    "{kind} · {} · lag {}",
-                    rate(group.records_out_per_second),
-                    count(group.lag)
-                ),
+                format!("{activity} · lag {}", count(group.lag)),
                 is_behind,
             );
             graph.edges.push((from.clone(), to.clone(), facts.per_second(*consumed)));
@@ -178,7 +194,7 @@ fn lay_out(graph: &Graph, columns: &[Column]) -> BTreeMap<Key, (usize, usize)> {
 
 fn draw(graph: &Graph) -> Markup {
     let titles = [
-        (Column::Mirrors, "Mirrors"),
+        (Column::Sources, "Mirrors and connectors"),
         (Column::Topics, "Topics"),
         (Column::Groups, "Groups and queues"),
         (Column::DeadLetters, "Dead letters"),
@@ -206,7 +222,11 @@ fn draw(graph: &Graph) -> Markup {
             @for Node { key: key @ (column, name), detail, is_behind } in &graph.nodes {
                 @let (x, y) = places[key];
                 @let link = match column {
-                    Column::Mirrors => "/ui/mirrors".to_owned(),
+                    Column::Sources if name.starts_with(CONNECTOR_PREFIX) => {
+                        let topic = graph.edges.iter().find(|(from, ..)| from == key).map(|(_, to, _)| to.1.as_str());
+                        url("/ui/topic", &[("name", topic.unwrap_or_default())])
+                    }
+                    Column::Sources => "/ui/mirrors".to_owned(),
                     Column::Topics => url("/ui/topic", &[("name", name)]),
                     Column::Groups => url("/ui/group", &[("id", name)]),
                     Column::DeadLetters => url("/ui/records", &[("topic", name)]),

@@ -5,6 +5,7 @@
 
 pub(crate) mod access;
 mod chart;
+mod connectors;
 mod declared;
 pub(crate) mod flow;
 pub(crate) mod groups;

@@ -1,12 +1,14 @@
 //! What each resource kind manages, and what its deletion does.
 
 use crate::cluster::ClusterReason;
+use crate::connect::ConnectReason;
+use crate::connect::connector::ConnectorReason;
 use crate::consumer_group::{GroupDeletionPolicy, GroupReason};
 use crate::mirror::MirrorReason;
 use crate::registry::{SchemaDeletionPolicy, SchemaReason};
 use crate::topic::{TopicDeletionPolicy, TopicReason};
 use crate::user::UserReason;
-use crate::{Cluster, ClusterRef, ConsumerGroup, Mirror, Schema, Topic, User};
+use crate::{Cluster, ClusterRef, Connect, Connector, ConsumerGroup, Mirror, Schema, Topic, User};
 
 /// The constants of a kind.
 pub(crate) trait ResourceType {
@@ -19,7 +21,7 @@ pub(crate) trait ResourceType {
 
 /// What the rules for ownership and deletion need to know about a resource.
 pub trait ResourcePolicy {
-    /// The Cluster that the resource belongs to; `None` for a Cluster.
+    /// The Cluster that the resource belongs to; `None` for a Cluster and a Connector.
     fn cluster_ref(&self) -> Option<&ClusterRef>;
     /// The name of the object that it manages in that cluster.
     fn managed_name(&self) -> Option<String>;
@@ -196,6 +198,67 @@ impl ResourcePolicy for Mirror {
     }
 
     /// A mirror's name is derived from its resource's key, so two resources never want the same one.
+    fn managed_name(&self) -> Option<String> {
+        None
+    }
+
+    fn has_managed(&self) -> bool {
+        self.status.as_ref().is_some_and(|status| status.state.is_some())
+    }
+
+    fn deletes_data(&self) -> bool {
+        false
+    }
+
+    fn deletion_protection(&self) -> Option<bool> {
+        None
+    }
+}
+
+impl ResourceType for Connect {
+    const NOUN: &str = "worker group";
+
+    fn reasons() -> Vec<(&'static str, &'static str)> {
+        ConnectReason::ALL.iter().map(|it| (it.as_str(), it.meaning())).collect()
+    }
+}
+
+impl ResourcePolicy for Connect {
+    fn cluster_ref(&self) -> Option<&ClusterRef> {
+        Some(&self.spec.cluster_ref)
+    }
+
+    fn managed_name(&self) -> Option<String> {
+        Some(self.group_id())
+    }
+
+    fn has_managed(&self) -> bool {
+        self.status.as_ref().is_some_and(|status| status.group_id.is_some())
+    }
+
+    fn deletes_data(&self) -> bool {
+        false
+    }
+
+    fn deletion_protection(&self) -> Option<bool> {
+        None
+    }
+}
+
+impl ResourceType for Connector {
+    const NOUN: &str = "connector";
+
+    fn reasons() -> Vec<(&'static str, &'static str)> {
+        ConnectorReason::ALL.iter().map(|it| (it.as_str(), it.meaning())).collect()
+    }
+}
+
+impl ResourcePolicy for Connector {
+    fn cluster_ref(&self) -> Option<&ClusterRef> {
+        None
+    }
+
+    /// A connector has its resource's name, in a Connect of the same namespace, so names cannot collide.
     fn managed_name(&self) -> Option<String> {
         None
     }

@@ -13,7 +13,8 @@ use serde_json::Value;
 
 use crate::resource::kinds::ResourceType;
 use crate::{
-    Cluster, ClusterRef, Condition, ConsumerGroup, FieldError, Mirror, Schema, Topic, User,
+    Cluster, ClusterRef, Condition, Connect, Connector, ConsumerGroup, FieldError, Mirror, Schema,
+    Topic, User,
 };
 
 /// Defines [`Kind`] and [`Resource`], with every operation that needs a case for each kind.
@@ -176,6 +177,10 @@ resource_kinds! {
     Schema => "schemas",
     /// A copy of another cluster's topics.
     Mirror => "mirrors",
+    /// Kafka Connect workers.
+    Connect => "connects",
+    /// A connector in those workers.
+    Connector => "connectors",
 }
 
 impl Resource {
@@ -184,7 +189,17 @@ impl Resource {
         key(self.kind(), self.meta())
     }
 
-    /// The key of the Cluster that the resource belongs to. A Cluster belongs to itself.
+    /// The key of the resource with which this one is reconciled: the Connect for a Connect and its
+    /// Connectors, so that slow workers do not delay topics, and otherwise the Cluster.
+    pub fn parent_key(&self) -> Key {
+        match self {
+            Self::Connect(_) => self.key(),
+            Self::Connector(connector) => connector.connect_key(),
+            _ => self.cluster_key(),
+        }
+    }
+
+    /// The key of the Cluster that the resource refers to, or its own key if it has no `clusterRef`.
     pub fn cluster_key(&self) -> Key {
         self.policy().cluster_ref().map_or_else(|| self.key(), |it| cluster_key(it, self.meta()))
     }

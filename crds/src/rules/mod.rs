@@ -12,11 +12,12 @@ use serde::Serialize;
 use serde_json::{Value, json};
 
 use crate::{
-    Cluster, ClusterSpec, ConsumerGroup, ConsumerGroupSpec, Mirror, MirrorSpec, SchemaSpec, Topic,
-    TopicSpec, User, UserSpec, schema,
+    Cluster, ClusterSpec, Connect, ConnectSpec, Connector, ConnectorSpec, ConsumerGroup,
+    ConsumerGroupSpec, Mirror, MirrorSpec, SchemaSpec, Topic, TopicSpec, User, UserSpec, schema,
 };
 
 mod cluster;
+mod connect;
 mod consumer_group;
 mod mirror;
 mod registry;
@@ -159,6 +160,30 @@ impl HasRules for Mirror {
     }
 }
 
+impl HasRules for Connect {
+    type Spec = ConnectSpec;
+
+    fn spec(&self) -> &ConnectSpec {
+        &self.spec
+    }
+
+    fn rules() -> &'static [Rule<ConnectSpec>] {
+        connect::WORKER_RULES
+    }
+}
+
+impl HasRules for Connector {
+    type Spec = ConnectorSpec;
+
+    fn spec(&self) -> &ConnectorSpec {
+        &self.spec
+    }
+
+    fn rules() -> &'static [Rule<ConnectorSpec>] {
+        connect::CONNECTOR_RULES
+    }
+}
+
 impl HasRules for ConsumerGroup {
     type Spec = ConsumerGroupSpec;
 
@@ -205,6 +230,16 @@ pub(crate) fn cluster_spec(schema: &mut Schema) {
 /// Adds the Mirror's rules to its schema.
 pub(crate) fn mirror_spec(schema: &mut Schema) {
     insert(schema, mirror::RULES);
+}
+
+/// Adds the Connect's rules to its schema.
+pub(crate) fn connect_spec(schema: &mut Schema) {
+    insert(schema, connect::WORKER_RULES);
+}
+
+/// Adds the Connector's rules to its schema.
+pub(crate) fn connector_spec(schema: &mut Schema) {
+    insert(schema, connect::CONNECTOR_RULES);
 }
 
 /// Adds the Topic's rules to its schema.

@@ -137,6 +137,22 @@ pub(super) const RULES: &[Rule<TopicSpec>] = &[
         }),
     },
     Rule {
+        field: ".replicationPath",
+        cel: "!has(self.replicationPath) || !has(self.config) || !('klamm.replication.path' in self.config)",
+        message: "is set twice: also as config[\"klamm.replication.path\"]",
+        predicate: Predicate::Always(|new| {
+            !(new.replication_path.is_some() && new.config.contains_key("klamm.replication.path"))
+        }),
+    },
+    Rule {
+        field: ".leaderRack",
+        cel: "!has(self.leaderRack) || !has(self.config) || !('klamm.leader.rack' in self.config)",
+        message: "is set twice: also as config[\"klamm.leader.rack\"]",
+        predicate: Predicate::Always(|new| {
+            !(new.leader_rack.is_some() && new.config.contains_key("klamm.leader.rack"))
+        }),
+    },
+    Rule {
         field: ".unmanagedConfig",
         cel: "!has(self.unmanagedConfig) || !has(self.config) || \
               self.unmanagedConfig.all(key, !(key in self.config))",

@@ -106,7 +106,7 @@ async function showMarkupAsText(page) {
   klamm(["schema", "register", MARKUP, "-", "--type", "avro"], schema());
   klamm(["user", "create", MARKUP, "--generate"]);
   klamm(["acl", "add", "--user", MARKUP, "--group", MARKUP, "--operation", "Read"]);
-  klamm(["quota", "set", "--client-id", MARKUP, "producer_byte_rate=1000"]);
+  klamm(["quota", "set", "--client-id", MARKUP, "--producer-byte-rate", "1000"]);
   const name = encodeURIComponent(MARKUP);
   const withMarkup = ["groups", `group?id=${name}`, "group?id=workers", "topic?name=payments", "records?topic=payments"];
   withMarkup.push("record?topic=payments&partition=0&offset=0", "schemas", `schema?subject=${name}`, "users", "acls", "quotas");

@@ -121,6 +121,7 @@ pub fn privileged() -> Result<Vec<Frame>> {
     add(frames, |_| RestartCheckRequest::default())?;
     add(frames, |_| DescribeBrokersRequest::default())?;
     add(frames, |_| BalanceClusterRequest::default())?;
+    add(frames, |_| DescribeTrafficRequest::default())?;
     add(frames, |_| AlterMirrorRequest::default())?;
     add(frames, |_| DescribeMirrorsRequest::default())?;
     add(frames, |_| SyncMirrorRequest::default())?;

@@ -10,7 +10,7 @@ use anyhow::{Context, Result};
 
 use crate::process::Process;
 use crate::server::{free_port, klamm_binary};
-use crate::{cache, launch, requests};
+use crate::{cache, launch};
 
 /// The tools that the browser tests need.
 pub const BROWSER_TOOLS: &[&str] = &["chromium", "node", "npm"];
@@ -32,9 +32,8 @@ impl Console {
     pub fn start(mut command: Command) -> Result<Self> {
         let address = SocketAddr::from(([127, 0, 0, 1], free_port()?));
         command.args(["--listen", &address.to_string()]);
-        let process = launch::start("console", &mut command, || {
-            requests::get(address, "/healthz", TIMEOUT).is_ok()
-        })?;
+        let process =
+            launch::start("console", &mut command, || TcpStream::connect(address).is_ok())?;
         Ok(Self { process, address })
     }
 

@@ -25,7 +25,7 @@ const TOKEN: &str = "after-an-empty-page";
 /// A fault to inject into a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Fault {
-    /// The request is not forwarded, and gets this status: 500, 501 or 503.
+    /// The request is not forwarded, and gets this status: 404, 500, 501 or 503.
     Status(u16),
     /// The request is not forwarded, and gets a `RequestTimeTooSkewed` error.
     ClockSkew,
@@ -33,6 +33,8 @@ pub enum Fault {
     Slow(Duration),
     /// Only half of the response is returned.
     TruncatedResponse,
+    /// The last byte of the response is changed.
+    CorruptResponse,
     /// The request is executed, but no response is returned.
     LostResponse,
     /// A list returns the previous response to the same request.
@@ -153,6 +155,7 @@ impl Shared {
         }
         let response = match fault {
             Some(Fault::Status(501)) => error_response(501, "NotImplemented"),
+            Some(Fault::Status(404)) => error_response(404, "NoSuchKey"),
             Some(Fault::Status(503)) => error_response(503, "SlowDown"),
             Some(Fault::Status(status)) => error_response(status, "InternalError"),
             Some(Fault::ClockSkew) => error_response(403, "RequestTimeTooSkewed"),
@@ -193,6 +196,10 @@ impl Shared {
         match fault {
             Some(Fault::LostResponse) => {}
             Some(Fault::TruncatedResponse) => client.write_all(&response[..response.len() / 2])?,
+            Some(Fault::CorruptResponse) => {
+                let (last, rest) = response.split_last().context("the response is empty")?;
+                client.write_all(&[rest, &[!last]].concat())?;
+            }
             _ => client.write_all(&response)?,
         }
         client.shutdown(Shutdown::Both)?;

@@ -94,7 +94,7 @@ fn a_live_stream_resumes_on_another_console_without_a_gap_or_duplicate() -> Resu
         if round == 1 {
             first.process.kill()?;
         } else if round == 2 {
-            cluster.run_klamm("topic alter orders -p 3")?;
+            cluster.run_klamm("topic add-partitions orders --to 3")?;
             cluster.produce("orders -p 2", "8000\n")?;
         }
         while received.len() < if round < 3 { 700 * (round as usize + 1) } else { 8001 } {

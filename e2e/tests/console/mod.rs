@@ -13,7 +13,12 @@ const FORM: &str = "Content-Type: application/x-www-form-urlencoded";
 const TEXT_RECORDS: &str = "Content-Type: application/vnd.kafka.text.v2+json";
 
 fn secured_broker() -> Result<SecuredBroker> {
-    let settings = ["klamm.schema.registry.enable=true", "transaction.state.log.num.partitions=1"];
+    let settings = [
+        "klamm.schema.registry.enable=true",
+        "klamm.schema.registry.security.listener=SASL",
+        "klamm.schema.registry.listener=",
+        "transaction.state.log.num.partitions=1",
+    ];
     SecuredBroker::start(&klamm_binary()?, &settings)
 }
 

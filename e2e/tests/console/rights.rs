@@ -30,7 +30,7 @@ const CASES: &[(&str, &str, &str)] = &[
         "name=X&settings=retention.ms%3D86400000",
         "topic alter X -c retention.ms=86400000",
     ),
-    ("POST /ui/topic/grow", "name=X&partitions=2", "topic alter X -p 2"),
+    ("POST /ui/topic/grow", "name=X&partitions=2", "topic add-partitions X --to 2"),
     ("POST /ui/group/reset", r#"id=X&token=t&offsets=[["X",0,0]]"#, "group reset X --to 0"),
     ("POST /ui/group/redrive", "from=X&to=dlq-target", "redrive X dlq-target"),
     (
@@ -49,7 +49,7 @@ const CASES: &[(&str, &str, &str)] = &[
     (
         "POST /ui/quota/set",
         "kind=user&name=X&producer_byte_rate=1000",
-        "quota set --user X producer_byte_rate=1000",
+        "quota set --user X --producer-byte-rate 1000",
     ),
     ("POST /ui/group/delete", "id=X", "group delete X"),
     ("POST /ui/topic/delete", "name=X&id=ID", "topic delete X"),

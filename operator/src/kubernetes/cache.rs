@@ -12,7 +12,7 @@ use crds::cluster::VolumePolicy;
 use crds::{Cluster, Key, Kind, Resource};
 use serde_json::Value;
 
-use super::{cluster_from_labels, render, subset};
+use super::{render, subset};
 use crate::platform::Resources;
 
 /// A kind that the operator watches.
@@ -168,12 +168,12 @@ impl Cache {
             }
         };
         self.malformed.remove(&key);
-        let cluster = resource.cluster_key();
+        let cluster = resource.parent_key();
         let trigger = match self.resources.get(&key) {
             Some(old) if !needs_reconcile(old, &resource) => Trigger::Nothing,
             // Reconcile a Cluster's dependents when it is created, is deleted or changes its
             // allowed namespaces.
-            _ if kind == Kind::Cluster => Trigger::All { cluster },
+            _ if matches!(kind, Kind::Cluster | Kind::Connect) => Trigger::All { cluster },
             _ => Trigger::Resources { cluster, keys: vec![key.clone()] },
         };
         // A watch event may be older than the operator's own write.
@@ -197,10 +197,10 @@ impl Cache {
             let Some(old) = Rc::make_mut(&mut self.resources).remove(&key) else {
                 return Trigger::Nothing;
             };
-            let cluster = old.cluster_key();
+            let cluster = old.parent_key();
             let mut keys: Vec<Key> = self.resources.conflicting(&old).map(Resource::key).collect();
             match kind {
-                Kind::Cluster => return Trigger::All { cluster },
+                Kind::Cluster | Kind::Connect => return Trigger::All { cluster },
                 // The Cluster passes its revoked certificates on to the brokers.
                 Kind::User => keys.push(cluster.clone()),
                 _ => {}
@@ -274,6 +274,15 @@ impl Cache {
         // An added field changes what a NetworkPolicy means.
         let is_edited = key.0 == WatchedKind::NetworkPolicy && desired["spec"] != live["spec"];
         (subset::is_subset(desired, &live) && !is_edited) || is_last_applied()
+    }
+
+    /// Whether the operator has applied a newer version of `live` than the watch has delivered.
+    pub(super) fn awaits_watch(&self, live: &Value) -> bool {
+        let number = |version: &Value| version.as_str().and_then(|it| it.parse::<u64>().ok());
+        let applied = object_key(live).and_then(|key| self.last_applied.get(&key));
+        applied.is_some_and(|[_, version]| {
+            number(version) > number(&live["metadata"]["resourceVersion"])
+        })
     }
 
     /// Returns a Cluster's objects of this kind, sorted by name.
@@ -384,11 +393,15 @@ fn object_key(object: &Value) -> Option<(WatchedKind, NamespacedName)> {
     Some((WatchedKind::from_kind(object["kind"].as_str()?)?, namespaced_name(object)?))
 }
 
+/// Returns the key of the Cluster or Connect that a managed object belongs to, from its labels.
 pub(super) fn owning_cluster(object: &Value) -> Option<Key> {
     let meta = &object["metadata"];
-    let name = meta["labels"][render::CLUSTER_LABEL].as_str()?;
-    let labels = BTreeMap::from([(render::CLUSTER_LABEL.to_owned(), name.to_owned())]);
-    cluster_from_labels(Some(&labels), meta["namespace"].as_str().map(str::to_owned).as_ref())
+    let labels =
+        [(Kind::Cluster, render::CLUSTER_LABEL), (Kind::Connect, crds::connect::CONNECT_LABEL)];
+    let (kind, name) = labels
+        .into_iter()
+        .find_map(|(kind, label)| Some((kind, meta["labels"][label].as_str()?)))?;
+    Some(Key { kind, namespace: meta["namespace"].as_str()?.to_owned(), name: name.to_owned() })
 }
 
 fn parse_resource(kind: Kind, object: Value) -> Result<Resource, String> {

@@ -168,7 +168,7 @@ const SECTIONS: &[Section<Snapshot>] = &[
     Section {
         title: "Resources",
         rows: rows! { Snapshot;
-            /// Number of Clusters, Topics, ConsumerGroups, Users, Schemas and Mirrors, by kind.
+            /// Number of resources, by kind.
             Gauge operator_resources(kind) = |snapshot, out| {
                 for kind in Kind::ALL {
                     let count = snapshot.resources.iter().filter(|(key, _)| key.kind == kind).count();
@@ -189,6 +189,38 @@ const SECTIONS: &[Section<Snapshot>] = &[
             Gauge operator_condition(resource, type, reason) = |snapshot, out| {
                 for (key, condition) in unhealthy_conditions(&snapshot.resources).take(MAX_CONDITION_SERIES) {
                     out.add(&[&key.to_string(), &condition.type_, &condition.reason], 1u64);
+                }
+            };
+        },
+    },
+    Section {
+        title: "Kafka Connect",
+        rows: rows! { Snapshot;
+            /// Workers of each Connect. `state` is `desired` or `ready`.
+            Gauge operator_connect_workers(resource, state) = |snapshot, out| {
+                for (key, resource) in snapshot.resources.iter() {
+                    let crds::Resource::Connect(connect) = &**resource else { continue };
+                    let ready = connect.status.as_ref().map_or(0, |it| it.ready_replicas);
+                    for (state, count) in [("desired", connect.spec.replicas), ("ready", ready)] {
+                        out.add(&[&key.to_string(), state], f64::from(count));
+                    }
+                }
+            };
+
+            /// Tasks of each Connector, by state: `RUNNING`, `PAUSED`, `FAILED`, `RESTARTING` or
+            /// `UNASSIGNED`. At most 200 Connectors.
+            Gauge operator_connector_tasks(resource, state) = |snapshot, out| {
+                for (key, status) in connectors(&snapshot.resources) {
+                    for state in ["RUNNING", "PAUSED", "FAILED", "RESTARTING", "UNASSIGNED"] {
+                        out.add(&[&key.to_string(), state], status.tasks.iter().filter(|it| it.state == state).count());
+                    }
+                }
+            };
+
+            /// Restarts of a Connector or its tasks after a failure. At most 200 Connectors.
+            Counter operator_connector_restarts_total(resource) = |snapshot, out| {
+                for (key, status) in connectors(&snapshot.resources) {
+                    out.add(&[&key.to_string()], status.restarts.unsigned_abs());
                 }
             };
         },
@@ -283,6 +315,14 @@ const SECTIONS: &[Section<Snapshot>] = &[
         },
     },
 ];
+
+fn connectors(resources: &Resources) -> impl Iterator<Item = (&Key, &crds::ConnectorStatus)> {
+    let statuses = resources.iter().filter_map(|(key, resource)| match &**resource {
+        crds::Resource::Connector(connector) => Some((key, connector.status.as_ref()?)),
+        _ => None,
+    });
+    statuses.take(MAX_CONDITION_SERIES)
+}
 
 fn not_ready(resources: &Resources) -> BTreeMap<(Kind, &str), u64> {
     let mut counts: BTreeMap<(Kind, &str), u64> = BTreeMap::new();

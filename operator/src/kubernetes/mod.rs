@@ -40,6 +40,7 @@ use crate::security::SecurityPlatform;
 
 mod cache;
 mod check;
+mod connect;
 mod diagnosis;
 mod events;
 #[cfg(test)]
@@ -280,7 +281,7 @@ impl Kubernetes {
     fn oom_warning(&self, object: &serde_json::Value) -> Option<Event> {
         let killed_at = pods::oom_killed_at(object)?;
         let before = self.cache.borrow().object(object)?;
-        let regarding = cache::owning_cluster(object)?;
+        let regarding = cache::owning_cluster(object).filter(|it| it.kind == Kind::Cluster)?;
         (pods::oom_killed_at(&before) != Some(killed_at)).then(|| Event {
             regarding,
             is_warning: true,
@@ -529,6 +530,10 @@ impl Platform for Kubernetes {
         Some(self)
     }
 
+    fn connect(&self) -> Option<&dyn crate::platform::ConnectPlatform> {
+        Some(self)
+    }
+
     fn ensure_finalizer<'a>(&'a self, resource: &'a Resource) -> PlatformFuture<'a, ()> {
         Box::pin(async move {
             if needs_finalizer(resource) == has_finalizer(resource) {
@@ -597,16 +602,7 @@ fn has_finalizer(resource: &Resource) -> bool {
 fn needs_finalizer(resource: &Resource) -> bool {
     match resource {
         Resource::Cluster(it) => it.spec.storage.on_delete == VolumePolicy::Delete,
-        Resource::User(_) | Resource::Mirror(_) => true,
+        Resource::User(_) | Resource::Mirror(_) | Resource::Connector(_) => true,
         _ => crate::tenancy::deletes_data(resource),
     }
-}
-
-/// Returns the key of the Cluster that a managed object belongs to, from its labels.
-fn cluster_from_labels(
-    labels: Option<&BTreeMap<String, String>>,
-    namespace: Option<&String>,
-) -> Option<Key> {
-    let name = labels?.get(render::CLUSTER_LABEL)?.clone();
-    Some(Key { kind: Kind::Cluster, namespace: namespace?.clone(), name })
 }

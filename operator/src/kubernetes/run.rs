@@ -254,7 +254,11 @@ async fn run_worker(
     // Before the cache has synced, a Cluster would appear to have no volumes. A Cluster that is
     // only referenced has none anyway.
     let is_synced = || {
-        triggers.is_synced(&cluster.namespace) || kubernetes.resources().cluster(&cluster).is_none()
+        let is_referenced_only = || {
+            cluster.kind == crds::Kind::Cluster
+                && kubernetes.resources().cluster(&cluster).is_none()
+        };
+        triggers.is_synced(&cluster.namespace) || is_referenced_only()
     };
     let mut reconciler = Reconciler::for_cluster(platform, cluster.clone());
     let mut needs_full_pass = true;

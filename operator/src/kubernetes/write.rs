@@ -15,7 +15,7 @@ use kube::{Api, Client};
 use serde_json::{Value, json};
 use tokio::sync::{Semaphore, SemaphorePermit};
 
-use super::cache::WatchedKind;
+use super::cache::{WatchedKind, owning_cluster};
 use super::watch::api_resource;
 use super::{FINALIZER, MAX_CONCURRENT_RECONCILES, PlatformError, render};
 
@@ -243,13 +243,8 @@ impl Writer {
 fn is_owned(object: &Value, existing: &Value) -> bool {
     match controller_uid(existing) {
         Some(owner) => controller_uid(object) == Some(owner),
-        None => cluster_label(existing)
-            .is_some_and(|cluster_name| cluster_label(object) == Some(cluster_name)),
+        None => owning_cluster(existing).is_some_and(|owner| owning_cluster(object) == Some(owner)),
     }
-}
-
-fn cluster_label(object: &Value) -> Option<&str> {
-    object["metadata"]["labels"][render::CLUSTER_LABEL].as_str()
 }
 
 /// Returns the UID in an object's controller owner reference.
@@ -263,19 +258,25 @@ pub(super) fn controller_uid(object: &Value) -> Option<&str> {
 fn name_conflict(object: &Value, existing: &Value) -> PlatformError {
     let kind = object["kind"].as_str().unwrap_or_default();
     let name = object["metadata"]["name"].as_str().unwrap_or_default();
-    match cluster_label(existing) {
-        Some(cluster_name) if cluster_label(object) == Some(cluster_name) => {
-            PlatformError::Failed(format!(
-                "{kind} {name} belongs to an earlier Cluster of this name and is being removed"
-            ))
-        }
-        Some(cluster_name) => PlatformError::Invalid(format!(
-            "{kind} {name} belongs to the Cluster {cluster_name}; hint: give the new Cluster or pool \
-             another name"
+    let new = owning_cluster(object);
+    let is_connect = new.as_ref().is_some_and(|it| it.kind == Kind::Connect);
+    let hint = |names: &str| {
+        format!("give the new {} another name", if is_connect { "Connect" } else { names })
+    };
+    match owning_cluster(existing) {
+        Some(owner) if new.as_ref() == Some(&owner) => PlatformError::Failed(format!(
+            "{kind} {name} belongs to an earlier {} of this name and is being removed",
+            owner.kind
+        )),
+        Some(owner) => PlatformError::Invalid(format!(
+            "{kind} {name} belongs to the {} {}; hint: {}",
+            owner.kind,
+            owner.name,
+            hint("Cluster or pool")
         )),
         None => PlatformError::Invalid(format!(
-            "{kind} {name} already exists and is not managed by Klamm; hint: give the new \
-             Cluster, pool or listener another name"
+            "{kind} {name} already exists and is not managed by Klamm; hint: {}",
+            hint("Cluster, pool or listener")
         )),
     }
 }
@@ -304,7 +305,7 @@ pub(super) fn api_error(kind: &str, name: &str, error: &kube::Error) -> Platform
             PlatformError::Invalid(format!("{kind} {name}: {}; hint: {hint}", status.message))
         }
         kube::Error::Api(status) if is_malformed(status) => PlatformError::Invalid(format!(
-            "{kind} {name}: {}; hint: check the Cluster's template and listeners",
+            "{kind} {name}: {}; hint: check the spec's template, and a Cluster's listeners",
             status.message
         )),
         kube::Error::Api(status) => {

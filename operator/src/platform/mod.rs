@@ -14,8 +14,10 @@ use crds::{Cluster, Key, Resource};
 use crate::kafka::{Admin, AdminError};
 use crate::security::SecurityPlatform;
 
+mod connect;
 mod resources;
 
+pub use connect::{ConnectPlatform, WorkerLayout, Workers};
 pub(crate) use resources::ResourceMap;
 pub use resources::Resources;
 
@@ -29,6 +31,11 @@ pub trait Platform {
 
     /// Returns the interface to Secrets and certificates, if the platform has them.
     fn security(&self) -> Option<&dyn SecurityPlatform> {
+        None
+    }
+
+    /// Returns the interface to Kafka Connect workers, if the platform can run them.
+    fn connect(&self) -> Option<&dyn ConnectPlatform> {
         None
     }
 

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::rc::Rc;
 
-use crds::{Cluster, Key, Kind, Mirror, Resource, Schema, User};
+use crds::{Cluster, Connect, Key, Kind, Mirror, Resource, Schema, User};
 use imbl::OrdMap;
 
 /// Resources by key. Copies share memory, and comparing two of them skips what they share.
@@ -13,7 +13,7 @@ pub(crate) type ResourceMap = OrdMap<Key, Rc<Resource>>;
 #[derive(Clone, Debug, Default)]
 pub struct Resources {
     all: ResourceMap,
-    /// The resources by the Cluster that they reference. A Cluster is indexed under its own key.
+    /// The resources by [`Resource::parent_key`], which is a Cluster or a Connect.
     by_cluster: OrdMap<Key, ResourceMap>,
     /// The keys by Cluster, kind, and the name of the object that they declare.
     by_claim: OrdMap<(Key, Kind, String), BTreeSet<Key>>,
@@ -23,9 +23,9 @@ impl Resources {
     /// Inserts a resource, replacing any with the same key.
     pub fn insert(&mut self, resource: Resource) {
         let (key, resource) = (resource.key(), Rc::new(resource));
-        let (cluster, claim) = (resource.cluster_key(), claim_key(&resource));
+        let (cluster, claim) = (resource.parent_key(), claim_key(&resource));
         let old = self.all.get(&key);
-        if old.is_none_or(|old| old.cluster_key() != cluster || claim_key(old) != claim) {
+        if old.is_none_or(|old| old.parent_key() != cluster || claim_key(old) != claim) {
             self.remove(&key);
             if let Some(claim) = claim {
                 self.by_claim.entry(claim).or_default().insert(key.clone());
@@ -38,7 +38,7 @@ impl Resources {
     /// Removes the resource with this key.
     pub fn remove(&mut self, key: &Key) -> Option<Rc<Resource>> {
         let old = self.all.remove(key)?;
-        let cluster = old.cluster_key();
+        let cluster = old.parent_key();
         if let Some(members) = self.by_cluster.get_mut(&cluster) {
             members.remove(key);
             if members.is_empty() {
@@ -73,6 +73,14 @@ impl Resources {
     pub fn cluster(&self, key: &Key) -> Option<&Cluster> {
         match self.all.get(key).map(Rc::as_ref) {
             Some(Resource::Cluster(cluster)) => Some(cluster),
+            _ => None,
+        }
+    }
+
+    /// Returns the Connect with this key.
+    pub fn connect(&self, key: &Key) -> Option<&Connect> {
+        match self.all.get(key).map(Rc::as_ref) {
+            Some(Resource::Connect(connect)) => Some(connect),
             _ => None,
         }
     }

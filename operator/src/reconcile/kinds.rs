@@ -28,6 +28,9 @@ pub(super) struct ResourceState {
     pub(super) progress: Option<Progress>,
     /// Whether a Topic's creation was sent, and its id is not recorded yet.
     pub(super) is_creating: bool,
+    /// When a Connect's plugins and connectors were last listed.
+    pub(super) listed_at: Option<Duration>,
+    pub(super) connector: Option<Box<crate::connector::Memory>>,
     pub(super) user: Option<Box<super::user::UserState>>,
 }
 
@@ -65,7 +68,7 @@ pub(super) fn changed_keys(resource: &Resource) -> Vec<String> {
 
 /// Whether other resources depend on this one, so that it is reconciled first.
 pub(super) fn is_parent(key: &Key) -> bool {
-    key.kind == Kind::Cluster
+    matches!(key.kind, Kind::Cluster | Kind::Connect)
 }
 
 /// Observes a parent on behalf of its dependents.
@@ -125,6 +128,12 @@ pub(super) async fn reconcile(
         }
         Resource::Mirror(it) => {
             Box::pin(super::mirror::reconcile(platform, it, resources, state, now)).await
+        }
+        Resource::Connect(it) => {
+            Box::pin(super::connect::reconcile(platform, it, resources, state, now)).await
+        }
+        Resource::Connector(it) => {
+            Box::pin(super::connector::reconcile(platform, it, resources, state, now)).await
         }
         Resource::Topic(it) => {
             super::topic::reconcile(platform, it, resources, parent_state(), state, now).await

@@ -2,13 +2,13 @@
 
 use client::Admin;
 use client::admin::mirrors::{MirrorChange, MirrorOperation, MirrorState};
-use crds::conditions::{self, READY, RECONCILING, STALLED};
+use crds::conditions::{READY, RECONCILING, STALLED};
 use crds::mirror::MirrorReason;
 use crds::resource::cluster_key;
-use crds::{Cluster, Condition, Kind, Mirror, MirrorStatus, Resource};
+use crds::{Cluster, Kind, Mirror, MirrorStatus, Resource};
 
 use super::kinds::ResourceState;
-use super::status::{emit_events, write_status};
+use super::status::{emit_events, set_ready, write_status};
 use super::{ReconcileResult, Requeue};
 use crate::mirror::{Problem, credentials, plan, status};
 use crate::now::Now;
@@ -53,15 +53,13 @@ pub(super) async fn reconcile(
         MirrorReason::InvalidSecret => (STALLED, Requeue::Retry),
         _ => (STALLED, Requeue::Settled),
     };
-    let ready = Condition {
-        type_: READY.to_owned(),
-        status: (active == READY).into(),
-        reason: reason.as_str().to_owned(),
-        message,
-        observed_generation: status.observed_generation,
-        last_transition_time: now.rfc3339(),
-    };
-    conditions::set_ready(&mut status.conditions, ready, active);
+    set_ready(
+        &mut status.conditions,
+        (reason.as_str(), message),
+        active,
+        mirror.metadata.generation,
+        now,
+    );
     let is_recent = state
         .status_written_at
         .is_some_and(|at| now.tick < at + platform.limits().lag_update_interval);

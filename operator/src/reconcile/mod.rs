@@ -13,6 +13,8 @@
 //! and changed ones, followed by those that have waited longest.
 
 mod cluster;
+mod connect;
+mod connector;
 mod consumer_group;
 mod kinds;
 mod mirror;
@@ -141,7 +143,7 @@ impl Reconciler {
         pass.left = self.queue.backlog(now.tick);
         let reconciles = dependents.into_iter().map(|(key, mut schedule)| {
             let resource = &snapshot[&key];
-            let cluster = resource.cluster_key();
+            let cluster = resource.parent_key();
             let (this, resources, cached) = (&*self, &resources, parents.get(&cluster));
             async move {
                 let parents = cached.map(|it| it.borrow().clone());
@@ -192,7 +194,7 @@ impl Reconciler {
 
     /// Whether the changes that the brokers last reported may affect a resource.
     fn has_changes(&self, resource: &Resource) -> bool {
-        self.changes.get(&resource.cluster_key()).is_none_or(|changes| changes.may_affect(resource))
+        self.changes.get(&resource.parent_key()).is_none_or(|changes| changes.may_affect(resource))
     }
 
     fn record(

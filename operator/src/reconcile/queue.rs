@@ -104,7 +104,7 @@ impl Queue {
     /// polled for changes.
     pub(super) fn clusters_due(&self, now: Duration, limit: usize) -> BTreeSet<Key> {
         let referenced =
-            due(&self.dependents, now).take(limit).map(|key| self.resources[key].cluster_key());
+            due(&self.dependents, now).take(limit).map(|key| self.resources[key].parent_key());
         let idle = self.idle.iter().filter(|(_, it)| it.due <= now);
         referenced.chain(idle.map(|(cluster, _)| cluster.clone())).collect()
     }
@@ -135,7 +135,7 @@ impl Queue {
     pub(super) fn insert(&mut self, key: Key, schedule: Schedule) {
         self.processing.remove(&key);
         if let Some(resource) = &schedule.idle_as {
-            let idle = self.idle.entry(resource.cluster_key()).or_default();
+            let idle = self.idle.entry(resource.parent_key()).or_default();
             idle.due = schedule.due;
             for subject in kinds::changed_keys(resource) {
                 let keys = idle.by_subject.entry(subject).or_insert_with(|| Vec::with_capacity(1));
@@ -162,7 +162,7 @@ impl Queue {
     }
 
     fn remove_idle(&mut self, key: &Key, resource: &Resource) {
-        let cluster = resource.cluster_key();
+        let cluster = resource.parent_key();
         let Some(IdleResources { by_subject, .. }) = self.idle.get_mut(&cluster) else { return };
         for subject in kinds::changed_keys(resource) {
             let Some(keys) = by_subject.get_mut(&subject) else { continue };

@@ -25,6 +25,26 @@ pub(super) async fn write_status(
     }
 }
 
+/// Sets `Ready` with a reason and message. `active` is the one of `Ready`, `Reconciling` and `Stalled` that is true.
+pub(super) fn set_ready(
+    conditions: &mut Vec<crds::Condition>,
+    (reason, message): (&str, String),
+    active: &str,
+    observed_generation: Option<i64>,
+    now: Now,
+) {
+    use crds::conditions::READY;
+    let ready = crds::Condition {
+        type_: READY.to_owned(),
+        status: (active == READY).into(),
+        reason: reason.to_owned(),
+        message,
+        observed_generation,
+        last_transition_time: now.rfc3339(),
+    };
+    crds::conditions::set_ready(conditions, ready, active);
+}
+
 /// Emits an event when `Ready` changes its reason, and warnings for conditions that need attention.
 pub(super) fn emit_events(
     platform: &dyn Platform,

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 
 use crds::security::SecretTemplate;
-use crds::{Cluster, Key, Kind, User};
+use crds::{Cluster, Connect, Key, Kind, User};
 use kube::core::ObjectMeta;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
@@ -97,6 +97,14 @@ impl<'a> OwnedSecret<'a> {
     ) -> Result<Self, PlatformError> {
         let template = user.spec.secret_template.as_ref();
         Self::read(platform, Kind::User, &user.metadata, template, user.secret_name()).await
+    }
+
+    pub(crate) async fn for_connect(
+        platform: &'a dyn SecurityPlatform,
+        connect: &Connect,
+        name: String,
+    ) -> Result<Self, PlatformError> {
+        Self::read(platform, Kind::Connect, &connect.metadata, None, name).await
     }
 
     /// Opens a Secret that has outlived its owner, to update its state.

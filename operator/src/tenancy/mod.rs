@@ -69,7 +69,7 @@ impl<'a> Scope<'a> {
     }
 }
 
-/// Checks that the operator may act for a Topic, ConsumerGroup or Schema. A User instead gets the
+/// Checks that the operator may act for a Topic, ConsumerGroup, Schema or Connect. A User instead gets the
 /// permitted part of its requested access, so its planner applies the rules individually.
 pub(crate) fn admit(resource: &Resource, resources: &Resources) -> Result<(), Denial> {
     let (cluster_key, namespace) = (resource.cluster_key(), resource.key().namespace);

@@ -122,7 +122,13 @@ fn is_permitted(acl: &Acl, grant: &NamespaceGrant) -> bool {
     let evades_limits = grant.limits.is_some()
         && is_topic
         && matches!(acl.operation, Create | Alter | AlterConfigs);
+    // Kafka Connect derives this transactional id from its group, and it cannot be configured.
+    let connect_group = acl
+        .name
+        .strip_prefix("connect-cluster-")
+        .filter(|_| acl.resource == AclResource::TransactionalId && !acl.is_prefix);
     acl.is_denied
+        || connect_group.is_some_and(|group| grant.covers(group, false, false))
         || (acl.resource != AclResource::Cluster
             && !evades_limits
             && grant.covers(&acl.name, acl.is_prefix, is_read))

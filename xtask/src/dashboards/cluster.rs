@@ -48,6 +48,7 @@ pub(super) fn dashboard() -> Dashboard {
             security(),
             schemas(),
             mirrors(),
+            cost(),
         ],
     }
 }
@@ -448,6 +449,45 @@ fn schemas() -> Row {
         ),
     ];
     Row { title: "Schemas", panels }
+}
+
+fn cost() -> Row {
+    let sum = |by: &str, metric: &str| ["sum by (", by, ") (", &rate(metric), ")"].concat();
+    let panels = vec![
+        Panel::time_series(
+            "Traffic between racks",
+            "Bps",
+            "Records sent to followers in other racks, and to consumers that name another rack.",
+            "{{kind}}",
+            sum("kind", "klamm_cross_rack_sent_bytes_total"),
+        )
+        .with_width(6),
+        Panel::time_series(
+            "Replication through the bucket",
+            "Bps",
+            "Records that followers download instead of fetching them from the leader.",
+            "downloaded",
+            ["sum(", &rate("klamm_replication_bucket_bytes_total"), ")"].concat(),
+        )
+        .with_width(6),
+        Panel::time_series(
+            "Fallback to direct replication",
+            "Bps",
+            "Records that could have gone through the bucket. `quiet` is harmless.",
+            "{{reason}}",
+            sum("reason", "klamm_replication_bucket_fallback_bytes_total"),
+        )
+        .with_width(6),
+        Panel::time_series(
+            "Billable bucket requests",
+            "reqps",
+            "`klamm cost` turns these and the traffic into a monthly estimate.",
+            "{{kind}}",
+            sum("kind", "klamm_bucket_requests_total"),
+        )
+        .with_width(6),
+    ];
+    Row { title: "Cost", panels }
 }
 
 fn mirrors() -> Row {

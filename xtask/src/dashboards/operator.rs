@@ -12,7 +12,7 @@ pub(super) fn dashboard() -> Dashboard {
         // Not `$namespace`, which is a Cluster's namespace and is passed on by dashboard links.
         selector: r#"namespace="$operator""#,
         variables: &[("operator", "label_values(klamm_operator_leader, namespace)")],
-        rows: vec![overview(), reconciles(), requests(), process()],
+        rows: vec![overview(), reconciles(), connect(), requests(), process()],
     }
 }
 
@@ -120,6 +120,33 @@ fn reconciles() -> Row {
         ),
     ];
     Row { title: "Reconciling", panels }
+}
+
+fn connect() -> Row {
+    let panels = vec![
+        Panel::time_series(
+            "Workers",
+            "short",
+            "Desired and ready workers of each Connect.",
+            "{{resource}} {{state}}",
+            "max by (resource, state) (klamm_operator_connect_workers{of})",
+        ),
+        Panel::time_series(
+            "Tasks",
+            "short",
+            "Tasks of each Connector, by state.",
+            "{{resource}} {{state}}",
+            "max by (resource, state) (klamm_operator_connector_tasks{of}) > 0",
+        ),
+        Panel::time_series(
+            "Restarts",
+            "cps",
+            "Restarts after a failure. The Connector's status has the cause.",
+            "{{resource}}",
+            ["max by (resource) (", &rate("klamm_operator_connector_restarts_total"), ")"].concat(),
+        ),
+    ];
+    Row { title: "Kafka Connect", panels }
 }
 
 fn requests() -> Row {

@@ -29,7 +29,7 @@ const BROKER_LAYERS: &[&[&str]] = &[
     &["replica_manager"],
     &["tier"],
     &["log_reader", "readiness", "replication"],
-    &["coordinator", "registry"],
+    &["coordinator", "registry", "staging"],
     &["transactions"],
     &["admission"],
     &["mirror", "share"],

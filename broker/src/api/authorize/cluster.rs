@@ -109,6 +109,7 @@ impl_cluster_rule! {
     UnregisterBrokerRequest: |_| Alter;
     UpdateFeaturesRequest: |_| Alter;
     DescribeBrokersRequest: |_| Describe;
+    DescribeTrafficRequest: |_| Describe;
     RestartCheckRequest: |_| Describe;
     WatchMetadataRequest: |_| Describe;
     ValidateConfigRequest: |_| DescribeConfigs;

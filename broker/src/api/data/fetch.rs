@@ -21,7 +21,9 @@ use bytes::Bytes;
 use config::ReplicaSelector;
 use engine::TopicId;
 use engine::fetch_session::{FetchPlan, FetchSessions, PartitionKey, ReadSummary, TopicKey};
+use engine::replication::via_bucket::Route;
 use engine::security::QuotaKind;
+use futures_util::future::OptionFuture;
 use storage::FileRange;
 use wire::acl::{Operation, ResourceType};
 use wire::fetch::response::{FetchableTopicResponse, NodeEndpoint, PartitionData};
@@ -41,6 +43,8 @@ use crate::shard::Shard;
 
 /// The first version whose responses include the current leader and its address (KIP-951).
 const HINTS_SINCE: i16 = 16;
+/// How often a follower that waits for an upload checks its other partitions, for transaction markers.
+const UPLOAD_POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 pub(crate) async fn handle(ctx: RequestContext, body: Body) -> Reply {
     let (params, session) = match read_request(&ctx, &body) {
@@ -140,6 +144,7 @@ async fn fetch(
         LogReader { replicas: ctx.replicas(), tiers: ctx.tiers(), reader: &params.reader };
     let mut unchanged = Vec::new();
     loop {
+        let uploaded = params.is_cross_rack.then(|| ctx.tiers().next_upload());
         let (reads, mut results) = resolve(ctx, params, &plan);
         let to_read = reuse_results(&reads, std::mem::take(&mut unchanged), &mut results);
         let bytes_needed =
@@ -178,7 +183,15 @@ async fn fetch(
         let throttled_until = results.iter().filter_map(|it| it.throttle?.err()).min();
         let retry_at = throttled_until.map_or(deadline, |until| until.min(deadline));
         let dirty = params.reader.dirty_partitions().filter(|_| plan.is_incremental());
+        // A follower that waits for an upload is not woken by each append.
+        let uploaded = uploaded.filter(|_| results.iter().any(|it| it.route == Some(Route::Wait)));
+        let retry_at = if uploaded.is_some() {
+            retry_at.min(clock.tick() + UPLOAD_POLL_INTERVAL)
+        } else {
+            retry_at
+        };
         match dirty {
+            _ if uploaded.is_some() => {}
             Some(dirty) => dirty.wake_if_urgent(&wait),
             None => log_reader.watch(&reads, &results, &wait),
         }
@@ -195,6 +208,7 @@ async fn fetch(
                 () = ctx.context.next_request.arrived(), if params.reader.is_replica() => {
                     deadline = wait_started_at;
                 }
+                Some(()) = OptionFuture::from(uploaded) => {}
                 () = clock.sleep_until(retry_at) => {}
             }
         }
@@ -326,7 +340,11 @@ async fn finish(
         if !include {
             continue;
         }
-        result.record_metrics(ctx.replicas().counters(), params.reader.is_replica());
+        result.record_metrics(
+            ctx.replicas().counters(),
+            params.reader.is_replica(),
+            params.is_cross_rack,
+        );
         if !params.reader.is_replica() {
             result.records = without_empty_batches(result.records);
         }

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use engine::BrokerId;
 use engine::fetch_session::{PartitionFetch, SessionRequest, TopicKey};
+use engine::replication::via_bucket::Fallback;
 use engine::security::QuotaKind;
 use wire::visit::TopicRef;
 use wire::visit::fetch::Fetch;
@@ -23,6 +24,8 @@ pub(super) struct FetchParams {
     pub(super) min_bytes: usize,
     pub(super) max_bytes: usize,
     pub(super) reader: Reader,
+    /// Whether the reader is known to be in another rack.
+    pub(super) is_cross_rack: bool,
     /// Whether the client claims to be a follower but is not authorized as a broker.
     pub(super) is_denied: bool,
 }
@@ -47,7 +50,12 @@ pub(super) fn read_request(
         let by_session = ctx.shard().dirty_partitions.borrow();
         by_session.get(&request.session_id).map_or_else(Arc::default, Arc::clone)
     };
+    let is_cross_rack = match request.replica_id {
+        0.. => ctx.node().is_in_other_rack(&ctx.state(), BrokerId(request.replica_id)),
+        _ => !request.rack_id.is_empty() && ctx.node().is_other_rack(&ctx.state(), request.rack_id),
+    };
     let params = FetchParams {
+        is_cross_rack,
         is_denied,
         max_wait: Duration::from_millis(u64::try_from(request.max_wait_ms).unwrap_or(0)),
         min_bytes: unsigned(request.min_bytes.min(request.max_bytes)),
@@ -57,6 +65,11 @@ pub(super) fn read_request(
                 id: BrokerId(request.replica_id),
                 epoch: request.replica_epoch,
                 dirty_partitions: session_changes(),
+                // A follower names its rack only if it accepts downloads.
+                cross_rack: is_cross_rack.then(|| match request.rack_id.is_empty() {
+                    true => Err(Fallback::Download),
+                    false => ctx.tiers().check_staging(),
+                }),
             },
             DEBUGGING_REPLICA_ID => Reader::Debugging,
             _ => Reader::Consumer {

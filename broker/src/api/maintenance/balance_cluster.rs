@@ -13,7 +13,7 @@ use world::tasks::{Pool, blocking};
 
 use super::super::context::RequestContext;
 use super::super::{error_message, error_number};
-use crate::controller::partition_sizes;
+use crate::controller::measure_loads;
 use crate::errors::KafkaCode;
 use crate::metadata::State;
 
@@ -50,14 +50,14 @@ pub(crate) async fn handle(
             Err(error) => return error_response(error.code(), &error),
         }
     }
-    let sizes = partition_sizes(ctx.controller(), &ctx.replicas().router).await;
+    let loads = measure_loads(ctx.controller(), &ctx.replicas().router).await;
     let state = ctx.node().state();
     let planning_state = Arc::clone(&state);
     // Planning for thousands of partitions would block the shard for too long.
     let plan = move || {
         let State { image, settings, .. } = &*planning_state;
         let controller = Controller { image, settings };
-        (controller.plan_balance(&sizes, MOVES_MAX), controller.balance_blocker())
+        (controller.plan_balance(&loads, MOVES_MAX), controller.balance_blocker())
     };
     let (plan, blocker) = blocking(&*ctx.node().world.tasks, Pool::Files, plan).await;
     to_response(&state, &plan, blocker)
@@ -92,6 +92,8 @@ fn to_response(
         planned_bytes: bytes(planned.bytes),
         preferred: count(current.preferred),
         planned_preferred: count(planned.preferred),
+        bytes_per_second: bytes(current.bytes_per_second),
+        planned_bytes_per_second: bytes(planned.bytes_per_second),
         ..Default::default()
     });
     BalanceClusterResponse {

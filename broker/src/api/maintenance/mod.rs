@@ -3,6 +3,7 @@
 pub(super) mod balance_cluster;
 pub(super) mod cordon_broker;
 pub(in crate::api) mod describe_brokers;
+pub(in crate::api) mod describe_traffic;
 pub(super) mod disruption_lease;
 pub(super) mod drain_broker;
 pub(super) mod forget_broker;

@@ -28,6 +28,26 @@ metrics! {
         out.value(scrape.exporter.metrics.sum(|shard| shard.replication_sent_bytes.get()));
     };
 
+    /// Bytes of records sent to other racks. `kind` is `replication`, or `consumer` for consumers that
+    /// set `client.rack`. Producers do not name their rack.
+    Counter cross_rack_sent_bytes_total(kind) = |scrape, out| {
+        out.add(&["replication"], scrape.exporter.metrics.sum(|shard| shard.cross_rack_replication_bytes.get()));
+        out.add(&["consumer"], scrape.exporter.metrics.sum(|shard| shard.cross_rack_consumer_bytes.get()));
+    };
+
+    /// Bytes that this leader's followers were told to download from the bucket.
+    Counter replication_bucket_bytes_total() = |scrape, out| {
+        out.value(scrape.exporter.metrics.sum(|shard| shard.via_bucket_bytes.get()));
+    };
+
+    /// Bytes sent directly to in-sync followers in other racks despite `klamm.replication.path=bucket`.
+    /// `reason` is `quiet`, a failing or slow `upload` or `download`, or a follower that is `behind`.
+    Counter replication_bucket_fallback_bytes_total(reason) = |scrape, out| {
+        for (index, reason) in engine::replication::via_bucket::Fallback::NAMES.into_iter().enumerate() {
+            out.add(&[reason], scrape.exporter.metrics.sum(|shard| shard.fallback_bytes[index].get()));
+        }
+    };
+
     /// Throttled replication traffic in bytes, by direction: `received` or `sent`.
     Counter replication_throttled_bytes_total(direction) = |scrape, out| {
         out.add(&["received"], scrape.exporter.throttles.follower.total_bytes());

@@ -7,6 +7,7 @@
 
 pub(super) mod pacing;
 pub(super) mod rates;
+pub(super) mod replication;
 
 use std::ops::Range;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -49,12 +50,23 @@ pub(super) enum BucketOperation {
     Delete,
     /// Aborting multipart uploads.
     Abort,
+    /// An upload for followers. These and their downloads have a short timeout, which must not pause tiering.
+    ReplicationPut,
+    ReplicationGet,
 }
 
 impl BucketOperation {
-    const COUNT: usize = 6;
-    const ALL: [Self; Self::COUNT] =
-        [Self::Get, Self::Put, Self::Upload, Self::List, Self::Delete, Self::Abort];
+    const COUNT: usize = 8;
+    const ALL: [Self; Self::COUNT] = [
+        Self::Get,
+        Self::Put,
+        Self::Upload,
+        Self::List,
+        Self::Delete,
+        Self::Abort,
+        Self::ReplicationPut,
+        Self::ReplicationGet,
+    ];
 
     /// Returns the metric label.
     fn name(self) -> &'static str {
@@ -65,14 +77,16 @@ impl BucketOperation {
             Self::List => "list",
             Self::Delete => "delete",
             Self::Abort => "abort",
+            Self::ReplicationPut => "replication_put",
+            Self::ReplicationGet => "replication_get",
         }
     }
 
     /// Returns the price of 1,000 requests in US dollars, at the S3 Standard list price.
     fn price(self) -> f64 {
         match self {
-            Self::Get => 0.0004,
-            Self::Put | Self::Upload | Self::List => 0.005,
+            Self::Get | Self::ReplicationGet => 0.0004,
+            Self::Put | Self::Upload | Self::List | Self::ReplicationPut => 0.005,
             Self::Delete | Self::Abort => 0.0,
         }
     }
@@ -82,6 +96,9 @@ impl BucketOperation {
         match self {
             Self::Get => "remote records cannot be read, and uploads are blocked",
             Self::Put | Self::Upload => "old segments stay on local disk",
+            Self::ReplicationPut | Self::ReplicationGet => {
+                "followers in other racks fetch directly"
+            }
             Self::List | Self::Delete | Self::Abort => "unused objects stay in the bucket",
         }
     }
@@ -179,6 +196,16 @@ impl BucketClient {
             let (kind, failed) = (operation.name(), self.failed[operation as usize].get());
             RequestStats { kind, count, failed, dollars: count as f64 * operation.price() / 1000.0 }
         })
+    }
+
+    /// Returns the number of requests at the price of a PUT, and at that of a GET.
+    pub(super) fn billed_requests(&self) -> (u64, u64) {
+        let count = |like: BucketOperation| {
+            let same_price =
+                BucketOperation::ALL.into_iter().filter(|it| it.price() == like.price());
+            same_price.map(|it| self.sent[it as usize].get()).sum()
+        };
+        (count(BucketOperation::Put), count(BucketOperation::Get))
     }
 
     /// Counts additional requests, such as the parts of an upload.
@@ -335,7 +362,7 @@ impl BucketClient {
     }
 
     /// Updates the operation's backoff state and failure count.
-    fn record_outcome(
+    pub(super) fn record_outcome(
         &self,
         operation: BucketOperation,
         started_at: Duration,

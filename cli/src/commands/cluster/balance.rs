@@ -17,7 +17,7 @@ const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// Show or apply a plan that evens out load across brokers.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "The balancer first spreads replicas across racks, then evens out replica \
-                  counts, disk usage and leaders. It pauses while a broker is draining, replicas \
+                  counts, each topic's replicas, disk usage, write traffic and leaders. It pauses while a broker is draining, replicas \
                   are moving or out of sync, or the disruption lease is held. Balancing continues \
                   after this command exits. Set klamm.balance.enable=true to balance \
                   automatically.")]
@@ -66,6 +66,7 @@ struct BrokerLoad {
     replicas: (i32, i32),
     bytes: (i64, i64),
     preferred: (i32, i32),
+    bytes_per_second: (i64, i64),
 }
 
 impl From<PlannedChange> for Change {
@@ -77,8 +78,8 @@ impl From<PlannedChange> for Change {
 
 impl From<PlannedLoad> for BrokerLoad {
     fn from(load: PlannedLoad) -> Self {
-        let PlannedLoad { broker, replicas, bytes, preferred } = load;
-        Self { broker, replicas, bytes, preferred }
+        let PlannedLoad { broker, replicas, bytes, preferred, bytes_per_second } = load;
+        Self { broker, replicas, bytes, preferred, bytes_per_second }
     }
 }
 
@@ -118,14 +119,15 @@ fn show(plan: BalancePlan, format: Format) -> Result<(), Failure> {
     if format == Format::Json {
         return output::json(&plan);
     }
-    let mut brokers = Table::new(&["BROKER", "REPLICAS", "BYTES", "PREFERRED"]);
-    for BrokerLoad { broker, replicas, bytes, preferred } in &plan.brokers {
+    let mut brokers = Table::new(&["BROKER", "REPLICAS", "BYTES", "PREFERRED", "WRITES/S"]);
+    for BrokerLoad { broker, replicas, bytes, preferred, bytes_per_second } in &plan.brokers {
         let bytes = (output::bytes(bytes.0), output::bytes(bytes.1));
         brokers.row([
             broker.to_string(),
             format_change(replicas),
             format_change(&bytes),
             format_change(preferred),
+            format_change(&(output::bytes(bytes_per_second.0), output::bytes(bytes_per_second.1))),
         ]);
     }
     brokers.print()?;

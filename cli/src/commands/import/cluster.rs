@@ -41,7 +41,7 @@ pub(super) fn convert(source: &Source, pools: &[&Source], name: &str) -> Result<
         }
         spec["replicas"] = kafka.take("replicas");
         spec["storage"] = storage(&kafka);
-        spec["template"] = template(&kafka, &kafka);
+        spec["template"] = template(&kafka, &kafka, "kafkaContainer");
         return Ok(spec);
     }
     let volumes: Vec<Value> = pools.iter().map(|pool| storage(&pool.spec())).collect();
@@ -71,7 +71,7 @@ pub(super) fn convert(source: &Source, pools: &[&Source], name: &str) -> Result<
             "firstId": index * 100,
             "roles": roles,
             "storage": { "size": volume["size"], "storageClassName": volume["storageClassName"] },
-            "template": template(&pool.spec(), &kafka),
+            "template": template(&pool.spec(), &kafka, "kafkaContainer"),
         }));
     }
     if converted.iter().all(|it| it["roles"] == "Broker") {
@@ -154,11 +154,14 @@ fn storage(node: &Field<'_>) -> Value {
 }
 
 /// A pool inherits `resources` and each part of `template` that it does not set.
-fn template<'a>(pool: &Field<'a>, kafka: &Field<'a>) -> Value {
+pub(super) fn template<'a>(pool: &Field<'a>, kafka: &Field<'a>, container: &str) -> Value {
     let inherited =
         |path: &str| if pool.at(path).value.is_null() { kafka.at(path) } else { pool.at(path) };
-    let (pod, container, resources) =
-        (inherited("template.pod"), inherited("template.kafkaContainer"), inherited("resources"));
+    let (pod, container, resources) = (
+        inherited("template.pod"),
+        inherited(&format!("template.{container}")),
+        inherited("resources"),
+    );
     let resources =
         json!({ "requests": resources.take("requests"), "limits": resources.take("limits") });
     let mut template = json!({

@@ -10,7 +10,9 @@ use crate::failure::Failure;
 use crate::{output, user_file};
 
 mod cluster;
+mod connect;
 mod listener;
+mod mirror;
 mod source;
 mod target;
 mod user;
@@ -18,7 +20,8 @@ mod user;
 /// Convert another operator's resources to Klamm's.
 #[derive(Debug, clap::Subcommand)]
 pub(crate) enum ImportCommand {
-    /// Convert Kafka, KafkaNodePool, KafkaTopic and KafkaUser resources
+    /// Convert Kafka, KafkaNodePool, KafkaTopic, KafkaUser, KafkaConnect, KafkaConnector and
+    /// KafkaMirrorMaker2 resources
     #[command(
         after_help = "The result goes to standard output, and every field that was not carried \
                       over to standard error. No cluster is contacted. A file may be up to 16 MiB."
@@ -45,13 +48,20 @@ pub(crate) fn run(command: &ImportCommand) -> Result<(), Failure> {
     let target = Target::new(namespace.as_deref(), name.as_deref(), &sources)?;
     let (mut documents, mut errors) = (Vec::new(), Vec::new());
     for source in &sources {
-        let pools = || sources.iter().filter(|it| it.is_pool_of(source)).collect::<Vec<_>>();
+        let parts =
+            |kind| sources.iter().filter(|it| it.is_part_of(kind, source)).collect::<Vec<_>>();
         let (kind, spec) = match source.strimzi_kind() {
-            Some("Kafka") => {
-                ("Cluster", cluster::convert(source, &pools(), target.cluster_name(source)))
-            }
+            Some("Kafka") => (
+                "Cluster",
+                cluster::convert(source, &parts("KafkaNodePool"), target.cluster_name(source)),
+            ),
             Some("KafkaTopic") => ("Topic", topic(source)),
             Some("KafkaUser") => ("User", user::convert(source)),
+            Some("KafkaConnect") => {
+                ("Connect", connect::workers(source, &parts("KafkaConnector"), name.as_deref()))
+            }
+            Some("KafkaConnector") => ("Connector", connect::connector(source)),
+            Some("KafkaMirrorMaker2") => ("Mirror", mirror::convert(source, name.as_deref())),
             _ => continue,
         };
         match spec.and_then(|spec| document(source, kind, &spec, &target)) {

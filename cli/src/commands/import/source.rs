@@ -46,14 +46,16 @@ impl Source {
         let metadata = &self.object["metadata"];
         let name = match self.strimzi_kind()? {
             "Kafka" => self.name(),
+            "KafkaConnector" => return None,
             _ => metadata["labels"][CLUSTER_LABEL].as_str()?,
         };
         Some((metadata["namespace"].as_str(), name))
     }
 
-    pub(super) fn is_pool_of(&self, kafka: &Self) -> bool {
+    /// Whether this resource has the kind `kind`, and its label names `kafka`, which may be a KafkaConnect.
+    pub(super) fn is_part_of(&self, kind: &str, kafka: &Self) -> bool {
         let (pool_metadata, kafka_metadata) = (&self.object["metadata"], &kafka.object["metadata"]);
-        self.strimzi_kind() == Some("KafkaNodePool")
+        self.strimzi_kind() == Some(kind)
             && pool_metadata["labels"][CLUSTER_LABEL] == kafka_metadata["name"]
             && pool_metadata["namespace"] == kafka_metadata["namespace"]
     }
@@ -124,7 +126,7 @@ impl Field<'_> {
         path.split('.').fold(self.clone(), |field, key| field.child(key))
     }
 
-    fn child(&self, key: &str) -> Self {
+    pub(super) fn child(&self, key: &str) -> Self {
         Self { source: self.source, path: field_path(&self.path, key), value: &self.value[key] }
     }
 

@@ -56,6 +56,12 @@ impl<'a> Target<'a> {
         if let Some(namespace) = self.namespace {
             object["metadata"]["namespace"] = json!(namespace);
         }
+        if object["kind"] == "Connector" {
+            return Ok(());
+        }
+        if self.namespace.is_some() && !object["spec"]["clusterRef"]["namespace"].is_null() {
+            object["spec"]["clusterRef"]["namespace"].take();
+        }
         let is_cluster = object["kind"] == "Cluster";
         let parent =
             if is_cluster { &mut object["metadata"] } else { &mut object["spec"]["clusterRef"] };

@@ -29,6 +29,7 @@ use super::{UpArgs, default_data_dir, deletions, scale_down, settings};
 use crate::failure::Failure;
 use crate::status_file::{self, StatusFile};
 
+mod connect;
 mod security;
 
 /// The name of the cluster that runs when no manifest is given.
@@ -62,6 +63,7 @@ pub(super) struct LocalPlatform {
     ledger_lock: tokio::sync::Mutex<()>,
     /// Makes comparing and writing a Secret atomic.
     write_lock: tokio::sync::Mutex<()>,
+    workers: RefCell<BTreeMap<Key, connect::LocalWorker>>,
 }
 
 #[derive(Default)]
@@ -146,6 +148,7 @@ impl LocalPlatform {
             active: RefCell::default(),
             ledger_lock: tokio::sync::Mutex::default(),
             write_lock: tokio::sync::Mutex::default(),
+            workers: RefCell::default(),
         })
     }
 
@@ -225,8 +228,9 @@ impl LocalPlatform {
         })
     }
 
-    /// Stops all running brokers.
+    /// Stops all running workers and brokers.
     pub(super) async fn stop(&self) -> Result<(), Failure> {
+        self.stop_all_workers().await;
         let running = self.state.borrow_mut().local.as_mut().map(LocalCluster::take_running);
         stop_all(running.unwrap_or_default()).await.map_err(|error| {
             Failure::new(format!("unclean shutdown: {error}"))
@@ -660,16 +664,24 @@ impl Platform for LocalPlatform {
         Some(self)
     }
 
+    fn connect(&self) -> Option<&dyn operator::platform::ConnectPlatform> {
+        Some(self)
+    }
+
     fn write_status<'a>(&'a self, resource: &'a Resource) -> PlatformFuture<'a, ()> {
         self.state.borrow_mut().resources.write_status(resource);
         Box::pin(async { Ok(()) })
     }
 
     fn remove_finalizer<'a>(&'a self, key: &'a Key) -> PlatformFuture<'a, ()> {
-        if key.kind == Kind::User
-            && let Some(Resource::User(user)) = self.resources().get(key).map(Rc::as_ref)
-            && let Err(error) = self.secrets.remove(user)
-        {
+        let has_secrets = matches!(key.kind, Kind::User | Kind::Connect);
+        let removed =
+            match has_secrets.then(|| self.resources().get(key).cloned()).flatten().as_deref() {
+                Some(Resource::User(user)) => self.secrets.remove(key, &user.secret_name()),
+                Some(Resource::Connect(connect)) => self.remove_worker_secrets(connect),
+                _ => Ok(()),
+            };
+        if let Err(error) = removed {
             tracing::warn!(resource = %key, %error, "cannot remove the revoked credential's files");
         }
         self.state.borrow_mut().resources.release(key);

@@ -90,6 +90,21 @@ impl Admin {
             != 0)
     }
 
+    /// Returns a broker's traffic counters. They start at zero when it starts.
+    ///
+    /// # Errors
+    /// If the broker cannot be reached, or the listener does not serve Klamm's own APIs.
+    pub async fn describe_traffic(&self, id: i32) -> Result<wire::DescribeTrafficResponse, Error> {
+        let body = wire::DescribeTrafficRequest { include_partitions: true, ..Default::default() };
+        self.cluster
+            .retry(async || {
+                let response = self.cluster.send_to_explicit_broker(id, &body).await?;
+                Error::check(response.error_code, || format!("the traffic of broker {id}"), None)?;
+                Ok(response)
+            })
+            .await
+    }
+
     /// Describes the log directories of broker `id`.
     ///
     /// # Errors

@@ -193,6 +193,8 @@ pub struct PlannedLoad {
     pub bytes: (i64, i64),
     /// The number of partitions for which the broker is the preferred leader.
     pub preferred: (i32, i32),
+    /// The write rate of those partitions.
+    pub bytes_per_second: (i64, i64),
 }
 
 const ACQUIRE: i8 = 0;
@@ -449,6 +451,7 @@ fn parse_balance_plan(response: &BalanceClusterResponse) -> BalancePlan {
         replicas: (entry.replicas, entry.planned_replicas),
         bytes: (entry.bytes, entry.planned_bytes),
         preferred: (entry.preferred, entry.planned_preferred),
+        bytes_per_second: (entry.bytes_per_second, entry.planned_bytes_per_second),
     });
     BalancePlan {
         is_running: response.is_running,

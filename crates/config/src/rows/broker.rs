@@ -279,12 +279,18 @@ settings! {
         balance_enable: bool =
             row("klamm.balance.enable", Kind::Boolean, "false").cluster_wide();
         /// How often the balancer checks for imbalance.
-        balance_interval_ms: i64 = row("klamm.balance.interval.ms", Kind::Long, "300000")
+        balance_interval_ms: i64 = row("klamm.balance.interval.ms", Kind::Long, "60000")
             .valid(Validator::Between(1000, 86_400_000))
             .cluster_wide();
         /// The maximum number of replicas that the balancer moves at once. A swap needs two.
         balance_moves_max: i32 = row("klamm.balance.moves.max", Kind::Int, "10")
             .valid(Validator::AtLeast(2))
+            .cluster_wide();
+        /// The write rate from which a broker replicates through the bucket, counting the partitions that
+        /// it leads with `klamm.replication.path=bucket`. At the default, S3's requests cost as much as
+        /// the traffic that they save. It stops after 30 seconds below half of this.
+        replication_bucket_min_rate: i64 = row("klamm.replication.bucket.min.bytes.per.second", Kind::Long, "600000")
+            .valid(Validator::AtLeast(0))
             .cluster_wide();
         /// The maximum number of partitions that are moved off draining brokers at once.
         drain_partitions_max: i32 =

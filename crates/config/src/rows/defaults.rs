@@ -35,6 +35,7 @@ pub const ROWS: &[Setting] = &[
     default_of!("index.interval.bytes", row("log.index.interval.bytes", Int, "4096").valid(Validator::AtLeast(0))),
     default_of!("klamm.durability", row("klamm.durability", String, "auto").valid(Validator::OneOf(&["auto", "fsync", "replicated"]))),
     default_of!("klamm.remote.copy.max.lag.ms", row("klamm.remote.copy.max.lag.ms", Long, "3600000").valid(Validator::AtLeast(1))),
+    default_of!("klamm.replication.path", row("klamm.replication.path", String, "direct").valid(Validator::OneOf(&["direct", "bucket"]))),
     default_of!("local.retention.bytes", row("log.local.retention.bytes", Long, "-2").valid(Validator::AtLeast(-2))),
     default_of!("local.retention.ms", row("log.local.retention.ms", Long, "-2").valid(Validator::AtLeast(-2))),
     default_of!("max.message.bytes", row("message.max.bytes", Int, "1048588").valid(Validator::AtLeast(0))),

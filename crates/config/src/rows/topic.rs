@@ -73,12 +73,20 @@ settings! {
         index_interval_bytes: i32 = row("index.interval.bytes", Kind::Int, "4096")
             .valid(Validator::AtLeast(0))
             .aliases(&[alias("log.index.interval.bytes")]);
-        /// When a write is acknowledged. `fsync`: after `min.insync.replicas` replicas have flushed
+        /// When a write is acknowledged. `fsync`: after the in-sync replicas have flushed
         /// it to disk. `replicated`: after the in-sync replicas have it in memory. `auto`: `fsync`
         /// for topics with one replica, otherwise `replicated`.
         durability: Option<Durability> = row("klamm.durability", Kind::String, "auto")
             .valid(Validator::OneOf(&["auto", "fsync", "replicated"]))
             .aliases(&[alias("klamm.durability")]);
+        /// The rack whose brokers lead the topic's partitions whenever they can. Empty means any.
+        leader_rack: String = row("klamm.leader.rack", Kind::String, "");
+        /// How followers in other racks get new records. `direct`: from the leader. `bucket`: through
+        /// `klamm.tier.bucket`, which avoids charges for traffic between zones and adds about half a
+        /// second. Internal topics always use `direct`.
+        replication_path: String = row("klamm.replication.path", Kind::String, "direct")
+            .valid(Validator::OneOf(&["direct", "bucket"]))
+            .aliases(&[alias("klamm.replication.path")]);
         /// The age at which a segment of a tiered topic is rolled and uploaded. This bounds the
         /// data lost if all disks fail, apart from any delay set by `remote.copy.lag.*`.
         remote_copy_max_lag_ms: i64 = row("klamm.remote.copy.max.lag.ms", Kind::Long, "3600000")
@@ -274,12 +282,21 @@ impl TopicConfig {
 
     /// Validates the tiered storage settings against the broker's settings, as Kafka does.
     pub(crate) fn check_tiering(&self, broker: &BrokerConfig) -> Result<(), ConfigError> {
-        if !self.remote_storage_enable {
-            return Ok(());
-        }
         let conflict = |key: &str, value: String, other: String, hint: &str| {
             Err(ConfigError::Conflict { key: key.to_owned(), value, other, hint: hint.to_owned() })
         };
+        if self.replication_path == "bucket" && broker.tier_bucket.is_none() {
+            let other = "brokers that have no bucket configured".to_owned();
+            return conflict(
+                "klamm.replication.path",
+                "bucket".to_owned(),
+                other,
+                "set klamm.tier.bucket",
+            );
+        }
+        if !self.remote_storage_enable {
+            return Ok(());
+        }
         if broker.tier_bucket.is_none() {
             return conflict(
                 "remote.storage.enable",

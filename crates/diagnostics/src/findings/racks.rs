@@ -6,6 +6,49 @@ use super::{Finding, Urgency, abbreviate, pluralize};
 use crate::facts::Facts;
 
 pub(super) fn find(facts: &Facts) -> Vec<Finding> {
+    [check_spread(facts), check_topic_settings(facts)].into_iter().flatten().collect()
+}
+
+/// Reports topic settings that have no effect with the brokers' racks.
+fn check_topic_settings(facts: &Facts) -> Vec<Finding> {
+    let racks: BTreeSet<&str> =
+        facts.brokers.values().filter_map(|broker| broker.rack.as_deref()).collect();
+    let finding =
+        |name, key: &str, is_useless: &dyn Fn(&str) -> bool, (problem, remedy): (&str, &str)| {
+            let topics = facts
+                .topics
+                .iter()
+                .filter(|(_, topic)| topic.config.get(key).is_some_and(|it| is_useless(it)));
+            let topics: Vec<String> = topics.map(|(name, _)| name.clone()).collect();
+            (!topics.is_empty()).then(|| {
+                Finding::new(
+                    Urgency::Sometime,
+                    name,
+                    format!("{key} has no effect on {}, because {problem}", abbreviate(&topics)),
+                    remedy,
+                )
+            })
+        };
+    let (no_racks, unknown) = (
+        ("the brokers are not in several racks", "set `rack` in the Cluster, or `broker.rack`"),
+        ("no broker is in that rack", "use a rack that `klamm cluster describe` lists"),
+    );
+    let path = finding(
+        "bucket-path-without-racks",
+        "klamm.replication.path",
+        &|it| it == "bucket" && racks.len() < 2,
+        no_racks,
+    );
+    let rack = finding(
+        "unknown-leader-rack",
+        "klamm.leader.rack",
+        &|it| !it.is_empty() && !racks.contains(it),
+        unknown,
+    );
+    path.into_iter().chain(rack).collect()
+}
+
+fn check_spread(facts: &Facts) -> Vec<Finding> {
     let serving = || facts.brokers.values().filter(|broker| broker.is_serving);
     let racks: BTreeSet<&str> = serving().filter_map(|broker| broker.rack.as_deref()).collect();
     let brokers = serving().count();
@@ -62,6 +105,28 @@ mod tests {
                 .for_each(|partition| partition.replicas.truncate(replicas));
         }
         find(&facts).into_iter().map(|it| it.name).collect()
+    }
+
+    #[test]
+    fn topic_settings_without_the_racks_that_they_need_are_reported() {
+        let names = |racks: [Option<&str>; 3], key: &str, value: &str| {
+            let mut facts = healthy();
+            for (broker, rack) in facts.brokers.values_mut().zip(racks) {
+                broker.rack = rack.map(str::to_owned);
+            }
+            for topic in facts.topics.values_mut() {
+                topic.config.insert(key.to_owned(), value.to_owned());
+            }
+            find(&facts).into_iter().map(|it| it.name).collect::<Vec<_>>()
+        };
+        let three = [Some("a"), Some("b"), Some("c")];
+        assert_eq!(
+            names([None; 3], "klamm.replication.path", "bucket"),
+            ["bucket-path-without-racks"]
+        );
+        assert_eq!(names(three, "klamm.replication.path", "bucket"), [""; 0]);
+        assert_eq!(names(three, "klamm.leader.rack", "d"), ["unknown-leader-rack"]);
+        assert_eq!(names(three, "klamm.leader.rack", "b"), [""; 0]);
     }
 
     #[test]

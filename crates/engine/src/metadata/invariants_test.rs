@@ -4,7 +4,7 @@
 use config::{Properties, Settings};
 use proptest::prelude::*;
 
-use super::balance::PartitionSizes;
+use super::balance::Loads;
 use super::brokers::change_broker_record;
 use super::partitions::is_live;
 use super::{
@@ -476,7 +476,7 @@ fn apply_event(cluster: &mut Cluster, event: Event, random_bits: u64) {
         Event::AdvanceDrains => cluster.run(|controller| controller.advance_drains(2)),
         Event::Balance { is_requested } => {
             let _ = cluster.run(|controller| controller.request_balance(is_requested));
-            cluster.run(|controller| controller.advance_balance(&PartitionSizes::new(), 2));
+            cluster.run(|controller| controller.advance_balance(&Loads::default(), 2));
         }
         Event::RestorePreferredLeaders { percentage } => {
             cluster.run(|controller| controller.restore_preferred_leaders(percentage));

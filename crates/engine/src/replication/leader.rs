@@ -222,6 +222,21 @@ impl LeaderState {
         self.assert_invariants();
     }
 
+    /// Like [`Self::on_fetch`], for an in-sync follower whose records arrive with a delay. Under steady
+    /// writes it never reaches the log end of its previous fetch, so it is measured against the oldest
+    /// log end that it has yet to reach.
+    pub fn on_delayed_fetch(&mut self, fetch: FollowerFetch) {
+        let (id, offset, epoch) = (fetch.follower, fetch.offset, fetch.broker_epoch);
+        let same_process = self.followers.get(&id).filter(|it| it.broker_epoch == Some(epoch));
+        let unreached = same_process.and_then(|it| it.last_fetch).filter(|(_, end)| offset < *end);
+        self.on_fetch(fetch);
+        if let Some(follower) =
+            self.followers.get_mut(&id).filter(|_| unreached.is_some() && self.isr.contains(&id))
+        {
+            follower.last_fetch = unreached;
+        }
+    }
+
     /// Advances and returns the high watermark. `leader_offset` is the offset up to which the
     /// leader itself acknowledges its records.
     ///

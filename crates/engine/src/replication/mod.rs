@@ -17,3 +17,5 @@ pub mod leader;
 pub mod replica;
 pub mod replica_selector;
 pub mod throttle;
+pub mod traffic;
+pub mod via_bucket;

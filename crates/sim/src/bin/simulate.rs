@@ -19,7 +19,7 @@ use std::time::Instant;
 use anyhow::{Result, bail};
 use clap::Parser;
 use sim::campaign::{Totals, Trial};
-use sim::klamm::{Klamm, Workload, has_bucket};
+use sim::klamm::{Klamm, Workload, has_bucket, replicates_via_bucket};
 use sim::panics::PanicRecorder;
 use sim::results;
 use sim::runner;
@@ -41,6 +41,9 @@ struct Args {
     /// Run only the seeds that use tiered storage: every fourth.
     #[arg(long)]
     bucket: bool,
+    /// Run only the seeds that also replicate through the bucket: every eighth.
+    #[arg(long)]
+    via_bucket: bool,
     /// The client workload.
     #[arg(long, value_enum, default_value_t)]
     workload: Workload,
@@ -77,7 +80,9 @@ impl Args {
     }
 
     fn includes(&self, seed: u64) -> bool {
-        self.seeds.contains(&seed) && (!self.bucket || has_bucket(seed))
+        self.seeds.contains(&seed)
+            && (!self.bucket || has_bucket(seed))
+            && (!self.via_bucket || replicates_via_bucket(seed))
     }
 }
 

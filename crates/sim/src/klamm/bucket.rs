@@ -38,6 +38,21 @@ pub fn is_used(seed: u64) -> bool {
     seed % 4 == 1
 }
 
+/// Whether the run with this seed also replicates through the bucket, if it has several brokers.
+pub fn is_used_for_replication(seed: u64) -> bool {
+    seed % 8 == 5
+}
+
+/// Returns a broker's settings for that. In half of the runs, some brokers share a rack.
+pub(super) fn replication_settings(seed: u64, id: i32) -> [(&'static str, &'static str); 3] {
+    let racks: &[&str] = if seed % 16 == 5 { &["a", "b", "c"] } else { &["a", "b"] };
+    [
+        ("broker.rack", racks[id.unsigned_abs() as usize % racks.len()]),
+        ("klamm.replication.path", "bucket"),
+        ("klamm.replication.bucket.min.bytes.per.second", "0"),
+    ]
+}
+
 /// Records the orphaned and the missing objects of each partition.
 pub(super) async fn audit(
     world: &World,

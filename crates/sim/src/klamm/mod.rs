@@ -51,7 +51,7 @@ mod recovery;
 mod replicas;
 mod transactions;
 
-pub use bucket::is_used as has_bucket;
+pub use bucket::{is_used as has_bucket, is_used_for_replication as replicates_via_bucket};
 
 /// The prefix of the brokers' host names, which is followed by the broker id.
 const BROKER_PREFIX: &str = "broker-";
@@ -209,8 +209,16 @@ impl System for Klamm {
         let source = mirror::SOURCE_SETTINGS.into_iter().filter(|_| self.is_source);
         let has_bucket = self.has_bucket(simulation);
         let tiering = bucket::SETTINGS.into_iter().filter(|_| has_bucket);
-        let extra: Vec<_> =
-            tiering.chain(extra.iter().copied()).chain(restore).chain(source).collect();
+        let via_bucket = has_bucket && self.brokers > 1 && replicates_via_bucket(simulation.seed());
+        let replication = bucket::replication_settings(simulation.seed(), self.id(host))
+            .into_iter()
+            .filter(|_| via_bucket);
+        let extra: Vec<_> = tiering
+            .chain(replication)
+            .chain(extra.iter().copied())
+            .chain(restore)
+            .chain(source)
+            .collect();
         let settings = settings(simulation.seed(), voters, (self.id(host), host), &extra);
         let (sim, failing) = (simulation.clone(), Rc::clone(&self.failing));
         simulation.start(host, move |world| {

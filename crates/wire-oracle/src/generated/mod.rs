@@ -731,6 +731,16 @@ pub(crate) const CODECS: &[Codecs] = &[
         java: None,
     },
     Codecs {
+        wire_codec: wire_codec::<wire::DescribeTrafficRequest>(),
+        reference_codec: None,
+        java: None,
+    },
+    Codecs {
+        wire_codec: wire_codec::<wire::DescribeTrafficResponse>(),
+        reference_codec: None,
+        java: None,
+    },
+    Codecs {
         wire_codec: wire_codec::<wire::DisruptionLeaseRequest>(),
         reference_codec: None,
         java: None,

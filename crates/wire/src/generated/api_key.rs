@@ -228,6 +228,8 @@ pub enum ApiKey {
     DescribeMirrors = 10019,
     /// `SyncMirror`, version 0.
     SyncMirror = 10020,
+    /// `DescribeTraffic`, version 0.
+    DescribeTraffic = 10021,
 }
 
 /// The name and versions of one API.
@@ -355,6 +357,7 @@ impl ApiKey {
         Self::AlterMirror,
         Self::DescribeMirrors,
         Self::SyncMirror,
+        Self::DescribeTraffic,
     ];
 
     pub(crate) const fn info(self) -> ApiInfo {
@@ -1138,6 +1141,13 @@ impl ApiKey {
             },
             Self::SyncMirror => ApiInfo {
                 name: "SyncMirror",
+                first: 0,
+                last: 0,
+                latest_unstable: false,
+                flexible_from: 0,
+            },
+            Self::DescribeTraffic => ApiInfo {
+                name: "DescribeTraffic",
                 first: 0,
                 last: 0,
                 latest_unstable: false,

@@ -1,12 +1,10 @@
 //! The Kafka Connect example: Debezium captures a table of a PostgreSQL server that the test starts.
 
-use std::fs::{self, Permissions};
-use std::os::unix::fs::{MetadataExt, PermissionsExt};
-use std::path::Path;
 use std::process::Command;
 
 use anyhow::{Context, Result};
 use e2e::cache;
+use e2e::postgres::Postgres;
 use e2e::server::free_port;
 use serde_json::Value;
 
@@ -17,21 +15,12 @@ const PER_ROUND: u64 = 100;
 
 pub(crate) fn run() -> Result<()> {
     let mut connect = java("examples/debezium")?;
-    let (dir, port) = (tempfile::tempdir()?, free_port()?.to_string());
-    let mut postgres = start_postgres(dir.path(), &port)?;
-    let database = [
-        ("PGHOST", "127.0.0.1"),
-        ("PGPORT", &port),
-        ("PGUSER", "shop"),
-        ("PGPASSWORD", "unused"),
-        ("PGDATABASE", "postgres"),
-    ];
-    let sql =
-        |text: &str| cache::run(Command::new("psql").envs(database).args(["-Xc", text])).map(drop);
+    let postgres = Postgres::start("secret")?;
+    let (database, sql) = (postgres.variables(), |text: &str| postgres.sql(text));
     // This row is captured by the initial snapshot.
     let schema = "CREATE TABLE orders (id int PRIMARY KEY, cents int); \
                   INSERT INTO orders VALUES (-1, 5)";
-    postgres.wait_for("the table is created", || sql(schema))?;
+    sql(schema)?;
 
     let mut cluster = start_cluster(&[TOPIC], &[])?;
     let (bootstrap, url) = (cluster.bootstrap(), format!("http://127.0.0.1:{}", free_port()?));
@@ -76,33 +65,4 @@ fn summarize(event: &str) -> Result<String> {
     let operation = event["op"].as_str().context("the event has no operation")?;
     let row = &event[if operation == "d" { "before" } else { "after" }];
     Ok(format!("{operation} {} {}", row["id"], event["after"]["cents"]))
-}
-
-fn start_postgres(dir: &Path, port: &str) -> Result<Worker> {
-    let versions = fs::read_dir("/usr/lib/postgresql").into_iter().flatten().flatten();
-    let installed =
-        versions.map(|it| it.path().join("bin")).filter(|it| it.join("initdb").exists());
-    let bin = installed.max().context("install Debian's package postgresql")?;
-    // PostgreSQL refuses to run as root.
-    let is_root = dir.metadata()?.uid() == 0;
-    fs::set_permissions(dir, Permissions::from_mode(0o1777))?;
-    let program = |name: &str| {
-        let mut command = Command::new("setpriv");
-        if is_root {
-            command.args(["--reuid=postgres", "--regid=postgres", "--clear-groups"]);
-        }
-        command.arg(bin.join(name)).args(["-D", "data"]).current_dir(dir);
-        command
-    };
-    cache::run(program("initdb").args([
-        "--no-sync",
-        "--auth=trust",
-        "--username=shop",
-        "-EUTF8",
-        "--no-locale",
-    ]))?;
-    let mut server = program("postgres");
-    server.args(["-h", "127.0.0.1", "-p", port, "-k", "", "--wal_level=logical"]);
-    server.arg("--dynamic_shared_memory_type=mmap");
-    Worker::start(server)
 }

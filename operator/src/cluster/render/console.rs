@@ -127,7 +127,7 @@ fn pod_template(ctx: &RenderContext<'_>, console: &Console, listener: &Listener)
     let mut spec = json!({
         "automountServiceAccountToken": false,
         "enableServiceLinks": false,
-        "securityContext": security_context(ctx),
+        "securityContext": security_context(ctx.inputs.is_openshift),
         "containers": [{
             "name": "console",
             "image": ctx.cluster.spec.image.as_ref().unwrap_or(&ctx.inputs.image),

@@ -45,11 +45,13 @@ mod stateful_set;
 
 pub(crate) use node_addresses::{ADDRESS_TYPES_ANNOTATION, address_annotation};
 pub use nodes::{Node, assign_voters, nodes, pod_name};
-pub(crate) use overrides::{claim_metadata, template_conflict};
+pub(crate) use overrides::{apply as apply_template, claim_metadata, template_conflict};
+pub(crate) use policies::operator_peer;
 pub use settings::{
     dynamic_config, fenced_broker, has_replication_defaults, storage_limit, supports_replication,
     translate_bucket_message,
 };
+pub(crate) use stateful_set::{container_security_context, security_context};
 
 #[cfg(test)]
 mod tests;
@@ -172,7 +174,7 @@ pub fn render(cluster: &Cluster, inputs: &RenderInputs) -> Rendered {
 
 /// Annotates an object with a hash of its content. The hash excludes `volumeClaimTemplates`, which
 /// are immutable except for fields that the API server adds.
-fn annotate_hash(object: &mut Value) {
+pub(crate) fn annotate_hash(object: &mut Value) {
     let mut hashed = object.clone();
     if let Some(spec) = hashed["spec"].as_object_mut() {
         spec.remove("volumeClaimTemplates");
@@ -263,7 +265,7 @@ impl RenderContext<'_> {
 }
 
 /// Merges `from` into `into`, recursing into JSON objects.
-fn merge(into: &mut Value, from: Value) {
+pub(crate) fn merge(into: &mut Value, from: Value) {
     match (into, from) {
         (Value::Object(into), Value::Object(from)) => {
             for (key, value) in from {

@@ -10,7 +10,7 @@ const LOG_FILTER: &str = "KLAMM_LOG";
 
 /// Applies the template to a pod spec. Omitted fields leave the spec byte for byte unchanged, so
 /// they cause no broker restart.
-pub(super) fn apply(pod: &mut Value, template: &Template) {
+pub(crate) fn apply(pod: &mut Value, template: &Template) {
     append(pod, "volumes", &template.volumes);
     append(pod, "containers", &template.sidecars);
     append(pod, "initContainers", &template.init_containers);

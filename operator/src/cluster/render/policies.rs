@@ -38,13 +38,7 @@ pub(super) fn render(ctx: &RenderContext<'_>) -> Vec<Value> {
 /// `forward` binds the loopback interface and needs no rule.
 fn network_policy(ctx: &RenderContext<'_>) -> Value {
     let port = |port: i32| json!({ "protocol": "TCP", "port": port });
-    let operator = json!({
-        "namespaceSelector": { "matchLabels": { NAMESPACE_LABEL: ctx.inputs.operator_namespace } },
-        "podSelector": { "matchLabels": {
-            "app.kubernetes.io/name": "klamm",
-            "app.kubernetes.io/component": "operator",
-        }},
-    });
+    let operator = operator_peer(&ctx.inputs.operator_namespace);
     let brokers = json!({ "podSelector": { "matchLabels": ctx.selector() } });
     let mut metrics = ctx.cluster.spec.network_policy.clone().unwrap_or_default().metrics_peers;
     if !metrics.is_empty() {
@@ -77,4 +71,15 @@ fn network_policy(ctx: &RenderContext<'_>) -> Value {
         "policyTypes": ["Ingress"],
         "ingress": open.into_iter().chain(restricted).collect::<Vec<_>>(),
     }})
+}
+
+/// Renders the NetworkPolicy peer that selects the operator's pods.
+pub(crate) fn operator_peer(namespace: &str) -> Value {
+    json!({
+        "namespaceSelector": { "matchLabels": { NAMESPACE_LABEL: namespace } },
+        "podSelector": { "matchLabels": {
+            "app.kubernetes.io/name": "klamm",
+            "app.kubernetes.io/component": "operator",
+        }},
+    })
 }

@@ -78,6 +78,15 @@ fn connection_data(ctx: &RenderContext<'_>, listeners: &[Listener]) -> BTreeMap<
     if let Some(tls) = ctx.inputs.tls.as_ref().filter(|_| listeners.iter().any(|it| it.tls)) {
         data.insert("ca.crt".to_owned(), tls.public_bundle.clone());
     }
+    if let Some(rack) = &ctx.cluster.spec.rack {
+        // Only a client's pod knows its rack. It passes that label to Java in `CLIENT_RACK`.
+        let properties = "config.providers=env\n\
+                          config.providers.env.class=org.apache.kafka.common.config.provider.EnvVarConfigProvider\n\
+                          client.rack=${env:CLIENT_RACK}\n\
+                          partitioner.rack.aware=true\n";
+        data.insert("rack.label".to_owned(), rack.topology_key.label().to_owned());
+        data.insert("rack.properties".to_owned(), properties.to_owned());
+    }
     data
 }
 

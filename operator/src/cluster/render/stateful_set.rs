@@ -129,7 +129,7 @@ fn pod_template(
         "automountServiceAccountToken": false,
         "enableServiceLinks": false,
         "terminationGracePeriodSeconds": template.termination_grace_period_seconds,
-        "securityContext": security_context(ctx),
+        "securityContext": security_context(ctx.inputs.is_openshift),
         "affinity": template.affinity.clone().unwrap_or_else(|| anti_affinity(ctx)),
         "containers": [container(ctx, template, roles)],
         "volumes": volumes(ctx),
@@ -180,13 +180,13 @@ fn pod_template(
 
 /// Renders the pod's security context. OpenShift assigns user and group IDs per namespace, and
 /// rejects pods that request others.
-pub(super) fn security_context(ctx: &RenderContext<'_>) -> Value {
+pub(crate) fn security_context(is_openshift: bool) -> Value {
     let mut context = json!({
         "runAsNonRoot": true,
         "fsGroupChangePolicy": "OnRootMismatch",
         "seccompProfile": { "type": "RuntimeDefault" },
     });
-    if !ctx.inputs.is_openshift {
+    if !is_openshift {
         for key in ["runAsUser", "runAsGroup", "fsGroup"] {
             context[key] = json!(USER_ID);
         }
@@ -334,7 +334,7 @@ fn container(ctx: &RenderContext<'_>, template: &Template, roles: PoolRoles) -> 
     })
 }
 
-pub(super) fn container_security_context() -> Value {
+pub(crate) fn container_security_context() -> Value {
     json!({ "allowPrivilegeEscalation": false, "readOnlyRootFilesystem": true, "capabilities": { "drop": ["ALL"] } })
 }
 

@@ -101,7 +101,7 @@ impl Kubernetes {
     }
 
     /// The reason and message of an object's latest Event that has one of `reasons` and mentions `text`.
-    async fn latest_event(
+    pub(super) async fn latest_event(
         &self,
         object: &Value,
         reasons: &[&str],

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use proptest::prelude::*;
 
-use super::{BYTES_TOLERANCE, BalanceBlocker, BalanceRound, BrokerUsage, PartitionSizes};
+use super::{BYTES_TOLERANCE, BalanceBlocker, BalanceRound, BrokerUsage, Loads, PartitionSizes};
 use crate::ids::BrokerId;
 use crate::metadata::invariants_test::{Cluster, new_topic, registration};
 use crate::metadata::{
@@ -51,14 +51,38 @@ fn controller(cluster: &Cluster) -> Controller<'_> {
 }
 
 /// Assigns sizes in GiB to the partitions, with the topics in name order.
-fn sizes(cluster: &Cluster, gib: &[u64]) -> PartitionSizes {
+fn sizes(cluster: &Cluster, gib: &[u64]) -> Loads {
     let topics = cluster.image.topics();
     let keys = topics.flat_map(|it| (0..).zip(&it.partitions).map(|(index, _)| (it.id, index)));
-    keys.zip(gib).map(|(key, gib)| (key, gib * GIB)).collect()
+    with_sizes(keys.zip(gib).map(|(key, gib)| (key, gib * GIB)).collect())
+}
+
+fn with_sizes(sizes: PartitionSizes) -> Loads {
+    Loads { sizes, ..Loads::default() }
+}
+
+/// Assigns write rates in MiB/s to the partitions, with the topics in name order.
+fn rates(cluster: &Cluster, mib: &[u64]) -> Loads {
+    let rates =
+        sizes(cluster, mib).sizes.into_iter().map(|(key, bytes)| (key, bytes >> 10)).collect();
+    Loads { rates, ..Loads::default() }
+}
+
+fn set_leader_rack(cluster: &mut Cluster, topic: &str, rack: &str) {
+    let resource = crate::metadata::Resource::Topic(topic.into());
+    cluster.image.apply(&crate::metadata::Record::Config {
+        resource,
+        key: "klamm.leader.rack".into(),
+        value: Some(rack.into()),
+    });
+}
+
+fn leaders(cluster: &Cluster, topic: &str) -> Vec<i32> {
+    cluster.image.topic(topic).unwrap().partitions.iter().map(|it| it.leader.unwrap().0).collect()
 }
 
 /// Runs the balancer to completion, and returns the number of replicas moved.
-fn balance(cluster: &mut Cluster, sizes: &PartitionSizes, max_moves: usize) -> usize {
+fn balance(cluster: &mut Cluster, sizes: &Loads, max_moves: usize) -> usize {
     let mut moved = 0;
     for _ in 0..10_000 {
         let BalanceRound { blocker, started } =
@@ -76,7 +100,7 @@ fn balance(cluster: &mut Cluster, sizes: &PartitionSizes, max_moves: usize) -> u
     panic!("balancing does not terminate");
 }
 
-fn usage(cluster: &Cluster, sizes: &PartitionSizes) -> BTreeMap<BrokerId, BrokerUsage> {
+fn usage(cluster: &Cluster, sizes: &Loads) -> BTreeMap<BrokerId, BrokerUsage> {
     let plan = controller(cluster).plan_balance(sizes, 0);
     plan.usage.into_iter().map(|(id, (current, _))| (id, current)).collect()
 }
@@ -110,8 +134,8 @@ fn new_broker_gets_its_share_with_the_fewest_moves() {
     cluster.create("a", 12, 2);
     cluster.create("b", 12, 2);
     join(&mut cluster, 4, "");
-    assert_eq!(balance(&mut cluster, &PartitionSizes::new(), 5), 12, "a quarter of 48");
-    let usage = usage(&cluster, &PartitionSizes::new());
+    assert_eq!(balance(&mut cluster, &Loads::default(), 5), 12, "a quarter of 48");
+    let usage = usage(&cluster, &Loads::default());
     assert!(usage.values().all(|it| (it.replicas, it.preferred) == (12, 6)), "{usage:?}");
     let leader_count = |id| {
         let all = cluster.image.topics().flat_map(|it| &it.partitions);
@@ -129,19 +153,19 @@ fn new_broker_gets_its_share_with_the_fewest_moves() {
 fn replicas_in_the_same_rack_are_spread_first() {
     let mut cluster = with_racks(&["a", "a", "b", "b"]);
     create_assigned(&mut cluster, "t", "1,2/2,1/1,3/2,4");
-    balance(&mut cluster, &PartitionSizes::new(), 2);
+    balance(&mut cluster, &Loads::default(), 2);
     assert!(racks(&cluster.image).iter().all(|racks| *racks == 2));
-    assert_eq!(spread_of(&usage(&cluster, &PartitionSizes::new()), count), 0);
+    assert_eq!(spread_of(&usage(&cluster, &Loads::default()), count), 0);
 }
 
 #[test]
 fn sole_broker_of_a_rack_keeps_all_its_replicas() {
     let mut cluster = with_racks(&["a", "b", "b", "b"]);
     create_assigned(&mut cluster, "t", "1,2/1,2/1,2/1,2/1,2/1,2");
-    balance(&mut cluster, &PartitionSizes::new(), 2);
+    balance(&mut cluster, &Loads::default(), 2);
     assert!(racks(&cluster.image).iter().all(|racks| *racks == 2));
     let per_broker: Vec<usize> =
-        usage(&cluster, &PartitionSizes::new()).values().map(|it| it.replicas).collect();
+        usage(&cluster, &Loads::default()).values().map(|it| it.replicas).collect();
     assert_eq!(per_broker, [6, 2, 2, 2]);
 }
 
@@ -157,7 +181,7 @@ fn large_partitions_are_swapped_with_small_ones() {
     let mut cluster = Cluster::with_brokers(2);
     create_assigned(&mut cluster, "t", "1/2");
     let small = BTreeMap::from([((cluster.image.topic("t").unwrap().id, 0), BYTES_TOLERANCE)]);
-    assert_eq!(balance(&mut cluster, &small, 2), 0);
+    assert_eq!(balance(&mut cluster, &with_sizes(small), 2), 0);
 }
 
 #[test]
@@ -180,8 +204,77 @@ fn preferred_leadership_moves_along_a_chain_of_brokers() {
     // Broker 1 leads two more partitions than broker 3, and shares none with it.
     let mut cluster = Cluster::with_brokers(4);
     create_assigned(&mut cluster, "t", "1,2/1,2/1,4/4,1/4,3/3,4/2,3/2,3");
-    assert_eq!(balance(&mut cluster, &PartitionSizes::new(), 2), 0, "no replica is moved");
-    assert_eq!(spread_of(&usage(&cluster, &PartitionSizes::new()), preferred), 0);
+    assert_eq!(balance(&mut cluster, &Loads::default(), 2), 0, "no replica is moved");
+    assert_eq!(spread_of(&usage(&cluster, &Loads::default()), preferred), 0);
+}
+
+#[test]
+fn each_topic_is_spread_even_if_the_totals_are_even() {
+    let mut cluster = Cluster::with_brokers(2);
+    create_assigned(&mut cluster, "a", "1/1");
+    create_assigned(&mut cluster, "b", "2/2");
+    create_assigned(&mut cluster, "c", "1,2/1,2");
+    create_assigned(&mut cluster, "d", "2,1/2,1");
+    assert_eq!(balance(&mut cluster, &Loads::default(), 2), 2);
+    for topic in ["a", "b", "c", "d"] {
+        assert_eq!(leaders(&cluster, topic).iter().sum::<i32>(), 3, "{topic}");
+    }
+}
+
+#[test]
+fn busy_partitions_get_different_leaders_and_noise_moves_nothing() {
+    let mut cluster = Cluster::with_brokers(3);
+    create_assigned(&mut cluster, "t", &["1,2,3/2,3,1/3,1,2"; 4].join("/"));
+    let skewed = rates(&cluster, &[30, 1, 1, 20, 1, 1, 20, 1, 1, 14, 0, 0]);
+    assert_eq!(balance(&mut cluster, &skewed, 2), 0);
+    let busiest = usage(&cluster, &skewed).values().map(|it| it.bytes_per_second).max().unwrap();
+    assert!(busiest <= (30 << 20) * 115 / 100, "{:?}", usage(&cluster, &skewed));
+    for noisy in
+        [[31, 1, 1, 19, 1, 1, 20, 1, 1, 14, 0, 0], [29, 1, 1, 20, 1, 1, 21, 1, 1, 14, 0, 0]]
+    {
+        assert_eq!(controller(&cluster).plan_balance(&rates(&cluster, &noisy), 2).leaders, []);
+    }
+}
+
+#[test]
+fn one_dominant_partition_causes_no_moves_without_a_gain() {
+    let mut cluster = Cluster::with_brokers(3);
+    create_assigned(&mut cluster, "t", &["1,2,3/2,3,1/3,1,2"; 2].join("/"));
+    assert_eq!(
+        controller(&cluster).plan_balance(&rates(&cluster, &[500, 1, 1, 1, 1, 1]), 2).leaders,
+        []
+    );
+}
+
+#[test]
+fn a_larger_disk_gets_a_larger_share() {
+    let mut cluster = Cluster::with_brokers(2);
+    create_assigned(&mut cluster, "t", &["1/2"; 6].join("/"));
+    let mut loads = sizes(&cluster, &[10; 12]);
+    loads.capacities = [(BrokerId(1), 100 * GIB), (BrokerId(2), 105 * GIB)].into();
+    assert_eq!(balance(&mut cluster, &loads, 2), 0);
+    loads.capacities.insert(BrokerId(2), 300 * GIB);
+    balance(&mut cluster, &loads, 2);
+    assert_eq!(
+        usage(&cluster, &loads).values().map(|it| it.bytes / GIB).collect::<Vec<_>>(),
+        [30, 90]
+    );
+}
+
+#[test]
+fn a_topic_leads_in_its_rack_and_gets_replicas_there() {
+    let mut cluster = with_racks(&["a", "b", "c"]);
+    create_assigned(&mut cluster, "t", "1,2/2,3/3,1");
+    set_leader_rack(&mut cluster, "t", "b");
+    assert_eq!(cluster.run(|c| c.restore_leader_racks()), 1);
+    assert_eq!(
+        (leaders(&cluster, "t"), cluster.run(|c| c.restore_leader_racks())),
+        (vec![2, 2, 3], 0)
+    );
+    balance(&mut cluster, &Loads::default(), 2);
+    assert_eq!(leaders(&cluster, "t"), [2, 2, 2]);
+    set_leader_rack(&mut cluster, "t", "unknown");
+    assert_eq!(cluster.run(|c| c.restore_leader_racks()), 0);
 }
 
 #[test]
@@ -191,9 +284,9 @@ fn cordoned_fenced_and_drained_brokers_get_no_replicas() {
     cluster.run(|c| c.cordon_broker(BrokerId(3), 3, true)).unwrap();
     cluster.run(|c| c.fence_broker(BrokerId(4), 4, true)).unwrap();
     cluster.run(|c| c.drain_broker(BrokerId(5), Some(Drain::All))).unwrap();
-    balance(&mut cluster, &PartitionSizes::new(), 3);
+    balance(&mut cluster, &Loads::default(), 3);
     let per_broker: Vec<usize> =
-        usage(&cluster, &PartitionSizes::new()).values().map(|it| it.replicas).collect();
+        usage(&cluster, &Loads::default()).values().map(|it| it.replicas).collect();
     assert_eq!(per_broker, [2, 2, 0, 0, 0, 2]);
 }
 
@@ -207,7 +300,7 @@ fn balancing_is_blocked_by_leases_drains_reassignments_and_lag() {
     let blocker_of = |cluster: &mut Cluster| {
         let before = cluster.image.clone();
         let BalanceRound { blocker, started } =
-            cluster.run(|c| c.advance_balance(&PartitionSizes::new(), 9));
+            cluster.run(|c| c.advance_balance(&Loads::default(), 9));
         assert_eq!((started, &before), (0, &cluster.image));
         blocker.expect("balancing is blocked").to_string()
     };
@@ -219,7 +312,7 @@ fn balancing_is_blocked_by_leases_drains_reassignments_and_lag() {
     cluster.run(|c| c.drain_broker(BrokerId(1), Some(Drain::All))).unwrap();
     assert_eq!(blocker_of(&mut cluster), "broker 1 is being drained");
     let mut cluster = uneven();
-    cluster.run(|c| c.advance_balance(&PartitionSizes::new(), 2));
+    cluster.run(|c| c.advance_balance(&Loads::default(), 2));
     assert_eq!(blocker_of(&mut cluster), "1 partition(s) are being reassigned, including t-0");
     let mut cluster = uneven();
     cluster.run(|c| c.fence_broker(BrokerId(2), 2, true)).unwrap();
@@ -232,10 +325,10 @@ fn balance_request_is_cleared_when_the_plan_is_empty() {
     create_assigned(&mut cluster, "t", "1/1");
     cluster.run(|c| c.request_balance(true)).unwrap();
     assert_eq!(controller(&cluster).request_balance(true).records, []);
-    assert!(cluster.run(|c| c.advance_balance(&PartitionSizes::new(), 2)).started > 0);
+    assert!(cluster.run(|c| c.advance_balance(&Loads::default(), 2)).started > 0);
     cluster.catch_up();
     assert!(cluster.image.is_balance_requested());
-    balance(&mut cluster, &PartitionSizes::new(), 2);
+    balance(&mut cluster, &Loads::default(), 2);
     assert!(!cluster.image.is_balance_requested());
     assert_eq!(replicas(&cluster, "t").len(), 3);
 }
@@ -244,9 +337,9 @@ fn balance_request_is_cleared_when_the_plan_is_empty() {
 fn reassignments_in_progress_count_as_complete() {
     let mut cluster = Cluster::with_brokers(3);
     create_assigned(&mut cluster, "t", "1/1/1/2/2/2");
-    let all = controller(&cluster).plan_balance(&PartitionSizes::new(), 100).move_count();
-    cluster.run(|c| c.advance_balance(&PartitionSizes::new(), 1));
-    let remaining = controller(&cluster).plan_balance(&PartitionSizes::new(), 100).move_count();
+    let all = controller(&cluster).plan_balance(&Loads::default(), 100).move_count();
+    cluster.run(|c| c.advance_balance(&Loads::default(), 1));
+    let remaining = controller(&cluster).plan_balance(&Loads::default(), 100).move_count();
     assert_eq!((all, remaining), (2, 1));
     assert!(matches!(
         controller(&cluster).balance_blocker(),
@@ -330,6 +423,7 @@ fn ten_thousand_partitions_are_planned_in_milliseconds() {
     let keys = cluster.image.topics().flat_map(|it| (0..5000i32).map(|index| (it.id, index)));
     let sizes: PartitionSizes =
         keys.map(|key| (key, u64::from(key.1.unsigned_abs() % 97) << 24)).collect();
+    let sizes = with_sizes(sizes);
     let timed_plan = |cluster: &Cluster, max_moves: usize| {
         #[expect(clippy::disallowed_methods, reason = "this test measures real time")]
         let started_at = std::time::Instant::now();
@@ -355,7 +449,7 @@ fn ten_thousand_partitions_are_planned_in_milliseconds() {
 }
 
 /// Generates a cluster of up to six brokers with randomly placed partitions.
-fn clusters() -> impl Strategy<Value = (Cluster, PartitionSizes)> {
+fn clusters() -> impl Strategy<Value = (Cluster, Loads)> {
     let racks = prop::collection::vec(prop::sample::select(vec!["", "a", "b", "c"]), 1..7);
     let partition = || (any::<u64>(), prop::option::of(0..50u64));
     let partitions = move || prop::collection::vec(partition(), 1..12);
@@ -392,7 +486,12 @@ fn clusters() -> impl Strategy<Value = (Cluster, PartitionSizes)> {
         let keys = cluster.image.topics();
         let keys = keys.flat_map(|it| (0..).zip(&it.partitions).map(|(index, _)| (it.id, index)));
         let sizes = keys.zip(sizes_gib).filter_map(|(key, gib)| Some((key, gib? * GIB))).collect();
-        (cluster, sizes)
+        let mut loads = with_sizes(sizes);
+        // Large partitions are the busy ones, in about half of the clusters.
+        if loads.sizes.len().is_multiple_of(2) {
+            loads.rates = loads.sizes.iter().map(|(key, bytes)| (*key, bytes >> 12)).collect();
+        }
+        (cluster, loads)
     })
 }
 
@@ -434,19 +533,21 @@ proptest! {
 
     #[test]
     fn every_step_reduces_the_imbalance((cluster, sizes) in clusters()) {
-        // Measure racks, counts and bytes as sums of squares. Each step must reduce them in
+        // Measure racks, counts, topics and bytes as sums of squares. Each step must reduce them in
         // lexicographic order.
         let plan = controller(&cluster).plan_balance(&sizes, usize::MAX);
         let mut image = cluster.image.clone();
         let rack = |image: &Image, id: BrokerId| image.broker(id).unwrap().rack.clone();
         let measure = |image: &Image| {
             let (mut spread, mut per_broker) = (0u128, BTreeMap::<BrokerId, (u128, u128)>::new());
+            let mut per_topic = BTreeMap::<_, u128>::new();
             for topic in image.topics() {
                 for (index, partition) in (0..).zip(&topic.partitions) {
-                    let bytes = sizes.get(&(topic.id, index)).copied().unwrap_or(0);
+                    let bytes = sizes.sizes.get(&(topic.id, index)).copied().unwrap_or(0);
                     let mut racks = BTreeMap::<_, u128>::new();
                     for id in &partition.replicas {
                         *racks.entry(rack(image, *id)).or_default() += 1;
+                        *per_topic.entry((topic.id, *id)).or_default() += 1;
                         let per_broker = per_broker.entry(*id).or_default();
                         *per_broker = (per_broker.0 + 1, per_broker.1 + u128::from(bytes));
                     }
@@ -456,7 +557,7 @@ proptest! {
             let squares = |metric: fn(&(u128, u128)) -> u128| {
                 per_broker.values().map(|per_broker| metric(per_broker) * metric(per_broker)).sum::<u128>()
             };
-            (spread, squares(|it| it.0), squares(|it| it.1))
+            (spread, squares(|it| it.0), per_topic.values().map(|it| it * it).sum::<u128>(), squares(|it| it.1))
         };
         for step in &plan.moves {
             let before = measure(&image);

@@ -1,29 +1,16 @@
 //! The balancer: plans moves of replicas and preferred leaders that spread the load evenly over the
 //! brokers.
 //!
-//! ```text
-//! PlanInput ─► layout ─► racks ─► counts ─► bytes ─► leaders ─► Plan
-//!                                                                │
-//!         Controller::advance_balance ◄── the first few steps, planned on the latest state
-//! ```
-//!
-//! The goals are pursued in this order, and each preserves the earlier ones:
-//!
-//! 1. A partition's replicas are spread over racks, and never less than before.
-//! 2. Brokers' replica counts differ by at most one.
-//! 3. Brokers' bytes differ by at most a tenth of the mean or [`BYTES_TOLERANCE`], whichever is
-//!    larger.
-//! 4. Brokers' preferred leader counts differ by at most one, and the preferred leaders lead.
-//!
-//! A step is taken only if it makes progress toward its goal. Planning therefore terminates, and
-//! planning again after a plan was executed yields nothing. New replicas go only to live brokers
-//! that are neither cordoned nor drained.
+//! Replicas are planned first, then leaders. Each goal preserves the earlier ones, and
+//! `docs/internals/balance.md` lists them. A step is taken only if it makes progress toward its goal.
+//! Planning therefore terminates, and planning again after a plan was executed yields nothing. New
+//! replicas go only to live brokers that are neither cordoned nor drained.
 //!
 //! | Module | Contents |
 //! | --- | --- |
 //! | `layout` | The replica assignment during planning |
-//! | `replicas` | Goals 1 to 3 |
-//! | `leaders` | Goal 4 |
+//! | `replicas` | Racks, replica counts, each topic's replicas, and bytes |
+//! | `leaders` | Leader racks, traffic, leader counts, and each topic's leaders |
 //! | `run` | Controller decisions: requesting and advancing a balance, and restoring preferred leaders |
 
 use std::collections::BTreeMap;
@@ -50,6 +37,17 @@ pub const BYTES_TOLERANCE: u64 = 1 << 30;
 /// size.
 pub type PartitionSizes = BTreeMap<(TopicId, i32), u64>;
 
+/// What the brokers have measured. Anything may be missing.
+#[derive(Clone, Debug, Default)]
+pub struct Loads {
+    /// The size of each partition.
+    pub sizes: PartitionSizes,
+    /// The bytes per second written to each partition.
+    pub rates: BTreeMap<(TopicId, i32), u64>,
+    /// Each broker's space for logs.
+    pub capacities: BTreeMap<BrokerId, u64>,
+}
+
 /// The input of the planner.
 #[derive(Clone, Debug)]
 pub struct PlanInput<'a> {
@@ -57,8 +55,8 @@ pub struct PlanInput<'a> {
     pub image: &'a Image,
     /// The brokers that can accept replicas.
     pub candidates: Vec<Candidate>,
-    /// The partition sizes.
-    pub sizes: &'a PartitionSizes,
+    /// The measurements.
+    pub loads: &'a Loads,
 }
 
 /// A move of one replica between two brokers.
@@ -98,6 +96,8 @@ pub struct BrokerUsage {
     pub bytes: u64,
     /// The number of partitions for which the broker is the preferred leader.
     pub preferred: usize,
+    /// The write rate of those partitions.
+    pub bytes_per_second: u64,
 }
 
 /// The steps that balance a cluster, in execution order.

@@ -1,6 +1,6 @@
-//! Plans the replica moves that balance rack spread, replica counts and bytes (goals 1 to 3 of the
-//! balancer). Each step takes the most unbalanced pair of brokers that can be improved, makes the
-//! best move between them, and preserves the earlier goals.
+//! Plans the replica moves that balance racks, replica counts, each topic's replicas, and bytes. Each
+//! step takes the most unbalanced pair of brokers that can be improved, makes the best move between
+//! them, and preserves the earlier goals.
 
 use std::collections::BTreeSet;
 
@@ -22,11 +22,18 @@ pub(super) fn plan(layout: &mut Layout, max_moves: usize) -> (Vec<Vec<Move>>, bo
     // The partitions whose rack spread has yet to be checked. Only a partition's own moves can
     // change its spread.
     let mut to_check_racks: Vec<PartitionIndex> = (0..layout.partitions.len()).rev().collect();
+    let (mut next_topic, mut is_spread) = (0, false);
     loop {
         let next = improve_rack_spread(layout, &mut to_check_racks)
             .map(|step| vec![step])
             .or_else(|| improve_counts(layout, &mut blocked).map(|step| vec![step]))
-            .or_else(|| improve_bytes(layout));
+            .or_else(|| if is_spread { None } else { improve_topics(layout, &mut next_topic) })
+            .or_else(|| {
+                // Checking all topics is slow, so it is repeated only after the last move of bytes.
+                let was_spread = std::mem::replace(&mut is_spread, true);
+                improve_bytes(layout)
+                    .or_else(|| was_spread.then(|| improve_topics(layout, &mut next_topic))?)
+            });
         let Some(steps) = next else { return (planned, false) };
         if steps.len() > remaining_moves {
             return (planned, true);
@@ -41,7 +48,7 @@ pub(super) fn plan(layout: &mut Layout, max_moves: usize) -> (Vec<Vec<Move>>, bo
     }
 }
 
-/// Goal 1: finds a partition with two replicas in one rack, and moves one to a rack with fewer.
+/// Finds a partition without a replica in its leader rack, or with two in one rack, and moves one.
 fn improve_rack_spread(
     layout: &Layout,
     to_check_racks: &mut Vec<PartitionIndex>,
@@ -51,7 +58,9 @@ fn improve_rack_spread(
         let shares_rack = |(position, broker): (usize, &BrokerIndex)| {
             replicas[..position].iter().any(|other| layout.is_same_rack(*broker, *other))
         };
-        if !replicas.iter().enumerate().any(shares_rack) {
+        let lacks_leader_rack =
+            replicas.iter().all(|it| layout.is_in_leader_rack(partition, *it) == Some(false));
+        if !lacks_leader_rack && !replicas.iter().enumerate().any(shares_rack) {
             continue;
         }
         let replica_count = |broker: BrokerIndex| layout.brokers[broker].replicas.len();
@@ -59,9 +68,12 @@ fn improve_rack_spread(
             replicas.iter().copied().filter(|broker| layout.brokers[*broker].can_move_replicas);
         let steps = sources.flat_map(|from| targets(layout).map(move |to| (partition, from, to)));
         let gains = steps.filter_map(|(_, from, to)| {
-            let gain = layout.spread_gain(partition, from, to).filter(|gain| *gain > 0)?;
+            let is_wanted =
+                lacks_leader_rack && layout.is_in_leader_rack(partition, to) == Some(true);
+            let gain =
+                layout.spread_gain(partition, from, to).filter(|gain| *gain > 0 || is_wanted)?;
             Some((
-                (gain, std::cmp::Reverse(replica_count(to)), replica_count(from)),
+                (is_wanted, gain, std::cmp::Reverse(replica_count(to)), replica_count(from)),
                 (partition, from, to),
             ))
         });
@@ -92,24 +104,24 @@ fn unbalanced_pairs(
     pairs.into_iter().map(|(_, from, to)| (from, to))
 }
 
-/// Goal 2: evens out the replica counts. Among the movable replicas, picks the one whose size also
-/// best balances bytes.
+/// Evens out the replica counts. Among the movable replicas, prefers those that best spread their topic,
+/// and then one whose size best balances bytes.
 fn improve_counts(layout: &Layout, blocked: &mut BlockedPairs) -> Option<PlannedMove> {
-    let imbalance = |from: BrokerIndex, to: BrokerIndex| {
-        let replica_count = |broker: BrokerIndex| layout.brokers[broker].replicas.len();
-        replica_count(from)
-            .checked_sub(replica_count(to))
-            .filter(|imbalance| *imbalance >= 2)
-            .map(|imbalance| imbalance as u64)
-    };
+    let imbalance =
+        |from, to| u64::try_from(layout.count_gain(from, to)).ok().filter(|gain| *gain > 0);
     unbalanced_pairs(layout, imbalance).find_map(|(from, to)| {
         if blocked.0.contains(&(from, to)) {
             return None;
         }
-        let bytes = |broker: BrokerIndex| layout.brokers[broker].bytes;
-        let size = bytes(from).saturating_sub(bytes(to)) / 2;
-        let found = replicas_by_size_near(layout, from, size)
-            .find(|partition| layout.can_move(*partition, from, to));
+        let size = layout.excess_bytes(from, to) / 2;
+        let mut best = None;
+        for partition in replicas_by_size_near(layout, from, size) {
+            let gain = layout.topic_gain(partition, from, to);
+            if best.is_none_or(|(most, _)| gain > most) && layout.can_move(partition, from, to) {
+                best = Some((gain, partition));
+            }
+        }
+        let found = best.map(|(_, partition)| partition);
         if found.is_none() {
             blocked.0.insert((from, to));
         }
@@ -117,8 +129,47 @@ fn improve_counts(layout: &Layout, blocked: &mut BlockedPairs) -> Option<Planned
     })
 }
 
-/// Goal 3: evens out the bytes. Swaps two replicas or, if the target has fewer replicas, may move
-/// one.
+/// Evens out the replicas of one topic, starting the search at `next_topic`. If a move would unbalance
+/// the counts, a replica of another topic moves the other way.
+fn improve_topics(layout: &Layout, next_topic: &mut usize) -> Option<Vec<PlannedMove>> {
+    let order = (*next_topic..layout.topics.len()).chain(0..*next_topic);
+    order.into_iter().find_map(|index| {
+        let topic = &layout.topics[index];
+        let imbalance = |from: BrokerIndex, to| {
+            let gain = (topic.replicas[from] > 0)
+                .then(|| layout.topic_gain(topic.partitions[0], from, to))?;
+            u64::try_from(gain).ok().filter(|gain| *gain > 0)
+        };
+        let step = unbalanced_pairs(layout, imbalance).find_map(|(from, to)| {
+            let is_movable = |it: &PartitionIndex| {
+                layout.partitions[*it].replicas.contains(&from) && layout.can_move(*it, from, to)
+            };
+            let partition = topic
+                .partitions
+                .iter()
+                .copied()
+                .filter(is_movable)
+                .min_by_key(|it| layout.partitions[*it].bytes)?;
+            if layout.count_gain(from, to) >= 0 {
+                return Some(vec![(partition, from, to)]);
+            }
+            let is_suitable = |other: &PartitionIndex| {
+                layout.partitions[*other].topic != index
+                    && layout.topic_gain(partition, from, to) + layout.topic_gain(*other, to, from)
+                        > 0
+                    && layout.can_move(*other, to, from)
+            };
+            let others = replicas_by_size_near(layout, to, layout.partitions[partition].bytes);
+            let other =
+                others.take_while(|_| layout.brokers[from].accepts_replicas).find(is_suitable)?;
+            Some(vec![(partition, from, to), (other, to, from)])
+        })?;
+        *next_topic = index;
+        Some(step)
+    })
+}
+
+/// Evens out how full the disks are. Swaps two replicas or, if the target has fewer replicas, may move one.
 fn improve_bytes(layout: &Layout) -> Option<Vec<PlannedMove>> {
     let bytes = |broker: BrokerIndex| layout.brokers[broker].bytes;
     let (count, total) =
@@ -126,10 +177,10 @@ fn improve_bytes(layout: &Layout) -> Option<Vec<PlannedMove>> {
     let mean = total.checked_div(count)?;
     let tolerance = BYTES_TOLERANCE.max(mean / 10);
     let imbalance = |from: BrokerIndex, to: BrokerIndex| {
-        bytes(from).checked_sub(bytes(to)).filter(|imbalance| *imbalance > tolerance)
+        Some(layout.excess_bytes(from, to)).filter(|imbalance| *imbalance > tolerance)
     };
     unbalanced_pairs(layout, imbalance).find_map(|(from, to)| {
-        let imbalance = bytes(from) - bytes(to);
+        let imbalance = layout.excess_bytes(from, to);
         // How far the two brokers are from equal after a step that moves this many bytes.
         let residual = |moved_bytes: u64| (imbalance / 2).abs_diff(moved_bytes);
         let single = best_single_move(layout, (from, to), imbalance);
@@ -153,8 +204,7 @@ fn best_single_move(
     (from, to): (BrokerIndex, BrokerIndex),
     imbalance: u64,
 ) -> Option<(u64, PlannedMove)> {
-    let replica_count = |broker: BrokerIndex| layout.brokers[broker].replicas.len();
-    if replica_count(from) <= replica_count(to) {
+    if layout.count_gain(from, to) < 0 {
         return None;
     }
     let size = |partition: PartitionIndex| layout.partitions[partition].bytes;
@@ -162,6 +212,7 @@ fn best_single_move(
         (1..imbalance).contains(&size(*partition)) && layout.can_move(*partition, from, to)
     };
     let partition = replicas_by_size_near(layout, from, imbalance / 2)
+        .filter(|partition| layout.topic_gain(*partition, from, to) >= 0)
         .take(MAX_CANDIDATES)
         .find(is_suitable)?;
     Some((size(partition), (partition, from, to)))
@@ -187,8 +238,14 @@ fn best_swap(
                 && layout.can_move(*other, to, from)
         };
         let ideal_size = bytes.saturating_sub(imbalance / 2);
-        let other =
-            replicas_by_size_near(layout, to, ideal_size).take(MAX_CANDIDATES).find(is_suitable)?;
+        let keeps_spread = |other: &PartitionIndex| {
+            layout.partitions[*other].topic == layout.partitions[*partition].topic
+                || layout.topic_gain(*partition, from, to) + layout.topic_gain(*other, to, from)
+                    >= 0
+        };
+        let nearest =
+            replicas_by_size_near(layout, to, ideal_size).take(MAX_CANDIDATES * MAX_CANDIDATES);
+        let other = nearest.filter(keeps_spread).take(MAX_CANDIDATES).find(is_suitable)?;
         Some((moved_bytes(other)?, *partition, other))
     });
     let best = swaps.min_by_key(|(moved_bytes, ..)| (imbalance / 2).abs_diff(*moved_bytes));

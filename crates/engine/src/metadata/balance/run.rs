@@ -14,7 +14,8 @@ use super::super::image::{Drain, Image, Partition, Topic};
 use super::super::maintenance::broker_loads;
 use super::super::partitions::{PartitionChangeBuilder, accepts_leadership, begin_reassignment};
 use super::super::record::Record;
-use super::{LeaderChange, PartitionSizes, Plan, PlanInput, plan};
+use super::layout::leader_rack;
+use super::{LeaderChange, Loads, Plan, PlanInput, plan};
 
 /// The maximum number of leader changes in one batch of metadata records.
 const MAX_LEADER_CHANGES: usize = 1000;
@@ -63,8 +64,8 @@ pub struct BalanceRound {
 
 impl Controller<'_> {
     /// Plans at most `max_moves` moves for the current state.
-    pub fn plan_balance(&self, sizes: &PartitionSizes, max_moves: usize) -> Plan {
-        plan(&PlanInput { image: self.image, candidates: self.candidates(), sizes }, max_moves)
+    pub fn plan_balance(&self, loads: &Loads, max_moves: usize) -> Plan {
+        plan(&PlanInput { image: self.image, candidates: self.candidates(), loads }, max_moves)
     }
 
     /// Returns the reason no balancing step can start now, if there is one.
@@ -106,16 +107,12 @@ impl Controller<'_> {
 
     /// Starts the next round: up to `max_moves` moves or, if none are left, the leader changes. If
     /// nothing is left, clears the balance request.
-    pub fn advance_balance(
-        &self,
-        sizes: &PartitionSizes,
-        max_moves: usize,
-    ) -> Decision<BalanceRound> {
+    pub fn advance_balance(&self, loads: &Loads, max_moves: usize) -> Decision<BalanceRound> {
         let blocker = self.balance_blocker();
         if blocker.is_some() {
             return Decision::reply_only(BalanceRound { blocker, started: 0 });
         }
-        let plan = self.plan_balance(sizes, max_moves);
+        let plan = self.plan_balance(loads, max_moves);
         let mut records = if plan.moves.is_empty() {
             let leader_changes = plan.leaders.iter().take(MAX_LEADER_CHANGES);
             leader_changes.filter_map(|leader_change| self.change_leader(leader_change)).collect()
@@ -166,6 +163,55 @@ impl Controller<'_> {
     fn lookup_partition(&self, topic_id: TopicId, index: i32) -> Option<(&Topic, &Partition)> {
         let topic = self.image.topic_by_id(topic_id)?;
         Some((topic, topic.partition(index)?))
+    }
+
+    /// Elects a replica in the topic's `klamm.leader.rack` wherever one is in sync and another rack leads,
+    /// and makes it the preferred leader. Returns the number of partitions changed, which is capped.
+    pub fn restore_leader_racks(&self) -> Decision<usize> {
+        let (mut records, lease) = (Vec::new(), self.image.lease().map(|lease| lease.broker));
+        for topic in self.image.topics() {
+            let Some(rack) = leader_rack(self.image, topic) else { continue };
+            let is_in_rack = |id: &BrokerId| {
+                self.image.broker(*id).is_some_and(|it| it.rack.as_deref() == Some(&rack))
+            };
+            let mut led = BTreeMap::<BrokerId, usize>::new();
+            topic
+                .partitions
+                .iter()
+                .filter_map(|it| it.leader)
+                .for_each(|id| *led.entry(id).or_default() += 1);
+            for (index, partition) in
+                (0..).zip(&topic.partitions).filter(|(_, it)| !it.is_reassigning())
+            {
+                let Some(from) = partition
+                    .leader
+                    .filter(|it| !is_in_rack(it) || !is_in_rack(&partition.replicas[0]))
+                else {
+                    continue;
+                };
+                let eligible = partition.isr.iter().copied().filter(|id| {
+                    is_in_rack(id) && accepts_leadership(self.image, *id) && lease != Some(*id)
+                });
+                let rank = |id: &BrokerId| {
+                    (*id != from, *id != partition.replicas[0], led.get(id).copied())
+                };
+                let Some(to) =
+                    eligible.min_by_key(rank).filter(|_| records.len() < MAX_LEADER_CHANGES)
+                else {
+                    continue;
+                };
+                *led.entry(to).or_default() += 1;
+                let mut replicas = partition.replicas.clone();
+                replicas.sort_by_key(|id| *id != to);
+                records.extend(self.change_leader(&LeaderChange {
+                    topic_id: topic.id,
+                    index,
+                    from,
+                    replicas,
+                }));
+            }
+        }
+        Decision { reply: records.len(), records }
     }
 
     /// Restores leadership to each broker for which other brokers lead more than `percentage`

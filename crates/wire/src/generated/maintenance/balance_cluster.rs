@@ -174,13 +174,17 @@ pub mod response {
         pub preferred: i32,
         /// In every version.
         pub planned_preferred: i32,
+        /// In every version; tag 0.
+        pub bytes_per_second: i64,
+        /// In every version; tag 1.
+        pub planned_bytes_per_second: i64,
         /// Tagged fields that this build does not know.
         pub unknown: TaggedFields,
     }
 
     impl BrokerLoad {
         fn read(r: &mut Reader, _v: i16) -> Result<Self, DecodeError> {
-            Ok(Self {
+            let mut this = Self {
                 broker_id: r.i32()?,
                 replicas: r.i32()?,
                 planned_replicas: r.i32()?,
@@ -188,11 +192,30 @@ pub mod response {
                 planned_bytes: r.i64()?,
                 preferred: r.i32()?,
                 planned_preferred: r.i32()?,
-                unknown: r.tags(true)?,
-            })
+                bytes_per_second: 0,
+                planned_bytes_per_second: 0,
+                unknown: TaggedFields::EMPTY,
+            };
+            for _ in 0..r.tag_count()? {
+                let (tag, mut field) = r.tag()?;
+                match tag {
+                    0 => {
+                        let r = &mut field;
+                        this.bytes_per_second = r.i64()?;
+                        r.finish()?;
+                    }
+                    1 => {
+                        let r = &mut field;
+                        this.planned_bytes_per_second = r.i64()?;
+                        r.finish()?;
+                    }
+                    _ => this.unknown.push(tag, field.take_rest()),
+                }
+            }
+            Ok(this)
         }
 
-        fn write(&self, w: &mut Writer, v: i16) -> Result<(), EncodeError> {
+        fn write(&self, w: &mut Writer, _v: i16) -> Result<(), EncodeError> {
             w.i32(self.broker_id);
             w.i32(self.replicas);
             w.i32(self.planned_replicas);
@@ -200,7 +223,23 @@ pub mod response {
             w.i64(self.planned_bytes);
             w.i32(self.preferred);
             w.i32(self.planned_preferred);
-            w.tags(true, &self.unknown, "BrokerLoad", v)
+            let tag_0 = self.bytes_per_second != 0;
+            let tag_1 = self.planned_bytes_per_second != 0;
+            let mut unknown = self.unknown.as_slice();
+            w.tag_count(usize::from(tag_0) + usize::from(tag_1), &self.unknown)?;
+            if tag_0 {
+                w.tag(&mut unknown, 0, |w| {
+                    w.i64(self.bytes_per_second);
+                    Ok(())
+                })?;
+            }
+            if tag_1 {
+                w.tag(&mut unknown, 1, |w| {
+                    w.i64(self.planned_bytes_per_second);
+                    Ok(())
+                })?;
+            }
+            w.tags_rest(unknown)
         }
     }
 

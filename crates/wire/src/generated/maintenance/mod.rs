@@ -3,6 +3,7 @@
 pub mod balance_cluster;
 pub mod cordon_broker;
 pub mod describe_brokers;
+pub mod describe_traffic;
 pub mod disruption_lease;
 pub mod drain_broker;
 pub mod forget_broker;
@@ -16,6 +17,8 @@ pub use cordon_broker::request::CordonBrokerRequest;
 pub use cordon_broker::response::CordonBrokerResponse;
 pub use describe_brokers::request::DescribeBrokersRequest;
 pub use describe_brokers::response::DescribeBrokersResponse;
+pub use describe_traffic::request::DescribeTrafficRequest;
+pub use describe_traffic::response::DescribeTrafficResponse;
 pub use disruption_lease::request::DisruptionLeaseRequest;
 pub use disruption_lease::response::DisruptionLeaseResponse;
 pub use drain_broker::request::DrainBrokerRequest;

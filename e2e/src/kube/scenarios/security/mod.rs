@@ -10,6 +10,7 @@ use super::upgrades::{FIRST_RELEASE, from_release};
 use crate::kube::{Scenario, TestContext};
 
 mod certificates;
+mod connect;
 mod console;
 mod migration;
 mod mirrors;
@@ -79,6 +80,14 @@ pub(super) const ALL: &[Scenario] = &[
         is_smoke: false,
         needs_testbed: true,
         run: console::run,
+    },
+    Scenario {
+        number: 95,
+        name: "rows of a database reach an Iceberg table once, through kills, a failed task and a new password",
+        time_limit: Duration::from_secs(1800),
+        is_smoke: false,
+        needs_testbed: true,
+        run: connect::run,
     },
 ];
 

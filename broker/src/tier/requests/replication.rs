@@ -1,0 +1,206 @@
+//! The objects that carry new records to followers in other racks (ADR 0038). They never hold the only
+//! copy, so any of them may be missing.
+
+use std::ops::Range;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use bytes::Bytes;
+use engine::metadata::Resource;
+use engine::replication::via_bucket::{
+    Fallback, ObjectKey, ObjectRange, PREFIX, TRANSFER_TIMEOUT, plan_downloads,
+};
+use futures_util::future::join_all;
+use tokio::sync::Notify;
+use tokio::sync::futures::Notified;
+use wire::record::batch::crc32c;
+use world::Bucket;
+use world::bucket::{BucketError, Condition};
+use world::clock::LocalFuture;
+
+use super::BucketOperation::{self, ReplicationGet, ReplicationPut};
+use crate::controller::ActiveController;
+use crate::metadata::State;
+use crate::tier::TieredStorage;
+
+/// The age at which objects are deleted. Followers use them for a few seconds.
+const OBJECT_AGE_MAX_MS: u64 = 60_000;
+const COLLECT_INTERVAL: Duration = Duration::from_secs(30);
+/// How long collection goes on after the last use, for uploads that finish late.
+const COLLECT_FOR: Duration = Duration::from_secs(600);
+
+/// Whether this broker uploads for its followers.
+#[derive(Default)]
+pub(in crate::tier) struct Status {
+    is_busy: AtomicBool,
+    uploaded: Notify,
+}
+
+impl TieredStorage {
+    /// Records whether the broker has enough traffic for uploads to pay.
+    pub(crate) fn set_staging_busy(&self, is_busy: bool) {
+        self.replication.is_busy.store(is_busy, Ordering::Relaxed);
+    }
+
+    /// Checks that followers should wait for uploads.
+    pub(crate) fn check_staging(&self) -> Result<(), Fallback> {
+        if !self.replication.is_busy.load(Ordering::Relaxed) {
+            return Err(Fallback::Quiet);
+        }
+        let is_failing =
+            self.requests.last_error(&[ReplicationPut]).is_some() || self.fence_reason().is_some();
+        if is_failing { Err(Fallback::Upload) } else { Ok(()) }
+    }
+
+    /// Whether an upload has failed, and the next attempt is due.
+    pub(crate) fn should_probe_uploads(&self) -> bool {
+        self.check_staging() == Err(Fallback::Upload)
+            && !self.requests.is_backing_off(&[ReplicationPut])
+            && self.fence_reason().is_none()
+    }
+
+    /// Whether this broker's followers should ask for downloads.
+    pub(crate) fn accepts_downloads(&self) -> bool {
+        self.is_enabled() && !self.requests.is_backing_off(&[ReplicationGet])
+    }
+
+    /// Completes when an upload finishes after this call.
+    pub(crate) fn next_upload(&self) -> Notified<'_> {
+        self.replication.uploaded.notified()
+    }
+
+    /// Wakes the fetches that wait for an upload.
+    pub(crate) fn notify_uploaded(&self) {
+        self.replication.uploaded.notify_waiters();
+    }
+
+    /// Uploads a new object.
+    pub(crate) async fn upload_for_followers(
+        &self,
+        object: Bytes,
+    ) -> Result<ObjectKey, BucketError> {
+        let key = ObjectKey {
+            created_ms: self.clock.wall_ms().unsigned_abs(),
+            random: self.rng.next_u64("replication-object"),
+        };
+        self.transfer(ReplicationPut, move |bucket| {
+            bucket.put(&key.path(), object, Condition::None)
+        })
+        .await?;
+        Ok(key)
+    }
+
+    /// Downloads and verifies ranges, and returns them in the same order. After a failure, followers
+    /// fetch directly for a while.
+    pub(crate) async fn download_from_leader(
+        &self,
+        ranges: &[ObjectRange],
+    ) -> Result<Vec<Bytes>, BucketError> {
+        let (started_at, requests) = (self.clock.tick(), plan_downloads(ranges.iter().copied()));
+        let download = |(key, bytes): &(ObjectKey, Range<u32>)| {
+            let (path, bytes) = (key.path(), u64::from(bytes.start)..u64::from(bytes.end));
+            self.transfer(ReplicationGet, move |bucket| bucket.get_range(&path, bytes))
+        };
+        let parts: Vec<Bytes> =
+            join_all(requests.iter().map(download)).await.into_iter().collect::<Result<_, _>>()?;
+        let extract = |range: &ObjectRange| {
+            let index = requests.partition_point(|(key, bytes)| {
+                (*key, bytes.start) <= (range.object, range.position)
+            }) - 1;
+            let start = (range.position - requests[index].1.start) as usize;
+            let bytes = parts[index]
+                .get(start..start + range.len as usize)
+                .filter(|it| crc32c(it) == range.crc);
+            bytes.map(|it| parts[index].slice_ref(it)).ok_or_else(|| {
+                let error = BucketError::Unavailable(format!("{} is damaged", range.object.path()));
+                self.requests.record_outcome(ReplicationGet, started_at, Some(&error));
+                error
+            })
+        };
+        ranges.iter().map(extract).collect()
+    }
+
+    /// Sends one request with a short timeout. Every error counts as a failure, also a missing object.
+    async fn transfer<T: Send + 'static>(
+        &self,
+        operation: BucketOperation,
+        request: impl FnOnce(&dyn Bucket) -> LocalFuture<Result<T, BucketError>> + Send + 'static,
+    ) -> Result<T, BucketError> {
+        let clock = Arc::clone(&self.clock);
+        let work = move |bucket: &Arc<dyn Bucket>| -> LocalFuture<_> {
+            let response = request(&**bucket);
+            Box::pin(async move {
+                tokio::select! {
+                    biased;
+                    response = response => response.map_err(|error| match error {
+                        BucketError::NotFound(_) | BucketError::Conflict(_) => BucketError::Unavailable(error.to_string()),
+                        error => error,
+                    }),
+                    () = clock.sleep(TRANSFER_TIMEOUT) => {
+                        Err(BucketError::Unavailable(format!("no response within {} s", TRANSFER_TIMEOUT.as_secs())))
+                    }
+                }
+            })
+        };
+        self.requests.execute(operation, 1, work).await
+    }
+
+    /// Deletes old objects, and returns whether there were any objects.
+    async fn delete_old_replication_objects(&self) -> Result<bool, BucketError> {
+        let (mut pages, mut has_objects) = (self.requests.list(PREFIX.to_owned()), false);
+        while let Some(mut paths) = pages.next().await? {
+            let now_ms = self.clock.wall_ms().unsigned_abs();
+            paths.retain(|path| ObjectKey::parse(path).is_some());
+            has_objects |= !paths.is_empty();
+            // An object from a broker whose clock is far ahead would otherwise stay.
+            paths.retain(|path| {
+                ObjectKey::parse(path)
+                    .is_some_and(|it| it.created_ms.abs_diff(now_ms) > OBJECT_AGE_MAX_MS)
+            });
+            self.requests.delete(paths).await?;
+        }
+        Ok(has_objects)
+    }
+}
+
+fn is_used(state: &State) -> bool {
+    let uses_bucket = |overrides: &config::Properties| {
+        state.settings.topic_lenient(overrides).replication_path == "bucket"
+    };
+    let configs = || {
+        state.image.topics().map(|it| state.image.config(&Resource::Topic(Arc::clone(&it.name))))
+    };
+    uses_bucket(&config::Properties::new())
+        || configs()
+            .any(|it| it.get("klamm.replication.path").is_some_and(|path| path.trim() == "bucket"))
+}
+
+/// On the active controller, deletes the old objects of all brokers. Runs forever.
+pub(crate) async fn collect_replication_objects(
+    tiers: Arc<TieredStorage>,
+    controller: Arc<ActiveController>,
+) {
+    // A new controller lists once, in case its predecessor left objects.
+    let mut collect_until = None;
+    loop {
+        tiers.clock.sleep(COLLECT_INTERVAL).await;
+        let (state, now) = (controller.node.state(), tiers.clock.tick());
+        if !controller.node.leadership().is_active
+            || state.image.is_read_only_copy()
+            || tiers.fence_reason().is_some()
+        {
+            collect_until = None;
+            continue;
+        }
+        let is_used = is_used(&state);
+        if is_used || collect_until.is_none_or(|until| now < until) {
+            let may_have_objects = tiers.delete_old_replication_objects().await.unwrap_or(true);
+            collect_until = if is_used || may_have_objects {
+                Some(now + COLLECT_FOR)
+            } else {
+                collect_until.or(Some(now))
+            };
+        }
+    }
+}

@@ -1,0 +1,232 @@
+# Generated from crds/src; hint: KLAMM_UPDATE=1 cargo test -p crds --test generated
+apiVersion: apiextensions.k8s.io/v1
+kind: CustomResourceDefinition
+metadata:
+  annotations:
+    helm.sh/resource-policy: keep
+  name: connectors.klamm.io
+spec:
+  group: klamm.io
+  names:
+    categories:
+    - klamm
+    kind: Connector
+    plural: connectors
+    shortNames:
+    - klcr
+    singular: connector
+  scope: Namespaced
+  versions:
+  - additionalPrinterColumns:
+    - jsonPath: .spec.connectRef.name
+      name: Connect
+      type: string
+    - jsonPath: .status.type
+      name: Type
+      type: string
+    - jsonPath: .status.runningTasks
+      name: Tasks
+      type: integer
+    - jsonPath: .status.conditions[?(@.type=="Ready")].status
+      name: Ready
+      type: string
+    - jsonPath: .status.conditions[?(@.type=="Ready")].reason
+      name: Status
+      type: string
+    - jsonPath: .metadata.creationTimestamp
+      name: Age
+      type: date
+    name: v1alpha1
+    schema:
+      openAPIV3Schema:
+        description: A Kafka Connect source or sink. Deleting it keeps its offsets by default.
+        properties:
+          spec:
+            description: Desired state of a Connector.
+            properties:
+              class:
+                description: The connector's class. The Connect's status lists the available ones.
+                maxLength: 256
+                minLength: 1
+                pattern: ^[A-Za-z0-9_.$]+$
+                type: string
+              config:
+                additionalProperties:
+                  maxLength: 4096
+                  x-kubernetes-preserve-unknown-fields: true
+                description: |-
+                  The connector's settings. In a value, `${secret:NAME:KEY}` is a key of a Secret that the Connect
+                  lists, and `${klamm:KEY}` is a key of the workers' client settings.
+                maxProperties: 256
+                type: object
+              connectRef:
+                description: The Connect in this namespace that runs the connector. Immutable.
+                properties:
+                  name:
+                    description: The Connect's name.
+                    maxLength: 253
+                    minLength: 1
+                    type: string
+                required:
+                - name
+                type: object
+              deletionPolicy:
+                default: Retain
+                description: What deleting the resource does to the offsets.
+                enum:
+                - Retain
+                - DeleteOffsets
+                type: string
+              reset:
+                description: |-
+                  Deletes the connector's offsets once for each new token. A token that is present when the
+                  connector is created deletes nothing.
+                properties:
+                  token:
+                    description: Any value that differs from the previous one, such as a date or a ticket.
+                    maxLength: 64
+                    minLength: 1
+                    pattern: ^[a-zA-Z0-9._:-]+$
+                    type: string
+                required:
+                - token
+                type: object
+              state:
+                default: Running
+                description: "`Paused` keeps the tasks and their connections. `Stopped` ends them."
+                enum:
+                - Running
+                - Paused
+                - Stopped
+                type: string
+              tasks:
+                default: 1
+                description: The maximum number of tasks.
+                format: int32
+                maximum: 256
+                minimum: 1
+                type: integer
+            required:
+            - class
+            - connectRef
+            type: object
+            x-kubernetes-validations:
+            - fieldPath: .connectRef
+              message: "is immutable, because the offsets stay with the Connect; hint: create a new Connector"
+              rule: self.connectRef == oldSelf.connectRef
+          status:
+            description: Observed state of a Connector.
+            nullable: true
+            properties:
+              conditions:
+                description: Current conditions of the Connector. The resource reference lists their reasons.
+                items:
+                  description: One aspect of the resource's current state.
+                  properties:
+                    lastTransitionTime:
+                      description: When the status last changed, RFC 3339.
+                      format: date-time
+                      maxLength: 40
+                      type: string
+                    message:
+                      default: ""
+                      description: Human-readable details, with a hint if action is needed.
+                      maxLength: 4096
+                      type: string
+                    observedGeneration:
+                      description: The `metadata.generation` that this condition reflects.
+                      format: int64
+                      type: integer
+                    reason:
+                      description: Machine-readable reason for the status.
+                      maxLength: 64
+                      minLength: 1
+                      type: string
+                    status:
+                      description: "Status of the condition: `True`, `False`, or `Unknown` if it cannot be determined."
+                      enum:
+                      - "True"
+                      - "False"
+                      - Unknown
+                      type: string
+                    type:
+                      description: Type of the condition, for example `Ready`.
+                      maxLength: 64
+                      minLength: 1
+                      type: string
+                  required:
+                  - lastTransitionTime
+                  - reason
+                  - status
+                  - type
+                  type: object
+                maxItems: 16
+                type: array
+                x-kubernetes-list-map-keys:
+                - type
+                x-kubernetes-list-type: map
+              lastReset:
+                description: The token of the last reset.
+                maxLength: 64
+                type: string
+              observedGeneration:
+                description: The `metadata.generation` that this status reflects.
+                format: int64
+                type: integer
+              restarts:
+                default: 0
+                description: How often the operator has restarted the connector or its tasks after a failure.
+                format: int64
+                type: integer
+              runningTasks:
+                default: 0
+                description: The number of tasks that are running.
+                format: int32
+                type: integer
+              state:
+                description: The connector's state as the workers report it, such as `RUNNING` or `FAILED`.
+                maxLength: 32
+                type: string
+              tasks:
+                description: The tasks.
+                items:
+                  description: One task of a connector.
+                  properties:
+                    error:
+                      description: Why the task failed. The worker's log has the stack trace.
+                      maxLength: 512
+                      type: string
+                    id:
+                      description: The task's number.
+                      format: int32
+                      type: integer
+                    state:
+                      description: The task's state as the workers report it.
+                      maxLength: 32
+                      type: string
+                    worker:
+                      description: The worker that has the task.
+                      maxLength: 320
+                      type: string
+                  required:
+                  - id
+                  - state
+                  - worker
+                  type: object
+                maxItems: 256
+                type: array
+              type:
+                description: "`source` or `sink`."
+                maxLength: 32
+                type: string
+            type: object
+        required:
+        - spec
+        title: Connector
+        type: object
+    selectableFields:
+    - jsonPath: .spec.connectRef.name
+    served: true
+    storage: true
+    subresources:
+      status: {}

@@ -1,0 +1,354 @@
+//! `klamm cost`: estimates the monthly charges for traffic between racks and for bucket requests.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use client::Admin;
+use client::admin::ConfigResource;
+use serde::Serialize;
+use wire::DescribeTrafficResponse;
+
+use crate::failure::Failure;
+use crate::options::{self, Connect};
+use crate::output::{self, Format, FormatParser, Table};
+use crate::session;
+
+const SECONDS_PER_MONTH: f64 = 730.0 * 3600.0;
+/// The objects that a busy broker uploads per second, and their maximum size.
+const OBJECTS_PER_SECOND: f64 = 4.0;
+const OBJECT_BYTES: f64 = (8 << 20) as f64;
+const TOPICS_SHOWN: usize = 20;
+
+/// Estimate the monthly cost of traffic between zones and of bucket requests.
+#[derive(Debug, clap::Args)]
+#[command(
+    after_help = "This measures the cluster briefly and extrapolates to 730 hours, so run it under usual load. \
+                        Machines, disks and storage are not included. The default prices are AWS's list prices in \
+                        us-east-1, in US dollars, as of December 2026."
+)]
+pub(crate) struct CostArgs {
+    /// How long to measure
+    #[arg(long, value_name = "TIME", default_value = "10s", value_parser = options::duration)]
+    watch: Duration,
+    #[command(flatten)]
+    prices: Prices,
+    /// Output format
+    #[arg(short, long, value_name = "FORMAT", default_value = "text", value_parser = FormatParser)]
+    output: Format,
+    #[command(flatten)]
+    connect: Connect,
+}
+
+#[derive(Clone, Copy, Debug, Serialize, clap::Args)]
+#[serde(rename_all = "camelCase")]
+struct Prices {
+    /// Price of a GB between zones, for both ends together
+    #[arg(long, value_name = "PRICE", default_value = "0.02", value_parser = price)]
+    transfer_price: f64,
+    /// Price of 1,000 PUT or LIST requests
+    #[arg(long, value_name = "PRICE", default_value = "0.005", value_parser = price)]
+    put_price: f64,
+    /// Price of 1,000 GET requests
+    #[arg(long, value_name = "PRICE", default_value = "0.0004", value_parser = price)]
+    get_price: f64,
+}
+
+fn price(text: &str) -> Result<f64, &'static str> {
+    text.parse()
+        .ok()
+        .filter(|it| (0.0..=1e9).contains(it))
+        .ok_or("expected a number from 0 to 1000000000, such as 0.02")
+}
+
+impl Prices {
+    fn transfer(&self, bytes_per_second: f64) -> f64 {
+        bytes_per_second * SECONDS_PER_MONTH / 1e9 * self.transfer_price
+    }
+
+    fn requests(&self, puts_per_second: f64, gets_per_second: f64) -> f64 {
+        (puts_per_second * self.put_price + gets_per_second * self.get_price) * SECONDS_PER_MONTH
+            / 1000.0
+    }
+}
+
+/// Rates per second.
+#[derive(Debug, Default)]
+struct Measured {
+    racks: usize,
+    replication: f64,
+    consumers: f64,
+    puts: f64,
+    gets: f64,
+    partitions: Vec<PartitionRate>,
+}
+
+#[derive(Clone, Debug, Default)]
+struct PartitionRate {
+    topic: String,
+    leader: i32,
+    /// The followers in other racks than the leader's.
+    remote_followers: BTreeSet<i32>,
+    bytes: f64,
+    uses_bucket: bool,
+    has_leader_rack: bool,
+}
+
+#[derive(Debug, Serialize)]
+#[serde(rename_all = "camelCase")]
+struct Estimate {
+    prices: Prices,
+    items: Vec<Item>,
+    per_month: f64,
+    /// The topics that would gain from `klamm.replication.path=bucket`, if all of them had it.
+    candidates: Vec<Candidate>,
+}
+
+#[derive(Debug, Serialize)]
+#[serde(rename_all = "camelCase")]
+struct Item {
+    name: &'static str,
+    per_second: f64,
+    is_measured: bool,
+    per_month: f64,
+}
+
+#[derive(Debug, Serialize)]
+#[serde(rename_all = "camelCase")]
+struct Candidate {
+    topic: String,
+    bytes_per_second: f64,
+    saving_per_month: f64,
+}
+
+pub(crate) fn run(args: &CostArgs) -> Result<(), Failure> {
+    if args.watch < Duration::from_secs(1) {
+        return Err(Failure::usage("--watch must be at least 1s"));
+    }
+    let measured =
+        session::run(async { measure(&session::admin(&args.connect)?, args.watch).await })?;
+    if measured.racks < 2 {
+        output::warning(
+            "the brokers are not in several racks, so no traffic between zones is seen; hint: set `rack` in the Cluster, or broker.rack",
+        );
+    }
+    let estimate = estimate(&measured, args.prices);
+    match args.output {
+        Format::Json => output::json(&estimate),
+        Format::Text => print(&estimate),
+    }
+}
+
+async fn measure(admin: &Admin, watch: Duration) -> Result<Measured, Failure> {
+    let (metadata, clock) = (admin.topics(None).await?, &admin.cluster().world().clock);
+    let sample = async || {
+        let requests = metadata.brokers.keys().map(async |id| {
+            Ok::<_, client::Error>((*id, admin.describe_traffic(*id).await?, clock.tick()))
+        });
+        futures_util::future::try_join_all(requests).await
+    };
+    let first = sample().await?;
+    clock.sleep(watch).await;
+    let rack_of = |id: &i32| metadata.brokers.get(id).and_then(|it| it.rack.as_deref());
+    let mut measured = Measured {
+        racks: metadata.brokers.keys().filter_map(rack_of).collect::<BTreeSet<_>>().len(),
+        ..Measured::default()
+    };
+    for ((leader, before, start), (_, after, end)) in first.into_iter().zip(sample().await?) {
+        // A counter that went back belongs to a broker that has restarted.
+        let rate = |before: i64, after: i64| {
+            (if after < before { after } else { after - before }) as f64
+                / (end - start).as_secs_f64()
+        };
+        let rate_of =
+            |counter: fn(&DescribeTrafficResponse) -> i64| rate(counter(&before), counter(&after));
+        measured.replication += rate_of(|it| it.cross_rack_replication_bytes);
+        measured.consumers += rate_of(|it| it.cross_rack_consumer_bytes);
+        measured.puts += rate_of(|it| it.bucket_writes);
+        measured.gets += rate_of(|it| it.bucket_reads);
+        let written: BTreeMap<_, _> =
+            before.partitions.iter().map(|it| ((&*it.topic, it.index), it.bytes)).collect();
+        for entry in &after.partitions {
+            let partition = metadata
+                .topics
+                .get(&*entry.topic)
+                .filter(|it| !it.is_internal)
+                .and_then(|it| it.partitions.get(&entry.index));
+            let bytes =
+                rate(written.get(&(&*entry.topic, entry.index)).copied().unwrap_or(0), entry.bytes);
+            let Some(partition) = partition.filter(|it| it.leader == Some(leader) && bytes > 0.0)
+            else {
+                continue;
+            };
+            let is_remote =
+                |id: &i32| rack_of(id).zip(rack_of(&leader)).is_some_and(|(a, b)| a != b);
+            let remote_followers = partition.replicas.iter().copied().filter(is_remote).collect();
+            measured.partitions.push(PartitionRate {
+                topic: entry.topic.to_string(),
+                leader,
+                remote_followers,
+                bytes,
+                ..PartitionRate::default()
+            });
+        }
+    }
+    measured.partitions.sort_by(|a, b| a.topic.cmp(&b.topic));
+    for partitions in measured.partitions.chunk_by_mut(|a, b| a.topic == b.topic) {
+        let settings = admin
+            .describe_configs(&ConfigResource::Topic(partitions[0].topic.clone()), false)
+            .await?;
+        let value =
+            |name: &str| settings.get(name).and_then(|it| it.value.as_deref()).unwrap_or_default();
+        for partition in partitions {
+            (partition.uses_bucket, partition.has_leader_rack) = (
+                value("klamm.replication.path") == "bucket",
+                !value("klamm.leader.rack").is_empty(),
+            );
+        }
+    }
+    Ok(measured)
+}
+
+fn estimate(measured: &Measured, prices: Prices) -> Estimate {
+    let produced: f64 = measured
+        .partitions
+        .iter()
+        .filter(|it| !it.has_leader_rack)
+        .map(|it| it.bytes)
+        .sum::<f64>()
+        .abs();
+    let producers =
+        produced * measured.racks.saturating_sub(1) as f64 / measured.racks.max(1) as f64;
+    let bytes = |name, per_second, is_measured| Item {
+        name,
+        per_second,
+        is_measured,
+        per_month: prices.transfer(per_second),
+    };
+    let items = vec![
+        bytes("replication", measured.replication, true),
+        bytes("consumers", measured.consumers, true),
+        bytes("producers", producers, false),
+        Item {
+            name: "puts",
+            per_second: measured.puts,
+            is_measured: true,
+            per_month: prices.requests(measured.puts, 0.0),
+        },
+        Item {
+            name: "gets",
+            per_second: measured.gets,
+            is_measured: true,
+            per_month: prices.requests(0.0, measured.gets),
+        },
+    ];
+    let mut by_leader = BTreeMap::<i32, Vec<&PartitionRate>>::new();
+    for partition in measured.partitions.iter().filter(|it| !it.remote_followers.is_empty()) {
+        by_leader.entry(partition.leader).or_default().push(partition);
+    }
+    let mut by_topic = BTreeMap::<&str, (f64, f64)>::new();
+    for partitions in by_leader.values() {
+        // A broker's partitions share its objects, and so their cost.
+        let followers: BTreeSet<_> =
+            partitions.iter().flat_map(|it| &it.remote_followers).collect();
+        let total: f64 = partitions.iter().map(|it| it.bytes).sum();
+        let objects = OBJECTS_PER_SECOND.max(total / OBJECT_BYTES);
+        let requests = prices.requests(objects, objects * followers.len() as f64);
+        for partition in partitions.iter().filter(|it| !it.uses_bucket) {
+            let saving = prices.transfer(partition.bytes * partition.remote_followers.len() as f64)
+                - requests * partition.bytes / total;
+            let sums = by_topic.entry(&partition.topic).or_default();
+            // A broker for which it does not pay replicates directly.
+            *sums = (sums.0 + partition.bytes, sums.1 + saving.max(0.0));
+        }
+    }
+    let candidate = |(topic, (bytes_per_second, saving_per_month)): (&str, _)| Candidate {
+        topic: topic.to_owned(),
+        bytes_per_second,
+        saving_per_month,
+    };
+    let mut candidates: Vec<_> =
+        by_topic.into_iter().map(candidate).filter(|it| it.saving_per_month >= 1.0).collect();
+    candidates.sort_by(|a, b| b.saving_per_month.total_cmp(&a.saving_per_month));
+    Estimate { prices, per_month: items.iter().map(|it| it.per_month).sum(), items, candidates }
+}
+
+fn print(estimate: &Estimate) -> Result<(), Failure> {
+    let bytes = |per_second: f64| format!("{}/s", output::bytes(per_second as i64));
+    let mut items = Table::new(&["ITEM", "RATE", "PER MONTH", "BASIS"]);
+    for Item { name, per_second, per_month, .. } in &estimate.items {
+        let (label, rate, basis) = match *name {
+            "replication" => ("Replication between racks", bytes(*per_second), "measured"),
+            "consumers" => (
+                "Consumers in other racks",
+                bytes(*per_second),
+                "measured, for those with client.rack",
+            ),
+            "producers" => (
+                "Producers in other racks",
+                bytes(*per_second),
+                "assumed: in all racks, or in the topic's leader rack",
+            ),
+            "puts" => ("Bucket PUT and LIST", format!("{per_second:.1}/s"), "measured"),
+            _ => ("Bucket GET", format!("{per_second:.1}/s"), "measured"),
+        };
+        items.row([label, &rate, &format!("{per_month:.0}"), basis]);
+    }
+    items.row(["Total", "", &format!("{:.0}", estimate.per_month), "an estimate"]);
+    items.print()?;
+    if estimate.candidates.is_empty() {
+        return output::line("\nNo further topic would gain from klamm.replication.path=bucket.");
+    }
+    output::line(
+        "\nThese topics would gain from klamm.replication.path=bucket, if they all had it:\n",
+    )?;
+    let mut topics = Table::new(&["TOPIC", "WRITES", "SAVING PER MONTH"]);
+    for it in estimate.candidates.iter().take(TOPICS_SHOWN) {
+        topics.row([
+            it.topic.clone(),
+            bytes(it.bytes_per_second),
+            format!("{:.0}", it.saving_per_month),
+        ]);
+    }
+    topics.print()?;
+    match estimate.candidates.len().saturating_sub(TOPICS_SHOWN) {
+        0 => Ok(()),
+        more => output::line(format_args!("and {more} more; -o json lists all")),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn estimate_at(bytes_per_second: f64) -> Estimate {
+        let partition = |leader: i32| PartitionRate {
+            topic: "orders".to_owned(),
+            leader,
+            remote_followers: (1..=3).filter(|it| *it != leader).collect(),
+            bytes: bytes_per_second / 3.0,
+            ..PartitionRate::default()
+        };
+        let measured = Measured {
+            racks: 3,
+            replication: 2.0 * bytes_per_second,
+            partitions: (1..=3).map(partition).collect(),
+            ..Measured::default()
+        };
+        estimate(&measured, Prices { transfer_price: 0.02, put_price: 0.005, get_price: 0.0004 })
+    }
+
+    #[test]
+    fn ten_megabytes_per_second_match_the_guide() {
+        let estimate = estimate_at(10e6);
+        assert_eq!(
+            estimate.items.iter().map(|it| it.per_month.round()).collect::<Vec<_>>(),
+            [1051.0, 0.0, 350.0, 0.0, 0.0]
+        );
+        assert_eq!(estimate.candidates[0].saving_per_month.round(), 1051.0 - 183.0);
+    }
+
+    #[test]
+    fn a_quiet_topic_is_not_recommended() {
+        assert!(estimate_at(1e6).candidates.is_empty());
+    }
+}

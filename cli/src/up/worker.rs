@@ -1,0 +1,102 @@
+//! One Kafka Connect worker, as a child process of `klamm up`.
+
+use std::io;
+use std::os::unix::process::CommandExt as _;
+use std::path::{Path, PathBuf};
+use std::process::{Child, Command, Stdio};
+use std::time::Duration;
+
+use world::World;
+
+/// Stops the program in its arguments when standard input closes, so that a worker outlives neither a
+/// stop nor a killed `klamm up`.
+const SUPERVISOR: &str =
+    r#"exec 3<&0; (read -r _ <&3; kill $$) >/dev/null 2>&1 & exec "$@" </dev/null 3<&-"#;
+const STOP_TIMEOUT: Duration = Duration::from_secs(15);
+const HEALTH_TIMEOUT: Duration = Duration::from_millis(500);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
+
+pub(super) struct Worker {
+    child: Child,
+}
+
+/// Returns the Kafka installation that `KAFKA_HOME` names, or whose scripts are on the `PATH`.
+pub(super) fn find_kafka(world: &World) -> Result<PathBuf, String> {
+    let has_connect = |home: &PathBuf| {
+        let jars = world.disk.read_dir(&home.join("libs")).unwrap_or_default();
+        jars.iter().any(|it| it.name.starts_with("connect-runtime"))
+    };
+    let hint = "install Java 17 or later and Apache Kafka 3.9 or later, and start `klamm up` with KAFKA_HOME set to Kafka's directory";
+    if on_path(world, "java").is_none() {
+        return Err(format!("java is not on the PATH; hint: {hint}"));
+    }
+    if let Some(home) =
+        std::env::var_os("KAFKA_HOME").filter(|it| !it.is_empty()).map(PathBuf::from)
+    {
+        return match has_connect(&home) {
+            true => Ok(home),
+            false => Err(format!(
+                "KAFKA_HOME: {} has no connect-runtime jar; hint: {hint}",
+                home.join("libs").display()
+            )),
+        };
+    }
+    let script = ["connect-distributed.sh", "connect-distributed"]
+        .into_iter()
+        .find_map(|it| on_path(world, it));
+    let prefix = script.and_then(|it| Some(it.canonicalize().ok()?.parent()?.parent()?.to_owned()));
+    // Homebrew keeps the distribution in `libexec`.
+    let mut homes = prefix.into_iter().flat_map(|it| [it.join("libexec"), it]);
+    homes.find(has_connect).ok_or_else(|| format!("Kafka Connect is not installed; hint: {hint}"))
+}
+
+fn on_path(world: &World, program: &str) -> Option<PathBuf> {
+    std::env::split_paths(&std::env::var_os("PATH")?)
+        .map(|it| it.join(program))
+        .find(|it| world.disk.exists(it))
+}
+
+impl Worker {
+    /// Starts `java` with these arguments. Its output replaces the file `log`.
+    pub(super) fn start(arguments: &[String], log: &Path) -> io::Result<Self> {
+        let log = std::fs::File::create(log)?;
+        let child = Command::new("sh")
+            .args(["-c", SUPERVISOR, "sh", "java", "-Xmx1g"])
+            .args(arguments)
+            .stdin(Stdio::piped())
+            .stdout(log.try_clone()?)
+            .stderr(log)
+            // Ctrl-C reaches only `klamm up`, which stops the worker before the brokers.
+            .process_group(0)
+            .spawn()?;
+        Ok(Self { child })
+    }
+
+    pub(super) fn has_exited(&mut self) -> bool {
+        !matches!(self.child.try_wait(), Ok(None))
+    }
+
+    /// Lets the worker commit its offsets, and kills it if that takes too long.
+    pub(super) async fn stop(mut self, world: &World) {
+        drop(self.child.stdin.take());
+        let deadline = world.clock.tick() + STOP_TIMEOUT;
+        while !self.has_exited() {
+            if world.clock.tick() >= deadline && self.child.kill().is_err() {
+                return;
+            }
+            world.clock.sleep(POLL_INTERVAL).await;
+        }
+    }
+}
+
+/// Whether the worker at this port has joined its group.
+pub(super) async fn is_healthy(world: &World, port: u16) -> bool {
+    let request = async {
+        client::http::get(world.net.connect("127.0.0.1", port).await?, "localhost", "/health").await
+    };
+    tokio::select! {
+        biased;
+        response = Box::pin(request) => response.is_ok_and(|it| it.status().is_success()),
+        () = world.clock.sleep(HEALTH_TIMEOUT) => false,
+    }
+}

@@ -1,0 +1,119 @@
+//! The Topics and the User that are generated for a Connect. Performs no I/O.
+//!
+//! They are ordinary resources, so the rules for grants, limits and claims apply to them unchanged.
+
+use crds::conditions::{self, ConditionStatus, READY, STALLED};
+use crds::connect::{CONNECT_LABEL, ConnectReason};
+use crds::listener::Listener;
+use crds::security::AuthenticationType;
+use crds::{Connect, Key, Kind, Resource};
+use serde_json::{Value, json};
+
+use super::Problem;
+use crate::platform::Resources;
+
+/// Compaction ignores this, but a namespace's budget of retained bytes needs a value.
+const NOMINAL_RETENTION: &str = "64Mi";
+
+fn resource(connect: &Connect, kind: Kind, name: &str, mut spec: Value) -> Resource {
+    let key = crds::resource::key(Kind::Connect, &connect.metadata);
+    spec["clusterRef"] = json!(connect.spec.cluster_ref);
+    let metadata =
+        json!({ "name": name, "namespace": key.namespace, "labels": { CONNECT_LABEL: key.name } });
+    let object = json!({ "apiVersion": crds::API_VERSION, "kind": kind.as_str(), "metadata": metadata, "spec": spec });
+    Resource::from_json(kind, object).expect("it has the fields of its kind")
+}
+
+/// Whether `resource` was generated for the Connect with this key.
+pub(crate) fn is_generated_for(resource: &Resource, connect: &Key) -> bool {
+    resource.key().namespace == connect.namespace && generator(resource) == Some(&connect.name)
+}
+
+fn generator(resource: &Resource) -> Option<&String> {
+    resource.meta().labels.as_ref()?.get(CONNECT_LABEL)
+}
+
+/// Returns the workers' three Topics. If the namespace declares one of the topics itself, that
+/// resource is returned instead.
+pub(crate) fn topics(connect: &Connect, resources: &Resources) -> Vec<Resource> {
+    let names = connect.storage_topics();
+    let topic = |(suffix, name, partitions): (&str, String, i32)| {
+        // Existing topics keep their partitions, since keys would move. The order of configurations needs exactly one.
+        let is_adopted = connect.spec.storage_topics.is_some() && partitions > 1;
+        let spec = json!({
+            "topicName": name,
+            "partitions": (!is_adopted).then_some(partitions),
+            "retention": { "bytes": NOMINAL_RETENTION },
+            "config": { "cleanup.policy": "compact" },
+            "deletionPolicy": "Retain",
+        });
+        let generated =
+            resource(connect, Kind::Topic, &format!("{}-{suffix}", connect.object_name()), spec);
+        let namespace = generated.key().namespace;
+        let mut declared = resources.declaring(&generated.cluster_key(), Kind::Topic, &name);
+        let own = declared.find(|it| generator(it).is_none() && it.key().namespace == namespace);
+        own.filter(|_| resources.get(&generated.key()).is_none()).cloned().unwrap_or(generated)
+    };
+    [("configs", names.configs, 1), ("offsets", names.offsets, 3), ("status", names.status, 3)]
+        .map(topic)
+        .into()
+}
+
+/// Returns the workers' User, if the listener has a login.
+pub(crate) fn user(connect: &Connect, listener: &Listener) -> Option<Resource> {
+    let type_ = match listener.authentication_type()? {
+        AuthenticationType::Tls => "TLS",
+        _ => "SCRAM",
+    };
+    let (id, topics, spec) = (connect.group_id(), connect.storage_topics(), &connect.spec);
+    let rule = |resource: &str, name: &str, prefix: bool, operations: &[&str]| json!({ "resource": resource, "name": name, "prefix": prefix, "operations": operations });
+    let mut acls: Vec<Value> = [topics.configs, topics.offsets, topics.status]
+        .iter()
+        .map(|name| rule("Topic", name, false, &["Read", "Write", "DescribeConfigs"]))
+        .collect();
+    acls.push(rule("Group", &id, false, &["Read"]));
+    acls.push(rule("TransactionalId", &format!("connect-cluster-{id}"), false, &["Write"]));
+    // Resetting a sink deletes its group.
+    acls.push(rule("Group", &format!("{id}."), true, &["Read", "Delete"]));
+    // Connect names the transactions of source tasks `GROUP-CONNECTOR-TASK`. Some sinks have their own.
+    acls.extend(
+        ['-', '.'].map(|it| rule("TransactionalId", &format!("{id}{it}"), true, &["Write"])),
+    );
+    acls.extend(spec.acls.iter().map(|it| json!(it)));
+    let spec = json!({
+        "authentication": { "type": type_ },
+        "listener": listener.name,
+        "producer": spec.producer,
+        "consumer": spec.consumer,
+        "quotas": spec.quotas,
+        "acls": acls,
+    });
+    Some(resource(connect, Kind::User, &connect.object_name(), spec))
+}
+
+/// Returns why the stored version of `desired` is not ready, if it is not.
+pub(crate) fn problem(desired: &Resource, resources: &Resources) -> Option<Problem> {
+    let key = desired.key();
+    let stored = resources.get(&key).map_or(&[][..], |it| it.conditions());
+    let Some(ready) = conditions::get(stored, READY) else {
+        return Some((ConnectReason::Starting, format!("waiting for {key}")));
+    };
+    if ready.status == ConditionStatus::True {
+        return None;
+    }
+    let reason = match ready.reason.as_str() {
+        "Conflict" => ConnectReason::Conflict,
+        "NamespaceNotAllowed" => ConnectReason::NamespaceNotAllowed,
+        "GrantExceeded" => ConnectReason::GrantExceeded,
+        _ if conditions::get(stored, STALLED).is_some() => ConnectReason::InvalidSpec,
+        _ => ConnectReason::Starting,
+    };
+    let message = match reason {
+        ConnectReason::Conflict => {
+            ready.message.split("; hint: ").next().unwrap_or_default().to_owned()
+                + "; hint: create this Connect with another name, groupId or storageTopics"
+        }
+        _ => ready.message.clone(),
+    };
+    Some((reason, format!("{key}: {}: {message}", ready.reason)))
+}

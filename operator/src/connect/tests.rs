@@ -1,0 +1,110 @@
+//! Tests of the planning for a Connect.
+
+use crds::{Connect, Resource};
+
+use super::references::{Part, Redactor, parse};
+use super::settings::{self, ExactlyOnce};
+use super::{PROPERTIES_FILE, check_setting, failure_cause};
+use crate::platform::WorkerLayout;
+use crate::security::secret::Data;
+
+fn connect(spec: &str) -> Connect {
+    let text = format!(
+        "apiVersion: klamm.io/v1alpha1\nkind: Connect\nmetadata: {{name: etl, namespace: shop}}\nspec: {{clusterRef: {{name: demo}}, {spec}}}\n"
+    );
+    let Resource::Connect(connect) = crds::parse(&text, "test").remove(0).unwrap() else {
+        panic!("a Connect")
+    };
+    *connect
+}
+
+#[test]
+fn references_are_split_from_text_and_from_other_providers() {
+    assert_eq!(
+        parse("${env:A}=${secret:db:user}:${klamm:password}").unwrap(),
+        [
+            Part::Text("${env:A}="),
+            Part::Secret { name: "db", key: "user" },
+            Part::Text(":"),
+            Part::Client("password"),
+            Part::Text("")
+        ]
+    );
+    for invalid in [
+        "${secret:db}",
+        "${secret:db:a",
+        "${secret:../other/db:a}",
+        "${secret:..:a}",
+        "${klamm:/etc:a}",
+    ] {
+        assert!(parse(invalid).is_err(), "{invalid}");
+    }
+}
+
+#[test]
+fn overlapping_and_multiline_values_are_hidden() {
+    let mut redactor = Redactor::default();
+    ["abcd", "cdéf", "first\nsecond"].iter().for_each(|it| redactor.add(it));
+    assert_eq!(redactor.apply("login abcdéf\nrefused: second"), "login [hidden] refused: [hidden]");
+}
+
+#[test]
+fn the_cause_is_the_innermost_exception_with_a_message() {
+    let trace = "org.a.ConnectException: Exiting\n\tat b.C.d(C.java:1)\nCaused by: org.b.PSQLException: FATAL: no. Really\n\tat e.F\nCaused by: java.lang.NullPointerException\n\t... 3 more\n";
+    assert_eq!(failure_cause(trace), "PSQLException: FATAL: no. Really");
+    assert_eq!(
+        failure_cause("starting\nError: Could not find main class\n"),
+        "Error: Could not find main class"
+    );
+    assert_eq!(failure_cause("cp: cannot stat '/plugins'\n"), "cp: cannot stat '/plugins'");
+}
+
+#[test]
+fn exactly_once_passes_through_preparing_and_waits_for_each_roll() {
+    use ExactlyOnce::{Disabled, Enabled, Preparing};
+    assert_eq!(Disabled.step(Enabled, true), Preparing);
+    assert_eq!(Preparing.step(Enabled, false), Preparing);
+    assert_eq!(Preparing.step(Enabled, true), Enabled);
+    assert_eq!(Enabled.step(Disabled, true), Preparing);
+    assert_eq!(Enabled.step(Enabled, true), Enabled);
+}
+
+#[test]
+fn managed_settings_cannot_be_overridden_or_injected() {
+    for key in [
+        "group.id",
+        "consumer.group.id",
+        "producer.sasl.jaas.config",
+        "listeners",
+        "a\nlisteners",
+        "group.id ",
+    ] {
+        assert!(check_setting(key).is_err(), "{key:?}");
+    }
+    assert_eq!(check_setting("producer.linger.ms"), Ok(()));
+}
+
+#[test]
+fn every_client_of_a_worker_gets_the_credential() {
+    let connect = connect("config: {config.providers: file, plugin.path: /opt/more}");
+    let client = Data::from([("sasl.jaas.config".to_owned(), "jaas".to_owned())]);
+    let layout = WorkerLayout { plugins_dir: "/plugins".to_owned(), ..WorkerLayout::default() };
+    let files = settings::files(
+        &connect,
+        connect.spec.config.clone(),
+        &client,
+        &layout,
+        ExactlyOnce::Enabled,
+    );
+    for line in [
+        "sasl.jaas.config=jaas",
+        "admin.sasl.jaas.config=jaas",
+        "consumer.sasl.jaas.config=jaas",
+        "producer.sasl.jaas.config=jaas",
+        "config.providers=file,klamm,env",
+        "plugin.path=/opt/more,/plugins",
+        "offset.storage.topic=shop.connect-etl.offsets",
+    ] {
+        assert!(files[PROPERTIES_FILE].lines().any(|it| it == line), "{line}");
+    }
+}

@@ -1,0 +1,71 @@
+//! The configuration that is sent to the workers, and their verdict on it. Performs no I/O.
+
+use crds::{Connect, Connector};
+use serde_json::Value;
+
+use crate::security::secret::Data;
+
+/// The token of the last reset. It is stored with the connector, so that losing the resource's status
+/// cannot repeat a reset.
+pub(super) const RESET_KEY: &str = "klamm.reset.token";
+const GROUP_KEY: &str = "consumer.override.group.id";
+const ICEBERG_GROUP_KEY: &str = "iceberg.connect.group-id";
+/// The settings that have their own fields.
+const FIELDS: [(&str, &str); 4] = [
+    ("name", "metadata.name"),
+    ("connector.class", "spec.class"),
+    ("tasks.max", "spec.tasks"),
+    (RESET_KEY, "spec.reset"),
+];
+
+pub(super) fn check(connector: &Connector) -> Result<(), String> {
+    match FIELDS.iter().find(|(key, _)| connector.spec.config.contains_key(*key)) {
+        Some((key, field)) => {
+            Err(format!("spec.config[{key:?}]: the operator sets this; hint: use {field}"))
+        }
+        None => Ok(()),
+    }
+}
+
+/// Completes `config`, which is `spec.config` with its references expanded. `last_reset` is the token in the workers.
+pub(super) fn complete(
+    mut config: Data,
+    connector: &Connector,
+    connect: &Connect,
+    last_reset: Option<&String>,
+) -> Data {
+    let (name, spec) = (connector.metadata.name.clone().unwrap_or_default(), &connector.spec);
+    // Connect's default, `connect-NAME`, would be shared with the sinks of other workers.
+    if config.contains_key("topics") || config.contains_key("topics.regex") {
+        let group = config
+            .entry(GROUP_KEY.to_owned())
+            .or_insert_with(|| format!("{}.{name}", connect.group_id()))
+            .clone();
+        // Iceberg's sink elects its committer from that group, and commits nothing if it assumes the default.
+        if spec.class.contains("IcebergSink") {
+            config.entry(ICEBERG_GROUP_KEY.to_owned()).or_insert(group);
+        }
+    }
+    config.insert("connector.class".to_owned(), spec.class.clone());
+    config.insert("tasks.max".to_owned(), spec.tasks.to_string());
+    config.insert("name".to_owned(), name);
+    let token = spec.reset.as_ref().map(|it| &it.token).or(last_reset);
+    config.extend(token.map(|it| (RESET_KEY.to_owned(), it.clone())));
+    config
+}
+
+/// Returns the errors in a validation response, each with its field.
+pub(super) fn validation_errors(response: &Value) -> Vec<String> {
+    let values = response["configs"].as_array().into_iter().flatten().map(|it| &it["value"]);
+    let describe = |value: &Value| {
+        let (key, error) = (value["name"].as_str()?, value["errors"][0].as_str()?);
+        Some(match FIELDS.iter().find(|(it, _)| *it == key) {
+            Some((_, field)) => format!("{field}: {error}"),
+            None => format!("spec.config[{key:?}]: {error}"),
+        })
+    };
+    let mut errors: Vec<String> = values.filter_map(describe).collect();
+    errors.sort();
+    errors.dedup();
+    errors
+}

@@ -1,0 +1,113 @@
+//! Delivers confidential values to the workers as files, so that a configuration holds only their names.
+//!
+//! A file's name is a digest of its value. A rotation therefore changes the configuration, which restarts
+//! the tasks, and a rejected configuration leaves the files of the running one alone.
+
+use crds::Connect;
+use serde_json::{Value, json};
+
+use crate::connect::references::{Redactor, Salt};
+use crate::connect::rest::{Rest, RestError};
+use crate::connect::settings::PROVIDER;
+use crate::connect::values_secret_name;
+use crate::platform::PlatformError;
+use crate::security::SecurityPlatform;
+use crate::security::secret::{Data, OwnedSecret};
+
+/// The content of the file by which a worker shows that it has a set of values.
+const MARKER: &str = "KlammValuesDelivered";
+/// Kubernetes limits a Secret to 1 MiB.
+const BYTES_MAX: usize = 900 << 10;
+
+/// One connector's files in its Connect's Secret.
+pub(super) struct Values<'a> {
+    security: &'a dyn SecurityPlatform,
+    connect: &'a Connect,
+    directory: String,
+    pub(super) salt: Salt,
+    /// The start of this connector's file names.
+    prefix: String,
+    desired: Data,
+}
+
+impl<'a> Values<'a> {
+    /// Also adds the connector's stored values to `redactor`.
+    pub(super) async fn open(
+        security: &'a dyn SecurityPlatform,
+        connect: &'a Connect,
+        (connector, directory): (&str, String),
+        redactor: &mut Redactor,
+    ) -> Result<Self, PlatformError> {
+        let secret =
+            OwnedSecret::for_connect(security, connect, values_secret_name(connect)).await?;
+        let missing =
+            || PlatformError::Failed(format!("waiting for Secret {}", values_secret_name(connect)));
+        let salt: Salt = secret.state()?.ok_or_else(missing)?;
+        let prefix = format!("{}.", salt.digest(connector));
+        let stored = secret.stored.iter().flat_map(|it| &it.data);
+        stored
+            .filter(|(name, _)| name.starts_with(&prefix))
+            .for_each(|(_, value)| redactor.add(value));
+        Ok(Self { security, connect, directory, salt, prefix, desired: Data::new() })
+    }
+
+    /// Adds a value, and returns the text that a worker replaces with it.
+    pub(super) fn add(&mut self, value: &str) -> String {
+        let name = format!("{}{}", self.prefix, self.salt.digest(value));
+        self.desired.insert(name.clone(), value.to_owned());
+        self.placeholder(&name)
+    }
+
+    fn placeholder(&self, name: &str) -> String {
+        format!("${{{PROVIDER}:{}:{name}}}", self.directory)
+    }
+
+    /// The name of the marker file; `None` if there are no values.
+    pub(super) fn marker(&self) -> Option<String> {
+        let names: String = self.desired.keys().map(String::as_str).collect();
+        (!names.is_empty()).then(|| format!("{}{}.marker", self.prefix, self.salt.digest(&names)))
+    }
+
+    /// Stores the added values. Of the connector's others, it keeps those that `running` refers to.
+    pub(super) async fn store(&self, running: &Data) -> Result<(), PlatformError> {
+        let _guard = self.security.ledger_lock().lock().await;
+        let mut secret =
+            OwnedSecret::for_connect(self.security, self.connect, values_secret_name(self.connect))
+                .await?;
+        let mut files = secret.stored.as_ref().map(|it| it.data.clone()).unwrap_or_default();
+        files.retain(|name, _| {
+            !name.starts_with(&self.prefix) || running.values().any(|it| it.contains(name))
+        });
+        files.extend(self.desired.clone());
+        files.extend(self.marker().map(|name| (name, MARKER.to_owned())));
+        if files.iter().map(|(name, value)| name.len() + value.len()).sum::<usize>() > BYTES_MAX {
+            return Err(PlatformError::Invalid(
+                "the values of this Connect's connectors exceed 900 KiB".to_owned(),
+            ));
+        }
+        secret.save(&self.salt, files).await.map(drop)
+    }
+
+    /// Whether every ready worker can read the added values.
+    ///
+    /// The API cannot list a worker's files. Validation resolves references, and names the class that it
+    /// did not find, so this asks for a class whose name is in the marker file.
+    pub(super) async fn is_delivered(&self, rest: Rest<'_>) -> Result<bool, RestError> {
+        let Some(marker) = self.marker() else { return Ok(true) };
+        let body: Value =
+            json!({ "connector.class": format!("{}Probe", self.placeholder(&marker)) });
+        for workers in rest.workers.chunks(1) {
+            match (Rest { workers, ..rest })
+                .send("PUT", "/connector-plugins/Probe/config/validate", &body)
+                .await
+            {
+                Err(RestError::Invalid(message) | RestError::Failed(message))
+                    if message.contains(MARKER) => {}
+                Ok(response) if response.to_string().contains(MARKER) => {}
+                Err(error @ RestError::Unreachable(_)) => return Err(error),
+                _ => return Ok(false),
+            }
+        }
+        Ok(true)
+    }
+}

@@ -1,0 +1,214 @@
+//! Runs Kafka Connect workers in a StatefulSet.
+
+use std::rc::Rc;
+
+use crds::connect::{CONNECT_LABEL, DEFAULT_IMAGE};
+use crds::{Connect, Kind, Resource};
+use serde_json::Value;
+use world::World;
+
+use super::cache::{WatchedKind, is_ready};
+use super::{Kubernetes, pods, subset};
+use crate::cluster::render::{DECLARED_IMAGE_ANNOTATION, SETTINGS_ANNOTATION};
+use crate::connect::failure_cause;
+use crate::platform::{
+    ConnectPlatform, Platform, PlatformError, PlatformFuture, WorkerLayout, Workers,
+};
+
+mod render;
+
+/// Changing an annotation makes the kubelet refresh a pod's mounts.
+const VALUES_ANNOTATION: &str = "klamm.io/values-revision";
+
+impl Kubernetes {
+    fn worker_objects(&self, kind: WatchedKind, connect: &Connect) -> Vec<Rc<Value>> {
+        self.cache
+            .borrow()
+            .cluster_objects(kind, &crds::resource::key(Kind::Connect, &connect.metadata))
+    }
+
+    async fn apply_workers(&self, connect: &Connect, revision: &str) -> Result<(), PlatformError> {
+        if let Some(plugin) =
+            connect.spec.plugins.iter().find(|it| it.image.is_none() && it.volume.is_none())
+        {
+            return Err(PlatformError::Invalid(format!(
+                "spec.plugins: {} needs an image or a volume on Kubernetes",
+                plugin.name
+            )));
+        }
+        // Upgrading the operator restarts no worker.
+        let set = self.worker_objects(WatchedKind::StatefulSet, connect).pop();
+        let set = set.filter(|it| {
+            it["spec"]["template"]["metadata"]["annotations"][DECLARED_IMAGE_ANNOTATION].is_null()
+        });
+        let running = set
+            .as_ref()
+            .and_then(|it| it["spec"]["template"]["spec"]["containers"][0]["image"].as_str());
+        let mut connect = connect.clone();
+        if let Some(image) = connect.spec.image.clone() {
+            connect
+                .spec
+                .template
+                .get_or_insert_default()
+                .annotations
+                .insert(DECLARED_IMAGE_ANNOTATION.to_owned(), image);
+        }
+        let inputs = render::Inputs {
+            image: connect.spec.image.as_deref().or(running).unwrap_or(DEFAULT_IMAGE),
+            revision,
+            operator_namespace: &self.namespace,
+            is_openshift: self.is_openshift.get(),
+        };
+        for object in render::objects(&connect, &inputs) {
+            if self.cache.borrow().is_in_sync(&object) {
+                continue;
+            }
+            let live = self.cache.borrow().object(&object);
+            let version = self.writer.apply(&object, live.as_deref()).await?;
+            self.cache.borrow_mut().record_apply(&object, version);
+        }
+        Ok(())
+    }
+
+    async fn observe_workers(&self, connect: &Connect) -> Workers {
+        let name = connect.metadata.name.as_deref().unwrap_or_default();
+        let mut workers =
+            Workers { selector: Some(format!("{CONNECT_LABEL}={name}")), ..Workers::default() };
+        let Some(set) = self.worker_objects(WatchedKind::StatefulSet, connect).pop() else {
+            return workers;
+        };
+        // Others can give their pods the label, but the values of Secrets go only to the StatefulSet's.
+        let mut pods = self.worker_objects(WatchedKind::Pod, connect);
+        pods.retain(|it| super::write::controller_uid(it) == set["metadata"]["uid"].as_str());
+        workers.count = i32::try_from(pods.len()).unwrap_or(i32::MAX);
+        let serving =
+            pods.iter().filter(|it| is_ready(it) && it["metadata"]["deletionTimestamp"].is_null());
+        workers.ready = serving
+            .filter_map(|it| Some((it["status"]["podIP"].as_str()?.to_owned(), render::REST_PORT)))
+            .collect();
+        let desired = set["spec"]["replicas"]
+            .as_u64()
+            .and_then(|it| usize::try_from(it).ok())
+            .unwrap_or_default();
+        let is_updated = |pod: &Rc<Value>| {
+            pod["metadata"]["labels"]["controller-revision-hash"] == set["status"]["updateRevision"]
+        };
+        let is_applied = pods::is_observed(&set) && !self.cache.borrow().awaits_watch(&set);
+        if is_applied
+            && pods.len() == desired
+            && workers.ready.len() == desired
+            && pods.iter().all(is_updated)
+        {
+            workers.settled_revision = set["spec"]["template"]["metadata"]["annotations"]
+                [SETTINGS_ANNOTATION]
+                .as_str()
+                .map(str::to_owned);
+        }
+        workers.failure = pods.iter().filter(|it| !is_ready(it)).find_map(|it| pod_failure(it));
+        if workers.failure.is_none() && is_applied && pods.is_empty() && desired > 0 {
+            workers.failure =
+                self.latest_event(&set, &["FailedCreate"], "").await.map(|(_, message)| message);
+        }
+        workers
+    }
+}
+
+/// Returns why a pod that is not ready will not become so by waiting.
+fn pod_failure(pod: &Value) -> Option<String> {
+    let (name, status) = (pod["metadata"]["name"].as_str()?, &pod["status"]);
+    let items = |key: &str| status[key].as_array().into_iter().flatten();
+    if let Some(condition) = items("conditions").find(|it| it["reason"] == "Unschedulable") {
+        return Some(format!("{name}: {}", condition["message"].as_str()?));
+    }
+    items("initContainerStatuses")
+        .chain(items("containerStatuses"))
+        .filter(|it| it["ready"] != true)
+        .find_map(|container| {
+            let (waiting, id) = (&container["state"]["waiting"], container["name"].as_str()?);
+            let exit = container["state"]
+                .get("terminated")
+                .or_else(|| waiting.as_object().and(container["lastState"].get("terminated")));
+            let cause = match (waiting["reason"].as_str(), exit.filter(|it| it["exitCode"] != 0)) {
+                (Some(reason), _) if reason.contains("Image") || reason.ends_with("Error") => {
+                    format!("{reason}: {}", waiting["message"].as_str().unwrap_or_default())
+                }
+                (_, Some(exit)) if exit["reason"] == "OOMKilled" => {
+                    "out of memory; hint: raise spec.template.resources".to_owned()
+                }
+                (_, Some(exit)) => format!(
+                    "exit code {}: {}",
+                    exit["exitCode"],
+                    failure_cause(exit["message"].as_str().unwrap_or_default())
+                ),
+                _ => return None,
+            };
+            Some(format!("{name}, container {id}: {cause}"))
+        })
+}
+
+impl ConnectPlatform for Kubernetes {
+    fn world(&self) -> &World {
+        &self.world
+    }
+
+    fn apply_generated<'a>(
+        &'a self,
+        connect: &'a Connect,
+        resource: Resource,
+    ) -> PlatformFuture<'a, ()> {
+        Box::pin(async move {
+            let object = render::owned(connect, resource.to_json());
+            let live = self.resources().get(&resource.key()).map(|it| it.to_json());
+            if live.as_ref().is_some_and(|live| subset::is_subset(&object, live)) {
+                return Ok(());
+            }
+            self.writer.apply(&object, live.as_ref()).await.map(drop)
+        })
+    }
+
+    fn delete_generated<'a>(&'a self, resource: &'a Resource) -> PlatformFuture<'a, ()> {
+        Box::pin(async move { self.writer.delete(&resource.to_json()).await })
+    }
+
+    fn worker_layout(&self, connect: &Connect) -> Result<WorkerLayout, PlatformError> {
+        Ok(render::layout(connect))
+    }
+
+    fn run_workers<'a>(
+        &'a self,
+        connect: &'a Connect,
+        revision: &'a str,
+    ) -> PlatformFuture<'a, ()> {
+        Box::pin(self.apply_workers(connect, revision))
+    }
+
+    fn stop_workers<'a>(&'a self, connect: &'a Connect) -> PlatformFuture<'a, ()> {
+        Box::pin(async move {
+            for set in self.worker_objects(WatchedKind::StatefulSet, connect) {
+                if set["spec"]["replicas"] != 0 {
+                    self.writer.scale(&set, &(0..0)).await?;
+                }
+            }
+            Ok(())
+        })
+    }
+
+    fn workers<'a>(&'a self, connect: &'a Connect) -> PlatformFuture<'a, Workers> {
+        Box::pin(async move { Ok(self.observe_workers(connect).await) })
+    }
+
+    fn refresh_worker_mounts<'a>(
+        &'a self,
+        connect: &'a Connect,
+        version: &'a str,
+    ) -> PlatformFuture<'a, ()> {
+        Box::pin(async move {
+            for pod in self.worker_objects(WatchedKind::Pod, connect) {
+                if is_ready(&pod) && pod["metadata"]["annotations"][VALUES_ANNOTATION] != version {
+                    self.writer.annotate(&pod, VALUES_ANNOTATION, version).await?;
+                }
+            }
+            Ok(())
+        })
+    }
+}

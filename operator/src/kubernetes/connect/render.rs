@@ -1,0 +1,218 @@
+//! Renders the Kubernetes objects of a Connect, all named `NAME-connect`. Performs no I/O.
+
+use crds::connect::{CONNECT_LABEL, Plugin};
+use crds::template::Template;
+use crds::{Connect, Kind};
+use serde_json::{Value, json};
+
+use crate::cluster::render::{self, SETTINGS_ANNOTATION, merge};
+use crate::connect::{java_arguments, settings_secret_name, values_secret_name};
+use crate::platform::WorkerLayout;
+
+pub(super) const REST_PORT: u16 = 8083;
+const KAFKA_HOME: &str = "/opt/kafka";
+const SETTINGS_DIR: &str = "/etc/klamm-connect/worker";
+const VALUES_DIR: &str = "/etc/klamm-connect/values";
+const PLUGINS_DIR: &str = "/opt/klamm-plugins";
+
+/// The inputs to rendering besides the Connect.
+pub(super) struct Inputs<'a> {
+    pub(super) image: &'a str,
+    pub(super) revision: &'a str,
+    pub(super) operator_namespace: &'a str,
+    pub(super) is_openshift: bool,
+}
+
+pub(super) fn layout(connect: &Connect) -> WorkerLayout {
+    let namespace = crds::resource::key(Kind::Connect, &connect.metadata).namespace;
+    WorkerLayout {
+        secrets_dir: VALUES_DIR.to_owned(),
+        plugins_dir: PLUGINS_DIR.to_owned(),
+        listener: format!("http://:{REST_PORT}"),
+        // A stable name lets a restarted worker get its tasks back.
+        advertised_host: format!("${{env:POD_NAME}}.{}.{namespace}.svc", connect.object_name()),
+    }
+}
+
+fn selector(connect: &Connect) -> Value {
+    json!({ CONNECT_LABEL: connect.metadata.name })
+}
+
+fn labels(connect: &Connect) -> Value {
+    json!({
+        "app.kubernetes.io/name": "klamm",
+        "app.kubernetes.io/instance": connect.metadata.name,
+        "app.kubernetes.io/component": "connect",
+        "app.kubernetes.io/managed-by": "klamm",
+        CONNECT_LABEL: connect.metadata.name,
+    })
+}
+
+/// Adds the labels, the owner reference and the hash of an object that belongs to `connect`.
+pub(super) fn owned(connect: &Connect, mut object: Value) -> Value {
+    let owner = json!({
+        "apiVersion": crds::API_VERSION,
+        "kind": Kind::Connect.as_str(),
+        "name": connect.metadata.name,
+        "uid": connect.metadata.uid,
+        "controller": true,
+        "blockOwnerDeletion": false,
+    });
+    let metadata = json!({ "namespace": connect.metadata.namespace, "labels": labels(connect), "ownerReferences": [owner] });
+    merge(&mut object["metadata"], metadata);
+    render::annotate_hash(&mut object);
+    object
+}
+
+/// Renders the objects in the order in which they are applied. The policy comes before any pod.
+pub(super) fn objects(connect: &Connect, inputs: &Inputs<'_>) -> Vec<Value> {
+    let (name, pods) = (connect.object_name(), json!({ "matchLabels": selector(connect) }));
+    let object = |api_version: &str, kind: &str, spec: Value| {
+        owned(
+            connect,
+            json!({ "apiVersion": api_version, "kind": kind, "metadata": { "name": name }, "spec": spec }),
+        )
+    };
+    // The REST API has no authentication, and reveals the values of Secrets.
+    let peers = [json!({ "podSelector": pods }), render::operator_peer(inputs.operator_namespace)];
+    let rule = json!({ "ports": [{ "protocol": "TCP", "port": REST_PORT }], "from": peers });
+    vec![
+        object(
+            "networking.k8s.io/v1",
+            "NetworkPolicy",
+            json!({ "podSelector": pods, "policyTypes": ["Ingress"], "ingress": [rule] }),
+        ),
+        object(
+            "v1",
+            "Service",
+            json!({
+                "clusterIP": "None",
+                "publishNotReadyAddresses": true,
+                "selector": selector(connect),
+                "ports": [{ "name": "rest", "port": REST_PORT }],
+            }),
+        ),
+        object(
+            "policy/v1",
+            "PodDisruptionBudget",
+            json!({ "maxUnavailable": 1, "unhealthyPodEvictionPolicy": "AlwaysAllow", "selector": pods }),
+        ),
+        object(
+            "apps/v1",
+            "StatefulSet",
+            json!({
+                "serviceName": name,
+                "replicas": connect.spec.replicas,
+                "podManagementPolicy": "Parallel",
+                // A roll stops at a worker that does not become ready, and leaves time for each rebalance.
+                "updateStrategy": { "type": "RollingUpdate" },
+                "minReadySeconds": 5,
+                "selector": pods,
+                "template": pod_template(connect, inputs),
+            }),
+        ),
+    ]
+}
+
+fn pod_template(connect: &Connect, inputs: &Inputs<'_>) -> Value {
+    let template =
+        Template { log_level: None, ..connect.spec.template.clone().unwrap_or_default() };
+    let resources = template.resources.as_ref().map_or_else(
+        || json!({ "requests": { "cpu": "250m", "memory": "1Gi" }, "limits": { "memory": "1Gi" } }),
+        |it| json!(it),
+    );
+    let mount = |name: &str, path: &str| json!({ "name": name, "mountPath": path });
+    let mut volumes = vec![
+        json!({ "name": "klamm-worker", "secret": { "secretName": settings_secret_name(connect) } }),
+        json!({ "name": "klamm-values", "secret": { "secretName": values_secret_name(connect) } }),
+        json!({ "name": "klamm-plugins", "emptyDir": {} }),
+        json!({ "name": "klamm-tmp", "emptyDir": {} }),
+    ];
+    let mut mounts = vec![
+        mount("klamm-worker", SETTINGS_DIR),
+        mount("klamm-values", VALUES_DIR),
+        mount("klamm-plugins", PLUGINS_DIR),
+        mount("klamm-tmp", "/tmp"),
+    ];
+    let mut copiers = Vec::new();
+    for Plugin { name, image, volume, path, .. } in &connect.spec.plugins {
+        let (id, target) = (format!("plugin-{name}"), format!("{PLUGINS_DIR}/{name}"));
+        if let Some(image) = image {
+            copiers.push(json!({
+                "name": id,
+                "image": image,
+                "command": ["cp", "-R", format!("{}/.", path.as_deref().unwrap_or("/plugins")), target],
+                "resources": resources,
+                "volumeMounts": [mount("klamm-plugins", PLUGINS_DIR)],
+                "securityContext": render::container_security_context(),
+                "terminationMessagePolicy": "FallbackToLogsOnError",
+            }));
+        } else if let Some(mut source) = volume.clone().filter(Value::is_object) {
+            source["name"] = json!(id);
+            volumes.push(source);
+            let mut mount = json!({ "name": id, "mountPath": target, "readOnly": true });
+            if let Some(path) =
+                path.as_deref().map(|it| it.trim_matches('/')).filter(|it| !it.is_empty())
+            {
+                mount["subPath"] = json!(path);
+            }
+            mounts.push(mount);
+        }
+    }
+    // `/health` fails while a worker waits for the brokers, and restarting it would not help.
+    let probe = |path: &str, period: i32, failures: i32| json!({ "httpGet": { "path": path, "port": "rest" }, "periodSeconds": period, "timeoutSeconds": 12, "failureThreshold": failures });
+    let mut spec = json!({
+        "automountServiceAccountToken": false,
+        "enableServiceLinks": false,
+        "terminationGracePeriodSeconds": template.termination_grace_period_seconds,
+        "securityContext": render::security_context(inputs.is_openshift),
+        "affinity": { "podAntiAffinity": { "preferredDuringSchedulingIgnoredDuringExecution": [{
+            "weight": 100,
+            "podAffinityTerm": { "labelSelector": { "matchLabels": selector(connect) }, "topologyKey": "kubernetes.io/hostname" },
+        }]}},
+        "containers": [{
+            "name": "worker",
+            "image": inputs.image,
+            "command": ["java", "-XX:MaxRAMPercentage=60"],
+            "args": java_arguments(KAFKA_HOME, SETTINGS_DIR),
+            "env": [{ "name": "POD_NAME", "valueFrom": { "fieldRef": { "fieldPath": "metadata.name" } } }],
+            "ports": [{ "name": "rest", "containerPort": REST_PORT }],
+            "resources": resources,
+            "startupProbe": probe("/", 2, 300),
+            "readinessProbe": probe("/health", 3, 5),
+            "livenessProbe": probe("/", 20, 6),
+            "volumeMounts": mounts,
+            "securityContext": render::container_security_context(),
+            "terminationMessagePolicy": "FallbackToLogsOnError",
+        }],
+        "volumes": volumes,
+    });
+    if !copiers.is_empty() {
+        spec["initContainers"] = json!(copiers);
+    }
+    let declared = json!(template);
+    for key in [
+        "affinity",
+        "nodeSelector",
+        "tolerations",
+        "topologySpreadConstraints",
+        "priorityClassName",
+    ] {
+        if let Some(value) = declared.get(key) {
+            spec[key] = value.clone();
+        }
+    }
+    if !template.image_pull_secrets.is_empty() {
+        spec["imagePullSecrets"] =
+            template.image_pull_secrets.iter().map(|name| json!({ "name": name })).collect();
+    }
+    render::apply_template(&mut spec, &template);
+    let mut metadata = json!({ "labels": template.labels, "annotations": template.annotations });
+    // With that label, the operator and the brokers' Services would take the pod for a broker.
+    metadata["labels"].as_object_mut().map(|it| it.remove(render::CLUSTER_LABEL));
+    merge(
+        &mut metadata,
+        json!({ "labels": labels(connect), "annotations": { SETTINGS_ANNOTATION: inputs.revision } }),
+    );
+    json!({ "metadata": metadata, "spec": spec })
+}

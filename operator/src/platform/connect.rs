@@ -1,0 +1,71 @@
+//! What a platform provides for Kafka Connect.
+
+use crds::{Connect, Resource};
+use world::World;
+
+use super::{PlatformError, PlatformFuture};
+
+/// Runs the workers of a Connect, and keeps the resources that are generated for it.
+pub trait ConnectPlatform {
+    /// Returns the clock and the network for requests to the workers.
+    fn world(&self) -> &World;
+
+    /// Creates or updates a resource that belongs to `connect`. Idempotent.
+    fn apply_generated<'a>(
+        &'a self,
+        connect: &'a Connect,
+        resource: Resource,
+    ) -> PlatformFuture<'a, ()>;
+
+    /// Deletes such a resource, following its deletion policy. Idempotent.
+    fn delete_generated<'a>(&'a self, resource: &'a Resource) -> PlatformFuture<'a, ()>;
+
+    /// Returns where the workers find their files and listen.
+    ///
+    /// # Errors
+    /// If this platform cannot run the workers.
+    fn worker_layout(&self, connect: &Connect) -> Result<WorkerLayout, PlatformError>;
+
+    /// Runs the workers as declared, and restarts them one at a time if `revision` changes. Idempotent.
+    fn run_workers<'a>(&'a self, connect: &'a Connect, revision: &'a str)
+    -> PlatformFuture<'a, ()>;
+
+    /// Stops the workers. Idempotent.
+    fn stop_workers<'a>(&'a self, connect: &'a Connect) -> PlatformFuture<'a, ()>;
+
+    /// Returns the current state of the workers.
+    fn workers<'a>(&'a self, connect: &'a Connect) -> PlatformFuture<'a, Workers>;
+
+    /// Makes this version of the Secrets visible to running workers without delay.
+    fn refresh_worker_mounts<'a>(&'a self, _: &'a Connect, _: &'a str) -> PlatformFuture<'a, ()> {
+        super::no_op()
+    }
+}
+
+/// The paths and addresses in a worker's settings.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct WorkerLayout {
+    /// The directory with the values that connectors refer to.
+    pub secrets_dir: String,
+    /// The directory with one directory per plugin.
+    pub plugins_dir: String,
+    /// The URL at which the REST API listens.
+    pub listener: String,
+    /// The host at which workers reach each other.
+    pub advertised_host: String,
+}
+
+/// The current state of one Connect's workers.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Workers {
+    /// The number of workers that exist.
+    pub count: i32,
+    /// The host and REST port of each ready worker.
+    pub ready: Vec<(String, u16)>,
+    /// The revision of the settings, if all desired workers are ready and run the last applied spec.
+    pub settled_revision: Option<String>,
+    /// Why a worker does not run. It may quote the worker's log.
+    pub failure: Option<String>,
+    /// The label selector of the pods, if workers are pods.
+    pub selector: Option<String>,
+}

@@ -1,0 +1,365 @@
+//! Reconciles one Connect: its Topics and User, its Secrets, its workers, and its status.
+
+use std::time::Duration;
+
+use crds::conditions::{READY, RECONCILING, STALLED};
+use crds::connect::ConnectReason;
+use crds::{Cluster, Connect, ConnectStatus, Key, Kind, Resource};
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+
+use super::kinds::ResourceState;
+use super::status::{emit_events, set_ready, write_status};
+use super::{ReconcileResult, Requeue};
+use crate::connect::references::{Redactor, Salt, Sources};
+use crate::connect::rest::Rest;
+use crate::connect::settings::{self, ExactlyOnce};
+use crate::connect::{
+    Problem, client, dependents, platform_problem, settings_secret_name, values_secret_name,
+};
+use crate::now::Now;
+use crate::platform::{ConnectPlatform, Platform, PlatformError, Resources, Workers};
+use crate::security::SecurityPlatform;
+use crate::security::secret::{Data, OwnedSecret};
+use crate::tenancy::{self, DenialReason};
+
+/// The limits of the lists in the status.
+const ITEMS_MAX: usize = 256;
+const ITEM_CHARS_MAX: usize = 512;
+/// How often the lists are read from workers that have not changed.
+const LIST_INTERVAL: Duration = Duration::from_secs(5);
+
+/// The state in the workers' Secret.
+#[derive(Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct StoredState {
+    salt: Salt,
+    exactly_once: ExactlyOnce,
+    /// The digest of the settings.
+    revision: String,
+}
+
+struct Context<'a> {
+    platform: &'a dyn ConnectPlatform,
+    security: &'a dyn SecurityPlatform,
+    resources: &'a Resources,
+    connect: &'a Connect,
+    key: Key,
+    redactor: Redactor,
+}
+
+pub(super) async fn reconcile(
+    platform: &dyn Platform,
+    connect: &Connect,
+    resources: &Resources,
+    state: &mut ResourceState,
+    now: Now,
+) -> ReconcileResult {
+    let Some((connect_platform, security)) = platform.connect().zip(platform.security()) else {
+        return ReconcileResult::RETRY;
+    };
+    let key = crds::resource::key(Kind::Connect, &connect.metadata);
+    let mut ctx = Context {
+        platform: connect_platform,
+        security,
+        resources,
+        connect,
+        key: key.clone(),
+        redactor: Redactor::default(),
+    };
+    if connect.metadata.deletion_timestamp.is_some() {
+        return match ctx.delete(platform).await {
+            Ok(requeue) => ReconcileResult { requeue, ..ReconcileResult::RETRY },
+            Err(error) => {
+                tracing::warn!(resource = %key, %error, "cannot delete the workers");
+                ReconcileResult::RETRY
+            }
+        };
+    }
+    let old = connect.status.clone().unwrap_or_default();
+    let mut status =
+        ConnectStatus { observed_generation: connect.metadata.generation, ..old.clone() };
+    let applied = ctx.apply(&mut status).await;
+    let workers = ctx.platform.workers(connect).await.unwrap_or_default();
+    status.replicas = workers.count;
+    status.ready_replicas = i32::try_from(workers.ready.len()).unwrap_or(i32::MAX);
+    status.selector.clone_from(&workers.selector);
+    let (reason, message) = match applied {
+        Ok(applied) => ctx.readiness(applied, &workers),
+        Err(problem) => problem,
+    };
+    let is_listed = state.listed_at.is_some_and(|at| now.tick < at + LIST_INTERVAL);
+    if !workers.ready.is_empty() && (!is_listed || status != old) {
+        ctx.list(&workers, &mut status).await;
+        state.listed_at = Some(now.tick);
+    }
+    let (active, requeue) = match reason {
+        ConnectReason::Running | ConnectReason::Stopped => (READY, Requeue::Settled),
+        ConnectReason::Starting | ConnectReason::ClusterNotReady => (RECONCILING, Requeue::Soon),
+        ConnectReason::StepFailed => (RECONCILING, Requeue::Retry),
+        ConnectReason::Forbidden => (STALLED, Requeue::Retry),
+        _ => (STALLED, Requeue::Settled),
+    };
+    set_ready(
+        &mut status.conditions,
+        (reason.as_str(), message),
+        active,
+        connect.metadata.generation,
+        now,
+    );
+    let mut written = false;
+    if status != old {
+        emit_events(platform, &key, &old.conditions, &status.conditions);
+        let new = Connect { status: Some(status), ..connect.clone() };
+        written = write_status(platform, Resource::Connect(Box::new(new)), state, now).await;
+    }
+    ReconcileResult { requeue, written, ..ReconcileResult::RETRY }
+}
+
+/// What the workers were told to run.
+struct Applied {
+    revision: String,
+    /// Whether the settings are those of the spec, and not a step towards them.
+    is_final: bool,
+    /// A problem of a Topic or the User that does not stop running workers.
+    problem: Option<Problem>,
+}
+
+impl Context<'_> {
+    async fn apply(&mut self, status: &mut ConnectStatus) -> Result<Applied, Problem> {
+        let (connect, resource) = (self.connect, Resource::Connect(Box::new(self.connect.clone())));
+        if !crds::admission::is_cluster_name(&self.key.name) {
+            let limit = crds::admission::CLUSTER_NAME_MAX;
+            return Err((
+                ConnectReason::InvalidSpec,
+                format!(
+                    "metadata.name must start with a letter, and have no dot and at most {limit} characters"
+                ),
+            ));
+        }
+        let cluster = self.resources.cluster(&resource.cluster_key());
+        let cluster = cluster.ok_or_else(|| {
+            (ConnectReason::ClusterNotFound, format!("{} does not exist", resource.cluster_key()))
+        })?;
+        if let Err(denial) = tenancy::admit(&resource, self.resources) {
+            status.group_id = None;
+            self.remove_dependents(&[]).await.map_err(platform_problem)?;
+            let reason = match denial.reason {
+                DenialReason::NamespaceNotAllowed => ConnectReason::NamespaceNotAllowed,
+                DenialReason::GrantExceeded => ConnectReason::GrantExceeded,
+                DenialReason::Conflict => ConnectReason::Conflict,
+            };
+            return self.stop((reason, denial.message)).await;
+        }
+        status.group_id = Some(connect.group_id());
+        let invalid = |message| (ConnectReason::InvalidSpec, message);
+        connect
+            .spec
+            .config
+            .keys()
+            .try_for_each(|key| settings::check_setting(key))
+            .map_err(invalid)?;
+        let problem = self.apply_dependents(cluster).await?;
+        let workers = self.platform.workers(connect).await.map_err(platform_problem)?;
+        let problem = match problem {
+            Some(problem @ (ConnectReason::Conflict | ConnectReason::NamespaceNotAllowed, _)) => {
+                return self.stop(problem).await;
+            }
+            // A worker would create a missing topic itself, or fail.
+            Some(problem) if workers.count == 0 => return Err(problem),
+            problem => problem.filter(|(reason, _)| *reason != ConnectReason::Starting),
+        };
+        let client = client::settings(self.security, connect, cluster).await?;
+        let stored = self.write_secrets(&client, &workers).await.map_err(platform_problem)?;
+        self.platform.run_workers(connect, &stored.revision).await.map_err(platform_problem)?;
+        Ok(Applied {
+            is_final: stored.exactly_once == ExactlyOnce::of(connect),
+            revision: stored.revision,
+            problem,
+        })
+    }
+
+    async fn stop(&self, problem: Problem) -> Result<Applied, Problem> {
+        self.platform.stop_workers(self.connect).await.map_err(platform_problem)?;
+        Err(problem)
+    }
+
+    /// Returns the most serious problem of the Topics and the User.
+    async fn apply_dependents(&self, cluster: &Cluster) -> Result<Option<Problem>, Problem> {
+        let mut desired = dependents::topics(self.connect, self.resources);
+        desired.extend(dependents::user(self.connect, &client::listener(self.connect, cluster)?));
+        self.remove_dependents(&desired).await.map_err(platform_problem)?;
+        for resource in desired.iter().filter(|it| dependents::is_generated_for(it, &self.key)) {
+            match self.resources.get(&resource.key()) {
+                Some(old) if !dependents::is_generated_for(old, &self.key) => {
+                    return Err((
+                        ConnectReason::InvalidSpec,
+                        format!(
+                            "{} already exists; hint: give the Connect another name",
+                            old.key()
+                        ),
+                    ));
+                }
+                Some(old)
+                    if old.meta().deletion_timestamp.is_some()
+                        || !resource.validate_update(old).is_empty() =>
+                {
+                    return Err((ConnectReason::Starting, format!("replacing {}", old.key())));
+                }
+                _ => self
+                    .platform
+                    .apply_generated(self.connect, resource.clone())
+                    .await
+                    .map_err(platform_problem)?,
+            }
+        }
+        let problems = desired.iter().filter_map(|it| dependents::problem(it, self.resources));
+        Ok(problems.min_by_key(|(reason, _)| {
+            (*reason != ConnectReason::Conflict, *reason == ConnectReason::Starting)
+        }))
+    }
+
+    /// Deletes the generated resources that are not desired, or whose immutable fields must change.
+    async fn remove_dependents(&self, desired: &[Resource]) -> Result<(), PlatformError> {
+        let names = [
+            (Kind::User, ""),
+            (Kind::Topic, "-configs"),
+            (Kind::Topic, "-offsets"),
+            (Kind::Topic, "-status"),
+        ];
+        for (kind, suffix) in names {
+            let key = Key {
+                kind,
+                name: self.connect.object_name() + suffix,
+                namespace: self.key.namespace.clone(),
+            };
+            let Some(old) = self.resources.get(&key) else { continue };
+            let is_desired =
+                desired.iter().any(|it| it.key() == key && it.validate_update(old).is_empty());
+            if !is_desired
+                && old.meta().deletion_timestamp.is_none()
+                && dependents::is_generated_for(old, &self.key)
+            {
+                self.platform.delete_generated(old).await?;
+            }
+        }
+        Ok(())
+    }
+
+    async fn write_secrets(
+        &mut self,
+        client: &Data,
+        workers: &Workers,
+    ) -> Result<StoredState, PlatformError> {
+        let (connect, redactor) = (self.connect, &mut self.redactor);
+        let layout = self.platform.worker_layout(connect)?;
+        ["password", "tls.key"]
+            .iter()
+            .filter_map(|it| client.get(*it))
+            .for_each(|it| redactor.add(it));
+        let reveal = |value: &str| {
+            redactor.add(value);
+            value.to_owned()
+        };
+        let config = Sources { security: self.security, connect, client }
+            .expand(&connect.spec.config, reveal)
+            .await?;
+        let mut values =
+            OwnedSecret::for_connect(self.security, connect, values_secret_name(connect)).await?;
+        if values.stored.is_none() {
+            values.save(&Salt::random()?, Data::new()).await?;
+        }
+        let mut secret =
+            OwnedSecret::for_connect(self.security, connect, settings_secret_name(connect)).await?;
+        let target = ExactlyOnce::of(connect);
+        let (salt, exactly_once) = match secret.state::<StoredState>()? {
+            // With one worker or none, two values never meet.
+            Some(stored) if workers.count <= 1 && connect.spec.replicas <= 1 => {
+                (stored.salt, target)
+            }
+            Some(stored) => {
+                let is_settled = workers.count == 0
+                    || workers.settled_revision.as_ref() == Some(&stored.revision);
+                (stored.salt, stored.exactly_once.step(target, is_settled))
+            }
+            None => (Salt::random()?, target),
+        };
+        let files = settings::files(connect, config, client, &layout, exactly_once);
+        let revision = salt.digest(&files.values().map(String::as_str).collect::<String>());
+        let state = StoredState { salt, exactly_once, revision };
+        secret.save(&state, files).await?;
+        Ok(state)
+    }
+
+    fn readiness(&self, applied: Applied, workers: &Workers) -> Problem {
+        let is_settled = applied.is_final && workers.settled_revision == Some(applied.revision);
+        match (applied.problem, &workers.failure) {
+            (Some(problem), _) => problem,
+            (None, Some(failure)) => (ConnectReason::WorkerFailed, self.redactor.apply(failure)),
+            (None, None) if !is_settled => (
+                ConnectReason::Starting,
+                "waiting for the workers to start with the current spec".to_owned(),
+            ),
+            (None, None) if self.connect.spec.replicas == 0 => {
+                (ConnectReason::Stopped, String::new())
+            }
+            (None, None) => (ConnectReason::Running, String::new()),
+        }
+    }
+
+    /// Updates the lists in the status. If a request fails, its list stays as it is.
+    async fn list(&self, workers: &Workers, status: &mut ConnectStatus) {
+        let rest = Rest { world: self.platform.world(), workers: &workers.ready };
+        let bounded = |mut items: Vec<String>| -> Vec<String> {
+            items.sort();
+            items
+                .iter()
+                .take(ITEMS_MAX)
+                .map(|it| it.chars().take(ITEM_CHARS_MAX).collect())
+                .collect()
+        };
+        if let Ok(Value::Array(plugins)) = rest.get("/connector-plugins").await {
+            let describe = |it: &Value| {
+                Some(format!(
+                    "{} {}",
+                    it["class"].as_str()?,
+                    it["version"].as_str().unwrap_or("unknown")
+                ))
+            };
+            status.plugins = bounded(plugins.iter().filter_map(describe).collect());
+        }
+        if let Ok(Value::Array(names)) = rest.get("/connectors").await {
+            let is_declared = |name: &str| {
+                let key = Key {
+                    kind: Kind::Connector,
+                    name: name.to_owned(),
+                    namespace: self.key.namespace.clone(),
+                };
+                self.resources.get(&key).is_some_and(|it| it.parent_key() == self.key)
+            };
+            status.unmanaged_connectors = bounded(
+                names
+                    .iter()
+                    .filter_map(Value::as_str)
+                    .filter(|it| !is_declared(it))
+                    .map(str::to_owned)
+                    .collect(),
+            );
+        }
+    }
+
+    /// Connectors that are deleted together with the Connect go first, because they need its workers.
+    async fn delete(&self, platform: &dyn Platform) -> Result<Requeue, PlatformError> {
+        let mut connectors =
+            self.resources.in_cluster(&self.key).filter(|(key, _)| key.kind == Kind::Connector);
+        if connectors.any(|(_, it)| it.meta().deletion_timestamp.is_some())
+            && !self.platform.workers(self.connect).await?.ready.is_empty()
+        {
+            return Ok(Requeue::Soon);
+        }
+        self.platform.stop_workers(self.connect).await?;
+        self.remove_dependents(&[]).await?;
+        platform.remove_finalizer(&self.key).await?;
+        Ok(Requeue::Settled)
+    }
+}

@@ -1,0 +1,125 @@
+//! Reconciles one Connector: finds its workers, applies its spec, and writes its status.
+
+use crds::conditions::{self, READY, RECONCILING, STALLED};
+use crds::connect::connector::ConnectorReason;
+use crds::resource::cluster_key;
+use crds::{Connector, ConnectorStatus, Kind, Resource};
+
+use super::kinds::ResourceState;
+use super::status::{emit_events, set_ready, write_status};
+use super::{ReconcileResult, Requeue};
+use crate::connect::references::Redactor;
+use crate::connect::rest::Rest;
+use crate::connector::apply::Executor;
+use crate::connector::{Memory, Problem};
+use crate::now::Now;
+use crate::platform::{Platform, Resources};
+
+pub(super) async fn reconcile(
+    platform: &dyn Platform,
+    connector: &Connector,
+    resources: &Resources,
+    state: &mut ResourceState,
+    now: Now,
+) -> ReconcileResult {
+    let key = crds::resource::key(Kind::Connector, &connector.metadata);
+    let old = connector.status.clone().unwrap_or_default();
+    let mut status =
+        ConnectorStatus { observed_generation: connector.metadata.generation, ..old.clone() };
+    let memory = state.connector.get_or_insert_default();
+    let (reason, message) =
+        match run(platform, connector, resources, (memory, &mut status), now).await {
+            Some(outcome) => outcome,
+            None if platform.remove_finalizer(&key).await.is_ok() => {
+                return ReconcileResult { requeue: Requeue::Settled, ..ReconcileResult::RETRY };
+            }
+            None => return ReconcileResult::RETRY,
+        };
+    use ConnectorReason as Reason;
+    let (active, requeue) = match reason {
+        Reason::Running | Reason::Paused | Reason::Stopped => (READY, Requeue::Settled),
+        Reason::Applying => (RECONCILING, Requeue::Soon),
+        Reason::TaskFailed => (STALLED, Requeue::Soon),
+        Reason::ConnectNotReady | Reason::StepFailed => (RECONCILING, Requeue::Settled),
+        Reason::InvalidConfig
+        | Reason::InvalidSecret
+        | Reason::ResetFailed
+        | Reason::ConnectNotFound => (STALLED, Requeue::Settled),
+    };
+    if matches!(reason, Reason::ConnectNotFound | Reason::ConnectNotReady) {
+        (status.state, status.tasks, status.running_tasks) = (None, Vec::new(), 0);
+    }
+    set_ready(
+        &mut status.conditions,
+        (reason.as_str(), message),
+        active,
+        connector.metadata.generation,
+        now,
+    );
+    let mut written = false;
+    if status != old {
+        // Tasks pass through other states whenever a worker restarts, which is not worth an Event.
+        let was_new = conditions::get(&old.conditions, READY).is_none();
+        if reason != Reason::Applying || was_new {
+            emit_events(platform, &key, &old.conditions, &status.conditions);
+        }
+        let new = Connector { status: Some(status), ..connector.clone() };
+        written = write_status(platform, Resource::Connector(Box::new(new)), state, now).await;
+    }
+    ReconcileResult { requeue, written, ..ReconcileResult::RETRY }
+}
+
+/// Returns the reason and message of `Ready`, or `None` once a deletion is complete.
+async fn run(
+    platform: &dyn Platform,
+    connector: &Connector,
+    resources: &Resources,
+    (memory, status): (&mut Memory, &mut ConnectorStatus),
+    now: Now,
+) -> Option<Problem> {
+    let (key, is_deleted) =
+        (connector.connect_key(), connector.metadata.deletion_timestamp.is_some());
+    let (Some(connect), Some(platform), Some(security)) =
+        (resources.connect(&key), platform.connect(), platform.security())
+    else {
+        return (!is_deleted)
+            .then(|| (ConnectorReason::ConnectNotFound, format!("{key} does not exist")));
+    };
+    let workers = platform.workers(connect).await.unwrap_or_default();
+    let cluster = resources.cluster(&cluster_key(&connect.spec.cluster_ref, &connect.metadata));
+    let Some(cluster) = cluster.filter(|_| !workers.ready.is_empty()) else {
+        // Without a Cluster there are no configurations, and workers that never ran have none.
+        let has_run = connect.status.as_ref().is_some_and(|it| !it.plugins.is_empty());
+        if is_deleted
+            && (cluster.is_none() || !has_run || connect.metadata.deletion_timestamp.is_some())
+        {
+            return None;
+        }
+        let ready = connect.status.as_ref().and_then(|it| conditions::get(&it.conditions, READY));
+        let cause = ready.map(|it| format!(" ({})", it.reason)).unwrap_or_default();
+        let hint = if is_deleted {
+            "the deletion needs a worker; start one, or delete the Connect"
+        } else {
+            "see its status"
+        };
+        return Some((
+            ConnectorReason::ConnectNotReady,
+            format!("{key} has no ready worker{cause}; hint: {hint}"),
+        ));
+    };
+    let rest = Rest { world: platform.world(), workers: &workers.ready };
+    let mut executor = Executor {
+        platform,
+        security,
+        connect,
+        connector,
+        rest,
+        memory,
+        redactor: Redactor::default(),
+        now: now.tick,
+    };
+    if is_deleted {
+        return executor.delete(status).await.err();
+    }
+    Some(executor.apply(cluster, status).await.unwrap_or_else(|problem| problem))
+}
