@@ -25,6 +25,8 @@ pub(crate) struct Console {
     streams: Arc<Semaphore>,
     /// Reads of a backlog take turns, because each holds megabytes of records.
     pub(crate) scans: Semaphore,
+    /// Redrives take turns, because two at once would send the same records.
+    pub(crate) redrives: Semaphore,
 }
 
 impl Console {
@@ -34,6 +36,7 @@ impl Console {
             oidc: options.oidc.clone().map(Oidc::new),
             streams: Arc::new(Semaphore::new(STREAMS_MAX)),
             scans: Semaphore::new(SCANS_MAX),
+            redrives: Semaphore::new(1),
             world,
             options,
             environment,

@@ -45,8 +45,9 @@ struct Live {
 
 pub(crate) async fn stream(ctx: &Context, topic: &str, render: Render) -> Result<Response> {
     let (request, permit) = (&ctx.request, ctx.console.admit_stream()?);
+    crate::api::check_parameters(request, &["topic"])?;
     let cursor = Cursor::of_request(ctx.admin(), topic, request, Start::End).await?;
-    let mode = Mode { decodes: request.flag("decode"), skips_deleted: false, wait: FETCH_WAIT };
+    let mode = Mode::of_request(request, FETCH_WAIT);
     let first = format!("retry: 1000\n{}", event("position", &cursor, &Value::Null));
     let live = Live {
         scan: Scan::new(ctx.session.new_cluster(), topic, cursor, request, mode)?,
@@ -114,7 +115,11 @@ impl Live {
             self.scan.assign();
             self.checked_at = now;
         }
-        let found = self.scan.step(RECORDS_PER_EVENT).await?;
+        let found = self.scan.step(RECORDS_PER_EVENT).await;
+        if found.as_ref().is_err_and(|it| it.status == StatusCode::RANGE_NOT_SATISFIABLE) {
+            self.scan.cursor.check(&self.scan.admin, &self.topic).await?;
+        }
+        let found = found?;
         // The consumer follows a name, and would go on in a topic that was created again.
         let current = self.scan.admin.cluster().topic(&self.topic, false).await?;
         if current.id != self.scan.cursor.topic_id {

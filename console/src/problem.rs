@@ -69,8 +69,17 @@ impl From<client::Error> for Problem {
             }
             (CorruptBatch { .. }, _) => StatusCode::BAD_GATEWAY,
             (_, Some(code)) if code.name().ends_with("AUTHORIZATION_FAILED") => {
+                let needs = match code {
+                    ErrorCode::TopicAuthorizationFailed => {
+                        "; producing needs Write on the topic, and reading needs Read"
+                    }
+                    ErrorCode::GroupAuthorizationFailed => {
+                        "; a group's offsets need Describe to see, and Read to change"
+                    }
+                    _ => "",
+                };
                 return Self::forbidden(format_args!(
-                    "{error}; hint: ask an administrator for the missing ACL"
+                    "{error}; hint: ask an administrator for the missing ACL{needs}"
                 ));
             }
             (
@@ -84,7 +93,14 @@ impl From<client::Error> for Problem {
             (_, Some(ErrorCode::TopicAlreadyExists | ErrorCode::NonEmptyGroup)) => {
                 StatusCode::CONFLICT
             }
-            (_, Some(ErrorCode::OffsetOutOfRange)) => StatusCode::RANGE_NOT_SATISFIABLE,
+            (_, Some(ErrorCode::OffsetOutOfRange)) => {
+                let hint = "retention may have deleted those records; read with `from=beginning` and without \
+                            `cursor` and `group`, and commit that cursor";
+                return Self {
+                    hint: Some(hint.to_owned()),
+                    ..Self::new(StatusCode::RANGE_NOT_SATISFIABLE, error)
+                };
+            }
             (_, Some(_)) if !error.is_retriable() => StatusCode::UNPROCESSABLE_ENTITY,
             _ => StatusCode::SERVICE_UNAVAILABLE,
         };

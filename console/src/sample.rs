@@ -17,6 +17,8 @@ pub(crate) const GROUPS_MAX: usize = 500;
 const MAX_AGE: Duration = Duration::from_secs(2);
 /// The checks of `klamm doctor` read much more.
 const DIAGNOSIS_MAX_AGE: Duration = Duration::from_secs(10);
+/// Rates are averages over one to two of these, because consumers commit only every few seconds.
+const RATE_WINDOW: Duration = Duration::from_secs(15);
 pub(crate) const HISTORY_MS: i64 = 10 * 60_000;
 /// How many groups have a history of their own.
 const GROUP_HISTORIES_MAX: usize = 16;
@@ -29,6 +31,8 @@ pub(crate) struct Samples {
     /// The lock lets concurrent requests share one sample.
     latest: Mutex<Option<Rc<Facts>>>,
     diagnosis: Mutex<Option<Rc<Facts>>>,
+    /// The sample that rates are measured from, and the one that will replace it.
+    baselines: RefCell<VecDeque<Rc<Facts>>>,
     is_stale: [Cell<bool>; 2],
     /// Records in and out per second, and the lag of all groups.
     pub(crate) totals: RefCell<History<3>>,
@@ -46,7 +50,7 @@ fn is_fresh(admin: &Admin, facts: &Facts, max_age: Duration) -> bool {
 }
 
 impl Samples {
-    /// Returns topics, groups and brokers, with their rates since the previous sample.
+    /// Returns topics, groups and brokers, with their recent rates.
     pub(crate) async fn current(&self, admin: &Admin) -> Result<Rc<Facts>> {
         let (mut latest, is_stale) = (self.latest.lock().await, self.is_stale[0].take());
         if let Some(facts) = latest.as_ref().filter(|it| !is_stale && is_fresh(admin, it, MAX_AGE))
@@ -55,8 +59,18 @@ impl Samples {
         }
         let previous = latest.take();
         let mut facts = facts::load(admin, GROUPS_MAX).await?;
-        if let Some(previous) = previous {
-            facts.compare(&previous);
+        let mut baselines = self.baselines.borrow_mut();
+        if is_stale || previous.is_none() {
+            baselines.clear();
+        }
+        let due_at = baselines.back().map(|it| it.collected_tick + RATE_WINDOW);
+        baselines
+            .extend(previous.filter(|it| due_at.is_none_or(|due_at| it.collected_tick >= due_at)));
+        if baselines.len() > 2 {
+            baselines.pop_front();
+        }
+        if let Some(baseline) = baselines.front() {
+            facts.compare(baseline);
             let topics = rows::topics(&facts);
             let visible = || topics.iter().filter(|it| !facts.topics[&it.name].is_internal);
             let totals = [
@@ -107,6 +121,7 @@ impl Samples {
     }
 
     pub(crate) fn clear(&self) {
+        self.baselines.take();
         [&self.latest, &self.diagnosis]
             .into_iter()
             .flat_map(Mutex::try_lock)

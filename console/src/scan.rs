@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 use std::time::Duration;
 
 use client::admin::OffsetSpec;
-use client::{Admin, Cluster, ConsumedRecord, Consumer, ConsumerOptions};
+use client::{Admin, Cluster, ConsumedRecord, Consumer, ConsumerOptions, Isolation};
 use records::codec::{Decoded, Decoder, Part};
 use records::filter::Filter;
 
@@ -51,11 +51,24 @@ pub(crate) struct Mode {
     pub(crate) skips_deleted: bool,
     /// How long a fetch may wait for new records.
     pub(crate) wait: Duration,
+    /// Overrides the request's isolation level.
+    pub(crate) isolation: Option<Isolation>,
 }
 
 impl Mode {
-    pub(crate) const BROWSE: Self =
-        Self { decodes: true, skips_deleted: true, wait: Duration::from_millis(50) };
+    pub(crate) const BROWSE: Self = Self {
+        decodes: true,
+        skips_deleted: true,
+        wait: Duration::from_millis(50),
+        isolation: None,
+    };
+
+    /// For the HTTP API and live streams. A filter could not match the fields of an encoded record.
+    pub(crate) fn of_request(request: &Request, wait: Duration) -> Self {
+        let has_filter = !request.text("where").trim().is_empty();
+        let decodes = request.flag("decode") || (has_filter && request.text("decode").is_empty());
+        Self { decodes, skips_deleted: false, wait, isolation: None }
+    }
 }
 
 fn size(record: &ConsumedRecord) -> usize {
@@ -76,7 +89,7 @@ impl Scan {
         mode: Mode,
     ) -> Result<Self> {
         let options = ConsumerOptions {
-            isolation: isolation_of(request),
+            isolation: mode.isolation.unwrap_or_else(|| isolation_of(request)),
             max_wait: mode.wait,
             max_bytes: FETCH_BYTES,
             on_out_of_range: mode.skips_deleted.then_some(OffsetSpec::Earliest),

@@ -170,7 +170,7 @@ fn check_source(options: &Options, method: &Method, headers: &HeaderMap) -> Resu
         && !names.any(|it| it.eq_ignore_ascii_case(host))
     {
         return Err(Problem::forbidden(
-            "the console does not answer to this host name; hint: name it in --url or --allow-host",
+            "the console does not answer to this host name; hint: use its own address, or name this one in the Cluster's `console.url`, or in `klamm console --url`",
         ));
     }
     let is_own = |origin: &str| {

@@ -6,7 +6,7 @@ mod read;
 use hyper::StatusCode;
 
 pub(crate) use self::produce::produce;
-pub(crate) use self::read::{commit, live_records, read, record_json};
+pub(crate) use self::read::{check_parameters, commit, live_records, read, record_json};
 use crate::context::Context;
 use crate::http::{self, Response};
 use crate::problem::Result;

@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 
 use crate::context::Context;
 use crate::cursor::{Cursor, isolation_of};
-use crate::http::{self, Response};
+use crate::http::{self, Request, Response};
 use crate::problem::{Problem, Result};
 use crate::scan::{Found, Mode, Scan};
 
@@ -20,8 +20,21 @@ const LIMIT_MAX: usize = 10_000;
 const WAIT_MAX_MS: u64 = 30_000;
 const FETCH_WAIT: Duration = Duration::from_millis(250);
 
+/// Refuses unknown parameters, because a misspelled filter would return every record.
+pub(crate) fn check_parameters(request: &Request, extra: &[&str]) -> Result<()> {
+    const COMMON: [&str; 7] =
+        ["cursor", "group", "from", "partition", "where", "decode", "uncommitted"];
+    match request.fields().find(|(name, _)| !COMMON.contains(name) && !extra.contains(name)) {
+        Some((name, _)) => Err(Problem::invalid(format_args!(
+            "unknown parameter `{name:.100}`; hint: /openapi.json lists the parameters"
+        ))),
+        None => Ok(()),
+    }
+}
+
 pub(crate) async fn read(ctx: &Context, topic: &str) -> Result<Response> {
     let (request, clock) = (&ctx.request, &ctx.console.world.clock);
+    check_parameters(request, &["limit", "timeout"])?;
     let limit = request.number("limit")?.unwrap_or(LIMIT_DEFAULT);
     let wait_ms = request.number("timeout")?.unwrap_or(0);
     if !(1..=LIMIT_MAX).contains(&limit) || wait_ms > WAIT_MAX_MS {
@@ -32,7 +45,7 @@ pub(crate) async fn read(ctx: &Context, topic: &str) -> Result<Response> {
     let deadline = clock.tick() + Duration::from_millis(wait_ms);
     let cursor = Cursor::of_request(ctx.admin(), topic, request, Start::Beginning).await?;
     let end = cursor.bound(ctx.admin(), topic, OffsetSpec::Latest, isolation_of(request)).await?;
-    let mode = Mode { decodes: request.flag("decode"), skips_deleted: false, ..Mode::BROWSE };
+    let mode = Mode::of_request(request, Mode::BROWSE.wait);
     let mut scan =
         Scan::new(ctx.admin().cluster().clone(), topic, cursor, request, mode)?.until(end);
     let mut found = {
@@ -118,6 +131,18 @@ pub(crate) async fn commit(ctx: &Context, topic: &str) -> Result<Response> {
     let cursor = Cursor::parse(&cursor)
         .map_err(|cause| Problem::invalid(format_args!("cursor: {cause}")))?;
     cursor.check(ctx.admin(), topic).await?;
+    let end = cursor
+        .bound(ctx.admin(), topic, OffsetSpec::Latest, client::Isolation::Uncommitted)
+        .await?;
+    if let Some((partition, _)) = cursor
+        .offsets
+        .iter()
+        .find(|(it, offset)| end.offsets.get(it).is_some_and(|end| *offset > end))
+    {
+        return Err(Problem::invalid(format_args!(
+            "the cursor is past the end of partition {partition}"
+        )));
+    }
     let committed =
         |(it, offset)| (it, CommittedOffset { offset, leader_epoch: -1, metadata: String::new() });
     match ctx

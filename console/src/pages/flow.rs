@@ -18,6 +18,8 @@ const GROUPS_MAX: usize = 60;
 const NODE: (usize, usize) = (196, 52);
 const STEP: (usize, usize) = (276, 68);
 const TOP: usize = 30;
+/// A group counts as behind only once it had time to commit.
+const COMMITS_SEEN_AFTER_MS: i64 = 10_000;
 /// Tells a source connector from a mirror, whose name has no spaces.
 const CONNECTOR_PREFIX: &str = "connector ";
 const LABEL_LENGTH: usize = 23;
@@ -107,7 +109,7 @@ async fn build(ctx: &Context, facts: &Facts) -> (Graph, usize) {
         let detail = format!(
             "{} in · {}",
             rate(topic.records_in_per_second),
-            diagnostics::text::bytes(topic.bytes)
+            super::widgets::stored(facts, topic.bytes)
         );
         let from = graph.add(Column::Topics, &topic.name, detail, false);
         for mirror in mirrors.iter().filter(|it| it.topics.iter().any(|it| *it.name == *topic.name))
@@ -139,8 +141,10 @@ async fn build(ctx: &Context, facts: &Facts) -> (Graph, usize) {
                 continue;
             };
             let kind = if group.kind == "share" { "queue" } else { "group" };
-            let is_behind = group.lag > 0
-                && group.lag as f64 > 30.0 * group.records_out_per_second.unwrap_or(0.0);
+            let is_behind = facts.watched_ms >= COMMITS_SEEN_AFTER_MS
+                && group
+                    .records_out_per_second
+                    .is_some_and(|it| group.lag as f64 > 30.0 * it.max(0.0));
             let sink = connectors.iter().find(|it| it.group.as_deref() == Some(*id));
             let activity = sink.map_or_else(
                 || format!("{kind} · {}", rate(group.records_out_per_second)),
@@ -234,10 +238,19 @@ fn draw(graph: &Graph) -> Markup {
                 a.behind[*is_behind] href=(link) {
                     title { (name) }
                     rect x=(x) y=(y) width=(NODE.0) height=(NODE.1) rx="8" {}
-                    text.label x=(x + 12) y=(y + 21) { (shorten(name, LABEL_LENGTH)) }
+                    text.label x=(x + 12) y=(y + 21) { (label(name.strip_prefix(CONNECTOR_PREFIX).filter(|_| *column == Column::Sources).unwrap_or(name))) }
                     text.detail x=(x + 12) y=(y + 39) { (detail) }
                 }
             }
         }
     }
+}
+
+/// Shortens a name in the middle, because related names differ at their ends.
+fn label(name: &str) -> String {
+    let (length, head) = (name.chars().count(), LABEL_LENGTH / 3);
+    if length <= LABEL_LENGTH {
+        return name.to_owned();
+    }
+    shorten(name, head) + &name.chars().skip(length + head - LABEL_LENGTH).collect::<String>()
 }

@@ -28,8 +28,8 @@ pub(crate) async fn page(ctx: &Context) -> Result<Page> {
         facts.brokers.entry(id).or_insert_with(|| known.cloned().unwrap_or_default());
     }
     facts.controller = diagnosis.controller;
-    let (topics, totals) =
-        (facts.topics.values().filter(|it| !it.is_internal), samples.totals.borrow());
+    facts.topics.retain(|_, it| !it.is_internal);
+    let (topics, totals) = (facts.topics.values(), samples.totals.borrow());
     let stored = facts
         .brokers
         .values()

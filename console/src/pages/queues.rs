@@ -74,6 +74,7 @@ pub(crate) async fn redrive(ctx: &Context) -> Result<Outcome> {
         skip_missing: dry_run || request.flag("skip-missing"),
         dry_run,
     };
+    let _turn = if dry_run { None } else { Some(ctx.console.redrives.acquire().await) };
     let mut summary = Summary::default();
     redrive::run(ctx.session.new_cluster(), &options, &mut summary).await.map_err(|error| {
         let repeated = summary

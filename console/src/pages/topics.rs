@@ -43,7 +43,7 @@ pub(crate) async fn list(ctx: &Context) -> Result<Page> {
                 td { (health(topic)) }
                 td.number { (size(topic.partitions)) }
                 td.number { (topic.replicas / topic.partitions.max(1)) }
-                td.number { (bytes(topic.bytes)) }
+                td.number { (super::widgets::stored(&facts, topic.bytes)) }
                 td.number { (rate(topic.records_in_per_second)) }
                 td.number { (count(topic.lag)) }
                 td.number { a href=(records_url(&topic.name, "")) aria-label={ "Records of " (topic.name) } { "Records" } }
@@ -116,7 +116,7 @@ pub(crate) async fn page(ctx: &Context) -> Result<Page> {
                 dl.stats {
                     (stat("State", health(&row)))
                     (stat("Partitions", size(row.partitions)))
-                    (stat("On disk, all replicas", bytes(row.bytes)))
+                    (stat("On disk, all replicas", super::widgets::stored(&facts, row.bytes)))
                     (stat("Records in", rate(row.records_in_per_second)))
                     (stat("Records out", rate(row.records_out_per_second)))
                 }
@@ -178,7 +178,7 @@ async fn partitions(
                     @if partition.isr.contains(id) { (badge("plain", &id.to_string())) } @else { (badge("warn", &format!("{id} behind"))) } " "
                 } }
                 @for offset in [start, end] { td.number { (offset.map_or(UNKNOWN.to_owned(), |it| it.to_string())) } }
-                td.number { (facts.partition(name, **index).map_or(UNKNOWN.to_owned(), |it| bytes(it.log_bytes()))) }
+                td.number { (facts.partition(name, **index).map_or(UNKNOWN.to_owned(), |it| super::widgets::stored(facts, it.log_bytes()))) }
                 @if is_tiered { td.number { (count(uploaded.zip(start).map_or(0, |(last, start)| (last + 1 - start).max(0)))) } }
             }
         }

@@ -22,6 +22,12 @@ pub(super) fn size(value: usize) -> String {
     count(i64::try_from(value).unwrap_or(i64::MAX))
 }
 
+/// Formats a size on disk. Without Describe on the cluster, the brokers report none.
+pub(super) fn stored(facts: &diagnostics::facts::Facts, bytes: i64) -> String {
+    let is_known = facts.brokers.values().any(|it| it.storage.is_some());
+    if is_known { diagnostics::text::bytes(bytes) } else { UNKNOWN.to_owned() }
+}
+
 pub(super) fn rate(per_second: Option<f64>) -> String {
     match per_second {
         None => UNKNOWN.to_owned(),

@@ -555,7 +555,13 @@ impl Inner {
             ..Default::default()
         };
         let response = self.cluster.send_to_any(&body).await?;
-        Error::check(response.error_code, || "the idempotent producer".to_owned(), None)?;
+        let is_denied = response.error_code == ErrorCode::ClusterAuthorizationFailed.number();
+        let subject = if is_denied {
+            "the idempotent producer has Write on no topic"
+        } else {
+            "the idempotent producer"
+        };
+        Error::check(response.error_code, || subject.to_owned(), None)?;
         // Partitions that requested an ID concurrently all use the first response.
         if let Some(identity) = self.identity.get() {
             return Ok(identity);

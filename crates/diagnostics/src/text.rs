@@ -7,6 +7,7 @@ pub fn age(ms: i64) -> String {
     let unit = UNITS.iter().find(|(unit, _)| ms >= 2 * unit);
     match unit {
         Some((unit, name)) => format!("{} {name}", ms / unit),
+        None if ms / 1000 == 1 => "1 second".to_owned(),
         None => format!("{} seconds", ms.max(0) / 1000),
     }
 }

@@ -158,3 +158,59 @@ fn a_read_only_console_reads_and_exports() -> Result<()> {
     assert!(csv.ends_with(",\"\",\"'=1+1\",\"[]\"\r\n") && csv.lines().count() == 2, "{csv}");
     Ok(())
 }
+
+#[test]
+fn mistakes_in_a_request_are_refused() -> Result<()> {
+    let (_cluster, console) = start("")?;
+    produce(&console, 0..4)?;
+    assert_eq!(read(&console, "filter=x")?["error_code"], 422);
+    let cursor =
+        read(&console, "")?["cursor"].as_str().context("no cursor")?.replace("~0-2", "~0-999");
+    let body = json!({ "group": "g", "cursor": cursor }).to_string();
+    let (status, body) =
+        console.send("POST /topics/orders/commits", &["Content-Type: application/json"], &body)?;
+    assert!(status == 422 && body.contains("past the end"), "{body}");
+    let link = "GET /ui/record?topic=orders&partition=0&offset=0";
+    assert_eq!(console.send(link, &[], "")?.0, 200);
+    assert_eq!(console.send(&format!("{link}&timestamp=1"), &[], "")?.0, 410);
+    Ok(())
+}
+
+#[test]
+fn the_newest_records_are_found_before_a_long_aborted_transaction() -> Result<()> {
+    let (cluster, console) = start("")?;
+    console.send(
+        "POST /topics/orders",
+        &[TEXT_RECORDS],
+        r#"{"records": [{"value": "kept", "partition": 0}]}"#,
+    )?;
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+    tokio::task::LocalSet::new().block_on(&runtime, async {
+        let options =
+            client::ClusterOptions { bootstrap: vec![cluster.bootstrap()], ..Default::default() };
+        let client =
+            client::Cluster::new(world::World::real(world::real::RealOptions::default()), options);
+        let producer = client::Producer::in_transaction(
+            client,
+            client::ProducerOptions::default(),
+            "t",
+            60_000,
+        )
+        .await?;
+        let record = client::ProducerRecord {
+            topic: "orders".to_owned(),
+            partition: Some(0),
+            value: Some("dropped".into()),
+            ..Default::default()
+        };
+        for _ in 0..300 {
+            producer.send(record.clone()).await?;
+        }
+        producer.end_transaction(false).await
+    })?;
+    let page = console.send("GET /ui/records?topic=orders", &[], "")?.1;
+    assert!(page.contains(">kept<") && !page.contains(">dropped<"), "{page}");
+    let page = console.send("GET /ui/record?topic=orders&partition=0&offset=1", &[], "")?.1;
+    assert!(page.contains("dropped") && page.contains("it was aborted"), "{page}");
+    Ok(())
+}

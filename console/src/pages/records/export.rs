@@ -25,15 +25,16 @@ pub(crate) async fn export(ctx: &Context) -> Result<Response> {
     let mut scan = Box::new(super::open(ctx, topic, Start::Beginning).await?);
     let (console, session) = (ctx.console.clone(), ctx.session.clone());
     // The first step comes before the response, so that a missing right gets a proper error.
+    let is_single = ctx.request.flag("one");
     let first: String = {
         let _turn = console.scans.acquire().await;
-        scan.step(RECORDS_PER_CHUNK).await?.iter().map(line).collect()
+        scan.step(if is_single { 1 } else { RECORDS_PER_CHUNK }).await?.iter().map(line).collect()
     };
     let head = if is_csv { CSV_HEAD.to_owned() + &first } else { first };
     let state = (scan, console, session, ctx.console.admit_stream()?);
     let chunks = stream::try_unfold(state, move |mut state| async move {
         let (scan, console, session, _) = &mut state;
-        if scan.is_finished() {
+        if scan.is_finished() || is_single {
             return Ok(None);
         } else if session.has_ended() {
             return Err(Problem::unauthorized("the login has expired"));

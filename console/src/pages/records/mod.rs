@@ -4,7 +4,8 @@ mod export;
 mod show;
 
 use client::admin::OffsetSpec;
-use client::{ProducerRecord, TopicPartition};
+use client::{Isolation, ProducerRecord, TopicPartition};
+use hyper::StatusCode;
 use maud::{Markup, html};
 use records::codec::{Encoder, Part, SchemaChoice};
 use records::position::{self, Start};
@@ -47,15 +48,31 @@ pub(super) async fn newest(
         position::partitions(ctx.admin(), topic, &Vec::from_iter(ctx.request.number("partition")?))
             .await?;
     // Transaction markers have offsets too.
-    let depth = (NEWEST_OFFSETS / partitions.len().max(1)).clamp(1, 2 * limit);
-    let (mut scan, mut found) = (open(ctx, topic, Start::Last(depth as i64)).await?, Vec::new());
-    let _turn = ctx.console.scans.acquire().await;
-    for _ in 0..STEPS_MAX {
-        found.extend(scan.step(usize::MAX).await?);
-        found.sort_by_key(|it| std::cmp::Reverse((it.record.timestamp, it.record.offset)));
-        found.truncate(limit);
+    let mut depth = (NEWEST_OFFSETS / partitions.len().max(1)).clamp(1, 2 * limit) as i64;
+    let mut scan = open(ctx, topic, Start::Last(depth)).await?;
+    let end = scan.end.clone().unwrap_or_else(|| scan.cursor.clone());
+    let (_turn, mut steps, mut newest) = (ctx.console.scans.acquire().await, 0, None);
+    // Aborted and compacted records leave gaps, so look further back until there are enough.
+    loop {
+        let (start, mut found) = (scan.cursor.clone(), Vec::new());
+        while !scan.is_finished() && steps < STEPS_MAX {
+            found.extend(scan.step(usize::MAX).await?);
+            found.sort_by_key(|it| std::cmp::Reverse((it.record.timestamp, it.record.offset)));
+            found.truncate(limit);
+            steps += 1;
+        }
+        if !scan.is_finished() {
+            return Ok((newest.unwrap_or(found), end));
+        } else if found.len() == limit {
+            return Ok((found, end));
+        }
+        depth = depth.saturating_mul(16);
+        scan = open(ctx, topic, Start::Last(depth)).await?.until(end.clone());
+        if scan.cursor == start {
+            return Ok((found, end));
+        }
+        newest = Some(found);
     }
-    Ok((found, scan.end.unwrap_or(scan.cursor)))
 }
 
 pub(crate) async fn page(ctx: &Context) -> Result<Page> {
@@ -83,6 +100,7 @@ pub(crate) async fn page(ctx: &Context) -> Result<Page> {
                     with `=`, `!=`, `<`, `<=`, `>`, `>=`, `contains`, `matches` or `exists`. Quote text. Join with `and`, `or` and `not`.")) }
             }
         }
+        @if request.flag("uncommitted") { p.notice.warn { "This list includes aborted and open transactions. A record's page says if it belongs to one." } }
         div.card id="results" { (results) }
     };
     let export = |format| {
@@ -90,10 +108,12 @@ pub(crate) async fn page(ctx: &Context) -> Result<Page> {
             ["topic", "where", "from", "partition", "uncommitted"].map(|it| (it, request.text(it)));
         url(&url("/ui/export", &kept), &[("format", format)])
     };
+    let is_search = ["where", "from"].iter().any(|it| !request.text(it).trim().is_empty());
+    let scope = if is_search { "Export" } else { "Export all as" };
     let actions = html! {
         a.button href=(url("/ui/topic", &[("name", topic)])) { "Topic details" }
-        a.button href=(export("csv")) download { "Export CSV" }
-        a.button href=(export("json")) download { "Export JSON" }
+        a.button href=(export("csv")) download { (scope) " CSV" }
+        a.button href=(export("json")) download { (scope) " JSON" }
         (form_button(ctx, "Produce", "records/produce", "Send", &produce_fields(topic)))
     };
     Ok(Page::new("topics", topic, content).with_actions(actions))
@@ -115,7 +135,10 @@ async fn results(ctx: &Context, topic: &str) -> Result<Markup> {
     if ["where", "from", "cursor"].iter().all(|it| request.text(it).trim().is_empty()) {
         let (found, end) = newest(ctx, topic, PAGE_RECORDS).await?;
         return Ok(html! {
-            div.status { span id="status" role="status" { "The newest records" } (live(&end.to_string())) }
+            div.status { span id="status" role="status" { "The newest records" }
+                a.button.small href=(request.url_with(&[("from", "beginning")])) { "From the beginning" }
+                (live(&end.to_string()))
+            }
             (records(&found))
             @if found.is_empty() { (empty("No records", "Produce one here or with `klamm produce`, or follow the topic live.")) }
         });
@@ -164,27 +187,57 @@ pub(crate) async fn single(ctx: &Context) -> Result<Page> {
         return Err(Problem::invalid("a record has a partition and an offset"));
     };
     let partition = TopicPartition::new(topic, index);
-    let mut scan = open(ctx, topic, Start::Offset(offset)).await?;
-    scan.end
-        .iter_mut()
-        .flat_map(|it| it.offsets.values_mut())
-        .for_each(|end| *end = offset.saturating_add(1).min(*end));
-    let mut found = Vec::new();
-    while found.is_empty() && !scan.is_finished() {
-        found = scan.step(1).await?;
-    }
-    let found = found.pop().filter(|it| it.record.offset == offset).ok_or_else(|| {
+    let committed = read_one(ctx, &partition, offset, Isolation::Committed).await?;
+    let is_committed = committed.is_some();
+    let found = match committed {
+        None => read_one(ctx, &partition, offset, Isolation::Uncommitted).await?,
+        found => found,
+    };
+    let found = found.ok_or_else(|| {
         Problem::not_found(format_args!(
-            "{partition} has no record at offset {offset}; hint: it may have been deleted or compacted, or be a \
+            "partition {partition} has no record at offset {offset}; hint: it may have been deleted or compacted, or be a \
              transaction's marker"
         ))
     })?;
+    if request.number::<i64>("timestamp")?.is_some_and(|it| it != found.record.timestamp) {
+        let cause = "this link is to another record; hint: the topic may have been created again";
+        return Err(Problem::new(StatusCode::GONE, cause));
+    }
+    let content = html! {
+        @if !is_committed {
+            p.notice.warn { "Consumers of committed records do not see this one: it was aborted, or a transaction is still open." }
+        }
+        (show::details(&found))
+    };
     let around = url(
         "/ui/records",
         &[("topic", topic), ("partition", &index.to_string()), ("from", &offset.to_string())],
     );
-    Ok(Page::new("topics", format!("{partition} at offset {offset}"), show::details(&found))
+    Ok(Page::new("topics", format!("{partition} at offset {offset}"), content)
         .with_actions(html! { a.button href=(around) { "Records from here" } }))
+}
+
+async fn read_one(
+    ctx: &Context,
+    partition: &TopicPartition,
+    offset: i64,
+    isolation: Isolation,
+) -> Result<Option<Found>> {
+    let (admin, topic) = (ctx.admin(), partition.topic.as_str());
+    position::partitions(admin, topic, &[partition.partition]).await?;
+    let topic_id = position::find_topic(admin, topic).await?.id;
+    let cursor = Cursor { topic_id, offsets: [(partition.partition, offset)].into() };
+    let mut end = cursor.bound(admin, topic, OffsetSpec::Latest, isolation).await?;
+    end.offsets.values_mut().for_each(|end| *end = offset.saturating_add(1).min(*end));
+    let mode = Mode { isolation: Some(isolation), ..Mode::BROWSE };
+    let (mut scan, mut found) = (
+        Scan::new(admin.cluster().clone(), topic, cursor, &ctx.request, mode)?.until(end),
+        Vec::new(),
+    );
+    while found.is_empty() && !scan.is_finished() {
+        found = scan.step(1).await?;
+    }
+    Ok(found.pop().filter(|it| it.record.offset == offset))
 }
 
 fn produce_fields(topic: &str) -> Markup {
@@ -231,7 +284,16 @@ pub(crate) async fn produce(ctx: &Context) -> Result<Outcome> {
         None,
     ))
     .await?;
-    let delivered = ctx.session.producer().send(encoder.encode(record)?).await?.wait().await?;
+    let delivered = ctx.session.producer().send(encoder.encode(record)?).await?.wait().await;
+    let delivered = delivered.map_err(|error| {
+        let needs_schema =
+            error.code() == Some(wire::ErrorCode::InvalidRecord) && !request.flag("encode");
+        let problem = Problem::from(error);
+        let hint = needs_schema.then(|| {
+            "if the topic requires a schema, select the option to encode the value".to_owned()
+        });
+        Problem { hint: hint.or(problem.hint), ..problem }
+    })?;
     Ok(Outcome::done(format!(
         "Sent to partition {} at offset {}",
         delivered.partition,

@@ -11,7 +11,7 @@ use crate::scan::Found;
 
 /// The characters of a key or value in a row, and on a record's page.
 const PREVIEW_LENGTH: usize = 240;
-const DETAIL_LENGTH: usize = 1 << 20;
+const DETAIL_LENGTH: usize = 50_000;
 
 /// Returns text as it is, and other bytes in hexadecimal.
 fn readable(data: &[u8], length: usize) -> (String, bool) {
@@ -49,7 +49,8 @@ pub(in crate::pages) fn link(record: &ConsumedRecord) -> Markup {
         ("topic", &*record.topic),
         ("partition", &partition),
         ("offset", &offset),
-        ("uncommitted", "true"),
+        // This tells the record from one at the same offset of a re-created topic.
+        ("timestamp", &record.timestamp.to_string()),
     ];
     html! { a href=(url("/ui/record", &fields)) { (offset) } }
 }
@@ -79,6 +80,15 @@ pub(super) fn row(found: &Found) -> Markup {
 
 pub(super) fn details(found: &Found) -> Markup {
     let record = &found.record;
+    let (partition, offset) = (record.partition.to_string(), record.offset.to_string());
+    let fields = [
+        ("topic", &*record.topic),
+        ("partition", &partition),
+        ("from", &offset),
+        ("uncommitted", "true"),
+        ("one", "true"),
+    ];
+    let whole = &url("/ui/export", &fields);
     let part = |part: Part| {
         html! {
             p { (schema(found, part)) @if let Some(Err(cause)) = &found.schemas[part as usize] { span.muted { (cause) } } }
@@ -86,6 +96,7 @@ pub(super) fn details(found: &Found) -> Markup {
                 None => p.muted { "null" },
                 Some((text, is_binary)) => {
                     @if is_binary { p.muted { "Not text, so it is shown in hexadecimal." } }
+                    @if text.chars().count() > DETAIL_LENGTH { p.muted { "This is only the start. " a href=(whole) download { "Download the whole record" } } }
                     // A line break right after the tag would be dropped.
                     pre { "\n" (json::indent(&text).unwrap_or(text)) }
                 },

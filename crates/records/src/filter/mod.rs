@@ -101,7 +101,8 @@ impl Expression {
 /// Returns the content at `path`: a string without its quotes, or any other value as it is written.
 fn find<'a>(data: Option<&'a [u8]>, path: &[Step]) -> Option<Cow<'a, [u8]>> {
     if path.is_empty() {
-        return data.map(Cow::Borrowed);
+        let is_json_string = |it: &&[u8]| it.starts_with(b"\"") && json::validate(it).is_ok();
+        return data.filter(is_json_string).and_then(json::string).or(data.map(Cow::Borrowed));
     }
     let value = path.iter().try_fold(data?, |value, step| match step {
         Step::Member(name) => json::member(value, name),
@@ -170,6 +171,16 @@ mod tests {
         ] {
             assert_eq!(Filter::parse(filter).unwrap().matches(&order()), expected, "{filter}");
         }
+    }
+
+    #[test]
+    fn a_key_that_is_a_json_string_is_compared_without_its_quotes() {
+        let matches = |key: &'static str| {
+            Filter::parse("key = 'a'")
+                .unwrap()
+                .matches(&ConsumedRecord { key: Some(key.into()), ..order() })
+        };
+        assert_eq!(["a", r#""a""#, r#""a" b"#, r#""a"#].map(matches), [true, true, false, false]);
     }
 
     #[test]
