@@ -69,7 +69,7 @@ pub(crate) enum Command {
     Consume(commands::consume::ConsumeArgs),
     /// Send dead letters back to the topic that they came from
     Redrive(commands::redrive::RedriveArgs),
-    /// Show Clusters, Topics, ConsumerGroups, Users, Schemas and Mirrors with their conditions
+    /// Show Clusters, Topics and all other declared resources with their conditions
     Get(commands::get::GetArgs),
     /// Delete the resources in manifests, following their deletion policy
     Delete(commands::delete::DeleteArgs),

@@ -69,7 +69,12 @@ fn add_resources(facts: &mut Facts) {
         |resource: &Resource| cluster_id_of(resource).is_some_and(|id| id == facts.cluster_id);
     let file = files.into_iter().find(|file| file.resources.iter().any(is_this_cluster));
     if let Some(file) = file {
-        facts.resources = file.resources.iter().map(ResourceFacts::from).collect();
+        // The status of an unmanaged resource is no longer updated.
+        let is_current = |it: &&Resource| {
+            it.kind() == crds::Kind::Cluster || !file.unmanaged.contains(&it.key().to_string())
+        };
+        facts.resources =
+            file.resources.iter().filter(is_current).map(ResourceFacts::from).collect();
         facts.file_errors = file.file_errors;
     }
 }

@@ -200,6 +200,15 @@ fn a_connector_follows_its_spec_and_its_secret() -> Result<()> {
     up.produce("three")?;
     up.wait_for_file("hunter2/second", "two\nthree\n")?;
 
+    let mut twin = sink.clone();
+    twin["metadata"]["name"] = json!("twin");
+    twin["spec"]["config"]["consumer.override.group.id"] = json!("shop.connect-etl.archive");
+    up.declare(&[workers.clone(), sink.clone(), twin.clone()])?;
+    up.wait_for("connectors", "twin", "InvalidConfig", "Connector shop/archive uses the group")?;
+    twin["spec"]["config"] = json!({ "topics": "shop.notes", "file": "${secrets:target:file}" });
+    up.declare(&[workers.clone(), sink.clone(), twin])?;
+    up.wait_for("connectors", "twin", "InvalidSecret", "no config provider")?;
+
     for state in ["Paused", "Stopped", "Running"] {
         sink["spec"]["state"] = json!(state);
         up.declare(&[workers.clone(), sink.clone()])?;
@@ -249,6 +258,7 @@ fn workers_do_not_start_with_names_that_are_not_theirs() -> Result<()> {
         resource("Connect", "shop", "d", json!({ "storageTopics": topics("billing.offsets") })),
         resource("Connect", "shop", "e", json!({ "consumer": { "topics": ["billing.*"] } })),
         resource("Connect", "other", "f", json!({})),
+        resource("Connect", "shop", "h", json!({ "storageTopics": topics("shop.c") })),
         resource(
             "Connect",
             "shop",
@@ -265,6 +275,7 @@ fn workers_do_not_start_with_names_that_are_not_theirs() -> Result<()> {
         ("e", "GrantExceeded", "billing."),
         ("f", "NamespaceNotAllowed", ""),
         ("g", "InvalidSpec", "listeners"),
+        ("h", "InvalidSpec", "must differ"),
     ] {
         up.wait_for("connects", name, reason, text)?;
     }

@@ -39,7 +39,7 @@ fn kafka_features_describes_downgrades_and_upgrades_a_level() -> Result<()> {
         ensure!(described.contains(field), "{field}: {described}");
     }
     for (line, expected, level) in [
-        (format!("downgrade --feature {FEATURE}=1 --dry-run"), "can be downgraded to 1", 5),
+        (format!("downgrade --feature {FEATURE}=1 --dry-run"), "can be downgraded to 1", 6),
         (format!("downgrade --feature {FEATURE}=1"), "was downgraded to 1", 1),
         (format!("upgrade --feature {FEATURE}=7"), "supports levels 1 to 6", 1),
         (format!("upgrade --feature {FEATURE}=2"), "was upgraded to 2", 2),

@@ -130,6 +130,20 @@ fn rejections_report_their_reason_and_change_nothing() {
     }
 }
 
+#[test]
+fn the_topic_of_a_connect_adopts_only_a_compacted_topic() {
+    let yaml = topic("orders", "config: {cleanup.policy: compact}")
+        .replace("{name: orders}", "{name: orders, labels: {klamm.io/connect: etl}}");
+    for (policy, reason) in [("delete", "False Conflict"), ("compact", "True Adopted")] {
+        let (platform, before) =
+            (FakePlatform::from_yaml(&yaml), existing(3, &[("cleanup.policy", policy)]));
+        put_topic(&platform, "orders", before.clone());
+        settle(&platform, 0);
+        assert_eq!(platform.topic_ready("orders"), reason);
+        assert_eq!(broker_topic(&platform, "orders"), Some(before));
+    }
+}
+
 /// If the creation is rejected, `status.creating` must not claim a topic that another client
 /// creates later.
 #[test]

@@ -198,7 +198,7 @@ mod tests {
         let root = crate::suite::root();
         let manifest = install_yaml(root, "example.org/k").unwrap();
         assert_eq!(manifest.matches(&format!("example.org/k:{VERSION}")).count(), 2);
-        assert_eq!(manifest.matches("\nkind: CustomResourceDefinition").count(), 5);
+        assert_eq!(manifest.matches("\nkind: CustomResourceDefinition").count(), 8);
         let chart = chart(root, "klamm-operator", "example.org/k").unwrap();
         let unpacked = std::io::read_to_string(flate2::read::GzDecoder::new(&chart[..])).unwrap();
         assert!(unpacked.contains("repository: example.org/k\n"));

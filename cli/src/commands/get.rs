@@ -14,7 +14,7 @@ use crate::output::{self, Format, FormatParser, Table};
 use crate::session;
 use crate::status_file::{self, StatusFile};
 
-/// Show Clusters, Topics, ConsumerGroups, Users, Schemas and Mirrors with their conditions.
+/// Show Clusters, Topics and all other declared resources with their conditions.
 #[derive(Debug, clap::Args)]
 #[command(
     after_help = "Resources are read from the status.json of a `klamm up` that runs in this \

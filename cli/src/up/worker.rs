@@ -76,6 +76,11 @@ impl Worker {
         !matches!(self.child.try_wait(), Ok(None))
     }
 
+    /// Returns the signal that ended the worker, if one did.
+    pub(super) fn fatal_signal(&mut self) -> Option<i32> {
+        std::os::unix::process::ExitStatusExt::signal(&self.child.try_wait().ok()??)
+    }
+
     /// Lets the worker commit its offsets, and kills it if that takes too long.
     pub(super) async fn stop(mut self, world: &World) {
         drop(self.child.stdin.take());

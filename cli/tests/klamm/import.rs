@@ -124,10 +124,27 @@ metadata: {name: archive, labels: {strimzi.io/cluster: etl}}
 spec:
   class: a.Sink
   pause: true
-  config: {topics: "orders, refunds", login: "u:${secrets:shop/db:password}"}
+  config: {topics: "orders, refunds", login: "u:${secrets:shop/db:password}", errors.deadletterqueue.topic.name: rejects}
+---
+apiVersion: kafka.strimzi.io/v1beta2
+kind: Kafka
+metadata: {name: shop}
+spec:
+  kafka:
+    replicas: 1
+    storage: {type: persistent-claim, size: 1Gi}
+    listeners: [{name: first, port: 9093, type: internal, tls: true}, {name: second, port: 9092, type: internal, tls: false}]
 "#;
-    let output = import(input, &["--strict"]);
-    assert_eq!(output.code, 0, "{output:?}");
+    for (setting, warning) in [
+        ("a: '${vault:x}'", "config provider"),
+        ("a: 'shop-kafka-bootstrap:9092'", "${klamm:bootstrap.servers}"),
+        ("topics.regex: 'x.*'", "spec.consumer"),
+    ] {
+        let output = import(&input.replace("login:", &format!("{setting}, login:")), &[]);
+        assert!(output.err.contains(warning), "{output:?}");
+    }
+    let output = import(input, &[]);
+    assert!(output.code == 0 && !output.err.contains("KafkaConnect"), "{output:?}");
     let specs: Vec<_> =
         crds::parse(&output.out, "").into_iter().map(|it| it.unwrap().spec_json()).collect();
     assert_eq!(specs[0]["clusterRef"]["name"], "shop");
@@ -135,6 +152,8 @@ spec:
     assert_eq!(specs[0]["storageTopics"]["offsets"], "etl-offsets");
     assert_eq!(specs[0]["secrets"].to_string(), r#"["db"]"#);
     assert_eq!(specs[0]["consumer"]["topics"].to_string(), r#"["orders","refunds"]"#);
+    assert_eq!(specs[0]["producer"]["topics"].to_string(), r#"["rejects"]"#);
+    assert_eq!(specs[0]["listener"], "second");
     assert_eq!(specs[1]["state"], "Paused");
     assert_eq!(specs[1]["config"]["login"], "u:${secret:db:password}");
     assert_eq!(specs[1]["config"]["consumer.override.group.id"], "connect-archive");
@@ -157,6 +176,9 @@ fn mirror_maker_becomes_a_mirror_only_if_it_keeps_topic_names() {
         (&"old:9092".into(), &"shop".into())
     );
     assert_eq!(spec["topics"].to_string(), r#"["x.*","y"]"#);
+    let narrowed = input("IdentityReplicationPolicy, topics: z") + "  replicas: 0\n";
+    let spec = crds::parse(&import(&narrowed, &[]).out, "").remove(0).unwrap().spec_json();
+    assert_eq!((&spec["topics"], &spec["state"]), (&vec!["z"].into(), &"Paused".into()));
     let output = import(&input("DefaultReplicationPolicy"), &[]);
     assert!(output.code == 1 && output.err.contains("it renames topics"), "{output:?}");
 }

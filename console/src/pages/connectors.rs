@@ -57,6 +57,7 @@ pub(super) async fn find(ctx: &Context, facts: &Facts) -> Vec<Connector> {
             let mut groups =
                 [format!("{}.{name}", workers.id), format!("connect-{name}")].into_iter();
             let group = groups.find(|it| facts.groups.contains_key(it));
+            let group = group.or_else(|| group_of_tasks(facts, &name));
             found.extend(connector.state.is_some().then_some(Connector {
                 name,
                 group,
@@ -65,6 +66,15 @@ pub(super) async fn find(ctx: &Context, facts: &Facts) -> Vec<Connector> {
         }
     }
     found
+}
+
+/// Finds the group of a sink that has chosen its own, by the client ids of its tasks.
+fn group_of_tasks(facts: &Facts, connector: &str) -> Option<String> {
+    let prefix = format!("connector-consumer-{connector}-");
+    let is_task = |id: &str| id.strip_prefix(&prefix).is_some_and(|it| it.parse::<u32>().is_ok());
+    let mut groups = facts.groups.iter();
+    let (id, _) = groups.find(|(_, it)| it.members.iter().any(|it| is_task(&it.client_id)))?;
+    Some(id.clone())
 }
 
 async fn read(ctx: &Context, topic: &str) -> Result<BTreeMap<String, Connector>> {

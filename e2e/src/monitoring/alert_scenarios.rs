@@ -456,10 +456,11 @@ mod tests {
         alerts.retain(|alert| !SCENARIOS.iter().any(|it| it.alerts.contains(&alert.as_str())));
         // These have rule tests only, because they take tens of thousands of requests.
         alerts.retain(|alert| !alert.ends_with("MemoryNearLimit"));
-        // These have rule tests only, because the clusters of this module are not secured.
+        // These have rule tests only, because the clusters of this module have no racks and are not secured.
         assert_eq!(
             alerts,
             [
+                "KlammReplicationBypassesBucket",
                 "KlammCertificateExpiring",
                 "KlammCertificateExpiryImminent",
                 "KlammSecurityReloadFailed",

@@ -14,7 +14,7 @@ pub(crate) mod settings;
 #[cfg(test)]
 mod tests;
 
-pub use references::failure_cause;
+pub use references::{failure_cause, providers};
 pub use settings::check_setting;
 
 /// The key of the workers' settings in their Secret.

@@ -12,6 +12,9 @@ use crate::security::SecurityPlatform;
 use crate::security::secret::{Data, read_referenced};
 
 const CAUSE_CHARS_MAX: usize = 400;
+/// The usual names of the providers of Kafka and Strimzi that workers lack by default. Other names are
+/// not refused, because connectors use the same syntax for their own templates.
+const FOREIGN_PROVIDERS: [&str; 5] = ["secrets", "configmaps", "file", "directory", "dir"];
 
 /// A part of a setting's value.
 #[derive(Debug, PartialEq, Eq)]
@@ -41,6 +44,13 @@ pub(super) fn parse(mut value: &str) -> Result<Vec<Part<'_>>, &'static str> {
     Ok(parts)
 }
 
+/// Returns the names of the config providers that a value refers to. Connect passes a reference to an
+/// unknown provider on as text, so a database would be sent it as the password.
+pub fn providers(value: &str) -> impl Iterator<Item = &str> {
+    let references = value.split("${").skip(1).filter_map(|it| it.split_once('}'));
+    references.filter_map(|(reference, _)| Some(reference.split_once(':')?.0))
+}
+
 /// Under `klamm up` the name becomes a path, so it must not leave the namespace's directory.
 fn is_secret_name(name: &str) -> bool {
     name.starts_with(|it: char| it.is_ascii_alphanumeric())
@@ -67,6 +77,11 @@ impl Sources<'_> {
         for (setting, value) in settings {
             let invalid =
                 |cause: &str| PlatformError::Invalid(format!("spec.config[{setting:?}]: {cause}"));
+            if let Some(name) = providers(value).find(|it| self.lacks_provider(it)) {
+                return Err(invalid(&format!(
+                    "the workers have no config provider {name:?}; hint: write ${{secret:NAME:KEY}}"
+                )));
+            }
             let mut text = String::new();
             for part in parse(value).map_err(invalid)? {
                 text += &match part {
@@ -94,6 +109,12 @@ impl Sources<'_> {
         Ok(expanded)
     }
 
+    fn lacks_provider(&self, name: &str) -> bool {
+        let configured = self.connect.spec.config.get("config.providers");
+        FOREIGN_PROVIDERS.contains(&name)
+            && !configured.is_some_and(|list| list.split(',').any(|it| it.trim() == name))
+    }
+
     async fn read(&self, name: &str, key: &str) -> Result<String, PlatformError> {
         let connect = crds::resource::key(Kind::Connect, &self.connect.metadata);
         let matches = |pattern: &String| {
@@ -108,7 +129,8 @@ impl Sources<'_> {
         if secret.owner.as_ref().is_some_and(|it| it.kind != Kind::User.as_str()) {
             return Err(secret.invalid("it holds the operator's own keys"));
         }
-        Ok(secret.require(key)?.trim_end_matches(['\r', '\n']).to_owned())
+        let missing = || secret.invalid(format!("{key} is missing, or its value is not text"));
+        Ok(secret.data.get(key).ok_or_else(missing)?.trim_end_matches(['\r', '\n']).to_owned())
     }
 }
 

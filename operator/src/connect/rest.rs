@@ -102,6 +102,8 @@ fn decode(status: u16, body: &str) -> Result<Value, RestError> {
         404 if body.is_null() => Err(RestError::Unreachable("a worker is starting".to_owned())),
         404 => Err(RestError::NotFound),
         409 => Err(RestError::Rebalancing),
+        // A worker that forwards a request turns the leader's 409 into a 500.
+        500 if message().contains("rebalance is expected") => Err(RestError::Rebalancing),
         _ => Err(RestError::Failed(message())),
     }
 }

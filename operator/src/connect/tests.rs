@@ -4,7 +4,7 @@ use crds::{Connect, Resource};
 
 use super::references::{Part, Redactor, parse};
 use super::settings::{self, ExactlyOnce};
-use super::{PROPERTIES_FILE, check_setting, failure_cause};
+use super::{PROPERTIES_FILE, check_setting, failure_cause, providers};
 use crate::platform::WorkerLayout;
 use crate::security::secret::Data;
 
@@ -39,6 +39,12 @@ fn references_are_split_from_text_and_from_other_providers() {
     ] {
         assert!(parse(invalid).is_err(), "{invalid}");
     }
+}
+
+#[test]
+fn providers_are_found_and_templates_are_not() {
+    let found = Vec::from_iter(providers("${topic}-${secrets:a/b:c}:${env:A}${open:"));
+    assert_eq!(found, ["secrets", "env"]);
 }
 
 #[test]

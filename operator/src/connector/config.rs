@@ -1,8 +1,9 @@
 //! The configuration that is sent to the workers, and their verdict on it. Performs no I/O.
 
-use crds::{Connect, Connector};
+use crds::{Connect, Connector, Resource};
 use serde_json::Value;
 
+use crate::platform::Resources;
 use crate::security::secret::Data;
 
 /// The token of the last reset. It is stored with the connector, so that losing the resource's status
@@ -27,6 +28,39 @@ pub(super) fn check(connector: &Connector) -> Result<(), String> {
     }
 }
 
+/// Returns a sink's consumer group. Connect's default, `connect-NAME`, would be shared with the sinks of
+/// other workers.
+fn sink_group(connector: &Connector, connect: &Connect) -> Option<String> {
+    let (config, name) = (&connector.spec.config, connector.metadata.name.as_deref()?);
+    let default = || format!("{}.{name}", connect.group_id());
+    (config.contains_key("topics") || config.contains_key("topics.regex"))
+        .then(|| config.get(GROUP_KEY).cloned().unwrap_or_else(default))
+}
+
+/// Refuses the newer of two sinks with one group, because each would get only part of the records.
+pub(crate) fn check_group(
+    connector: &Connector,
+    connect: &Connect,
+    resources: &Resources,
+) -> Result<(), String> {
+    let Some(group) = sink_group(connector, connect) else { return Ok(()) };
+    let age = |it: &Connector| (it.metadata.creation_timestamp.clone(), it.metadata.name.clone());
+    let parent = connector.connect_key();
+    let mut others = resources.in_cluster(&parent);
+    let owner = others.find(|(_, other)| match &***other {
+        Resource::Connector(other) => {
+            age(other) < age(connector) && sink_group(other, connect).as_ref() == Some(&group)
+        }
+        _ => false,
+    });
+    owner.map_or(Ok(()), |(key, _)| {
+        Err(format!(
+            "spec.config[{GROUP_KEY:?}]: {key} uses the group {group:?}, and each sink would get only \
+             part of the records; hint: give each sink its own group"
+        ))
+    })
+}
+
 /// Completes `config`, which is `spec.config` with its references expanded. `last_reset` is the token in the workers.
 pub(super) fn complete(
     mut config: Data,
@@ -35,12 +69,8 @@ pub(super) fn complete(
     last_reset: Option<&String>,
 ) -> Data {
     let (name, spec) = (connector.metadata.name.clone().unwrap_or_default(), &connector.spec);
-    // Connect's default, `connect-NAME`, would be shared with the sinks of other workers.
-    if config.contains_key("topics") || config.contains_key("topics.regex") {
-        let group = config
-            .entry(GROUP_KEY.to_owned())
-            .or_insert_with(|| format!("{}.{name}", connect.group_id()))
-            .clone();
+    if let Some(group) = sink_group(connector, connect) {
+        let group = config.entry(GROUP_KEY.to_owned()).or_insert(group).clone();
         // Iceberg's sink elects its committer from that group, and commits nothing if it assumes the default.
         if spec.class.contains("IcebergSink") {
             config.entry(ICEBERG_GROUP_KEY.to_owned()).or_insert(group);

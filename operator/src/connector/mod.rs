@@ -12,6 +12,8 @@ mod status;
 mod tests;
 mod values;
 
+pub(crate) use config::check_group;
+
 /// The reason and message of a `Ready` condition.
 pub(crate) type Problem = (ConnectorReason, String);
 

@@ -1,5 +1,6 @@
 //! Reconciles one Connect: its Topics and User, its Secrets, its workers, and its status.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use crds::conditions::{READY, RECONCILING, STALLED};
@@ -159,6 +160,10 @@ impl Context<'_> {
             .keys()
             .try_for_each(|key| settings::check_setting(key))
             .map_err(invalid)?;
+        let topics = connect.storage_topics();
+        if BTreeSet::from([&topics.configs, &topics.offsets, &topics.status]).len() < 3 {
+            return Err(invalid("spec.storageTopics: the three topics must differ".to_owned()));
+        }
         let problem = self.apply_dependents(cluster).await?;
         let workers = self.platform.workers(connect).await.map_err(platform_problem)?;
         let problem = match problem {

@@ -1,6 +1,7 @@
 //! Reconciles one Connector: finds its workers, applies its spec, and writes its status.
 
 use crds::conditions::{self, READY, RECONCILING, STALLED};
+use crds::connect::ConnectReason;
 use crds::connect::connector::ConnectorReason;
 use crds::resource::cluster_key;
 use crds::{Connector, ConnectorStatus, Kind, Resource};
@@ -11,7 +12,7 @@ use super::{ReconcileResult, Requeue};
 use crate::connect::references::Redactor;
 use crate::connect::rest::Rest;
 use crate::connector::apply::Executor;
-use crate::connector::{Memory, Problem};
+use crate::connector::{Memory, Problem, check_group};
 use crate::now::Now;
 use crate::platform::{Platform, Resources};
 
@@ -96,6 +97,7 @@ async fn run(
             return None;
         }
         let ready = connect.status.as_ref().and_then(|it| conditions::get(&it.conditions, READY));
+        let ready = ready.filter(|it| it.reason != ConnectReason::Running.as_str());
         let cause = ready.map(|it| format!(" ({})", it.reason)).unwrap_or_default();
         let hint = if is_deleted {
             "the deletion needs a worker; start one, or delete the Connect"
@@ -120,6 +122,9 @@ async fn run(
     };
     if is_deleted {
         return executor.delete(status).await.err();
+    }
+    if let Err(message) = check_group(connector, connect, resources) {
+        return Some((ConnectorReason::InvalidConfig, message));
     }
     Some(executor.apply(cluster, status).await.unwrap_or_else(|problem| problem))
 }

@@ -6,6 +6,7 @@
 use std::collections::BTreeMap;
 
 use crds::Topic;
+use crds::connect::CONNECT_LABEL;
 use crds::topic::{ConfigPolicy, ExistingPolicy, TopicDeletionPolicy, TopicReason};
 
 use super::observe::replicas_differ;
@@ -61,7 +62,7 @@ pub fn plan(topic: &Topic, observed: &Observed) -> Plan {
             // crash is known to be this resource's.
             Plan::default()
         }
-        Some(description) => match ownership_conflict(topic, description) {
+        Some(description) => match ownership_conflict(topic, observed, description) {
             Some(rejection) => Plan { steps: Vec::new(), rejections: vec![rejection] },
             None => {
                 let mut plan = plan_update(topic, observed, description, brokers);
@@ -191,7 +192,11 @@ fn config_changes(
 }
 
 /// Returns a rejection if this resource must not manage the existing topic.
-fn ownership_conflict(topic: &Topic, description: &TopicDescription) -> Option<Rejection> {
+fn ownership_conflict(
+    topic: &Topic,
+    observed: &Observed,
+    description: &TopicDescription,
+) -> Option<Rejection> {
     match recorded_id(topic) {
         Some(recorded) if recorded != description.id => Some(Rejection {
             reason: TopicReason::RecreatedExternally,
@@ -203,6 +208,13 @@ fn ownership_conflict(topic: &Topic, description: &TopicDescription) -> Option<R
             ),
         }),
         Some(_) => None,
+        None if would_compact_foreign_records(topic, observed) => Some(Rejection {
+            reason: TopicReason::Conflict,
+            message: format!(
+                "the topic {} exists and is not compacted, so it is not one of Kafka Connect's",
+                topic.topic_name()
+            ),
+        }),
         None => match topic.spec.existing {
             ExistingPolicy::Adopt => None,
             ExistingPolicy::Fail if may_create(topic) => None,
@@ -213,6 +225,12 @@ fn ownership_conflict(topic: &Topic, description: &TopicDescription) -> Option<R
             }),
         },
     }
+}
+
+/// A Connect's Topics are compacted. Adopting another topic by mistake would delete its records.
+fn would_compact_foreign_records(topic: &Topic, observed: &Observed) -> bool {
+    topic.metadata.labels.as_ref().is_some_and(|it| it.contains_key(CONNECT_LABEL))
+        && observed.config.get("cleanup.policy").is_none_or(|it| it.value != "compact")
 }
 
 /// Plans the deletion. The topic is deleted only if its ID is the one that this resource recorded.

@@ -9,6 +9,8 @@ use super::{cluster, null_if_empty};
 
 /// Where Strimzi's images have their plugins.
 const PLUGIN_PATH: &str = "/opt/kafka/plugins";
+const BOOTSTRAP_SUFFIX: &str = "-kafka-bootstrap";
+const DEAD_LETTER_KEY: &str = "errors.deadletterqueue.topic.name";
 const GROUP_KEY: &str = "consumer.override.group.id";
 
 /// Returns the `clusterRef` for the bootstrap servers in `field`, if they are a Strimzi cluster's.
@@ -21,7 +23,7 @@ pub(super) fn cluster_ref(field: &Field<'_>, name: Option<&str>) -> Result<Value
         .next()
         .unwrap_or_default()
         .split('.');
-    match (name, labels.next().and_then(|it| it.strip_suffix("-kafka-bootstrap"))) {
+    match (name, labels.next().and_then(|it| it.strip_suffix(BOOTSTRAP_SUFFIX))) {
         (Some(name), _) => Ok(json!({ "name": name })),
         (None, Some(name)) => Ok(json!({ "name": name, "namespace": labels.next() })),
         (None, None) => {
@@ -30,9 +32,31 @@ pub(super) fn cluster_ref(field: &Field<'_>, name: Option<&str>) -> Result<Value
     }
 }
 
+/// Returns the listener with the port in `servers`, if the input has its Kafka.
+fn listener(servers: &Field<'_>, sources: &[Source]) -> Value {
+    let address = servers.value.as_str().unwrap_or_default().split(',').next().unwrap_or_default();
+    let port = address.rsplit(':').next().and_then(|it| it.parse::<u16>().ok());
+    let is_named = |it: &&Source| {
+        it.strimzi_kind() == Some("Kafka")
+            && address.starts_with(&format!("{}{BOOTSTRAP_SUFFIX}", it.name()))
+    };
+    let Some(kafka) = sources.iter().find(is_named) else {
+        servers.note("its Kafka is not in the input; set spec.listener if the Cluster has several");
+        return Value::Null;
+    };
+    let listeners = kafka.spec().at("kafka.listeners").children();
+    let found = listeners.iter().find(|it| *it.at("port").value == json!(port));
+    let Some(mut converted) = found.and_then(super::listener::convert) else {
+        servers.note("no converted listener has this port; set spec.listener");
+        return Value::Null;
+    };
+    converted["name"].take()
+}
+
 pub(super) fn workers(
     source: &Source,
     connectors: &[&Source],
+    sources: &[Source],
     name: Option<&str>,
 ) -> Result<Value, String> {
     let (spec, config) = (source.spec(), source.spec().at("config"));
@@ -43,8 +67,15 @@ pub(super) fn workers(
             .unwrap_or_else(|| json!(default))
     };
     let (mut secrets, mut topics, mut groups) = (BTreeSet::new(), BTreeSet::new(), BTreeSet::new());
+    let mut written = BTreeSet::new();
     for connector in connectors {
-        let config = settings(&connector.spec().at("config"), |_| true, &mut secrets);
+        let config = settings(connector, |_| true, &mut secrets);
+        written.extend(config[DEAD_LETTER_KEY].as_str().map(str::to_owned));
+        if !config["topics.regex"].is_null() {
+            let pattern = connector.spec().at("config").child("topics.regex");
+            pattern
+                .note("kept; also list the topics that it matches in the Connect's spec.consumer");
+        }
         topics.extend(
             config["topics"]
                 .as_str()
@@ -55,7 +86,7 @@ pub(super) fn workers(
         groups.extend(sink_group(connector, &config));
     }
     let mut worker_config = settings(
-        &config,
+        source,
         |key| operator::connect::check_setting(key).is_ok() && !key.starts_with("config.providers"),
         &mut secrets,
     );
@@ -92,6 +123,7 @@ pub(super) fn workers(
     };
     Ok(json!({
         "clusterRef": cluster_ref(&spec.at("bootstrapServers"), name)?,
+        "listener": listener(&spec.at("bootstrapServers"), sources),
         "replicas": spec.take("replicas"),
         "image": image,
         "groupId": setting("groupId", "group.id", "connect-cluster"),
@@ -104,6 +136,7 @@ pub(super) fn workers(
         "plugins": null_if_empty(spec.at("plugins").children().iter().filter_map(plugin).collect()),
         "secrets": null_if_empty(json!(secrets)),
         "config": worker_config,
+        "producer": (!written.is_empty()).then(|| json!({ "topics": written })),
         "consumer": (!topics.is_empty()).then(|| json!({ "topics": topics, "groups": groups })),
         "template": cluster::template(&spec, &spec, "connectContainer"),
     }))
@@ -112,7 +145,7 @@ pub(super) fn workers(
 pub(super) fn connector(source: &Source) -> Result<Value, String> {
     let spec = source.spec();
     let mut config = settings(
-        &spec.at("config"),
+        source,
         |key| !["name", "connector.class", "tasks.max"].contains(&key),
         &mut BTreeSet::new(),
     );
@@ -149,10 +182,11 @@ fn sink_group(connector: &Source, config: &Value) -> Option<String> {
 /// Takes the supported settings. References to Secrets through Strimzi's provider are rewritten, and
 /// those Secrets added to `secrets`.
 fn settings(
-    config: &Field<'_>,
+    source: &Source,
     is_supported: impl Fn(&str) -> bool,
     secrets: &mut BTreeSet<String>,
 ) -> Value {
+    let config = source.spec().at("config");
     let mut settings = config.take_entries(|key, _| is_supported(key));
     for (key, value) in settings.as_object_mut().into_iter().flatten() {
         let Some(text) = value.as_str() else { continue };
@@ -160,14 +194,21 @@ fn settings(
         let mut converted = parts.next().unwrap_or_default().to_owned();
         for part in parts {
             let (path, rest) = part.split_once(':').unwrap_or((part, ""));
-            let name = path.rsplit('/').next().unwrap_or_default();
+            let (namespace, name) = path.rsplit_once('/').unwrap_or(("", path));
+            if !namespace.is_empty() && source.namespace().is_some_and(|it| it != namespace) {
+                config
+                    .child(key)
+                    .note("refers to a Secret of another namespace; copy it into this one");
+            }
             secrets.insert(name.to_owned());
             converted += &format!("${{secret:{name}:{rest}");
         }
-        if ["${file:", "${directory:", "${dir:", "${configmaps:"]
-            .iter()
-            .any(|it| converted.contains(it))
-        {
+        if converted.contains(BOOTSTRAP_SUFFIX) {
+            config
+                .child(key)
+                .note("names Strimzi's brokers; write ${klamm:bootstrap.servers} instead");
+        }
+        if operator::connect::providers(&converted).any(|it| !["secret", "env"].contains(&it)) {
             config.child(key).note(
                 "uses a config provider that the workers lack; write ${secret:NAME:KEY} instead",
             );

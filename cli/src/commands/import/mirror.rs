@@ -50,11 +50,21 @@ pub(super) fn convert(source: &Source, name: Option<&str>) -> Result<Value, Stri
     }
     let copies_groups =
         crds::scalar::to_text(checkpoints.child("sync.group.offsets.enabled").take_all()) == "true";
-    if copies_groups && !mirror.at("groupsExcludePattern").value.is_null() {
-        mirror
-            .at("groupsExcludePattern")
-            .note("a Mirror has no exclusions for groups; narrow spec.groups instead");
+    // A connector's own setting overrides the field.
+    let either = |config: &Field<'_>, key: &str, field: &str| {
+        let (own, field) = (config.child(key), mirror.at(field));
+        [own.take_all(), field.take_all()].into_iter().find(|it| !it.is_null()).unwrap_or_default()
+    };
+    for field in [mirror.at("groupsExcludePattern"), checkpoints.child("groups.exclude")] {
+        if copies_groups && !field.value.is_null() {
+            field.note("a Mirror has no exclusions for groups; narrow spec.groups instead");
+        }
     }
+    let state = mirror.translate(
+        "sourceConnector.state",
+        &[("running", "Mirroring"), ("paused", "Paused"), ("stopped", "Paused")],
+    );
+    let state = if spec.take("replicas") == 0 { Some("Paused") } else { state };
     mirror.at("sourceConnector.tasksMax").take_all();
     copier
         .child("replication.policy.class")
@@ -62,16 +72,15 @@ pub(super) fn convert(source: &Source, name: Option<&str>) -> Result<Value, Stri
     Ok(json!({
         "clusterRef": cluster_ref(&to.at("bootstrapServers"), name)?,
         "source": { "bootstrap": from.take("bootstrapServers"), "secretName": (!secured.is_empty()).then_some(secret) },
-        "topics": patterns(&mirror.at("topicsPattern"), ".*"),
-        "excludeTopics": patterns(&mirror.at("topicsExcludePattern"), r".*[\-\.]internal,.*\.replica"),
-        "groups": copies_groups.then(|| patterns(&mirror.at("groupsPattern"), ".*")),
-        "state": mirror.translate("sourceConnector.state", &[("running", "Mirroring"), ("paused", "Paused"), ("stopped", "Paused")]),
+        "topics": patterns(&either(&copier, "topics", "topicsPattern"), ".*"),
+        "excludeTopics": patterns(&either(&copier, "topics.exclude", "topicsExcludePattern"), r".*[\-\.]internal,.*\.replica"),
+        "groups": copies_groups.then(|| patterns(&either(&checkpoints, "groups", "groupsPattern"), ".*")),
+        "state": state,
     }))
 }
 
 /// MirrorMaker splits its patterns at every comma.
-fn patterns(field: &Field<'_>, default: &str) -> Value {
-    let list = field.take_all();
+fn patterns(list: &Value, default: &str) -> Value {
     null_if_empty(
         list.as_str()
             .unwrap_or(default)

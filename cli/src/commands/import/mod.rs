@@ -57,9 +57,10 @@ pub(crate) fn run(command: &ImportCommand) -> Result<(), Failure> {
             ),
             Some("KafkaTopic") => ("Topic", topic(source)),
             Some("KafkaUser") => ("User", user::convert(source)),
-            Some("KafkaConnect") => {
-                ("Connect", connect::workers(source, &parts("KafkaConnector"), name.as_deref()))
-            }
+            Some("KafkaConnect") => (
+                "Connect",
+                connect::workers(source, &parts("KafkaConnector"), &sources, name.as_deref()),
+            ),
             Some("KafkaConnector") => ("Connector", connect::connector(source)),
             Some("KafkaMirrorMaker2") => ("Mirror", mirror::convert(source, name.as_deref())),
             _ => continue,

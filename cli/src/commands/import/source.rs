@@ -41,6 +41,10 @@ impl Source {
         self.object["metadata"]["name"].as_str().unwrap_or_default()
     }
 
+    pub(super) fn namespace(&self) -> Option<&str> {
+        self.object["metadata"]["namespace"].as_str()
+    }
+
     /// The namespace and the name of the Kafka that a Strimzi resource is or belongs to.
     pub(super) fn cluster(&self) -> Option<(Option<&str>, &str)> {
         let metadata = &self.object["metadata"];

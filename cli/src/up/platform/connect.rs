@@ -134,10 +134,13 @@ impl LocalPlatform {
     async fn observe_worker(&self, connect: &Connect) -> Workers {
         let key = key_of(connect);
         let starting_at = self.with_worker(&key, |it| {
-            if it.process.take_if(Worker::has_exited).is_some() {
+            if let Some(mut process) = it.process.take_if(Worker::has_exited) {
                 let log = self.worker_dir(&key).join(LOG_FILE);
                 let tail = log_tail(&log).unwrap_or_default();
-                let cause: String = failure_cause(&tail).chars().take(250).collect();
+                let cause: String = match process.fatal_signal() {
+                    Some(signal) => format!("it was killed by signal {signal}"),
+                    None => failure_cause(&tail).chars().take(250).collect(),
+                };
                 let message = format!("the worker exited: {cause}; hint: see {}", log.display());
                 (it.failure, it.is_ready) =
                     (Some((message, self.world.clock.tick() + RESTART_DELAY)), false);

@@ -92,7 +92,10 @@ fn without_commits(facts: &Facts, name: &str, group: &GroupFacts) -> Option<Find
     };
     let is_consuming = group.members.iter().flat_map(|member| &member.partitions).any(has_records);
     let had_time_to_commit = group.had_members && facts.watched_ms >= COMMIT_WINDOW_MS;
-    if group.kind == "share" || !(had_time_to_commit && is_consuming && group.offsets.is_empty()) {
+    if group.kind == "share"
+        || ends_with_uuid(name)
+        || !(had_time_to_commit && is_consuming && group.offsets.is_empty())
+    {
         return None;
     }
     Some(Finding::new(
@@ -104,6 +107,12 @@ fn without_commits(facts: &Facts, name: &str, group: &GroupFacts) -> Option<Find
         ),
         "set `enable.auto.commit=true` in its consumers, or commit after processing",
     ))
+}
+
+/// Such a group is new at each start, like those of Iceberg's sink, so commits would not help it.
+fn ends_with_uuid(name: &str) -> bool {
+    let parts = name.rsplit(|it: char| !it.is_ascii_hexdigit());
+    parts.take(5).map(str::len).eq([12, 4, 4, 4, 8])
 }
 
 fn stalled(facts: &Facts, name: &str, group: &GroupFacts) -> Option<Finding> {
@@ -199,6 +208,12 @@ mod tests {
             group.state = "PreparingRebalance".to_owned();
         };
         assert_eq!(names(rebalancing), [""; 0]);
+    }
+
+    #[test]
+    fn only_a_whole_uuid_marks_a_temporary_group() {
+        assert!(ends_with_uuid("iceberg.lake.0f8fad5b-d9cb-469f-a165-70867728950e"));
+        assert!(!ends_with_uuid("billing-70867728950e"));
     }
 
     #[test]

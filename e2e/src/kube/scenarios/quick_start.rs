@@ -146,7 +146,7 @@ fn rejected_removal(ctx: &TestContext<'_>, session: &KubectlSession<'_>) -> Resu
         let result = session.run("kubectl delete -k manifests --ignore-not-found --timeout=60s");
         let error = result.err().map(|it| it.to_string()).unwrap_or_default();
         ensure!(
-            error.matches("klamm.io/deletion=allowed").count() == 5,
+            error.matches("klamm.io/deletion=allowed").count() == 8,
             "attempt {attempt}: {error}"
         );
         // The API server reloads its policies once a second.

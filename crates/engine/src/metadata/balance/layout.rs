@@ -214,6 +214,19 @@ impl Layout {
         self.gain(from, to, |it| self.topics[self.partitions[partition_index].topic].replicas[it])
     }
 
+    /// Whether a broker has more replicas of the partition's topic than its weight calls for.
+    pub(super) fn exceeds_topic_share(
+        &self,
+        partition_index: PartitionIndex,
+        broker: BrokerIndex,
+    ) -> bool {
+        let replicas = &self.topics[self.partitions[partition_index].topic].replicas;
+        let targets = self.brokers.iter().filter(|it| it.accepts_replicas);
+        let weights: u128 = targets.map(|it| u128::from(it.weight)).sum();
+        let total = replicas.iter().sum::<usize>() as u128;
+        replicas[broker] as u128 * weights > total * u128::from(self.brokers[broker].weight)
+    }
+
     /// Returns twice the bytes that must move for both disks to be equally full; with equal disks, their difference.
     pub(super) fn excess_bytes(&self, from: BrokerIndex, to: BrokerIndex) -> u64 {
         let (from, to) = (&self.brokers[from], &self.brokers[to]);

@@ -116,7 +116,10 @@ fn improve_counts(layout: &Layout, blocked: &mut BlockedPairs) -> Option<Planned
         let size = layout.excess_bytes(from, to) / 2;
         let mut best = None;
         for partition in replicas_by_size_near(layout, from, size) {
-            let gain = layout.topic_gain(partition, from, to);
+            let gain = (
+                layout.exceeds_topic_share(partition, from),
+                layout.topic_gain(partition, from, to),
+            );
             if best.is_none_or(|(most, _)| gain > most) && layout.can_move(partition, from, to) {
                 best = Some((gain, partition));
             }
