@@ -44,6 +44,9 @@ struct Args {
     /// nodes.
     #[arg(long, value_name = "FILE")]
     image: Option<PathBuf>,
+    /// The output of `cargo xtask dist`, from which scenario 96 then installs.
+    #[arg(long, value_name = "DIR")]
+    dist: Option<PathBuf>,
     /// Leave the testbed and the operator running afterwards.
     #[arg(long)]
     keep: bool,
@@ -84,6 +87,7 @@ fn run(args: &Args) -> Result<()> {
     let mut env =
         if args.current_context { Environment::from_kubeconfig() } else { Environment::testbed() };
     env.image = args.image.as_deref().map(std::path::absolute).transpose()?;
+    env.dist = args.dist.as_deref().map(std::path::absolute).transpose()?;
     scenarios::prepare(&selected)?;
     let was_up = env.start()?;
     let (resume, evidence) = (args.resume.as_deref(), &args.evidence);

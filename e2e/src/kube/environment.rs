@@ -28,18 +28,20 @@ pub struct Environment {
     script: Option<PathBuf>,
     /// The archive of the image under test, if it is not on the nodes already.
     pub image: Option<PathBuf>,
+    /// The output of `cargo xtask dist`, if the story is to install from it.
+    pub dist: Option<PathBuf>,
 }
 
 impl Environment {
     /// Returns the testbed, which must then be [started](Self::start).
     pub fn testbed() -> Self {
         let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("kube/testbed");
-        Self { prefix: Vec::new(), script: Some(script), image: None }
+        Self { prefix: Vec::new(), script: Some(script), image: None, dist: None }
     }
 
     /// Returns the cluster of the current kubectl context.
     pub fn from_kubeconfig() -> Self {
-        Self { prefix: Vec::new(), script: None, image: None }
+        Self { prefix: Vec::new(), script: None, image: None, dist: None }
     }
 
     /// Whether this is the testbed, whose nodes support fault injection.

@@ -19,9 +19,8 @@ const IDLE_PERIOD: Duration = Duration::from_secs(60);
 const INITIAL_RECONCILE_TIME: Duration = Duration::from_secs(12);
 /// The timeout for the scenario's changes to be applied.
 const SETTLE_TIMEOUT: Duration = Duration::from_secs(60);
-/// Klamm's resource kinds.
-const KINDS: &str =
-    "clusters.klamm.io,topics.klamm.io,consumergroups.klamm.io,users.klamm.io,schemas.klamm.io";
+/// The category of all of Klamm's resource kinds.
+const KINDS: &str = "klamm";
 
 /// Kills the operator and observes its successor in an idle namespace.
 ///

@@ -31,6 +31,7 @@ mod runbooks;
 mod scale;
 mod security;
 mod soak;
+mod story;
 mod tiers;
 mod topics;
 mod upgrades;
@@ -50,7 +51,7 @@ pub fn prepare(selected: &[&Scenario]) -> Result<()> {
     let is_any_of = |group: &[Scenario]| {
         selected.iter().any(|it| group.iter().any(|scenario| scenario.number == it.number))
     };
-    if is_any_of(upgrades::ALL) {
+    if is_any_of(upgrades::ALL) || is_any_of(story::ALL) {
         upgrades::build_release(upgrades::LATEST_RELEASE)?;
     }
     if is_any_of(&[security::MIGRATION]) {
@@ -62,7 +63,7 @@ pub fn prepare(selected: &[&Scenario]) -> Result<()> {
     if is_any_of(monitoring::ALL) {
         Prometheus::build()?;
     }
-    if is_any_of(tiers::ALL) || is_any_of(monitoring::ALL) {
+    if [tiers::ALL, monitoring::ALL, story::ALL].into_iter().any(is_any_of) {
         S3Server::build()?;
     }
     Ok(())
@@ -70,7 +71,7 @@ pub fn prepare(selected: &[&Scenario]) -> Result<()> {
 
 /// Returns all scenarios, sorted by number.
 pub fn all() -> Vec<&'static Scenario> {
-    let groups: [&'static [Scenario]; 23] = [
+    let groups: [&'static [Scenario]; 24] = [
         install::ALL,
         clusters::ALL,
         listeners::ALL,
@@ -94,6 +95,7 @@ pub fn all() -> Vec<&'static Scenario> {
         admission::ALL,
         customization::ALL,
         quick_start::ALL,
+        story::ALL,
     ];
     let mut all: Vec<&Scenario> = groups.into_iter().flatten().collect();
     all.sort_by_key(|scenario| scenario.number);

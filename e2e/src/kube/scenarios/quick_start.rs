@@ -33,7 +33,7 @@ pub(super) const ALL: &[Scenario] = &[
     },
 ];
 
-const UNINSTALL: &str = "docs/operations/uninstall.md";
+pub(super) const UNINSTALL: &str = "docs/operations/uninstall.md";
 const TIMEOUT: Duration = Duration::from_secs(120);
 
 /// Downloads and compiles the README's example, because the testbed has no external network.
@@ -42,7 +42,7 @@ pub(super) fn prepare() -> Result<()> {
     run(Command::new("go").args(["build", "-o", "/dev/null", "."]).current_dir(example)).map(drop)
 }
 
-fn run_section(session: &KubectlSession<'_>, file: &str, heading: &str) -> Result<()> {
+pub(super) fn run_section(session: &KubectlSession<'_>, file: &str, heading: &str) -> Result<()> {
     for script in section(file, heading)? {
         session.run(&script).with_context(|| format!("{file}: {script}"))?;
     }
@@ -50,7 +50,7 @@ fn run_section(session: &KubectlSession<'_>, file: &str, heading: &str) -> Resul
 }
 
 /// Removes the installation that the other scenarios use, and restores it afterwards.
-fn without_klamm(
+pub(super) fn without_klamm(
     ctx: &TestContext<'_>,
     test: fn(&TestContext<'_>, &KubectlSession<'_>) -> Result<()>,
 ) -> Result<()> {

@@ -131,7 +131,7 @@ fn run_runbooks(stage: &mut TestContext<'_>) -> Result<()> {
     Ok(())
 }
 
-fn lose_node(stage: &TestContext<'_>, session: &KubectlSession<'_>) -> Result<()> {
+pub(super) fn lose_node(stage: &TestContext<'_>, session: &KubectlSession<'_>) -> Result<()> {
     let (pod, node_number) = pick_victim(stage)?;
     let node = format!("n{node_number}");
     stage.env().run_testbed(&["node", &node_number, "cut"])?;
