@@ -61,8 +61,9 @@ pub(crate) async fn run(replicas: Rc<ReplicaManager>, tiers: Arc<TieredStorage>)
         let written =
             uploader.replicas.logs.metrics.sum(|shard| shard.via_bucket_written_bytes.get());
         let min_rate = node.state().settings.broker.replication_bucket_min_rate.unsigned_abs();
-        let is_busy = switch.update(written, min_rate, now);
-        uploader.tiers.set_staging_busy(is_busy);
+        let fallback = switch.update(written, min_rate, now);
+        let is_busy = fallback.is_none();
+        uploader.tiers.set_staging_fallback(fallback);
         // Requests that began while the broker was busy may still start staging.
         if is_busy || was_busy {
             was_busy = uploader.gather().await || is_busy;

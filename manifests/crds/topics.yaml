@@ -118,7 +118,7 @@ spec:
               durability:
                 description: |-
                   When a write is acknowledged (`klamm.durability`). `Replicated`: after the in-sync replicas
-                  have it in memory. `Fsync`: after `min.insync.replicas` replicas have also flushed it to
+                  have it in memory. `Fsync`: after they have also flushed it to
                   disk. Defaults to `Fsync` with one replica, otherwise `Replicated`.
                 enum:
                 - Replicated

@@ -17,6 +17,7 @@ const SECONDS_PER_MONTH: f64 = 730.0 * 3600.0;
 /// The objects that a busy broker uploads per second, and their maximum size.
 const OBJECTS_PER_SECOND: f64 = 4.0;
 const OBJECT_BYTES: f64 = (8 << 20) as f64;
+const MIN_RATE_SETTING: &str = "klamm.replication.bucket.min.bytes.per.second";
 const TOPICS_SHOWN: usize = 20;
 
 /// Estimate the monthly cost of traffic between zones and of bucket requests.
@@ -75,6 +76,9 @@ impl Prices {
 #[derive(Debug, Default)]
 struct Measured {
     racks: usize,
+    /// The rate below which a broker replicates directly.
+    min_rate: f64,
+    unmeasured_brokers: BTreeSet<i32>,
     replication: f64,
     consumers: f64,
     puts: f64,
@@ -90,7 +94,8 @@ struct PartitionRate {
     remote_followers: BTreeSet<i32>,
     bytes: f64,
     uses_bucket: bool,
-    has_leader_rack: bool,
+    /// Whether the leader is in the topic's leader rack, if it has one.
+    is_led_in_leader_rack: Option<bool>,
 }
 
 #[derive(Debug, Serialize)]
@@ -101,6 +106,12 @@ struct Estimate {
     per_month: f64,
     /// The topics that would gain from `klamm.replication.path=bucket`, if all of them had it.
     candidates: Vec<Candidate>,
+    /// The value to which the brokers' minimum rate must be lowered for those gains.
+    needed_min_bytes_per_second: Option<f64>,
+    /// The traffic between racks of the topics that have that setting already.
+    bypassing_bytes_per_second: f64,
+    /// The brokers whose traffic is missing from the estimate.
+    unmeasured_brokers: BTreeSet<i32>,
 }
 
 #[derive(Debug, Serialize)]
@@ -131,36 +142,70 @@ pub(crate) fn run(args: &CostArgs) -> Result<(), Failure> {
             "the brokers are not in several racks, so no traffic between zones is seen; hint: set `rack` in the Cluster, or broker.rack",
         );
     }
+    if !measured.unmeasured_brokers.is_empty() {
+        output::warning(format_args!(
+            "the estimate leaves out the brokers {:?}, which are down, too old or did not respond",
+            Vec::from_iter(&measured.unmeasured_brokers)
+        ));
+    }
     let estimate = estimate(&measured, args.prices);
+    if estimate.bypassing_bytes_per_second > 0.0 {
+        output::warning(format_args!(
+            "topics with klamm.replication.path=bucket replicate {}/s directly; hint: a broker that leads less than \
+             {MIN_RATE_SETTING} does so by design, and klamm_replication_bucket_fallback_bytes_total has the other reasons",
+            output::bytes(estimate.bypassing_bytes_per_second as i64)
+        ));
+    }
     match args.output {
         Format::Json => output::json(&estimate),
         Format::Text => print(&estimate),
     }
 }
 
+/// Returns the counters of the brokers that respond, each with its time. Fails only if none does.
+async fn sample(
+    admin: &Admin,
+    brokers: impl Iterator<Item = &i32>,
+) -> Result<BTreeMap<i32, (DescribeTrafficResponse, Duration)>, client::Error> {
+    let clock = &admin.cluster().world().clock;
+    let requests =
+        brokers.map(async |id| Ok((*id, (admin.describe_traffic(*id).await?, clock.tick()))));
+    let mut results: Vec<Result<_, client::Error>> = futures_util::future::join_all(requests).await;
+    if results.iter().any(Result::is_ok) {
+        results.retain(Result::is_ok);
+    }
+    results.into_iter().collect()
+}
+
 async fn measure(admin: &Admin, watch: Duration) -> Result<Measured, Failure> {
     let (metadata, clock) = (admin.topics(None).await?, &admin.cluster().world().clock);
-    let sample = async || {
-        let requests = metadata.brokers.keys().map(async |id| {
-            Ok::<_, client::Error>((*id, admin.describe_traffic(*id).await?, clock.tick()))
-        });
-        futures_util::future::try_join_all(requests).await
-    };
-    let first = sample().await?;
+    let first = sample(admin, metadata.brokers.keys()).await?;
     clock.sleep(watch).await;
+    let second = sample(admin, first.keys()).await?;
+    let broker = admin
+        .describe_configs(&ConfigResource::Broker(second.keys().next().copied()), false)
+        .await?;
+    let replicas =
+        metadata.topics.values().flat_map(|it| it.partitions.values()).flat_map(|it| &it.replicas);
     let rack_of = |id: &i32| metadata.brokers.get(id).and_then(|it| it.rack.as_deref());
     let mut measured = Measured {
         racks: metadata.brokers.keys().filter_map(rack_of).collect::<BTreeSet<_>>().len(),
+        min_rate: broker
+            .get(MIN_RATE_SETTING)
+            .and_then(|it| it.value.as_deref()?.parse().ok())
+            .unwrap_or(0.0),
+        unmeasured_brokers: replicas.filter(|id| !second.contains_key(id)).copied().collect(),
         ..Measured::default()
     };
-    for ((leader, before, start), (_, after, end)) in first.into_iter().zip(sample().await?) {
+    for (leader, (after, end)) in second {
+        let (before, start) = &first[&leader];
         // A counter that went back belongs to a broker that has restarted.
         let rate = |before: i64, after: i64| {
             (if after < before { after } else { after - before }) as f64
-                / (end - start).as_secs_f64()
+                / (end - *start).as_secs_f64()
         };
         let rate_of =
-            |counter: fn(&DescribeTrafficResponse) -> i64| rate(counter(&before), counter(&after));
+            |counter: fn(&DescribeTrafficResponse) -> i64| rate(counter(before), counter(&after));
         measured.replication += rate_of(|it| it.cross_rack_replication_bytes);
         measured.consumers += rate_of(|it| it.cross_rack_consumer_bytes);
         measured.puts += rate_of(|it| it.bucket_writes);
@@ -199,25 +244,22 @@ async fn measure(admin: &Admin, watch: Duration) -> Result<Measured, Failure> {
         let value =
             |name: &str| settings.get(name).and_then(|it| it.value.as_deref()).unwrap_or_default();
         for partition in partitions {
-            (partition.uses_bucket, partition.has_leader_rack) = (
-                value("klamm.replication.path") == "bucket",
-                !value("klamm.leader.rack").is_empty(),
-            );
+            let rack = Some(value("klamm.leader.rack")).filter(|it| !it.is_empty());
+            partition.uses_bucket = value("klamm.replication.path") == "bucket";
+            partition.is_led_in_leader_rack = rack.map(|it| rack_of(&partition.leader) == Some(it));
         }
     }
     Ok(measured)
 }
 
 fn estimate(measured: &Measured, prices: Prices) -> Estimate {
-    let produced: f64 = measured
-        .partitions
-        .iter()
-        .filter(|it| !it.has_leader_rack)
-        .map(|it| it.bytes)
-        .sum::<f64>()
-        .abs();
+    let remote_share = |it: &PartitionRate| match it.is_led_in_leader_rack {
+        Some(true) => 0.0,
+        Some(false) if measured.racks > 1 => 1.0,
+        _ => measured.racks.saturating_sub(1) as f64 / measured.racks.max(1) as f64,
+    };
     let producers =
-        produced * measured.racks.saturating_sub(1) as f64 / measured.racks.max(1) as f64;
+        measured.partitions.iter().fold(0.0, |sum, it| sum + it.bytes * remote_share(it));
     let bytes = |name, per_second, is_measured| Item {
         name,
         per_second,
@@ -245,7 +287,7 @@ fn estimate(measured: &Measured, prices: Prices) -> Estimate {
     for partition in measured.partitions.iter().filter(|it| !it.remote_followers.is_empty()) {
         by_leader.entry(partition.leader).or_default().push(partition);
     }
-    let mut by_topic = BTreeMap::<&str, (f64, f64)>::new();
+    let (mut by_topic, mut lowest_rate) = (BTreeMap::<&str, (f64, f64)>::new(), f64::INFINITY);
     for partitions in by_leader.values() {
         // A broker's partitions share its objects, and so their cost.
         let followers: BTreeSet<_> =
@@ -256,6 +298,9 @@ fn estimate(measured: &Measured, prices: Prices) -> Estimate {
         for partition in partitions.iter().filter(|it| !it.uses_bucket) {
             let saving = prices.transfer(partition.bytes * partition.remote_followers.len() as f64)
                 - requests * partition.bytes / total;
+            if saving > 0.0 {
+                lowest_rate = lowest_rate.min(total);
+            }
             let sums = by_topic.entry(&partition.topic).or_default();
             // A broker for which it does not pay replicates directly.
             *sums = (sums.0 + partition.bytes, sums.1 + saving.max(0.0));
@@ -269,7 +314,27 @@ fn estimate(measured: &Measured, prices: Prices) -> Estimate {
     let mut candidates: Vec<_> =
         by_topic.into_iter().map(candidate).filter(|it| it.saving_per_month >= 1.0).collect();
     candidates.sort_by(|a, b| b.saving_per_month.total_cmp(&a.saving_per_month));
-    Estimate { prices, per_month: items.iter().map(|it| it.per_month).sum(), items, candidates }
+    let is_too_quiet = !candidates.is_empty() && lowest_rate < measured.min_rate;
+    Estimate {
+        prices,
+        per_month: items.iter().map(|it| it.per_month).sum(),
+        items,
+        candidates,
+        needed_min_bytes_per_second: is_too_quiet.then_some((lowest_rate * 0.8).floor()),
+        bypassing_bytes_per_second: bypassing(measured),
+        unmeasured_brokers: measured.unmeasured_brokers.clone(),
+    }
+}
+
+/// Returns the replication traffic that the directly replicated topics do not explain, if it is notable.
+fn bypassing(measured: &Measured) -> f64 {
+    let replicated = |uses_bucket: bool| -> f64 {
+        let partitions = measured.partitions.iter().filter(|it| it.uses_bucket == uses_bucket);
+        partitions.map(|it| it.bytes * it.remote_followers.len() as f64).sum()
+    };
+    let (direct, via_bucket) = (replicated(false), replicated(true));
+    let excess = (measured.replication - direct).min(via_bucket);
+    if excess > via_bucket / 4.0 + direct / 10.0 { excess } else { 0.0 }
 }
 
 fn print(estimate: &Estimate) -> Result<(), Failure> {
@@ -310,6 +375,9 @@ fn print(estimate: &Estimate) -> Result<(), Failure> {
         ]);
     }
     topics.print()?;
+    if let Some(rate) = estimate.needed_min_bytes_per_second {
+        output::line(format_args!("\nFor that, lower the brokers' {MIN_RATE_SETTING} to {rate}."))?;
+    }
     match estimate.candidates.len().saturating_sub(TOPICS_SHOWN) {
         0 => Ok(()),
         more => output::line(format_args!("and {more} more; -o json lists all")),
@@ -320,7 +388,9 @@ fn print(estimate: &Estimate) -> Result<(), Failure> {
 mod tests {
     use super::*;
 
-    fn estimate_at(bytes_per_second: f64) -> Estimate {
+    const PRICES: Prices = Prices { transfer_price: 0.02, put_price: 0.005, get_price: 0.0004 };
+
+    fn measured_at(bytes_per_second: f64) -> Measured {
         let partition = |leader: i32| PartitionRate {
             topic: "orders".to_owned(),
             leader,
@@ -328,13 +398,34 @@ mod tests {
             bytes: bytes_per_second / 3.0,
             ..PartitionRate::default()
         };
-        let measured = Measured {
+        Measured {
             racks: 3,
+            min_rate: 600e3,
             replication: 2.0 * bytes_per_second,
             partitions: (1..=3).map(partition).collect(),
             ..Measured::default()
-        };
-        estimate(&measured, Prices { transfer_price: 0.02, put_price: 0.005, get_price: 0.0004 })
+        }
+    }
+
+    fn estimate_at(bytes_per_second: f64) -> Estimate {
+        estimate(&measured_at(bytes_per_second), PRICES)
+    }
+
+    #[test]
+    fn a_gain_below_the_minimum_rate_names_the_rate_that_it_needs() {
+        let cheap = Prices { put_price: 0.0005, get_price: 0.00004, ..PRICES };
+        assert_eq!(estimate(&measured_at(900e3), cheap).needed_min_bytes_per_second, Some(240e3));
+        assert_eq!(estimate_at(10e6).needed_min_bytes_per_second, None);
+    }
+
+    #[test]
+    fn direct_replication_despite_the_setting_is_reported() {
+        let mut measured = measured_at(10e6);
+        assert_eq!(bypassing(&measured) as i64, 0);
+        measured.partitions.iter_mut().for_each(|it| it.uses_bucket = true);
+        assert_eq!(bypassing(&measured).round() as i64, 20_000_000);
+        measured.replication = 50e3;
+        assert_eq!(bypassing(&measured) as i64, 0);
     }
 
     #[test]

@@ -34,6 +34,8 @@ pub(super) struct DesiredBrokers {
     pub(super) restored_cluster_id: Option<String>,
     /// The names of the client listeners if the Cluster uses security; otherwise empty.
     pub(super) secured_listeners: Vec<String>,
+    /// Whether the brokers are spread over three made-up racks.
+    pub(super) has_racks: bool,
 }
 
 impl DesiredBrokers {
@@ -56,7 +58,14 @@ impl DesiredBrokers {
         }
         let restored_cluster_id =
             spec.bootstrap.as_ref().map(|it| it.from_bucket.cluster_id.clone());
-        Self { count, storage_bytes, config, restored_cluster_id, secured_listeners: Vec::new() }
+        Self {
+            count,
+            storage_bytes,
+            config,
+            restored_cluster_id,
+            secured_listeners: Vec::new(),
+            has_racks: spec.rack.is_some(),
+        }
     }
 }
 
@@ -198,6 +207,7 @@ pub(super) fn broker_settings(
     let mut set: Vec<String> =
         desired.config.iter().map(|(key, value)| format!("{key}={value}")).collect();
     set.push(format!("klamm.storage.limit.bytes={}", desired.storage_bytes));
+    set.extend(desired.has_racks.then(|| format!("broker.rack=zone-{}", (id - 1) % 3 + 1)));
     set.push(format!("log.dirs={}", broker_dir(dir, id).display()));
     set.extend(command_line.overrides(id, &desired.secured_listeners));
     if desired.count > 1 {
@@ -237,6 +247,7 @@ mod tests {
 
     fn desired(count: i32, config: BTreeMap<String, String>) -> DesiredBrokers {
         DesiredBrokers {
+            has_racks: false,
             count,
             storage_bytes: 1 << 30,
             config,
@@ -258,6 +269,23 @@ mod tests {
             broker_settings(Path::new("data"), 1, None, &desired, environment, &command_line)
                 .unwrap();
         settings.broker.group_initial_rebalance_delay_ms
+    }
+
+    #[test]
+    fn rack_in_the_cluster_spreads_the_brokers_over_three_racks() {
+        let desired = DesiredBrokers { has_racks: true, ..desired(4, BTreeMap::new()) };
+        let rack = |id| {
+            let settings = broker_settings(
+                Path::new("d"),
+                id,
+                None,
+                &desired,
+                [],
+                &command_line("127.0.0.1", 9092, &[]),
+            );
+            settings.unwrap().broker.broker_rack.clone().unwrap()
+        };
+        assert_eq!([1, 2, 3, 4].map(rack), ["zone-1", "zone-2", "zone-3", "zone-1"]);
     }
 
     #[test]

@@ -117,7 +117,7 @@ fn tiering_requires_a_bucket_and_consistent_retention() {
     assert_eq!(
         check(&[], &[]).unwrap_err(),
         "remote.storage.enable = true conflicts with brokers that have no bucket configured; \
-         hint: set klamm.tier.bucket"
+         hint: set klamm.tier.bucket, or the Cluster's spec.tieredStorage"
     );
     let bucket = [("klamm.tier.bucket", "s3://b")];
     assert_eq!(check(&bucket, &[]), Ok(()));

@@ -34,19 +34,28 @@ const COLLECT_FOR: Duration = Duration::from_secs(600);
 #[derive(Default)]
 pub(in crate::tier) struct Status {
     is_busy: AtomicBool,
+    is_throttled: AtomicBool,
     uploaded: Notify,
 }
 
 impl TieredStorage {
-    /// Records whether the broker has enough traffic for uploads to pay.
-    pub(crate) fn set_staging_busy(&self, is_busy: bool) {
-        self.replication.is_busy.store(is_busy, Ordering::Relaxed);
+    /// Records why the broker's traffic does not suit the bucket, if it does not.
+    pub(crate) fn set_staging_fallback(&self, fallback: Option<Fallback>) {
+        let is_throttled = fallback == Some(Fallback::Throttled);
+        self.replication.is_busy.store(fallback.is_none(), Ordering::Relaxed);
+        if !self.replication.is_throttled.swap(is_throttled, Ordering::Relaxed) && is_throttled {
+            tracing::warn!(
+                "replicating directly for a while, because the bucket's latency holds back the producers; \
+                 hint: raise their batch.size and linger.ms"
+            );
+        }
     }
 
     /// Checks that followers should wait for uploads.
     pub(crate) fn check_staging(&self) -> Result<(), Fallback> {
         if !self.replication.is_busy.load(Ordering::Relaxed) {
-            return Err(Fallback::Quiet);
+            let is_throttled = self.replication.is_throttled.load(Ordering::Relaxed);
+            return Err(if is_throttled { Fallback::Throttled } else { Fallback::Quiet });
         }
         let is_failing =
             self.requests.last_error(&[ReplicationPut]).is_some() || self.fence_reason().is_some();

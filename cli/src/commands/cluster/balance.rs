@@ -140,7 +140,9 @@ fn show(plan: BalancePlan, format: Format) -> Result<(), Failure> {
     output::line("")?;
     let mut changes = Table::new(&["WHAT", "PARTITION", "FROM", "TO", "BYTES"]);
     let moves = plan.moves.iter().map(|it| ("replica", it, output::bytes(it.bytes)));
-    let leaders = plan.leaders.iter().map(|it| ("leader", it, "-".to_owned()));
+    let leaders = plan.leaders.iter().map(|it| {
+        (if it.from == it.to { "preferred leader" } else { "leader" }, it, "-".to_owned())
+    });
     for (kind, Change { partition, from, to, .. }, bytes) in moves.chain(leaders) {
         changes.row([kind, partition, &from.to_string(), &to.to_string(), &bytes]);
     }

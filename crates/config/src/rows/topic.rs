@@ -291,7 +291,7 @@ impl TopicConfig {
                 "klamm.replication.path",
                 "bucket".to_owned(),
                 other,
-                "set klamm.tier.bucket",
+                "set klamm.tier.bucket, or the Cluster's spec.tieredStorage",
             );
         }
         if !self.remote_storage_enable {
@@ -302,7 +302,7 @@ impl TopicConfig {
                 "remote.storage.enable",
                 "true".to_owned(),
                 "brokers that have no bucket configured".to_owned(),
-                "set klamm.tier.bucket",
+                "set klamm.tier.bucket, or the Cluster's spec.tieredStorage",
             );
         }
         for (name, total, local) in [

@@ -31,7 +31,7 @@ fn check_topic_settings(facts: &Facts) -> Vec<Finding> {
         };
     let (no_racks, unknown) = (
         ("the brokers are not in several racks", "set `rack` in the Cluster, or `broker.rack`"),
-        ("no broker is in that rack", "use a rack that `klamm cluster describe` lists"),
+        ("no broker is in that rack", "use a rack that `klamm cluster brokers` lists"),
     );
     let path = finding(
         "bucket-path-without-racks",
@@ -45,7 +45,26 @@ fn check_topic_settings(facts: &Facts) -> Vec<Finding> {
         &|it| !it.is_empty() && !racks.contains(it),
         unknown,
     );
-    path.into_iter().chain(rack).collect()
+    path.into_iter().chain(rack).chain(check_leader_racks(facts, &racks)).collect()
+}
+
+fn check_leader_racks(facts: &Facts, racks: &BTreeSet<&str>) -> Option<Finding> {
+    let rack = |id: &i32| facts.brokers.get(id).and_then(|broker| broker.rack.as_deref());
+    let outside = facts.partitions().filter(|(topic, _, partition)| {
+        let wanted = facts.topics[*topic].config.get("klamm.leader.rack").map(String::as_str);
+        wanted.is_some_and(|it| racks.contains(it))
+            && partition.replicas.iter().all(|id| rack(id).is_some_and(|it| Some(it) != wanted))
+    });
+    let outside: Vec<String> =
+        outside.map(|(topic, index, _)| format!("{topic}-{index}")).collect();
+    (!outside.is_empty()).then(|| {
+        Finding::new(
+            Urgency::Sometime,
+            "no-replica-in-leader-rack",
+            format!("no replica of {} is in the topic's leader rack", abbreviate(&outside)),
+            "move one there with `klamm cluster balance --apply`",
+        )
+    })
 }
 
 fn check_spread(facts: &Facts) -> Vec<Finding> {
@@ -127,6 +146,20 @@ mod tests {
         assert_eq!(names(three, "klamm.replication.path", "bucket"), [""; 0]);
         assert_eq!(names(three, "klamm.leader.rack", "d"), ["unknown-leader-rack"]);
         assert_eq!(names(three, "klamm.leader.rack", "b"), [""; 0]);
+    }
+
+    #[test]
+    fn a_partition_without_a_replica_in_its_leader_rack_is_reported() {
+        let mut facts = healthy();
+        facts.brokers.iter_mut().for_each(|(id, it)| it.rack = Some(id.to_string()));
+        for topic in facts.topics.values_mut() {
+            topic.config.insert("klamm.leader.rack".to_owned(), "3".to_owned());
+            topic.partitions.values_mut().for_each(|it| it.replicas = vec![1, 2]);
+        }
+        assert_eq!(
+            Vec::from_iter(find(&facts).iter().map(|it| it.name)),
+            ["no-replica-in-leader-rack"]
+        );
     }
 
     #[test]

@@ -52,6 +52,20 @@ pub fn assign_replicas(
         .collect()
 }
 
+/// Gives each partition a replica in `rack`, and makes that its preferred leader. The replicas span no
+/// fewer racks than before. Nothing changes if no candidate is in that rack.
+pub fn lead_in_rack(assignment: &mut [Vec<BrokerId>], candidates: &[Candidate], rack: &str) {
+    let in_rack = candidates.iter().filter(|it| it.rack.as_deref() == Some(rack));
+    let in_rack: Vec<BrokerId> = in_rack.map(|it| it.id).collect();
+    let mut substitutes = in_rack.iter().cycle();
+    for replicas in assignment {
+        match replicas.iter().position(|it| in_rack.contains(it)) {
+            Some(position) => replicas[..=position].rotate_right(1),
+            None => replicas[0] = substitutes.next().copied().unwrap_or(replicas[0]),
+        }
+    }
+}
+
 /// Orders the brokers so that neighbors are in different racks wherever possible.
 fn alternate_racks(candidates: &[Candidate]) -> Vec<&Candidate> {
     let mut racks: BTreeMap<Option<&str>, Vec<&Candidate>> = BTreeMap::new();

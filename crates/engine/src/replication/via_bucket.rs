@@ -21,6 +21,10 @@ const IDLE_TIMEOUT: Duration = Duration::from_secs(2);
 const RANGE_LIFETIME: Duration = Duration::from_secs(5);
 /// How long the rate must stay low before a broker stops. The added latency itself slows some producers.
 const QUIET_AFTER: Duration = Duration::from_secs(30);
+/// If the rate returns this soon after a broker has stopped, the bucket's latency was what lowered it.
+const REBOUND_WITHIN: Duration = Duration::from_secs(3);
+/// How long a broker then replicates directly.
+const THROTTLED_FOR: Duration = Duration::from_secs(15 * 60);
 /// A download includes gaps up to this size instead of sending another request.
 const GAP_BYTES_MAX: u32 = 256 << 10;
 
@@ -133,11 +137,13 @@ pub enum Fallback {
     Download,
     /// The follower needs records from before the staged ones.
     Behind,
+    /// The bucket's latency has held back the producers, whose batches are too small.
+    Throttled,
 }
 
 impl Fallback {
     /// The metric labels, in the order of the variants.
-    pub const NAMES: [&str; 4] = ["quiet", "upload", "download", "behind"];
+    pub const NAMES: [&str; 5] = ["quiet", "upload", "download", "behind", "throttled"];
 }
 
 /// How a follower gets the records at its fetch offset.
@@ -259,21 +265,31 @@ pub struct RateSwitch {
     sample: Option<(Duration, u64)>,
     /// Until when the switch stays on.
     on_until: Duration,
+    /// Until when it stays off at any rate.
+    off_until: Duration,
 }
 
 impl RateSwitch {
-    /// Takes the total of bytes written, and returns whether the bucket is used.
-    pub fn update(&mut self, total_bytes: u64, min_rate: u64, now: Duration) -> bool {
+    /// Takes the total of bytes written, and returns why the bucket is not used, if it is not.
+    pub fn update(&mut self, total_bytes: u64, min_rate: u64, now: Duration) -> Option<Fallback> {
         let (since, before) = *self.sample.get_or_insert((now, total_bytes));
         if now >= since + Duration::from_secs(1) {
             let rate = (total_bytes - before) as f64 / (now - since).as_secs_f64();
             let needed = if now < self.on_until { min_rate / 2 } else { min_rate };
-            if rate >= needed as f64 {
-                self.on_until = now + QUIET_AFTER;
+            let has_just_stopped = !self.on_until.is_zero()
+                && (self.on_until..=self.on_until + REBOUND_WITHIN).contains(&now);
+            if rate >= needed as f64 && now >= self.off_until {
+                match has_just_stopped && min_rate > 0 {
+                    true => self.off_until = now + THROTTLED_FOR,
+                    false => self.on_until = now + QUIET_AFTER,
+                }
             }
             self.sample = Some((now, total_bytes));
         }
-        now < self.on_until
+        match now < self.off_until {
+            true => Some(Fallback::Throttled),
+            false => (now >= self.on_until).then_some(Fallback::Quiet),
+        }
     }
 }
 
@@ -346,12 +362,26 @@ mod tests {
     }
 
     #[test]
+    fn a_producer_that_the_bucket_holds_back_is_left_on_the_direct_path() {
+        let (mut switch, mut total, mut states) = (RateSwitch::default(), 0, Vec::new());
+        for second in 0..600 {
+            total += if states.last() == Some(&None) { 150 } else { 2000 };
+            states.push(switch.update(total, 1000, Duration::from_secs(second)));
+        }
+        states.dedup();
+        assert_eq!(
+            states,
+            [Some(Fallback::Quiet), None, Some(Fallback::Quiet), Some(Fallback::Throttled)]
+        );
+    }
+
+    #[test]
     fn the_switch_turns_on_at_the_rate_and_off_well_below_it() {
         let (mut switch, mut total, mut second) = (RateSwitch::default(), 0, 0);
         let mut run = |rate: u64, seconds: u64| {
             let step = |_| {
                 (total, second) = (total + rate, second + 1);
-                switch.update(total, 1000, Duration::from_secs(second))
+                switch.update(total, 1000, Duration::from_secs(second)).is_none()
             };
             (0..seconds).map(step).collect::<Vec<_>>().pop().unwrap()
         };

@@ -150,6 +150,16 @@ fn new_broker_gets_its_share_with_the_fewest_moves() {
 }
 
 #[test]
+fn a_new_topic_is_led_in_its_leader_rack() {
+    let mut cluster = with_racks(&["a", "b", "c"]);
+    let mut topic = new_topic("t", 6, 2);
+    topic.configs = vec![("klamm.leader.rack".into(), Some("b".into()))];
+    assert!(cluster.run(|c| c.create_topics(vec![topic], false))[0].1.is_ok());
+    assert_eq!(leaders(&cluster, "t"), [2; 6]);
+    assert_eq!(racks(&cluster.image), [2; 6]);
+}
+
+#[test]
 fn replicas_in_the_same_rack_are_spread_first() {
     let mut cluster = with_racks(&["a", "a", "b", "b"]);
     create_assigned(&mut cluster, "t", "1,2/2,1/1,3/2,4");

@@ -82,7 +82,7 @@ pub(super) struct Layout {
 const WEIGHT_MAX: u64 = 16;
 
 /// Returns a topic's `klamm.leader.rack`.
-pub(super) fn leader_rack(image: &Image, topic: &Topic) -> Option<String> {
+pub(in crate::metadata) fn leader_rack(image: &Image, topic: &Topic) -> Option<String> {
     let config = image.config(&Resource::Topic(topic.name.clone()));
     config.get("klamm.leader.rack").map(|it| it.trim().to_owned()).filter(|it| !it.is_empty())
 }

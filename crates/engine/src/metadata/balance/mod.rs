@@ -26,6 +26,7 @@ mod replicas;
 mod run;
 
 use layout::Layout;
+pub(super) use layout::leader_rack;
 
 pub use run::{BalanceBlocker, BalanceRound};
 

@@ -9,7 +9,7 @@ use crate::ids::{BrokerId, TopicId};
 use crate::metadata::controller::{Controller, Decision};
 use crate::metadata::internal::is_internal;
 use crate::metadata::names::{TopicNameError, check_topic_name, metric_name};
-use crate::metadata::placement::assign_replicas;
+use crate::metadata::placement::{assign_replicas, lead_in_rack};
 use crate::metadata::record::{Record, Resource};
 
 use super::{
@@ -294,7 +294,12 @@ impl Controller<'_> {
                 hint: "split them across several requests",
             }));
         }
-        Ok(assign_replicas(&candidates, partitions, replicas, placement_start(id)))
+        let mut assignment =
+            assign_replicas(&candidates, partitions, replicas, placement_start(id));
+        if let Some((_, Some(rack))) = topic.configs.iter().find(|it| it.0 == "klamm.leader.rack") {
+            lead_in_rack(&mut assignment, &candidates, rack.trim());
+        }
+        Ok(assignment)
     }
 
     fn assigned_replicas(&self, topic: &NewTopic) -> Result<Vec<Vec<BrokerId>>, CreateTopicError> {

@@ -1,8 +1,9 @@
 //! The controller's decision for CreatePartitions.
 
+use crate::metadata::balance::leader_rack;
 use crate::metadata::controller::{Controller, Decision};
 use crate::metadata::internal::is_internal;
-use crate::metadata::placement::assign_replicas;
+use crate::metadata::placement::{assign_replicas, lead_in_rack};
 use crate::metadata::record::Record;
 
 use super::{PartitionBudget, TooManyPartitions, count_occurrences, placement_start};
@@ -142,7 +143,11 @@ impl Controller<'_> {
             None => {
                 budget.reserve(added)?;
                 let start = placement_start(topic.id).wrapping_add(current as u64);
-                assign_replicas(&candidates, added, replicas, start)
+                let mut assignment = assign_replicas(&candidates, added, replicas, start);
+                if let Some(rack) = leader_rack(self.image, topic) {
+                    lead_in_rack(&mut assignment, &candidates, &rack);
+                }
+                assignment
             }
         };
         Ok(self.new_partitions(topic.id, current, new_replicas))
