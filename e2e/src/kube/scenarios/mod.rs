@@ -5,6 +5,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result};
 use serde_json::Value;
 
+use self::quick_start::story;
 use super::context::wait_until;
 use super::{Scenario, TestContext};
 use crate::cache::run;
@@ -31,7 +32,6 @@ mod runbooks;
 mod scale;
 mod security;
 mod soak;
-mod story;
 mod tiers;
 mod topics;
 mod upgrades;

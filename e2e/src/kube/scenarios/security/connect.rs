@@ -14,10 +14,10 @@ use super::{CLUSTER, TIMEOUT};
 use crate::kube::TestContext;
 use crate::kube::invariants::operator_writes;
 use crate::kube::scenarios::{cluster_with, klamm_internal};
-use crate::kube::store::{BUCKET, Store};
+use crate::kube::store::BUCKET;
 use crate::postgres::Postgres;
 use crate::process::wait_until_every;
-use crate::s3::OWNER;
+use crate::s3::{OWNER, S3Server};
 use crate::{cache, connect, forwarder};
 
 const CONNECT: &str = "connect.klamm.io";
@@ -29,9 +29,10 @@ const ROWS: u64 = 2000;
 
 struct Pipeline {
     postgres: Postgres,
-    /// The address at which pods reach the database.
+    store: S3Server,
+    /// The addresses at which pods reach the database and the store.
     address: SocketAddr,
-    store: Store,
+    store_address: SocketAddr,
     tools: PathBuf,
     rows: u64,
 }
@@ -155,12 +156,17 @@ impl Pipeline {
         for archive in ["worker.tar", "plugins.tar"] {
             ctx.env().run_testbed(&["load", &tools.join(archive).to_string_lossy()])?;
         }
-        let (postgres, store) = (Postgres::start(PASSWORDS[0])?, Store::open(ctx.env())?);
+        let (postgres, store) =
+            (Postgres::start(PASSWORDS[0])?, S3Server::start(&[BUCKET], false)?);
         postgres.sql("CREATE TABLE orders (id int PRIMARY KEY, cents int)")?;
-        let listener = ctx.env().listen(SocketAddr::new(ctx.env().node_address()?, 0))?;
-        let address = listener.local_addr()?;
-        forwarder::forward_all(listener, postgres.address, Arc::default());
-        let pipeline = Self { postgres, address, store, tools, rows: 0 };
+        let expose = |target| -> Result<SocketAddr> {
+            let listener = ctx.env().listen(SocketAddr::new(ctx.env().node_address()?, 0))?;
+            let address = listener.local_addr()?;
+            forwarder::forward_all(listener, target, Arc::default());
+            Ok(address)
+        };
+        let (address, store_address) = (expose(postgres.address)?, expose(store.address())?);
+        let pipeline = Self { postgres, store, address, store_address, tools, rows: 0 };
         pipeline.apply_secrets(ctx)?;
         // The sample's converter cannot read a CA in PEM, so the registry has no TLS.
         let fields = "authorization: {}, schemaRegistry: {listener: registry}, \
@@ -182,7 +188,7 @@ impl Pipeline {
             ("PGPORT", self.address.port().to_string()),
         ]);
         let lake = json!({
-            "WAREHOUSE": format!("s3://{BUCKET}/warehouse"), "AWS_REGION": "us-east-1", "AWS_ENDPOINT_URL": self.store.proxy.endpoint(),
+            "WAREHOUSE": format!("s3://{BUCKET}/warehouse"), "AWS_REGION": "us-east-1", "AWS_ENDPOINT_URL": format!("http://{}", self.store_address),
             "AWS_ACCESS_KEY_ID": OWNER.0, "AWS_SECRET_ACCESS_KEY": OWNER.1,
         });
         for (name, data) in [("shop-database", json!(database)), ("lake", lake)] {
@@ -222,7 +228,7 @@ impl Pipeline {
             "--catalog",
             "postgres",
             "--s3",
-            &self.store.server.endpoint(),
+            &self.store.endpoint(),
             "--table",
             table,
             "--column",

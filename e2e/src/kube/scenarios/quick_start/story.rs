@@ -7,20 +7,20 @@ use std::time::Duration;
 use anyhow::{Context, Result, ensure};
 use serde_json::{Value, json};
 
-use super::quick_start::{UNINSTALL, run_section, without_klamm};
-use super::rolls::wait_until_rolled;
-use super::runbooks::{KubectlSession, lose_node, section};
-use super::tiers::tiered_cluster;
-use super::upgrades::{LATEST_RELEASE, build_release};
-use super::{cluster_with, topic, wait_until_healthy};
+use super::{UNINSTALL, run_section, without_klamm};
 use crate::kafka::Kafka;
 use crate::kube::context::wait_until;
+use crate::kube::scenarios::rolls::wait_until_rolled;
+use crate::kube::scenarios::runbooks::{KubectlSession, lose_node, section};
+use crate::kube::scenarios::tiers::tiered_cluster;
+use crate::kube::scenarios::upgrades::{LATEST_RELEASE, build_release};
+use crate::kube::scenarios::{cluster_with, topic, wait_until_healthy};
 use crate::kube::store::Store;
 use crate::kube::{Scenario, TestContext};
 use crate::s3::OWNER;
 use crate::{connect, forwarder};
 
-pub(super) const ALL: &[Scenario] = &[Scenario {
+pub(in crate::kube::scenarios) const ALL: &[Scenario] = &[Scenario {
     number: 96,
     name: "a user installs, migrates from Kafka, adds a team, upgrades, loses a node, restores and uninstalls",
     time_limit: Duration::from_secs(1800),
@@ -124,7 +124,7 @@ fn migrate(ctx: &TestContext<'_>, admin: &KubectlSession<'_>) -> Result<()> {
          seq 1000 | klamm produce orders; klamm consume orders -g billing -c 400"
     ))?;
 
-    let guide = include_str!("../../../../docs/mirrors.md");
+    let guide = include_str!("../../../../../docs/mirrors.md");
     let mirror = guide.split("```yaml\n").nth(1).and_then(|it| it.split("```").next());
     let mirror = mirror.context("the guide has no Mirror")?;
     ctx.apply(&mirror.replace("old-kafka:9092", &source.to_string()))?;

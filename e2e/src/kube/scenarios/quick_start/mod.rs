@@ -14,6 +14,8 @@ use crate::kube::diagnostics::OPERATOR_NAMESPACE;
 use crate::kube::{Scenario, TestContext};
 use crate::process::Process;
 
+pub(super) mod story;
+
 pub(super) const ALL: &[Scenario] = &[
     Scenario {
         number: 88,
@@ -33,7 +35,7 @@ pub(super) const ALL: &[Scenario] = &[
     },
 ];
 
-pub(super) const UNINSTALL: &str = "docs/operations/uninstall.md";
+const UNINSTALL: &str = "docs/operations/uninstall.md";
 const TIMEOUT: Duration = Duration::from_secs(120);
 
 /// Downloads and compiles the README's example, because the testbed has no external network.
@@ -42,7 +44,7 @@ pub(super) fn prepare() -> Result<()> {
     run(Command::new("go").args(["build", "-o", "/dev/null", "."]).current_dir(example)).map(drop)
 }
 
-pub(super) fn run_section(session: &KubectlSession<'_>, file: &str, heading: &str) -> Result<()> {
+fn run_section(session: &KubectlSession<'_>, file: &str, heading: &str) -> Result<()> {
     for script in section(file, heading)? {
         session.run(&script).with_context(|| format!("{file}: {script}"))?;
     }
@@ -50,7 +52,7 @@ pub(super) fn run_section(session: &KubectlSession<'_>, file: &str, heading: &st
 }
 
 /// Removes the installation that the other scenarios use, and restores it afterwards.
-pub(super) fn without_klamm(
+fn without_klamm(
     ctx: &TestContext<'_>,
     test: fn(&TestContext<'_>, &KubectlSession<'_>) -> Result<()>,
 ) -> Result<()> {
