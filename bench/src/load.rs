@@ -159,7 +159,7 @@ fn wait_until_served(target: &Target, leader: &Assignment) -> Result<()> {
     bail!("{} does not serve all partitions of {} that it leads", leader.broker, target.topic)
 }
 
-pub(crate) fn create_topic(target: &Target, settings: &[String]) -> Result<()> {
+fn create_topic(target: &Target, settings: &[String]) -> Result<()> {
     let configs = settings
         .iter()
         .map(|setting| {

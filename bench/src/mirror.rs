@@ -61,7 +61,7 @@ pub(crate) fn run(args: &Args) -> Result<()> {
 
 fn fill(source: &Cluster, topic: &str, partitions: i32, bytes: u64) -> Result<u64> {
     let target = Target::for_cluster(source, topic, partitions)?;
-    crate::load::create_topic(&target, &[])?;
+    crate::load::prepare_topic(&target, &[])?;
     let batch_records =
         usize::try_from((bytes >> 10) / u64::from(partitions.unsigned_abs()))?.clamp(1, 64);
     let load = ProduceArgs {

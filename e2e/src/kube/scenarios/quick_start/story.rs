@@ -98,7 +98,9 @@ fn install(ctx: &TestContext<'_>, admin: &KubectlSession<'_>) -> Result<()> {
         ctx.env().run_testbed(&["load", &path])?;
         helm = helm.replace("charts/klamm-operator", &format!("'{dist}'/klamm-operator-*.tgz"));
     }
-    admin.run(&helm).map(drop)
+    admin.run(&helm)?;
+    // This renews kubectl's cache, which lacks the category `klamm`.
+    admin.run("kubectl api-resources").map(drop)
 }
 
 fn secured_cluster(store: &Store, team: &TestContext<'_>, more_fields: &str) -> String {
