@@ -51,6 +51,8 @@ pub(super) fn from_release(
     let (env, release) = (ctx.env(), build_release(commit)?);
     let image = release.join("klamm.tar");
     env.run_testbed(&["load", image.to_str().context("the archive's path is not UTF-8")?])?;
+    // An earlier scenario may have given kubectl the fields of objects that the release's charts lack.
+    env.install(None)?;
     let installed =
         env.install_charts(&release.join("charts"), &["--set", &format!("image.tag={commit}")]);
     let result = installed.and_then(|()| run(ctx));
