@@ -9,13 +9,13 @@
 //! entry            length u32 │ index u64 │ synced u64 │ crc32c u32 │ payload
 //! ```
 //!
-//! All files but the log are replaced as a whole, and replacing the vote needs no free space. An
-//! entry's `synced` field is an index: all entries below it were known to be synced when the entry
-//! was written. The lineage identifies the last quorum recovery (`lineage.rs`).
+//! The vote, snapshot and history are replaced as a whole, and replacing the vote needs no free
+//! space. An entry's `synced` field is an index: all entries below it were known to be synced when
+//! the entry was written. The lineage identifies the last quorum recovery (`lineage.rs`).
 //!
 //! A power loss can tear only unsynced data. An invalid entry is therefore truncated with
-//! everything after it, unless a valid later entry shows that it had been synced. In that case it
-//! is corrupt, and the log is rejected.
+//! everything after it, unless a valid later entry or `quorum.synced` shows that it had been
+//! synced. In that case it is corrupt, and the log is rejected.
 
 use std::io;
 use std::path::{Path, PathBuf};

@@ -25,8 +25,7 @@ use crate::segment::fetch::BUFFER_BYTES;
 use crate::segment::name;
 use crate::tier::RemoteSegmentReader;
 
-/// Marks a clean shutdown. The name and content are Kafka's, so that each can open the other's
-/// directory.
+/// Marks a clean shutdown. The name and content are Kafka's.
 pub(crate) const CLEAN_SHUTDOWN_MARKER: &str = ".kafka_cleanshutdown";
 
 /// The file that holds the ID of the boot during which all logs were last opened.
