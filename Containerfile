@@ -1,4 +1,4 @@
-# The image that pods run, for who has a builder: `podman build -t klamm:0.2.0-dev .`
+# The image that pods run, for who has a builder: `podman build -t klamm:0.2.0 .`
 # `cargo xtask image` writes the same as an archive, without a daemon.
 FROM docker.io/library/rust:1.95-bookworm AS build
 WORKDIR /klamm
