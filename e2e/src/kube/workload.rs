@@ -55,9 +55,19 @@ pub fn history_client(ctx: &TestContext<'_>, topic: &str) -> Result<HistoryClien
 
 /// Running producers with `acks=all`, a reader and a consumer group.
 pub struct Workload {
-    stop_flag: Arc<AtomicBool>,
+    stop_flag: StopOnDrop,
     longest_pause_ms: Arc<AtomicU64>,
     thread: JoinHandle<Clients>,
+}
+
+/// Ends the workload's thread when dropped, so that the clients of a failed scenario do not load
+/// the machine during the following ones.
+struct StopOnDrop(Arc<AtomicBool>);
+
+impl Drop for StopOnDrop {
+    fn drop(&mut self) {
+        self.0.store(true, Ordering::Relaxed);
+    }
 }
 
 /// The results of a workload.
@@ -96,7 +106,7 @@ impl Workload {
             }
             clients
         });
-        Ok(Self { stop_flag, longest_pause_ms, thread })
+        Ok(Self { stop_flag: StopOnDrop(stop_flag), longest_pause_ms, thread })
     }
 
     /// Returns the longest completed gap in a partition's acknowledgements so far.
@@ -127,7 +137,7 @@ impl Workload {
     /// # Errors
     /// If a record was lost, duplicated, reordered or not delivered.
     pub fn finish(self) -> Result<WorkloadResult> {
-        self.stop_flag.store(true, Ordering::Relaxed);
+        drop(self.stop_flag);
         let mut clients =
             self.thread.join().map_err(|_| anyhow!("the workload thread panicked"))?;
         // A gap is measured only when it ends.

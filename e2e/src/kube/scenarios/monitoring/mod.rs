@@ -117,9 +117,8 @@ fn check_monitoring(ctx: &mut TestContext<'_>) -> Result<()> {
     // A topic that cannot be created gives the error panels some data.
     ctx.apply(&topic("too-wide", "partitions: 1, replicas: 9"))?;
     let workload = Workload::start(ctx)?;
-    let result = check_dashboards(ctx, &monitor);
-    // Always stop the workload, or its clients would run through all later scenarios.
-    result.and(workload.finish().map(drop))
+    check_dashboards(ctx, &monitor)?;
+    workload.finish().map(drop)
 }
 
 /// Generates data for every panel and checks the dashboards.
