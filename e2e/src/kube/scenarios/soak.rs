@@ -29,13 +29,15 @@ const SHORT_TIMEOUT: Duration = Duration::from_secs(30);
 const PAUSE_MAX: Duration = Duration::from_secs(5);
 const RECORDS: usize = 30;
 const GROUP: &str = "night-watch";
-/// A small tail cache. The workload would reach the default limit of 64 MiB only near the end; with
-/// this one, any memory growth is a leak.
-const SMALL_CACHE: &str = "config: {klamm.tail.cache.bytes: \"4194304\", ";
+/// A small tail cache and metadata log. With the default limits, both would grow for the whole hour
+/// and look like a leak.
+const SMALL_CACHES: &str = "config: {klamm.tail.cache.bytes: \"4194304\", \
+                            metadata.log.max.record.bytes.between.snapshots: \"65536\", ";
 /// The allowed ratio of a process's final memory use to its initial use.
 const MEMORY_GROWTH_MAX: f64 = 1.25;
 
-/// The resident memory of the largest broker and of the operator, in bytes.
+/// The anonymous memory of the largest broker and of the operator, in bytes. The pages of the binary
+/// are left out: the kernel keeps between 8 and 30 MB of them, whatever the process does.
 #[derive(Clone, Copy)]
 struct Memory {
     broker: f64,
@@ -46,7 +48,7 @@ fn soak(ctx: &mut TestContext<'_>) -> Result<()> {
     let minutes = std::env::var(MINUTES_ENV).ok().map_or(Ok(60), |it| it.parse::<u64>());
     let duration = Duration::from_secs(60 * minutes.with_context(|| format!("${MINUTES_ENV}"))?);
     ctx.expect_claim_deletions(&["data-demo-3"]);
-    workload::prepare_with(ctx, &cluster("demo", 3).replace("config: {", SMALL_CACHE))?;
+    workload::prepare_with(ctx, &cluster("demo", 3).replace("config: {", SMALL_CACHES))?;
     ctx.apply(&topic("orders", "partitions: 3, replicas: 3"))?;
     ctx.wait_for_ready("topic.klamm.io", "orders", "True", SHORT_TIMEOUT)?;
     let file = tempfile::NamedTempFile::new()?;
@@ -64,7 +66,10 @@ fn soak(ctx: &mut TestContext<'_>) -> Result<()> {
         samples.push(measure(ctx)?);
         // Check now, while the logs that explain a pause still exist.
         let pause = workload.longest_pause();
-        println!("    round {round}: {event}; the longest pause so far was {pause:?}");
+        let mib = samples[round].broker / f64::from(1 << 20);
+        println!(
+            "    round {round}: {event}; {mib:.0} MiB; the longest pause so far was {pause:?}"
+        );
         ensure!(pause <= PAUSE_MAX, "round {round}: {event}, and a partition paused for {pause:?}");
         round += 1;
     }
@@ -150,10 +155,10 @@ fn check_consumed(ctx: &TestContext<'_>, expected: usize) -> Result<()> {
 fn measure(ctx: &TestContext<'_>) -> Result<Memory> {
     let mut broker: f64 = 0.0;
     for pod in ["demo-0", "demo-1", "demo-2"] {
-        broker = broker.max(memory_bytes(ctx.pid(ctx.namespace(), pod)?, "VmRSS")? as f64);
+        broker = broker.max(memory_bytes(ctx.pid(ctx.namespace(), pod)?, "RssAnon")? as f64);
     }
     let operator = wait_until("an operator runs", SHORT_TIMEOUT, || {
         Ok(ctx.lease_holder().and_then(|it| ctx.pid(OPERATOR_NAMESPACE, &it)).ok())
     })?;
-    Ok(Memory { broker, operator: memory_bytes(operator, "VmRSS")? as f64 })
+    Ok(Memory { broker, operator: memory_bytes(operator, "RssAnon")? as f64 })
 }
