@@ -21,7 +21,8 @@ const ALERT_TIMEOUT: Duration = Duration::from_secs(35 * 60);
 pub(super) fn run(ctx: &mut TestContext<'_>) -> Result<()> {
     let prometheus = Prometheus::start_with_discovery(ctx.env(), Rules::Accelerated)?;
     workload::prepare(ctx, 3)?;
-    ctx.apply(&cluster("lost", 1))?;
+    let scratch_space = "spec: {resources: {requests: {ephemeral-storage: 1Mi}}, ";
+    ctx.apply(&cluster("lost", 1).replace("spec: {", scratch_space))?;
     ctx.wait_for_ready("cluster.klamm.io", "lost", "True", READY_TIMEOUT)?;
     prometheus.wait_for_targets(5)?;
     let mut alerts = Alerts::new(&prometheus);
@@ -71,11 +72,12 @@ fn trigger_resource_alerts(ctx: &TestContext<'_>, alerts: &mut Alerts<'_>) -> Re
     // Whether this fires depends on how much metadata is written in the meantime.
     alerts.allow("KlammVoterBehind", "demo");
 
-    // Delete a pod while a quota prevents its replacement.
-    ctx.kubectl(&["create", "quota", "no-more", "--hard=pods=0"])?;
+    // Delete a pod while a quota prevents its replacement. The quota must not apply to `demo`,
+    // which would then report it instead of the blocked restart.
+    ctx.kubectl(&["create", "quota", "no-more", "--hard=requests.ephemeral-storage=0"])?;
     ctx.kubectl(&["delete", "pod", "lost-0"])?;
     alerts.expect(&["KlammClusterDown"], "lost");
-    alerts.expect(&["KlammClusterNotReady"], &resource("Cluster", "lost"));
+    alerts.expect(&["KlammClusterNotReady", "KlammStalled"], &resource("Cluster", "lost"));
     alerts.allow("KlammChangeStuck", &resource("Cluster", "lost"));
     Ok(())
 }
