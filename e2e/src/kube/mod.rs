@@ -85,6 +85,7 @@ pub fn run(
 ) -> Result<()> {
     let commit = results::commit()?;
     let previous: Vec<ScenarioResult> = results::read(resume)?;
+    let minor_version = env.minor_version()?;
     let mut failed = Vec::new();
     for scenario in selected {
         let is_reusable = |it: &ScenarioResult| {
@@ -98,10 +99,11 @@ pub fn run(
             println!("{:>3} {}: needs the testbed, skipped", scenario.number, scenario.name);
             continue;
         }
-        if scenarios::WITH_RACKS.contains(&scenario.number) && env.minor_version()? < 35 {
+        let oldest = scenarios::oldest_kubernetes(scenario.number);
+        if minor_version < oldest {
             let hint = "set TESTBED_SOURCE=go";
             println!(
-                "{:>3} {}: needs Kubernetes 1.35, skipped; {hint}",
+                "{:>3} {}: needs Kubernetes 1.{oldest}, skipped; {hint}",
                 scenario.number, scenario.name
             );
             continue;

@@ -20,6 +20,7 @@ use crate::cluster::Cluster;
 use crate::library::{Library, Timeouts};
 use crate::load::Load;
 use crate::order::Order;
+use crate::process::wait_until_every;
 
 pub mod alert_scenarios;
 mod alerts;
@@ -39,6 +40,11 @@ const TIMEOUTS: Timeouts = Timeouts { session_ms: 10_000, heartbeat_ms: 1000 };
 const PAUSE: Duration = Duration::from_millis(100);
 /// Small enough that a minute of load fills several segments.
 const SEGMENT: (&str, &str) = ("segment.bytes", "1048576");
+/// The rows of features that [`check_dashboards`] does not expect to be in use. See [`check_row`].
+const OPTIONAL_ROWS: [&str; 3] = ["Schemas", "Mirrors", "Kafka Connect"];
+/// The panels that need a TLS listener or a share group.
+const OPTIONAL_PANELS: [&str; 3] =
+    ["Time to certificate expiry", "Records in flight", "Pending dead letters"];
 
 /// Runs three brokers with clients for `duration`, checks the dashboards and writes them to `dir`.
 ///
@@ -102,8 +108,7 @@ pub fn check_dashboards(
     dir: &Path,
 ) -> Result<()> {
     std::fs::create_dir_all(dir)?;
-    let now = SystemTime::now().duration_since(UNIX_EPOCH)?.as_secs_f64();
-    let duration = (now - duration.as_secs_f64(), now);
+    let duration = time_range(duration)?;
     let mut problems = Vec::new();
     for (name, scope) in dashboards {
         let (title, panels) = panels::load(name)?;
@@ -112,12 +117,9 @@ pub fn check_dashboards(
             let result = panel.run_queries(prometheus, *scope, duration)?;
             let is_empty = !panels::has_data(&result)
                 || panel.has_only_fallback(prometheus, *scope, duration)?;
-            // The clusters of these runs may have no TLS listener, and have no share group or schema registry.
-            let optional =
-                ["Time to certificate expiry", "Records in flight", "Pending dead letters"];
             if is_empty
-                && !optional.contains(&panel.title())
-                && !panel.title().starts_with("Schema")
+                && !OPTIONAL_ROWS.contains(&panel.row())
+                && !OPTIONAL_PANELS.contains(&panel.title())
             {
                 problems.push(format!("{title}: {} has no data", panel.title()));
             }
@@ -131,6 +133,35 @@ pub fn check_dashboards(
     problems.extend(check_rules(prometheus)?);
     ensure!(problems.is_empty(), "{}", problems.join("\n"));
     Ok(())
+}
+
+/// Waits until every panel in a row of a dashboard has data from after `since`.
+///
+/// # Errors
+/// Names a panel that has no data within 30 seconds.
+pub fn check_row(
+    prometheus: &Prometheus,
+    (dashboard, row): (&str, &str),
+    scope: [&str; 2],
+    since: Instant,
+) -> Result<()> {
+    let (_, mut panels) = panels::load(dashboard)?;
+    panels.retain(|panel| panel.row() == row);
+    ensure!(panels.len() > 1, "the dashboard {dashboard} has no panels in a row {row}");
+    for panel in panels {
+        let what = format!("the panel {} has data", panel.title());
+        wait_until_every(Duration::from_secs(1), &what, Duration::from_secs(30), || {
+            let result = panel.run_queries(prometheus, scope, time_range(since.elapsed())?)?;
+            Ok(panels::has_data(&result).then_some(()))
+        })?;
+    }
+    Ok(())
+}
+
+/// Returns the start and end of the last `duration`, in Unix seconds.
+fn time_range(duration: Duration) -> Result<(f64, f64)> {
+    let now = SystemTime::now().duration_since(UNIX_EPOCH)?.as_secs_f64();
+    Ok((now - duration.as_secs_f64(), now))
 }
 
 /// Returns the problems with rules and targets.

@@ -10,8 +10,12 @@ use super::prometheus::{Prometheus, Series};
 const DASHBOARDS: &str =
     concat!(env!("CARGO_MANIFEST_DIR"), "/../charts/klamm-operator/dashboards");
 
-/// The Grafana JSON of a stat, chart, table or row.
-pub(super) struct Panel(Value);
+/// A stat, chart, table or row.
+pub(super) struct Panel {
+    /// The panel in Grafana's format.
+    json: Value,
+    row: String,
+}
 
 /// The legend format and the resulting series of each query of a panel.
 pub(super) type PanelResult = Vec<(String, Vec<Series>)>;
@@ -26,7 +30,14 @@ pub(super) fn load(dashboard: &str) -> Result<(String, Vec<Panel>)> {
     let mut json: Value = serde_json::from_str(&text)?;
     let panels = json["panels"].as_array_mut().map(std::mem::take).unwrap_or_default();
     let title = json["title"].as_str().unwrap_or_default().to_owned();
-    Ok((title, panels.into_iter().map(Panel).collect()))
+    let mut row = String::new();
+    let panels = panels.into_iter().map(|json| {
+        if json["type"] == "row" {
+            json["title"].as_str().unwrap_or_default().clone_into(&mut row);
+        }
+        Panel { json, row: row.clone() }
+    });
+    Ok((title, panels.collect()))
 }
 
 impl Panel {
@@ -35,19 +46,24 @@ impl Panel {
         self.text("/title")
     }
 
+    /// Returns the title of the row that the panel belongs to.
+    pub(super) fn row(&self) -> &str {
+        &self.row
+    }
+
     /// Returns the string at a JSON pointer, or an empty string.
     pub(super) fn text(&self, pointer: &str) -> &str {
-        self.0.pointer(pointer).and_then(Value::as_str).unwrap_or_default()
+        self.json.pointer(pointer).and_then(Value::as_str).unwrap_or_default()
     }
 
     /// Returns the number at a JSON pointer.
     pub(super) fn number(&self, pointer: &str) -> Option<f64> {
-        self.0.pointer(pointer).and_then(Value::as_f64)
+        self.json.pointer(pointer).and_then(Value::as_f64)
     }
 
     /// Returns the array at a JSON pointer, or an empty one.
     pub(super) fn list(&self, pointer: &str) -> &[Value] {
-        self.0.pointer(pointer).and_then(Value::as_array).map(Vec::as_slice).unwrap_or_default()
+        self.json.pointer(pointer).and_then(Value::as_array).map(Vec::as_slice).unwrap_or_default()
     }
 
     /// Runs the panel's queries as Grafana would, for a namespace and a Cluster or operator.

@@ -39,8 +39,16 @@ mod upgrades;
 /// The timeout for all replicas to be in sync.
 const HEALTHY_TIMEOUT: Duration = Duration::from_secs(180);
 
-/// The scenarios that need Kubernetes to copy a node's zone to its pods.
-pub const WITH_RACKS: [u32; 2] = [44, 52];
+/// Returns the oldest minor version of Kubernetes that can run a scenario.
+pub fn oldest_kubernetes(number: u32) -> u32 {
+    match number {
+        // Kubernetes must copy a node's zone to its pods.
+        44 | 52 => 35,
+        // A MutatingAdmissionPolicy stands in for the cloud provider's webhook.
+        74 => 36,
+        _ => 33,
+    }
+}
 
 /// Builds the dependencies of these scenarios in advance, because that would exceed their time
 /// limits.
@@ -60,7 +68,8 @@ pub fn prepare(selected: &[&Scenario]) -> Result<()> {
     if is_any_of(quick_start::ALL) {
         quick_start::prepare()?;
     }
-    if is_any_of(monitoring::ALL) {
+    // The scenarios of mirrors and Connect check their own dashboard panels.
+    if is_any_of(monitoring::ALL) || selected.iter().any(|it| [93, 95].contains(&it.number)) {
         Prometheus::build()?;
     }
     if [tiers::ALL, monitoring::ALL, story::ALL].into_iter().any(is_any_of) {

@@ -12,9 +12,11 @@ use serde_json::{Value, json};
 
 use super::{CLUSTER, TIMEOUT};
 use crate::kube::TestContext;
+use crate::kube::diagnostics::OPERATOR_NAMESPACE;
 use crate::kube::invariants::operator_writes;
 use crate::kube::scenarios::{cluster_with, klamm_internal};
 use crate::kube::store::BUCKET;
+use crate::monitoring::{Prometheus, Rules, check_row};
 use crate::postgres::Postgres;
 use crate::process::wait_until_every;
 use crate::s3::{OWNER, S3Server};
@@ -38,6 +40,8 @@ struct Pipeline {
 }
 
 pub(super) fn run(ctx: &mut TestContext<'_>) -> Result<()> {
+    let prometheus = Prometheus::start_with_discovery(ctx.env(), Rules::AsShipped)?;
+    let started_at = Instant::now();
     let mut pipeline = Pipeline::start(ctx)?;
     pipeline.insert_and_count(ctx)?;
     klamm_internal(ctx, &["produce", "logs", "--file", "/etc/passwd"])?;
@@ -71,6 +75,7 @@ pub(super) fn run(ctx: &mut TestContext<'_>) -> Result<()> {
     ctx.wait_for_ready(CONNECTOR, "shop", "True Running", TIMEOUT)?;
     // `Ready` returns ten seconds after the last failure.
     ctx.record("recovery_s", (fixed_at.elapsed().as_secs_f64() - 10.0).max(0.0));
+    check_row(&prometheus, ("operator", "Kafka Connect"), [OPERATOR_NAMESPACE, ""], started_at)?;
 
     let pods = worker_pods(ctx)?;
     pipeline.postgres.set_password(PASSWORDS[1])?;

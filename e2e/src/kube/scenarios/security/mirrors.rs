@@ -1,5 +1,7 @@
 //! Follows the disaster recovery guide between two Clusters, of which the first is secured.
 
+use std::time::Instant;
+
 use anyhow::{Context, Result, ensure};
 use serde_json::json;
 
@@ -8,11 +10,14 @@ use crate::cache::run as run_command;
 use crate::kube::TestContext;
 use crate::kube::context::wait_until;
 use crate::kube::scenarios::cluster;
+use crate::monitoring::{Prometheus, Rules, check_row};
 
 const GUIDE: &str = include_str!("../../../../../docs/operations/disaster-recovery.md");
 const MIRROR: &str = "mirror.klamm.io";
 
 pub(super) fn run(ctx: &mut TestContext<'_>) -> Result<()> {
+    let prometheus = Prometheus::start_with_discovery(ctx.env(), Rules::AsShipped)?;
+    let started_at = Instant::now();
     set_up(ctx)?;
     klamm(ctx, "east", "topic create orders -p 1")?;
     produce(ctx, "east", "a b")?;
@@ -41,7 +46,7 @@ pub(super) fn run(ctx: &mut TestContext<'_>) -> Result<()> {
     produce(ctx, "east", "lost")?;
     ctx.patch(CLUSTER, "east", &json!({ "hibernated": true }))?;
     ctx.wait_for_ready(CLUSTER, "east", "False Hibernated", TIMEOUT)?;
-    let started = std::time::Instant::now();
+    let started = Instant::now();
     set_state(ctx, "from-east", "FailedOver")?;
     produce(ctx, "west", "e")?;
     ctx.record("failover_seconds", started.elapsed().as_secs_f64());
@@ -50,6 +55,7 @@ pub(super) fn run(ctx: &mut TestContext<'_>) -> Result<()> {
     ctx.patch(CLUSTER, "east", &json!({ "hibernated": false }))?;
     ctx.wait_for_ready(CLUSTER, "east", "True Available", TIMEOUT)?;
     ctx.wait_for_ready(MIRROR, "from-east", "False LateWrites", TIMEOUT)?;
+    check_row(&prometheus, ("cluster", "Mirrors"), [ctx.namespace(), "west"], started_at)?;
     klamm(ctx, "east", "topic delete orders")?;
     ctx.kubectl(&["delete", "mirror", "from-east"])?;
     follow(ctx, "west")?;
