@@ -61,7 +61,7 @@ use engine::BrokerId;
 use openraft::async_runtime::watch::WatchReceiver;
 use openraft::errors::{ClientWriteError, ForwardReason, ForwardToLeader, RaftError};
 use openraft::raft::ClientWriteResponse;
-use openraft::{AsyncRuntime, Config, Raft, SnapshotPolicy};
+use openraft::{AsyncRuntime, Config, Raft, ReadPolicy, SnapshotPolicy};
 use tokio::sync::Notify;
 use world::{World, watch};
 
@@ -106,8 +106,7 @@ const LEADER_CONTACT_TIMEOUT: Duration = Duration::from_secs(1);
 /// How long a graceful shutdown waits for a new leader. The old leader sends no heartbeats
 /// meanwhile, so the other voters can elect one themselves within this time.
 const TRANSFER_TIMEOUT: Duration = Duration::from_secs(1);
-/// How often the transfer request is repeated. It may be lost, or connecting may take longer than
-/// openraft waits.
+/// How often the transfer request is repeated, because it may be lost.
 const TRANSFER_RETRY_INTERVAL: Duration = Duration::from_millis(100);
 
 /// The error from opening the quorum.
@@ -415,6 +414,13 @@ impl Quorum {
         let Some(successor) = leadership::successor(&self.core) else { return };
         tracing::info!(to = successor, "transferring quorum leadership");
         let (mut leaderships, clock) = (self.leaderships(), &self.core.world.clock);
+        // A round of heartbeats tells the voters what is committed. Otherwise they would apply the
+        // last entries, such as this broker's shutdown, only after the election.
+        tokio::select! {
+            biased;
+            _ = self.core.raft.ensure_linearizable(ReadPolicy::ReadIndex) => {}
+            () = clock.sleep(Duration::from_millis(HEARTBEAT_MS)) => {}
+        }
         let deadline = clock.tick() + TRANSFER_TIMEOUT;
         let is_transferred = |leader: Option<BrokerId>| leader.is_some_and(|id| id != self.node());
         while !is_transferred(leaderships.borrow_and_update().leader) && clock.tick() < deadline {

@@ -40,6 +40,9 @@ const MIN_BYTES_PER_SECOND: u32 = 256 << 10;
 /// How long a connection is kept while a response is outstanding. Responses arrive in order, so a
 /// late one does not affect the following ones.
 const UNRESPONSIVE_TIMEOUT: Duration = Duration::from_secs(1);
+/// An election does not use a connection that has been idle for longer. The voter may have lost
+/// power since, or a firewall may have forgotten the connection.
+const ELECTION_IDLE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The error code for a sender whose lineage (the last quorum recovery that its log descends from)
 /// is older than the recipient's.
@@ -126,6 +129,9 @@ struct Transport {
     /// The voters' addresses, from this node's settings.
     addresses: BTreeMap<u64, (String, u16)>,
     lineage_store: Rc<LineageStore>,
+    /// The links for elections and heartbeats, by voter. openraft creates a new client for every
+    /// vote and waits only 200 ms, so the connection must outlive the client.
+    election_links: RefCell<BTreeMap<u64, Rc<Link>>>,
 }
 
 impl RaftNetwork {
@@ -136,7 +142,15 @@ impl RaftNetwork {
         addresses: BTreeMap<u64, (String, u16)>,
         lineage_store: Rc<LineageStore>,
     ) -> Self {
-        Self(Rc::new(Transport { world, peers, identity, addresses, lineage_store }))
+        let election_links = RefCell::default();
+        Self(Rc::new(Transport {
+            world,
+            peers,
+            identity,
+            addresses,
+            lineage_store,
+            election_links,
+        }))
     }
 
     /// Returns a client for node `target` with the ID `directory`, which is zero if unknown. The
@@ -147,9 +161,8 @@ impl RaftNetwork {
             let (host, port) = address.rsplit_once(':')?;
             Some((host.to_owned(), port.parse().ok()?))
         };
-        let address = configured.or_else(parse_address);
-        let (connecting, waiting_since) = (RefCell::default(), Cell::default());
-        Peer { network: self.clone(), target, directory, address, connecting, waiting_since }
+        let link = Link::new(configured.or_else(parse_address));
+        Peer { network: self.clone(), target, directory, link }
     }
 }
 
@@ -157,20 +170,47 @@ impl RaftNetwork {
 type SharedConnection =
     futures_util::future::Shared<LocalFuture<Result<Connection, Rc<client::Error>>>>;
 
-/// A client for one voter. Its connection is kept until it fails.
-pub(super) struct Peer {
-    network: RaftNetwork,
-    target: u64,
-    directory: Uuid,
+/// A voter's address and the connection to it, which is kept until it fails.
+struct Link {
     address: Option<(String, u16)>,
     /// The current connection or connection attempt. An attempt outlives a request that times out,
     /// because openraft's heartbeat timeout can be shorter than connection setup.
     connecting: RefCell<Option<SharedConnection>>,
     /// Since when a response has been outstanding.
     waiting_since: Cell<Option<Duration>>,
+    /// When the last request started.
+    used_at: Cell<Duration>,
+}
+
+impl Link {
+    fn new(address: Option<(String, u16)>) -> Rc<Self> {
+        let (connecting, waiting_since, used_at) = Default::default();
+        Rc::new(Self { address, connecting, waiting_since, used_at })
+    }
+}
+
+/// A client for one voter.
+pub(super) struct Peer {
+    network: RaftNetwork,
+    target: u64,
+    directory: Uuid,
+    link: Rc<Link>,
 }
 
 impl Peer {
+    /// Returns a client for the same voter that uses the link for elections and heartbeats.
+    fn on_election_link(&self) -> Self {
+        let now = self.network.0.world.clock.tick();
+        let mut links = self.network.0.election_links.borrow_mut();
+        links.retain(|_, link| now < link.used_at.get() + ELECTION_IDLE_TIMEOUT);
+        let address = &self.link.address;
+        let existing = links.get(&self.target).filter(|link| link.address == *address).cloned();
+        let link = existing.unwrap_or_else(|| Link::new(address.clone()));
+        link.used_at.set(now);
+        links.insert(self.target, Rc::clone(&link));
+        Self { network: self.network.clone(), target: self.target, directory: self.directory, link }
+    }
+
     /// Sends a request and waits for the response, for `timeout` plus the transfer time.
     pub(super) async fn call<Req: Codec, Resp: Codec>(
         &self,
@@ -202,7 +242,7 @@ impl Peer {
             result = exchange => result,
             () = world.clock.sleep(timeout) => Err(PeerError::TimedOut),
         }?;
-        self.waiting_since.set(None);
+        self.link.waiting_since.set(None);
         match response.error_code {
             0 => Ok(Resp::from_bytes(response.body)?),
             code if code == STALE_LINEAGE.number() => {
@@ -218,29 +258,30 @@ impl Peer {
 
     async fn connection(&self) -> Result<Connection, PeerError> {
         let now = self.network.0.world.clock.tick();
+        self.link.used_at.set(now);
         let is_unresponsive =
-            self.waiting_since.get().is_some_and(|since| now >= since + UNRESPONSIVE_TIMEOUT);
+            self.link.waiting_since.get().is_some_and(|since| now >= since + UNRESPONSIVE_TIMEOUT);
         let is_usable = |connecting: &SharedConnection| match connecting.peek() {
             Some(Ok(connection)) => !connection.is_closed(),
             Some(Err(_)) => false,
             None => true,
         };
         let existing =
-            self.connecting.borrow().clone().filter(|it| !is_unresponsive && is_usable(it));
+            self.link.connecting.borrow().clone().filter(|it| !is_unresponsive && is_usable(it));
         let connecting = match existing {
             Some(connecting) => connecting,
             None => {
-                self.waiting_since.set(None);
+                self.link.waiting_since.set(None);
                 self.open()?
             }
         };
-        self.waiting_since.set(self.waiting_since.get().or(Some(now)));
-        *self.connecting.borrow_mut() = Some(connecting.clone());
+        self.link.waiting_since.set(self.link.waiting_since.get().or(Some(now)));
+        *self.link.connecting.borrow_mut() = Some(connecting.clone());
         connecting.await.map_err(PeerError::Connect)
     }
 
     fn open(&self) -> Result<SharedConnection, PeerError> {
-        let (host, port) = self.address.clone().ok_or(PeerError::NoAddress(self.target))?;
+        let (host, port) = self.link.address.clone().ok_or(PeerError::NoAddress(self.target))?;
         let peers = self.network.0.peers.clone();
         let open =
             async move { peers.connect(&host, port, Purpose::Quorum).await.map_err(Rc::new) };
@@ -276,7 +317,7 @@ impl RaftNetworkV2<Types> for Peer {
         rpc: VoteRequest<Types>,
         option: RPCOption,
     ) -> Result<VoteResponse<Types>, RPCError<Types>> {
-        self.call_raft(MessageKind::Vote, &rpc, option.hard_ttl()).await
+        self.on_election_link().call_raft(MessageKind::Vote, &rpc, option.hard_ttl()).await
     }
 
     async fn pre_vote(
@@ -284,7 +325,7 @@ impl RaftNetworkV2<Types> for Peer {
         rpc: VoteRequest<Types>,
         option: RPCOption,
     ) -> Result<VoteResponse<Types>, RPCError<Types>> {
-        self.call_raft(MessageKind::PreVote, &rpc, option.hard_ttl()).await
+        self.on_election_link().call_raft(MessageKind::PreVote, &rpc, option.hard_ttl()).await
     }
 
     async fn full_snapshot(
@@ -309,7 +350,9 @@ impl RaftNetworkV2<Types> for Peer {
         request: TransferLeaderRequest<Types>,
         option: RPCOption,
     ) -> Result<TransferLeaderResponse<Types>, RPCError<Types>> {
-        self.call_raft(MessageKind::TransferLeader, &request, option.hard_ttl()).await
+        self.on_election_link()
+            .call_raft(MessageKind::TransferLeader, &request, option.hard_ttl())
+            .await
     }
 }
 
@@ -318,6 +361,12 @@ impl RaftNetworkFactory<Types> for RaftNetwork {
 
     async fn new_client(&mut self, target: u64, voter: &Voter) -> Peer {
         self.peer(target, voter.directory, &voter.address)
+    }
+
+    /// A new leader must send a heartbeat before the voters start another election, so it keeps the
+    /// connection that it won their votes on.
+    async fn new_heartbeat_client(&mut self, target: u64, voter: &Voter) -> Peer {
+        self.peer(target, voter.directory, &voter.address).on_election_link()
     }
 }
 

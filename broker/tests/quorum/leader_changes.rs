@@ -253,7 +253,11 @@ fn quorum_and_replication_work_with_45_ms_of_latency() {
             let leader = cluster.wait_until_ready().await;
             let set_latency = |ms: u64| {
                 let delay = Duration::from_millis(ms - 1)..Duration::from_millis(ms);
-                cluster.simulation.set_net_faults(NetFaults { delay, short_write: 0 });
+                cluster.simulation.set_net_faults(NetFaults {
+                    delay,
+                    short_write: 0,
+                    ..NetFaults::default()
+                });
             };
             set_latency(45);
             for name in ["a", "b", "c"] {
@@ -263,14 +267,30 @@ fn quorum_and_replication_work_with_45_ms_of_latency() {
                 cluster.simulation.sleep(Duration::from_secs(5)).await;
             }
             assert_eq!(cluster.leader(), Some(leader), "seed {seed}: the leader has not changed");
-            // An election tolerates less latency, because it opens connections first.
-            set_latency(25);
             cluster.kill(leader);
             let other = |cluster: &Cluster| cluster.leader_excluding(&[leader]).is_some();
             cluster.wait_until(Duration::from_secs(5), "another leader", other).await;
             cluster.simulation.sleep(Duration::from_secs(5)).await;
             let leader = cluster.leader().expect("the new leader is stable");
             create_on(cluster, leader, "d", &[leader]).await;
+        });
+    }
+}
+
+/// openraft waits 200 ms for a vote, which includes opening the connection.
+#[test]
+fn election_succeeds_with_slow_name_lookups() {
+    for seed in 158..161 {
+        run(seed, async |cluster| {
+            let leader = cluster.wait_until_ready().await;
+            let lookup = Duration::from_millis(500);
+            cluster.simulation.set_net_faults(NetFaults { lookup, ..NetFaults::default() });
+            cluster.kill(leader);
+            let other = |cluster: &Cluster| cluster.leader_excluding(&[leader]).is_some();
+            cluster.wait_until(Duration::from_secs(5), "another leader", other).await;
+            cluster.simulation.sleep(Duration::from_secs(5)).await;
+            let leader = cluster.leader().expect("the new leader is stable");
+            create_on(cluster, leader, TOPIC, &[leader]).await;
         });
     }
 }

@@ -217,7 +217,11 @@ fn replication_progresses_when_a_full_response_would_time_out() {
         produce(cluster, "large", 12 * RECORDS).await;
         // A connection then carries 256 KiB per delay, so the whole log takes four seconds.
         let delay = Duration::from_millis(44)..Duration::from_millis(45);
-        cluster.simulation.set_net_faults(NetFaults { delay, short_write: 0 });
+        cluster.simulation.set_net_faults(NetFaults {
+            delay,
+            short_write: 0,
+            ..NetFaults::default()
+        });
         reassign(cluster, via, "large", &[from, to]).await;
         let elapsed = wait_for_isr(cluster, via, "large", 2).await;
         assert!(elapsed < Duration::from_secs(30), "{elapsed:?}");

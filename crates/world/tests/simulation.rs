@@ -184,6 +184,7 @@ fn stream_stays_ordered_under_random_delays() {
         simulation.set_net_faults(NetFaults {
             delay: Duration::from_millis(1)..Duration::from_millis(500),
             short_write: 500,
+            ..NetFaults::default()
         });
         let (_, _, stream) = connected_pair(&simulation).await;
         let (mut read, mut write) = tokio::io::split(stream);

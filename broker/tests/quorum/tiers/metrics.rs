@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use super::bucket::{SETTINGS, TOPIC, assert_records, create, produce, wait_for_local_deletion};
 use crate::cluster::{Cluster, NODES, run_with};
-use crate::topics::create_on;
+use crate::topics::{create_on, wait_for_isr};
 
 pub(super) const HTTP: (&str, &str) = ("klamm.http.listener", "{address}:9644");
 
@@ -93,7 +93,8 @@ fn power_loss_of_all_brokers_counts_as_an_unclean_election() {
         create_on(cluster, via, TOPIC, &NODES).await;
         NODES.iter().for_each(|id| cluster.power_loss(*id));
         NODES.iter().for_each(|id| cluster.start(*id));
-        cluster.wait_until_ready().await;
+        let via = cluster.wait_until_ready().await;
+        wait_for_isr(cluster, via, TOPIC, 3).await;
         assert_eq!(sum_metric(cluster, &NODES, "klamm_unclean_leader_elections_total").await, 1.0);
     });
 }

@@ -77,6 +77,9 @@ async fn connect(
     let sleep = |time: Duration| {
         tokio::time::sleep_until(process.core.instant(process.core.elapsed() + time))
     };
+    if !network.lookup_time().is_zero() {
+        sleep(network.lookup_time()).await;
+    }
     let target = resolve(process.host, network, host)?;
     for _ in 0..CONNECT_ATTEMPTS {
         sleep(network.delay() + network.delay()).await;

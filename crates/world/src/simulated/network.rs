@@ -36,11 +36,14 @@ pub struct NetFaults {
     pub delay: Range<Duration>,
     /// The probability per 1,000 writes that only a part of the bytes is accepted.
     pub short_write: u64,
+    /// The time to look up the host of each new connection.
+    pub lookup: Duration,
 }
 
 impl Default for NetFaults {
     fn default() -> Self {
-        Self { delay: Duration::from_micros(50)..Duration::from_millis(3), short_write: 50 }
+        let delay = Duration::from_micros(50)..Duration::from_millis(3);
+        Self { delay, short_write: 50, lookup: Duration::ZERO }
     }
 }
 
@@ -164,6 +167,10 @@ impl Network {
         let hosts =
             u8::try_from(locked(&self.state).hosts.len()).expect("the host count fits in u8");
         (0..hosts).map(HostId).find(|host| host.address() == address)
+    }
+
+    pub(super) fn lookup_time(&self) -> Duration {
+        locked(&self.state).faults.lookup
     }
 
     pub(super) fn set_faults(&self, faults: NetFaults) {
