@@ -21,7 +21,7 @@ const ALERT_TIMEOUT: Duration = Duration::from_secs(35 * 60);
 pub(super) fn run(ctx: &mut TestContext<'_>) -> Result<()> {
     let prometheus = Prometheus::start_with_discovery(ctx.env(), Rules::Accelerated)?;
     workload::prepare(ctx, 3)?;
-    let scratch_space = "spec: {resources: {requests: {ephemeral-storage: 1Mi}}, ";
+    let scratch_space = "spec: {template: {resources: {requests: {ephemeral-storage: 1Mi}}}, ";
     ctx.apply(&cluster("lost", 1).replace("spec: {", scratch_space))?;
     ctx.wait_for_ready("cluster.klamm.io", "lost", "True", READY_TIMEOUT)?;
     prometheus.wait_for_targets(5)?;
