@@ -131,7 +131,8 @@ fn chart(root: &Path, name: &str, repository: &str) -> Result<Vec<u8>> {
 fn binary_archive(root: &Path, binary: &Path) -> Result<Vec<u8>> {
     let mut tar = tar::Builder::new(Vec::new());
     image::append(&mut tar, "klamm", 0o755, &fs::read(binary)?)?;
-    for name in ["LICENSE", "NOTICE"] {
+    // The README's first commands use these manifests.
+    for name in ["LICENSE", "NOTICE", "manifests/laptop.yaml", "manifests/rewind.yaml"] {
         image::append(&mut tar, name, 0o644, &fs::read(root.join(name))?)?;
     }
     let mut link = tar::Header::new_gnu();
