@@ -3,7 +3,6 @@
 use std::collections::BTreeSet;
 use std::io::Write;
 use std::os::unix::fs::MetadataExt;
-use std::process::Child;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread::JoinHandle;
@@ -12,15 +11,15 @@ use std::time::Duration;
 use serde_json::Value;
 
 use crate::broker_processes::BrokerProcesses;
-use crate::process::{CommandOutput, Shell, Up, eventually, signal};
+use crate::process::{Running, Shell, Up, eventually, signal};
 
 const THREE_BROKERS: &str = "apiVersion: klamm.io/v1alpha1\nkind: Cluster\nmetadata: {name: demo}\n\
                      spec: {replicas: 3, storage: {size: 1Gi}}\n";
 
 /// A `klamm produce` process that is fed records until it is finished.
 pub(crate) struct BackgroundProducer {
-    child: Child,
-    feeder: JoinHandle<u32>,
+    child: Running,
+    feeder: JoinHandle<std::io::Result<usize>>,
     should_stop: Arc<AtomicBool>,
 }
 
@@ -34,11 +33,11 @@ impl BackgroundProducer {
         let feeder = std::thread::spawn(move || {
             let mut sent = 0;
             while !stop_flag.load(Ordering::Relaxed) {
-                writeln!(stdin, "{sent}:order").expect("the producer closed its input");
+                writeln!(stdin, "{sent}:order")?;
                 sent += 1;
                 std::thread::sleep(Duration::from_millis(2));
             }
-            sent
+            Ok(sent)
         });
         Self { child, feeder, should_stop }
     }
@@ -47,10 +46,9 @@ impl BackgroundProducer {
     pub(crate) fn finish(self) -> usize {
         self.should_stop.store(true, Ordering::Relaxed);
         let sent = self.feeder.join().expect("the feeder thread panicked");
-        let output: CommandOutput =
-            self.child.wait_with_output().expect("cannot wait for the producer").into();
+        let output = self.child.output();
         assert_eq!((output.code, output.err.contains("error:")), (0, false), "{output:?}");
-        usize::try_from(sent).expect("the count fits in usize")
+        sent.expect("the producer closed its input")
     }
 }
 
@@ -169,7 +167,8 @@ fn balancing_evens_out_replicas_under_load() {
     assert!(moves.is_some_and(|moves| moves > 1), "{plan}");
     assert!(third(&plan).is_some_and(|it| it[0].as_i64() < it[1].as_i64()), "{plan}");
     let text = up.ok("cluster balance");
-    assert!(text.contains("REPLICAS") && text.contains("replica   orders-"), "{text}");
+    let is_move = |line: &str| line.starts_with("replica ") && line.contains(" orders-");
+    assert!(text.contains("REPLICAS") && text.lines().any(is_move), "{text}");
     let applied = up.run("cluster balance --apply --within 60s");
     assert_eq!((applied.code, applied.err.contains("balanced")), (0, true), "{applied:?}");
     let plan = json(&up, "cluster balance -o json");

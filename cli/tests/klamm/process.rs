@@ -3,6 +3,7 @@
 use std::cell::RefCell;
 use std::io::{BufRead, BufReader, Write};
 use std::net::TcpListener;
+use std::ops::{Deref, DerefMut};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Output, Stdio};
 use std::sync::mpsc::{Receiver, channel};
@@ -100,13 +101,55 @@ pub(crate) fn eventually(description: &str, condition: impl Fn() -> bool) {
     }
 }
 
+/// A running command, which is killed when this is dropped. A client that outlived a failed test
+/// would connect to the next cluster on the same ports.
+pub(crate) struct Running(Option<Child>);
+
+impl Running {
+    /// Waits for the command to exit, without a time limit.
+    pub(crate) fn output(mut self) -> CommandOutput {
+        let child = self.0.take().expect("the command was started");
+        child.wait_with_output().expect("cannot wait for the command").into()
+    }
+}
+
+impl From<Child> for Running {
+    fn from(child: Child) -> Self {
+        Self(Some(child))
+    }
+}
+
+impl Deref for Running {
+    type Target = Child;
+
+    fn deref(&self) -> &Child {
+        self.0.as_ref().expect("the command was started")
+    }
+}
+
+impl DerefMut for Running {
+    fn deref_mut(&mut self) -> &mut Child {
+        self.0.as_mut().expect("the command was started")
+    }
+}
+
+impl Drop for Running {
+    fn drop(&mut self) {
+        if let Some(mut child) = self.0.take() {
+            // The process may have already exited.
+            let _ = child.kill();
+            let _ = child.wait();
+        }
+    }
+}
+
 /// Waits for a command to exit. Its output must fit in the pipe buffer.
-pub(crate) fn wait_for_exit(child: Child) -> CommandOutput {
+pub(crate) fn wait_for_exit(child: Running) -> CommandOutput {
     let child = RefCell::new(child);
     eventually("the command exits", || {
         child.borrow_mut().try_wait().expect("cannot wait for the command").is_some()
     });
-    child.into_inner().wait_with_output().expect("cannot wait for the command").into()
+    child.into_inner().output()
 }
 
 /// Writes a file.
@@ -221,10 +264,10 @@ pub(crate) trait Shell {
     fn command(&self, line: &str) -> Command;
 
     /// Starts a command with its standard input and output piped.
-    fn spawn(&self, line: &str) -> Child {
+    fn spawn(&self, line: &str) -> Running {
         let mut command = self.command(line);
         command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
-        command.spawn().expect("klamm starts")
+        command.spawn().expect("klamm starts").into()
     }
 
     /// Runs a command.
@@ -239,7 +282,7 @@ pub(crate) trait Shell {
         // The command may have exited without reading its input.
         let _ = stdin.write_all(input.as_bytes());
         drop(stdin);
-        child.wait_with_output().expect("cannot wait for the command").into()
+        child.output()
     }
 
     /// Runs a command, asserts that it succeeds, and returns its standard output.
