@@ -26,7 +26,7 @@ use self::report::FOREIGN_CPU_MAX;
 pub(crate) use self::report::median;
 use crate::latency::{self, LatencyStats};
 use crate::load::{self, FetchArgs, FetchStats, ProduceArgs, ProduceStats, Target};
-use crate::usage::{Cost, resident_bytes};
+use crate::usage::{Cost, Meter, resident_bytes};
 
 const GB: u64 = 1_000_000_000;
 const MIB: f64 = 1_048_576.0;
@@ -42,8 +42,10 @@ const STARTUP_SAMPLES: usize = 5;
 const IDLE_TIME: Duration = Duration::from_secs(10);
 /// How long both systems take to remove deleted files.
 const DELETE_DELAY: Duration = Duration::from_secs(2);
-/// How long to wait for a broker to close deleted files.
+/// How long to wait for a broker to close deleted files, and then to become idle.
 const RECLAIM_SECONDS_MAX: u32 = 60;
+/// The largest fraction of a core that an idle broker uses.
+const IDLE_CPU_MAX: f64 = 0.05;
 
 #[derive(clap::Args)]
 pub(crate) struct Args {
@@ -414,6 +416,17 @@ fn wait_for_deletion(pids: &[u32]) -> Result<()> {
             std::thread::sleep(Duration::from_secs(1));
         }
     }
+    for _ in 0..RECLAIM_SECONDS_MAX {
+        let meter = Meter::start(pids)?;
+        // The file system discards freed blocks after its next commit. Without this, the first
+        // fsync of the next round would cause that, and wait for it.
+        rustix::fs::sync();
+        std::thread::sleep(Duration::from_secs(1));
+        let cost = meter.stop()?;
+        if cost.server_cpu() <= IDLE_CPU_MAX * cost.seconds * pids.len() as f64 {
+            break;
+        }
+    }
     Ok(())
 }
 
@@ -450,7 +463,7 @@ fn pipelined(target: &Target, bytes: u64) -> ProduceArgs {
 /// The consumers check nothing, so that they are not the bottleneck.
 fn fetch_concurrently(target: &Target, records: u64) -> Result<FetchStats> {
     let args = FetchArgs { verify: false, ..verified_fetch(target, records) };
-    let meter = crate::usage::Meter::start(&target.pids)?;
+    let meter = Meter::start(&target.pids)?;
     let bytes = std::thread::scope(|scope| {
         let consumers: Vec<_> =
             (0..CONSUMERS).map(|_| scope.spawn(|| load::fetch(&args))).collect();

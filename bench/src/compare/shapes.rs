@@ -101,7 +101,11 @@ fn run_rounds(args: &Args, shape: &Shape, systems: &[&BrokerProcess]) -> Result<
             let index = (number + step) % systems.len();
             let (cost, bytes) = measure(systems[index], shape, args.seconds)?;
             cpu[index] = report::per_gb(cost.server_cpu(), bytes);
-            is_valid &= cost.foreign_share() <= FOREIGN_CPU_MAX;
+            if is_valid && cost.foreign_share() > FOREIGN_CPU_MAX {
+                let percent = cost.foreign_share() * 100.0;
+                println!("round {number} is discarded: other processes used {percent:.1} %");
+                is_valid = false;
+            }
         }
         rounds.extend(is_valid.then_some(cpu));
         if rounds.len() == args.pairs {
