@@ -102,6 +102,12 @@ fn local_cluster_scales_up_and_down_under_load() {
     });
     set_replicas(&up, 1);
     up.ok("topic set-replicas orders --to 1");
+    // The remaining broker restarts after the others have left, and refuses connections meanwhile.
+    eventually("the remaining broker has restarted", || {
+        json(&up, "get cluster -o json")[0]["status"]["listeners"][0]["bootstrap"]
+            .as_str()
+            .is_some_and(|bootstrap| !bootstrap.contains(','))
+    });
     eventually("one broker is left", || has_voters(&up, 1));
     assert_eq!(producer.finish(), count_records(&up), "no record is lost");
     let up = up.restart();
