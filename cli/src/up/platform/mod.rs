@@ -468,14 +468,15 @@ impl LocalPlatform {
             }
         }
         for id in leaving {
-            let unregistered = admin.unregister_broker(*id, None).await;
-            let is_unknown = |error: &client::Error| {
-                error.code() == Some(wire::ErrorCode::BrokerIdNotRegistered)
-            };
-            if let Err(error) = unregistered
-                && !is_unknown(&error)
-            {
-                return Err(error.to_string());
+            if let Err(error) = admin.unregister_broker(*id, None).await {
+                match error.code() {
+                    Some(wire::ErrorCode::BrokerIdNotRegistered) => {}
+                    // The controller counts a stopped broker as running until its session expires.
+                    Some(wire::ErrorCode::InvalidRequest) => {
+                        return Err(format!("waiting for the controller to fence broker {id}"));
+                    }
+                    _ => return Err(error.to_string()),
+                }
             }
             let dir = self.with_local(|local| local.dir.clone()).unwrap_or_default();
             scale_down::archive_broker_dir(&*self.world.disk, &dir, *id)
