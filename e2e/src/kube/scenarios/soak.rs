@@ -29,10 +29,10 @@ const SHORT_TIMEOUT: Duration = Duration::from_secs(30);
 const PAUSE_MAX: Duration = Duration::from_secs(5);
 const RECORDS: usize = 30;
 const GROUP: &str = "night-watch";
-/// A small tail cache and metadata log. With the default limits, both would grow for the whole hour
-/// and look like a leak.
-const SMALL_CACHES: &str = "config: {klamm.tail.cache.bytes: \"4194304\", \
-                            metadata.log.max.record.bytes.between.snapshots: \"65536\", ";
+/// A small tail cache and metadata log. With the default limits, both would grow for most of the
+/// hour and look like a leak.
+const TAIL_CACHE_BYTES: usize = 4 << 20;
+const METADATA_LOG_BYTES: usize = 64 << 10;
 /// The allowed ratio of a process's final memory use to its initial use.
 const MEMORY_GROWTH_MAX: f64 = 1.25;
 
@@ -48,7 +48,11 @@ fn soak(ctx: &mut TestContext<'_>) -> Result<()> {
     let minutes = std::env::var(MINUTES_ENV).ok().map_or(Ok(60), |it| it.parse::<u64>());
     let duration = Duration::from_secs(60 * minutes.with_context(|| format!("${MINUTES_ENV}"))?);
     ctx.expect_claim_deletions(&["data-demo-3"]);
-    workload::prepare_with(ctx, &cluster("demo", 3).replace("config: {", SMALL_CACHES))?;
+    let small_caches = format!(
+        "config: {{klamm.tail.cache.bytes: \"{TAIL_CACHE_BYTES}\", \
+         metadata.log.max.record.bytes.between.snapshots: \"{METADATA_LOG_BYTES}\", "
+    );
+    workload::prepare_with(ctx, &cluster("demo", 3).replace("config: {", &small_caches))?;
     ctx.apply(&topic("orders", "partitions: 3, replicas: 3"))?;
     ctx.wait_for_ready("topic.klamm.io", "orders", "True", SHORT_TIMEOUT)?;
     let file = tempfile::NamedTempFile::new()?;
@@ -99,7 +103,8 @@ fn run_round(ctx: &TestContext<'_>, round: usize) -> Result<&'static str> {
         }
         1 => {
             let before = ctx.pod_uids("demo")?;
-            change_static_config(ctx, 4_000_000 + round)?;
+            // This setting is the size of the metadata log, which must stay small.
+            change_static_config(ctx, METADATA_LOG_BYTES + round)?;
             wait_until_rolled(ctx, &before)?;
             "all brokers were restarted"
         }
