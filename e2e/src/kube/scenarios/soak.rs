@@ -35,6 +35,9 @@ const TAIL_CACHE_BYTES: usize = 4 << 20;
 const METADATA_LOG_BYTES: usize = 64 << 10;
 /// The allowed ratio of a process's final memory use to its initial use.
 const MEMORY_GROWTH_MAX: f64 = 1.25;
+/// About twice the usual memory of a broker. One that uses more is described at once, because the
+/// next restart removes its metrics and its log.
+const MEMORY_UNUSUAL_BYTES: f64 = 64.0 * 1024.0 * 1024.0;
 
 /// The anonymous memory of the largest broker and of the operator, in bytes. The pages of the binary
 /// are left out: the kernel keeps between 8 and 30 MB of them, whatever the process does.
@@ -78,6 +81,9 @@ fn soak(ctx: &mut TestContext<'_>) -> Result<()> {
         round += 1;
     }
     ctx.record("rounds", round as f64);
+    // Lost records matter more than memory, so they are checked first.
+    workload.finish_within(ctx, PAUSE_MAX)?;
+    ctx.record("broker_peak_bytes", samples.iter().map(|it| it.broker).fold(0.0, f64::max));
     for (name, field) in
         [("broker", (|it| it.broker) as fn(&Memory) -> f64), ("operator", |it| it.operator)]
     {
@@ -87,7 +93,7 @@ fn soak(ctx: &mut TestContext<'_>) -> Result<()> {
         ctx.record(&format!("{name}_bytes"), last);
         ensure!(last <= first * MEMORY_GROWTH_MAX, "the {name} grew from {first} to {last} bytes");
     }
-    workload.finish_within(ctx, PAUSE_MAX)
+    Ok(())
 }
 
 /// Runs the event for this round and returns its description.
@@ -160,10 +166,26 @@ fn check_consumed(ctx: &TestContext<'_>, expected: usize) -> Result<()> {
 fn measure(ctx: &TestContext<'_>) -> Result<Memory> {
     let mut broker: f64 = 0.0;
     for pod in ["demo-0", "demo-1", "demo-2"] {
-        broker = broker.max(memory_bytes(ctx.pid(ctx.namespace(), pod)?, "RssAnon")? as f64);
+        let bytes = memory_bytes(ctx.pid(ctx.namespace(), pod)?, "RssAnon")? as f64;
+        if bytes > MEMORY_UNUSUAL_BYTES {
+            describe_broker(ctx, pod, bytes)?;
+        }
+        broker = broker.max(bytes);
     }
     let operator = wait_until("an operator runs", SHORT_TIMEOUT, || {
         Ok(ctx.lease_holder().and_then(|it| ctx.pid(OPERATOR_NAMESPACE, &it)).ok())
     })?;
     Ok(Memory { broker, operator: memory_bytes(operator, "RssAnon")? as f64 })
+}
+
+/// Prints the memory gauges and the log of a broker.
+fn describe_broker(ctx: &TestContext<'_>, pod: &str, bytes: f64) -> Result<()> {
+    println!("    {pod} uses {bytes} bytes:");
+    let path = format!("/api/v1/namespaces/{}/pods/{pod}:9644/proxy/metrics", ctx.namespace());
+    let metrics = ctx.env().kubectl(&["get", "--raw", &path])?;
+    let gauges = metrics.lines().filter(|it| !it.starts_with('#') && it.contains("_memory_bytes"));
+    for line in gauges.chain(ctx.kubectl(&["logs", pod, "--tail=50"])?.lines()) {
+        println!("      {line}");
+    }
+    Ok(())
 }
