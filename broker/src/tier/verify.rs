@@ -13,6 +13,7 @@ use wire::record::batch::Crc32c;
 use world::bucket::BucketError;
 use world::tasks::{Pool, blocking};
 
+use super::damage::markers::LISTING_TTL;
 use super::limits::TRANSFER_PART_BYTES;
 use super::read::RemoteReadError;
 use super::{TieredStorage, key};
@@ -54,6 +55,8 @@ impl TieredStorage {
     ) -> Result<Option<VerifyResult>, RemoteReadError> {
         if from == 0 {
             self.check_manifest(id, &tier).await;
+            // Without the list, the marker of a segment that is intact again only stays longer.
+            let _ = self.read_damage_markers(LISTING_TTL).await;
         }
         let find = move |tiers: &Arc<Self>| {
             let manifest = tiers.manifest(id, &tier)?;

@@ -8,6 +8,7 @@
 //! While a segment is damaged, the broker reports that a restore would be incomplete, and keeps its local copy.
 //! A leader uploads that copy again.
 
+pub(super) mod markers;
 pub(super) mod probe;
 mod repair;
 pub(super) mod scrub;
@@ -20,6 +21,7 @@ use std::time::Duration;
 use engine::Offset;
 use engine::tier::{ManifestPointer, RemoteSegment};
 
+use self::markers::{Marker, Markers};
 use crate::ids::PartitionId;
 
 /// The maximum number of segments that are remembered. The next verification finds further ones again.
@@ -34,6 +36,7 @@ type Entries = BTreeMap<(PartitionId, Offset), Entry>;
 #[derive(Default)]
 pub(super) struct Damage {
     segments: Mutex<Entries>,
+    markers: Markers,
     manifests: Mutex<BTreeSet<PartitionId>>,
     suspect_partitions: Mutex<BTreeSet<PartitionId>>,
     failed_rebuilds: Mutex<BTreeMap<(PartitionId, Offset), Duration>>,
@@ -44,6 +47,7 @@ struct Entry {
     /// `None` while the segment is only suspected.
     problem: Option<String>,
     needs_repair: bool,
+    marker: Marker,
     check_at: Duration,
     check_delay: Duration,
     /// The last manifest that is known to list the segment.
@@ -63,6 +67,7 @@ fn entry_of(entries: &mut Entries, id: PartitionId, segment: RemoteSegment) -> O
         segment,
         problem: None,
         needs_repair: false,
+        marker: Marker::Absent,
         check_at: Duration::ZERO,
         check_delay: RECHECK_MIN,
         listed_in: None,
@@ -86,6 +91,10 @@ impl Damage {
         let mut entries = self.entries();
         let Some(entry) = entry_of(&mut entries, id, segment) else { return false };
         entry.needs_repair = true;
+        if entry.marker == Marker::Absent {
+            entry.marker = Marker::Needed;
+            self.markers.obsolete().remove(&(id, segment.name()));
+        }
         entry.check_at = entry.check_at.max(now + RECHECK_MIN);
         entry.problem.replace(problem).is_none()
     }
@@ -93,8 +102,12 @@ impl Damage {
     /// Forgets a segment that is intact, or no longer part of its log.
     pub(super) fn clear(&self, id: PartitionId, segment: &RemoteSegment) {
         let mut entries = self.entries();
-        if entries.get(&(id, segment.base)).is_some_and(|entry| entry.segment == *segment) {
-            entries.remove(&(id, segment.base));
+        if entries.get(&(id, segment.base)).is_some_and(|entry| entry.segment == *segment)
+            && entries
+                .remove(&(id, segment.base))
+                .is_some_and(|entry| entry.marker != Marker::Absent)
+        {
+            self.markers.obsolete().insert((id, segment.name()));
         }
     }
 

@@ -11,6 +11,7 @@ use futures_util::{StreamExt, stream};
 use wire::TendTierRequest;
 use world::bucket::BucketError;
 
+use super::markers::LISTING_TTL;
 use crate::ids::PartitionId;
 use crate::peer::Purpose;
 use crate::peer_connections::{ConnectionKey, PeerConnections};
@@ -59,7 +60,12 @@ impl TieredStorage {
         id: PartitionId,
         offsets: Range<Offset>,
     ) -> Offset {
-        let denied = self.probe_range(id, offsets.clone()).await;
+        // A failed listing must not fill the disk. The restore check reports it.
+        let (denied, _) = tokio::join!(
+            biased;
+            self.probe_range(id, offsets.clone()),
+            self.in_time(self.read_damage_markers(LISTING_TTL)),
+        );
         if self.is_bucket_in_doubt() {
             return offsets.start;
         }
@@ -89,6 +95,7 @@ impl TieredStorage {
             local_start.await.flatten().zip(self.current_pointer(id))
         {
             self.check_manifest(id, &pointer).await;
+            self.in_time(self.read_damage_markers(POLL_INTERVAL)).await;
             self.probe_range(id, local_start..pointer.end).await;
         }
     }

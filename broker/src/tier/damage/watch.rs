@@ -3,8 +3,10 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use engine::Offset;
 use engine::tier::{ManifestPointer, RemoteSegment};
 
+use super::markers::LISTING_TTL;
 use crate::ids::PartitionId;
 use crate::node::Node;
 use crate::tier::{RemoteReadError, TieredStorage, key};
@@ -42,7 +44,20 @@ pub(crate) async fn watch_damage(tiers: Arc<TieredStorage>, node: Arc<Node>) {
             }
         }
     };
-    futures_util::future::join3(verify, forget, recheck).await;
+    let share = async {
+        loop {
+            tiers.clock.sleep(POLL_INTERVAL).await;
+            let mut result = tiers.write_damage_markers(&node).await;
+            if !tiers.damage.entries().is_empty() {
+                result = result.and(tiers.read_damage_markers(LISTING_TTL).await);
+            }
+            if let Err(error) = result {
+                tracing::debug!(%error, "cannot update the markers of damaged segments; will retry");
+                tiers.clock.sleep(BUCKET_RECHECK_INTERVAL).await;
+            }
+        }
+    };
+    futures_util::future::join4(verify, forget, recheck, share).await;
 }
 
 impl TieredStorage {
@@ -58,8 +73,7 @@ impl TieredStorage {
             return false;
         }
         let partition = self.requests.partition_name(&key(id, &segment.name())).unwrap_or_default();
-        let problem =
-            format!("{partition}, offsets {} to {}: {damage}", segment.base, segment.end - 1);
+        let problem = self.describe_damage(id, &segment, damage);
         if self.damage.record(id, segment, problem, self.clock.tick()) {
             self.metrics.damaged_objects.inc();
             tracing::error!(
@@ -69,6 +83,16 @@ impl TieredStorage {
             );
         }
         true
+    }
+
+    pub(super) fn describe_damage(
+        &self,
+        id: PartitionId,
+        segment: &RemoteSegment,
+        damage: &str,
+    ) -> String {
+        let partition = self.requests.partition_name(&key(id, &segment.name())).unwrap_or_default();
+        format!("{partition}, offsets {} to {}: {damage}", segment.base, segment.end - 1)
     }
 
     async fn forget_unlisted(self: &Arc<Self>) {
@@ -98,12 +122,21 @@ impl TieredStorage {
         id: PartitionId,
         segment: RemoteSegment,
     ) -> Result<bool, RemoteReadError> {
-        let Some(pointer) = self.current_pointer(id) else { return Ok(false) };
+        Ok(self.listed_segment(id, segment.base).await? == Some(segment))
+    }
+
+    /// Returns the first segment of the current manifest that ends after `offset`.
+    pub(super) async fn listed_segment(
+        self: &Arc<Self>,
+        id: PartitionId,
+        offset: Offset,
+    ) -> Result<Option<RemoteSegment>, RemoteReadError> {
+        let Some(pointer) = self.current_pointer(id) else { return Ok(None) };
         let find = move |tiers: &Arc<Self>| {
             let manifest = tiers.manifest(id, &pointer)?;
-            tiers.find_segment(id, &manifest, segment.base, i64::MIN)
+            tiers.find_segment(id, &manifest, offset, i64::MIN)
         };
-        Ok(self.retry_until_loaded(find).await? == Some(segment))
+        self.retry_until_loaded(find).await
     }
 
     /// Returns the manifest pointer in this node's latest metadata.

@@ -148,13 +148,16 @@ impl TieredStorage {
         reply_rx.await.ok()?
     }
 
-    async fn run_round(&self, node: &Node, progress: &mut Progress, deadline: Duration) {
+    async fn run_round(self: &Arc<Self>, node: &Node, progress: &mut Progress, deadline: Duration) {
         let mut report = RestoreReport::default();
         match self.update_snapshot(node, progress).await {
             Ok(time_ms) => {
                 self.check_partitions(node, progress, deadline).await;
                 report.problems =
                     progress.partitions.values().filter_map(|it| it.problem.clone()).collect();
+                if let Err(error) = self.read_damage_markers(Duration::ZERO).await {
+                    report.problems.push(error.to_string());
+                }
                 report.metadata_ms = time_ms.filter(|_| all_have_leaders(&node.state().image));
             }
             Err(error) => report.problems.push(error.to_string()),

@@ -84,13 +84,19 @@ fn damage_that_a_consumer_finds_counts_until_the_object_is_intact() {
         consumer.seek(partition(), 0);
         assert!(consumer.poll().await.unwrap_or_default().is_empty());
         cluster.simulation.sleep(Duration::from_secs(3)).await;
-        let restore = admin.check_restore().await.unwrap().restore;
-        assert!(
-            matches!(&restore, Restorability::Fails(problems) if problems[0].contains(&key)),
-            "{restore:?}"
-        );
+        for _ in 0..2 {
+            let restore = admin.check_restore().await.unwrap().restore;
+            assert!(
+                matches!(&restore, Restorability::Fails(problems) if problems[0].contains(&key)),
+                "{restore:?}"
+            );
+            NODES.into_iter().for_each(|id| cluster.kill(id));
+            NODES.into_iter().for_each(|id| cluster.start(id));
+            cluster.simulation.sleep(UPLOAD_TIME).await;
+        }
         bucket(cluster).put(&key, intact, Condition::None).await.unwrap();
         cluster.simulation.sleep(Duration::from_secs(65)).await;
+        assert!(!keys(cluster).await.iter().any(|key| key.starts_with("damaged/")));
         assert!(matches!(
             admin.check_restore().await.unwrap().restore,
             Restorability::Works { .. }
