@@ -605,6 +605,8 @@ pub const CONSOLE_READY: &str = "ConsoleReady";
 
 /// Condition: one Kubernetes node runs several of the Cluster's pods, and at least half of them.
 pub const NODE_SHARED: &str = "NodeShared";
+/// Condition: a running node has a volume that would be deleted together with its pod.
+pub const VOLUME_AT_RISK: &str = "VolumeAtRisk";
 
 /// Condition: the Cluster accepts resources from a namespace that its operator does not watch.
 pub const NAMESPACE_UNWATCHED: &str = "NamespaceUnwatched";
@@ -654,6 +656,7 @@ reasons! {
         ConsoleAvailable: "All pods of the console are ready.",
         ConsoleStarting: "Pods of the console are starting.",
         ConsoleDown: "A pod of the console cannot run. The brokers are not affected.",
+        ClaimDeleted: "The claim of a running node was deleted. Kubernetes keeps it only as long as the pod.",
         NotSpread: "One Kubernetes node runs at least half of the brokers or dedicated controllers, \
             so they would fail together.",
         NotInWatchNamespaces: "The operator does not watch an allowed or granted namespace, so it \

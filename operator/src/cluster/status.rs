@@ -3,6 +3,7 @@
 use crds::cluster::{
     BrokerState, BrokerStatus, CONSOLE_READY, ClusterReason, FINALIZE_PENDING, NODE_SHARED,
     RACK_UNKNOWN, RESTART_PENDING, ROLLOUT_BLOCKED, STORAGE_PENDING, UPGRADE_AVAILABLE,
+    VOLUME_AT_RISK,
 };
 use crds::conditions::{self, Condition, READY, RECONCILING, STALLED};
 use crds::{Cluster, ClusterStatus};
@@ -63,6 +64,8 @@ pub fn status(
         shared.map(|it| (ClusterReason::NotSpread, it)),
         now,
     );
+    let at_risk = observed.running.as_ref().and_then(|it| deleted_claims(&it.nodes));
+    set_or_clear(&mut status, cluster, VOLUME_AT_RISK, at_risk, now);
     let outdated = node_ids(|node| node.is_outdated);
     let pending = (!outdated.is_empty()).then(|| {
         let ids = outdated.iter().map(i32::to_string).collect::<Vec<_>>().join(", ");
@@ -125,6 +128,18 @@ fn shared_node(nodes: &[RunningNode]) -> Option<String> {
              nodes and require podAntiAffinity in spec.template.affinity"
         ))
     })
+}
+
+fn deleted_claims(nodes: &[RunningNode]) -> Option<(ClusterReason, String)> {
+    let at_risk =
+        nodes.iter().filter(|it| it.has_deleted_claim && !it.is_leaving && !it.is_terminating);
+    let claims: Vec<String> = at_risk.map(|node| format!("data-{}", node.pod)).collect();
+    let message = format!(
+        "these claims were deleted, and go when their pods do: {}; hint: first set \
+         persistentVolumeReclaimPolicy: Retain on their PersistentVolumes",
+        claims.join(", ")
+    );
+    (!claims.is_empty()).then_some((ClusterReason::ClaimDeleted, message))
 }
 
 /// Sets a condition to `True` if `cause` is given, and removes it otherwise.
@@ -357,6 +372,7 @@ fn set_conditions(
         | R::ConsoleStarting
         | R::ConsoleDown
         | R::NotSpread
+        | R::ClaimDeleted
         | R::Secured
         | R::TopologyLabelMissing
         | R::NotInWatchNamespaces

@@ -410,6 +410,8 @@ pub(super) fn running_brokers(
         let (is_running, is_ready) = (is_running(pod), is_ready(pod));
         let is_fenced = fenced == Some(node.id);
         let claim = claims.iter().find(|it| it["metadata"]["name"] == *format!("data-{name}"));
+        let has_deleted_claim =
+            !pod["spec"]["nodeName"].is_null() && claim.is_some_and(|it| is_terminating(it));
         RunningNode {
             id: node.id,
             is_name_unclaimed: !has_set && pod.is_null(),
@@ -421,9 +423,8 @@ pub(super) fn running_brokers(
             is_broker: node.is_broker(),
             kube_node: pod["spec"]["nodeName"].as_str().map(str::to_owned),
             stuck_for: stuck_for(pod, now_ms),
-            is_losing_volume: (!pod["spec"]["nodeName"].is_null()
-                && claim.is_some_and(|it| is_terminating(it)))
-                || (has_ephemeral_data && has_started(pod)),
+            has_deleted_claim,
+            is_losing_volume: has_deleted_claim || (has_ephemeral_data && has_started(pod)),
             is_leaving,
             storage_limit: claim
                 .and_then(|it| capacity(it)?.1.bytes().ok())

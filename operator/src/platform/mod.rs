@@ -270,6 +270,8 @@ pub struct RunningNode {
     /// Whether the volume will be lost when the pod is deleted, because its claim was deleted or it
     /// is ephemeral.
     pub is_losing_volume: bool,
+    /// Whether only the pod keeps its claim from being removed.
+    pub has_deleted_claim: bool,
     /// Whether the node is no longer in the spec, and is to be removed by a scale-down.
     pub is_leaving: bool,
     /// The storage limit in bytes, derived from the volume's capacity.

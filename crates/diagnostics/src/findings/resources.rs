@@ -95,6 +95,9 @@ fn check_resource(facts: &Facts, resource: &ResourceFacts) -> Vec<Finding> {
     {
         findings.push(condition_finding(resource, lost, Urgency::Now, "records-lost"));
     }
+    if let Some(at_risk) = true_condition(crds::cluster::VOLUME_AT_RISK) {
+        findings.push(condition_finding(resource, at_risk, Urgency::Now, "claim-deleted"));
+    }
     // Without a hint, the upgrade is finalized automatically and needs no action.
     if let Some(upgrade) =
         true_condition(FINALIZE_PENDING).filter(|it| it.message.contains(HINT_SEPARATOR))

@@ -269,6 +269,8 @@ fn pod_that_still_mounts_a_deleted_claim_is_not_restarted() {
                 fixture.kubernetes.brokers(&fixture.cluster()).expect("the brokers exist");
             let node = &running.nodes[0];
             assert_eq!((node.is_outdated, node.is_losing_volume), (is_pending, !is_pending));
+            fixture.settle().await;
+            assert_eq!(fixture.condition("VolumeAtRisk").contains("data-demo-0"), !is_pending);
         }
     });
 }
