@@ -95,6 +95,12 @@ pub(crate) struct Args {
     /// The broker's memory limit in MiB, with the slow store. Below the default, it only has to survive.
     #[arg(long, default_value_t = slow_store::MEMORY_MIB)]
     memory_mib: u64,
+    /// The numbers of partitions to measure with the slow store. Each partition has one consumer.
+    #[arg(long, value_delimiter = ',', default_value = "1,8,12,64")]
+    consumers: Vec<i32>,
+    /// A further broker setting, with the slow store.
+    #[arg(long, value_name = "KEY=VALUE")]
+    set: Vec<String>,
 }
 
 /// Measures the latency of new records while a backlog is read from the bucket.
@@ -108,6 +114,8 @@ pub(crate) fn backlog(klamm: PathBuf, pairs: usize) -> Result<()> {
         tail: true,
         disk: false,
         memory_mib: slow_store::MEMORY_MIB,
+        consumers: Vec::new(),
+        set: Vec::new(),
     })
 }
 

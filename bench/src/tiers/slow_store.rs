@@ -30,8 +30,6 @@ use crate::usage::peak_memory;
 pub(super) const MEMORY_MIB: u64 = 2048;
 const SPEED_RATIO_MIN: f64 = 0.7;
 const LATENCY_RATIO_MAX: f64 = 2.0;
-/// Each partition has one consumer.
-const PARTITION_COUNTS: [i32; 4] = [1, 8, 12, 64];
 /// The default `max.partition.fetch.bytes` of Kafka's clients.
 const FETCH_BYTES: i32 = 1 << 20;
 const TIERED: [&str; 3] =
@@ -62,6 +60,7 @@ pub(super) fn run(dir: &Path, args: &Args) -> Result<()> {
     let mut settings = settings(store, &proxy.endpoint())?;
     // Frees the store's disk of earlier rounds.
     settings.push("klamm.tier.grace.ms=60000".to_owned());
+    settings.extend_from_slice(&args.set);
     let cgroup = MemoryCgroup::new("tiers", args.memory_mib << 20)?;
     let cluster = Cluster::launch(ClusterSpec {
         count: 1,
@@ -77,7 +76,7 @@ pub(super) fn run(dir: &Path, args: &Args) -> Result<()> {
     })?;
     println!("without transfers: live p99 {:.1} ms", quiet.p99_ms);
     let mut missed = Vec::new();
-    for partitions in PARTITION_COUNTS {
+    for &partitions in &args.consumers {
         let object_bytes = SEGMENT_BYTES.min(args.bytes / u64::try_from(partitions)?);
         let plain = PlainClient::new(&settings, args.bytes, object_bytes)?;
         let target = Target::for_cluster(&cluster, BUCKET_TOPIC, partitions)?;
