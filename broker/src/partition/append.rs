@@ -241,6 +241,9 @@ impl Partition {
 
     /// Acknowledges the appends below `to` that wait for no other replica.
     pub(super) fn acknowledge_local(&mut self, to: Offset) {
+        let due =
+            self.leader_acks.iter().map(|ack| ack.required_offset).take_while(|end| *end <= to);
+        self.leader_ack_end = due.fold(self.leader_ack_end, Offset::max);
         acknowledge(&mut self.leader_acks, to, self.log.state().start(), Paths::default());
     }
 

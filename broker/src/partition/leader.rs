@@ -89,6 +89,7 @@ impl Partition {
     /// Acknowledges only committed records from now on. Returns whether those that were acknowledged earlier are
     /// committed too, or cannot be.
     pub(crate) fn prepare_stop(&mut self) -> bool {
+        self.log.mark_unreplicated(self.leader_ack_end);
         let state = self.log.state();
         let stop_offset = *self.stop_offset.get_or_insert(state.end());
         let can_commit = self.is_leader() && self.assignment().isr.len() >= self.settings.min_isr();

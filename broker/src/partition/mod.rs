@@ -100,6 +100,8 @@ pub(crate) struct Partition {
     direct_until: Duration,
     /// The log end offset when the broker began to stop.
     stop_offset: Option<Offset>,
+    /// The end of the last append that this replica acknowledged without waiting for the ISR.
+    leader_ack_end: Offset,
     /// Whether retention has run since the bucket was last asked for the objects of expired local copies.
     is_confirmation_due: bool,
     traffic: engine::replication::traffic::TrafficMeter,
@@ -130,6 +132,7 @@ impl Partition {
             staging: None,
             direct_until: Duration::ZERO,
             stop_offset: None,
+            leader_ack_end: 0,
             is_confirmation_due: false,
             traffic: engine::replication::traffic::TrafficMeter::default(),
             jobs: flush::Jobs::default(),
@@ -234,6 +237,7 @@ impl Partition {
         reason: &PartitionUnavailable,
     ) -> PartitionLog {
         self.step(Event::Close);
+        self.log.mark_unreplicated(self.leader_ack_end);
         self.fail_pending_appends(reason);
         self.wake_all();
         // A running flush no longer matters to the tasks that wait for it.

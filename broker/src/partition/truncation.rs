@@ -30,6 +30,9 @@ impl Partition {
                 plan.to
             });
         }
+        if plan.kind == TruncationKind::Suffix && self.log.unreplicated_end() > Some(plan.to) {
+            return Some(plan.to);
+        }
         // After a crash, the stored high watermark is behind. The metadata knows of unclean elections.
         let lost_from = lost_from?;
         let from = if plan.kind == TruncationKind::Suffix { plan.to } else { lost_from };
@@ -82,6 +85,7 @@ impl Partition {
             return self.step(Event::TruncationFailed);
         }
         let to = self.log.state().end();
+        self.leader_ack_end = self.leader_ack_end.min(to);
         self.may_be_readded &= !plan.is_full();
         if plan.kind == TruncationKind::ToRemoteEnd {
             tracing::info!(

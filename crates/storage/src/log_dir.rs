@@ -423,6 +423,8 @@ impl LogDir {
         }
         let mut log = self.build_log(loaded);
         log.set_remote_state(tier.as_ref());
+        log.load_unreplicated()
+            .map_err(|source| OpenError::Io { path: log.path().to_owned(), source })?;
         Ok((log, report))
     }
 

@@ -145,3 +145,32 @@ fn stopping_all_brokers_loses_nothing_if_the_leader_returns_last() {
         cluster.simulation.sleep(10 * SECOND).await;
     });
 }
+
+#[test]
+fn leader_that_stops_last_and_returns_last_keeps_its_records_aside() {
+    run_with(0, &[("min.insync.replicas", "2")], async |cluster| {
+        cluster.start(4);
+        let controller = cluster.wait_until_ready().await;
+        create_on(cluster, controller, TOPIC, &[1, 4]).await;
+        wait_for_isr(cluster, controller, TOPIC, 2).await;
+        let is_done = Cell::new(false);
+        let stop_follower = async {
+            cluster.simulation.sleep(SECOND / 4).await;
+            cluster.stop(4);
+            wait_for_isr(cluster, controller, TOPIC, 1).await;
+            cluster.simulation.sleep(SECOND).await;
+            is_done.set(true);
+        };
+        tokio::join!(biased; write_until(cluster, &is_done), stop_follower);
+        cluster.stop(1);
+        for id in [4, 1] {
+            cluster.simulation.sleep(10 * SECOND).await;
+            cluster.kill(id);
+            cluster.start(id);
+        }
+        wait_for_isr(cluster, 2, TOPIC, 2).await;
+        let entries =
+            cluster.simulation.world(cluster.host(1)).disk.read_dir("/data".as_ref()).unwrap();
+        assert!(entries.iter().any(|entry| entry.name.contains("-truncated.")), "{entries:?}");
+    });
+}

@@ -10,6 +10,7 @@ use world::{Disk, File, OpenMode};
 
 use crate::error::{FlushError, is_full};
 use crate::log_dir::Checkpoint;
+use crate::partition_log::unreplicated;
 use crate::segment::index::PendingWrite;
 use crate::segment::mirror;
 use crate::segment::name;
@@ -245,6 +246,7 @@ pub struct CloseJob {
     /// The final flush, or an error if the log had already failed.
     pub(crate) flush: Result<FlushJob, FlushError>,
     pub(crate) checkpoint: Checkpoint,
+    pub(crate) unreplicated_end: Option<Offset>,
 }
 
 impl CloseJob {
@@ -261,6 +263,14 @@ impl CloseJob {
             ignore_not_found(result).map_err(|error| flush_error(path, error))?;
         }
         flush.run()?;
+        if let Some(end) = self.unreplicated_end {
+            tracing::warn!(
+                partition = %self.checkpoint.partition, from = self.checkpoint.high_watermark, to = end,
+                "no other replica has confirmed records that were written with acks=1; hint: start this broker first"
+            );
+            unreplicated::store(&*flush.disk, &flush.dir, end)
+                .map_err(|error| flush_error(&flush.dir, error))?;
+        }
         Ok(self.checkpoint)
     }
 }

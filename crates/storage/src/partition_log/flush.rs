@@ -88,11 +88,12 @@ impl PartitionLog {
         }
         let mut checkpoint = self.checkpoint();
         checkpoint.recovery_point = self.state.end();
+        let unreplicated_end = self.unreplicated_end();
         let flush = match failure {
             None => Ok(self.make_flush_job(true)),
             Some(reason) => Err(FlushError { path: self.dir, source: io::Error::other(reason) }),
         };
-        CloseJob { padded, flush, checkpoint }
+        CloseJob { padded, flush, checkpoint, unreplicated_end }
     }
 
     fn has_unsynced(&self) -> bool {

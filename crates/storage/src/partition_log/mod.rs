@@ -45,6 +45,7 @@ mod staged;
 mod tier;
 mod truncate;
 mod truncate_job;
+pub(crate) mod unreplicated;
 mod write_mode;
 
 use append::QueuedBatch;
@@ -103,6 +104,8 @@ pub struct PartitionLog {
     urgent_upload_end: Offset,
     /// The offset below which local retention may delete uploaded segments.
     confirmed_end: Offset,
+    /// See [`Self::mark_unreplicated`].
+    unreplicated_end: Offset,
     swaps: SwapCounter,
     /// The offset below which the log is in remote storage.
     remote_end: Offset,
@@ -281,6 +284,7 @@ impl PartitionLog {
             deleted_range: None,
             urgent_upload_end: 0,
             confirmed_end: Offset::MAX,
+            unreplicated_end: 0,
             swaps: SwapCounter::default(),
         }
     }

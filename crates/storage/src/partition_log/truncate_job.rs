@@ -115,6 +115,7 @@ impl PartitionLog {
         let TruncateOutcome { log, result, .. } = outcome;
         self.is_truncating = false;
         self.state = log.state;
+        self.unreplicated_end = self.unreplicated_end.min(self.state.end());
         self.epochs = log.epochs;
         self.producers = log.producers;
         self.segments = log.segments;
