@@ -110,13 +110,6 @@ impl Partition {
         } else {
             self.locate(ReadRequest { from, limit, max_bytes, at_least_one })
         };
-        match &result {
-            Ok(Location::File(_)) => self.log.record_file_read(now),
-            Ok(Location::Memory(chunks)) if is_consumer && !chunks.is_empty() => {
-                self.log.record_tail_read(now);
-            }
-            Ok(_) | Err(_) => {}
-        }
         let is_local = matches!(result, Ok(Location::Memory(_) | Location::File(_)));
         let aborted = match isolation {
             FetchIsolation::TxnCommitted | FetchIsolation::Replay if is_local => {

@@ -3,7 +3,6 @@
 #![allow(clippy::unwrap_used, reason = "test helpers fail by panicking")]
 
 use std::io::IoSlice;
-use std::time::Duration;
 
 use engine::Now;
 use engine::log::LogConfig;
@@ -94,16 +93,20 @@ fn only_the_active_segment_is_padded_and_none_after_a_clean_shutdown() {
 }
 
 #[test]
-fn a_lagging_reader_brings_the_page_cache_back_for_a_while() {
-    let mut fixture = LogFixture::new(config(1 << 20));
-    let at = |seconds| Now { tick: Duration::from_secs(seconds), ..now() };
-    let mut expected = write_at(&mut fixture, &[100], at(0));
-    fixture.log.record_file_read(at(1));
-    expected.extend(write_at(&mut fixture, &[100], at(30)));
-    assert_eq!(padding(&fixture), [0]);
-    expected.extend(write_at(&mut fixture, &[100], at(31)));
-    assert_ne!(padding(&fixture), [0]);
-    assert_eq!(values(&mut fixture), expected);
+fn only_a_replica_without_readers_bypasses_the_page_cache() {
+    let simulation = world::simulated::Simulation::new(world::simulated::SimulationOptions::new(1));
+    simulation.run(async {
+        let disk = simulation.world(simulation.add_host("broker")).disk;
+        let config = LogConfig { direct_write_min_bytes: Some(1), ..config(1 << 20) };
+        let mut fixture = LogFixture::on_disk(disk, "/data".into(), config);
+        let mut expected = Vec::new();
+        for has_readers in [true, false, true] {
+            fixture.log.set_has_readers(has_readers);
+            expected.extend(write(&mut fixture, &[100]));
+            assert_eq!(padding(&fixture) == [0], has_readers);
+        }
+        assert_eq!(values(&mut fixture), expected);
+    });
 }
 
 #[test]

@@ -1,7 +1,7 @@
 //! Decides whether a log writes through the page cache or directly to the disk (ADR 0021).
 //!
-//! Filling the page cache is most of the cost of a bulk write, and is wasted if nobody reads the
-//! file. But a direct write waits for the disk, so it only pays for large, frequent writes.
+//! Filling the page cache is most of the cost of a bulk write, and is wasted on a follower that nobody
+//! reads. But a direct write waits for the disk, so it only pays for large, frequent writes.
 
 use std::time::Duration;
 
@@ -13,28 +13,21 @@ use super::PartitionLog;
 const WINDOW: Duration = Duration::from_secs(1);
 /// Writes count as frequent at this many times the minimum size per window.
 const FREQUENT_WRITES: u64 = 32;
-/// How long a log uses the page cache after a fetch had to read a file.
-const READER_MEMORY: Duration = Duration::from_secs(30);
-/// How long consumers must keep up with new bulk writes before those bypass the page cache. One that
-/// cannot would have to catch up from a busy disk.
-const CONSUMER_TRIAL: Duration = Duration::from_secs(10);
 
-/// A log's recent writes and reads.
+/// A log's recent writes.
 #[derive(Clone, Copy, Default)]
 pub(super) struct Traffic {
     window_start: Duration,
     bytes: u64,
     writes: u64,
     is_bulk: bool,
-    cached_until: Duration,
-    has_consumers_until: Duration,
 }
 
 impl Traffic {
     /// Counts a write. Returns whether writes are frequent and have `min_bytes` on average. That
     /// ends only with a window, because each change of mode costs a disk access.
     fn record_write(&mut self, bytes: u64, min_bytes: u64, now: Duration) -> bool {
-        let (elapsed, was_bulk) = (now.saturating_sub(self.window_start), self.is_bulk);
+        let elapsed = now.saturating_sub(self.window_start);
         if elapsed >= WINDOW {
             self.is_bulk = elapsed < 2 * WINDOW && self.has_reached(min_bytes);
             (self.window_start, self.bytes, self.writes) = (now, 0, 0);
@@ -42,9 +35,6 @@ impl Traffic {
         self.bytes += bytes;
         self.writes += 1;
         self.is_bulk |= self.has_reached(min_bytes);
-        if self.is_bulk && !was_bulk && now < self.has_consumers_until {
-            self.cached_until = self.cached_until.max(now + CONSUMER_TRIAL);
-        }
         self.is_bulk
     }
 
@@ -54,26 +44,13 @@ impl Traffic {
 }
 
 impl PartitionLog {
-    /// Records that a consumer or follower is too far behind for the tail cache. It will want the
-    /// next records from the page cache.
-    pub fn record_file_read(&mut self, now: Now) {
-        self.traffic.cached_until = now.tick + READER_MEMORY;
-    }
-
-    /// Records that a consumer has received records from the tail cache.
-    pub fn record_tail_read(&mut self, now: Now) {
-        self.traffic.has_consumers_until = now.tick + READER_MEMORY;
-    }
-
     /// Counts a write of `bytes`, and returns whether it should bypass the page cache.
     pub(super) fn choose_direct_write(&mut self, bytes: usize, now: Now) -> bool {
         let Some(min_bytes) = self.config.direct_write_min_bytes else { return false };
         let is_bulk = self.traffic.record_write(bytes as u64, min_bytes.into(), now.tick);
-        // Compaction and uploads read every segment soon after it was written.
-        let is_read = now.tick < self.traffic.cached_until
-            || self.config.compact
-            || (self.has_readers && self.config.tiering.is_some());
-        is_bulk && !is_read && (self.direct_writes.is_supported || min_bytes == 0)
+        let is_useful = self.direct_writes.is_supported && !self.has_readers;
+        // Compaction reads every segment soon after it was written.
+        is_bulk && !self.config.compact && (is_useful || min_bytes == 0)
     }
 }
 
@@ -94,16 +71,6 @@ mod tests {
         assert!(is_bulk(&mut Traffic::default(), 0, 10, 64 << 10));
         assert!(!is_bulk(&mut Traffic::default(), 0, 1, 16 << 10), "small writes");
         assert!(!is_bulk(&mut Traffic::default(), 0, 1_000, 1 << 20), "rare writes");
-    }
-
-    #[test]
-    fn consumers_keep_the_page_cache_for_the_first_seconds_of_a_burst() {
-        let cached_seconds = |has_consumers_until| {
-            let mut traffic = Traffic { has_consumers_until, ..Traffic::default() };
-            assert!(is_bulk(&mut traffic, 0, 10, 256 << 10));
-            traffic.cached_until.as_secs()
-        };
-        assert_eq!([Duration::ZERO, Duration::from_secs(30)].map(cached_seconds), [0, 10]);
     }
 
     #[test]
