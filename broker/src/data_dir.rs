@@ -11,9 +11,10 @@ use wire::Uuid;
 use world::disk::LockGuard;
 use world::{Disk, World};
 
-/// The format version of the data directory. A higher version comes from a newer Klamm and is
-/// rejected.
+/// The format version of a data directory without a journal.
 const FORMAT: u32 = 1;
+/// The version while it has a journal. A higher version comes from a newer Klamm and is rejected.
+const JOURNAL_FORMAT: u32 = 2;
 /// How often to retry the lock while another process holds it.
 const LOCK_RETRY_INTERVAL: Duration = Duration::from_millis(250);
 
@@ -43,7 +44,7 @@ pub enum DataDirError {
     },
     /// The directory was written by a newer version.
     #[error(
-        "{path} has format {found}, but this version supports up to {FORMAT}; hint: run a newer \
+        "{path} has format {found}, but this version supports up to {JOURNAL_FORMAT}; hint: run a newer \
          version of klamm"
     )]
     UnsupportedFormat {
@@ -217,6 +218,28 @@ pub(crate) fn ignores_case(disk: &dyn Disk, path: &Path) -> bool {
     disk.exists(&path.join(".LOCK"))
 }
 
+/// Whether the directory's format says that its logs are incomplete without the journal.
+pub(crate) fn needs_journal(disk: &dyn Disk, path: &Path) -> io::Result<bool> {
+    Ok(String::from_utf8_lossy(&disk.read(&path.join(IDENTITY_FILE))?).contains(&format_line(true)))
+}
+
+/// Changes the directory's format, so that versions without a journal refuse it, or accept it again.
+pub(crate) fn set_needs_journal(disk: &dyn Disk, path: &Path, is_needed: bool) -> io::Result<()> {
+    let file = path.join(IDENTITY_FILE);
+    let text = String::from_utf8_lossy(&disk.read(&file)?)
+        .replace(&format_line(!is_needed), &format_line(is_needed));
+    if !text.contains(&format_line(is_needed)) {
+        return Err(io::Error::other(format!("{} has an unexpected klamm.format", file.display())));
+    }
+    // The copy comes first, because it wins if they differ.
+    disk.replace(&path.join(IDENTITY_COPY_FILE), sealed::seal(&text).as_bytes())?;
+    disk.replace(&file, text.as_bytes())
+}
+
+fn format_line(needs_journal: bool) -> String {
+    format!("klamm.format={}", if needs_journal { JOURNAL_FORMAT } else { FORMAT })
+}
+
 /// Restores the identity file from its checksummed copy if they differ.
 fn restore_identity(disk: &dyn Disk, path: &Path) -> io::Result<()> {
     let (file, copy) =
@@ -292,7 +315,7 @@ impl Identity {
             return Err(DataDirError::Kafka { path: path.to_owned() });
         }
         let format = get("klamm.format")?;
-        if format.parse::<u32>().map_or(true, |format| format > FORMAT) {
+        if format.parse::<u32>().map_or(true, |format| format > JOURNAL_FORMAT) {
             return Err(DataDirError::UnsupportedFormat { path: path.to_owned(), found: format });
         }
         let directory = get("directory.id")?;

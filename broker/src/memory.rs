@@ -92,6 +92,11 @@ pub(crate) fn producer_budget(broker: &BrokerConfig, disk: &dyn Disk) -> usize {
     usize::try_from(total_budget(broker, disk) / 8).unwrap_or(usize::MAX)
 }
 
+/// Returns the budget for records that are in the journal, but not in their segments yet.
+pub(crate) fn journal_budget(broker: &BrokerConfig, disk: &dyn Disk) -> usize {
+    usize::try_from(total_budget(broker, disk) / 8).unwrap_or(usize::MAX)
+}
+
 /// Returns the budget for transfers to and from the bucket, and its caches. Unlike the others, its default grows
 /// with the container's limit.
 pub(crate) fn tier_budget(broker: &BrokerConfig, disk: &dyn Disk) -> usize {

@@ -3,6 +3,7 @@
 
 mod corruption;
 mod disk_failure;
+pub(crate) mod journal;
 mod storage_use;
 pub(crate) mod strays;
 
@@ -13,12 +14,14 @@ use std::time::Duration;
 
 use engine::{TopicId, TopicPartition};
 use storage::OpenError;
+use storage::journal::JournalDamage;
 use tokio::sync::Semaphore;
 use wire::Uuid;
 use world::disk::Space;
 use world::tasks::{Pool, blocking};
 
 use self::corruption::CorruptReads;
+use self::journal::JournalControl;
 use self::storage_use::StorageUse;
 use crate::memory::{cleaner_budget, follower_budget, producer_budget, tail_budget};
 use crate::metadata::State;
@@ -34,6 +37,7 @@ pub(crate) struct LogManager {
     pub(crate) node: Arc<Node>,
     pub(crate) metrics: Arc<Metrics>,
     pub(crate) log_dir: storage::LogDir,
+    pub(crate) journal: JournalControl,
     pub(crate) corrupt_reads: CorruptReads,
     /// The number of committed offsets that followers on this broker have truncated.
     pub(crate) truncated_committed: Counter,
@@ -65,6 +69,7 @@ impl LogManager {
         node: Arc<Node>,
         metrics: Arc<Metrics>,
         log_dir: storage::LogDir,
+        journal_damage: Option<JournalDamage>,
         shard_count: usize,
     ) -> Self {
         let state = node.state();
@@ -75,6 +80,7 @@ impl LogManager {
         }
         Self {
             write_offload_min_bytes: usize::try_from(broker.write_offload_min_bytes).unwrap_or(0),
+            journal: JournalControl::new(&node, &log_dir, journal_damage),
             appended_bytes: AtomicU64::new(0),
             corrupt_reads: CorruptReads::default(),
             truncated_committed: Counter::default(),

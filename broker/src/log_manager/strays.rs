@@ -55,9 +55,11 @@ pub(crate) async fn move_strays_aside(logs: &LogManager, image: &Image) -> Vec<C
 /// Renames one directory. This blocks on disk I/O.
 fn move_aside(log_dir: &LogDir, discovered: &DiscoveredPartition, deleted: &BTreeSet<TopicId>) {
     let partition = &discovered.partition;
-    match log_dir.mark_as_stray(discovered) {
+    let is_deleted = discovered.topic_id.is_some_and(|id| deleted.contains(&id));
+    let discarded = if is_deleted { log_dir.discard_journaled(partition) } else { Ok(()) };
+    match discarded.and_then(|()| log_dir.mark_as_stray(discovered)) {
         // The cleanup deletes it next, and reports that.
-        Ok(_) if discovered.topic_id.is_some_and(|id| deleted.contains(&id)) => {}
+        Ok(_) if is_deleted => {}
         Ok(path) => tracing::warn!(
             path = %path.display(),
             "moved a stray partition directory aside; it will be deleted after a week"

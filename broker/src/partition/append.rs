@@ -203,10 +203,7 @@ impl Partition {
     /// Decides when to flush records whose acknowledgements do not wait for fsync.
     fn schedule_flush(&mut self) -> FlushSchedule {
         match self.settings.flush_after {
-            // A running flush is followed by another one for these records.
-            _ if self.is_flush_due() && !self.jobs.is_flushing => {
-                FlushSchedule::After(Duration::ZERO)
-            }
+            _ if self.is_flush_due() => FlushSchedule::After(Duration::ZERO),
             Some(after) if !std::mem::replace(&mut self.jobs.is_flush_scheduled, true) => {
                 FlushSchedule::After(after)
             }

@@ -23,6 +23,11 @@ const FLUSHES_PER_YIELD: u32 = 64;
 /// The delay before retrying a flush that failed because the disk was full.
 const DISK_FULL_BACKOFF: Duration = Duration::from_secs(1);
 
+/// A log bypasses the journal if it gets this much between two syncs. On a cloud disk, writing more than that twice
+/// costs more than the requests of a flush. Periodic flushes need fewer, because they run together.
+const JOURNAL_FSYNC_BYTES_MAX: usize = 256 << 10;
+const JOURNAL_REPLICATED_BYTES_MAX: usize = 64 << 10;
+
 /// The jobs that run on a partition's files.
 #[derive(Default)]
 pub(super) struct Jobs {
@@ -56,6 +61,59 @@ impl Partition {
     pub(crate) fn is_flushing_in_bulk(&self) -> bool {
         self.jobs.is_flushing && self.settings.durability == config::Durability::Replicated
     }
+
+    pub(crate) fn has_unsynced(&self) -> bool {
+        self.log.has_unsynced()
+    }
+
+    pub(crate) fn needs_flush(&self) -> bool {
+        self.log.needs_flush()
+    }
+
+    pub(crate) fn can_defer_flush(&self) -> bool {
+        self.log.can_defer_flush()
+    }
+
+    pub(crate) fn needs_journal_sync(&self) -> bool {
+        self.log.needs_journal_sync()
+    }
+
+    /// Records that the delay of [`super::FlushSchedule::After`] has passed.
+    pub(crate) fn on_flush_timer(&mut self) {
+        self.jobs.is_flush_scheduled = false;
+    }
+
+    pub(super) fn apply_journal_limit(&mut self) {
+        self.log.set_journal_limit(match self.settings.durability {
+            config::Durability::Fsync => JOURNAL_FSYNC_BYTES_MAX,
+            config::Durability::Replicated => JOURNAL_REPLICATED_BYTES_MAX,
+        });
+    }
+}
+
+/// Makes these partitions' appends to the journal durable, and sends the acknowledgements that waited for that.
+pub(crate) async fn sync_journal(logs: &LogManager, partitions: &[PartitionRef]) {
+    let waiting = partitions.iter().filter(|partition| partition.borrow().needs_journal_sync());
+    let points: Vec<_> = waiting.map(|it| (it, it.borrow_mut().log.begin_journal_sync())).collect();
+    if points.is_empty() {
+        return;
+    }
+    let journal = Arc::clone(logs.log_dir.journal());
+    let result = run_timed(logs, Pool::Journal, move || journal.sync()).await;
+    if let Err(error) = result {
+        let reason = format!("cannot sync {}: {error}", logs.log_dir.journal().path().display());
+        points.iter().for_each(|(partition, _)| partition.borrow_mut().fail(&reason));
+        return logs.disk_failure.report(&reason);
+    }
+    for (partition, point) in points {
+        let mut partition = partition.borrow_mut();
+        if partition.is_attached() {
+            partition.log.complete_journal_sync(point);
+            if partition.settings.durability == config::Durability::Fsync {
+                partition.maybe_advance_high_watermark();
+            }
+        }
+    }
 }
 
 /// Starts a flush unless one is running, and repeats it while newer records also need an immediate
@@ -84,7 +142,7 @@ fn spawn_flush(logs: &Arc<LogManager>, partition: &PartitionRef, mut job: FlushJ
                 let result = job.run();
                 (job, result)
             };
-            let (returned_job, result) = run_timed(&logs, work).await;
+            let (returned_job, result) = run_timed(&logs, Pool::Flush, work).await;
             job = returned_job;
             match result {
                 Ok(receipt) => {
@@ -116,15 +174,16 @@ fn spawn_flush(logs: &Arc<LogManager>, partition: &PartitionRef, mut job: FlushJ
     });
 }
 
-/// Runs flush work in the flush pool and records its duration.
+/// Runs flush work in a pool and records its duration.
 async fn run_timed<T: Send + 'static>(
     logs: &LogManager,
+    pool: Pool,
     work: impl FnOnce() -> T + Send + 'static,
 ) -> T {
     let clock = &logs.node.world.clock;
     let started_at = clock.tick();
     logs.metrics.flushes.on_start(started_at);
-    let result = blocking(&*logs.node.world.tasks, Pool::Flush, work).await;
+    let result = blocking(&*logs.node.world.tasks, pool, work).await;
     logs.metrics.flushes.on_end(started_at, clock.tick());
     result
 }
@@ -154,7 +213,7 @@ async fn flush_in_bulk(logs: &Arc<LogManager>, partitions: Vec<PartitionRef>) {
         let result = FlushJob::run_all(&mut jobs, &root);
         (jobs, result)
     };
-    match run_timed(logs, work).await {
+    match run_timed(logs, Pool::Flush, work).await {
         (_, Ok(receipts)) => {
             for (partition, receipt) in started.iter().zip(receipts) {
                 if complete_flush(partition, receipt) {
@@ -189,9 +248,8 @@ pub(super) fn complete_flush(partition: &PartitionRef, receipt: FlushReceipt) ->
     }
     // Flush even if no producer waits any more: the next leader cannot commit unflushed records.
     let has_unflushed = flushed_offset < partition.log.state().end();
-    (is_fsync && has_unflushed)
-        || flushed_offset < partition.jobs.awaited_flush_offset
-        || partition.is_flush_due()
+    let is_awaited = (is_fsync && has_unflushed) || partition.is_flush_due();
+    (is_awaited && partition.needs_flush()) || flushed_offset < partition.jobs.awaited_flush_offset
 }
 
 /// Abandons a flush that hit a full disk, because its log has been detached.
@@ -210,16 +268,6 @@ fn fail_flush(logs: &Arc<LogManager>, partition: &PartitionRef, error: &FlushErr
     partition.fail(&error.to_string());
     partition.jobs.done.notify_waiters();
     logs.report_disk_error(error, error.is_full());
-}
-
-/// Schedules a flush after `delay`.
-pub(crate) fn flush_after(logs: &Arc<LogManager>, partition: &PartitionRef, delay: Duration) {
-    let (logs, partition) = (Arc::clone(logs), Rc::clone(partition));
-    spawn_local(async move {
-        logs.node.world.clock.sleep(delay).await;
-        partition.borrow_mut().jobs.is_flush_scheduled = false;
-        flush(&logs, &partition);
-    });
 }
 
 /// Waits until all records written so far are flushed, or the log is detached or has failed.

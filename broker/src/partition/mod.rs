@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! append ──► log.admit ──► log.write at the end of the event loop iteration ──► replicated: stored
-//!                                                               └───► fsync: flush job ──► stored
+//!                                                               └───► fsync: journal sync or flush ──► stored
 //! stored by the whole ISR ──► committed ──► producers are acknowledged, fetches are woken
 //! ```
 //!
@@ -53,7 +53,7 @@ pub(crate) use self::dirty_partitions::{ConsumerSessions, DirtyPartitions, Follo
 pub(crate) use self::error::{AppendRejection, PartitionUnavailable};
 pub(crate) use self::fetcher_key::{FetcherKey, FlushPolicy};
 pub(crate) use self::flush::{
-    BULK_FLUSH_MIN_LOGS, flush, flush_after, flush_all, resume_flush, wait_for_current_flush,
+    BULK_FLUSH_MIN_LOGS, flush, flush_all, resume_flush, sync_journal, wait_for_current_flush,
     wait_for_jobs, wait_until_flushed,
 };
 pub(crate) use self::follower::FetchOutcome;
@@ -144,6 +144,7 @@ impl Partition {
         };
         partition.log.set_remote_state(partition.settings.tier.as_ref());
         partition.log.set_confirmed_end(0);
+        partition.apply_journal_limit();
         partition.check_readded(None);
         partition.step_from(Event::Assigned, None);
         partition
@@ -220,6 +221,7 @@ impl Partition {
         }
         let previous = std::mem::replace(&mut self.settings, settings);
         self.log.set_remote_state(self.settings.tier.as_ref());
+        self.apply_journal_limit();
         self.check_readded(Some(&previous.partition_state));
         self.step_from(Event::Assigned, Some(&previous));
         if self.is_leader() {

@@ -11,6 +11,10 @@ pub(super) struct Scheduled {
     pub(super) write_task: bool,
     /// The next periodic flush includes the partition.
     flush: bool,
+    /// It waits for the next sync of the journal.
+    journal: bool,
+    /// It waits for the flush that frees its space in the journal.
+    writeback: bool,
     /// The partition counts against the open-file limit.
     open_files: bool,
 }
@@ -28,6 +32,16 @@ impl Partition {
     /// Records whether the next periodic flush includes the partition, and returns whether it did before.
     pub(crate) fn set_flush_listed(&mut self, is_listed: bool) -> bool {
         std::mem::replace(&mut self.scheduled.flush, is_listed)
+    }
+
+    /// Like [`Self::set_flush_listed`], for the next sync of the journal.
+    pub(crate) fn set_journal_listed(&mut self, is_listed: bool) -> bool {
+        std::mem::replace(&mut self.scheduled.journal, is_listed)
+    }
+
+    /// Like [`Self::set_flush_listed`], for the paced flushes.
+    pub(crate) fn set_writeback_listed(&mut self, is_listed: bool) -> bool {
+        std::mem::replace(&mut self.scheduled.writeback, is_listed)
     }
 
     /// Counts the partition against the open-file limit. Returns `false` if it was counted already.

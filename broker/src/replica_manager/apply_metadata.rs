@@ -181,7 +181,7 @@ impl ReplicaManager {
         }
         let Some(partition) = self.partitions.borrow_mut().remove(&id) else { return };
         self.notify(|listener| listener.on_removed(&partition));
-        self.unflushed.borrow_mut().retain(|other| !Rc::ptr_eq(other, &partition));
+        self.flushes.periodic.borrow_mut().retain(|other| !Rc::ptr_eq(other, &partition));
         let suffix = self.node.world.rng.next_u64("deleted-folder");
         let (job, name) = {
             let mut partition = partition.borrow_mut();

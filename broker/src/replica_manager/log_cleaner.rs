@@ -43,7 +43,10 @@ impl ReplicaManager {
         let job = partition.borrow_mut().compact_job(self.now(), keys_bytes_max);
         let Some(mut job) = job else {
             // Compaction may be waiting for segments to be flushed.
-            return flush(&self.logs, partition);
+            if !partition.borrow().can_defer_flush() {
+                flush(&self.logs, partition);
+            }
+            return;
         };
         let (mut before, mut after) = (0, 0);
         while partition.borrow_mut().begin_compaction_step(&job) {

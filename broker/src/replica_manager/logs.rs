@@ -23,8 +23,8 @@ use crate::ids::PartitionId;
 use crate::log_manager::{REPAIR_HINT, strays};
 use crate::metadata::State;
 use crate::partition::{
-    BULK_FLUSH_MIN_LOGS, Partition, PartitionRef, PartitionUnavailable, Settings, resume_flush,
-    wait_for_current_flush, wait_for_jobs,
+    BULK_FLUSH_MIN_LOGS, Partition, PartitionRef, PartitionUnavailable, Settings, flush_all,
+    resume_flush, wait_for_current_flush, wait_for_jobs,
 };
 
 /// A log that could not be opened.
@@ -97,6 +97,19 @@ impl ReplicaManager {
         for entry in loaded {
             self.add_loaded(entry);
         }
+        if self.logs.journal.damage.is_some() {
+            self.mark_all_shortened(state);
+        }
+    }
+
+    /// Distrusts the end of every log, also of those that have no directory.
+    fn mark_all_shortened(&self, state: &State) {
+        let all = state.image.topics().flat_map(|topic| {
+            (0..).take(topic.partitions.len()).map(|index| PartitionId { topic: topic.id, index })
+        });
+        let own =
+            all.filter(|id| id.shard(self.router.len()) == self.index && !self.is_unreadable(*id));
+        self.shortened_logs.replace(own.map(|id| (id, LogDamage::Shortened)).collect());
     }
 
     /// Loads a log, if its replica is still assigned to this broker.
@@ -372,7 +385,9 @@ impl ReplicaManager {
     /// Closes all logs cleanly, so that the next start needs no recovery scan.
     pub(crate) async fn close(&self) -> Vec<Checkpoint> {
         self.closing.set(true);
-
+        let mut deferred = self.open_partitions();
+        deferred.retain(|partition| partition.borrow().can_defer_flush());
+        flush_all(&self.logs, deferred).await;
         let partitions = std::mem::take(&mut *self.partitions.borrow_mut());
         let mut checkpoints = self.offline_checkpoints();
         for partition in partitions.into_values() {

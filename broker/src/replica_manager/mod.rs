@@ -10,6 +10,7 @@ mod apply_metadata;
 mod checkpoints;
 mod describe_logs;
 mod disk_reserve;
+mod flushes;
 mod handover;
 mod listener;
 mod log_cleaner;
@@ -47,8 +48,7 @@ use crate::log_manager::LogManager;
 use crate::metrics::ShardCounters;
 use crate::node::Node;
 use crate::partition::{
-    Acks, AppendOutcome, AppendRejection, FlushSchedule, MirrorRole, Partition, PartitionRef,
-    PartitionUnavailable, flush, flush_after, flush_all,
+    Acks, AppendOutcome, AppendRejection, MirrorRole, Partition, PartitionRef, PartitionUnavailable,
 };
 use crate::router::Router;
 
@@ -90,8 +90,7 @@ pub(crate) struct ReplicaManager {
     /// The partitions that were appended to in this event loop iteration.
     pending_writes: RefCell<Vec<PartitionRef>>,
     writes_due: Notify,
-    /// The partitions with possibly unflushed writes, queued for the periodic flush.
-    unflushed: RefCell<Vec<PartitionRef>>,
+    flushes: flushes::Flushes,
     /// The partitions that may have records to upload for their followers.
     pub(crate) staging: RefCell<std::collections::BTreeSet<PartitionId>>,
     tail_bytes: Cell<usize>,
@@ -127,7 +126,7 @@ impl ReplicaManager {
             corruption_found: Notify::new(),
             pending_writes: RefCell::default(),
             writes_due: Notify::new(),
-            unflushed: RefCell::default(),
+            flushes: flushes::Flushes::new(router.len()),
             staging: RefCell::default(),
             tail_bytes: Cell::new(0),
             open_files: OpenFiles::new(&logs.node, router.len()),
@@ -314,7 +313,7 @@ impl ReplicaManager {
 
     /// Completes a partition's write that ran in the thread pool, or else writes its queued
     /// batches. Then updates the metrics and schedules the flush.
-    fn write(&self, partition: &PartitionRef) {
+    fn write(self: &Rc<Self>, partition: &PartitionRef) {
         let schedule = {
             let mut partition = partition.borrow_mut();
             let (tail, size) = (partition.tail_bytes(), partition.size_bytes());
@@ -345,23 +344,8 @@ impl ReplicaManager {
             }
             schedule
         };
-        match schedule {
-            FlushSchedule::Now => flush(&self.logs, partition),
-            FlushSchedule::After(delay) => flush_after(&self.logs, partition, delay),
-            FlushSchedule::Later => {}
-        }
+        self.schedule_flush(partition, schedule);
         self.track_files(partition);
-        if schedule != FlushSchedule::Now {
-            self.queue_for_flush(partition);
-        }
-    }
-
-    /// Queues a partition for the periodic flush.
-    fn queue_for_flush(&self, partition: &PartitionRef) {
-        let was_queued = partition.borrow_mut().set_flush_listed(true);
-        if !was_queued {
-            self.unflushed.borrow_mut().push(Rc::clone(partition));
-        }
     }
 
     /// Keeps the tail caches (each log's newest batches, in memory) within the shard's budget, by
@@ -385,24 +369,6 @@ impl ReplicaManager {
             total += bytes - freed;
         }
         self.tail_bytes.set(total);
-    }
-
-    /// Flushes periodically, which bounds what topics with `replicated` durability can lose in a
-    /// power failure.
-    pub(crate) async fn run_periodic_flush(self: Rc<Self>) {
-        loop {
-            let interval = self.node.state().settings.broker.flush_interval_ms;
-            self.node.world.clock.sleep(Duration::from_millis(interval.unsigned_abs())).await;
-            let due = std::mem::take(&mut *self.unflushed.borrow_mut());
-            // A running flush does not cover later writes, so those partitions stay queued.
-            let (busy, due): (Vec<_>, Vec<_>) =
-                due.into_iter().partition(|partition| partition.borrow().is_flushing());
-            self.unflushed.borrow_mut().extend(busy);
-            for partition in &due {
-                partition.borrow_mut().set_flush_listed(false);
-            }
-            flush_all(&self.logs, due).await;
-        }
     }
 
     /// Periodically applies retention, expires idle producers and closes idle files.

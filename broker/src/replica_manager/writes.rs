@@ -111,7 +111,7 @@ impl ReplicaManager {
     }
 
     /// Writes the queued batches on this thread, or returns a job for the write thread pool.
-    fn write_or_offload(&self, partition: &PartitionRef) -> Option<WriteJob> {
+    fn write_or_offload(self: &Rc<Self>, partition: &PartitionRef) -> Option<WriteJob> {
         let start = self.now();
         let min_bytes = if self.may_stall(partition, start.tick) {
             0
@@ -144,7 +144,8 @@ impl ReplicaManager {
     pub(crate) async fn checkpoint_by_bytes(self: Rc<Self>) {
         loop {
             self.writes.checkpoint_due.notified().await;
-            let due = self.unflushed.borrow().clone();
+            let mut due = self.flushes.periodic.borrow().clone();
+            due.retain(|partition| partition.borrow().needs_flush());
             flush_all(&self.logs, due.clone()).await;
             for partition in &due {
                 wait_for_current_flush(partition).await;

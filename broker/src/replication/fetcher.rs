@@ -14,7 +14,8 @@ use world::tasks::{PeriodicYield, spawn_local};
 use super::session::{FetchSessionClient, partition_id};
 use crate::ids::PartitionId;
 use crate::partition::{
-    FetchOutcome, FetcherKey, FlushPolicy, PartitionRef, flush_all, wait_until_flushed,
+    FetchOutcome, FetcherKey, FlushPolicy, PartitionRef, flush_all, sync_journal,
+    wait_until_flushed,
 };
 use crate::peer::Purpose;
 use crate::replica_manager::{
@@ -364,7 +365,9 @@ impl Fetcher {
             let assigned = candidates.filter_map(|id| partitions.get(&id));
             assigned.filter(|it| it.borrow().must_flush_before_fetch()).cloned().collect()
         };
-        flush_all(&replicas.logs, due.clone()).await;
+        let bypassed = due.iter().filter(|it| it.borrow().needs_flush()).cloned().collect();
+        flush_all(&replicas.logs, bypassed).await;
+        sync_journal(&replicas.logs, &due).await;
         for partition in due {
             wait_until_flushed(&replicas.logs, &partition).await;
         }

@@ -268,7 +268,14 @@ impl RunningBroker {
         self.logs.mark_unclean_if_disk_failed();
         match failure.or_else(|| self.logs.disk_failure.reason().map(str::to_owned)) {
             Some(reason) => Err(io::Error::other(reason)),
-            None => self.logs.log_dir.close(&checkpoints),
+            None => {
+                if let Err(error) = self.logs.close_journal() {
+                    self.logs.report_disk_error(&error, world::disk::is_full(&error));
+                    self.logs.mark_unclean_if_disk_failed();
+                    return Err(error);
+                }
+                self.logs.log_dir.close(&checkpoints)
+            }
         }
     }
 

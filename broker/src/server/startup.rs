@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use config::{BrokerConfig, Restore, Settings};
 use engine::BrokerId;
-use storage::LogDir;
+use storage::{LogDir, OpenError};
 use wire::Uuid;
 use world::tasks::spawn_local;
 use world::{Bucket, World};
@@ -25,7 +25,7 @@ use crate::controller_client::{
 use crate::data_dir::DataDir;
 use crate::exporter::{Exporter, GroupLagCache, run_lag_monitor};
 use crate::lifecycle::Lifecycle;
-use crate::log_manager::LogManager;
+use crate::log_manager::{LogManager, journal};
 use crate::memory::{MemoryBudget, member_budget, offset_budget};
 use crate::metadata::{AppliedMetadataOffset, Publisher, State};
 use crate::metrics::Metrics;
@@ -56,6 +56,8 @@ pub(super) async fn start_broker(
 
     let data_dir = acquire_data_dir(&world, &broker, bucket.as_deref(), lock_timeout).await?;
     let log_dir = LogDir::open(Arc::clone(&world.disk), &data_dir.path)?;
+    let journal_damage = journal::check_replay(&*world.disk, &log_dir)
+        .map_err(|source| OpenError::Io { path: data_dir.path.clone(), source })?;
     let previous = previous_broker_epoch::read(&*world.disk, &data_dir.path, log_dir.was_clean());
     let incarnation = previous.incarnation.unwrap_or_else(|| new_incarnation_id(&world));
     previous_broker_epoch::write_pending(&*world.disk, &data_dir.path, previous.epoch, incarnation)
@@ -76,7 +78,8 @@ pub(super) async fn start_broker(
     let (tiers, executor) =
         TieredStorage::new(world, &data_dir.path, log_dir.clone(), bucket, &broker);
     let metrics = Arc::new(Metrics::new(shard_count, &broker, &*world.clock));
-    let logs = Arc::new(LogManager::new(Arc::clone(&node), metrics, log_dir, shard_count));
+    let logs =
+        Arc::new(LogManager::new(Arc::clone(&node), metrics, log_dir, journal_damage, shard_count));
     let broker_lifecycle = Arc::new(BrokerLifecycle::new(Arc::clone(&node), incarnation));
     let (inboxes, routers) = inboxes(shard_count);
     let replicas = routers.replicas.clone();
@@ -320,6 +323,7 @@ async fn join_cluster(
     previous_broker_epoch::write_registered(&*node.world.disk, data_dir, epoch)
         .map_err(StartError::BrokerEpoch)?;
     logs.log_dir.record_boot_id();
+    spawn_local(journal::start(Arc::clone(logs)).await);
     spawn_local(run_periodic_checkpoints(Arc::clone(logs), Arc::clone(checkpoints)));
     broker_lifecycle.set_ready_to_unfence();
     spawn_local(run_heartbeats(

@@ -133,6 +133,8 @@ async fn load_shard(shard: &Rc<Shard>, controller: &Arc<ActiveController>, state
     replicas.load(&state).await;
     spawn_local(Rc::clone(replicas).run_writer());
     spawn_local(Rc::clone(replicas).run_periodic_flush());
+    spawn_local(Rc::clone(replicas).run_journal_syncs());
+    spawn_local(Rc::clone(replicas).run_writeback());
     spawn_local(Rc::clone(replicas).run_housekeeping());
     spawn_local(Rc::clone(replicas).checkpoint_by_bytes());
     spawn_local(Rc::clone(replicas).expire_read_caches());

@@ -17,7 +17,7 @@ pub(crate) enum RepairCommand {
         after_help = "Use this only if no other replica has the records. The broker must be stopped. The \
                       remaining records keep their offsets, and lost offsets are not reused unless the \
                       damage hides where the log ended. Groups past the new end are then moved back. Each \
-                      original segment is kept as *.log.damaged.\n\n\
+                      original segment is kept as *.log.damaged. After a crash, the journal is always replayed first.\n\n\
                       Without --yes, the command reports what would be lost and exits with 1."
     )]
     Log(LogArgs),
@@ -40,7 +40,18 @@ pub(crate) struct LogArgs {
 pub(crate) fn run(RepairCommand::Log(args): &RepairCommand) -> Result<(), Failure> {
     let world = session::world();
     let dir = std::path::absolute(&args.dir).map_err(Failure::new)?;
-    let repair = Repair::plan(&*world.disk, &dir).map_err(Failure::new)?;
+    let repair = Repair::plan(&world.disk, &dir).map_err(Failure::new)?;
+    if repair.replay.bytes > 0 {
+        output::note(format_args!(
+            "moved {} bytes from the journal to their segments",
+            repair.replay.bytes
+        ));
+    }
+    if let Some(damage) = repair.replay.damage {
+        output::note(format_args!(
+            "{damage}; any partition of this broker may lack recent records"
+        ));
+    }
     let mut table = Table::new(&["SEGMENT", "POSITION", "LOST OFFSETS", "PROBLEM"]);
     let missing = offsets(&repair.missing_start);
     match (repair.missing_start.is_empty(), args.advance_start) {

@@ -142,6 +142,16 @@ pub enum OpenError {
         /// A description of the damage.
         problem: String,
     },
+    /// The journal cannot be read, or its records cannot be written to their segments.
+    #[error(
+        "cannot replay the journal in {path}: {source}; hint: it has acknowledged records, so do not delete it"
+    )]
+    Journal {
+        /// The log directory.
+        path: PathBuf,
+        /// The I/O error.
+        source: io::Error,
+    },
     /// A checkpoint file is corrupt, and so is its copy.
     #[error(
         "{path} is corrupt and has no usable copy; hint: delete the file and start the broker, \

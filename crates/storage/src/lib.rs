@@ -9,12 +9,13 @@
 //! | --- | --- |
 //! | Produce | Validate and queue each batch, write once per event loop iteration, then acknowledge |
 //! | Fetch | Read from memory, or try the file inline and fall back to `Pool::Read` |
-//! | Every second | Run a flush job in `Pool::Flush`, apply its result, and write the checkpoints |
+//! | Durability | Sync the [`journal`] in `Pool::Journal`, or run a flush job in `Pool::Flush`, and apply the result |
 
 mod checkpoint;
 pub mod dump;
 pub mod error;
 pub mod job;
+pub mod journal;
 pub mod log_dir;
 pub mod partition_log;
 mod partition_metadata;

@@ -15,6 +15,7 @@ use world::{Disk, OpenMode};
 
 use crate::checkpoint::{self, Checkpoints, Offsets};
 use crate::error::{OpenError, ReadError};
+use crate::journal::{Journal, ReplayReport};
 use crate::partition_log::{LoadedLog, PartitionLog};
 use crate::partition_metadata::{PartitionMetadataFile, is_same_topic};
 use crate::producer_budget::{ProducerBudget, ProducerShare};
@@ -51,6 +52,8 @@ pub struct LogDir {
 
 struct Inner {
     disk: Arc<dyn Disk>,
+    journal: Arc<Journal>,
+    replay: ReplayReport,
     buffers: Arc<BufferPool>,
     direct_writes: Arc<DirectWrites>,
     metadata_file: Arc<PartitionMetadataFile>,
@@ -153,7 +156,7 @@ pub struct TruncatedTail {
 }
 
 impl LogDir {
-    /// Reads the checkpoints and lists the partition directories, without opening any log.
+    /// Replays the journal, reads the checkpoints and lists the partition directories, without opening any log.
     /// Completes interrupted deletions. Durably removes the clean shutdown marker before it
     /// returns. Performs blocking I/O.
     ///
@@ -162,6 +165,10 @@ impl LogDir {
     pub fn open(disk: Arc<dyn Disk>, root: &Path) -> Result<Self, OpenError> {
         let io_error = |source| OpenError::Io { path: root.to_owned(), source };
         create_root(&*disk, root).map_err(io_error)?;
+        let is_same_boot = is_same_boot(&*disk, root).map_err(io_error)?;
+        let (journal, replay) = Journal::open(disk, root, is_same_boot)
+            .map_err(|source| OpenError::Journal { path: root.to_owned(), source })?;
+        let disk = journal.disk();
         let (mut discovered, mut strays) = (Vec::new(), BTreeSet::new());
         for entry in disk.read_dir(root).map_err(io_error)?.iter().filter(|entry| entry.is_dir) {
             let path = root.join(&entry.name);
@@ -194,11 +201,12 @@ impl LogDir {
         if was_clean {
             disk.remove_file(&marker).and_then(|()| disk.sync_dir(root)).map_err(io_error)?;
         }
-        let is_same_boot = is_same_boot(&*disk, root).map_err(io_error)?;
         let inner = Inner {
             root: root.to_owned(),
             direct_writes: DirectWrites::new(&*disk, root),
             disk,
+            journal,
+            replay,
             buffers: BufferPool::new(BUFFER_BYTES, BUFFERS_IDLE_MAX),
             metadata_file: Arc::default(),
             file_budget: Arc::new(FileBudget(READ_FILES_MAX.into())),
@@ -216,6 +224,25 @@ impl LogDir {
     /// Returns the path of the directory.
     pub fn path(&self) -> &Path {
         &self.inner.root
+    }
+
+    /// Returns the journal that the logs share.
+    pub fn journal(&self) -> &Arc<Journal> {
+        &self.inner.journal
+    }
+
+    /// Returns what the journal held when the directory was opened.
+    pub fn replay_report(&self) -> ReplayReport {
+        self.inner.replay
+    }
+
+    /// Gives up the records of a deleted topic's partition that are only in the journal. Its directory can then be
+    /// moved on a full disk. Performs blocking I/O.
+    ///
+    /// # Errors
+    /// Fails if the journal cannot be written.
+    pub fn discard_journaled(&self, partition: &TopicPartition) -> io::Result<()> {
+        self.inner.journal.discard(&self.inner.root.join(partition.to_string()))
     }
 
     /// Whether the previous process shut down cleanly.
@@ -444,10 +471,10 @@ impl LogDir {
     }
 
     fn build_log(&self, loaded: LoadedLog) -> PartitionLog {
-        let Inner { disk, buffers, metadata_file, producer_budget, .. } = &*self.inner;
+        let Inner { journal, buffers, metadata_file, producer_budget, .. } = &*self.inner;
         let share = ProducerShare::new(producer_budget.clone());
         PartitionLog::new(
-            disk.clone(),
+            Arc::clone(journal),
             (buffers.clone(), Arc::clone(&self.inner.direct_writes)),
             metadata_file.clone(),
             Arc::clone(&self.inner.file_budget),
@@ -526,6 +553,7 @@ impl LogDir {
     /// # Errors
     /// Fails if a file cannot be written or synced.
     pub fn close(&self, checkpoints: &[Checkpoint]) -> io::Result<()> {
+        self.inner.journal.drain()?;
         // Drop the writer, so that a delayed write of stale checkpoints cannot overwrite the final
         // ones.
         let mut writer = self.inner.writer.lock().unwrap_or_else(PoisonError::into_inner);
@@ -557,15 +585,20 @@ fn create_root(disk: &dyn Disk, root: &Path) -> io::Result<()> {
 /// Whether the stored boot ID is the current one. Removes the file if it is not.
 fn is_same_boot(disk: &dyn Disk, root: &Path) -> io::Result<bool> {
     let path = root.join(BOOT_ID_FILE);
+    let is_same = has_current_boot_id(disk, root)?;
+    if !is_same && disk.exists(&path) {
+        disk.remove_file(&path)?;
+    }
+    Ok(is_same)
+}
+
+pub(crate) fn has_current_boot_id(disk: &dyn Disk, root: &Path) -> io::Result<bool> {
+    let path = root.join(BOOT_ID_FILE);
     if !disk.exists(&path) {
         return Ok(false);
     }
     let stored_id = disk.read(&path)?;
-    let is_same = disk.boot_id(root).is_some_and(|boot_id| stored_id == boot_id.as_bytes());
-    if !is_same {
-        disk.remove_file(&path)?;
-    }
-    Ok(is_same)
+    Ok(disk.boot_id(root).is_some_and(|boot_id| stored_id == boot_id.as_bytes()))
 }
 
 /// Whether a stray directory is a whole log of one of these topics. Both its name and its contents

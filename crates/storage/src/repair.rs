@@ -13,6 +13,7 @@ use std::collections::BTreeMap;
 use std::io::{self, IoSlice};
 use std::ops::Range;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 use engine::Offset;
 use engine::log::Epochs;
@@ -22,7 +23,8 @@ use world::{Disk, File, OpenMode};
 
 use crate::checkpoint::{Checkpoints, Writer};
 use crate::error::OpenError;
-use crate::log_dir::{CLEAN_SHUTDOWN_MARKER, Checkpoint};
+use crate::journal::{Journal, ReplayReport};
+use crate::log_dir::{CLEAN_SHUTDOWN_MARKER, Checkpoint, has_current_boot_id};
 use crate::segment::direct;
 use crate::segment::index::{AbortedEntry, Entry, OffsetEntry};
 use crate::segment::name;
@@ -79,15 +81,19 @@ pub struct Repair<'a> {
     /// The new log end offset, if the damage reaches the end of the log. More offsets may have been
     /// in use.
     pub uncertain_end: Option<Offset>,
+    /// What the journal held, for all partitions.
+    pub replay: ReplayReport,
     _lock: Box<dyn LockGuard>,
 }
 
 impl<'a> Repair<'a> {
-    /// Verifies every batch in `dir`, which must be an absolute path. Changes nothing. Performs blocking I/O.
+    /// Verifies every batch in `dir`, which must be an absolute path. Before that, it moves the journal's records to
+    /// their segments, as a broker's start would. Changes nothing else. Performs blocking I/O.
     ///
     /// # Errors
     /// See [`RepairError`].
-    pub fn plan(disk: &'a dyn Disk, dir: &'a Path) -> Result<Self, RepairError> {
+    pub fn plan(shared_disk: &'a Arc<dyn Disk>, dir: &'a Path) -> Result<Self, RepairError> {
+        let disk = &**shared_disk;
         let not_a_partition = || RepairError::NotAPartition(dir.to_owned());
         let partition = dir.file_name().and_then(|it| name::parse_dir(it.to_str()?));
         let root = dir.parent().filter(|root| crate::checkpoint::exist(disk, root));
@@ -96,6 +102,9 @@ impl<'a> Repair<'a> {
             io::ErrorKind::WouldBlock => RepairError::InUse(root.to_owned()),
             _ => error.into(),
         })?;
+        let (journal, replay) =
+            Journal::open(Arc::clone(shared_disk), root, has_current_boot_id(disk, root)?)?;
+        journal.drain()?;
         let checkpoint = match Checkpoints::read(disk, root)?.get(&partition) {
             Some(checkpoint) => checkpoint,
             None if disk.exists(dir) => Checkpoint {
@@ -127,6 +136,7 @@ impl<'a> Repair<'a> {
             damage: Vec::new(),
             missing_start,
             uncertain_end: None,
+            replay,
             _lock: lock,
         };
         for (index, base) in bases.iter().enumerate() {

@@ -51,7 +51,7 @@ fn crashed_log(damaged: std::ops::Range<u64>) -> LogFixture {
 /// Repairs the log, and returns the lost offsets as `(start, end)`.
 fn repair(fixture: &LogFixture) -> Vec<(i64, i64)> {
     let dir = fixture.partition_dir();
-    let repair = Repair::plan(&*fixture.disk, &dir).unwrap();
+    let repair = Repair::plan(&fixture.disk, &dir).unwrap();
     repair.remove_damage().unwrap();
     repair.damage.iter().map(|it| (it.offsets.start, it.offsets.end)).collect()
 }

@@ -146,7 +146,7 @@ fn a_repair_restores_a_damaged_abort_marker() {
     let marker = wire::record::Header::parse(&bytes).unwrap().size;
     bytes[marker + 65] ^= 1;
     fixture.disk.write_atomic(&path, &bytes).unwrap();
-    let repair = storage::repair::Repair::plan(&*fixture.disk, &partition_dir).unwrap();
+    let repair = storage::repair::Repair::plan(&fixture.disk, &partition_dir).unwrap();
     assert_eq!(repair.damage.len(), 1);
     repair.remove_damage().unwrap();
     drop(repair);
@@ -171,7 +171,7 @@ fn a_repair_aborts_a_transaction_whose_marker_was_damaged_before_it_was_indexed(
     let marker: usize = before.map(|it| it.unwrap().header().size).sum();
     bytes[marker + 65] ^= 1;
     fixture.disk.write_atomic(&path, &bytes).unwrap();
-    let repair = storage::repair::Repair::plan(&*fixture.disk, &partition_dir).unwrap();
+    let repair = storage::repair::Repair::plan(&fixture.disk, &partition_dir).unwrap();
     assert!(repair.damage[0].problem.ends_with("aborts 1 open transaction(s)"));
     repair.remove_damage().unwrap();
     drop(repair);

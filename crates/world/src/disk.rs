@@ -8,6 +8,7 @@
 //! created, renamed or removed *directory entry* is durable after [`Disk::sync_dir`] on its
 //! directory. The simulated disk may lose or tear anything that was not synced.
 
+use std::any::Any;
 use std::io::{self, IoSlice};
 use std::os::fd::BorrowedFd;
 use std::path::{Path, PathBuf};
@@ -218,7 +219,7 @@ fn temp_path_for(path: &Path) -> PathBuf {
 pub trait LockGuard: Send + Sync {}
 
 /// An open file. It can be shared, but its owner must ensure that writes do not race.
-pub trait File: Send + Sync {
+pub trait File: Any + Send + Sync {
     /// Writes all of `buffers` consecutively at `offset`, in as few system calls as possible. After
     /// an error, a prefix may have been written.
     fn write_all_at(&self, buffers: &[IoSlice<'_>], offset: u64) -> io::Result<()>;

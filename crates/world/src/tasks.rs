@@ -35,6 +35,8 @@ pub enum Pool {
     Schemas,
     /// Checking and converting batches that are large once they are decompressed.
     Codecs,
+    /// Syncs of the journal, which must not wait behind those of segments.
+    Journal,
 }
 
 /// Runs shards and blocking work. None of a broker's work outlives its `Tasks`.

@@ -155,8 +155,7 @@ fn corruption_of_any_file_of_the_only_replica_is_harmless_or_repairable() {
         }
         stop_all(cluster, &[1]).await;
         let world = world();
-        let repair =
-            Repair::plan(&*world.disk, Path::new("/data/orders-0")).expect("it is planned");
+        let repair = Repair::plan(&world.disk, Path::new("/data/orders-0")).expect("it is planned");
         let [damage] = &repair.damage[..] else { panic!("{:?}", repair.damage) };
         let lost = damage.offsets.clone();
         assert!((1..=35).contains(&(lost.end - lost.start)), "{damage:?}");
@@ -213,7 +212,7 @@ fn missing_meta_properties_and_a_wrong_leader_epoch_are_repaired_without_loss() 
         let last =
             logs.rfind(|it| it.starts_with(dir) && it.extension() == Some("log".as_ref())).unwrap();
         cluster.simulation.disk(cluster.host(1)).corrupt(&last, 15, 6).unwrap();
-        Repair::plan(&*world.disk, dir).unwrap().remove_damage().unwrap();
+        Repair::plan(&world.disk, dir).unwrap().remove_damage().unwrap();
         cluster.start(1);
         cluster.wait_until_ready().await;
         assert_eq!(cluster.directory(1), identity);

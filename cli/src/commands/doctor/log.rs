@@ -5,6 +5,7 @@ use std::path::PathBuf;
 
 use diagnostics::shell;
 use storage::dump::{self, DumpEntry};
+use storage::journal::JournalView;
 use wire::record::TimestampType;
 
 use crate::failure::Failure;
@@ -28,15 +29,32 @@ pub(super) fn run(args: &LogArgs) -> Result<(), Failure> {
     let mut out = BufWriter::new(io::stdout().lock());
     let (mut problem_count, mut has_log) = (0usize, false);
     let mut write_result = Ok(());
-    dump::dump(&*world.disk, &args.dir, &mut |entry| {
+    let unreadable = |error| Failure::new(format!("cannot read {error}")).hint(DIRECTORY_HINT);
+    // The journal is in the parent directory, which a path such as `.` does not name.
+    let dir = match args.dir.file_name() {
+        Some(_) => args.dir.clone(),
+        None => args.dir.canonicalize().map_err(unreadable)?,
+    };
+    let journal = JournalView::read(&world.disk, &dir).map_err(unreadable)?;
+    if journal.bytes > 0 {
+        output::note(format_args!(
+            "{} bytes of this log are read from {}",
+            journal.bytes,
+            journal.path.display()
+        ));
+    }
+    let mut print = |entry| {
         has_log = true;
         let has_problem = is_problem(&entry);
         problem_count += usize::from(has_problem);
         if write_result.is_ok() && (has_problem || !args.problems) {
             write_result = writeln!(out, "{}", format_entry(&entry));
         }
-    })
-    .map_err(|error| Failure::new(format!("cannot read {error}")).hint(DIRECTORY_HINT))?;
+    };
+    if let Some(damage) = journal.damage {
+        print(DumpEntry::Problem { path: journal.path.clone(), problem: damage.to_string() });
+    }
+    dump::dump(&*journal.disk, &dir, &mut print).map_err(unreadable)?;
     write_result?;
     out.flush()?;
     drop(out);

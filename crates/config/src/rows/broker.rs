@@ -433,12 +433,21 @@ settings! {
         /// The smallest append that runs in the write pool instead of on its shard; 0 moves all.
         write_offload_min_bytes: i32 =
             row("klamm.write.offload.min.bytes", Kind::Int, "131072").valid(Validator::AtLeast(0));
-        /// A partition bypasses the page cache while its writes have this size on average, add up to
-        /// 32 times as much per second, and no reader has needed its files for 30 seconds. This
-        /// needs ext4 or XFS. -1 always uses the page cache. 0 is for tests: it applies to all
-        /// writes, and uses the same padding on other file systems.
+        /// A follower that serves no consumers bypasses the page cache while its writes have this size on
+        /// average and add up to 32 times as much per second. This needs ext4 or XFS. -1 always uses the page cache.
+        /// 0 is for tests: it applies to all writes of all replicas, and uses the same padding on other file systems.
         direct_write_min_bytes: i32 = row("klamm.direct.write.min.bytes", Kind::Int, "65536")
             .valid(Validator::AtLeast(-1))
+            .cluster_wide();
+        /// The size up to which the journal grows. -1 means a 32nd of the volume, up to the maximum. With 0, there is
+        /// no journal, and each partition is synced by itself. The journal needs level 7 of `klamm.metadata.version`.
+        journal_bytes: i64 = row("klamm.journal.bytes", Kind::Long, "-1")
+            .valid(Validator::Between(-1, 268_435_456))
+            .cluster_wide();
+        /// Once this many partitions have records that only the journal has synced, small appends wait in memory and
+        /// reach their segments in larger pieces. This uses at most an eighth of `klamm.memory.bytes`.
+        journal_buffer_min_partitions: i32 = row("klamm.journal.buffer.min.partitions", Kind::Int, "64")
+            .valid(Validator::AtLeast(0))
             .cluster_wide();
         /// The maximum time before a written record is flushed to disk.
         flush_interval_ms: i64 = row("klamm.flush.interval.ms", Kind::Long, "1000")

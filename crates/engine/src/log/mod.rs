@@ -8,6 +8,7 @@
 //! | Producer sequences and duplicate detection | [`producers`], [`snapshot`] |
 //! | Open transactions | [`transactions`] |
 //! | The leader epoch cache | [`epochs`] |
+//! | What the journal has made durable, and when segments are flushed | [`durable`], [`writeback`] |
 //! | Segment rolling | [`roll`] |
 //! | Retention | [`retain`] |
 //! | Freeing disk space | [`reclaim`] |
@@ -19,6 +20,7 @@ pub mod admit;
 pub mod checkpoint_text;
 pub mod compact;
 pub mod config;
+pub mod durable;
 pub mod epochs;
 pub mod producers;
 pub mod reclaim;
@@ -28,6 +30,7 @@ pub mod snapshot;
 pub mod state;
 pub mod transactions;
 pub mod verification;
+pub mod writeback;
 
 pub use admit::{AdmitError, InvalidRecordDetail};
 pub use config::{LogConfig, LogLimits, TieringConfig};

@@ -52,6 +52,8 @@ pub(super) const LEVEL_UNCLEAN_RECOVERY: i16 = 5;
 pub(super) const LEVEL_ADDED_RESOURCES: i16 = 5;
 /// Adds [`Record::Mirror`], [`Record::MirrorLink`] and [`Record::ProducerIdJump`].
 pub const LEVEL_MIRRORS: i16 = 6;
+/// Adds no record. Brokers may keep a journal, which older builds cannot replay.
+pub const LEVEL_JOURNAL: i16 = 7;
 
 /// A feature that this build supports.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -64,7 +66,7 @@ pub struct Feature {
 
 /// All features that this build supports.
 pub const FEATURES: &[Feature] = &[
-    Feature { name: METADATA_VERSION, levels: LEVEL_INITIAL..=LEVEL_MIRRORS },
+    Feature { name: METADATA_VERSION, levels: LEVEL_INITIAL..=LEVEL_JOURNAL },
     Feature { name: SHARE_VERSION, levels: 0..=2 },
     Feature { name: TRANSACTION_VERSION, levels: 0..=2 },
     Feature { name: GROUP_VERSION, levels: 0..=1 },

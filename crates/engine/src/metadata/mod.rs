@@ -48,9 +48,9 @@ pub use configs::{
 };
 pub use controller::{Controller, Decision};
 pub use features::{
-    FEATURES, Feature, FeatureProblem, FeatureUpdate, GROUP_VERSION, LEVEL_MIRRORS, LevelTooLow,
-    METADATA_VERSION, SCHEMA_VERSION, SHARE_VERSION, STREAMS_VERSION, SupportedFeature,
-    TRANSACTION_VERSION, UpdateFeaturesError, UpdateType,
+    FEATURES, Feature, FeatureProblem, FeatureUpdate, GROUP_VERSION, LEVEL_JOURNAL, LEVEL_MIRRORS,
+    LevelTooLow, METADATA_VERSION, SCHEMA_VERSION, SHARE_VERSION, STREAMS_VERSION,
+    SupportedFeature, TRANSACTION_VERSION, UpdateFeaturesError, UpdateType,
 };
 pub use health::{PartitionChangeCounts, PartitionHealth};
 pub use heartbeat::{Heartbeat, HeartbeatReply};

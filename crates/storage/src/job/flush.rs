@@ -9,6 +9,7 @@ use engine::{Offset, TopicId};
 use world::{Disk, File, OpenMode};
 
 use crate::error::{FlushError, is_full};
+use crate::journal::{Journal, WrittenRuns};
 use crate::log_dir::Checkpoint;
 use crate::partition_log::unreplicated;
 use crate::segment::index::PendingWrite;
@@ -18,6 +19,9 @@ use crate::segment::name;
 /// Writes indexes and syncs the data appended since the previous flush.
 pub struct FlushJob {
     pub(crate) disk: Arc<dyn Disk>,
+    pub(crate) journal: Arc<Journal>,
+    /// The journal's runs that end with this flush.
+    pub(crate) written_runs: Vec<WrittenRuns>,
     pub(crate) dir: PathBuf,
     /// Set if the directory is new, in which case `partition.metadata` must be synced.
     pub(crate) topic_id: Option<TopicId>,
@@ -80,6 +84,7 @@ impl FlushJob {
     /// An error is fatal unless the disk was full ([`FlushError::is_full`]). The caller must then
     /// call [`crate::PartitionLog::fail`] and take the log directory offline.
     pub fn run(&mut self) -> Result<FlushReceipt, FlushError> {
+        self.write_runs()?;
         let disk = &*self.disk;
         if let Some(topic_id) = self.topic_id {
             let path = self.dir.join(name::PARTITION_METADATA);
@@ -127,7 +132,23 @@ impl FlushJob {
             make_sync_error_fatal(disk.sync_dir(parent))
                 .map_err(|error| flush_error(parent, error))?;
         }
+        self.end_runs()?;
         Ok(self.finish())
+    }
+
+    fn write_runs(&mut self) -> Result<(), FlushError> {
+        self.written_runs.clear();
+        for (path, _) in &self.logs {
+            let written =
+                self.journal.before_flush(path).map(|runs| self.written_runs.extend(runs));
+            ignore_not_found(written).map_err(|error| flush_error(path, error))?;
+        }
+        Ok(())
+    }
+
+    fn end_runs(&self) -> Result<(), FlushError> {
+        let ended = self.written_runs.iter().try_for_each(|runs| self.journal.end_runs(runs));
+        ended.map_err(|error| flush_error(&self.journal.path(), error))
     }
 
     fn finish(&mut self) -> FlushReceipt {
@@ -147,7 +168,8 @@ impl FlushJob {
             return Ok(Vec::new());
         };
         let mut replacements = Vec::new();
-        for job in &*jobs {
+        for job in &mut *jobs {
+            job.write_runs()?;
             replacements.extend(job.write_unsynced()?);
         }
         match disk.sync_volume(root) {
@@ -165,6 +187,7 @@ impl FlushJob {
             make_sync_error_fatal(disk.sync_volume(root))
                 .map_err(|error| flush_error(root, error))?;
         }
+        jobs.iter().try_for_each(Self::end_runs)?;
         Ok(jobs.iter_mut().map(Self::finish).collect())
     }
 

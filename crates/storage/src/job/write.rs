@@ -1,12 +1,13 @@
 //! The job that appends batches to a segment file, on a thread of a write pool.
 
-use std::io::{self, IoSlice};
+use std::io;
 use std::path::Path;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use bytes::Bytes;
 use world::{Disk, File, OpenMode, Pool};
 
+use crate::journal::{self, DurableBy, SegmentId};
 use crate::segment::direct::DirectWriter;
 
 /// Writes queued batches to their segment's file. The batches become part of the log at the next
@@ -26,24 +27,28 @@ struct State {
 pub(crate) type OpenFile = Box<dyn FnOnce() -> io::Result<Arc<dyn File>> + Send>;
 
 /// The file if it could be opened, and the result of the write.
-pub(crate) type Outcome = io::Result<(Arc<dyn File>, io::Result<()>)>;
+pub(crate) type Outcome = io::Result<(Arc<dyn File>, io::Result<DurableBy>)>;
+
+/// How the batches reach their file.
+pub(crate) enum Method {
+    /// Past the page cache.
+    Direct(Arc<DirectWriter>),
+    /// Through the page cache, and through the journal if the segment is named.
+    Cached(Option<SegmentId>),
+}
 
 struct Append {
     open: OpenFile,
     position: u64,
     buffers: Vec<Bytes>,
-    direct: Option<Arc<DirectWriter>>,
+    method: Method,
 }
 
 impl WriteJob {
-    pub(crate) fn new(
-        open: OpenFile,
-        position: u64,
-        buffers: Vec<Bytes>,
-        direct: Option<Arc<DirectWriter>>,
-    ) -> Self {
-        let pool = if direct.is_some() { Pool::DirectWrite } else { Pool::Write };
-        let pending = Some(Append { open, position, buffers, direct });
+    pub(crate) fn new(open: OpenFile, position: u64, buffers: Vec<Bytes>, method: Method) -> Self {
+        let pool =
+            if matches!(method, Method::Direct(_)) { Pool::DirectWrite } else { Pool::Write };
+        let pending = Some(Append { open, position, buffers, method });
         Self { state: Arc::new(Mutex::new(State { pending, outcome: None })), pool }
     }
 
@@ -60,13 +65,14 @@ impl WriteJob {
     /// Performs blocking I/O.
     pub fn run(&self) {
         let mut state = self.state();
-        let Some(Append { open, position, buffers, direct }) = state.pending.take() else { return };
+        let Some(Append { open, position, buffers, method }) = state.pending.take() else { return };
         state.outcome = Some(open().map(|file| {
-            let result = match direct {
-                Some(direct) => direct.append(&*file, position, &buffers),
-                None => {
-                    let slices: Vec<_> = buffers.iter().map(|bytes| IoSlice::new(bytes)).collect();
-                    file.write_all_at(&slices, position)
+            let result = match method {
+                Method::Direct(direct) => {
+                    direct.append(&*file, position, &buffers).map(|()| DurableBy::Segment)
+                }
+                Method::Cached(target) => {
+                    journal::append(&*file, target.as_ref(), position, &buffers)
                 }
             };
             (file, result)

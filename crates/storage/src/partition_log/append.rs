@@ -5,7 +5,7 @@
 //! checked against. A failed write must revert those updates, so every queued batch carries an undo
 //! record.
 
-use std::io::{self, IoSlice};
+use std::io;
 use std::sync::Arc;
 
 use bytes::{Bytes, BytesMut};
@@ -23,6 +23,7 @@ use world::File;
 use super::{AppendInfo, PartitionLog, WriteSummary};
 use crate::error::{AppendError, is_full};
 use crate::job::write::create_empty;
+use crate::journal::{self, DurableBy};
 use crate::recover;
 use crate::segment::scan::end_marker;
 use crate::segment::{Segment, name};
@@ -307,10 +308,10 @@ impl PartitionLog {
         let run = &queue[..count];
         let mut remaining = small_batches.clone();
         let buffers = collect_buffers(run, &mut remaining);
-        self.write_buffers(&buffers)?;
+        let durable_by = self.write_buffers(&buffers)?;
         *small_batches = remaining;
         summary.bytes += buffers.iter().map(Bytes::len).sum::<usize>();
-        self.apply_run(run, buffers, now);
+        self.apply_run(run, buffers, durable_by, now);
         Ok(count)
     }
 
@@ -367,16 +368,23 @@ impl PartitionLog {
         if would_overflow { first.base_offset } else { first.base_offset.min(end) }
     }
 
-    fn write_buffers(&mut self, buffers: &[Bytes]) -> io::Result<()> {
+    fn write_buffers(&mut self, buffers: &[Bytes]) -> io::Result<DurableBy> {
         let active = self.segments.back_mut().expect("the caller created a segment");
         active.trim(&*self.disk, &self.dir)?;
         let file = active.open(&*self.disk, &self.dir)?;
-        let slices: Vec<IoSlice<'_>> = buffers.iter().map(|bytes| IoSlice::new(bytes)).collect();
-        file.write_all_at(&slices, active.size)
+        let Segment { base, size, .. } = *active;
+        let target = self.journal_target(base, size, buffers.iter().map(Bytes::len).sum());
+        journal::append(&*file, target.as_ref(), size, buffers)
     }
 
     /// Adds a run of batches to the log's state, after they were written to the file.
-    pub(super) fn apply_run(&mut self, run: &[QueuedBatch], buffers: Vec<Bytes>, now: Now) {
+    pub(super) fn apply_run(
+        &mut self,
+        run: &[QueuedBatch],
+        buffers: Vec<Bytes>,
+        durable_by: DurableBy,
+        now: Now,
+    ) {
         let interval = self.config.index_interval_bytes;
         let base = self.state.end();
         let active = self.segments.back_mut().expect("the caller wrote to a segment");
@@ -406,6 +414,11 @@ impl PartitionLog {
             }
             self.flush_state.bytes_since_snapshot += queued.header.size as u64;
         }
+        self.durable.on_append(
+            active.end,
+            buffers.iter().map(Bytes::len).sum(),
+            durable_by == DurableBy::Journal,
+        );
         let mut from = base;
         for bytes in buffers {
             let end = end_offset_of(&bytes);

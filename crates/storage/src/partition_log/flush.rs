@@ -63,7 +63,8 @@ impl PartitionLog {
             self.recovery_point <= self.state.end(),
             "the recovery point must not exceed the log end offset"
         );
-        self.recovery_point
+        self.durable.on_flushed(self.recovery_point);
+        self.flushed_offset()
     }
 
     /// Closes the log and returns the final flush, to run on `Pool::Flush`. No other flush may be
@@ -96,7 +97,8 @@ impl PartitionLog {
         CloseJob { padded, flush, checkpoint, unreplicated_end }
     }
 
-    fn has_unsynced(&self) -> bool {
+    /// Whether a flush has anything to do.
+    pub fn has_unsynced(&self) -> bool {
         let flush_state = &self.flush_state;
         flush_state.parent_dirty
             || flush_state.dir_dirty
@@ -199,6 +201,7 @@ impl PartitionLog {
         let writes_epochs = self.needs_epoch_checkpoint()
             || (is_closing && self.flush_state.epochs_dirty && !self.segments.is_empty());
         self.flush_state.in_flight = true;
+        self.durable.begin_sync(self.state.end());
         let evictions = self.evictions();
         let flush_state = &mut self.flush_state;
         flush_state.snapshot_in_flight =
@@ -208,6 +211,8 @@ impl PartitionLog {
         }
         FlushJob {
             disk: self.disk.clone(),
+            journal: Arc::clone(&self.journal),
+            written_runs: Vec::new(),
             topic_id: flush_state.parent_dirty.then_some(self.topic_id),
             sync_parent: std::mem::take(&mut flush_state.parent_dirty),
             // An unsynced index does not need a durable directory entry either, and each directory

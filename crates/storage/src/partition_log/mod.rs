@@ -6,6 +6,7 @@
 //! | Writes on another thread | `staged` |
 //! | Whether writes bypass the page cache | `write_mode` |
 //! | Reads, from memory or as a job | `read` |
+//! | Appends through the journal | `journaled` |
 //! | Flushing and closing | `flush` |
 //! | Truncation of a diverged follower | `truncate`, `truncate_job` |
 //! | Compaction | `compact` |
@@ -18,12 +19,14 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 
 use bytes::Bytes;
+use engine::log::durable::DurableOffsets;
 use engine::log::{Epochs, LogConfig, LogState, Producers};
 use engine::{LeaderEpoch, Now, Offset, TopicId, TopicPartition};
 use world::Disk;
 use world::buffers::BufferPool;
 
 use crate::job::FileRead;
+use crate::journal::{APPEND_BYTES_MAX, Journal};
 use crate::log_dir::Checkpoint;
 use crate::partition_metadata::PartitionMetadataFile;
 use crate::producer_budget::ProducerShare;
@@ -36,6 +39,7 @@ use crate::tail_cache::TailCache;
 mod append;
 mod compact;
 mod flush;
+mod journaled;
 mod mirrored;
 mod read;
 mod reclaim;
@@ -59,6 +63,9 @@ pub const TAIL_CAP_DEFAULT: usize = 1 << 20;
 /// A partition's log. It is `Send` but not shared: only its owner calls it.
 pub struct PartitionLog {
     disk: Arc<dyn Disk>,
+    journal: Arc<Journal>,
+    /// See [`Self::set_journal_limit`].
+    journal_bytes_max: usize,
     buffers: Arc<BufferPool>,
     metadata_file: Arc<PartitionMetadataFile>,
     file_budget: Arc<FileBudget>,
@@ -87,7 +94,9 @@ pub struct PartitionLog {
     /// See [`Self::set_has_readers`].
     has_readers: bool,
     flush_state: FlushState,
+    /// The offset below which the segments are synced.
     recovery_point: Offset,
+    durable: DurableOffsets,
     failure: Option<String>,
     /// The wall-clock time of the last append, or of loading the log.
     last_append_ms: i64,
@@ -229,7 +238,7 @@ pub enum TimestampQuery {
 
 impl PartitionLog {
     pub(crate) fn new(
-        disk: Arc<dyn Disk>,
+        journal: Arc<Journal>,
         (buffers, direct_writes): (Arc<BufferPool>, Arc<DirectWrites>),
         metadata_file: Arc<PartitionMetadataFile>,
         file_budget: Arc<FileBudget>,
@@ -240,7 +249,10 @@ impl PartitionLog {
         loaded.producers.expire(loaded.config.producer_id_expiration_ms, loaded.now_ms);
         producer_share.enforce_limit(&mut loaded.producers);
         Self {
-            disk,
+            disk: journal.disk(),
+            journal,
+            journal_bytes_max: APPEND_BYTES_MAX,
+            durable: DurableOffsets::new(loaded.recovery_point, loaded.state.end()),
             buffers,
             metadata_file,
             file_budget,
@@ -346,7 +358,7 @@ impl PartitionLog {
 
     /// Returns the offset below which all records survive a power loss.
     pub fn flushed_offset(&self) -> Offset {
-        self.recovery_point
+        self.durable.offset()
     }
 
     /// Returns the total size of the local segments.

@@ -15,7 +15,7 @@ use world::{File, OpenMode};
 use super::append::collect_buffers;
 use super::{PartitionLog, WriteSummary};
 use crate::error::AppendError;
-use crate::job::write::{OpenFile, WriteJob, create_empty};
+use crate::job::write::{Method, OpenFile, WriteJob, create_empty};
 use crate::segment::direct::DirectWriter;
 use crate::segment::{Segment, name};
 
@@ -81,7 +81,14 @@ impl PartitionLog {
         let small_bytes = run.iter().filter(|it| it.bytes.is_none()).map(|it| it.header.size).sum();
         let mut small_batches = self.take_small_batches(small_bytes);
         let buffers = collect_buffers(&self.queue[..count], &mut small_batches);
-        let job = WriteJob::new(open, position, buffers.clone(), direct.clone());
+        let base = new_base
+            .or(self.segments.back().map(|active| active.base))
+            .expect("there is a segment");
+        let method = match &direct {
+            Some(direct) => Method::Direct(Arc::clone(direct)),
+            None => Method::Cached(self.journal_target(base, position, bytes)),
+        };
+        let job = WriteJob::new(open, position, buffers.clone(), method);
         self.staged = Some(Box::new(Staged { job: job.clone(), new_base, count, buffers, direct }));
         Some(job)
     }
@@ -143,13 +150,16 @@ impl PartitionLog {
             });
         }
         let mut queue = std::mem::take(&mut self.queue);
-        if let Err(error) = result {
-            self.small_batches = Vec::new();
-            return Err(self.roll_back(&queue, &error));
-        }
+        let durable_by = match result {
+            Ok(durable_by) => durable_by,
+            Err(error) => {
+                self.small_batches = Vec::new();
+                return Err(self.roll_back(&queue, &error));
+            }
+        };
         self.queue.extend(queue.drain(count..));
         let bytes = buffers.iter().map(Bytes::len).sum();
-        self.apply_run(&queue, buffers, now);
+        self.apply_run(&queue, buffers, durable_by, now);
         Ok(WriteSummary { end: self.state.end(), bytes, rolled: usize::from(new_base.is_some()) })
     }
 

@@ -336,6 +336,7 @@ impl PartitionLog {
         self.abort_compaction();
         self.tail.trim(0);
         self.recovery_point = end;
+        self.durable.on_truncated(end, end);
         self.epochs = epochs;
         self.producers = producers;
         self.producer_share.enforce_limit(&mut self.producers);

@@ -144,6 +144,7 @@ impl PartitionLog {
         self.abort_compaction();
         self.tail.trim(0);
         self.recovery_point = self.recovery_point.min(end);
+        self.durable.on_truncated(self.recovery_point, end);
         self.flush_state.dir_dirty = true;
         self.flush_state.epochs_dirty |= self.epochs.truncate_end(end);
         for (offset, bytes) in

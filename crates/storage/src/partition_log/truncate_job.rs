@@ -77,6 +77,7 @@ impl PartitionLog {
         }
         let log = Box::new(Self {
             disk: Arc::clone(&self.disk),
+            journal: Arc::clone(&self.journal),
             buffers: Arc::clone(&self.buffers),
             metadata_file: Arc::clone(&self.metadata_file),
             file_budget: Arc::clone(&self.file_budget),
@@ -121,6 +122,7 @@ impl PartitionLog {
         self.segments = log.segments;
         self.flush_state = log.flush_state;
         self.recovery_point = log.recovery_point;
+        self.durable = log.durable;
         self.failure = self.failure.take().or(log.failure);
         self.producer_share.enforce_limit(&mut self.producers);
         self.tail.trim(0);

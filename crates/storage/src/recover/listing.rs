@@ -22,6 +22,8 @@ pub(super) struct DirListing {
     /// Whether the marker file [`name::HAS_ABORTS`] exists, which shows that the log has had
     /// transaction indexes.
     pub has_aborts: bool,
+    /// Whether the marker file [`name::JOURNAL_DAMAGE`] exists.
+    pub has_journal_damage: bool,
 }
 
 impl DirListing {
@@ -33,6 +35,7 @@ impl DirListing {
             indexes: BTreeSet::new(),
             snapshots: Vec::new(),
             has_aborts: false,
+            has_journal_damage: false,
         };
         let mut entries = match disk.read_dir(dir) {
             Ok(entries) => entries,
@@ -60,6 +63,7 @@ impl DirListing {
                         listing.indexes.insert((base, kind));
                     }
                 }
+                None if entry.name == name::JOURNAL_DAMAGE => listing.has_journal_damage = true,
                 None => listing.has_aborts |= entry.name == name::HAS_ABORTS,
             }
         }

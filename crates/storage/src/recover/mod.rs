@@ -162,6 +162,12 @@ pub(crate) fn open(mut params: LoadParams<'_>) -> Result<(LoadedLog, RecoveryRep
     loader.run(&mut report)?;
     let SegmentLoader { mut segments, mut epochs, mut epochs_changed, has_epochs_file, .. } =
         loader;
+    if listing.has_journal_damage {
+        let path = params.dir.join(name::JOURNAL_DAMAGE);
+        let removed =
+            params.disk.remove_file(&path).and_then(|()| params.disk.sync_dir(&params.dir));
+        removed.map_err(|source| io_error(&path, source))?;
+    }
     let mut end = segments.back().map_or(params.log_start, |last| last.end);
     let first = segments.front().map_or(params.log_start, |first| first.base);
     if end < params.log_start {
@@ -322,7 +328,9 @@ impl<'a> SegmentLoader<'a> {
             let path = name::file(&self.params.dir, *base, name::LOG);
             // Corruption is fatal only if it affects flushed offsets at or above the log start
             // offset.
-            if end.max(self.params.log_start) < self.flushed_offset {
+            if end.max(self.params.log_start) < self.flushed_offset
+                || self.listing.has_journal_damage
+            {
                 let recovery_point = self.params.recovery_point.unwrap_or(end);
                 return Err(OpenError::Quarantined {
                     path,

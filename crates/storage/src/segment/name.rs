@@ -16,6 +16,8 @@ pub(crate) const TXN_INDEX: &str = "txnindex";
 pub(crate) const TXN_INDEX_COPY: &str = "txncopy";
 /// An empty file that shows that a log has had transaction indexes, so that their deletion is noticed.
 pub(crate) const HAS_ABORTS: &str = "has-aborts";
+/// An empty file that shows that the journal was damaged, so that an invalid batch may precede acknowledged ones.
+pub(crate) const JOURNAL_DAMAGE: &str = "journal-damaged";
 /// The extension of a snapshot of the producer state below an offset.
 pub(crate) const SNAPSHOT: &str = "snapshot";
 /// The suffix of a segment file that is about to be deleted.

@@ -24,7 +24,7 @@ pub const POOL_QUEUE_MAX: usize = 16 * 1024;
 /// threads. Shards end when their main futures do.
 pub struct RealTasks {
     cores: usize,
-    pools: [ThreadPool; 8],
+    pools: [ThreadPool; 9],
 }
 
 impl RealTasks {
@@ -41,6 +41,7 @@ impl RealTasks {
             ThreadPool::new("schemas", threads, || {}),
             ThreadPool::new("codecs", threads, || {}),
             ThreadPool::new("direct-write", 2 * threads, || {}),
+            ThreadPool::new("journal", 4 * threads, || {}),
         ];
         Self { cores: cores.max(1), pools }
     }
@@ -81,6 +82,7 @@ impl Tasks for RealTasks {
             Pool::Schemas => &self.pools[5],
             Pool::Codecs => &self.pools[6],
             Pool::DirectWrite => &self.pools[7],
+            Pool::Journal => &self.pools[8],
         };
         thread_pool.run(work);
     }

@@ -71,7 +71,7 @@ impl Tasks for SimulatedTasks {
         let latency = {
             let latency = locked(&self.latency);
             let range = match pool {
-                Pool::Flush => &latency.flush,
+                Pool::Flush | Pool::Journal => &latency.flush,
                 Pool::Read | Pool::Write | Pool::DirectWrite | Pool::Schemas | Pool::Codecs => {
                     &latency.read
                 }

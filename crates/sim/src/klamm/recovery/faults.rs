@@ -192,7 +192,7 @@ impl Run {
         self.simulation.disk(host).corrupt(path, position, bit).expect("the file was listed");
         let (disk, dir) =
             (self.simulation.world(host).disk, path.parent().expect("it is in a folder"));
-        let repair = Repair::plan(&*disk, dir).expect("the broker has stopped");
+        let repair = Repair::plan(&disk, dir).expect("the broker has stopped");
         repair.remove_damage().expect("the disk works");
         drop(repair);
         self.start(SPARE);
