@@ -149,6 +149,7 @@ impl Partition {
 
     fn write_queue(&mut self, now: Now) -> FlushSchedule {
         let before = self.log.state().end();
+        self.log.set_catching_up(!self.assignment().isr.contains(&self.settings.broker_id));
         match self.log.write(now) {
             Ok(written) => {
                 self.start_epoch_after_write(written.end);

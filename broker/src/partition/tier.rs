@@ -29,6 +29,8 @@ pub(super) struct RemoteCheck {
     searched_in_epoch: Option<LeaderEpoch>,
     /// The state that the log continues from, while a reset to the remote end is planned.
     pub(super) reset: Option<Box<ResetState>>,
+    /// The offset from which that reset keeps the local records, because the bucket has lost some of them.
+    pub(super) keep_from: Option<Offset>,
 }
 
 /// Segments that should be uploaded, and exist only on local disks.
@@ -125,6 +127,17 @@ impl Partition {
     pub(crate) fn continue_remote_check(&mut self) -> bool {
         self.remote_check.has_task = self.needs_remote_check();
         self.remote_check.has_task
+    }
+
+    /// Returns the offsets that should be both on this disk and in the bucket.
+    pub(crate) fn uploaded_local_offsets(&self) -> Range<Offset> {
+        let Some(tier) = self.settings.tier else { return 0..0 };
+        self.log.local_start().max(tier.start)..self.log.state().end().min(tier.end)
+    }
+
+    /// Makes the next reset set the local records from this offset on aside.
+    pub(crate) fn keep_on_reset(&mut self, from: Option<Offset>) {
+        self.remote_check.keep_from = from;
     }
 
     /// Plans a reset of the log to the end of remote storage, once the manifest is loaded. An

@@ -33,6 +33,11 @@ impl Partition {
         if plan.kind == TruncationKind::Suffix && self.log.unreplicated_end() > Some(plan.to) {
             return Some(plan.to);
         }
+        if let Some(from) =
+            self.remote_check.keep_from.filter(|_| plan.kind == TruncationKind::ToRemoteEnd)
+        {
+            return Some(lost_from.unwrap_or(from).min(from));
+        }
         // After a crash, the stored high watermark is behind. The metadata knows of unclean elections.
         let lost_from = lost_from?;
         let from = if plan.kind == TruncationKind::Suffix { plan.to } else { lost_from };

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use engine::metadata::{Image, TopicChange};
+use storage::DiscoveredPartition;
 use world::tasks::spawn_local;
 
 use super::ReplicaManager;
@@ -183,6 +184,10 @@ impl ReplicaManager {
         self.notify(|listener| listener.on_removed(&partition));
         self.flushes.periodic.borrow_mut().retain(|other| !Rc::ptr_eq(other, &partition));
         let suffix = self.node.world.rng.next_u64("deleted-folder");
+        let listener =
+            self.listener.upgrade().filter(|_| *reason == PartitionUnavailable::NotLeader);
+        let has_last_copy =
+            listener.map(|it| it.has_bucket_lost(id, partition.borrow().uploaded_local_offsets()));
         let (job, name) = {
             let mut partition = partition.borrow_mut();
             let name = partition.name().clone();
@@ -202,7 +207,16 @@ impl ReplicaManager {
             // Wait for jobs that use the directory. A flush would treat a missing directory as a
             // disk failure, and a removal must not touch the files of the next log with this name.
             wait_for_jobs(&partition).await;
-            if write_checkpoints_until_stopped(&replicas, &name).await {
+            // The new replica has not copied the uploaded records.
+            if let Some(has_last_copy) = has_last_copy
+                && has_last_copy.await
+            {
+                tracing::warn!(partition = %name, "keeping a moved replica for a week: the bucket has lost some of its records");
+                replicas.logs.storage.remove(job.bytes());
+                replicas
+                    .set_aside(DiscoveredPartition { partition: name, topic_id: Some(id.topic) })
+                    .await;
+            } else if write_checkpoints_until_stopped(&replicas, &name).await {
                 remove_dir(&replicas, &name, job).await;
             }
         });

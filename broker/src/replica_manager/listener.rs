@@ -1,9 +1,11 @@
 //! The callbacks through which the replica manager reports changes to the services of its shard.
 
+use std::ops::Range;
 use std::sync::Arc;
 
 use config::BrokerConfig;
-use engine::TopicId;
+use engine::{Offset, TopicId};
+use world::clock::LocalFuture;
 
 use super::ReplicaManager;
 use crate::ids::PartitionId;
@@ -25,6 +27,8 @@ pub(crate) trait PartitionListener {
     fn on_settings(&self, broker: &BrokerConfig);
     /// Why segments cannot be uploaded. Reported to producers at the storage limit.
     fn upload_error(&self) -> Option<String>;
+    /// Whether the bucket has lost any of these uploaded offsets.
+    fn has_bucket_lost(&self, id: PartitionId, offsets: Range<Offset>) -> LocalFuture<bool>;
 }
 
 impl ReplicaManager {

@@ -342,17 +342,16 @@ impl ReplicaManager {
         advanced
     }
 
-    /// Renames a log that could not be opened, to keep its files when its topic is deleted or the
-    /// replica is refetched.
+    /// Renames a log that is not open, to keep its files as a stray.
     pub(super) async fn set_aside(&self, partition_dir: DiscoveredPartition) {
         let (log_dir, name) = (self.logs.log_dir.clone(), partition_dir.partition.clone());
         let work = move || log_dir.mark_as_stray(&partition_dir);
         match blocking(&*self.node.world.tasks, Pool::Files, work).await {
-            Ok(path) => tracing::warn!(path = %path.display(), "moved a corrupt log aside"),
+            Ok(path) => tracing::warn!(path = %path.display(), "moved a log aside"),
             // The directory name is already free.
             Err(error) if error.kind() == ErrorKind::NotFound => {}
             Err(error) => {
-                tracing::error!(partition = %name, %error, "cannot move a corrupt log aside");
+                tracing::error!(partition = %name, %error, "cannot move a log aside");
                 return;
             }
         }

@@ -7,13 +7,15 @@ mod thread;
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
+use std::ops::Range;
 use std::rc::{Rc, Weak};
 use std::sync::Arc;
 
 use config::BrokerConfig;
-use engine::TopicId;
 use engine::fetch_session::{FetchSessions, SessionConfig};
 use engine::metadata::{CONSUMER_OFFSETS, TRANSACTION_STATE};
+use engine::{Offset, TopicId};
+use world::clock::LocalFuture;
 
 use crate::admission::{Admission, Decompressor};
 use crate::controller::ActiveController;
@@ -220,5 +222,10 @@ impl PartitionListener for Shard {
 
     fn upload_error(&self) -> Option<String> {
         self.remote_log.tiers.upload_error()
+    }
+
+    fn has_bucket_lost(&self, id: PartitionId, offsets: Range<Offset>) -> LocalFuture<bool> {
+        let tiers = Arc::clone(&self.remote_log.tiers);
+        Box::pin(async move { tiers.first_lost_offset(id, offsets).await.is_some() })
     }
 }

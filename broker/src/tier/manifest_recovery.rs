@@ -8,7 +8,7 @@
 //!
 //! If the newest manifest itself is lost, it is rebuilt from the previous one and the segments that
 //! were uploaded after it. Without a previous one, it is rebuilt only if the bucket or the disk has every
-//! record. Otherwise objects that come back from a backup would be deleted as orphans.
+//! record. A segment that is missing gets a placeholder, which it replaces if it comes back.
 
 use std::cmp::Reverse;
 use std::ops::Range;
@@ -37,6 +37,15 @@ pub(super) struct LostManifest<'a> {
     pub(super) local_bases: &'a [Offset],
     /// Objects of later leader epochs are from another history.
     pub(super) epoch_max: LeaderEpoch,
+}
+
+/// What the bucket has of a manifest's segments in a range of offsets.
+#[derive(Default)]
+pub(super) struct FoundSegments {
+    /// Whether the manifest lists a segment for each offset.
+    pub(super) is_covered: bool,
+    pub(super) present: usize,
+    pub(super) missing: usize,
 }
 
 /// Whether a manifest matches a log with these epochs, for `offsets` and all later offsets in the
@@ -158,7 +167,10 @@ impl TieredStorage {
             for end in local_bases.iter().copied().filter(|base| *base < to).chain([to]) {
                 let gap = manifest.end().unwrap_or(start)..end;
                 if !gap.is_empty() {
-                    manifest.push(self.placeholder(gap.clone(), epochs), epochs);
+                    manifest.push(
+                        RemoteSegment::placeholder(gap.clone(), epoch_max, self.new_id()),
+                        epochs,
+                    );
                     missing.push(gap);
                 }
             }
@@ -181,21 +193,6 @@ impl TieredStorage {
             fill_up_to(manifest, offsets.end);
         }
         Ok(missing)
-    }
-
-    /// Returns a manifest entry for offsets whose segment is lost, so that reads of them fail
-    /// instead of skipping them.
-    fn placeholder(&self, offsets: Range<Offset>, epochs: &Epochs) -> RemoteSegment {
-        RemoteSegment {
-            base: offsets.start,
-            end: offsets.end,
-            epoch: epochs.latest().map_or(LeaderEpoch(0), |latest| latest.epoch),
-            id: self.new_id(),
-            newest_ms: self.clock.wall_ms(),
-            log_bytes: 1,
-            index_bytes: 1,
-            crc: 0,
-        }
     }
 
     /// Lists a partition's manifests, newest first.
@@ -247,23 +244,36 @@ impl TieredStorage {
         manifest: &Arc<Manifest>,
         range: &Range<Offset>,
     ) -> Result<bool, RemoteReadError> {
+        let found = self.find_segments(id, manifest, range).await?;
+        Ok(found.is_covered && found.missing == 0)
+    }
+
+    /// Looks for the objects of a manifest's segments in a range of offsets.
+    pub(super) async fn find_segments(
+        self: &Arc<Self>,
+        id: PartitionId,
+        manifest: &Arc<Manifest>,
+        range: &Range<Offset>,
+    ) -> Result<FoundSegments, RemoteReadError> {
+        let mut found = FoundSegments::default();
         let mut offset = range.start;
         while offset < range.end {
-            let manifest = Arc::clone(manifest);
-            let check = move |tiers: &Arc<Self>| {
-                let meta = tiers
-                    .find_segment(id, &manifest, offset, i64::MIN)?
-                    .filter(|it| it.base <= offset);
-                meta.map(|it| tiers.segment(id, &manifest, &it).map(|_| it.end)).transpose()
+            let listed = Arc::clone(manifest);
+            let find = move |tiers: &Arc<Self>| tiers.find_segment(id, &listed, offset, i64::MIN);
+            let segment = match self.retry_until_loaded(find).await {
+                Ok(Some(segment)) if segment.base <= offset => segment,
+                Ok(_) | Err(RemoteReadError::Bucket(BucketError::NotFound(_))) => return Ok(found),
+                Err(error) => return Err(error),
             };
-            match self.retry_until_loaded(check).await {
-                Ok(Some(end)) => offset = end,
-                Ok(None) | Err(RemoteReadError::Bucket(BucketError::NotFound(_))) => {
-                    return Ok(false);
-                }
+            let listed = Arc::clone(manifest);
+            match self.retry_until_loaded(move |tiers| tiers.segment(id, &listed, &segment)).await {
+                // Only the readers of a refused segment have to wait for it.
+                Ok(_) | Err(RemoteReadError::Bucket(BucketError::Refused(_))) => found.present += 1,
+                Err(RemoteReadError::Bucket(BucketError::NotFound(_))) => found.missing += 1,
                 Err(error) => return Err(error),
             }
+            offset = segment.end;
         }
-        Ok(true)
+        Ok(FoundSegments { is_covered: true, ..found })
     }
 }

@@ -82,7 +82,7 @@ impl TieredStorage {
             Err(RemoteReadError::Bucket(BucketError::NotFound(_) | BucketError::Refused(_))) => {
                 Ok(true)
             }
-            entries => Ok(entries?.iter().any(|entry| entry.name() == *name)),
+            entries => Ok(entries?.iter().any(|entry| entry.refers_to(name))),
         }
     }
 

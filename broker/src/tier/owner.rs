@@ -11,7 +11,7 @@
 //!
 //! The object is written conditionally, so only one of several concurrent claims wins. It is read
 //! before every write or deletion. A later incarnation of the same cluster takes it over, which
-//! fences the earlier one.
+//! fences the earlier one. It does so only once: its metadata snapshots show that it has been the owner.
 //!
 //! The active controller starts a cluster's first incarnation with a metadata record. A cluster
 //! that awaits a restore has none until it is restored ([`mod@super::restore`]), so it cannot
@@ -294,7 +294,20 @@ impl TieredStorage {
                 Ok(object) => {
                     let stored = Owner::decode(&object.bytes);
                     successor = claimant.succeeding(stored.as_ref());
-                    match (claimant.classify(stored.as_ref()), stored) {
+                    let mut ownership = claimant.classify(stored.as_ref());
+                    if ownership == Ownership::PreviousIncarnation
+                        && self.has_snapshot_of(node, incarnation).await?
+                    {
+                        // Another broker of this incarnation may have claimed the bucket just now.
+                        if self.read_owner().await? != stored {
+                            continue;
+                        }
+                        ownership = Ownership::Foreign(format!(
+                            "this cluster has owned the bucket before, and it was then given to another instance; hint: \
+                             stop these brokers; if the other instance no longer exists, remove the object {KEY}"
+                        ));
+                    }
+                    match (ownership, stored) {
                         (Ownership::Foreign(reason), _) => return Ok(Err(reason)),
                         (Ownership::Current, Some(stored)) => return Ok(Ok(stored)),
                         (Ownership::PreviousIncarnation, Some(stored))

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use engine::Offset;
 use engine::log::Epochs;
-use engine::tier::{ManifestEntry, ManifestPointer, ObjectName, RemoteSegment};
+use engine::tier::{ManifestEntry, ManifestPointer, ObjectName, RemoteSegment, partition_prefix};
 use futures_util::{StreamExt, stream};
 use storage::SegmentInspector;
 use wire::record::batch::Crc32c;
@@ -39,6 +39,16 @@ pub(super) enum Verdict {
     Damaged(String),
     /// It cannot be read, but was replaced or deleted meanwhile.
     Replaced,
+}
+
+/// Names the objects that a placeholder stands for, as far as their names are known.
+pub(super) fn describe_placeholder(id: PartitionId, placeholder: &RemoteSegment) -> String {
+    let prefix = partition_prefix(id.topic, id.index);
+    format!(
+        "the segments from {prefix}{:020}-* up to offset {} are missing",
+        placeholder.base,
+        placeholder.end - 1
+    )
 }
 
 impl TieredStorage {
@@ -152,6 +162,9 @@ impl TieredStorage {
         id: PartitionId,
         meta: &RemoteSegment,
     ) -> Result<Option<String>, BucketError> {
+        if meta.is_placeholder() {
+            return Ok(Some(describe_placeholder(id, meta)));
+        }
         match self.read_verified(id, meta, async |_, _| Ok(())).await {
             Ok(()) => Ok(None),
             Err(BucketError::NotFound(damage)) => Ok(Some(damage)),
@@ -233,6 +246,7 @@ impl TieredStorage {
                 {
                     // The object ended exactly with the previous part.
                     Err(BucketError::NotFound(_)) => Bytes::new(),
+                    Err(error) if self.concerns_one_object(&error).await => return Ok(None),
                     part => part?,
                 };
             let len = part.len() as u64;

@@ -137,7 +137,10 @@ impl TieredStorage {
                 .put(marker_key(&(id, segment.name())), Bytes::new(), Condition::None)
                 .await
             {
-                Ok(()) => self.damage.update(id, &segment, |entry| entry.marker = Marker::Stored),
+                Ok(()) => {
+                    self.damage.update(id, &segment, |entry| entry.marker = Marker::Stored);
+                    self.suspect_partition(id);
+                }
                 Err(error) => result = Err(error),
             }
         }

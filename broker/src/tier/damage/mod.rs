@@ -39,6 +39,7 @@ pub(super) struct Damage {
     markers: Markers,
     manifests: Mutex<BTreeSet<PartitionId>>,
     suspect_partitions: Mutex<BTreeSet<PartitionId>>,
+    unconfirmed: Mutex<BTreeSet<PartitionId>>,
     failed_rebuilds: Mutex<BTreeMap<(PartitionId, Offset), Duration>>,
 }
 
@@ -140,6 +141,11 @@ impl Damage {
     /// The partitions whose leader is to be asked to look for damage.
     pub(super) fn suspect_partitions(&self) -> MutexGuard<'_, BTreeSet<PartitionId>> {
         self.suspect_partitions.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// The partitions whose last probe failed while the store was working.
+    fn unconfirmed(&self) -> MutexGuard<'_, BTreeSet<PartitionId>> {
+        self.unconfirmed.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// When a manifest could not be rebuilt, by partition and log start offset.

@@ -16,6 +16,7 @@ use crate::ids::PartitionId;
 use crate::peer::Purpose;
 use crate::peer_connections::{ConnectionKey, PeerConnections};
 use crate::replica_manager::ReplicaManager;
+use crate::tier::verify::describe_placeholder;
 use crate::tier::{RemoteLogManager, RemoteReadError, TieredStorage, key};
 
 /// The TendTier operation that makes a leader probe the segments that it could upload again.
@@ -25,6 +26,14 @@ const CONCURRENT_MAX: usize = 16;
 const PROBE_TIMEOUT: Duration = Duration::from_secs(5);
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// Why local copies are to be deleted.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(in crate::tier) enum DeletionCause {
+    Retention,
+    /// This cannot wait for the end of an outage. The verification after each upload then has to suffice.
+    DiskSpace,
+}
 
 /// Passes what this node has noticed on to the partitions' leaders, which can repair it. Never returns.
 pub(crate) async fn request_repairs(manager: Rc<RemoteLogManager>) {
@@ -59,21 +68,52 @@ impl TieredStorage {
         self: &Arc<Self>,
         id: PartitionId,
         offsets: Range<Offset>,
+        cause: DeletionCause,
     ) -> Offset {
         // A failed listing must not fill the disk. The restore check reports it.
-        let (denied, _) = tokio::join!(
+        let (mut denied, _) = tokio::join!(
             biased;
             self.probe_range(id, offsets.clone()),
             self.in_time(self.read_damage_markers(LISTING_TTL)),
         );
+        if denied.is_none() {
+            self.damage.unconfirmed().remove(&id);
+        } else if self.is_available(cause).await {
+            self.damage.unconfirmed().insert(id);
+            self.suspect_partition(id);
+        } else if cause == DeletionCause::DiskSpace && !self.damage.unconfirmed().contains(&id) {
+            denied = None;
+        }
         if self.is_bucket_in_doubt() {
             return offsets.start;
         }
-        if denied.is_some() {
-            self.suspect_partition(id);
-        }
         let damaged = self.damage.first_after(id, offsets.start).map(|segment| segment.base);
         denied.into_iter().chain(damaged).fold(offsets.end, Offset::min)
+    }
+
+    /// Returns the first of these uploaded offsets that the bucket is known to have lost. A replica that discards its log
+    /// keeps the records from there on.
+    pub(crate) async fn first_lost_offset(
+        self: &Arc<Self>,
+        id: PartitionId,
+        offsets: Range<Offset>,
+    ) -> Option<Offset> {
+        if offsets.is_empty() || !self.is_enabled() {
+            return None;
+        }
+        self.confirm_copies(id, offsets.clone(), DeletionCause::Retention).await;
+        let pointer = self.current_pointer(id)?;
+        let manifest = self.in_time(self.read_manifest(id, &pointer.name())).await;
+        let is_manifest_lost = matches!(manifest, Some(Ok(None) | Err(BucketError::Refused(_))));
+        if self.requests.refuses_reads()
+            || (is_manifest_lost && self.current_pointer(id) == Some(pointer))
+        {
+            return Some(offsets.start);
+        }
+        self.damage
+            .first_after(id, offsets.start)
+            .map(|it| it.base.max(offsets.start))
+            .filter(|it| *it < offsets.end)
     }
 
     /// Another cluster that owns the bucket may delete any object, and a bucket that is refused may be gone.
@@ -95,7 +135,7 @@ impl TieredStorage {
             local_start.await.flatten().zip(self.current_pointer(id))
         {
             self.check_manifest(id, &pointer).await;
-            self.in_time(self.read_damage_markers(POLL_INTERVAL)).await;
+            self.in_time(self.read_damage_markers(Duration::ZERO)).await;
             self.probe_range(id, local_start..pointer.end).await;
         }
     }
@@ -116,6 +156,9 @@ impl TieredStorage {
         id: PartitionId,
         segment: &RemoteSegment,
     ) -> Result<(), BucketError> {
+        if segment.is_placeholder() {
+            return Err(BucketError::NotFound(describe_placeholder(id, segment)));
+        }
         let name = key(id, &segment.name());
         let size = segment.log_bytes + u64::from(segment.index_bytes);
         match self.requests.get_range(name.clone(), size - 1..size).await {
@@ -128,14 +171,14 @@ impl TieredStorage {
     }
 
     /// Probes the segments with these offsets, and reports the damaged ones. Returns the first offset that the store
-    /// has not confirmed. During an outage of the whole store, the verification after each upload has to suffice.
+    /// has not confirmed.
     async fn probe_range(
         self: &Arc<Self>,
         id: PartitionId,
         offsets: Range<Offset>,
     ) -> Option<Offset> {
         let Some(Ok(segments)) = self.in_time(self.segments_in(id, offsets.clone())).await else {
-            return (!self.is_unavailable().await).then_some(offsets.start);
+            return Some(offsets.start);
         };
         let probe = |segment: RemoteSegment| async move {
             (segment, self.in_time(self.probe(id, &segment)).await)
@@ -149,21 +192,22 @@ impl TieredStorage {
                     self.report_damage(id, segment, &error.to_string()).await;
                     unconfirmed.get_or_insert(segment.base);
                 }
-                None | Some(Err(BucketError::Unavailable(_))) if self.is_unavailable().await => {
-                    break;
-                }
                 _ => return unconfirmed.or(Some(segment.base)),
             }
         }
         unconfirmed
     }
 
-    /// Whether the whole store fails to respond.
-    async fn is_unavailable(&self) -> bool {
-        matches!(
-            self.in_time(self.read_owner()).await,
-            None | Some(Err(BucketError::Unavailable(_)))
-        )
+    /// Whether the store as a whole responds. Only a deletion that depends on the answer may ignore the backoff.
+    async fn is_available(&self, cause: DeletionCause) -> bool {
+        match cause {
+            DeletionCause::Retention => {
+                matches!(self.in_time(self.read_owner()).await, Some(Ok(_)))
+            }
+            DeletionCause::DiskSpace => {
+                self.in_time(self.requests.is_responding()).await == Some(true)
+            }
+        }
     }
 
     async fn in_time<T>(&self, request: impl Future<Output = T>) -> Option<T> {

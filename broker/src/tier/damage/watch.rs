@@ -96,6 +96,7 @@ impl TieredStorage {
     }
 
     async fn forget_unlisted(self: &Arc<Self>) {
+        self.damage.unconfirmed().retain(|id| self.current_pointer(*id).is_some());
         let known: Vec<_> = self
             .damage
             .entries()

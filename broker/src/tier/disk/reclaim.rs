@@ -22,6 +22,7 @@ use crate::peer::Purpose;
 use crate::peer_connections::{ConnectionKey, PeerConnections};
 use crate::replica_manager::{ReclaimAction, ReplicaManager};
 use crate::tier::TieredStorage;
+use crate::tier::damage::probe::DeletionCause;
 
 /// The TendTier operation with which a follower asks its leader for an upload.
 pub(crate) const UPLOAD_NOW: i8 = 8;
@@ -162,7 +163,7 @@ impl Reclaimer {
         let replicas = Rc::clone(&self.replicas);
         let deletions = Rc::clone(&self.deletions);
         spawn_local(async move {
-            let to = tiers.confirm_copies(id, offsets.clone()).await;
+            let to = tiers.confirm_copies(id, offsets.clone(), DeletionCause::DiskSpace).await;
             replicas.router.reclaim(vec![(id, ReclaimAction::Delete(to))]).await;
             if to < offsets.end {
                 deletions.borrow_mut().insert(id, Deletion::HeldFrom(to));

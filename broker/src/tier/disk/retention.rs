@@ -7,6 +7,7 @@ use futures_util::{StreamExt, stream};
 
 use crate::partition::PartitionRef;
 use crate::tier::RemoteLogManager;
+use crate::tier::damage::probe::DeletionCause;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// The maximum number of a shard's partitions whose objects are probed at once.
@@ -24,7 +25,7 @@ pub(in crate::tier) async fn confirm_expired_copies(manager: Rc<RemoteLogManager
         });
         let confirm = async |(partition, offsets): (PartitionRef, _)| {
             let id = partition.borrow().id();
-            let end = tiers.confirm_copies(id, offsets).await;
+            let end = tiers.confirm_copies(id, offsets, DeletionCause::Retention).await;
             if end > partition.borrow().offsets().local_start
                 && replicas.partition(id).is_ok_and(|it| Rc::ptr_eq(&it, &partition))
             {

@@ -322,9 +322,31 @@ impl BucketClient {
         key: &str,
         work: impl FnOnce(&Arc<dyn Bucket>) -> LocalFuture<Result<T, BucketError>> + Send + 'static,
     ) -> Result<T, BucketError> {
+        self.check_backoff(operation, key)?;
+        self.execute_now(operation, key, work).await
+    }
+
+    /// Whether the store responds, although reads may be backing off because of a few objects.
+    pub(super) async fn is_responding(&self) -> bool {
+        let clock = Arc::clone(&self.clock);
+        let get = move |bucket: &Arc<dyn Bucket>| -> LocalFuture<_> {
+            let response = bucket.get(OWNER_KEY);
+            Box::pin(async move { with_timeout(&*clock, 0, response).await })
+        };
+        !matches!(
+            self.execute_now(BucketOperation::Get, OWNER_KEY, get).await,
+            Err(BucketError::Unavailable(_))
+        )
+    }
+
+    async fn execute_now<T: Send + 'static>(
+        &self,
+        operation: BucketOperation,
+        key: &str,
+        work: impl FnOnce(&Arc<dyn Bucket>) -> LocalFuture<Result<T, BucketError>> + Send + 'static,
+    ) -> Result<T, BucketError> {
         let Some(sender) = &self.work else { return Err(no_bucket_error()) };
         let started_at = self.clock.tick();
-        self.check_backoff(operation, key)?;
         self.sent[operation as usize].inc();
         let (reply_tx, reply_rx) = oneshot::channel();
         let work: Work = Box::new(move |bucket| {

@@ -130,6 +130,13 @@ impl TieredStorage {
         if !self.is_enabled() {
             return self.restore_report(&node);
         }
+        if node.state().controller().awaits_restore() {
+            let problem = self
+                .fence_reason()
+                .clone()
+                .unwrap_or_else(|| "the restore has not finished".to_owned());
+            return Some(RestoreReport { problems: vec![problem], metadata_ms: None });
+        }
         let tiers = Arc::clone(self);
         let (reply_tx, reply_rx) = oneshot::channel();
         let spawned = self.requests.spawn(Box::new(move || {
@@ -273,6 +280,8 @@ impl TieredStorage {
         for segment in segments.first().into_iter().chain(unlisted).chain(newest) {
             match self.probe(id, segment).await {
                 Err(BucketError::NotFound(damage)) => {
+                    // Its marker then lets the other brokers know.
+                    self.damage.suspect(id, *segment);
                     let problem =
                         format!("{damage}, with offsets {} to {}", segment.base, segment.end - 1);
                     return Err(BucketError::NotFound(problem));

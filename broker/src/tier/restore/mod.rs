@@ -14,6 +14,7 @@
 //! newer snapshot no longer references stay in the bucket for longer than a minute.
 
 pub(super) mod check;
+mod retention;
 mod snapshot;
 
 use std::collections::BTreeMap;
@@ -65,7 +66,13 @@ pub(crate) async fn restore(tiers: Arc<TieredStorage>, active_controller: Arc<Ac
             continue;
         }
         match tiers.try_restore(&active_controller, may_wait).await {
-            Ok(topics) => topics.iter().for_each(log_restored_topic),
+            Ok(topics) => {
+                // The snapshot also shows that this incarnation has been the owner. The restore check repeats it.
+                let _ = tiers
+                    .upload_snapshot(&active_controller.node, &active_controller.node.state())
+                    .await;
+                topics.iter().for_each(log_restored_topic);
+            }
             Err(error) => {
                 report_error(
                     &tiers,
@@ -376,7 +383,19 @@ impl TieredStorage {
             // segment is deleted only after its replacement is uploaded.
             let from = known_pointer.map_or(start, |known_pointer| known_pointer.end).max(start);
             let from = if from <= end { from } else { start };
-            if self.has_all_segments(id, &manifest, &(from..end)).await?
+            let found = self.find_segments(id, &manifest, &(from..end)).await?;
+            if found.missing > 0 {
+                tracing::error!(
+                    manifest = key(id, &name),
+                    from,
+                    to = end,
+                    count = found.missing,
+                    "recently uploaded segments are missing from the bucket"
+                );
+            }
+            // With an older manifest, the remaining segments would be deleted as orphans.
+            if found.is_covered
+                && (found.missing == 0 || found.present > 0)
                 && self.has_rewritten_segments(id, &manifest, known_pointer, from).await?
             {
                 return Ok(Some(ManifestPointer {

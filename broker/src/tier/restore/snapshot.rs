@@ -8,6 +8,7 @@
 //!     life=…           the incarnation's number and ID; before 0.3.0, only the records had them
 //!     lifeId=…
 //!     protections=…    security features that a restored cluster needs, such as `authorization`
+//!     retention=…      the brokers' defaults for topics, since 0.3.0
 //!     crc=…            CRC-32C of the metadata records, which follow the empty line
 //! ```
 //!
@@ -20,6 +21,7 @@ use engine::tier::ObjectId;
 use wire::record::batch::crc32c;
 use world::bucket::{BucketError, Condition};
 
+use super::retention::DefaultRetention;
 use crate::metadata::State;
 use crate::node::Node;
 use crate::tier::TieredStorage;
@@ -52,6 +54,7 @@ struct Content {
     cluster_id: String,
     incarnation: Option<ClusterIncarnation>,
     protections: String,
+    retention: Option<DefaultRetention>,
     records: Bytes,
 }
 
@@ -97,8 +100,13 @@ impl TieredStorage {
         let mut redacted = state.clone();
         redacted.image.remove_credentials();
         let protections = node.security.protections(!state.settings.broker.is_controller_only());
-        let object =
-            encode(&node.cluster_id, owner.incarnation, &protections, &redacted.to_snapshot());
+        let object = encode(
+            &node.cluster_id,
+            owner.incarnation,
+            &protections,
+            DefaultRetention::of(state),
+            &redacted.to_snapshot(),
+        );
         self.requests.put(key.clone(), object, Condition::None).await?;
         if let Err(error) = self.clean_snapshots(node, &owner, &key).await {
             tracing::debug!(%error, "cannot remove old metadata snapshots; will retry");
@@ -156,6 +164,30 @@ impl TieredStorage {
         Ok(keys.iter().filter_map(|key| key.split('/').nth(1)?.parse().ok()).max())
     }
 
+    /// Whether an incarnation has written a snapshot, which only an owner does.
+    pub(in crate::tier) async fn has_snapshot_of(
+        &self,
+        node: &Node,
+        incarnation: ClusterIncarnation,
+    ) -> Result<bool, BucketError> {
+        let name_start = format!("/{:010}-", incarnation.number);
+        // Snapshots move in this direction.
+        for prefix in [PREFIX, SET_ASIDE_PREFIX] {
+            for key in self.list_all(prefix).await?.iter().filter(|key| key.contains(&name_start)) {
+                match self.read_snapshot(node, key).await {
+                    Ok(snapshot) if snapshot.content.incarnation == Some(incarnation) => {
+                        return Ok(true);
+                    }
+                    Err(SnapshotError::Bucket(error @ BucketError::Unavailable(_))) => {
+                        return Err(error);
+                    }
+                    Ok(_) | Err(_) => {}
+                }
+            }
+        }
+        Ok(false)
+    }
+
     async fn list_all(&self, prefix: &str) -> Result<Vec<String>, BucketError> {
         let mut pages = self.requests.list(prefix.to_owned());
         let mut all = Vec::new();
@@ -189,6 +221,11 @@ impl TieredStorage {
                 Err(SnapshotError::Corrupt) => {
                     tracing::warn!(key, "a cluster metadata snapshot in the bucket is corrupt");
                     continue;
+                }
+                Err(SnapshotError::Bucket(BucketError::Refused(error))) => {
+                    return Err(SnapshotError::Unusable(format!(
+                        "{error}; hint: make it readable, or move it out of {PREFIX} to use an older snapshot"
+                    )));
                 }
                 snapshot => snapshot?,
             };
@@ -234,7 +271,11 @@ impl TieredStorage {
         node.security
             .check_protections(&snapshot.content.protections, is_full)
             .map_err(SnapshotError::Unusable)?;
-        Ok((snapshot.to_state(node)?, owner))
+        let restored = snapshot.to_state(node)?;
+        if let Some(previous) = snapshot.content.retention.filter(|_| is_full) {
+            previous.check_kept_by(&restored).map_err(SnapshotError::Unusable)?;
+        }
+        Ok((restored, owner))
     }
 }
 
@@ -242,12 +283,13 @@ fn encode(
     cluster_id: &str,
     incarnation: ClusterIncarnation,
     protections: &str,
+    retention: DefaultRetention,
     records: &[u8],
 ) -> Bytes {
     let ClusterIncarnation { number, id } = incarnation;
     let crc = crc32c(records);
     let header = format!(
-        "klamm-state 1\nclusterId={cluster_id}\nlife={number}\nlifeId={id}\nprotections={protections}\ncrc={crc:08x}\n\n"
+        "klamm-state 1\nclusterId={cluster_id}\nlife={number}\nlifeId={id}\nprotections={protections}\nretention={retention}\ncrc={crc:08x}\n\n"
     );
     [header.as_bytes(), records].concat().into()
 }
@@ -276,6 +318,7 @@ fn decode(key: &str, object: &Bytes) -> Result<Content, SnapshotError> {
         cluster_id: value("clusterId").unwrap_or_default().to_owned(),
         incarnation: incarnation(),
         protections: value("protections").unwrap_or_default().to_owned(),
+        retention: value("retention").and_then(DefaultRetention::parse),
         records,
     })
 }
@@ -287,11 +330,13 @@ mod tests {
     #[test]
     fn snapshot_round_trips_and_invalid_ones_are_rejected() {
         let incarnation = ClusterIncarnation { number: 2, id: wire::Uuid([5; 16]) };
-        let object = encode("me", incarnation, "authorization", b"\n\nrecords");
+        let retention = DefaultRetention::parse("-1,7,delete");
+        let object = encode("me", incarnation, "authorization", retention.unwrap(), b"\n\nrecords");
         let expected = Content {
             cluster_id: "me".to_owned(),
             incarnation: Some(incarnation),
             protections: "authorization".to_owned(),
+            retention,
             records: "\n\nrecords".into(),
         };
         assert_eq!(decode("key", &object), Ok(expected));

@@ -12,8 +12,8 @@ use super::bucket::{
 };
 use super::objects::{fail, segments, upload};
 use super::pressure::{FULL, LIMIT, create_tiered, try_produce};
-use super::restore::{RESTORE_TIME, SHORT_COPY_LAG, lose_all_disks};
-use crate::cluster::{NODES, run_with};
+use super::restore::{RESTORE_TIME, SHORT_COPY_LAG, lose_all_disks, put, take_snapshots};
+use crate::cluster::{Cluster, NODES, run_with};
 
 const UPLOAD_TIME: Duration = Duration::from_secs(10);
 
@@ -182,5 +182,118 @@ fn copy_stays_until_the_store_has_confirmed_its_object() {
         alter(&admin, &super::bucket::MINIMAL_LOCAL_RETENTION).await;
         cluster.simulation.sleep(2 * UPLOAD_TIME).await;
         assert_eq!(local_segments(cluster, 1), before[1..]);
+    });
+}
+
+#[test]
+fn local_retention_waits_for_the_end_of_an_outage() {
+    run_with(8128, &SETTINGS, async |cluster| {
+        let admin = create_tiered(cluster, &[1]).await;
+        alter(&admin, &[("segment.bytes", "1048576")]).await;
+        produce(cluster, 0..150).await;
+        cluster.simulation.sleep(UPLOAD_TIME).await;
+        for key in keys(cluster).await {
+            fail(cluster, &key, BucketError::Unavailable("slow down".to_owned()));
+        }
+        alter(&admin, &super::bucket::MINIMAL_LOCAL_RETENTION).await;
+        cluster.simulation.sleep(2 * UPLOAD_TIME).await;
+        assert_eq!(local_segments(cluster, 1)[0], 0);
+    });
+}
+
+/// Uploads three segments of one record, and loses all disks. The snapshot knows the first `known_count` of them.
+async fn lose_cluster_with_three_segments(cluster: &Cluster, known_count: usize) -> client::Admin {
+    cluster.wait_until_ready().await;
+    let admin = create(cluster, 3, &[SHORT_COPY_LAG]).await;
+    let mut snapshots = Vec::new();
+    for number in 0..3 {
+        produce(cluster, number..number + 1).await;
+        cluster.simulation.sleep(UPLOAD_TIME).await;
+        if number + 1 == known_count {
+            admin.check_restore().await.unwrap();
+            snapshots = take_snapshots(cluster).await;
+        }
+    }
+    lose_all_disks(cluster);
+    put(cluster, &snapshots).await;
+    cluster.set("klamm.tier.restore", "true");
+    admin
+}
+
+#[test]
+fn restore_keeps_what_follows_an_unreadable_segment_that_is_newer_than_the_snapshot() {
+    for error in [BucketError::NotFound, BucketError::Refused] {
+        run_with(8129, &SETTINGS, async |cluster| {
+            lose_cluster_with_three_segments(cluster, 1).await;
+            fail(cluster, &segments(cluster).await[1], error("gone".to_owned()));
+            NODES.into_iter().for_each(|id| cluster.start(id));
+            cluster.simulation.sleep(RESTORE_TIME).await;
+            assert_records(cluster, 2, 3).await;
+        });
+    }
+}
+
+#[test]
+fn segment_that_comes_back_replaces_its_placeholder() {
+    run_with(8130, &SETTINGS, async |cluster| {
+        let admin = lose_cluster_with_three_segments(cluster, 3).await;
+        let key = segments(cluster).await.remove(1);
+        let backup = bucket(cluster).get(&key).await.unwrap().bytes;
+        for lost in
+            keys(cluster).await.iter().filter(|it| it.ends_with(".manifest")).skip(1).chain([&key])
+        {
+            bucket(cluster).delete(lost).await.unwrap();
+        }
+        NODES.into_iter().for_each(|id| cluster.start(id));
+        cluster.simulation.sleep(RESTORE_TIME).await;
+        assert!(matches!(admin.check_restore().await.unwrap().restore, Restorability::Fails(_)));
+        put(cluster, &[(key, backup)]).await;
+        cluster.simulation.sleep(7 * UPLOAD_TIME).await;
+        assert_records(cluster, 0, 3).await;
+    });
+}
+
+#[test]
+fn replica_that_is_reset_or_moved_keeps_the_last_copy_aside() {
+    for is_moved in [false, true] {
+        run_with(8131, &SETTINGS, async |cluster| {
+            let admin = create_tiered(cluster, &[1, 2]).await;
+            alter(&admin, &[("segment.bytes", "1048576"), ("min.insync.replicas", "1")]).await;
+            produce(cluster, 0..150).await;
+            cluster.simulation.sleep(UPLOAD_TIME).await;
+            cluster.kill(2);
+            alter(&admin, &super::bucket::MINIMAL_LOCAL_RETENTION).await;
+            produce(cluster, 150..if is_moved { 150 } else { 300 }).await;
+            cluster.simulation.sleep(2 * UPLOAD_TIME).await;
+            bucket(cluster).delete(&segments(cluster).await[0]).await.unwrap();
+            cluster.start(2);
+            cluster.simulation.sleep(UPLOAD_TIME).await;
+            if is_moved {
+                crate::topics::reassign(cluster, 1, super::bucket::TOPIC, &[1]).await;
+                cluster.simulation.sleep(UPLOAD_TIME).await;
+            }
+            let files = cluster.simulation.disk(cluster.host(2)).files();
+            let is_kept = files.iter().any(|(path, _)| {
+                path.to_string_lossy().ends_with(&format!("-stray/{:020}.log", 0))
+            });
+            assert!(is_kept, "{files:?}");
+        });
+    }
+}
+
+#[test]
+fn moving_a_replica_does_not_advance_the_time_of_the_backup() {
+    run_with(8132, &SETTINGS, async |cluster| {
+        let admin = create_tiered(cluster, &[1]).await;
+        produce(cluster, 0..1).await;
+        let written_ms = cluster.simulation.world(cluster.host(1)).clock.wall_ms();
+        cluster.simulation.sleep(UPLOAD_TIME).await;
+        crate::topics::reassign(cluster, 1, super::bucket::TOPIC, &[2]).await;
+        cluster.simulation.sleep(UPLOAD_TIME).await;
+        let restore = admin.check_restore().await.unwrap().restore;
+        assert!(
+            matches!(restore, Restorability::Works { until_ms: Some(ms) } if ms <= written_ms),
+            "{restore:?}"
+        );
     });
 }

@@ -71,3 +71,40 @@ fn only_the_owner_decides_between_two_histories() {
         assert_records(cluster, 0, 10).await;
     });
 }
+
+#[test]
+fn restored_cluster_does_not_take_the_bucket_a_second_time() {
+    run_with(8103, &SETTINGS, async |cluster| {
+        cluster.wait_until_ready().await;
+        let admin = create(cluster, 3, &[]).await;
+        cluster.simulation.sleep(Duration::from_secs(2)).await;
+        admin.check_restore().await.unwrap();
+        let original = bucket(cluster).get("owner").await.unwrap().bytes;
+        restore(cluster).await;
+        assert_eq!(cluster.topics(1).await, [TOPIC]);
+        put(cluster, &[("owner".to_owned(), original.clone())]).await;
+        admin.check_restore().await.unwrap();
+        assert_eq!(bucket(cluster).get("owner").await.unwrap().bytes, original);
+    });
+}
+
+#[test]
+fn restore_waits_for_the_old_default_retention() {
+    run_with(8104, &SETTINGS, async |cluster| {
+        cluster.set("log.retention.ms", "-1");
+        start_empty(cluster).await;
+        let admin = create(cluster, 3, &[]).await;
+        cluster.simulation.sleep(Duration::from_secs(2)).await;
+        admin.check_restore().await.unwrap();
+        cluster.unset("log.retention.ms");
+        restore(cluster).await;
+        assert_eq!(cluster.topics(1).await, [""; 0]);
+        assert!(
+            format!("{:?}", admin.check_restore().await.unwrap().restore)
+                .contains("log.retention.ms=-1")
+        );
+        cluster.set("log.retention.ms", "-1");
+        restore(cluster).await;
+        assert_eq!(cluster.topics(1).await, [TOPIC]);
+    });
+}

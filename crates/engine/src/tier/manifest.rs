@@ -53,6 +53,36 @@ impl RemoteSegment {
         let Self { base, epoch, id, .. } = *self;
         ObjectName { base, epoch, id, kind: ObjectKind::Segment }
     }
+
+    /// Returns an entry without an object, for offsets whose segments were lost together with their manifest. Reads of
+    /// them then fail instead of skipping them.
+    pub fn placeholder(offsets: std::ops::Range<Offset>, epoch: LeaderEpoch, id: ObjectId) -> Self {
+        let newest_ms = id.created_ms();
+        Self {
+            base: offsets.start,
+            end: offsets.end,
+            epoch,
+            id,
+            newest_ms,
+            log_bytes: 1,
+            index_bytes: 1,
+            crc: 0,
+        }
+    }
+
+    /// Whether this is a [`Self::placeholder`]. No batch has one byte.
+    pub fn is_placeholder(&self) -> bool {
+        self.log_bytes == 1 && self.crc == 0
+    }
+
+    /// Whether an object is this segment, or may be one of those for which this is the placeholder.
+    pub fn refers_to(&self, name: &ObjectName) -> bool {
+        let is_lost_segment = self.is_placeholder()
+            && name.kind == ObjectKind::Segment
+            && (self.base..self.end).contains(&name.base)
+            && name.id < self.id;
+        self.name() == *name || is_lost_segment
+    }
 }
 
 /// A reference to an object that holds the entries of many segments.
@@ -223,7 +253,7 @@ impl Manifest {
             return Reference::Direct;
         }
         match self.find(name.base).filter(|_| name.kind == ObjectKind::Segment) {
-            Some(ManifestEntry::Segment(segment)) if segment.name() == *name => Reference::Direct,
+            Some(ManifestEntry::Segment(segment)) if segment.refers_to(name) => Reference::Direct,
             Some(ManifestEntry::Chunk(chunk)) => Reference::MaybeInChunk(chunk),
             Some(ManifestEntry::Segment(_)) | None => Reference::Unreferenced,
         }
@@ -370,6 +400,30 @@ impl Manifest {
         for segment in removed {
             self.schedule_deletion(segment.name(), now_ms);
         }
+    }
+
+    /// Lists a segment that has come back. Returns `false` unless placeholders outside of chunks have all its offsets.
+    pub fn replace_placeholders(&mut self, segment: RemoteSegment) -> bool {
+        if self.chunks.is_empty() {
+            self.recent.splice(..0, self.front.drain(..));
+        }
+        let from = self.recent.partition_point(|other| other.end <= segment.base);
+        let to = self.recent.partition_point(|other| other.base < segment.end);
+        let replaced = &self.recent[from..to];
+        let Some((first, last)) = replaced.first().zip(replaced.last()) else { return false };
+        if first.base > segment.base
+            || last.end < segment.end
+            || !replaced.iter().all(RemoteSegment::is_placeholder)
+        {
+            return false;
+        }
+        let parts = [
+            RemoteSegment { end: segment.base, ..*first },
+            segment,
+            RemoteSegment { base: segment.end, ..*last },
+        ];
+        self.recent.splice(from..to, parts.into_iter().filter(|part| part.base < part.end));
+        true
     }
 
     /// Records that a compaction pass over all segments has completed, with the keys up to `to`.

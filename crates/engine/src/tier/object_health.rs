@@ -73,7 +73,7 @@ impl FailingObject {
 #[derive(Clone, Debug, Default)]
 pub struct OperationHealth {
     bucket: BucketHealth,
-    /// Whether the bucket's last failure was a refusal.
+    /// Whether the bucket was refused since its last success.
     was_refused: bool,
     objects: BTreeMap<String, FailingObject>,
     successes: u64,
@@ -176,7 +176,7 @@ impl OperationHealth {
                 return Finding::Nothing;
             }
         }
-        self.was_refused = is_refused;
+        self.was_refused = is_refused || self.is_bucket_refused();
         if self.bucket.on_failure(sent_at, now, random, error) {
             Finding::BucketFails
         } else {

@@ -391,7 +391,10 @@ impl PartitionLog {
         active.last_modified_ms = now.wall_ms;
         if active.size == 0 {
             // The segment may have been created long before its first record.
-            active.created_ms = now.wall_ms;
+            let timestamp = run.first().map(|first| first.header.max_timestamp);
+            let written_ms =
+                timestamp.filter(|ms| self.is_catching_up && (0..now.wall_ms).contains(ms));
+            active.created_ms = written_ms.unwrap_or(now.wall_ms);
         }
         for queued in run {
             let gap = active.end..queued.header.base_offset;

@@ -93,6 +93,8 @@ pub struct PartitionLog {
     is_truncating: bool,
     /// See [`Self::set_has_readers`].
     has_readers: bool,
+    /// See [`Self::set_catching_up`].
+    is_catching_up: bool,
     flush_state: FlushState,
     /// The offset below which the segments are synced.
     recovery_point: Offset,
@@ -262,6 +264,7 @@ impl PartitionLog {
             roll_requested: None,
             is_truncating: false,
             has_readers: true,
+            is_catching_up: false,
             dir: loaded.dir,
             partition: loaded.partition,
             topic_id: loaded.topic_id,
@@ -420,6 +423,12 @@ impl PartitionLog {
     /// records from the page cache.
     pub fn set_has_readers(&mut self, has_readers: bool) {
         self.has_readers = has_readers;
+    }
+
+    /// Sets whether the next records were first written long ago. As in recovery, a new segment's age is then taken
+    /// from their timestamps.
+    pub fn set_catching_up(&mut self, is_catching_up: bool) {
+        self.is_catching_up = is_catching_up;
     }
 
     /// Closes the files of an idle log. They are reopened on demand.
