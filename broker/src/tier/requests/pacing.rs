@@ -21,6 +21,9 @@ const PROBES_PER_ROUND: usize = 40;
 /// A timer that fires later than this counts as delayed. This includes the timer resolution of one
 /// millisecond.
 const DELAY_MAX: Duration = Duration::from_millis(3);
+/// A shorter delay is not worth slowing transfers below [`MILD_RATE_MIN`]. A backlog would take several times as long.
+const MILD_DELAY_MAX: Duration = Duration::from_millis(20);
+const MILD_RATE_MIN: u64 = 384 << 20;
 /// A longer delay is never taken for the normal one.
 const BASE_DELAY_MAX: Duration = Duration::from_millis(20);
 /// The range of the limit, in bytes per second. A limit that reaches the maximum is removed.
@@ -110,14 +113,17 @@ impl Regulator {
         // An upload backlog must still shrink.
         let lowest = RATE_MIN.max(2 * live_rate);
         self.peak_rate = transfer_rate.max(self.peak_rate - self.peak_rate / 16);
-        if self.limit.is_some_and(|limit| limit <= lowest + lowest / 4) {
+        let is_mild = delay <= MILD_DELAY_MAX;
+        let floor = if is_mild { lowest.max(MILD_RATE_MIN) } else { lowest };
+        if self.limit.is_some_and(|limit| limit <= floor + floor / 4) {
             self.base_delay = (self.base_delay * 3 + delay.min(BASE_DELAY_MAX)) / 4;
         } else {
             // The other cause may be gone.
             self.base_delay -= self.base_delay / 1024;
         }
-        let next = if delay > DELAY_MAX.max(2 * self.base_delay) {
-            Some(self.limit.unwrap_or(u64::MAX).min(self.peak_rate) / 4 * 3)
+        let is_above_floor = self.limit.is_none_or(|limit| limit >= floor);
+        let next = if is_above_floor && delay > DELAY_MAX.max(2 * self.base_delay) {
+            Some((self.limit.unwrap_or(u64::MAX).min(self.peak_rate) / 4 * 3).max(floor))
         } else {
             self.limit.map(|limit| limit + limit / 8)
         };
@@ -148,6 +154,11 @@ mod tests {
         assert!((3 * RATE_MIN..5 * RATE_MIN).contains(&settle(1000, overloaded)));
         assert_eq!(settle(0, overloaded), LINK_RATE);
         assert_eq!(settle(3 * RATE_MIN, overloaded), 6 * RATE_MIN);
+    }
+
+    #[test]
+    fn few_milliseconds_of_delay_do_not_slow_transfers_to_a_crawl() {
+        assert!(settle(1000, |_, rate| if rate > 2 * RATE_MIN { 6 } else { 1 }) >= MILD_RATE_MIN);
     }
 
     #[test]
