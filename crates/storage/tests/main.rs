@@ -6,6 +6,7 @@ mod compression;
 mod direct_writes;
 mod follower_append;
 mod harness;
+mod journal;
 mod model;
 mod recovery;
 mod repair;

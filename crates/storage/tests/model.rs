@@ -11,6 +11,7 @@ use engine::Offset;
 use engine::log::LogConfig;
 use proptest::prelude::*;
 use storage::FlushJob;
+use storage::journal::JournalLimits;
 use world::simulated::{HostId, Simulation, SimulationOptions};
 
 #[derive(Clone, Debug)]
@@ -31,6 +32,11 @@ enum Op {
     Read {
         from: u8,
         max_bytes: usize,
+    },
+    SyncJournal,
+    /// Writes the oldest segment back, and reuses the journal's free chunks.
+    RecycleJournal {
+        writes_back: bool,
     },
     DropTailCache,
     Truncate {
@@ -62,6 +68,15 @@ fn op() -> impl Strategy<Value = Op> {
         2 => Just(Op::PowerLoss),
         1 => Just(Op::Close),
         1 => batches().prop_map(|batches| Op::FailedWrite { batches }),
+    ]
+}
+
+fn journal_op() -> impl Strategy<Value = Op> {
+    prop_oneof![
+        6 => op(),
+        3 => (1..4usize, 1..400usize).prop_map(|batch| Op::Append { batches: vec![batch] }),
+        3 => Just(Op::SyncJournal),
+        1 => any::<bool>().prop_map(|writes_back| Op::RecycleJournal { writes_back }),
     ]
 }
 
@@ -103,6 +118,7 @@ struct ModelTest {
     fixture: LogFixture,
     model: Model,
     sequence: i32,
+    journal: Option<JournalLimits>,
 }
 
 impl ModelTest {
@@ -112,7 +128,7 @@ impl ModelTest {
         let disk = simulation.world(host).disk;
         let config = LogConfig { segment_bytes: 3000, ..small_config() };
         let fixture = LogFixture::on_disk(disk, PathBuf::from("/data"), config);
-        Self { simulation, host, fixture, model: Model::default(), sequence: 0 }
+        Self { simulation, host, fixture, model: Model::default(), sequence: 0, journal: None }
     }
 
     fn queue(&mut self, batches: &[(usize, usize)]) -> Vec<(Offset, Vec<String>)> {
@@ -133,7 +149,24 @@ impl ModelTest {
     }
 
     fn step(&mut self, op: Op) {
+        if let Some(limits) = self.journal {
+            self.fixture.enable_journal(limits);
+            self.fixture.log.set_journal_limit(4000);
+        }
         match op {
+            Op::SyncJournal => {
+                self.fixture.sync_journal();
+                self.model.flushed_offset =
+                    self.model.flushed_offset.max(self.fixture.log.flushed_offset());
+                assert!(
+                    self.model.flushed_offset == self.model.end || self.fixture.log.needs_flush()
+                );
+            }
+            Op::RecycleJournal { writes_back } => {
+                let journal = self.fixture.dir.journal();
+                journal.write_back_before(u64::MAX, writes_back.into()).unwrap();
+                journal.make_room(self.journal.unwrap(), 0).unwrap();
+            }
             Op::Append { batches } => {
                 let queued = self.queue(&batches);
                 while batches.len() % 2 == 0
@@ -256,6 +289,8 @@ impl ModelTest {
             "flushed to {}, found {end}",
             self.model.flushed_offset
         );
+        assert!(end <= self.model.end, "removed records are back");
+        assert_eq!(self.fixture.dir.replay_report().damage, None);
         if may_lose_data {
             self.model.truncate(end);
             self.model.start = self.fixture.log.state().start();
@@ -310,6 +345,18 @@ proptest! {
         ops in prop::collection::vec(op(), 1..40),
     ) {
         run(seed, ops);
+    }
+
+    #[test]
+    fn log_with_a_journal_matches_model(
+        seed in any::<u64>(),
+        buffer_bytes in prop_oneof![Just(0), Just(2000), Just(1_usize << 20)],
+        ops in prop::collection::vec(journal_op(), 1..60),
+    ) {
+        let mut test = ModelTest::new(seed);
+        test.journal = Some(JournalLimits { file_bytes: 20 << 10, buffer_bytes, buffer_min_runs: 0 });
+        let simulation = test.simulation.clone();
+        simulation.run(async move { ops.into_iter().for_each(|op| test.step(op)) });
     }
 }
 

@@ -438,11 +438,21 @@ fn settings(
         // Batches are small here, so the defaults would not exercise these paths.
         ("klamm.zero.copy.min.bytes", "0"),
         ("klamm.write.offload.min.bytes", if seed % 5 < 2 { "0" } else { "256" }),
-        // With 16, logs change between the two kinds of write as their traffic does.
+        // With 16, followers change between the two kinds of write as their traffic does.
         (
             "klamm.direct.write.min.bytes",
-            ["0", "16", "0", "-1", "0", "16", "-1"][(seed % 7) as usize],
+            ["0", "16", "-1", "-1", "16", "16", "-1"][(seed % 7) as usize],
         ),
+        // The journal is off, or so small that its chunks are reused and it sometimes overflows.
+        (
+            "klamm.journal.bytes",
+            match seed % 11 {
+                0 => "0",
+                1..=4 => "16384",
+                _ => "262144",
+            },
+        ),
+        ("klamm.journal.buffer.min.partitions", if seed % 13 < 9 { "0" } else { "4" }),
         ("group.initial.rebalance.delay.ms", "0"),
         ("offsets.topic.num.partitions", "3"),
         ("auto.create.topics.enable", "false"),

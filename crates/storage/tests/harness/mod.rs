@@ -21,6 +21,7 @@ use engine::log::LogConfig;
 use engine::log::admit::Origin;
 use engine::tier::ManifestPointer;
 use engine::{LeaderEpoch, Now, Offset, TopicPartition};
+use storage::journal::JournalLimits;
 use storage::{
     AppendError, AppendInfo, FlushJob, LogDir, OpenError, PartitionLog, ReadError, ReadRequest,
     ReadSource, RecoveryReport,
@@ -112,6 +113,19 @@ impl LogFixture {
             self.log.complete_flush(receipt);
         }
         self.checkpoint();
+    }
+
+    pub fn enable_journal(&self, limits: JournalLimits) {
+        let journal = self.dir.journal();
+        journal.create(limits, 0x5eed).unwrap();
+        journal.limit_buffers(limits);
+        journal.enable();
+    }
+
+    pub fn sync_journal(&mut self) {
+        let point = self.log.begin_journal_sync();
+        self.dir.journal().sync().unwrap();
+        self.log.complete_journal_sync(point);
     }
 
     pub fn flush_batched(&mut self) {

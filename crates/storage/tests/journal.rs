@@ -1,0 +1,286 @@
+//! Tests of the cases in the journal's recovery table. `model.rs` mixes them at random.
+
+#![allow(clippy::unwrap_used, reason = "test helpers fail by panicking")]
+
+use std::io::IoSlice;
+use std::path::Path;
+use std::sync::Arc;
+
+use engine::LeaderEpoch;
+use engine::log::LogConfig;
+use engine::log::admit::Origin;
+use storage::dump::{DumpEntry, dump};
+use storage::journal::{JournalDamage, JournalLimits, JournalView};
+use storage::repair::Repair;
+use storage::{LogDir, OpenError};
+use wire::record::{BatchBuilder, ControlType, EndMarker};
+use world::simulated::{DiskControl, HostId, Simulation, SimulationOptions};
+use world::{Disk, OpenMode};
+
+use crate::harness::{LogFixture, NOW_MS, TOPIC_ID, last_segment, now, partition};
+
+const JOURNAL: &str = "/data/klamm.journal";
+const LIMITS: JournalLimits =
+    JournalLimits { file_bytes: 32 << 10, buffer_bytes: 1 << 20, buffer_min_runs: 0 };
+
+struct Machine(Simulation, HostId);
+
+impl Machine {
+    fn control(&self) -> DiskControl {
+        self.0.disk(self.1)
+    }
+
+    fn reboot(&self) -> Arc<dyn Disk> {
+        self.0.power_loss(self.1);
+        self.0.world(self.1).disk
+    }
+
+    fn lose_power(&self, fixture: LogFixture) -> LogFixture {
+        let fixture = fixture.restart_on(self.reboot()).unwrap().0;
+        assert_eq!(fixture.dir.replay_report().damage, None);
+        fixture.enable_journal(LIMITS);
+        fixture
+    }
+
+    fn position_of(&self, value: &str) -> u64 {
+        let bytes = self.control().read(Path::new(JOURNAL)).unwrap();
+        bytes.windows(value.len()).position(|it| it == value.as_bytes()).unwrap() as u64
+    }
+
+    fn corrupt(&self, position: u64) {
+        self.control().corrupt(Path::new(JOURNAL), position, 0).unwrap();
+    }
+}
+
+fn check(test: impl Fn(&Machine, LogFixture)) {
+    for seed in 0..8 {
+        let simulation = Simulation::new(SimulationOptions::new(seed));
+        let machine = Machine(simulation.clone(), simulation.add_host("broker"));
+        simulation.run(async {
+            let fixture = LogFixture::on_disk(
+                simulation.world(machine.1).disk,
+                "/data".into(),
+                LogConfig::default(),
+            );
+            fixture.enable_journal(LIMITS);
+            test(&machine, fixture);
+        });
+    }
+}
+
+fn append_synced(fixture: &mut LogFixture, values: &[&str]) {
+    for value in values {
+        fixture.append(&LogFixture::batch(&[value], NOW_MS));
+        fixture.sync_journal();
+        assert_eq!(fixture.log.flushed_offset(), fixture.log.state().end());
+    }
+}
+
+fn values(fixture: &mut LogFixture) -> Vec<String> {
+    fixture.records(0).into_iter().map(|(_, value)| value).collect()
+}
+
+#[test]
+fn replay_restores_the_directory_epochs_producers_and_aborts() {
+    check(|machine, mut fixture| {
+        let mut aborted = LogFixture::batch(&["a"], NOW_MS).producer(1, 0, 0);
+        aborted.transactional = true;
+        fixture.append(&aborted);
+        let abort = BatchBuilder::end_marker(
+            1,
+            0,
+            EndMarker { kind: ControlType::Abort, coordinator_epoch: 0 },
+            NOW_MS,
+        );
+        fixture.log.admit(abort, Origin::Coordinator, LeaderEpoch(0), now()).unwrap();
+        fixture.epoch = 5;
+        let last = LogFixture::batch(&["b"], NOW_MS).producer(2, 0, 0);
+        fixture.append(&last);
+        fixture.sync_journal();
+        assert_eq!(last_segment(&fixture).1, 0, "only the journal has the records");
+        let mut fixture = machine.lose_power(fixture);
+        assert_eq!(fixture.dir.discovered_partitions()[0].topic_id, Some(TOPIC_ID));
+        assert_eq!(fixture.log.end_offset_for_epoch(LeaderEpoch(0)), Some((LeaderEpoch(0), 2)));
+        assert!(fixture.admit(&last).unwrap().is_duplicate);
+        assert_eq!(fixture.log.search_aborted(0, 3).unwrap().run().unwrap().len(), 1);
+    });
+}
+
+#[test]
+fn truncated_records_are_not_replayed_even_if_the_disk_was_full() {
+    for capacity in [0, 1 << 30] {
+        check(|machine, mut fixture| {
+            append_synced(&mut fixture, &["kept", "removed"]);
+            machine.control().set_capacity(capacity);
+            fixture.log.truncate_to(1).unwrap();
+            machine.control().set_capacity(1 << 30);
+            assert_eq!(values(&mut machine.lose_power(fixture)), ["kept"]);
+        });
+    }
+}
+
+#[test]
+fn deleted_log_is_not_replayed_into_its_successor() {
+    check(|machine, mut fixture| {
+        append_synced(&mut fixture, &["old", "old"]);
+        let successor = fixture.dir.create(&partition(), TOPIC_ID, fixture.config.clone());
+        std::mem::replace(&mut fixture.log, successor).delete(1).run().unwrap();
+        append_synced(&mut fixture, &["new"]);
+        assert_eq!(values(&mut machine.lose_power(fixture)), ["new"]);
+    });
+}
+
+#[test]
+fn stray_gets_its_records_from_the_journal() {
+    check(|machine, mut fixture| {
+        append_synced(&mut fixture, &["a"]);
+        let found =
+            storage::DiscoveredPartition { partition: partition(), topic_id: Some(TOPIC_ID) };
+        let stray = fixture.dir.mark_as_stray(&found).unwrap();
+        let mut fixture = machine.lose_power(fixture);
+        assert!(values(&mut fixture).is_empty());
+        fixture.disk.rename(&stray, &fixture.partition_dir()).unwrap();
+        assert_eq!(values(&mut fixture.kill().unwrap().0), ["a"]);
+    });
+}
+
+#[test]
+fn chunks_are_reused_only_after_a_flush_and_a_full_journal_is_bypassed() {
+    check(|machine, mut fixture| {
+        let value = "x".repeat(3000);
+        for count in 1..=40 {
+            fixture.append(&LogFixture::batch(&[&value], NOW_MS));
+            fixture.sync_journal();
+            if fixture.log.needs_flush() {
+                fixture.flush();
+            }
+            fixture.dir.journal().make_room(LIMITS, 0).unwrap();
+            assert_eq!(fixture.log.flushed_offset(), count);
+        }
+        let stats = fixture.dir.journal().stats();
+        assert!(
+            stats.file_bytes == LIMITS.file_bytes
+                && stats.end > 3 * stats.file_bytes
+                && stats.overflow_bytes > 0
+        );
+        assert_eq!(values(&mut machine.lose_power(fixture)).len(), 40);
+    });
+}
+
+#[test]
+fn entry_behind_a_torn_one_never_comes_back() {
+    check(|machine, mut fixture| {
+        append_synced(&mut fixture, &["first"]);
+        fixture.append(&LogFixture::batch(&["torn"], NOW_MS));
+        fixture.append(&LogFixture::batch(&["behind"], NOW_MS));
+        fixture.disk.open(Path::new(JOURNAL), OpenMode::Write).unwrap().sync_data().unwrap();
+        let position = machine.position_of("torn");
+        machine.corrupt(position);
+        let mut fixture = machine.lose_power(fixture);
+        assert_eq!(values(&mut fixture), ["first"]);
+        // As if a new entry had closed the gap.
+        machine.corrupt(position);
+        assert_eq!(values(&mut machine.lose_power(fixture)), ["first"]);
+    });
+}
+
+#[test]
+fn damage_is_reported_and_a_repair_keeps_the_later_records() {
+    check(|machine, mut fixture| {
+        fixture.checkpoint();
+        append_synced(&mut fixture, &["first", "damaged", "last"]);
+        machine.corrupt(machine.position_of("damaged"));
+        let disk = machine.reboot();
+        let dir = fixture.partition_dir();
+        assert!(matches!(
+            JournalView::read(&disk, &dir).unwrap().damage,
+            Some(JournalDamage::Entry(_))
+        ));
+        for is_first_start in [true, false] {
+            let logs = LogDir::open(disk.clone(), &fixture.root).unwrap();
+            assert_eq!(logs.replay_report().damage.is_some(), is_first_start);
+            let loaded = logs.load(&partition(), TOPIC_ID, fixture.config.clone(), None, NOW_MS);
+            assert!(matches!(loaded, Err(OpenError::Quarantined { .. })));
+        }
+        Repair::plan(&disk, &dir).unwrap().remove_damage().unwrap();
+        assert_eq!(values(&mut fixture.restart_on(disk).unwrap().0), ["first", "last"]);
+    });
+}
+
+#[test]
+fn damage_in_the_last_entry_or_in_both_headers_is_reported() {
+    for (positions, is_damaged) in
+        [(&[8292][..], true), (&[30], false), (&[4126], false), (&[30, 4126], true)]
+    {
+        check(|machine, mut fixture| {
+            append_synced(&mut fixture, &["only"]);
+            fixture.dir.journal().make_room(LIMITS, 0).unwrap();
+            positions.iter().for_each(|position| machine.corrupt(*position));
+            let mut fixture = fixture.restart_on(machine.reboot()).unwrap().0;
+            assert_eq!(fixture.dir.replay_report().damage.is_some(), is_damaged);
+            assert_eq!(values(&mut fixture).is_empty(), is_damaged);
+        });
+    }
+}
+
+#[test]
+fn full_disk_loses_nothing_and_can_be_freed() {
+    check(|machine, mut fixture| {
+        append_synced(&mut fixture, &["a"]);
+        fixture.flush();
+        machine.control().set_capacity(0);
+        append_synced(&mut fixture, &["b"]);
+        let mut fixture = machine.lose_power(fixture);
+        assert_eq!(values(&mut fixture), ["a", "b"]);
+        fixture.admit(&LogFixture::batch(&["refused"], NOW_MS)).unwrap();
+        assert!(matches!(fixture.log.write(now()), Err(storage::AppendError::DiskFull { .. })));
+        let mut fixture = machine.lose_power(fixture);
+        assert_eq!(values(&mut fixture), ["a", "b"]);
+        fixture.log.delete(1).run().unwrap();
+        assert_eq!(fixture.dir.journal().stats().runs, 0);
+    });
+}
+
+#[test]
+fn view_shows_journaled_batches_and_changes_nothing() {
+    check(|machine, mut fixture| {
+        append_synced(&mut fixture, &["a", "b"]);
+        let files = machine.control().files();
+        let view = JournalView::read(&fixture.disk, &fixture.partition_dir()).unwrap();
+        let mut count = 0;
+        let mut visit =
+            |entry| count += usize::from(matches!(entry, DumpEntry::Batch { is_valid: true, .. }));
+        dump(&*view.disk, &fixture.partition_dir(), &mut visit).unwrap();
+        assert_eq!(
+            (count, view.bytes, machine.control().files()),
+            (2, fixture.log.size_bytes(), files)
+        );
+    });
+}
+
+#[test]
+fn overwritten_or_shortened_journal_yields_its_records_or_reports_damage() {
+    check(|machine, mut fixture| {
+        let rng = machine.0.world(machine.1).rng;
+        append_synced(&mut fixture, &["a", "b", "c"]);
+        fixture.dir.journal().make_room(LIMITS, 0).unwrap();
+        let intact = fixture.disk.read(Path::new(JOURNAL)).unwrap();
+        let file = fixture.disk.open(Path::new(JOURNAL), OpenMode::Write).unwrap();
+        for round in 0..12 {
+            let position = [0, 8192, 8192][round % 3] + rng.next_u64("test") % 500;
+            if round % 4 == 0 {
+                file.set_len(position).unwrap();
+            } else {
+                file.write_all_at(&[IoSlice::new(&rng.next_u64("test").to_be_bytes())], position)
+                    .unwrap();
+            }
+            let view = JournalView::read(&fixture.disk, &fixture.partition_dir()).unwrap();
+            assert_ne!(
+                view.damage.is_some(),
+                view.bytes == fixture.log.size_bytes(),
+                "at {position}"
+            );
+            file.write_all_at(&[IoSlice::new(&intact)], 0).unwrap();
+        }
+    });
+}
