@@ -28,6 +28,7 @@ use super::commit::{ManifestCommitError, commit};
 use super::manifest_recovery::LostManifest;
 use super::read::RemoteReadError;
 use super::read::load::decode_error;
+use super::requests::BucketOperation;
 use super::{TieredStorage, key, millis};
 use crate::controller_client::ControllerChannel;
 use crate::ids::PartitionId;
@@ -84,7 +85,7 @@ pub(super) struct LogSnapshot {
     pub(super) config: Arc<LogConfig>,
     pub(super) epochs: Epochs,
     /// The base offsets of the local segments.
-    local_bases: Vec<Offset>,
+    pub(super) local_bases: Vec<Offset>,
     /// The offsets that are neither on disk nor, according to the committed pointer, in the bucket.
     pub(super) gap: Option<Range<Offset>>,
 }
@@ -159,6 +160,14 @@ impl<'a> ManifestDraft<'a> {
             (None, Some(tier)) => {
                 match tiers.retry_until_loaded(move |tiers| tiers.manifest(id, &tier)).await {
                     Err(RemoteReadError::Bucket(BucketError::NotFound(_))) => {
+                        start..tier.end.max(start)
+                    }
+                    // The store refuses it, as opposed to this version.
+                    Err(RemoteReadError::Bucket(BucketError::Refused(_)))
+                        if tiers
+                            .requests
+                            .is_isolated(BucketOperation::Get, &key(id, &tier.name())) =>
+                    {
                         start..tier.end.max(start)
                     }
                     committed => return begin(Manifest::clone(&*committed?), log_state, false),

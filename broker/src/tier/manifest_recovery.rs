@@ -95,8 +95,11 @@ impl TieredStorage {
     ) -> Result<Option<Manifest>, RemoteReadError> {
         let LostManifest { id, ref offsets, epochs, .. } = *lost;
         for name in self.list_manifests(id).await? {
-            let Some(manifest) = self.read_manifest(id, &name).await? else { continue };
-            let manifest = Arc::new(manifest);
+            let manifest = match self.read_manifest(id, &name).await {
+                Ok(Some(manifest)) => Arc::new(manifest),
+                Err(error) if !self.concerns_one_object(&error).await => return Err(error.into()),
+                Ok(None) | Err(_) => continue,
+            };
             let covered =
                 offsets.start..manifest.end().unwrap_or(0).clamp(offsets.start, offsets.end);
             if matches_log(&manifest, epochs, &covered)

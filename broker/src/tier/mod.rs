@@ -285,6 +285,13 @@ impl TieredStorage {
         self.damage.summary()
     }
 
+    /// Whether a segment that is known to be damaged ends at this offset.
+    pub(crate) fn has_damage_before(&self, id: PartitionId, offset: engine::Offset) -> bool {
+        self.damage
+            .first_after(id, offset.saturating_sub(1))
+            .is_some_and(|segment| segment.end == offset)
+    }
+
     /// Lets error messages name topics, which object keys only identify by ID.
     pub(crate) fn use_topic_names(&self, node: &Arc<Node>) {
         self.requests.node.get_or_init(|| Arc::clone(node));

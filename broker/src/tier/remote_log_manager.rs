@@ -280,11 +280,11 @@ impl RemoteLogManager {
             tiers.report_missing(&RemoteReadError::Bucket(error));
         }
         let mut compaction_error = None;
-        if let Some(damaged) = tiers.damage.next_repair(id) {
+        let is_repaired = draft.repair(partition).await?;
+        if is_repaired {
             self.with_task_state(id, |task_state| task_state.pass = None);
-            draft.repair(partition, damaged).await?;
-            tiers.claim(&replicas.node).await?;
-        } else if !uploads.is_empty() && !is_compaction_late {
+        }
+        if is_repaired || (!uploads.is_empty() && !is_compaction_late) {
             draft.upload_segments(uploads).await?;
             self.with_task_state(id, |task_state| {
                 task_state.next_compaction_at = task_state.next_compaction_at.min(now);
@@ -309,6 +309,9 @@ impl RemoteLogManager {
         let (has_changed, upload_error) = (draft.has_changed, draft.upload_error.take());
         let (tier, manifest) = draft.commit(replicas, &self.channel).await?;
         self.with_task_state(id, RemoteTaskState::on_committed);
+        if is_rebuilt || is_repaired {
+            manifest.placeholders().for_each(|placeholder| tiers.damage.suspect(id, placeholder));
+        }
         if is_rebuilt {
             tiers.suspect_partition(id);
         }

@@ -16,6 +16,7 @@ use world::tasks::{Pool, blocking};
 use super::damage::markers::LISTING_TTL;
 use super::limits::TRANSFER_PART_BYTES;
 use super::read::RemoteReadError;
+use super::requests::BucketOperation;
 use super::{TieredStorage, key};
 use crate::ids::PartitionId;
 
@@ -114,6 +115,16 @@ impl TieredStorage {
             }
             Ok(Some(damage)) => damage,
             Err(error) if self.concerns_one_object(&error).await => error.to_string(),
+            Err(error)
+                if self.requests.is_isolated(BucketOperation::Get, &key(id, &meta.name())) =>
+            {
+                // Some stores report a lost object as an internal error. Throttling would not last so long.
+                self.damage.suspect(id, meta);
+                if !self.damage.was_rechecked(id, &meta) || self.read_owner().await.is_err() {
+                    return Err(error);
+                }
+                error.to_string()
+            }
             Err(error) => return Err(error),
         };
         let is_listed = self.report_damage(id, meta, &damage).await;

@@ -420,7 +420,7 @@ fn print(estimate: &Estimate) -> Result<(), Failure> {
     if let Some(rate) = estimate.needed_min_bytes_per_second {
         output::line(format_args!("\nFor that, lower the brokers' {MIN_RATE_SETTING} to {rate}."))?;
     }
-    Ok(())
+    output::line("\nThat path needs a bucket (klamm.tier.bucket).")
 }
 
 fn print_candidates(candidates: &[&Candidate]) -> Result<(), Failure> {

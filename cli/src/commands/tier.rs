@@ -1,11 +1,13 @@
 //! `klamm tier`: shows how much of each topic is in the bucket, verifies remote segments and
 //! deletes orphans.
 
+use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
 
 use clap::Subcommand;
 use client::admin::{OffsetSpec, Restorability};
 use client::{Admin, Isolation, TopicPartition};
+use futures_util::future::try_join_all;
 use serde::Serialize;
 
 use crate::failure::Failure;
@@ -14,6 +16,8 @@ use crate::output::{self, Format, FormatParser, Table};
 use crate::session;
 
 const RESTORE_FAILS: &str = "a restore would fail or be incomplete";
+/// The number of partitions that are verified or cleaned up at once.
+const WORKERS: usize = 8;
 
 /// Inspect and maintain tiered storage.
 #[derive(Debug, clap::Args)]
@@ -139,10 +143,8 @@ pub(crate) fn run(args: &TierArgs) -> Result<(), Failure> {
                 ))
                 .hint("see `klamm doctor`"))
             }
-            TierCommand::Verify(args) => {
-                verify(&session::admin(&args.connect)?, &args.topics).await
-            }
-            TierCommand::Gc(args) => gc(&session::admin(&args.connect)?).await,
+            TierCommand::Verify(args) => verify(&args.connect, &args.topics).await,
+            TierCommand::Gc(args) => gc(&args.connect).await,
         }
     })
 }
@@ -157,8 +159,10 @@ struct Verified {
     unfinished: u64,
 }
 
-async fn verify(admin: &Admin, names: &[String]) -> Result<(), Failure> {
-    let Verified { segments, bytes, damaged, unfinished } = verify_segments(admin, names).await?;
+async fn verify(connect: &Connect, names: &[String]) -> Result<(), Failure> {
+    let admin = &session::admin(connect)?;
+    let Verified { segments, bytes, damaged, unfinished } =
+        verify_segments(connect, partitions(admin, names).await?).await?;
     let size = indicatif::HumanBytes(bytes);
     if damaged == 0 {
         output::line(format_args!("{segments} segments ({size}) are intact"))?;
@@ -214,36 +218,58 @@ fn require_restorable(restore: &Restorability) -> Result<(), Failure> {
     }
 }
 
-async fn verify_segments(admin: &Admin, names: &[String]) -> Result<Verified, Failure> {
-    let partitions = partitions(admin, names).await?;
-    let bar = output::progress(partitions.len() as u64, "partitions");
-    let mut verified = Verified::default();
-    for partition in partitions {
+async fn verify_segments(
+    connect: &Connect,
+    partitions: BTreeSet<TopicPartition>,
+) -> Result<Verified, Failure> {
+    let verified = RefCell::new(Verified::default());
+    let unfinished = for_each_partition(connect, partitions, async |admin, partition, bar| {
         let mut from = 0;
-        while let Some(result) = admin.verify_segment(&partition, from).await.transpose() {
-            let segment = match result {
-                Ok(segment) => segment,
-                Err(error) => {
-                    skip_partition(admin, &bar, error).await?;
-                    verified.unfinished += 1;
-                    break;
-                }
-            };
+        while let Some(segment) = admin.verify_segment(partition, from).await? {
             if std::mem::replace(&mut from, segment.next_offset) == segment.next_offset {
                 // The segment was replaced while it was read.
                 continue;
             }
+            let mut verified = verified.borrow_mut();
             verified.segments += 1;
             verified.bytes += u64::try_from(segment.bytes).unwrap_or(0);
             if let Some(error) = segment.corruption {
                 verified.damaged += 1;
-                bar.suspend(|| output::line(format_args!("{partition}: {error}")))?;
+                // If the output is closed, the summary fails too.
+                let _ = bar.suspend(|| output::line(format_args!("{partition}: {error}")));
             }
         }
-        bar.inc(1);
-    }
+        Ok(())
+    });
+    let unfinished = unfinished.await?;
+    Ok(Verified { unfinished, ..verified.into_inner() })
+}
+
+/// Runs `work` for several partitions at once, and returns for how many it has failed.
+async fn for_each_partition(
+    connect: &Connect,
+    partitions: BTreeSet<TopicPartition>,
+    work: impl AsyncFn(&Admin, &TopicPartition, &indicatif::ProgressBar) -> Result<(), client::Error>,
+) -> Result<u64, Failure> {
+    let bar = output::progress(partitions.len() as u64, "partitions");
+    let remaining = RefCell::new(partitions.iter());
+    let next = || remaining.borrow_mut().next();
+    let worker = async |_| {
+        // A connection runs one request at a time.
+        let admin = session::admin(connect)?;
+        let mut failed = 0;
+        while let Some(partition) = next() {
+            if let Err(error) = work(&admin, partition, &bar).await {
+                skip_partition(&admin, &bar, error).await?;
+                failed += 1;
+            }
+            bar.inc(1);
+        }
+        Ok::<u64, Failure>(failed)
+    };
+    let failed = try_join_all((0..WORKERS.min(partitions.len())).map(&worker)).await;
     bar.finish_and_clear();
-    Ok(verified)
+    Ok(failed?.into_iter().sum())
 }
 
 /// Prints a partition's error, so that the others can follow. Returns it if they would all fail too.
@@ -258,22 +284,17 @@ async fn skip_partition(
     bar.suspend(|| output::line(&error))
 }
 
-async fn gc(admin: &Admin) -> Result<(), Failure> {
-    let partitions = partitions(admin, &[]).await?;
-    let bar = output::progress(partitions.len() as u64, "partitions");
-    let mut removed = 0;
-    let mut unfinished = 0;
-    for partition in partitions {
-        match admin.delete_orphans(&partition).await {
-            Ok(count) => removed += count,
-            Err(error) => {
-                skip_partition(admin, &bar, error).await?;
-                unfinished += 1;
-            }
-        }
-        bar.inc(1);
-    }
-    bar.finish_and_clear();
+async fn gc(connect: &Connect) -> Result<(), Failure> {
+    let admin = session::admin(connect)?;
+    let removed = Cell::new(0);
+    let unfinished =
+        for_each_partition(connect, partitions(&admin, &[]).await?, async |admin, partition, _| {
+            let count = admin.delete_orphans(partition).await?;
+            removed.set(removed.get() + count);
+            Ok(())
+        });
+    let unfinished = unfinished.await?;
+    let removed = removed.get();
     let deleted = admin.purge_deleted_topics().await?;
     output::line(format_args!(
         "removed {removed} unreferenced objects and {deleted} objects of deleted topics"

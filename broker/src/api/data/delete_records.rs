@@ -7,7 +7,7 @@ use std::iter::zip;
 use std::rc::Rc;
 use std::time::Duration;
 
-use engine::metadata::{Resource, Topic, is_internal};
+use engine::metadata::{Resource, SCHEMA_REGISTRY, Topic, is_internal};
 use wire::delete_records::response::{DeleteRecordsPartitionResult, DeleteRecordsTopicResult};
 use wire::{DeleteRecordsRequest, DeleteRecordsResponse, ErrorCode};
 
@@ -35,10 +35,17 @@ pub(crate) async fn handle(
             let index = partition.partition_index;
             rejections.push(match metadata.filter(|topic| topic.partition(index).is_some()) {
                 None => Some(ErrorCode::UnknownTopicOrPartition),
-                Some(topic) => check_deletable(&state, topic).or_else(|| {
-                    requests.push((PartitionId { topic: topic.id, index }, partition.offset));
-                    None
-                }),
+                Some(topic) => {
+                    let id = PartitionId { topic: topic.id, index };
+                    // Nothing else gets readers and coordinators past a lost segment. Schema IDs would be reused.
+                    let skips_damage = &*topic.name != SCHEMA_REGISTRY
+                        && ctx.tiers().has_damage_before(id, partition.offset);
+                    let rejection = check_deletable(&state, topic).filter(|_| !skips_damage);
+                    if rejection.is_none() {
+                        requests.push((id, partition.offset));
+                    }
+                    rejection
+                }
             });
         }
     }

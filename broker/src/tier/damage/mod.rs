@@ -122,6 +122,12 @@ impl Damage {
         self.find(id, |entry| entry.problem.is_some() && entry.segment.end > offset)
     }
 
+    /// Whether a segment is still suspected or damaged after [`RECHECK_MIN`].
+    pub(super) fn was_rechecked(&self, id: PartitionId, segment: &RemoteSegment) -> bool {
+        self.find(id, |entry| entry.segment == *segment && entry.check_delay > 2 * RECHECK_MIN)
+            .is_some()
+    }
+
     /// Describes the first damaged segment, and counts the others.
     pub(super) fn summary(&self) -> Option<String> {
         let entries = self.entries();

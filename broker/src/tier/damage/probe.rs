@@ -16,6 +16,7 @@ use crate::ids::PartitionId;
 use crate::peer::Purpose;
 use crate::peer_connections::{ConnectionKey, PeerConnections};
 use crate::replica_manager::ReplicaManager;
+use crate::tier::requests::BucketOperation;
 use crate::tier::verify::describe_placeholder;
 use crate::tier::{RemoteLogManager, RemoteReadError, TieredStorage, key};
 
@@ -140,11 +141,11 @@ impl TieredStorage {
         }
     }
 
-    /// Has a manifest written again if the bucket has lost it. The cache may have the only copy.
+    /// Has a manifest written again if the bucket has lost it, or one of its chunks. The cache may have the only copy.
     pub(in crate::tier) async fn check_manifest(&self, id: PartitionId, pointer: &ManifestPointer) {
         if matches!(
-            self.read_manifest(id, &pointer.name()).await,
-            Ok(None) | Err(BucketError::Refused(_))
+            self.read_segment_list(id, *pointer).await,
+            Err(BucketError::NotFound(_) | BucketError::Refused(_))
         ) {
             self.damage.manifests().insert(id);
         }
@@ -192,7 +193,12 @@ impl TieredStorage {
                     self.report_damage(id, segment, &error.to_string()).await;
                     unconfirmed.get_or_insert(segment.base);
                 }
-                _ => return unconfirmed.or(Some(segment.base)),
+                _ => {
+                    if self.requests.is_isolated(BucketOperation::Get, &key(id, &segment.name())) {
+                        self.damage.suspect(id, segment);
+                    }
+                    return unconfirmed.or(Some(segment.base));
+                }
             }
         }
         unconfirmed

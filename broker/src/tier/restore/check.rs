@@ -293,7 +293,7 @@ impl TieredStorage {
     }
 
     /// Returns a partition's segments, oldest first.
-    async fn read_segment_list(
+    pub(in crate::tier) async fn read_segment_list(
         &self,
         id: PartitionId,
         pointer: ManifestPointer,

@@ -223,6 +223,14 @@ impl Check {
                     "it exists on this cluster, and would become read-only",
                 ),
                 None => {
+                    if value("remote.storage.enable").is_some_and(|(_, it)| it == "true") {
+                        self.report.add(
+                            Level::Warning,
+                            subject.clone(),
+                            "it is tiered, but its copy would keep the whole history on disk; create it first with \
+                             remote.storage.enable=true",
+                        );
+                    }
                     let partitions = i32::try_from(topic.partitions.len()).ok();
                     let configs = COPIED_SETTINGS.into_iter().filter_map(value).collect();
                     let topic = NewTopic { name, partitions, configs, ..NewTopic::default() };

@@ -160,7 +160,20 @@ pub(super) fn trim(args: &TrimArgs) -> Result<(), Failure> {
                 .hint("`klamm topic describe` shows the valid offset range"));
             }
         }
-        let starts: BTreeMap<TopicPartition, i64> = admin.delete_records(&before).await?;
+        let starts: BTreeMap<TopicPartition, i64> = match admin.delete_records(&before).await {
+            Err(error)
+                if matches!(
+                    error.code(),
+                    Some(wire::ErrorCode::InvalidTopic | wire::ErrorCode::PolicyViolation)
+                ) =>
+            {
+                return Err(Failure::new(format!("cannot trim {}: POLICY_VIOLATION", args.topic)).hint(
+                    "a compacted or internal topic can only be trimmed to the offset after a damaged segment; see \
+                     `klamm tier verify`",
+                ));
+            }
+            starts => starts?,
+        };
         for (partition, start) in starts {
             output::line(format_args!("{partition} now starts at offset {start}"))?;
         }

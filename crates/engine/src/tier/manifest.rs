@@ -249,7 +249,7 @@ impl Manifest {
     /// reference its own object.
     pub fn reference_to(&self, name: &ObjectName) -> Reference<'_> {
         let is_chunk = self.chunks.iter().any(|chunk| chunk.name() == *name);
-        if is_chunk || self.pending_deletions.iter().any(|deletion| deletion.name == *name) {
+        if is_chunk || self.is_deletion_pending(name) {
             return Reference::Direct;
         }
         match self.find(name.base).filter(|_| name.kind == ObjectKind::Segment) {
@@ -257,6 +257,16 @@ impl Manifest {
             Some(ManifestEntry::Chunk(chunk)) => Reference::MaybeInChunk(chunk),
             Some(ManifestEntry::Segment(_)) | None => Reference::Unreferenced,
         }
+    }
+
+    /// Whether an object was dropped, and is to be deleted.
+    pub fn is_deletion_pending(&self, name: &ObjectName) -> bool {
+        self.pending_deletions.iter().any(|deletion| deletion.name == *name)
+    }
+
+    /// Returns the placeholders that are not in a chunk.
+    pub fn placeholders(&self) -> impl Iterator<Item = RemoteSegment> {
+        self.front.iter().chain(&self.recent).copied().filter(RemoteSegment::is_placeholder)
     }
 
     /// Whether a log with these epochs has the same records as the bucket in `start..end`.
@@ -402,8 +412,9 @@ impl Manifest {
         }
     }
 
-    /// Lists a segment that has come back. Returns `false` unless placeholders outside of chunks have all its offsets.
-    pub fn replace_placeholders(&mut self, segment: RemoteSegment) -> bool {
+    /// Lists a segment that has come back. Returns `false` unless it fills a placeholder, and cuts no other segment or
+    /// chunk in two.
+    pub fn replace_placeholders(&mut self, segment: RemoteSegment, now_ms: i64) -> bool {
         if self.chunks.is_empty() {
             self.recent.splice(..0, self.front.drain(..));
         }
@@ -411,19 +422,38 @@ impl Manifest {
         let to = self.recent.partition_point(|other| other.base < segment.end);
         let replaced = &self.recent[from..to];
         let Some((first, last)) = replaced.first().zip(replaced.last()) else { return false };
-        if first.base > segment.base
-            || last.end < segment.end
-            || !replaced.iter().all(RemoteSegment::is_placeholder)
+        let before = RemoteSegment { end: segment.base, ..*first };
+        let after = RemoteSegment { base: segment.end, ..*last };
+        let may_remain = |rest: &RemoteSegment| {
+            rest.base == rest.end || (rest.base < rest.end && rest.is_placeholder())
+        };
+        if !may_remain(&before)
+            || !may_remain(&after)
+            || !replaced.iter().any(RemoteSegment::is_placeholder)
         {
             return false;
         }
-        let parts = [
-            RemoteSegment { end: segment.base, ..*first },
-            segment,
-            RemoteSegment { base: segment.end, ..*last },
-        ];
-        self.recent.splice(from..to, parts.into_iter().filter(|part| part.base < part.end));
+        let parts = [before, segment, after].into_iter().filter(|part| part.base < part.end);
+        let removed: Vec<RemoteSegment> = self.recent.splice(from..to, parts).collect();
+        for obsolete in removed.iter().filter(|it| !it.is_placeholder()) {
+            self.schedule_deletion(obsolete.name(), now_ms);
+        }
         true
+    }
+
+    /// Puts a placeholder in the place of the segment, or of the last chunk, that has the same offsets. The objects are
+    /// not deleted.
+    ///
+    /// # Panics
+    /// If there is no such entry.
+    pub fn mark_lost(&mut self, placeholder: RemoteSegment) {
+        let offsets = (placeholder.base, placeholder.end);
+        if self.chunks.pop_if(|chunk| (chunk.base, chunk.end) == offsets).is_some() {
+            return self.recent.insert(0, placeholder);
+        }
+        let mut segments = self.front.iter_mut().chain(&mut self.recent);
+        *segments.find(|it| (it.base, it.end) == offsets).expect("the segment is listed") =
+            placeholder;
     }
 
     /// Records that a compaction pass over all segments has completed, with the keys up to `to`.
