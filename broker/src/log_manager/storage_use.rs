@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use engine::log::reclaim::{DiskUsage, ReclaimPlan};
 use tokio::sync::Notify;
 
-use crate::metrics::Counter;
+use crate::metrics::{Counter, LastMinute};
 
 /// An optional number of bytes that threads share.
 struct SharedBytes(AtomicU64);
@@ -60,6 +60,8 @@ pub(crate) struct StorageUse {
     pub(crate) reclaimed_segment_bytes: Counter,
     /// The number of batches that have waited for space.
     pub(crate) delayed_batches: Counter,
+    /// When batches have waited for space.
+    pub(crate) delayed: LastMinute,
 }
 
 /// Counts bytes as scheduled for deletion until it is dropped.

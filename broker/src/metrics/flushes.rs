@@ -6,6 +6,8 @@ use std::time::Duration;
 
 use collectors::Histogram;
 
+use super::LastMinute;
+
 /// A flush that takes this long shows that the disk is congested.
 const SLOW_THRESHOLD: Duration = Duration::from_millis(250);
 /// For about this many seconds after a slow flush, the disk is assumed to be congested.
@@ -15,6 +17,8 @@ const CONGESTED_SECONDS: u64 = 3;
 #[derive(Default)]
 pub(crate) struct FlushMetrics {
     pub(crate) duration: Histogram,
+    /// When syncs took longer than a disk with spare capacity needs.
+    pub(crate) saturated: LastMinute,
     /// The start time of each flush in progress, oldest first. There are few: those on the pool's
     /// threads, and those queued for one.
     running: Mutex<Vec<Duration>>,

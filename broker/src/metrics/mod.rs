@@ -3,6 +3,7 @@
 mod clients;
 mod counts;
 mod flushes;
+mod last_minute;
 mod share;
 mod topics;
 
@@ -15,6 +16,7 @@ use self::topics::TopicSlots;
 
 pub(crate) use self::clients::ClientGuard;
 pub(crate) use self::counts::{Counter, FailureClass, ReadOrigin, ShardCounters};
+pub(crate) use self::last_minute::LastMinute;
 pub(crate) use self::share::ShareCounts;
 pub(crate) use self::topics::OTHERS;
 

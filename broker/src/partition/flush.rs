@@ -23,6 +23,10 @@ const FLUSHES_PER_YIELD: u32 = 64;
 /// The delay before retrying a flush that failed because the disk was full.
 const DISK_FULL_BACKOFF: Duration = Duration::from_secs(1);
 
+/// A sync that takes this long shows that the disk is saturated. A flush may have a second's records to write.
+const SATURATED_JOURNAL_SYNC: Duration = Duration::from_millis(100);
+const SATURATED_FLUSH: Duration = Duration::from_millis(800);
+
 /// A log bypasses the journal if it gets this much between two syncs. On a cloud disk, writing more than that twice
 /// costs more than the requests of a flush. Periodic flushes need fewer, because they run together.
 const JOURNAL_FSYNC_BYTES_MAX: usize = 256 << 10;
@@ -184,7 +188,13 @@ async fn run_timed<T: Send + 'static>(
     let started_at = clock.tick();
     logs.metrics.flushes.on_start(started_at);
     let result = blocking(&*logs.node.world.tasks, pool, work).await;
-    logs.metrics.flushes.on_end(started_at, clock.tick());
+    let now = clock.tick();
+    logs.metrics.flushes.on_end(started_at, now);
+    if now
+        >= started_at + if pool == Pool::Journal { SATURATED_JOURNAL_SYNC } else { SATURATED_FLUSH }
+    {
+        logs.metrics.flushes.saturated.mark(started_at, now);
+    }
     result
 }
 

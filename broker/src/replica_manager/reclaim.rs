@@ -152,6 +152,7 @@ impl ReplicaManager {
             if !self.must_wait_for_space(id) {
                 break;
             }
+            storage.delayed.mark(since, self.now().tick);
             let deadline = since + SPACE_WAIT_MAX;
             tokio::select! {
                 biased;

@@ -33,6 +33,11 @@ metrics! {
         out.value(scrape.exporter.logs.storage.delayed_batches.get());
     };
 
+    /// The share of the last 60 seconds in which produced batches waited for disk space.
+    Gauge disk_delay_ratio() = |scrape, out| {
+        out.value(scrape.exporter.logs.storage.delayed.ratio(scrape.exporter.node.now().tick));
+    };
+
     /// The part of `klamm_log_bytes` that is in stray directories.
     Gauge stray_log_bytes() = |scrape, out| out.value(scrape.exporter.logs.storage.stray_bytes());
 
@@ -88,6 +93,31 @@ metrics! {
     Gauge flush_running_seconds() = |scrape, out| {
         let running = scrape.exporter.metrics.flushes.oldest_age(scrape.exporter.node.world.clock.tick());
         out.value(running.as_secs_f64());
+    };
+
+    /// The share of the last 60 seconds in which a sync of the journal took 100 ms, or a flush of segments 800 ms.
+    Gauge disk_saturation_ratio() = |scrape, out| {
+        out.value(scrape.exporter.metrics.flushes.saturated.ratio(scrape.exporter.node.now().tick));
+    };
+
+    /// The size of the journal's file; 0 if there is none.
+    Gauge journal_bytes() = |scrape, out| {
+        out.value(scrape.exporter.logs.log_dir.journal().stats().file_bytes);
+    };
+
+    /// Memory for records that are in the journal, but not in their segments yet.
+    Gauge journal_buffer_bytes() = |scrape, out| {
+        out.value(scrape.exporter.logs.log_dir.journal().stats().buffered_bytes);
+    };
+
+    /// Bytes of small appends that needed a flush of their own partition, because the journal was full.
+    Counter journal_overflow_bytes_total() = |scrape, out| {
+        out.value(scrape.exporter.logs.log_dir.journal().stats().overflow_bytes);
+    };
+
+    /// 1 if the journal was damaged or missing when the broker started.
+    Gauge journal_damaged() = |scrape, out| {
+        out.value(u64::from(scrape.exporter.logs.journal.damage.is_some()));
     };
 
     /// Partition reads for consumers, by source: `memory`, `page_cache`, `disk` or `bucket`.

@@ -55,6 +55,9 @@ impl MetricsPage {
             .filter_map(|(labels, bytes)| Some((label(labels, "kind")?, bytes as i64)))
             .collect();
         broker.delayed_batches = self.gauge("klamm_disk_delayed_batches_total");
+        broker.disk_delay_percent = self.percent("klamm_disk_delay_ratio");
+        broker.disk_saturation_percent = self.percent("klamm_disk_saturation_ratio");
+        broker.is_journal_damaged = self.gauge("klamm_journal_damaged").map(|it| it > 0);
         broker.open_files = self.gauge("klamm_process_open_fds");
         broker.open_files_max = self.gauge("klamm_process_max_fds");
         let usage = STATE_MEMORY.iter().filter_map(|(state, metric)| {
@@ -98,6 +101,14 @@ impl MetricsPage {
 
     /// The value of a gauge without labels.
     fn gauge(&self, metric: &str) -> Option<u64> {
+        self.value(metric)
+    }
+
+    fn percent(&self, metric: &str) -> Option<u64> {
+        self.value(metric).map(|ratio: f64| (ratio * 100.0).round() as u64)
+    }
+
+    fn value<T: std::str::FromStr>(&self, metric: &str) -> Option<T> {
         self.text
             .lines()
             .find_map(|line| line.strip_prefix(metric)?.strip_prefix(' ')?.parse().ok())

@@ -132,6 +132,12 @@ pub struct BrokerFacts {
     pub reclaimed_bytes: BTreeMap<String, i64>,
     /// The batches that have waited for disk space since it started.
     pub delayed_batches: Option<u64>,
+    /// The share of the last minute in which some waited, in percent.
+    pub disk_delay_percent: Option<u64>,
+    /// The share of the last minute in which syncs were slow, in percent.
+    pub disk_saturation_percent: Option<u64>,
+    /// Whether its journal was damaged when it started.
+    pub is_journal_damaged: Option<bool>,
     /// Open file descriptors.
     pub open_files: Option<u64>,
     /// The limit of open file descriptors.

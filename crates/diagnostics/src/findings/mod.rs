@@ -7,7 +7,7 @@
 //! | `logs.rs` | logs that a broker cannot open or read |
 //! | `replicas.rs` | unsafe replication settings |
 //! | `quorum.rs` | too few or unhealthy metadata voters |
-//! | `disks.rs` | disks that are full or filling up |
+//! | `disks/` | disks that are full, filling up or saturated |
 //! | `memory.rs` | exhausted memory budgets |
 //! | `groups.rs` | stalled or misconfigured groups |
 //! | `transactions.rs` | transactions that block `read_committed` consumers |

@@ -1,6 +1,8 @@
 //! Checks for broker disks that are nearly full or will fill up soon, and reports the space that
 //! brokers have freed by themselves.
 
+mod writes;
+
 use super::{Finding, Urgency};
 use crate::facts::{BrokerFacts, Facts, TopicFacts};
 use crate::text;
@@ -22,7 +24,7 @@ const URGENT_HOURS: f64 = 6.0;
 pub(super) fn find(facts: &Facts) -> Vec<Finding> {
     let check =
         |(id, broker): (&i32, _)| [check_broker(facts, *id, broker), reclaimed(*id, broker)];
-    facts.brokers.iter().flat_map(check).flatten().collect()
+    facts.brokers.iter().flat_map(check).flatten().chain(writes::find(facts)).collect()
 }
 
 fn reclaimed(id: i32, broker: &BrokerFacts) -> Option<Finding> {
