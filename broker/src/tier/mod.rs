@@ -92,6 +92,7 @@ pub(crate) use requests::replication::collect_replication_objects;
 pub(crate) use requests::{RequestExecutor, RequestStats};
 pub(crate) use reset::reset_to_remote_end;
 pub(crate) use restore::check::{RestoreReport, keep_restorable};
+pub(crate) use restore::retention::{DEFAULT_RETENTION, DefaultRetention};
 pub(crate) use restore::{cluster_id_to_restore, restore, run_read_only_copy};
 pub(crate) use verify::VerifyResult;
 

@@ -59,6 +59,15 @@ enum Ownership {
     Foreign(String),
 }
 
+/// Why an incarnation claims the bucket.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Claim {
+    /// It is running, and may succeed only the incarnation that it was recovered from.
+    Running,
+    /// It is being restored, from a snapshot of this incarnation.
+    Restore(Option<ClusterIncarnation>),
+}
+
 impl Owner {
     /// Whether a snapshot by this cluster and incarnation is part of the owner's history. Numbers and versions of
     /// other histories say nothing about which is newer.
@@ -124,8 +133,9 @@ impl Owner {
             Some(stored) => Ownership::Foreign(format!(
                 "this cluster was recovered, restored or recreated elsewhere, and that instance \
                  owns the bucket (incarnation {} there, {} here); hint: stop one of the two; to \
-                 give these brokers the bucket, remove the object {KEY}; to continue from the \
-                 bucket's data, start them with empty disks and klamm.tier.restore=true",
+                 continue from the bucket's data, start these brokers with empty disks and \
+                 klamm.tier.restore=true; to give them the bucket as they are, remove the object \
+                 {KEY}, which loses the segments that the other instance has compacted or deleted",
                 stored.incarnation.number, self.incarnation.number
             )),
         }
@@ -204,7 +214,7 @@ impl TieredStorage {
         let incarnation = incarnation.ok_or_else(|| {
             BucketError::Unavailable("the cluster has not claimed its bucket yet".to_owned())
         })?;
-        self.claim_for(node, incarnation, None).await
+        self.claim_for(node, incarnation, Claim::Running).await
     }
 
     /// Claims the bucket for a new incarnation, numbered above both the stored owner's and
@@ -236,7 +246,7 @@ impl TieredStorage {
             owner.map(|(incarnation, _)| incarnation).into_iter().chain(known_incarnation);
         let last = incarnations.map(|incarnation| incarnation.number).max();
         let incarnation = ClusterIncarnation { number: last.unwrap_or(0) + 1, id: new_id(node) };
-        self.claim_for(node, incarnation, known_incarnation).await?;
+        self.claim_for(node, incarnation, Claim::Restore(known_incarnation)).await?;
         Ok(incarnation)
     }
 
@@ -266,9 +276,9 @@ impl TieredStorage {
         &self,
         node: &Node,
         incarnation: ClusterIncarnation,
-        restored_from: Option<ClusterIncarnation>,
+        claim: Claim,
     ) -> Result<Owner, BucketError> {
-        let claimed = self.try_claim(node, incarnation, restored_from).await?;
+        let claimed = self.try_claim(node, incarnation, claim).await?;
         if let Some(reason) = self.set_fence(claimed.as_ref().err().cloned()) {
             tracing::error!(why = reason, "uploads to and deletions from the bucket are suspended");
         }
@@ -279,10 +289,13 @@ impl TieredStorage {
         &self,
         node: &Node,
         incarnation: ClusterIncarnation,
-        restored_from: Option<ClusterIncarnation>,
+        claim: Claim,
     ) -> Result<Result<Owner, String>, BucketError> {
         let (cluster_id, since_ms) = (node.cluster_id.to_string(), self.clock.wall_ms());
-        let previous = Some(restored_from.iter().map(|it| it.id).collect());
+        let previous = Some(match claim {
+            Claim::Restore(Some(source)) => vec![source.id],
+            Claim::Restore(None) | Claim::Running => Vec::new(),
+        });
         let claimant = Owner { cluster_id, incarnation, since_ms, previous };
         // The conditions that the store rejected.
         let mut rejected = Vec::new();
@@ -295,8 +308,12 @@ impl TieredStorage {
                     let stored = Owner::decode(&object.bytes);
                     successor = claimant.succeeding(stored.as_ref());
                     let mut ownership = claimant.classify(stored.as_ref());
+                    let is_other_history = claim == Claim::Running
+                        && stored
+                            .as_ref()
+                            .is_some_and(|it| !incarnation.has_history_of(it.incarnation));
                     if ownership == Ownership::PreviousIncarnation
-                        && self.has_snapshot_of(node, incarnation).await?
+                        && (is_other_history || self.has_snapshot_of(node, incarnation).await?)
                     {
                         // Another broker of this incarnation may have claimed the bucket just now.
                         if self.read_owner().await? != stored {

@@ -64,6 +64,9 @@ pub(crate) async fn handle(ctx: RequestContext, request: TendTierRequest) -> Ten
         CACHE_ERROR => Ok(status_response(ctx.tiers().disk_cache_error())),
         tier::UPLOAD_NOW | tier::UPLOAD_FIRST => upload_now(&ctx, id, request).await,
         tier::PROBE_COPIES => probe_copies(&ctx, id).await,
+        tier::DEFAULT_RETENTION => {
+            Ok(status_response(Some(tier::DefaultRetention::of(&ctx.state()).to_string())))
+        }
         BROKER_STATUS => Ok(broker_status(&ctx).await),
         RESTORE_STATUS => Ok(restore_response(ctx.tiers().restore_report(ctx.node()))),
         CHECK_RESTORE => check_restore(&ctx).await,

@@ -7,6 +7,7 @@ use wire::{DescribeTrafficRequest, DescribeTrafficResponse};
 
 use super::super::context::RequestContext;
 use crate::controller::LocalSizes;
+use crate::ids::PartitionId;
 
 pub(crate) async fn handle(
     ctx: RequestContext,
@@ -17,6 +18,9 @@ pub(crate) async fn handle(
         response.partitions.clear();
         response.uploaded.clear();
     }
+    response.uploaded.retain(|it| {
+        ctx.tiers().are_copies_reclaimable(PartitionId { topic: it.topic_id, index: it.index })
+    });
     if ctx.tiers().check_staging() == Err(Fallback::Throttled) {
         let state = ctx.state();
         for partitions in response.partitions.chunk_by_mut(|a, b| a.topic == b.topic) {

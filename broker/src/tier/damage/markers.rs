@@ -4,6 +4,7 @@
 //! local copies or reports on a restore.
 
 use std::collections::BTreeSet;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -35,10 +36,16 @@ pub(super) enum Marker {
 pub(super) struct Markers {
     /// Locked while markers are read or changed.
     listed_at: tokio::sync::Mutex<Option<Duration>>,
+    was_listed: AtomicBool,
     obsolete: Mutex<BTreeSet<SegmentId>>,
 }
 
 impl Markers {
+    /// Whether this process knows the damage that was found before it started.
+    pub(super) fn was_listed(&self) -> bool {
+        self.was_listed.load(Ordering::Relaxed)
+    }
+
     /// The segments whose markers are to be deleted.
     pub(super) fn obsolete(&self) -> MutexGuard<'_, BTreeSet<SegmentId>> {
         self.obsolete.lock().unwrap_or_else(PoisonError::into_inner)
@@ -84,6 +91,7 @@ impl TieredStorage {
             self.adopt_marker(segment).await;
         }
         *listed_at = Some(now);
+        self.damage.markers.was_listed.store(true, Ordering::Relaxed);
         Ok(())
     }
 

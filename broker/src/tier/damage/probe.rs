@@ -40,8 +40,18 @@ pub(in crate::tier) enum DeletionCause {
 pub(crate) async fn request_repairs(manager: Rc<RemoteLogManager>) {
     let RemoteLogManager { replicas, tiers, .. } = &*manager;
     let connections = PeerConnections::new(&replicas.node);
+    let mut list_at = Duration::ZERO;
     loop {
         tiers.clock.sleep(POLL_INTERVAL).await;
+        // The markers must be known before an outage, and can be read only with current metadata.
+        if tiers.is_enabled()
+            && !tiers.damage.markers.was_listed()
+            && tiers.clock.tick() >= list_at
+            && replicas.membership.may_lead(replicas.now())
+        {
+            list_at = tiers.clock.tick() + LISTING_TTL;
+            tiers.in_time(tiers.read_damage_markers(LISTING_TTL)).await;
+        }
         let partitions = std::mem::take(&mut *tiers.damage.suspect_partitions());
         for id in partitions {
             let Some(leader) = replicas.node.leader_of(id) else { continue };
@@ -82,7 +92,10 @@ impl TieredStorage {
         } else if self.is_available(cause).await {
             self.damage.unconfirmed().insert(id);
             self.suspect_partition(id);
-        } else if cause == DeletionCause::DiskSpace && !self.damage.unconfirmed().contains(&id) {
+        } else if cause == DeletionCause::DiskSpace
+            && self.damage.markers.was_listed()
+            && !self.damage.unconfirmed().contains(&id)
+        {
             denied = None;
         }
         if self.is_bucket_in_doubt() {
@@ -120,6 +133,11 @@ impl TieredStorage {
     /// Another cluster that owns the bucket may delete any object, and a bucket that is refused may be gone.
     pub(in crate::tier) fn is_bucket_in_doubt(&self) -> bool {
         self.fence_reason().is_some() || self.requests.refuses_reads()
+    }
+
+    /// Whether a new replica of a partition could delete its copies of the uploaded segments.
+    pub(crate) fn are_copies_reclaimable(&self, id: PartitionId) -> bool {
+        !self.is_bucket_in_doubt() && !self.damage.unconfirmed().contains(&id)
     }
 
     /// Has the segments of which this broker has a copy probed soon.

@@ -107,6 +107,10 @@ impl ManifestDraft<'_> {
         let id = self.log_state.id;
         let mut names = tiers.list_objects(id, &[ObjectKind::Segment]).await?;
         names.retain(|name| placeholder.refers_to(name) && name.epoch <= placeholder.epoch);
+        names.retain(|name| {
+            name.base >= placeholder.base
+                || matches!(self.manifest.find(name.base), Some(ManifestEntry::Segment(it)) if it.name() != *name)
+        });
         names.sort_unstable_by_key(|name| (name.base, Reverse((name.epoch, name.id))));
         let mut has_adopted = false;
         for name in names {

@@ -14,7 +14,7 @@
 //! newer snapshot no longer references stay in the bucket for longer than a minute.
 
 pub(super) mod check;
-mod retention;
+pub(super) mod retention;
 mod snapshot;
 
 use std::collections::BTreeMap;

@@ -1,14 +1,25 @@
 //! Keeps a restore from deleting records only because the new brokers lack the old ones' static settings.
 
+use std::collections::BTreeSet;
 use std::fmt;
+use std::sync::Arc;
+use std::time::Duration;
 
 use engine::metadata::{Resource, is_internal};
+use wire::TendTierRequest;
 
 use crate::metadata::State;
+use crate::node::Node;
+use crate::peer::Purpose;
+use crate::peer_connections::{ConnectionKey, PeerConnections};
+
+/// The TendTier operation that returns a node's [`DefaultRetention`] as its message.
+pub(crate) const DEFAULT_RETENTION: i8 = 11;
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The retention of a topic without settings of its own. A negative limit is none.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct DefaultRetention {
+pub(crate) struct DefaultRetention {
     ms: i64,
     bytes: i64,
     compacts: bool,
@@ -16,7 +27,26 @@ pub(super) struct DefaultRetention {
 }
 
 impl DefaultRetention {
-    pub(super) fn of(state: &State) -> Self {
+    /// Returns the defaults of the first broker that answers. Those of a dedicated controller apply to no log.
+    pub(super) async fn of_brokers(node: &Arc<Node>, state: &State) -> Option<Self> {
+        if !state.settings.broker.is_controller_only() {
+            return Some(Self::of(state));
+        }
+        let connections = PeerConnections::new(node);
+        let request = TendTierRequest { operation: DEFAULT_RETENTION, ..Default::default() };
+        let partitions = state.image.topics().flat_map(|topic| topic.partitions.iter());
+        for leader in partitions.filter_map(|partition| partition.leader).collect::<BTreeSet<_>>() {
+            let response = connections
+                .send(ConnectionKey::new(leader, Purpose::Controller), &request, REQUEST_TIMEOUT)
+                .await;
+            if let Some(retention) = response.ok().and_then(|it| Self::parse(&it.error_message?)) {
+                return Some(retention);
+            }
+        }
+        None
+    }
+
+    pub(crate) fn of(state: &State) -> Self {
         let topic = state.settings.topic_lenient(&config::Properties::new());
         Self {
             ms: topic.retention_ms,

@@ -104,7 +104,7 @@ impl TieredStorage {
             &node.cluster_id,
             owner.incarnation,
             &protections,
-            DefaultRetention::of(state),
+            self.retention_to_store(node, &owner, state).await,
             &redacted.to_snapshot(),
         );
         self.requests.put(key.clone(), object, Condition::None).await?;
@@ -112,6 +112,22 @@ impl TieredStorage {
             tracing::debug!(%error, "cannot remove old metadata snapshots; will retry");
         }
         Ok(key)
+    }
+
+    /// While no broker answers, the previous snapshot's defaults still hold.
+    async fn retention_to_store(
+        &self,
+        node: &Node,
+        owner: &Owner,
+        state: &State,
+    ) -> DefaultRetention {
+        if let Some(node) = self.requests.node.get()
+            && let Some(retention) = DefaultRetention::of_brokers(node, state).await
+        {
+            return retention;
+        }
+        let previous = self.select_snapshot(node, Some(owner)).await.ok().flatten();
+        previous.and_then(|it| it.content.retention).unwrap_or_else(|| DefaultRetention::of(state))
     }
 
     /// Deletes the owner's old snapshots, and sets those of other histories aside.

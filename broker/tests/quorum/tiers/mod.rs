@@ -12,6 +12,7 @@ mod owners;
 mod pace;
 mod pressure;
 mod recovery;
+mod repairs;
 mod restorable;
 mod restore;
 mod settings;

@@ -75,11 +75,12 @@ impl RemoteSegment {
         self.log_bytes == 1 && self.crc == 0
     }
 
-    /// Whether an object is this segment, or may be one of those for which this is the placeholder.
+    /// Whether an object is this segment, or may be one of those for which this is the placeholder. A compacted or merged
+    /// one can start at any earlier offset.
     pub fn refers_to(&self, name: &ObjectName) -> bool {
         let is_lost_segment = self.is_placeholder()
             && name.kind == ObjectKind::Segment
-            && (self.base..self.end).contains(&name.base)
+            && name.base < self.end
             && name.id < self.id;
         self.name() == *name || is_lost_segment
     }
@@ -254,6 +255,9 @@ impl Manifest {
         }
         match self.find(name.base).filter(|_| name.kind == ObjectKind::Segment) {
             Some(ManifestEntry::Segment(segment)) if segment.refers_to(name) => Reference::Direct,
+            _ if self.placeholders().any(|placeholder| placeholder.refers_to(name)) => {
+                Reference::Direct
+            }
             Some(ManifestEntry::Chunk(chunk)) => Reference::MaybeInChunk(chunk),
             Some(ManifestEntry::Segment(_)) | None => Reference::Unreferenced,
         }

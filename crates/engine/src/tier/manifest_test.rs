@@ -489,3 +489,17 @@ fn chunk_decodes_only_its_own_object() {
     assert!(model.manifest.expand_first_chunk(&objects[1], 0).is_err());
     assert_eq!(model.manifest, before);
 }
+
+#[test]
+fn placeholder_keeps_and_adopts_a_segment_that_starts_before_it() {
+    let placeholder =
+        |offsets, id| RemoteSegment::placeholder(offsets, LeaderEpoch(0), ObjectId(id));
+    let segment = |offsets, id| RemoteSegment { log_bytes: 100, ..placeholder(offsets, id) };
+    let mut manifest = Manifest::default();
+    manifest.push(segment(0..1, 1), &Epochs::default());
+    let compacted = segment(0..100, 2);
+    assert!(matches!(manifest.reference_to(&compacted.name()), Reference::Unreferenced));
+    manifest.push(placeholder(1..100, 3), &Epochs::default());
+    assert!(matches!(manifest.reference_to(&compacted.name()), Reference::Direct));
+    assert!(manifest.replace_placeholders(compacted, 0));
+}

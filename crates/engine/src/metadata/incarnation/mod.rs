@@ -37,9 +37,19 @@ impl ClusterIncarnation {
     /// [`Image::is_read_only_copy`]: super::Image::is_read_only_copy
     pub(super) const READ_ONLY_COPY: Self = Self { number: 0, id: wire::Uuid::ZERO };
 
-    /// Returns the next incarnation.
-    fn next(self, id: wire::Uuid) -> Self {
+    /// The number of leading bytes of the ID that a recovery keeps.
+    const HISTORY_BYTES: usize = 8;
+
+    /// Returns the incarnation that a recovery of this one starts.
+    fn next(self, mut id: wire::Uuid) -> Self {
+        id.0[..Self::HISTORY_BYTES].copy_from_slice(&self.id.0[..Self::HISTORY_BYTES]);
         Self { number: self.number + 1, id }
+    }
+
+    /// Whether only recoveries separate the two incarnations. A cluster that was created again or restored has another
+    /// history, whatever its ID and number.
+    pub fn has_history_of(self, other: Self) -> bool {
+        self.id.0[..Self::HISTORY_BYTES] == other.id.0[..Self::HISTORY_BYTES]
     }
 }
 

@@ -187,7 +187,10 @@ mod tests {
         assert!(after.lease().is_none());
         // The higher incarnation number fences the old cluster's writes to remote storage. The
         // random ID distinguishes concurrent recoveries.
-        assert_eq!(after.incarnation(), Some(ClusterIncarnation { number: 2, id: INCARNATION_ID }));
+        let recovered = after.incarnation().unwrap();
+        assert_eq!((recovered.number, &recovered.id.0[8..]), (2, &INCARNATION_ID.0[8..]));
+        assert!(recovered.has_history_of(before.incarnation().unwrap()));
+        assert!(!recovered.has_history_of(ClusterIncarnation { number: 1, id: INCARNATION_ID }));
         let epoch = cluster.run(|c| c.register_broker(registration(4, 1))).unwrap();
         assert!(epoch > 1_000_000_000);
     }
