@@ -10,9 +10,9 @@
 //! block the requests that would drain it. Internal listeners have another, so that a client that
 //! announces a frame and never sends it cannot block a broker's heartbeat.
 //!
-//! A response to a consumer never waits for memory. It gets a fraction of the free response budget,
-//! which leaves some for the next one, and always at least one batch. Followers are few, and get as
-//! much as they request.
+//! A response to a consumer gets a fraction of the free response budget, which leaves some for the
+//! next one, and at least one batch. Only a batch of several MiB waits for memory. Followers are few,
+//! and get as much as they request.
 //!
 //! A group member's metadata is held for as long as it is a member. When that budget is exhausted,
 //! joining members get a retriable error.
@@ -165,6 +165,8 @@ const NON_PRODUCE_DIVISOR: usize = 8;
 const CONNECTION_DIVISOR: usize = 128;
 /// One response may reserve `1 / RESPONSE_DIVISOR` of the free budget.
 const RESPONSE_DIVISOR: i64 = 4;
+/// A response may always exceed its reservation by this much, so that consumers that do not read cannot stop the others.
+const OVERDRAFT_BYTES: usize = 2 << 20;
 
 /// The memory pool for request frames.
 #[derive(Clone)]
@@ -284,6 +286,11 @@ impl MemoryBudget {
         let limit = self.free.load(Ordering::Relaxed).max(0) / RESPONSE_DIVISOR;
         reservation.resize(requested.min(usize::try_from(limit).unwrap_or(usize::MAX)));
         reservation
+    }
+
+    /// Whether a response may take `bytes` more than it has reserved. One large batch may overdraw the budget.
+    pub(crate) fn allows_excess(&self, bytes: usize) -> bool {
+        bytes <= OVERDRAFT_BYTES || self.free() > 0
     }
 
     /// Returns the bytes that are not in use.

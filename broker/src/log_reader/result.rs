@@ -121,6 +121,17 @@ impl LogReadResult {
             || (self.error != 0 && !self.is_transient)
     }
 
+    /// Drops the records that are in memory, as if the fetch had reached its byte limit before this partition.
+    pub(crate) fn withhold_records(&mut self) {
+        if !self.records.is_empty() {
+            self.records = Records::EMPTY;
+            self.bytes = 0;
+            self.was_read = false;
+            self.aborted = None;
+            self.known_aborted.clear();
+        }
+    }
+
     /// Whether the reader is at the end, so that this result is valid until the partition changes.
     pub(crate) fn is_caught_up(&self) -> bool {
         self.error == 0 && self.high_watermark >= 0 && self.readable.is_empty()

@@ -262,3 +262,46 @@ fn consumer_makes_progress_with_an_exhausted_memory_budget() {
         assert!(fetches > 1, "the whole log must not fit in one response");
     });
 }
+
+#[test]
+#[allow(
+    clippy::disallowed_methods,
+    clippy::disallowed_types,
+    reason = "the stalled consumer is a plain socket"
+)]
+fn large_batch_waits_while_an_unread_response_has_all_memory() {
+    use std::io::{Read, Write};
+
+    use wire::fetch::request::{FetchPartition, FetchTopic};
+    use wire::record::{BatchBuilder, NewRecord};
+
+    let settings = [
+        ("klamm.memory.bytes", "33554432"),
+        ("message.max.bytes", "33554432"),
+        ("klamm.zero.copy.min.bytes", "-1"),
+    ];
+    with_settings(&settings, async |peer| {
+        peer.create("orders", 1).await;
+        let mut batch = BatchBuilder::new(wire::record::Codec::None);
+        batch.push(&NewRecord::new("key", vec![0; 24 << 20], 0));
+        assert_eq!(peer.append("orders", 0, &batch).await.error_code, 0);
+        peer.produce("orders", 0, &[0]).await;
+        let partition = FetchPartition { partition_max_bytes: 1 << 20, ..Default::default() };
+        let topic =
+            FetchTopic { topic: text("orders"), partitions: vec![partition], ..Default::default() };
+        let request =
+            wire::FetchRequest { max_wait_ms: 30_000, topics: vec![topic], ..Default::default() };
+        let mut stalled = std::net::TcpStream::connect(("127.0.0.1", peer.port)).unwrap();
+        stalled
+            .write_all(&wire::frame::request(&request, 12, 0, None).unwrap().into_bytes())
+            .unwrap();
+        let stalled =
+            tokio::task::spawn_blocking(move || stalled.read_exact(&mut [0; 4]).map(|()| stalled));
+        let stalled = stalled.await.unwrap().unwrap();
+        assert_eq!(peer.fetch("orders", 0).await.1.len(), 0);
+        assert!(!peer.fetch("orders", 1).await.1.is_empty(), "a small batch does not wait");
+        drop(stalled);
+        let records = peer.call(request, 12).await.responses.remove(0).partitions.remove(0).records;
+        assert!(records.unwrap().len() > 24 << 20);
+    });
+}

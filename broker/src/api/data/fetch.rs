@@ -45,6 +45,7 @@ use crate::shard::Shard;
 const HINTS_SINCE: i16 = 16;
 /// How often a follower that waits for an upload checks its other partitions, for transaction markers.
 const UPLOAD_POLL_INTERVAL: Duration = Duration::from_millis(50);
+const MEMORY_POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 pub(crate) async fn handle(ctx: RequestContext, body: Body) -> Reply {
     let (params, session) = match read_request(&ctx, &body) {
@@ -154,6 +155,9 @@ async fn fetch(
             .then(|| ctx.context.apis.fetch_memory.reserve(bytes_needed));
         let max_bytes = reservation.as_ref().map_or(params.max_bytes, Reservation::bytes);
         log_reader.read(&to_read, &mut results, max_bytes, zero_copy_min).await;
+        if reservation.is_some() && wait_for_memory(ctx, &mut results, max_bytes, deadline).await {
+            continue;
+        }
         let bytes: usize = results.iter().map(|it| it.bytes).sum();
         let is_final = results.iter().any(LogReadResult::is_final)
             || has_watermark_update(ctx, &plan, &results, params);
@@ -219,6 +223,30 @@ async fn fetch(
             sessions.refresh(&mut plan);
         }
     }
+}
+
+/// Drops the records if their first batch is too large for the memory that is left. Returns whether there was room before
+/// the deadline, so that they should be read again.
+async fn wait_for_memory(
+    ctx: &RequestContext,
+    results: &mut [LogReadResult],
+    reserved: usize,
+    deadline: Duration,
+) -> bool {
+    let budget = &ctx.context.apis.fetch_memory;
+    let excess = results.iter().map(|it| it.records.len()).sum::<usize>().saturating_sub(reserved);
+    if budget.allows_excess(excess) {
+        return false;
+    }
+    results.iter_mut().for_each(LogReadResult::withhold_records);
+    let clock = &ctx.node().world.clock;
+    while clock.tick() < deadline {
+        clock.sleep(MEMORY_POLL_INTERVAL).await;
+        if budget.allows_excess(excess) {
+            return true;
+        }
+    }
+    false
 }
 
 /// Adds the results of the previous read that are still valid to `results`, and returns the
