@@ -5,7 +5,7 @@
 //! stall counts against every record that was due during it. Producer and consumers share one
 //! process and one clock.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io::Write;
 use std::time::{Duration, Instant};
 
@@ -15,7 +15,7 @@ use hdrhistogram::Histogram;
 
 use crate::connection::Connection;
 use crate::load::{
-    Assignment, FETCH_VERSION, Target, check_produced, fetch_request, produce_frame,
+    Assignment, FETCH_VERSION, Target, check_produced, fetch_request, produce_frame_for,
 };
 use crate::payload::{self, Template};
 use crate::usage::{Cost, Meter};
@@ -42,6 +42,9 @@ pub(crate) struct Args {
     /// Consecutive batches for the same partition, as with a sticky partitioner.
     #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u64).range(1..))]
     pub(crate) sticky_batches: u64,
+    /// Batches that are sent together, each to another partition, as with keyed records.
+    #[arg(long, default_value_t = 1, conflicts_with = "sticky_batches", value_parser = clap::value_parser!(u64).range(1..))]
+    pub(crate) request_batches: u64,
 }
 
 #[derive(Clone, Debug, serde::Serialize)]
@@ -70,8 +73,12 @@ pub(crate) fn run(args: &Args) -> Result<LatencyStats> {
             let (mut receiver, sender) = Connection::open(&leader.broker)?.split();
             let is_on_leader = |number: &u64| leader.partitions.contains(&partition_of(*number));
             let count = (0..batches).filter(is_on_leader).count();
+            let requests: BTreeSet<u64> = (0..batches)
+                .filter(is_on_leader)
+                .map(|number| number / args.request_batches)
+                .collect();
             ack_readers.push(scope.spawn(move || -> Result<()> {
-                (0..count).try_for_each(|_| check_produced(receiver.receive()?))
+                requests.iter().try_for_each(|_| check_produced(receiver.receive()?))
             }));
             let consumer = Connection::open(&leader.broker)?;
             let plan =
@@ -84,23 +91,29 @@ pub(crate) fn run(args: &Args) -> Result<LatencyStats> {
         };
         let mut template = Template::new(usize::try_from(args.batch_records)?, args.record_bytes);
         let mut meter = None;
+        let mut unsent: BTreeMap<usize, Vec<(i32, Bytes)>> = BTreeMap::new();
         for number in 0..batches {
             let first = number * args.batch_records;
             if first == warm_up_records {
                 meter = Some(Meter::start(&args.target.pids)?);
             }
-            // A batch is sent when its last record is due. The wait of the earlier ones counts as
+            let batch =
+                Bytes::copy_from_slice(template.stamp(0, first, first * interval_ns, interval_ns));
+            let partition = partition_of(number);
+            unsent.entry(leader_index(partition)).or_default().push((partition, batch));
+            if !(number + 1).is_multiple_of(args.request_batches) && number + 1 < batches {
+                continue;
+            }
+            // A request is sent when its last record is due. The wait of the earlier ones counts as
             // latency.
             let due = Duration::from_nanos((first + args.batch_records - 1) * interval_ns);
             if let Some(wait) = due.checked_sub(epoch.elapsed()) {
                 std::thread::sleep(wait);
             }
-            let batch = template.stamp(0, first, first * interval_ns, interval_ns);
-            let partition = partition_of(number);
-            let batch = Bytes::copy_from_slice(batch);
-            let sender =
-                senders.get_mut(&leader_index(partition)).context("the partition has no leader")?;
-            sender.write_all(&produce_frame(&args.target.topic, partition, batch)?)?;
+            for (leader, batches) in std::mem::take(&mut unsent) {
+                let sender = senders.get_mut(&leader).context("the partition has no leader")?;
+                sender.write_all(&produce_frame_for(&args.target.topic, batches)?)?;
+            }
         }
         for thread in ack_readers {
             thread.join().expect("a receiver does not panic")?;

@@ -7,7 +7,10 @@
 //! no ratio is reported for fewer than three pairs.
 
 pub(crate) mod cgroup;
+mod cloud_disk;
 mod cluster;
+mod defaults;
+mod neighbor;
 pub(crate) mod process;
 mod report;
 mod shapes;
@@ -73,7 +76,8 @@ pub(crate) struct Args {
     /// Bytes on disk at a restart after kill -9.
     #[arg(long, default_value_t = 12 * GB)]
     restart_bytes: u64,
-    /// Only these parts: start, replicated, fsync, shapes, restart, topics, backlog, cluster.
+    /// Only these parts: start, replicated, fsync, shapes, restart, topics, backlog, cluster, keyed,
+    /// perf-test, neighbor.
     #[arg(long, value_delimiter = ',')]
     only: Vec<String>,
     /// A further broker setting for Klamm, `key=value`.
@@ -99,8 +103,19 @@ struct Mode {
 
 /// The parts of the comparison. `cluster` uses three brokers each, with three replicas and a
 /// minimum ISR of two.
-const PARTS: [&str; 8] =
-    ["start", "replicated", "fsync", "shapes", "restart", "topics", "backlog", "cluster"];
+const PARTS: [&str; 11] = [
+    "start",
+    "replicated",
+    "fsync",
+    "shapes",
+    "restart",
+    "topics",
+    "backlog",
+    "cluster",
+    "keyed",
+    "perf-test",
+    "neighbor",
+];
 
 /// 10 MB/s of 1 KiB records. Kafka does not fsync in either mode.
 const MODES: [Mode; 2] = [
@@ -251,7 +266,19 @@ pub(crate) fn run(args: &Args) -> Result<()> {
     if is_selected("backlog") {
         crate::tiers::backlog(args.klamm.clone(), args.pairs)?;
     }
-    if is_selected("cluster") { compare_clusters(args) } else { Ok(()) }
+    if is_selected("cluster") {
+        compare_clusters(args)?;
+    }
+    if is_selected("keyed") {
+        println!("\n### keyed\n\n{}", defaults::keyed(args)?);
+    }
+    if is_selected("perf-test") {
+        println!("\n### perf-test\n\n{}", defaults::perf_test(args, &jars)?);
+    }
+    if is_selected("neighbor") {
+        println!("\n### neighbor\n\n{}", neighbor::run(args)?);
+    }
+    Ok(())
 }
 
 fn print_ratio(name: &str, klamm_result: f64, kafka_result: f64, target: f64) {
@@ -377,7 +404,6 @@ fn run_round(
     let small = load::produce(&unbatched(&small_topic, mode, args.seconds))?;
     load::fetch(&verified_fetch(&small_topic, small.records))?;
     let produce = load::produce(&pipelined(&bulk_topic, args.bytes))?;
-    // Klamm does not keep bulk data without readers in the page cache, so the first read fills it.
     let first_fetch =
         load::fetch(&FetchArgs { verify: false, ..verified_fetch(&bulk_topic, produce.records) })?;
     let fetch = fetch_concurrently(&bulk_topic, produce.records)?;
@@ -440,6 +466,7 @@ fn measure_latency(target: &Target, mode: Mode, seconds: u64) -> Result<LatencyS
         // With a request for each record, Kafka falls seconds behind on two cores.
         batch_records: 10,
         sticky_batches: 1,
+        request_batches: 1,
     })
 }
 

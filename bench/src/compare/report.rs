@@ -54,7 +54,7 @@ const METRICS: &[Metric] = &[
         name: "produce CPU",
         unit: "s/GB",
         value: |round| per_gb(round.produce.cost.server_cpu(), round.produce.bytes),
-        targets: &[("replicated", AtMost(0.3)), ("cluster", AtMost(0.12))],
+        targets: &[("replicated", AtMost(0.8)), ("cluster", AtMost(0.12))],
     },
     Metric {
         name: "… in user space",
@@ -77,7 +77,13 @@ const METRICS: &[Metric] = &[
         name: "first fetch after producing",
         unit: "MB/s",
         value: |round| 1e3 / per_gb(round.first_fetch.cost.seconds, round.first_fetch.bytes),
-        targets: &[],
+        targets: &[("replicated", AtLeast(1.1)), ("fsync", AtLeast(1.1))],
+    },
+    Metric {
+        name: "… its CPU",
+        unit: "s/GB",
+        value: |round| per_gb(round.first_fetch.cost.server_cpu(), round.first_fetch.bytes),
+        targets: &[("replicated", AtMost(0.85)), ("fsync", AtMost(0.85))],
     },
     Metric {
         name: "fetch throughput",

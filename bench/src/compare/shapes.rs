@@ -58,13 +58,13 @@ const SHAPES: [Shape; 4] = [
         name: "LZ4 in 16 KiB batches",
         partitions: 48,
         traffic: Traffic::Compressed { codec: Codec::Lz4, batch_bytes: 16 << 10 },
-        targets: &[(1, 0.45)],
+        targets: &[(1, 0.7), (8, 0.7)],
     },
     Shape {
         name: "zstd in 128 KiB batches",
         partitions: 12,
         traffic: Traffic::Compressed { codec: Codec::Zstd, batch_bytes: 128 << 10 },
-        targets: &[(1, 0.55)],
+        targets: &[(1, 0.7), (8, 0.7)],
     },
 ];
 
@@ -135,6 +135,7 @@ fn measure(system: &BrokerProcess, shape: &Shape, seconds: u64) -> Result<(Cost,
                 record_bytes,
                 batch_records,
                 sticky_batches,
+                request_batches: 1,
             })?;
             (stats.cost, stats.records * record_bytes as u64)
         }

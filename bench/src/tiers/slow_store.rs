@@ -180,6 +180,7 @@ fn measure(cluster: &Cluster, transfer: impl FnOnce() -> Result<()>) -> Result<S
                     record_bytes: RECORD_BYTES,
                     batch_records: 1,
                     sticky_batches: 1,
+                    request_batches: 1,
                 };
                 p99s.push(latency::run(&args)?.p99_ms);
                 load::delete_topic(&live)?;

@@ -87,6 +87,7 @@ fn p99_ms(tails: &[Target; 2], catch_up: Option<&FetchArgs>) -> Result<[f64; 2]>
             record_bytes,
             batch_records: 1,
             sticky_batches: 1,
+            request_batches: 1,
         })
     };
     let [tiered_p99, control_p99] = std::thread::scope(|scope| {
