@@ -223,6 +223,11 @@ pub(crate) fn needs_journal(disk: &dyn Disk, path: &Path) -> io::Result<bool> {
     Ok(String::from_utf8_lossy(&disk.read(&path.join(IDENTITY_FILE))?).contains(&format_line(true)))
 }
 
+/// Whether a data directory needs a journal, and has none.
+pub fn lacks_journal(disk: &dyn Disk, path: &Path) -> bool {
+    needs_journal(disk, path).unwrap_or(false) && !disk.exists(&path.join(storage::journal::FILE))
+}
+
 /// Changes the directory's format, so that versions without a journal refuse it, or accept it again.
 pub(crate) fn set_needs_journal(disk: &dyn Disk, path: &Path, is_needed: bool) -> io::Result<()> {
     let file = path.join(IDENTITY_FILE);
@@ -248,7 +253,7 @@ fn restore_identity(disk: &dyn Disk, path: &Path) -> io::Result<()> {
         && (!disk.exists(&file) || disk.read(&file)? != text.as_bytes())
     {
         tracing::warn!(path = %file.display(), "file is missing, corrupt or edited; restoring its copy");
-        disk.write_atomic(&file, text.as_bytes())?;
+        disk.replace(&file, text.as_bytes())?;
     }
     Ok(())
 }

@@ -43,7 +43,7 @@ mod trace;
 mod transactions;
 
 pub use api::LogLevels;
-pub use data_dir::DataDirError;
+pub use data_dir::{DataDirError, lacks_journal};
 pub use exporter::metrics;
 pub use quorum::{RecoverError, Recovery, RecoveryInfo};
 pub use server::{Broker, RunningBroker, StartError};

@@ -128,7 +128,7 @@ impl LogManager {
         if *mode == Mode::Closed {
             return Ok(());
         }
-        if *mode != Mode::Inherited || !journal.exists() || limits.file_bytes == 0 {
+        if *mode != Mode::Inherited || !journal.suits(limits) || limits.file_bytes == 0 {
             self.turn_journal_off()?;
             *mode = Mode::Off;
         }
@@ -152,7 +152,7 @@ impl LogManager {
         match blocking(&*self.node.world.tasks, Pool::Journal, work).await? {
             Ok(value) => return Some(value),
             Err(error) if is_full(&error) => {
-                tracing::debug!(%error, "the journal is waiting for free disk space")
+                tracing::debug!(%error, "the journal is waiting for free disk space");
             }
             Err(error) => self.disk_failure.report(&format!("cannot write the journal: {error}")),
         }

@@ -208,6 +208,7 @@ groups:
         expr: |
           sum by (namespace, klamm_io_cluster, instance, pod) (increase(klamm_corrupt_reads_total[1h])) > 0
           or sum by (namespace, klamm_io_cluster, instance, pod) (increase(klamm_bucket_damaged_objects_total[1h])) > 0
+          or sum by (namespace, klamm_io_cluster, instance, pod) (klamm_journal_damaged) > 0
         labels: {severity: warning}
         annotations:
           summary: >-

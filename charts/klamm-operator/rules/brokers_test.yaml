@@ -88,6 +88,7 @@ tests:
         values: '3600x480'
       - series: 'klamm_group_missed_records{klamm_io_cluster="group misses",group="billing",topic="orders"}'
         values: '0x400 50+50x79'
+      - {series: 'klamm_journal_damaged{klamm_io_cluster="damaged journal"}', values: '1x480'}
       - {series: 'klamm_share_dead_letter_failing_seconds{klamm_io_cluster="queue",group="workers"}', values: '0+60x200'}
       - series: 'klamm_transaction_idle_seconds{klamm_io_cluster="transaction",topic="orders",partition="0",producer_id="7"}'
         values: '_x400 61+60x80'
@@ -112,6 +113,7 @@ tests:
           - {value: 1, labels: '{alertname="KlammLogsOffline",klamm_io_cluster="logs offline"}'}
           - {value: 1, labels: '{alertname="KlammRecordsDamaged",klamm_io_cluster="damaged"}'}
           - {value: 1, labels: '{alertname="KlammRecordsDamaged",klamm_io_cluster="damaged in the bucket"}'}
+          - {value: 1, labels: '{alertname="KlammRecordsDamaged",klamm_io_cluster="damaged journal"}'}
           - {value: 1, labels: '{alertname="KlammUncleanElection",klamm_io_cluster="unclean"}'}
           - {value: 1, labels: '{alertname="KlammUncleanElection",klamm_io_cluster="unclean at once"}'}
           - {value: 1, labels: '{alertname="KlammRequestsFail",klamm_io_cluster="requests fail"}'}

@@ -3,6 +3,7 @@
 use std::ops::Range;
 use std::path::PathBuf;
 
+use storage::journal::{JournalDamage, ReplayReport};
 use storage::repair::Repair;
 
 use crate::failure::Failure;
@@ -47,9 +48,10 @@ pub(crate) fn run(RepairCommand::Log(args): &RepairCommand) -> Result<(), Failur
             repair.replay.bytes
         ));
     }
-    if let Some(damage) = repair.replay.damage {
+    let is_missing = dir.parent().is_some_and(|root| broker::lacks_journal(&*world.disk, root));
+    if let Some(damage) = repair.replay.damage.or(is_missing.then_some(JournalDamage::Missing)) {
         output::note(format_args!(
-            "{damage}; any partition of this broker may lack recent records"
+            "{damage}; any partition of this broker may lack recent records, which it reports to the cluster at its next start"
         ));
     }
     let mut table = Table::new(&["SEGMENT", "POSITION", "LOST OFFSETS", "PROBLEM"]);
@@ -81,7 +83,12 @@ pub(crate) fn run(RepairCommand::Log(args): &RepairCommand) -> Result<(), Failur
         ));
     }
     if !args.yes {
-        return Err(Failure::new("nothing was changed").hint("add --yes to accept this loss"));
+        let outcome = if repair.replay == ReplayReport::default() {
+            "nothing was changed"
+        } else {
+            "only the journal was replayed"
+        };
+        return Err(Failure::new(outcome).hint("add --yes to accept this loss"));
     }
     repair.remove_damage().map_err(Failure::new)?;
     if args.advance_start {

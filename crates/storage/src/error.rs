@@ -144,7 +144,7 @@ pub enum OpenError {
     },
     /// The journal cannot be read, or its records cannot be written to their segments.
     #[error(
-        "cannot replay the journal in {path}: {source}; hint: it has acknowledged records, so do not delete it"
+        "cannot replay the journal in {path}: {source}; hint: it has acknowledged records, so do not delete it; see docs/runbooks/records-damaged.md"
     )]
     Journal {
         /// The log directory.

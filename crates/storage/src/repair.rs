@@ -33,6 +33,16 @@ use crate::segment::scan::{Scan, ScanDepth, ScanEnd};
 const BUFFER_BYTES: u64 = 1 << 20;
 const ABORT: EndMarker = EndMarker { kind: ControlType::Abort, coordinator_epoch: 0 };
 
+/// Whether the marker of an open transaction was among the damaged bytes, judging by its producer's next batch.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum LostMarker {
+    /// That batch has records of a later epoch.
+    Certain,
+    Possible,
+    /// That batch is a marker.
+    Unlikely,
+}
+
 /// An error that prevents the repair of a log.
 #[derive(Debug, thiserror::Error)]
 pub enum RepairError {
@@ -197,11 +207,24 @@ impl<'a> Repair<'a> {
                 }
             };
             let (bytes, offsets) = (position..next_position, offset..next_offset);
-            let unknown_producers = self.unknown_outcomes(&*file, &bytes, &offsets)?;
-            let problem = match unknown_producers.len() {
+            let mut candidates = self.unknown_outcomes(&*file, &bytes, &offsets)?;
+            // Each marker needs an offset.
+            let count =
+                candidates.len().min(usize::try_from(offsets.end - offsets.start).unwrap_or(0));
+            let left_open = candidates.split_off(count);
+            let is_guess = candidates
+                .last()
+                .zip(left_open.first())
+                .is_some_and(|(last, next)| last.0 == next.0);
+            let problem = match count {
                 0 => problem,
-                count => format!("{problem}; aborts {count} open transaction(s)"),
+                _ if is_guess => format!(
+                    "{problem}; aborts {count} of {} open transactions, and aborted records of the others may become visible",
+                    count + left_open.len()
+                ),
+                _ => format!("{problem}; aborts {count} open transaction(s)"),
             };
+            let unknown_producers = candidates.into_iter().map(|(_, id)| id).collect();
             let replacement = self.replacement(base, &offsets, epoch, unknown_producers)?;
             self.damage.push(Damage { segment: base, bytes, offsets, problem, replacement });
             (position, offset) = (next_position, next_offset);
@@ -294,13 +317,13 @@ impl<'a> Repair<'a> {
     }
 
     /// Returns the producers whose abort markers may be among the damaged bytes without being in
-    /// the index, which is flushed only up to the recovery point.
+    /// the index, which is flushed only up to the recovery point. The likeliest come first.
     fn unknown_outcomes(
         &self,
         file: &dyn File,
         bytes: &Range<u64>,
         offsets: &Range<Offset>,
-    ) -> io::Result<Vec<i64>> {
+    ) -> io::Result<Vec<(LostMarker, i64)>> {
         let len = bytes.end - bytes.start;
         if offsets.end <= self.checkpoint.recovery_point || len < HEADER_LEN as u64 {
             return Ok(Vec::new());
@@ -309,11 +332,31 @@ impl<'a> Repair<'a> {
         file.read_exact_at(&mut header, bytes.start)?;
         // A single batch whose size differs from a marker's cannot be a marker.
         let marker_len = BatchBuilder::end_marker(0, 0, ABORT, 0).len();
-        if Header::parse(&header).is_ok_and(|it| it.size as u64 == len && it.size != marker_len) {
+        let is_one_batch = Header::parse(&header).is_ok_and(|it| it.size as u64 == len)
+            || (offsets.end == offsets.start + 1 && bytes.end < file.len()?);
+        if is_one_batch && len != marker_len as u64 {
             return Ok(Vec::new());
         }
-        let count = usize::try_from(offsets.end - offsets.start).unwrap_or(0);
-        Ok(self.open_transactions.keys().copied().take(count).collect())
+        let mut undecided = self.open_transactions.clone();
+        let mut candidates = Vec::new();
+        let mut scan =
+            Scan::new(file, bytes.end, file.len()?, offsets.end..Offset::MAX, ScanDepth::Checksums);
+        while !undecided.is_empty()
+            && let Ok(next) = scan.step()?
+        {
+            let Some((epoch, _)) = undecided.remove(&next.header.producer_id) else { continue };
+            let likelihood = if next.header.is_control() {
+                LostMarker::Unlikely
+            } else if next.header.producer_epoch > epoch {
+                LostMarker::Certain
+            } else {
+                LostMarker::Possible
+            };
+            candidates.push((likelihood, next.header.producer_id));
+        }
+        candidates.extend(undecided.into_keys().map(|id| (LostMarker::Possible, id)));
+        candidates.sort_unstable();
+        Ok(candidates)
     }
 
     /// Builds the batches that replace lost offsets: the abort markers that either copy of the
@@ -348,7 +391,7 @@ impl<'a> Repair<'a> {
             };
             let mut marker = BatchBuilder::end_marker(producer_id, epoch, ABORT, timestamp);
             // The checksum covers neither the base offset nor the leader epoch.
-            let leader_epoch = self.epochs.epoch_of(offset).map_or(previous_epoch, |it| it.0);
+            let leader_epoch = self.lost_epoch(offset, previous_epoch);
             marker[..8].copy_from_slice(&offset.to_be_bytes());
             marker[12..16].copy_from_slice(&leader_epoch.to_be_bytes());
             bytes.extend(self.gaps(&(start..offset), previous_epoch)?);
@@ -359,6 +402,12 @@ impl<'a> Repair<'a> {
         Ok(bytes)
     }
 
+    /// Returns the leader epoch of a lost offset. From the recovery point on, the epoch file may be out of date.
+    fn lost_epoch(&self, offset: Offset, previous_epoch: i32) -> i32 {
+        let stored = self.epochs.epoch_of(offset).map_or(previous_epoch, |it| it.0);
+        if offset < self.checkpoint.recovery_point { stored } else { stored.max(previous_epoch) }
+    }
+
     /// Builds one empty batch for each leader epoch among the lost offsets.
     fn gaps(&self, offsets: &Range<Offset>, previous_epoch: i32) -> io::Result<Vec<u8>> {
         let (mut start, mut bytes) = (offsets.start, Vec::new());
@@ -366,7 +415,7 @@ impl<'a> Repair<'a> {
         for end in boundaries.chain([offsets.end]) {
             if end > start {
                 let count = i32::try_from(end - start).map_err(io::Error::other)?;
-                let epoch = self.epochs.epoch_of(start).map_or(previous_epoch, |it| it.0);
+                let epoch = self.lost_epoch(start, previous_epoch);
                 bytes.extend(filter::gap_batch(start, count, epoch));
                 start = end;
             }

@@ -4,7 +4,6 @@
 
 use std::io::IoSlice;
 
-use engine::Now;
 use engine::log::LogConfig;
 use storage::OpenError;
 use storage::dump::{DumpEntry, dump};
@@ -23,7 +22,7 @@ fn config(segment_bytes: u32) -> LogConfig {
 }
 
 /// Appends one batch per size in a single job, and returns their values.
-fn write_at(fixture: &mut LogFixture, sizes: &[usize], now: Now) -> Vec<String> {
+fn write(fixture: &mut LogFixture, sizes: &[usize]) -> Vec<String> {
     let mut values = Vec::new();
     for size in sizes {
         values.push(
@@ -33,15 +32,11 @@ fn write_at(fixture: &mut LogFixture, sizes: &[usize], now: Now) -> Vec<String> 
         fixture.admit(&LogFixture::batch(&[values.last().unwrap()], NOW_MS)).unwrap();
     }
     while fixture.log.queued_bytes() > 0 {
-        fixture.log.write_job(usize::MAX, now).inspect(storage::WriteJob::run);
-        fixture.log.write(now).unwrap();
+        fixture.log.write_job(usize::MAX, now()).inspect(storage::WriteJob::run);
+        fixture.log.write(now()).unwrap();
     }
     fixture.log.advance_high_watermark(fixture.log.state().end());
     values
-}
-
-fn write(fixture: &mut LogFixture, sizes: &[usize]) -> Vec<String> {
-    write_at(fixture, sizes, now())
 }
 
 fn values(fixture: &mut LogFixture) -> Vec<String> {

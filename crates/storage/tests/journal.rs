@@ -284,3 +284,115 @@ fn overwritten_or_shortened_journal_yields_its_records_or_reports_damage() {
         }
     });
 }
+
+#[test]
+fn zeros_in_a_segment_are_replaced_also_in_the_same_boot_and_before_damage() {
+    for is_damaged in [false, true] {
+        check(|machine, mut fixture| {
+            fixture.dir.record_boot_id();
+            append_synced(&mut fixture, &["first"]);
+            let path = fixture.partition_dir().join(format!("{:020}.log", 0));
+            fixture
+                .disk
+                .open(&path, OpenMode::Write)
+                .unwrap()
+                .set_len(fixture.log.size_bytes())
+                .unwrap();
+            if is_damaged {
+                append_synced(&mut fixture, &["damaged"]);
+                fixture.dir.journal().make_room(LIMITS, 0).unwrap();
+                machine.corrupt(machine.position_of("damaged"));
+            }
+            let disk = fixture.disk.clone();
+            assert_eq!(values(&mut fixture.restart_on(disk).unwrap().0), ["first"]);
+        });
+    }
+}
+
+#[test]
+fn segment_that_was_deleted_by_hand_does_not_fail_the_journal() {
+    check(|_, mut fixture| {
+        append_synced(&mut fixture, &["a"]);
+        fixture.disk.remove_dir_all(&fixture.partition_dir()).unwrap();
+        fixture.dir.journal().drain().unwrap();
+        assert_eq!(fixture.dir.journal().stats().runs, 0);
+    });
+}
+
+#[test]
+fn run_survives_damage_to_its_first_entry_and_an_idle_journal_any_damage() {
+    for is_idle in [false, true] {
+        check(|machine, mut fixture| {
+            append_synced(&mut fixture, &["a", "b"]);
+            if is_idle {
+                fixture.dir.journal().make_room(LIMITS, 0).unwrap();
+                fixture.flush();
+                fixture.dir.journal().make_room(LIMITS, 0).unwrap();
+            }
+            machine.corrupt(machine.position_of(&partition().to_string()));
+            let mut fixture = fixture.restart_on(machine.reboot()).unwrap().0;
+            assert_eq!(fixture.dir.replay_report().damage.is_none(), is_idle);
+            assert_eq!(values(&mut fixture), ["a", "b"]);
+        });
+    }
+}
+
+#[test]
+fn repair_restores_the_marker_of_the_right_producer_in_the_right_epoch() {
+    check(|machine, mut fixture| {
+        let send = |fixture: &mut LogFixture, producer, epoch| {
+            let mut batch = LogFixture::batch(&["value"], NOW_MS).producer(producer, epoch, 0);
+            batch.transactional = true;
+            fixture.append(&batch);
+        };
+        for epoch in [1, 2] {
+            fixture.epoch = epoch;
+            append_synced(&mut fixture, &["flushed"]);
+        }
+        fixture.flush();
+        fixture.checkpoint();
+        fixture.epoch = 3;
+        send(&mut fixture, 1, 0);
+        send(&mut fixture, 2, 0);
+        let abort =
+            EndMarker { kind: ControlType::Abort, coordinator_epoch: i32::from_be_bytes(*b"MARK") };
+        fixture
+            .log
+            .admit(
+                BatchBuilder::end_marker(2, 1, abort, NOW_MS),
+                Origin::Coordinator,
+                LeaderEpoch(3),
+                now(),
+            )
+            .unwrap();
+        fixture.log.write(now()).unwrap();
+        fixture.sync_journal();
+        send(&mut fixture, 2, 1);
+        fixture.sync_journal();
+        machine.corrupt(machine.position_of("MARK"));
+        let disk = machine.reboot();
+        Repair::plan(&disk, &fixture.partition_dir()).unwrap().remove_damage().unwrap();
+        let fixture = fixture.restart_on(disk).unwrap().0;
+        assert_eq!(fixture.log.end_offset_for_epoch(LeaderEpoch(2)), Some((LeaderEpoch(2), 2)));
+        let aborted = fixture.log.search_aborted(0, 6).unwrap().run().unwrap();
+        assert_eq!(aborted.iter().map(|it| it.producer_id).collect::<Vec<_>>(), [2]);
+    });
+}
+
+#[test]
+fn append_after_the_removal_of_padding_needs_a_flush() {
+    check(|_, mut fixture| {
+        fixture.log.set_config(Arc::new(LogConfig {
+            direct_write_min_bytes: Some(0),
+            ..LogConfig::default()
+        }));
+        fixture.admit(&LogFixture::batch(&["direct"], NOW_MS)).unwrap();
+        fixture.log.write_job(0, now()).unwrap().run();
+        fixture.log.write(now()).unwrap();
+        fixture.flush();
+        fixture.append(&LogFixture::batch(&["cached"], NOW_MS));
+        assert!(fixture.log.needs_flush());
+        fixture.flush();
+        append_synced(&mut fixture, &["journaled"]);
+    });
+}

@@ -2,4 +2,5 @@
 
 mod capacity;
 mod corruption;
+mod journal;
 mod unclean;

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 
 use diagnostics::shell;
 use storage::dump::{self, DumpEntry};
-use storage::journal::JournalView;
+use storage::journal::{JournalDamage, JournalView};
 use wire::record::TimestampType;
 
 use crate::failure::Failure;
@@ -36,6 +36,15 @@ pub(super) fn run(args: &LogArgs) -> Result<(), Failure> {
         None => args.dir.canonicalize().map_err(unreadable)?,
     };
     let journal = JournalView::read(&world.disk, &dir).map_err(unreadable)?;
+    if let Some(segment) = journal.missing_segments.first() {
+        return Err(Failure::new(format!(
+            "cannot check {}, which is only in the journal",
+            segment.display()
+        ))
+        .hint(
+            "start the broker, or run `klamm repair log` without --yes; both replay the journal",
+        ));
+    }
     if journal.bytes > 0 {
         output::note(format_args!(
             "{} bytes of this log are read from {}",
@@ -51,7 +60,8 @@ pub(super) fn run(args: &LogArgs) -> Result<(), Failure> {
             write_result = writeln!(out, "{}", format_entry(&entry));
         }
     };
-    if let Some(damage) = journal.damage {
+    let is_missing = dir.parent().is_some_and(|root| broker::lacks_journal(&*world.disk, root));
+    if let Some(damage) = journal.damage.or(is_missing.then_some(JournalDamage::Missing)) {
         print(DumpEntry::Problem { path: journal.path.clone(), problem: damage.to_string() });
     }
     dump::dump(&*journal.disk, &dir, &mut print).map_err(unreadable)?;

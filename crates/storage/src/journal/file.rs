@@ -52,6 +52,12 @@ impl JournaledFile {
     fn append(&self, id: &SegmentId, position: u64, payload: Payload<'_>) -> io::Result<DurableBy> {
         let Self { file, state, journal } = self;
         let mut runs = state.runs();
+        if runs.covered_shrinks < runs.shrinks {
+            state.write_buffer(&**file)?;
+            write_parts(&**file, position, payload.parts)?;
+            runs.covered_shrinks = runs.shrinks;
+            return Ok(DurableBy::Segment);
+        }
         let is_deferred = journal.may_buffer(payload.len);
         let is_buffer_usable = {
             let buffer = state.buffer();
@@ -146,9 +152,11 @@ impl File for JournaledFile {
         if len < current {
             self.journal.truncate(&self.state, len)?;
         }
-        let _runs = self.state.runs();
+        let mut runs = self.state.runs();
         self.state.truncate_buffer(len);
-        self.file.set_len(len.min(self.file.len()?))
+        let file_len = self.file.len()?;
+        runs.shrinks += u64::from(len < file_len);
+        self.file.set_len(len.min(file_len))
     }
 
     fn preallocate(&self, len: u64) -> io::Result<()> {
@@ -160,7 +168,11 @@ impl File for JournaledFile {
             Err(error) if is_full(&error) => self.journal.sync()?,
             result => result?,
         }
-        self.journal.sync_segment(&self.state, &*self.file)
+        let shrinks = self.state.runs().shrinks;
+        self.journal.sync_segment(&self.state, &*self.file)?;
+        let mut runs = self.state.runs();
+        runs.covered_shrinks = runs.covered_shrinks.max(shrinks);
+        Ok(())
     }
 
     fn drop_cached(&self, offset: u64, len: u64) {

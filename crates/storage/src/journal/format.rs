@@ -133,7 +133,7 @@ impl Header {
 /// What an entry says about its run: a series of appends to one segment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Kind {
-    /// The run begins. The payload is a [`SegmentId`].
+    /// The run begins. The payload is a [`SegmentId`]. Up to two later entries repeat it.
     Begin = 1,
     /// The payload was appended at a position.
     Append = 2,

@@ -21,6 +21,8 @@ pub struct JournalView {
     pub path: PathBuf,
     /// The number of bytes that a replay would write to the partition.
     pub bytes: u64,
+    /// The segments that only a replay would create, and that [`Self::disk`] does not show.
+    pub missing_segments: Vec<PathBuf>,
     /// Damage in any part of the journal.
     pub damage: Option<JournalDamage>,
     targets: Targets,
@@ -49,6 +51,7 @@ impl JournalView {
             disk: journal.disk(),
             path: journal.path(),
             bytes: 0,
+            missing_segments: Vec::new(),
             damage: None,
             targets: Targets::default(),
         };
@@ -70,10 +73,12 @@ impl JournalView {
         let partition = dir.file_name().and_then(|it| name::parse_dir(it.to_str()?));
         contents.runs.retain(|_, run| Some(&run.segment.partition) == partition.as_ref());
         self.targets = Targets::read(journal, &contents)?;
+        let missing = self.targets.list.iter().filter(|target| target.len.is_none());
+        self.missing_segments = missing.map(|target| target.state.path.clone()).collect();
         contents.for_each_append(file, &header, |lsn, entry, bytes| {
             let range = entry.position..entry.position + bytes.len() as u64;
             let target = self.targets.of_run(entry.run);
-            if target.action(&range, lsn, &contents, is_same_boot) == Action::Skip
+            if target.action(journal, &contents, lsn, range.start, bytes)? == Action::Skip
                 || range.start > target.len.unwrap_or(0)
             {
                 return Ok(());

@@ -49,7 +49,8 @@ pub use self::space::JournalLimits;
 use self::writer::Writer;
 use crate::error::is_full;
 
-const FILE: &str = "klamm.journal";
+/// The name of the journal's file.
+pub const FILE: &str = "klamm.journal";
 
 /// A log directory's journal, which may have no file. Usable from any thread.
 pub struct Journal {

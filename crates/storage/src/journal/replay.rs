@@ -10,8 +10,7 @@
 //! | An append whose run has ended, or began before the start | Its segment is on disk or deleted | Skip it |
 //! | An append above its run's truncation | It was removed | Skip it |
 //! | An append whose directory has another topic's ID | The directory was replaced by hand | [`Action::Skip`] |
-//! | An append that the file has, in the same boot | The page cache is intact | [`Action::Skip`] |
-//! | An append that the file may have, before damage | The gap may hide its truncation | [`Action::Skip`] |
+//! | An append before damage, where the file has other bytes | The gap may hide its truncation | [`Action::Skip`] |
 //! | An append beyond the end of the file, without damage | An earlier, unacknowledged write is lost | [`Action::Skip`] |
 //! | Any other append | | [`Action::Write`], and create what is missing |
 //!
@@ -20,7 +19,6 @@
 use std::collections::BTreeMap;
 use std::fmt;
 use std::io;
-use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -28,7 +26,7 @@ use world::{Disk, File, OpenMode};
 
 use super::Journal;
 use super::file::BUFFER_BYTES_MAX;
-use super::format::{Header, Lsn, SegmentId};
+use super::format::{Header, Lsn, SegmentId, in_memory};
 use super::scan::{Contents, read_header};
 use super::segments::{Run, SegmentState};
 use super::space::write_header;
@@ -55,7 +53,10 @@ impl fmt::Display for JournalDamage {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Missing => {
-                write!(f, "the journal is missing, although the broker did not stop cleanly")
+                write!(
+                    f,
+                    "the journal is missing, or was set aside as damaged, and the broker did not stop cleanly"
+                )
             }
             Self::Header => write!(f, "the journal's header is corrupt"),
             Self::Entry(position) => {
@@ -106,22 +107,35 @@ impl Target {
         })
     }
 
-    /// Decides about the append of `bytes` in the entry at `lsn`.
+    /// Decides about the append of `bytes` at `position`, in the entry at `lsn`. The file's length proves nothing even in
+    /// the same boot, because the volume may be a snapshot, or may have been detached.
     pub(super) fn action(
         &self,
-        bytes: &Range<u64>,
-        lsn: Lsn,
+        journal: &Journal,
         contents: &Contents,
-        is_same_boot: bool,
-    ) -> Action {
+        lsn: Lsn,
+        position: u64,
+        bytes: &[u8],
+    ) -> io::Result<Action> {
         let len = self.len.unwrap_or(0);
         let precedes_damage = contents.damage.is_some_and(|(_, last)| lsn < last);
         let follows_damage = contents.damage.is_some_and(|(first, _)| lsn > first);
         let is_skipped = self.is_other_topic
-            || (is_same_boot && bytes.end <= len)
-            || (precedes_damage && bytes.start < len)
-            || (!follows_damage && bytes.start > len);
-        if is_skipped { Action::Skip } else { Action::Write }
+            || (!follows_damage && position > len)
+            || (precedes_damage
+                && position < len
+                && self.has_other_bytes(journal, position, bytes)?);
+        Ok(if is_skipped { Action::Skip } else { Action::Write })
+    }
+
+    /// Zeros are what a lost write leaves.
+    fn has_other_bytes(&self, journal: &Journal, position: u64, bytes: &[u8]) -> io::Result<bool> {
+        let Some(file) = if_found(journal.disk.open(&self.state.path, OpenMode::Read))? else {
+            return Ok(false);
+        };
+        let mut stored = vec![0; bytes.len().min(in_memory(file.len()?.saturating_sub(position)))];
+        file.read_exact_at(&mut stored, position)?;
+        Ok(stored.iter().zip(bytes).any(|(stored, journaled)| *stored != 0 && stored != journaled))
     }
 
     fn dir(&self) -> &Path {
@@ -242,7 +256,7 @@ impl Journal {
         contents.for_each_append(&*file, &header, |lsn, entry, bytes| {
             let range = entry.position..entry.position + bytes.len() as u64;
             let target = targets.of_run(entry.run);
-            if target.action(&range, lsn, &contents, is_same_boot) == Action::Write {
+            if target.action(self, &contents, lsn, range.start, bytes)? == Action::Write {
                 target.write(self, range.start, bytes)?;
                 report.bytes += bytes.len() as u64;
             }

@@ -8,7 +8,8 @@ use std::sync::atomic::Ordering;
 use world::{File, OpenMode};
 
 use super::file::DurableBy;
-use super::format::{APPEND_BYTES_MAX, Kind, Lsn, SegmentId};
+use super::format::{APPEND_BYTES_MAX, BLOCK, Kind, Lsn, SegmentId};
+use super::replay::if_found;
 use super::segments::{Run, Runs, SegmentState};
 use super::writer::Payload;
 use super::{Journal, locked};
@@ -36,12 +37,22 @@ impl Journal {
             if !self.is_enabled() || runs.has_lost_path {
                 return Ok(DurableBy::Segment);
             }
-            if !runs.is_growing {
-                let lsn = writer.end;
+            let lsn = writer.end;
+            if let Some(run) = runs.open.last().filter(|_| runs.is_growing) {
+                // Without a copy of its first entry, one bad bit or block would lose the whole run.
+                let is_in_first_block = |lsn: Lsn| lsn / BLOCK == run.lsn / BLOCK;
+                if runs.named_at == run.lsn
+                    || (is_in_first_block(runs.named_at) && !is_in_first_block(lsn))
+                {
+                    writer.write(Kind::Begin, run.lsn, 0, Payload::new(&[id.encode().into()]))?;
+                    runs.named_at = lsn;
+                }
+            } else {
                 writer.write(Kind::Begin, lsn, 0, Payload::new(&[id.encode().into()]))?;
                 writer.runs.insert(lsn, Arc::clone(state));
                 runs.open.push(Run { lsn, end: position });
                 runs.is_growing = true;
+                runs.named_at = lsn;
             }
             let run = runs.open.last_mut().expect("a growing run is open");
             assert!(position >= run.end, "a truncation stops a run");
@@ -107,7 +118,9 @@ impl Journal {
         if state.buffer().bytes.is_empty() {
             return Ok(());
         }
-        state.write_buffer(&*self.disk.open(&state.path, OpenMode::Write)?)
+        // A segment that someone has deleted concerns only its own log.
+        let file = if_found(self.disk.open(&state.path, OpenMode::Write))?;
+        file.map_or(Ok(()), |file| state.write_buffer(&*file))
     }
 
     /// Releases the runs' space in the journal.

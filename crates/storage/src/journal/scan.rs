@@ -109,7 +109,7 @@ impl Contents {
             match entry.kind {
                 Kind::Begin => begun.extend(
                     SegmentId::decode(payload)
-                        .map(|id| (lsn, OpenRun { segment: id, limit: u64::MAX })),
+                        .map(|id| (entry.run, OpenRun { segment: id, limit: u64::MAX })),
                 ),
                 Kind::Append => {}
                 Kind::Truncate | Kind::End => revocations.push((lsn, entry)),
@@ -118,7 +118,7 @@ impl Contents {
         gaps.push(expected);
         let (damaged, torn) = gaps.split_at(gaps.partition_point(|gap| *gap < synced));
         let end = torn.first().copied().unwrap_or(expected);
-        begun.retain(|lsn, _| *lsn < end);
+        begun.retain(|lsn, _| (header.start..end).contains(lsn));
         for (_, entry) in revocations.iter().filter(|(lsn, _)| *lsn < end) {
             if entry.kind == Kind::End {
                 begun.remove(&entry.run);

@@ -73,7 +73,13 @@ pub(super) struct Runs {
     pub open: Vec<Run>,
     /// Whether the last one takes further appends.
     pub is_growing: bool,
+    /// The last entry that has named the segment.
+    pub named_at: Lsn,
     pub has_lost_path: bool,
+    /// How often the file was shortened, and how many of those changes are synced or have a flush coming. A replay would
+    /// leave the removed bytes behind its own.
+    pub shrinks: u64,
+    pub covered_shrinks: u64,
 }
 
 /// Bytes of a segment that so far are only in the journal.

@@ -32,7 +32,20 @@ pub struct JournalLimits {
     pub buffer_min_runs: usize,
 }
 
+impl JournalLimits {
+    fn chunk_bytes(self) -> u64 {
+        (self.file_bytes / CHUNKS_MAX / BLOCK).max(1) * BLOCK
+    }
+}
+
 impl Journal {
+    /// Whether it has a file that was created with limits like these.
+    pub fn suits(&self, limits: JournalLimits) -> bool {
+        locked(&self.writer)
+            .as_ref()
+            .is_some_and(|writer| writer.header.chunk_bytes == limits.chunk_bytes())
+    }
+
     /// Creates an empty journal, unless there is one. It takes no appends before [`Self::enable`]. Performs blocking I/O.
     ///
     /// # Errors
@@ -41,7 +54,11 @@ impl Journal {
         if self.exists() {
             return Ok(());
         }
-        let chunk_bytes = (limits.file_bytes / CHUNKS_MAX / BLOCK).max(1) * BLOCK;
+        let chunk_bytes = limits.chunk_bytes();
+        // The logs get the last free space.
+        if self.disk.space(&self.root)?.available < 4 * SPARE_CHUNKS * chunk_bytes {
+            return Err(io::ErrorKind::StorageFull.into());
+        }
         // Flushes that are still running refer to the runs of an earlier file.
         let start = self.stats().end.next_multiple_of(chunk_bytes);
         let mut header = Header {
@@ -77,6 +94,10 @@ impl Journal {
     /// Fails if the file cannot be written. Unless the disk is full, that is fatal.
     pub fn make_room(&self, limits: JournalLimits, free_bytes: u64) -> io::Result<()> {
         let _only_change = locked(&self.header_lock);
+        if self.stats().runs == 0 {
+            // Nothing else would sync the last entries, and damage to them would count until the next append.
+            self.sync()?;
+        }
         let current = self.with_writer(|writer| {
             let mut header = writer.header.clone();
             header.synced = writer.synced;

@@ -553,8 +553,10 @@ impl PartitionLog {
         // another leader may have.
         let mut truncate_result = self.drop_empty_segment(self.state.end());
         let mut path = self.dir.clone();
-        if let Some(active) = self.segments.back() {
+        if let Some(active) = self.segments.back_mut() {
             path = name::file(&self.dir, active.base, name::LOG);
+            active.was_trimmed = true;
+            active.indexes_synced = false;
             if let Some(file) = &active.file {
                 truncate_result = truncate_result.and(file.set_len(active.size));
             }

@@ -22,9 +22,16 @@ impl PartitionLog {
         position: u64,
         bytes: usize,
     ) -> Option<SegmentId> {
-        // A replay creates a missing segment, which must then continue the log.
-        let continues_log =
-            position > 0 || (base == self.state.end() && !self.durable.needs_flush());
+        // A replay creates a missing segment, which must then continue the log. Bytes that were cut off the previous one
+        // could come back between them.
+        let follows_cut = || {
+            self.segments
+                .iter()
+                .rfind(|it| it.base < base)
+                .is_some_and(|it| it.was_trimmed || it.direct.is_some())
+        };
+        let continues_log = position > 0
+            || (base == self.state.end() && !self.durable.needs_flush() && !follows_cut());
         let is_small = bytes > 0 && self.durable.is_small(bytes, self.journal_bytes_max);
         (self.journal.is_enabled() && continues_log && is_small).then(|| SegmentId {
             topic_id: self.topic_id,

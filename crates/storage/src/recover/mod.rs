@@ -332,6 +332,11 @@ impl<'a> SegmentLoader<'a> {
                 || self.listing.has_journal_damage
             {
                 let recovery_point = self.params.recovery_point.unwrap_or(end);
+                let problem = if self.listing.has_journal_damage {
+                    format!("{problem}, after the replay of a damaged journal")
+                } else {
+                    problem
+                };
                 return Err(OpenError::Quarantined {
                     path,
                     position: size,

@@ -76,7 +76,7 @@ pub(crate) struct Segment {
     pub evicted_size: u64,
     /// Set while the file may end in the padding of direct writes.
     pub direct: Option<Arc<direct::DirectWriter>>,
-    /// Whether padding was removed. The flush that completes the segment then syncs its length.
+    /// Whether padding or a failed write was removed. The flush that completes the segment then syncs its length.
     pub was_trimmed: bool,
 }
 
