@@ -32,6 +32,12 @@ fn synced_records_survive_power_loss_of_all_machines() {
 
 #[test]
 #[cfg(target_os = "linux")]
+fn journaled_records_survive_power_loss_on_ext4() {
+    assert_succeeds("power", &["--file-system", "ext4", "--seed", "1", "--rounds", "2"]);
+}
+
+#[test]
+#[cfg(target_os = "linux")]
 fn check_fails_if_brokers_do_not_detect_a_power_loss() {
     assert_succeeds("power", &["--loss", "unnoticed", "--rounds", "20"]);
 }

@@ -12,12 +12,14 @@ pub(super) const ROOT: u64 = 1;
 const PAGE: usize = 4096;
 
 /// An in-memory file system.
+#[derive(Clone)]
 pub(super) struct Disk {
     nodes: BTreeMap<u64, Inode>,
     next_id: u64,
 }
 
 /// A file or directory, independent of its names.
+#[derive(Clone)]
 pub(super) struct Inode {
     /// The modification time.
     pub(super) modified: SystemTime,
@@ -26,6 +28,7 @@ pub(super) struct Inode {
 }
 
 /// The content of an inode, in its current and its synced version.
+#[derive(Clone)]
 pub(super) enum Content {
     /// A regular file.
     File(FileData),
@@ -33,7 +36,7 @@ pub(super) enum Content {
     Dir(DirEntries),
 }
 
-#[derive(Default)]
+#[derive(Clone, Default)]
 pub(super) struct FileData {
     current: Vec<u8>,
     synced: Vec<u8>,
@@ -41,7 +44,7 @@ pub(super) struct FileData {
     dirty: BTreeSet<usize>,
 }
 
-#[derive(Default)]
+#[derive(Clone, Default)]
 pub(super) struct DirEntries {
     pub(super) current: BTreeMap<OsString, u64>,
     synced: BTreeMap<OsString, u64>,

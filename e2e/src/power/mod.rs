@@ -2,6 +2,7 @@
 //! can discard unsynced data. No acknowledged record may be lost.
 
 mod disk;
+mod file_system;
 mod mount;
 
 use std::fs;
@@ -17,7 +18,8 @@ use crate::history::HistoryClient;
 use crate::nemesis::checker::{CheckReport, Violation};
 use crate::nemesis::{self, Clients};
 use crate::network::Network;
-use mount::MountedDisk;
+pub use file_system::FileSystem;
+use file_system::MachineVolume;
 
 const TOPIC: &str = "journal";
 const PARTITIONS: i32 = 12;
@@ -78,9 +80,18 @@ impl Loss {
             // Effectively disable background flushes, so that there is unsynced data to lose.
             Self::OnePower | Self::Unnoticed => &["klamm.flush.interval.ms=60000"],
         };
-        // The load is too light for direct writes with the default setting.
-        let direct = seed.is_multiple_of(2).then_some(&"klamm.direct.write.min.bytes=0");
-        nemesis::SETTINGS.iter().chain(settings).chain(direct).map(ToString::to_string).collect()
+        // The load is too light for direct writes and for the journal's buffers with the default settings.
+        let write_mode = match seed % 4 {
+            0 | 2 => Some(&"klamm.direct.write.min.bytes=0"),
+            1 => Some(&"klamm.journal.buffer.min.partitions=0"),
+            _ => None,
+        };
+        nemesis::SETTINGS
+            .iter()
+            .chain(settings)
+            .chain(write_mode)
+            .map(ToString::to_string)
+            .collect()
     }
 
     fn durability(self) -> &'static str {
@@ -90,20 +101,19 @@ impl Loss {
 
 /// The simulated machines, each with a disk that can lose power and a boot ID file.
 struct Machines {
-    disks: Vec<MountedDisk>,
+    disks: Vec<MachineVolume>,
     boot_ids: Vec<PathBuf>,
     rng: SeededRng,
 }
 
 impl Machines {
-    fn set_up(dir: &Path, seed: u64) -> Result<(Self, Vec<Machine>)> {
+    fn set_up(file_system: FileSystem, dir: &Path, seed: u64) -> Result<(Self, Vec<Machine>)> {
         let mut machines = Vec::new();
         let (disks, boot_ids, rng) = (Vec::new(), Vec::new(), SeededRng::new(seed, &["power"]));
         let mut hosts = Self { disks, boot_ids, rng };
         for id in 1..=3 {
             let (disk, boot_id) = (dir.join(format!("disk-{id}")), dir.join(format!("boot-{id}")));
-            fs::create_dir(&disk)?;
-            hosts.disks.push(MountedDisk::mount(&disk)?);
+            hosts.disks.push(MachineVolume::create(file_system, &disk)?);
             hosts.boot_ids.push(boot_id.clone());
             hosts.boot(machines.len())?;
             machines.push(Machine { data_dir: disk.join("data"), boot_id: Some(boot_id) });
@@ -111,8 +121,8 @@ impl Machines {
         Ok((hosts, machines))
     }
 
-    fn lose_power(&mut self, index: usize) {
-        self.disks[index].lose_power(&mut self.rng);
+    fn lose_power(&mut self, index: usize) -> Result<()> {
+        self.disks[index].lose_power(&mut self.rng)
     }
 
     /// Writes a new boot ID.
@@ -126,15 +136,15 @@ impl Machines {
             Loss::Processes => {}
             Loss::AllPower => {
                 for index in 0..self.disks.len() {
-                    self.lose_power(index);
+                    self.lose_power(index)?;
                     self.boot(index)?;
                 }
             }
             Loss::OnePower => {
-                self.lose_power(victim);
+                self.lose_power(victim)?;
                 self.boot(victim)?;
             }
-            Loss::Unnoticed => self.lose_power(victim),
+            Loss::Unnoticed => self.lose_power(victim)?,
         }
         Ok(())
     }
@@ -144,8 +154,15 @@ impl Machines {
 ///
 /// # Errors
 /// If the harness fails. Violations by the brokers are reported in the outcome.
-pub fn run(loss: Loss, rounds: u64, seed: u64, dir: &Path, commit: &str) -> Result<Outcome> {
-    let (mut hosts, machines) = Machines::set_up(dir, seed)?;
+pub fn run(
+    loss: Loss,
+    file_system: FileSystem,
+    rounds: u64,
+    seed: u64,
+    dir: &Path,
+    commit: &str,
+) -> Result<Outcome> {
+    let (mut hosts, machines) = Machines::set_up(file_system, dir, seed)?;
     let spec = ClusterSpec {
         count: 3,
         product: Product::klamm()?,

@@ -20,6 +20,7 @@ use super::disk::{Content, DirEntries, Disk, FileData, ROOT};
 const TTL: Duration = Duration::ZERO;
 const GENERATION: Generation = Generation(0);
 const HANDLE: FileHandle = FileHandle(0);
+const FALLOC_FL_KEEP_SIZE: i32 = 1;
 const BLOCK: u32 = 4096;
 /// The number of blocks that `statfs` reports.
 const BLOCKS: u64 = 1 << 20;
@@ -42,9 +43,17 @@ impl MountedDisk {
         Ok(Self { disk, _session: session.context("mounting the simulated disk")? })
     }
 
-    /// Simulates a power loss. No process may have a file open.
-    pub(super) fn lose_power(&self, rng: &mut SeededRng) {
-        lock(&self.disk).lose_power(rng);
+    /// Simulates a power loss. `close` must close all files, and whatever it writes is lost.
+    pub(super) fn lose_power(
+        &self,
+        rng: &mut SeededRng,
+        close: impl FnOnce() -> Result<()>,
+    ) -> Result<()> {
+        let mut surviving = lock(&self.disk).clone();
+        surviving.lose_power(rng);
+        close()?;
+        *lock(&self.disk) = surviving;
+        Ok(())
     }
 }
 
@@ -284,9 +293,13 @@ impl Filesystem for FuseDisk {
         _: FileHandle,
         _: u64,
         _: u64,
-        _: i32,
+        mode: i32,
         reply: ReplyEmpty,
     ) {
+        // A loop device uses the other modes to write zeros, and can do without them.
+        if mode & !FALLOC_FL_KEEP_SIZE != 0 {
+            return reply.error(Errno::EOPNOTSUPP);
+        }
         // Nothing needs to be reserved in memory.
         reply.ok();
     }

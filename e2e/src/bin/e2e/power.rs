@@ -7,7 +7,7 @@ use anyhow::{Context, Result, ensure};
 use e2e::history::{self, HistoryClient};
 use e2e::nemesis::checker::Violation;
 use e2e::network;
-use e2e::power::{self, Loss};
+use e2e::power::{self, FileSystem, Loss};
 use e2e::results;
 use e2e::sandbox::{self, Sandbox};
 use e2e::server::klamm_binary;
@@ -24,10 +24,13 @@ pub(super) struct Args {
     /// checker must detect the loss.
     #[arg(long, default_value = "all-power", value_parser = ["processes", "all-power", "one-power", "unnoticed"])]
     loss: String,
+    /// The brokers' file system.
+    #[arg(long, value_enum, default_value_t = FileSystem::Model)]
+    file_system: FileSystem,
     /// The number of rounds.
     #[arg(long, default_value_t = 20)]
     rounds: u64,
-    /// The random seed. With an even one, the brokers use direct writes.
+    /// The random seed. With an even one, the brokers use direct writes, and with 1, 5, 9, … the journal's buffers.
     #[arg(long, default_value_t = 0)]
     seed: u64,
 }
@@ -36,7 +39,8 @@ pub(super) fn run(args: &Args) -> Result<ExitCode> {
     if sandbox::is_inside() {
         return run_in_sandbox(args);
     }
-    let Some(sandbox) = Sandbox::find("power", &[network::TOOLS, history::TOOLS].concat())? else {
+    let tools = [network::TOOLS, history::TOOLS, args.file_system.mkfs().as_slice()].concat();
+    let Some(sandbox) = Sandbox::find("power", &tools)? else {
         return Ok(ExitCode::SUCCESS);
     };
     // Build first, because the sandbox cannot reach package registries. The directory is created
@@ -55,7 +59,8 @@ fn run_in_sandbox(args: &Args) -> Result<ExitCode> {
         PathBuf::from(std::env::var_os(DIR_ENV).context("the sandbox has no directory for disks")?);
     let loss = Loss::ALL.into_iter().find(|loss| loss.name() == args.loss);
     let loss = loss.context("unknown kind of loss")?;
-    let outcome = power::run(loss, args.rounds, args.seed, &dir, &results::commit()?)?;
+    let outcome =
+        power::run(loss, args.file_system, args.rounds, args.seed, &dir, &results::commit()?)?;
     println!("{}", serde_json::to_string(&outcome)?);
     for message in &outcome.report.examples {
         println!("{message}");
