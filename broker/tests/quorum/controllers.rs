@@ -9,6 +9,7 @@ use wire::{CreateTopicsRequest, DescribeClusterRequest, ErrorCode, MetadataReque
 
 use super::cluster::{Cluster, NODES, run_with};
 use super::maintenance::send_to;
+use super::tiers::bucket::{BUCKET, bucket, keys};
 
 /// Settings that make the voters dedicated controllers, and all other nodes plain brokers.
 const DEDICATED: [(&str, &str); 4] = [
@@ -138,7 +139,7 @@ fn a_controller_listener_lists_the_controllers() {
 
 #[test]
 fn bucket_is_checked_and_cleaned_through_a_broker() {
-    run_with(8120, &[&DEDICATED[..], &[crate::tiers::bucket::BUCKET]].concat(), async |cluster| {
+    run_with(8120, &[&DEDICATED[..], &[BUCKET]].concat(), async |cluster| {
         start_brokers(cluster).await;
         let admin = crate::tiers::bucket::create(cluster, 2, &[]).await;
         cluster.simulation.sleep(Duration::from_secs(5)).await;
@@ -148,5 +149,22 @@ fn bucket_is_checked_and_cleaned_through_a_broker() {
             matches!(restore, client::admin::Restorability::Works { until_ms: Some(_) }),
             "{restore:?}"
         );
+    });
+}
+
+#[test]
+fn snapshot_in_the_bucket_has_the_default_retention_of_the_brokers() {
+    run_with(8143, &[&DEDICATED[..], &[BUCKET]].concat(), async |cluster| {
+        cluster.wait_until_ready().await;
+        cluster.set("log.retention.ms", "-1");
+        start_brokers(cluster).await;
+        let admin = Admin::new(cluster.clients());
+        admin.create_topic(&topic("orders"), false).await.unwrap();
+        cluster.simulation.sleep(Duration::from_secs(5)).await;
+        admin.check_restore().await.unwrap();
+        let newest =
+            keys(cluster).await.into_iter().rfind(|key| key.starts_with("state/")).unwrap();
+        let snapshot = bucket(cluster).get(&newest).await.unwrap().bytes;
+        assert!(String::from_utf8_lossy(&snapshot).contains("\nretention=-1,"));
     });
 }

@@ -13,7 +13,7 @@ use crate::node::Node;
 use crate::peer::Purpose;
 use crate::peer_connections::{ConnectionKey, PeerConnections};
 
-/// The TendTier operation that returns a node's [`DefaultRetention`] as its message.
+/// The TendTier operation that returns a node's [`DefaultRetention`], as text.
 pub(crate) const DEFAULT_RETENTION: i8 = 11;
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
 
@@ -39,7 +39,7 @@ impl DefaultRetention {
             let response = connections
                 .send(ConnectionKey::new(leader, Purpose::Controller), &request, REQUEST_TIMEOUT)
                 .await;
-            if let Some(retention) = response.ok().and_then(|it| Self::parse(&it.error_message?)) {
+            if let Some(retention) = response.ok().and_then(|it| Self::parse(&it.damage?)) {
                 return Some(retention);
             }
         }
