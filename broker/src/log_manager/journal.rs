@@ -26,7 +26,7 @@ const ROOM_INTERVALS: u64 = 8;
 const DISK_FULL_BACKOFF: Duration = Duration::from_secs(1);
 /// The number of overdue segments that are written back in each interval.
 const OVERDUE_BATCH: usize = 8;
-/// The default size is this part of the volume, within the bounds.
+/// The default size is at most this part of the volume, within the bounds.
 const VOLUME_DIVISOR: u64 = 32;
 const DEFAULT_BYTES_MIN: u64 = 1 << 20;
 const DEFAULT_BYTES_MAX: u64 = 256 << 20;
@@ -56,8 +56,10 @@ impl JournalControl {
         let disk = &*node.world.disk;
         let volume_bytes = disk.space(log_dir.path()).map_or(0, |space| space.total);
         Self {
-            default_bytes: (volume_bytes / VOLUME_DIVISOR)
-                .clamp(DEFAULT_BYTES_MIN, DEFAULT_BYTES_MAX),
+            default_bytes: default_size(
+                volume_bytes,
+                node.state().settings.broker.storage_limit_bytes,
+            ),
             buffer_bytes: journal_budget(&node.state().settings.broker, disk),
             damage,
             mode: Mutex::new(Mode::Inherited),
@@ -67,6 +69,13 @@ impl JournalControl {
     fn mode(&self) -> MutexGuard<'_, Mode> {
         self.mode.lock().unwrap_or_else(PoisonError::into_inner)
     }
+}
+
+/// The storage limit does not count the journal, which should leave half of the space above it.
+fn default_size(volume_bytes: u64, storage_limit: i64) -> u64 {
+    let share = volume_bytes / VOLUME_DIVISOR;
+    let reserve = volume_bytes.saturating_sub(u64::try_from(storage_limit).unwrap_or(0));
+    (reserve / 2).clamp(share / 4, share).clamp(DEFAULT_BYTES_MIN, DEFAULT_BYTES_MAX)
 }
 
 /// Logs the result of the replay, and returns the damage. A damaged journal stays missing until the controller has been
@@ -94,7 +103,9 @@ impl LogManager {
         let broker = &state.settings.broker;
         let configured = u64::try_from(broker.journal_bytes).unwrap_or(self.journal.default_bytes);
         JournalLimits {
-            file_bytes: if state.image.metadata_version() >= LEVEL_JOURNAL {
+            file_bytes: if state.image.metadata_version() >= LEVEL_JOURNAL
+                && !broker.is_controller_only()
+            {
                 configured
             } else {
                 0
@@ -237,5 +248,15 @@ async fn write_back_overdue(logs: &Arc<LogManager>) {
             && stats.needed_from < before
             && logs.run_on_journal(write_back).await.is_some();
         clock.sleep(if is_busy { BUSY_INTERVAL } else { HEADER_INTERVAL }).await;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn default_size_leaves_room_above_the_storage_limit() {
+        let sizes =
+            [-1, 4864 << 20, 5000 << 20].map(|limit| super::default_size(4960 << 20, limit) >> 20);
+        assert_eq!(sizes, [155, 48, 38]);
     }
 }

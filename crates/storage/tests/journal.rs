@@ -275,9 +275,8 @@ fn overwritten_or_shortened_journal_yields_its_records_or_reports_damage() {
                     .unwrap();
             }
             let view = JournalView::read(&fixture.disk, &fixture.partition_dir()).unwrap();
-            assert_ne!(
-                view.damage.is_some(),
-                view.bytes == fixture.log.size_bytes(),
+            assert!(
+                view.damage.is_some() || view.bytes == fixture.log.size_bytes(),
                 "at {position}"
             );
             file.write_all_at(&[IoSlice::new(&intact)], 0).unwrap();
@@ -394,5 +393,52 @@ fn append_after_the_removal_of_padding_needs_a_flush() {
         assert!(fixture.log.needs_flush());
         fixture.flush();
         append_synced(&mut fixture, &["journaled"]);
+    });
+}
+
+#[test]
+fn invalid_last_append_is_reported_for_its_partition() {
+    // Its tag, generation, kind, run and payload.
+    for position in [None, Some(0), Some(7), Some(8), Some(12), Some(50)] {
+        check(|machine, mut fixture| {
+            append_synced(&mut fixture, &["a", "b"]);
+            let start = 8192 + fixture.dir.journal().stats().end;
+            append_synced(&mut fixture, &["last"]);
+            position.inspect(|position| machine.corrupt(start + position));
+            let logs = LogDir::open(fixture.disk.clone(), &fixture.root).unwrap();
+            assert_eq!(
+                logs.journal().has_torn_append(&partition()),
+                position.is_some(),
+                "{position:?}"
+            );
+        });
+    }
+}
+
+#[test]
+fn appends_to_a_segment_that_has_lost_synced_bytes_are_kept() {
+    check(|machine, mut fixture| {
+        fixture.checkpoint();
+        append_synced(&mut fixture, &["flushed"]);
+        fixture.flush();
+        append_synced(&mut fixture, &["journaled"]);
+        let disk = machine.reboot();
+        let dir = fixture.partition_dir();
+        disk.open(&dir.join(format!("{:020}.log", 0)), OpenMode::Write)
+            .unwrap()
+            .set_len(40)
+            .unwrap();
+        Repair::plan(&disk, &dir).unwrap().remove_damage().unwrap();
+        assert_eq!(values(&mut fixture.restart_on(disk).unwrap().0), ["journaled"]);
+    });
+}
+
+#[test]
+fn first_append_after_a_roll_needs_a_flush() {
+    check(|_, mut fixture| {
+        fixture.log.set_config(Arc::new(LogConfig { segment_bytes: 100, ..LogConfig::default() }));
+        append_synced(&mut fixture, &["a"]);
+        fixture.append(&LogFixture::batch(&["b"], NOW_MS));
+        assert!(fixture.log.needs_flush());
     });
 }

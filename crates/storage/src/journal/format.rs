@@ -157,6 +157,12 @@ pub(super) struct Entry {
     pub payload_crc: u32,
 }
 
+/// The unverified fields of an entry that is torn or corrupt.
+pub(super) struct Remains {
+    pub run: Lsn,
+    pub is_surely_append: bool,
+}
+
 impl Entry {
     pub(super) fn encode(&self, header: &Header, lsn: Lsn) -> [u8; ENTRY_HEADER_BYTES] {
         let [tag, mask] = header.stamp(lsn);
@@ -201,6 +207,16 @@ impl Entry {
         is_intact.then_some(Self { kind, run, position, synced, payload_bytes, payload_crc })
     }
 
+    /// Returns what the remains of an invalid entry at `lsn` say, if they have its tag or the current generation.
+    pub(super) fn decode_remains(mut bytes: &[u8], header: &Header, lsn: Lsn) -> Option<Remains> {
+        let has_tag = bytes.try_get_u32().ok()? == header.stamp(lsn)[0];
+        let has_generation = bytes.try_get_u32().ok()? == header.generation;
+        let is_append = bytes.try_get_u8().ok()? == Kind::Append as u8;
+        let run = lsn.wrapping_sub(bytes.try_get_u32().ok()?.into());
+        (has_tag || (has_generation && is_append))
+            .then_some(Remains { run, is_surely_append: has_tag && is_append })
+    }
+
     pub(super) fn size(&self) -> u64 {
         (ENTRY_HEADER_BYTES + self.payload_bytes) as u64
     }
@@ -212,6 +228,8 @@ pub(crate) struct SegmentId {
     pub topic_id: TopicId,
     pub partition: TopicPartition,
     pub base: Offset,
+    /// The part of the file that is on disk. It is stored as the position of the entry.
+    pub synced_bytes: u64,
 }
 
 impl SegmentId {
@@ -220,7 +238,7 @@ impl SegmentId {
             .concat()
     }
 
-    pub(super) fn decode(bytes: &[u8]) -> Option<Self> {
+    pub(super) fn decode(bytes: &[u8], synced_bytes: u64) -> Option<Self> {
         let (topic_id, rest) = bytes.split_first_chunk()?;
         let (base, dir) = rest.split_first_chunk()?;
         let partition = name::parse_dir(str::from_utf8(dir).ok()?)?;
@@ -228,6 +246,7 @@ impl SegmentId {
             topic_id: wire::Uuid(*topic_id),
             partition,
             base: Offset::from_be_bytes(*base),
+            synced_bytes,
         })
     }
 }

@@ -5,12 +5,13 @@
 //! | --- | --- | --- |
 //! | No file, and the directory needs none | A clean stop | Nothing |
 //! | No file although one is needed, or no intact header | Damage | Report it |
-//! | A gap that nothing later shows to have been synced | The end; a write may be torn | Ignore what follows |
+//! | A gap that nothing later shows to have been synced | The end; a write may be torn | Ignore what follows, and name its partition |
 //! | A gap in the synced part | Damage | Report it, replay the rest, and set the file aside |
 //! | An append whose run has ended, or began before the start | Its segment is on disk or deleted | Skip it |
 //! | An append above its run's truncation | It was removed | Skip it |
 //! | An append whose directory has another topic's ID | The directory was replaced by hand | [`Action::Skip`] |
 //! | An append before damage, where the file has other bytes | The gap may hide its truncation | [`Action::Skip`] |
+//! | An append to a file that lacks bytes that were synced | The segment is damaged | [`Action::Write`], as after damage |
 //! | An append beyond the end of the file, without damage | An earlier, unacknowledged write is lost | [`Action::Skip`] |
 //! | Any other append | | [`Action::Write`], and create what is missing |
 //!
@@ -89,6 +90,8 @@ pub(super) struct Target {
     pub len: Option<u64>,
     is_other_topic: bool,
     has_topic_id: bool,
+    /// Whether the file is shorter than its part that had been synced.
+    is_short: bool,
 }
 
 impl Target {
@@ -104,6 +107,7 @@ impl Target {
             id: id.clone(),
             is_other_topic: stored_id.is_some_and(|stored| !is_same_topic(stored, id.topic_id)),
             has_topic_id: stored_id.is_some(),
+            is_short: false,
         })
     }
 
@@ -121,7 +125,7 @@ impl Target {
         let precedes_damage = contents.damage.is_some_and(|(_, last)| lsn < last);
         let follows_damage = contents.damage.is_some_and(|(first, _)| lsn > first);
         let is_skipped = self.is_other_topic
-            || (!follows_damage && position > len)
+            || (!follows_damage && !self.is_short && position > len)
             || (precedes_damage
                 && position < len
                 && self.has_other_bytes(journal, position, bytes)?);
@@ -192,6 +196,9 @@ impl Targets {
             if index == targets.list.len() {
                 targets.list.push(Target::read(journal, &run.segment)?);
             }
+            let target = &mut targets.list[index];
+            target.is_short |= !target.is_other_topic
+                && target.len.unwrap_or(0) < run.segment.synced_bytes.min(run.limit);
             targets.by_run.insert(*lsn, index);
         }
         Ok(targets)
@@ -252,6 +259,14 @@ impl Journal {
             contents.damage.map(|(first, _)| JournalDamage::Entry(header.locate(first).start));
         let mut report = ReplayReport { bytes: 0, damage };
         let mut targets = Targets::read(self, &contents)?;
+        let torn = contents.torn_partitions(&*file, &header)?;
+        self.torn_partitions.set(torn).expect("the journal is replayed once");
+        for target in targets.list.iter().filter(|target| target.is_short) {
+            // The marker comes first, because the file will no longer be short.
+            self.disk.create_dir_all(target.dir())?;
+            self.disk.open(&target.dir().join(name::JOURNAL_DAMAGE), OpenMode::Create)?;
+            self.disk.sync_dir(target.dir())?;
+        }
         let mut run_ends = BTreeMap::new();
         contents.for_each_append(&*file, &header, |lsn, entry, bytes| {
             let range = entry.position..entry.position + bytes.len() as u64;

@@ -44,11 +44,21 @@ impl Journal {
                 if runs.named_at == run.lsn
                     || (is_in_first_block(runs.named_at) && !is_in_first_block(lsn))
                 {
-                    writer.write(Kind::Begin, run.lsn, 0, Payload::new(&[id.encode().into()]))?;
+                    writer.write(
+                        Kind::Begin,
+                        run.lsn,
+                        id.synced_bytes,
+                        Payload::new(&[id.encode().into()]),
+                    )?;
                     runs.named_at = lsn;
                 }
             } else {
-                writer.write(Kind::Begin, lsn, 0, Payload::new(&[id.encode().into()]))?;
+                writer.write(
+                    Kind::Begin,
+                    lsn,
+                    id.synced_bytes,
+                    Payload::new(&[id.encode().into()]),
+                )?;
                 writer.runs.insert(lsn, Arc::clone(state));
                 runs.open.push(Run { lsn, end: position });
                 runs.is_growing = true;

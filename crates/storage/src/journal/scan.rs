@@ -1,8 +1,9 @@
 //! Reads the journal's entries, and finds out where it ends and which runs are open.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 
+use engine::TopicPartition;
 use world::File;
 
 use super::format::{
@@ -108,7 +109,7 @@ impl Contents {
             synced = synced.max(if is_same_boot { lsn } else { entry.synced });
             match entry.kind {
                 Kind::Begin => begun.extend(
-                    SegmentId::decode(payload)
+                    SegmentId::decode(payload, entry.position)
                         .map(|id| (entry.run, OpenRun { segment: id, limit: u64::MAX })),
                 ),
                 Kind::Append => {}
@@ -127,6 +128,22 @@ impl Contents {
             }
         }
         Ok(Self { end, damage: damaged.first().copied().zip(damaged.last().copied()), runs: begun })
+    }
+
+    /// Returns the partitions that an invalid entry at the end may belong to.
+    pub(super) fn torn_partitions(
+        &self,
+        file: &dyn File,
+        header: &Header,
+    ) -> io::Result<BTreeSet<TopicPartition>> {
+        let mut reader = Reader { window_start: self.end, ..Reader::new(file, header) };
+        reader.move_window(self.end)?;
+        let Some(remains) = Entry::decode_remains(&reader.window, header, self.end) else {
+            return Ok(BTreeSet::new());
+        };
+        let may_be_any = remains.is_surely_append && !self.runs.contains_key(&remains.run);
+        let runs = self.runs.iter().filter(|(lsn, _)| may_be_any || **lsn == remains.run);
+        Ok(runs.map(|(_, run)| run.segment.partition.clone()).collect())
     }
 
     /// Calls `visit` with the LSN, the entry and the bytes of each append that was not revoked.

@@ -22,21 +22,22 @@ impl PartitionLog {
         position: u64,
         bytes: usize,
     ) -> Option<SegmentId> {
-        // A replay creates a missing segment, which must then continue the log. Bytes that were cut off the previous one
-        // could come back between them.
-        let follows_cut = || {
-            self.segments
-                .iter()
-                .rfind(|it| it.base < base)
-                .is_some_and(|it| it.was_trimmed || it.direct.is_some())
-        };
+        // A replay can create a log's first segment. A roll needs a flush, for its producer snapshot and for the final
+        // length of the previous segment.
+        let follows_roll = self.segments.front().is_some_and(|first| first.base < base)
+            || self.has_pending_snapshots();
         let continues_log = position > 0
-            || (base == self.state.end() && !self.durable.needs_flush() && !follows_cut());
+            || (base == self.state.end() && !self.durable.needs_flush() && !follows_roll);
         let is_small = bytes > 0 && self.durable.is_small(bytes, self.journal_bytes_max);
         (self.journal.is_enabled() && continues_log && is_small).then(|| SegmentId {
             topic_id: self.topic_id,
             partition: self.partition.clone(),
             base,
+            synced_bytes: self
+                .segments
+                .back()
+                .filter(|it| it.base == base)
+                .map_or(0, |it| it.flushed_size),
         })
     }
 

@@ -333,7 +333,7 @@ impl<'a> SegmentLoader<'a> {
             {
                 let recovery_point = self.params.recovery_point.unwrap_or(end);
                 let problem = if self.listing.has_journal_damage {
-                    format!("{problem}, after the replay of a damaged journal")
+                    format!("{problem}, before records from the journal")
                 } else {
                     problem
                 };
