@@ -71,3 +71,17 @@ fn broker_that_restarts_in_an_outage_keeps_its_copies() {
         assert_eq!(local_segments(cluster, 1)[0], 0);
     });
 }
+
+#[test]
+fn segment_that_was_trimmed_before_its_upload_is_read_from_the_bucket() {
+    run_with(8144, &SETTINGS, async |cluster| {
+        let admin = upload(cluster).await;
+        cluster.kill(1);
+        cluster.start(1);
+        produce(cluster, 200..208).await;
+        admin.delete_records(&[(partition(), 205)].into()).await.unwrap();
+        produce(cluster, 208..280).await;
+        wait_for_local_deletion(cluster, &[1]).await;
+        assert_records(cluster, 205, 280).await;
+    });
+}

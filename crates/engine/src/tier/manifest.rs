@@ -310,6 +310,10 @@ impl Manifest {
         for it in newer.starts() {
             self.epochs.assign(it.epoch, it.start);
         }
+        // The log has forgotten the epochs of the batches before its start. They must not pass for the previous epoch.
+        if let Some(first) = epochs.starts().first().filter(|first| first.start > segment.base) {
+            self.epochs.truncate_start(first.start);
+        }
         self.epochs.truncate_end(segment.end);
     }
 

@@ -171,7 +171,7 @@ impl SegmentReader<'_> {
                 selected = cursor..cursor;
             }
             let bytes = chunk.get(cursor, HEADER_LEN).expect("the header was loaded above");
-            let header = match self.parse_header(cursor, bytes, &expected) {
+            let header = match self.parse_header(cursor, bytes, &expected, request.from) {
                 Err(_) if selected_bytes > 0 => break,
                 header => header?,
             };
@@ -300,6 +300,7 @@ impl SegmentReader<'_> {
         position: u64,
         bytes: &[u8],
         expected: &ExpectedOffsets,
+        fetch_offset: Offset,
     ) -> Result<Header, ReadError> {
         let header = Header::parse(bytes).map_err(|error| self.corrupt(position, error))?;
         let (found, size) = (header.base_offset, header.size);
@@ -314,7 +315,8 @@ impl SegmentReader<'_> {
             let problem = format!("offset {found} (expected {from} or later), {size} bytes");
             return Err(self.corrupt(position, problem));
         }
-        let epoch = self.epochs.epoch_of(found);
+        // A skipped batch may be below the log start, where older manifests have the wrong epoch.
+        let epoch = self.epochs.epoch_of(found).filter(|_| header.last_offset() >= fetch_offset);
         if let Some(LeaderEpoch(epoch)) = epoch.filter(|epoch| epoch.0 != header.leader_epoch) {
             let problem = format!("leader epoch {} (expected {epoch})", header.leader_epoch);
             return Err(self.corrupt(position, problem));
