@@ -22,7 +22,7 @@ use std::path::Path;
 use wire::Uuid;
 use world::Disk;
 
-const FILE: &str = "broker.epoch";
+const FILE: &str = storage::LogDir::BROKER_EPOCH_FILE;
 
 /// The registration state that the last process stored.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

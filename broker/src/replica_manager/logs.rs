@@ -190,10 +190,6 @@ impl ReplicaManager {
                         "truncated an incomplete write at the end of the log"
                     );
                 }
-                let has_torn_append = self.logs.log_dir.journal().has_torn_append(&name);
-                if has_torn_append {
-                    tracing::warn!(partition = %name, "ignored an incomplete write at the end of the journal");
-                }
                 let is_same_boot = self.logs.log_dir.is_same_boot();
                 if recovered.missing_offsets > 0
                     && (is_same_boot
@@ -201,7 +197,7 @@ impl ReplicaManager {
                         || settings.durability == Durability::Fsync)
                 {
                     self.shortened_logs.borrow_mut().push((id, LogDamage::Shortened));
-                } else if (recovered.truncated.is_some() || has_torn_append) && is_same_boot {
+                } else if recovered.truncated.is_some() && is_same_boot {
                     self.shortened_logs.borrow_mut().push((id, LogDamage::Corrupt));
                 }
                 if recovered.missing_offsets > 0 {

@@ -156,6 +156,9 @@ pub struct TruncatedTail {
 }
 
 impl LogDir {
+    /// The file with the broker epoch under which the logs are complete.
+    pub const BROKER_EPOCH_FILE: &str = "broker.epoch";
+
     /// Replays the journal, reads the checkpoints and lists the partition directories, without opening any log.
     /// Completes interrupted deletions. Durably removes the clean shutdown marker before it
     /// returns. Performs blocking I/O.
@@ -169,6 +172,8 @@ impl LogDir {
         let (journal, replay) = Journal::open(disk, root, is_same_boot)
             .map_err(|source| OpenError::Journal { path: root.to_owned(), source })?;
         let disk = journal.disk();
+        // The replay may have withdrawn the marker.
+        let is_same_boot = is_same_boot && disk.exists(&root.join(BOOT_ID_FILE));
         let (mut discovered, mut strays) = (Vec::new(), BTreeSet::new());
         for entry in disk.read_dir(root).map_err(io_error)?.iter().filter(|entry| entry.is_dir) {
             let path = root.join(&entry.name);
@@ -590,6 +595,12 @@ fn is_same_boot(disk: &dyn Disk, root: &Path) -> io::Result<bool> {
         disk.remove_file(&path)?;
     }
     Ok(is_same)
+}
+
+/// Removes the files that show the logs to be complete for as long as the machine stays up.
+pub(crate) fn withdraw_boot_markers(disk: &dyn Disk, root: &Path) -> io::Result<()> {
+    let markers = [LogDir::BROKER_EPOCH_FILE, BOOT_ID_FILE].map(|name| root.join(name));
+    markers.iter().filter(|path| disk.exists(path)).try_for_each(|path| disk.remove_file(path))
 }
 
 pub(crate) fn has_current_boot_id(disk: &dyn Disk, root: &Path) -> io::Result<bool> {

@@ -345,6 +345,11 @@ impl<'a> Repair<'a> {
             && let Ok(next) = scan.step()?
         {
             let Some((epoch, _)) = undecided.remove(&next.header.producer_id) else { continue };
+            // If the marker that follows belonged to a later transaction, the epoch would have advanced twice.
+            if next.header.is_control() && Some(next.header.producer_epoch) == epoch.checked_add(1)
+            {
+                continue;
+            }
             let likelihood = if next.header.is_control() {
                 LostMarker::Unlikely
             } else if next.header.producer_epoch > epoch {

@@ -397,7 +397,7 @@ fn append_after_the_removal_of_padding_needs_a_flush() {
 }
 
 #[test]
-fn invalid_last_append_is_reported_for_its_partition() {
+fn invalid_last_append_counts_as_one_power_loss() {
     // Its tag, generation, kind, run and payload.
     for position in [None, Some(0), Some(7), Some(8), Some(12), Some(50)] {
         check(|machine, mut fixture| {
@@ -405,12 +405,12 @@ fn invalid_last_append_is_reported_for_its_partition() {
             let start = 8192 + fixture.dir.journal().stats().end;
             append_synced(&mut fixture, &["last"]);
             position.inspect(|position| machine.corrupt(start + position));
-            let logs = LogDir::open(fixture.disk.clone(), &fixture.root).unwrap();
-            assert_eq!(
-                logs.journal().has_torn_append(&partition()),
-                position.is_some(),
-                "{position:?}"
-            );
+            fixture.dir.record_boot_id();
+            for is_trusted in [position.is_none(), true] {
+                let logs = LogDir::open(fixture.disk.clone(), &fixture.root).unwrap();
+                assert_eq!(logs.is_same_boot(), is_trusted, "{position:?}");
+                logs.record_boot_id();
+            }
         });
     }
 }
@@ -440,5 +440,19 @@ fn first_append_after_a_roll_needs_a_flush() {
         append_synced(&mut fixture, &["a"]);
         fixture.append(&LogFixture::batch(&["b"], NOW_MS));
         assert!(fixture.log.needs_flush());
+    });
+}
+
+#[test]
+fn journal_from_an_earlier_copy_is_not_replayed_after_a_clean_stop() {
+    check(|_, mut fixture| {
+        append_synced(&mut fixture, &["old"]);
+        for (name, text) in [(".kafka_cleanshutdown", ""), ("meta.properties", "klamm.format=1\n")]
+        {
+            fixture.disk.write_atomic(&fixture.root.join(name), text.as_bytes()).unwrap();
+        }
+        let logs = LogDir::open(fixture.disk.clone(), &fixture.root).unwrap();
+        assert_eq!(logs.replay_report().bytes, 0);
+        assert!(fixture.disk.exists(&logs.journal().damaged_path()));
     });
 }

@@ -157,12 +157,6 @@ pub(super) struct Entry {
     pub payload_crc: u32,
 }
 
-/// The unverified fields of an entry that is torn or corrupt.
-pub(super) struct Remains {
-    pub run: Lsn,
-    pub is_surely_append: bool,
-}
-
 impl Entry {
     pub(super) fn encode(&self, header: &Header, lsn: Lsn) -> [u8; ENTRY_HEADER_BYTES] {
         let [tag, mask] = header.stamp(lsn);
@@ -207,14 +201,14 @@ impl Entry {
         is_intact.then_some(Self { kind, run, position, synced, payload_bytes, payload_crc })
     }
 
-    /// Returns what the remains of an invalid entry at `lsn` say, if they have its tag or the current generation.
-    pub(super) fn decode_remains(mut bytes: &[u8], header: &Header, lsn: Lsn) -> Option<Remains> {
-        let has_tag = bytes.try_get_u32().ok()? == header.stamp(lsn)[0];
-        let has_generation = bytes.try_get_u32().ok()? == header.generation;
-        let is_append = bytes.try_get_u8().ok()? == Kind::Append as u8;
-        let run = lsn.wrapping_sub(bytes.try_get_u32().ok()?.into());
-        (has_tag || (has_generation && is_append))
-            .then_some(Remains { run, is_surely_append: has_tag && is_append })
+    /// Whether the rest of the block at `lsn`, where there is no intact entry, shows that one was written.
+    pub(super) fn has_remains(rest: &[u8], header: &Header, lsn: Lsn) -> bool {
+        if lsn.is_multiple_of(BLOCK) {
+            // A new block still has the bytes of its last use.
+            rest.starts_with(&header.stamp(lsn)[0].to_be_bytes())
+        } else {
+            rest.iter().any(|byte| *byte != 0)
+        }
     }
 
     pub(super) fn size(&self) -> u64 {

@@ -55,7 +55,9 @@ impl JournalView {
             damage: None,
             targets: Targets::default(),
         };
-        if let Some(file) = if_found(disk.open(&view.path, OpenMode::Read))? {
+        if !journal.is_left_over()
+            && let Some(file) = if_found(disk.open(&view.path, OpenMode::Read))?
+        {
             view.load(&journal, &*file, dir)?;
         }
         Ok(view)

@@ -31,13 +31,11 @@ mod segments;
 mod space;
 mod writer;
 
-use std::collections::BTreeSet;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 
-use engine::TopicPartition;
 use world::Disk;
 
 pub(crate) use self::file::{DurableBy, append};
@@ -67,8 +65,6 @@ pub struct Journal {
     writer: Mutex<Option<Writer>>,
     /// The first error after which the disk's content is unknown. From then on, no run ends.
     failure: OnceLock<String>,
-    /// The partitions whose last append was found to be torn or corrupt.
-    torn_partitions: OnceLock<BTreeSet<TopicPartition>>,
     is_enabled: AtomicBool,
     buffer_bytes_max: AtomicUsize,
     buffer_min_runs: AtomicUsize,
@@ -118,7 +114,6 @@ impl Journal {
             sync_lock: Mutex::default(),
             writer: Mutex::default(),
             failure: OnceLock::new(),
-            torn_partitions: OnceLock::new(),
             is_enabled: AtomicBool::new(false),
             buffer_bytes_max: AtomicUsize::new(0),
             buffer_min_runs: AtomicUsize::new(0),
@@ -139,11 +134,6 @@ impl Journal {
     /// Whether it has a file.
     pub fn exists(&self) -> bool {
         self.stats().file_bytes > 0
-    }
-
-    /// Whether the replay ended at an invalid append of this partition. Without a power loss, it may have been complete.
-    pub fn has_torn_append(&self, partition: &TopicPartition) -> bool {
-        self.torn_partitions.get().is_some_and(|it| it.contains(partition))
     }
 
     /// Starts taking appends. By now, versions that would ignore the journal must refuse the directory.

@@ -4,8 +4,10 @@
 //! | Found | Meaning | Action |
 //! | --- | --- | --- |
 //! | No file, and the directory needs none | A clean stop | Nothing |
+//! | A file, after a clean stop | It is from an earlier copy of the directory | Set it aside |
 //! | No file although one is needed, or no intact header | Damage | Report it |
-//! | A gap that nothing later shows to have been synced | The end; a write may be torn | Ignore what follows, and name its partition |
+//! | A gap that nothing later shows to have been synced | The end; a write may be torn | Ignore what follows |
+//! | An invalid entry at that end, in the same boot | It may have been acknowledged | Continue as after a power loss |
 //! | A gap in the synced part | Damage | Report it, replay the rest, and set the file aside |
 //! | An append whose run has ended, or began before the start | Its segment is on disk or deleted | Skip it |
 //! | An append above its run's truncation | It was removed | Skip it |
@@ -19,7 +21,7 @@
 
 use std::collections::BTreeMap;
 use std::fmt;
-use std::io;
+use std::io::{self, IoSlice};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -33,6 +35,7 @@ use super::segments::{Run, SegmentState};
 use super::space::write_header;
 use super::writer::Writer;
 use crate::error::is_full;
+use crate::log_dir::{CLEAN_SHUTDOWN_MARKER, withdraw_boot_markers};
 use crate::partition_metadata::is_same_topic;
 use crate::segment::name;
 
@@ -194,11 +197,12 @@ impl Targets {
         for (lsn, run) in &contents.runs {
             let index = *by_id.entry(run.segment.encode()).or_insert(targets.list.len());
             if index == targets.list.len() {
-                targets.list.push(Target::read(journal, &run.segment)?);
+                // Only the oldest run knows what the file must have without the journal.
+                let mut target = Target::read(journal, &run.segment)?;
+                target.is_short = !target.is_other_topic
+                    && target.len.unwrap_or(0) < run.segment.synced_bytes.min(run.limit);
+                targets.list.push(target);
             }
-            let target = &mut targets.list[index];
-            target.is_short |= !target.is_other_topic
-                && target.len.unwrap_or(0) < run.segment.synced_bytes.min(run.limit);
             targets.by_run.insert(*lsn, index);
         }
         Ok(targets)
@@ -225,6 +229,11 @@ impl Journal {
     ) -> io::Result<(Arc<Self>, ReplayReport)> {
         let journal = Self::new(disk, root);
         let mut report = ReplayReport::default();
+        if journal.is_left_over() {
+            tracing::warn!(path = %journal.damaged_path().display(), "set aside a journal that is older than the last clean stop");
+            journal.disk.rename(&journal.path(), &journal.damaged_path())?;
+            journal.disk.sync_dir(root)?;
+        }
         if let Some(file) = if_found(journal.disk.open(&journal.path(), OpenMode::Write))? {
             // What is replayed must be on disk. After a failed sync, the page cache may claim more than that.
             file.sync_data()?;
@@ -243,6 +252,16 @@ impl Journal {
         Ok((journal, report))
     }
 
+    /// Whether there is a file, although both the marker of a clean stop and the directory's format say that there is none.
+    pub(super) fn is_left_over(&self) -> bool {
+        let has_first_format = |text: Vec<u8>| {
+            String::from_utf8_lossy(&text).lines().any(|line| line == "klamm.format=1")
+        };
+        self.disk.exists(&self.path())
+            && self.disk.exists(&self.root.join(CLEAN_SHUTDOWN_MARKER))
+            && self.disk.read(&self.root.join("meta.properties")).is_ok_and(has_first_format)
+    }
+
     /// Returns where the last damaged journal is kept.
     pub fn damaged_path(&self) -> PathBuf {
         self.path().with_added_extension("damaged")
@@ -259,8 +278,18 @@ impl Journal {
             contents.damage.map(|(first, _)| JournalDamage::Entry(header.locate(first).start));
         let mut report = ReplayReport { bytes: 0, damage };
         let mut targets = Targets::read(self, &contents)?;
-        let torn = contents.torn_partitions(&*file, &header)?;
-        self.torn_partitions.set(torn).expect("the journal is replayed once");
+        if let Some(remains) = contents.remains(&*file, &header)?.filter(|_| damage.is_none()) {
+            if is_same_boot {
+                tracing::warn!(
+                    "the journal ends in an incomplete write; recovering as after a power loss"
+                );
+                withdraw_boot_markers(&*self.disk, &self.root)?;
+            }
+            file.write_all_at(
+                &[IoSlice::new(&vec![0; in_memory(remains.end - remains.start)])],
+                remains.start,
+            )?;
+        }
         for target in targets.list.iter().filter(|target| target.is_short) {
             // The marker comes first, because the file will no longer be short.
             self.disk.create_dir_all(target.dir())?;

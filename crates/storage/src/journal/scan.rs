@@ -1,14 +1,14 @@
 //! Reads the journal's entries, and finds out where it ends and which runs are open.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::io;
+use std::ops::Range;
 
-use engine::TopicPartition;
 use world::File;
 
 use super::format::{
-    APPEND_BYTES_MAX, ENTRY_HEADER_BYTES, Entry, HEADERS_BYTES, Header, Kind, Lsn, SegmentId,
-    in_memory,
+    APPEND_BYTES_MAX, BLOCK, ENTRY_HEADER_BYTES, Entry, HEADERS_BYTES, Header, Kind, Lsn,
+    SegmentId, in_memory,
 };
 
 const READ_BYTES: usize = 1 << 20;
@@ -108,11 +108,11 @@ impl Contents {
             expected = lsn + entry.size();
             synced = synced.max(if is_same_boot { lsn } else { entry.synced });
             match entry.kind {
-                Kind::Begin => begun.extend(
+                Kind::Begin if !begun.contains_key(&entry.run) => begun.extend(
                     SegmentId::decode(payload, entry.position)
                         .map(|id| (entry.run, OpenRun { segment: id, limit: u64::MAX })),
                 ),
-                Kind::Append => {}
+                Kind::Begin | Kind::Append => {}
                 Kind::Truncate | Kind::End => revocations.push((lsn, entry)),
             }
         }
@@ -130,20 +130,20 @@ impl Contents {
         Ok(Self { end, damage: damaged.first().copied().zip(damaged.last().copied()), runs: begun })
     }
 
-    /// Returns the partitions that an invalid entry at the end may belong to.
-    pub(super) fn torn_partitions(
+    /// Returns the positions in the file of a torn or corrupt entry at the end, up to the end of its first block.
+    pub(super) fn remains(
         &self,
         file: &dyn File,
         header: &Header,
-    ) -> io::Result<BTreeSet<TopicPartition>> {
-        let mut reader = Reader { window_start: self.end, ..Reader::new(file, header) };
-        reader.move_window(self.end)?;
-        let Some(remains) = Entry::decode_remains(&reader.window, header, self.end) else {
-            return Ok(BTreeSet::new());
-        };
-        let may_be_any = remains.is_surely_append && !self.runs.contains_key(&remains.run);
-        let runs = self.runs.iter().filter(|(lsn, _)| may_be_any || **lsn == remains.run);
-        Ok(runs.map(|(_, run)| run.segment.partition.clone()).collect())
+    ) -> io::Result<Option<Range<u64>>> {
+        if self.end == header.limit() {
+            return Ok(None);
+        }
+        let start = header.locate(self.end).start;
+        let end = (start + 1).next_multiple_of(BLOCK).min(file.len()?.max(start));
+        let mut rest = vec![0; in_memory(end - start)];
+        file.read_exact_at(&mut rest, start)?;
+        Ok(Entry::has_remains(&rest, header, self.end).then_some(start..end))
     }
 
     /// Calls `visit` with the LSN, the entry and the bytes of each append that was not revoked.
