@@ -210,7 +210,7 @@ async fn lose_cluster_with_three_segments(cluster: &Cluster, known_count: usize)
         produce(cluster, number..number + 1).await;
         cluster.simulation.sleep(UPLOAD_TIME).await;
         if number + 1 == known_count {
-            admin.check_restore().await.unwrap();
+            admin.check_restore().await.expect("the check runs");
             snapshots = take_snapshots(cluster).await;
         }
     }
