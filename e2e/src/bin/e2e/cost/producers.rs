@@ -22,6 +22,8 @@ const RECORDS_PER_REPORT: usize = 100;
 /// With the measurement that follows, this makes a minute.
 const ADAPTATION: Duration = Duration::from_secs(45);
 const MEASUREMENT: Duration = Duration::from_secs(15);
+/// Half of what three brokers upload during the measurement, unless they have fallen back.
+const BUCKET_PATH_PUTS_MIN: u64 = 90;
 
 pub(super) fn check() -> Result<()> {
     for library in [Library::Java, Library::Python] {
@@ -73,7 +75,9 @@ fn check_producer(library: Library, topics: &str, keys: &str) -> Result<()> {
     ensure!(advice.contains("need larger batches"), "the advice ignores the batches:\n{advice}");
     set_path(&cluster, "bucket")?;
     let adapting = measure(&producer, ADAPTATION);
+    let puts_before = store.puts.load(Ordering::Relaxed);
     let after = measure(&producer, MEASUREMENT);
+    let is_on_bucket = store.puts.load(Ordering::Relaxed) > puts_before + BUCKET_PATH_PUTS_MIN;
     ensure!(producer.is_running()?, "a write failed: {}", producer.recent_output());
     println!(
         "{}, {keys}, to {topics}: at most {:.1?} of latency at first, then {:.0?} at {:.0} records/s",
@@ -87,6 +91,10 @@ fn check_producer(library: Library, topics: &str, keys: &str) -> Result<()> {
         && after.slowest < Duration::from_secs(1);
     ensure!(keeps_up, "the producer is held back: {after:?}");
     let findings = String::from_utf8(cluster.command("doctor")?.output()?.stdout)?;
-    ensure!(findings.contains("bulk bypasses the bucket"), "doctor does not say so:\n{findings}");
+    // A producer whose batches grow large enough stays on the bucket path.
+    ensure!(
+        is_on_bucket || findings.contains("bulk bypasses the bucket"),
+        "doctor does not report the fallback:\n{findings}"
+    );
     Ok(())
 }
