@@ -88,8 +88,8 @@ tests:
         values: '3600x480'
       - series: 'klamm_group_missed_records{klamm_io_cluster="group misses",group="billing",topic="orders"}'
         values: '0x400 50+50x79'
-      - {series: 'klamm_journal_damaged{klamm_io_cluster="damaged journal"}', values: '1x480'}
-      - {series: 'klamm_share_dead_letter_failing_seconds{klamm_io_cluster="queue",group="workers"}', values: '0+60x200'}
+      - {series: 'klamm_journal_damaged{klamm_io_cluster="damaged journal"}', values: '0x400 1x79'}
+      - {series: 'klamm_share_dead_letter_failing_seconds{klamm_io_cluster="queue",group="workers"}', values: '0+60x480'}
       - series: 'klamm_transaction_idle_seconds{klamm_io_cluster="transaction",topic="orders",partition="0",producer_id="7"}'
         values: '_x400 61+60x80'
     promql_expr_test:
