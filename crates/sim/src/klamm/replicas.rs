@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use client::metadata::ClusterMetadata;
+use storage::journal::JournalView;
 use wire::record::{Batches, Limits};
 use world::World;
 use world::simulated::{HostId, Simulation};
@@ -107,11 +108,16 @@ fn replica_states(metadata: &ClusterMetadata) -> ReplicaStates {
 /// because each broker compacts independently.
 fn read_log(simulation: &Simulation, host: HostId, partition: &Partition) -> Bytes {
     let (disk, dir) = (simulation.disk(host), Path::new("/data").join(partition.to_string()));
+    // After a full disk, the end of a closed segment can stay in the journal for minutes.
+    let view = JournalView::read(&simulation.world(host).disk, &dir).ok();
     let mut bytes = Vec::new();
     for (path, _) in disk.files() {
         let is_log = path.extension().is_some_and(|kind| kind == "log");
         if is_log && path.parent() == Some(dir.as_path()) {
-            bytes.extend(disk.read(&path).expect("the file was listed"));
+            let replayed =
+                view.as_ref().filter(|it| it.bytes > 0).and_then(|it| it.disk.read(&path).ok());
+            bytes
+                .extend(replayed.unwrap_or_else(|| disk.read(&path).expect("the file was listed")));
         }
     }
     // The last segment may end in the padding of a direct write: zeros and an end marker.
