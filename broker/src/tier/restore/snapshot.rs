@@ -104,7 +104,7 @@ impl TieredStorage {
             &node.cluster_id,
             owner.incarnation,
             &protections,
-            self.retention_to_store(node, &owner, state).await,
+            self.retention_to_store(node, &owner, state).await?,
             &redacted.to_snapshot(),
         );
         self.requests.put(key.clone(), object, Condition::None).await?;
@@ -120,14 +120,19 @@ impl TieredStorage {
         node: &Node,
         owner: &Owner,
         state: &State,
-    ) -> DefaultRetention {
+    ) -> Result<DefaultRetention, BucketError> {
         if let Some(node) = self.requests.node.get()
             && let Some(retention) = DefaultRetention::of_brokers(node, state).await
         {
-            return retention;
+            return Ok(retention);
         }
-        let previous = self.select_snapshot(node, Some(owner)).await.ok().flatten();
-        previous.and_then(|it| it.content.retention).unwrap_or_else(|| DefaultRetention::of(state))
+        let previous = match self.select_snapshot(node, Some(owner)).await {
+            Ok(previous) => previous.and_then(|it| it.content.retention),
+            Err(SnapshotError::Bucket(error @ BucketError::Unavailable(_))) => return Err(error),
+            // No restore could use that snapshot, and waiting for it would prevent a new one.
+            Err(_) => None,
+        };
+        Ok(previous.unwrap_or_else(|| DefaultRetention::of(state)))
     }
 
     /// Deletes the owner's old snapshots, and sets those of other histories aside.
