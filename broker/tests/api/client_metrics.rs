@@ -10,7 +10,7 @@ use wire::{
 };
 
 use crate::harness::{TestClient, with_broker, with_settings};
-use crate::metrics::{free_port, scrape};
+use crate::metrics::{HTTP_LISTENER, scrape};
 
 /// Sets or deletes a setting of the subscription `apps`. Returns the error code.
 pub(crate) async fn set(peer: &mut TestClient, name: &str, value: Option<&str>) -> i16 {
@@ -93,13 +93,10 @@ fn subscriptions_are_stored_listed_and_matched() {
 
 #[test]
 fn pushed_values_are_served_within_the_limits() {
-    let http = free_port();
-    let settings = [
-        ("klamm.http.listener", &*format!("127.0.0.1:{http}")),
-        ("klamm.metrics.client.series.max", "10"),
-        ("telemetry.max.bytes", "1000"),
-    ];
+    let settings =
+        [HTTP_LISTENER, ("klamm.metrics.client.series.max", "10"), ("telemetry.max.bytes", "1000")];
     with_settings(&settings, async |peer| {
+        let http = peer.http_port.expect("HTTP is served");
         let message = [gauge("app.lag", 2.5), gauge("unrequested", 1.0)].concat();
         let outdated = first_push(peer, Codec::None, &message).await;
         set(peer, "metrics", Some("app.")).await;

@@ -8,7 +8,7 @@ use wire::{
 };
 
 use crate::harness::{TestClient, text, versions, with_broker, with_settings};
-use crate::metrics::{free_port, scrape};
+use crate::metrics::{HTTP_LISTENER, scrape};
 
 fn api_versions_request() -> ApiVersionsRequest {
     ApiVersionsRequest {
@@ -20,9 +20,8 @@ fn api_versions_request() -> ApiVersionsRequest {
 
 #[test]
 fn unsupported_api_versions_request_gets_a_v0_response_with_the_range() {
-    let http = free_port();
-    let listener = format!("127.0.0.1:{http}");
-    with_settings(&[("klamm.http.listener", &listener)], async |peer| {
+    with_settings(&[HTTP_LISTENER], async |peer| {
+        let http = peer.http_port.expect("HTTP is served");
         let bytes = frame::request(&api_versions_request(), 5, 99, None).unwrap();
         let mut bytes = bytes.into_bytes().to_vec();
         bytes[7] = 127;

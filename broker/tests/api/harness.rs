@@ -28,6 +28,7 @@ pub(crate) struct TestClient {
     pub(crate) cluster_id: String,
     /// The port that the broker listens on.
     pub(crate) port: u16,
+    pub(crate) http_port: Option<u16>,
     /// The trace spans that the broker exports.
     pub(crate) spans: tokio::sync::mpsc::Receiver<broker::Span>,
 }
@@ -64,8 +65,15 @@ pub(crate) fn with_settings(overrides: &[(&str, &str)], test: impl AsyncFnOnce(&
         let stream =
             world.net.connect("127.0.0.1", port).await.expect("the broker accepts connections");
         let cluster_id = running.cluster_id().to_owned();
-        let mut peer =
-            TestClient { stream, correlation_id: 7, cluster_id, port, spans: running.spans() };
+        let http_port = running.http_address().map(|address| address.port());
+        let mut peer = TestClient {
+            stream,
+            correlation_id: 7,
+            cluster_id,
+            port,
+            http_port,
+            spans: running.spans(),
+        };
         test(&mut peer).await;
         drop(peer);
         running.stop().await.expect("the broker stops cleanly");

@@ -13,11 +13,8 @@ use world::real::RealOptions;
 use crate::harness::{text, with_settings};
 use crate::offsets::commit;
 
-/// Returns an unused port.
-pub(crate) fn free_port() -> u16 {
-    let listener = std::net::TcpListener::bind("127.0.0.1:0").expect("a port is available");
-    listener.local_addr().expect("the socket is bound").port()
-}
+/// The setting that serves HTTP on a port of the kernel's choice.
+pub(crate) const HTTP_LISTENER: (&str, &str) = ("klamm.http.listener", "127.0.0.1:0");
 
 /// Returns the body of `/metrics`.
 pub(crate) async fn scrape(port: u16) -> String {
@@ -68,11 +65,10 @@ async fn scrape_with_groups(world: &World, port: u16) -> String {
 
 #[test]
 fn every_defined_metric_is_reported() {
-    let (http, world) = (free_port(), World::real(RealOptions::default()));
-    let listener = format!("127.0.0.1:{http}");
-    let settings =
-        [("klamm.http.listener", &*listener), ("klamm.storage.limit.bytes", "1000000000")];
+    let world = World::real(RealOptions::default());
+    let settings = [HTTP_LISTENER, ("klamm.storage.limit.bytes", "1000000000")];
     with_settings(&settings, async |peer| {
+        let http = peer.http_port.expect("HTTP is served");
         peer.create("orders", 2).await;
         peer.produce("orders", 0, &[1000, 2000, 3000]).await;
         peer.produce("orders", 1, &[4000]).await;
@@ -133,8 +129,8 @@ fn every_defined_metric_is_reported() {
 
 #[test]
 fn connections_are_counted_by_client_software() {
-    let http = free_port();
-    with_settings(&[("klamm.http.listener", &*format!("127.0.0.1:{http}"))], async |peer| {
+    with_settings(&[HTTP_LISTENER], async |peer| {
+        let http = peer.http_port.expect("HTTP is served");
         let series = |name: &str, version: &str| {
             format!(
                 "klamm_client_connections{{client_software_name=\"{name}\",client_software_version=\"{version}\"}}"
@@ -158,8 +154,9 @@ fn connections_are_counted_by_client_software() {
 
 #[test]
 fn disconnect_in_the_middle_of_a_frame_is_not_a_rejection() {
-    let (http, world) = (free_port(), World::real(RealOptions::default()));
-    with_settings(&[("klamm.http.listener", &*format!("127.0.0.1:{http}"))], async |peer| {
+    let world = World::real(RealOptions::default());
+    with_settings(&[HTTP_LISTENER], async |peer| {
+        let http = peer.http_port.expect("HTTP is served");
         let send_and_close = async |bytes: &[u8]| {
             let mut stream = TcpStream::connect(("127.0.0.1", peer.port))
                 .await
@@ -189,14 +186,11 @@ fn disconnect_in_the_middle_of_a_frame_is_not_a_rejection() {
 
 #[test]
 fn labels_are_bounded() {
-    let (http, world) = (free_port(), World::real(RealOptions::default()));
-    let listener = format!("127.0.0.1:{http}");
-    let settings = [
-        ("klamm.http.listener", &*listener),
-        ("klamm.metrics.topics.max", "1"),
-        ("klamm.metrics.groups.max", "1"),
-    ];
+    let world = World::real(RealOptions::default());
+    let settings =
+        [HTTP_LISTENER, ("klamm.metrics.topics.max", "1"), ("klamm.metrics.groups.max", "1")];
     with_settings(&settings, async |peer| {
+        let http = peer.http_port.expect("HTTP is served");
         for (topic, group) in [("a", "one"), ("b", "two"), ("c", "three")] {
             peer.create(topic, 1).await;
             peer.produce(topic, 0, &[1000, 2000]).await;

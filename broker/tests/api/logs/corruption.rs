@@ -8,7 +8,7 @@ use wire::record::Batches;
 use wire::{ListOffsetsRequest, Request};
 
 use crate::harness::{TestClient, with_settings};
-use crate::metrics::{free_port, scrape};
+use crate::metrics::{HTTP_LISTENER, scrape};
 use crate::offsets::commit;
 
 /// Returns the error code of a Fetch, and the base offsets of its batches.
@@ -23,13 +23,13 @@ async fn fetch(peer: &mut TestClient, from: i64) -> (i16, Vec<i64>) {
 fn corrupt_batch_is_never_served_and_is_counted() {
     let dir = tempfile::tempdir().expect("a temporary directory is created");
     let data = dir.path().join("data");
-    let http = free_port();
     let settings = [
         ("log.dirs", data.to_str().expect("the path is UTF-8")),
         ("klamm.tail.cache.bytes", "0"),
-        ("klamm.http.listener", &format!("127.0.0.1:{http}")),
+        HTTP_LISTENER,
     ];
     with_settings(&settings, async |peer| {
+        let http = peer.http_port.expect("HTTP is served");
         peer.create("orders", 1).await;
         for timestamp in [1000, 2000, 3000] {
             peer.produce("orders", 0, &[timestamp]).await;
