@@ -7,8 +7,8 @@ use engine::log::{AdmitError, SequenceError};
 use engine::metadata::{
     AcquireLeaseError, AlterConfigsError, AlterPartitionError, CommitTierError,
     CreatePartitionsError, CreateTopicError, DeleteTopicError, DrainBrokerError, ElectLeaderError,
-    FeatureProblem, ForgetBrokerError, LevelTooLow, MirrorError, ReassignError, SecurityError,
-    UnknownBroker, UnregisterBrokerError, UpdateFeaturesError,
+    FeatureProblem, ForgetBrokerError, LevelTooLow, MirrorError, ReassignError, Refusal,
+    SecurityError, UndeleteError, UnknownBroker, UnregisterBrokerError, UpdateFeaturesError,
 };
 use engine::txn::TxnError;
 use storage::{AppendError, ReadError};
@@ -110,6 +110,7 @@ impl KafkaCode for CreateTopicError {
             Self::ReplicationFactor { .. } => ErrorCode::InvalidReplicationFactor,
             Self::InvalidAssignment(_) => ErrorCode::InvalidReplicaAssignment,
             Self::TooManyPartitions { .. } => ErrorCode::PolicyViolation,
+            Self::LevelTooLow(error) => error.code(),
             Self::NullConfig { .. } | Self::Config(_) => ErrorCode::InvalidConfig,
         }
     }
@@ -122,7 +123,26 @@ impl KafkaCode for DeleteTopicError {
             Self::UnknownId => ErrorCode::UnknownTopicId,
             Self::Duplicate => ErrorCode::InvalidRequest,
             Self::Disabled => ErrorCode::TopicDeletionDisabled,
+            Self::Refused(_) | Self::CannotKeep(_) => ErrorCode::PolicyViolation,
         }
+    }
+}
+
+impl KafkaCode for UndeleteError {
+    fn code(&self) -> ErrorCode {
+        match self {
+            Self::NotFound => ErrorCode::ResourceNotFound,
+            Self::Name(error) => error.code(),
+            Self::Swap(error) => error.code(),
+            Self::Config(_) => ErrorCode::InvalidConfig,
+            Self::WasProtected | Self::OtherTeam { .. } => ErrorCode::PolicyViolation,
+        }
+    }
+}
+
+impl KafkaCode for Refusal {
+    fn code(&self) -> ErrorCode {
+        ErrorCode::PolicyViolation
     }
 }
 
@@ -207,6 +227,7 @@ impl KafkaCode for AlterConfigsError {
                 ErrorCode::InvalidRequest
             }
             Self::Config(config::ConfigError::ReadOnly { .. }) => ErrorCode::InvalidRequest,
+            Self::Refused(error) => error.code(),
             Self::NotAList { .. } | Self::Config(_) | Self::Subscription(_) => {
                 ErrorCode::InvalidConfig
             }
@@ -239,6 +260,8 @@ impl KafkaCode for UpdateFeaturesError {
             | FeatureProblem::Controller(_)
             | FeatureProblem::HasSecurityState
             | FeatureProblem::HasMirror(_)
+            | FeatureProblem::HasDeletedTopic(_)
+            | FeatureProblem::HasOtherLogName(_)
             | FeatureProblem::Broker { .. }
             | FeatureProblem::Downgrade(_)
             | FeatureProblem::Upgrade(_)
@@ -293,7 +316,7 @@ impl KafkaCode for SecurityError {
         match self {
             Self::LevelTooLow(error) => error.code(),
             Self::Invalid(_) => ErrorCode::InvalidRequest,
-            Self::Limit(..) => ErrorCode::PolicyViolation,
+            Self::Limit(..) | Self::Refused(_) => ErrorCode::PolicyViolation,
             Self::Unacceptable(_) => ErrorCode::UnacceptableCredential,
             Self::Mechanism => ErrorCode::UnsupportedSaslMechanism,
             Self::Duplicate => ErrorCode::DuplicateResource,

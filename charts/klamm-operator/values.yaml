@@ -22,6 +22,9 @@ watchNamespaces: []
 # -- With `watchNamespaces`, also let the operator list Nodes and get PersistentVolumes. It needs them to replace a lost
 # node's volumes, and for a listener's `nodeAddressTypes`
 nodeAccess: false
+# -- With `watchNamespaces`, also let the operator get and patch PersistentVolumes, so that the volumes of a Cluster with
+# `deletionProtection` survive the deletion of its namespace
+protectVolumes: false
 # -- Remove the operator's finalizers on uninstall, so that resources and their namespaces can be deleted without it
 releaseOnUninstall: true
 # -- Log filter, for example `info` or `operator=debug,info`

@@ -27,6 +27,7 @@ mod options;
 #[cfg(feature = "otlp")]
 mod otlp;
 mod output;
+mod owner;
 mod packaging;
 mod screen;
 mod security;

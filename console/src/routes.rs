@@ -2,6 +2,7 @@
 
 use std::rc::Rc;
 
+use client::admin::protection::Actor;
 use hyper::StatusCode;
 use hyper::header::{RETRY_AFTER, WWW_AUTHENTICATE};
 use percent_encoding::percent_decode_str;
@@ -9,7 +10,8 @@ use percent_encoding::percent_decode_str;
 use crate::context::{Console, Context};
 use crate::http::{self, Request, Response};
 use crate::pages::{
-    self, access, flow, groups, mirrors, overview, queues, records, schemas, topics, transactions,
+    self, access, deleted_topics, flow, groups, mirrors, overview, queues, records, schemas,
+    topics, transactions,
 };
 use crate::problem::{Problem, Result};
 use crate::{api, live, login};
@@ -38,7 +40,13 @@ pub(crate) async fn dispatch(console: &Rc<Console>, request: Request) -> Respons
         ("GET", "/login/oidc") => login::start_oidc(console, &request).await,
         ("GET", login::CALLBACK) => Box::pin(login::finish_oidc(console, &request)).await,
         ("POST", "/logout") => Ok(login::log_out(console, &request)),
-        _ => return Box::pin(dispatch_as_user(console, request)).await,
+        _ => {
+            return client::actor::within(
+                Actor::Console,
+                Box::pin(dispatch_as_user(console, request)),
+            )
+            .await;
+        }
     };
     result.unwrap_or_else(|problem| pages::error(None, &problem))
 }
@@ -99,6 +107,7 @@ async fn page(ctx: &Context, name: &str) -> Result<Response> {
         "flow" => flow::page(ctx).await,
         "topics" => topics::list(ctx).await,
         "topic" => topics::page(ctx).await,
+        "topics/deleted" => deleted_topics::list(ctx).await,
         "records" => records::page(ctx).await,
         "record" => records::single(ctx).await,
         "export" => return records::export(ctx).await,
@@ -125,6 +134,8 @@ async fn action(ctx: &Context, name: &str) -> Result<pages::Outcome> {
         "topic/configure" => topics::configure(ctx).await,
         "topic/grow" => topics::grow(ctx).await,
         "topic/delete" => topics::delete(ctx).await,
+        "topic/undelete" => deleted_topics::undelete(ctx).await,
+        "topic/purge" => deleted_topics::purge(ctx).await,
         "records/produce" => records::produce(ctx).await,
         "group/reset" => groups::reset(ctx).await,
         "group/delete" => groups::delete(ctx).await,

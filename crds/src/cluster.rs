@@ -131,9 +131,14 @@ pub struct ClusterSpec {
     pub paused: bool,
     /// If true, the API server rejects deletion of the Cluster, through an admission policy that is
     /// installed with the CRDs. Deleting one of its Topics, ConsumerGroups or Schemas then keeps
-    /// the data, unless that resource sets `deletionProtection: false`.
+    /// the data, unless that resource sets `deletionProtection: false`. The operator also makes the
+    /// volumes survive the deletion of the namespace, or reports `VolumesUnprotected`.
     #[serde(default)]
     pub deletion_protection: bool,
+    /// How long a deleted topic is kept, so that `klamm topic undelete` can bring it back. If omitted,
+    /// deleting a topic erases it at once.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub deleted_topic_retention: Option<Span>,
 }
 
 /// Persistent storage of each broker.
@@ -466,6 +471,20 @@ impl ClusterSpec {
         (self.ordinals, self.replicas) = (ordinals, Some(replicas));
     }
 
+    /// Returns `config` with the setting for `deletedTopicRetention`.
+    pub fn broker_config(&self) -> BTreeMap<String, String> {
+        let mut config = self.config.clone();
+        if let Some(span) = &self.deleted_topic_retention {
+            // The schema admits only valid spans, so one that fails is too long to represent.
+            let ms = span.duration().ok().and_then(|it| i64::try_from(it.as_millis()).ok());
+            config.insert(
+                "klamm.deleted.topic.retention.ms".to_owned(),
+                ms.unwrap_or(i64::MAX).to_string(),
+            );
+        }
+        config
+    }
+
     /// Returns how long all brokers must run a new version before it is finalized; `None` for
     /// manual finalization.
     pub fn finalize_after(&self) -> Option<Duration> {
@@ -611,6 +630,9 @@ pub const VOLUME_AT_RISK: &str = "VolumeAtRisk";
 /// Condition: the Cluster accepts resources from a namespace that its operator does not watch.
 pub const NAMESPACE_UNWATCHED: &str = "NamespaceUnwatched";
 
+/// Condition: the Cluster has `deletionProtection`, but deleting its namespace may delete its volumes.
+pub const VOLUMES_UNPROTECTED: &str = "VolumesUnprotected";
+
 reasons! {
     /// The reasons in a Cluster's conditions and Events.
     ClusterReason {
@@ -659,6 +681,8 @@ reasons! {
         ClaimDeleted: "The claim of a running node was deleted. Kubernetes keeps it only as long as the pod.",
         NotSpread: "One Kubernetes node runs at least half of the brokers or dedicated controllers, \
             so they would fail together.",
+        ReclaimPolicyNotSet: "The operator could not give a protected Cluster's volumes the reclaim policy \
+            `Retain`, so they may be deleted with its namespace.",
         NotInWatchNamespaces: "The operator does not watch an allowed or granted namespace, so it \
             neither applies its resources nor revokes its Users.",
         Secured: "Every Kafka port authenticates its clients, and ACLs are enforced.",

@@ -120,6 +120,10 @@ pub struct TopicSpec {
     /// but a protected Cluster keeps the topic. False lifts the Cluster's protection.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub deletion_protection: Option<bool>,
+    /// If true, brokers also refuse Kafka clients and the command line that would delete the topic or
+    /// its records, or shorten its retention. Sets `klamm.deletion.protection`, which outlives this resource.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub protect_from_clients: Option<bool>,
     /// If true, the operator makes no changes but still updates the status.
     #[serde(default)]
     pub paused: bool,

@@ -42,6 +42,11 @@ pub struct UserSpec {
     pub username: Option<String>,
     /// The user's credential.
     pub authentication: UserAuthentication,
+    /// Whether to take over a user that already has a password or ACLs, and replace them. Defaults to
+    /// true, except in a Helm release, whose rollback would delete that user. A User outside the
+    /// Cluster's namespace never does.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub adopt_existing: Option<bool>,
     /// The listener that the Secret's settings connect to. Defaults to the first one that accepts
     /// this type of credential.
     #[serde(default, skip_serializing_if = "Option::is_none")]

@@ -35,13 +35,13 @@ fn kafka_features_describes_downgrades_and_upgrades_a_level() -> Result<()> {
     let server = Server::start(&[])?;
     let tool = Tool { kafka: &kafka, address: server.address() };
     let described = tool.finalized()?;
-    for field in ["SupportedMinVersion: 1", "SupportedMaxVersion: 7", "FinalizedVersionLevel: 7"] {
+    for field in ["SupportedMinVersion: 1", "SupportedMaxVersion: 8", "FinalizedVersionLevel: 8"] {
         ensure!(described.contains(field), "{field}: {described}");
     }
     for (line, expected, level) in [
-        (format!("downgrade --feature {FEATURE}=1 --dry-run"), "can be downgraded to 1", 7),
+        (format!("downgrade --feature {FEATURE}=1 --dry-run"), "can be downgraded to 1", 8),
         (format!("downgrade --feature {FEATURE}=1"), "was downgraded to 1", 1),
-        (format!("upgrade --feature {FEATURE}=8"), "supports levels 1 to 7", 1),
+        (format!("upgrade --feature {FEATURE}=9"), "supports levels 1 to 8", 1),
         (format!("upgrade --feature {FEATURE}=2"), "was upgraded to 2", 2),
         ("upgrade --feature no.such.feature=1".to_owned(), "unknown feature", 2),
     ] {

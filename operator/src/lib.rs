@@ -22,6 +22,7 @@ pub mod kafka;
 pub mod kubernetes;
 pub mod mirror;
 pub mod now;
+mod owners;
 pub mod platform;
 mod platform_error;
 pub mod reconcile;

@@ -66,6 +66,9 @@ pub fn settings(spec: &TopicSpec) -> Result<BTreeMap<String, String>, Rejection>
     if let Some(rack) = &spec.leader_rack {
         set("klamm.leader.rack", rack.clone());
     }
+    if let Some(is_protected) = spec.protect_from_clients {
+        set("klamm.deletion.protection", is_protected.to_string());
+    }
     if let Some(it) = &spec.validation {
         set("klamm.schema.validation.mode", format!("{:?}", it.mode).to_lowercase());
         for (part, level, subject) in

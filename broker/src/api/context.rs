@@ -11,6 +11,7 @@ use engine::metadata::{Broker, Topic};
 use engine::share::ShareSessions;
 use engine::{BrokerId, Now};
 use tokio::sync::mpsc;
+use wire::ownership::Actor;
 use wire::{ApiKey, Str, TraceContext, Uuid};
 
 use super::data::produce::EarlyRejections;
@@ -179,6 +180,8 @@ pub(crate) struct RequestContext {
     pub(crate) correlation_id: i32,
     /// The client ID from the request header.
     pub(crate) client_id: Option<Str>,
+    /// For whom the sender says that it acts. Decisions use [`Self::actor`].
+    pub(super) claimed_actor: Option<Rc<Actor>>,
     /// The monotonic time at which the request was fully received.
     pub(crate) received_at: Duration,
     /// The trace context, which is propagated to requests sent to other brokers on this request's
@@ -254,5 +257,5 @@ pub(crate) fn topic_by_name_or_id<'s>(
     name: &str,
     id: Uuid,
 ) -> Option<&'s Arc<Topic>> {
-    if id.is_zero() { state.image.topic(name) } else { state.image.topic_by_id(id) }
+    if id.is_zero() { state.image.topic(name) } else { state.image.visible_topic_by_id(id) }
 }

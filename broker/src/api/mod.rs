@@ -143,6 +143,8 @@ api_table! {
         WatchMetadata => maintenance::watch_metadata,
         DescribeTraffic => maintenance::describe_traffic,
         SchemaRegistry => schemas::schema_registry,
+        DescribeOwners => security::describe_owners,
+        ListDeletedTopics => topics::list_deleted_topics,
     }
     controller {
         CreateTopics => topics::create_topics,
@@ -171,6 +173,8 @@ api_table! {
         BalanceCluster => maintenance::balance_cluster,
         AlterMirror => mirrors::alter_mirror,
         DescribeMirrors => mirrors::describe_mirrors,
+        AlterOwners => security::alter_owners,
+        AlterDeletedTopic => topics::alter_deleted_topic,
     }
     brokers {
         QuorumMessage => cluster::quorum_message,

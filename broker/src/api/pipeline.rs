@@ -22,6 +22,7 @@ use std::time::Duration;
 use bytes::{Bytes, BytesMut};
 use client::trace;
 use wire::frame::{RequestHead, RequestHeadError};
+use wire::ownership::Actor;
 use wire::{ApiKey, DecodeError, Reader};
 use world::clock::LocalFuture;
 
@@ -33,6 +34,14 @@ use crate::security::Privilege;
 
 /// The APIs that a client uses to log in.
 const LOGIN: [ApiKey; 3] = [ApiKey::ApiVersions, ApiKey::SaslHandshake, ApiKey::SaslAuthenticate];
+
+/// The private APIs that every listener serves, because the ACLs of topics and groups apply to them.
+const OPEN_TO_CLIENTS: [ApiKey; 4] = [
+    ApiKey::SchemaRegistry,
+    ApiKey::DescribeOwners,
+    ApiKey::ListDeletedTopics,
+    ApiKey::AlterDeletedTopic,
+];
 
 /// Starts the request in `frame`.
 pub(crate) fn start(context: &Rc<ConnectionContext>, frame: BytesMut) -> LocalFuture<Reply> {
@@ -64,6 +73,11 @@ fn parse(
     let (header, body_start) = parse_header(&frame)
         .map_err(|error| Reply::Close(format!("cannot read the request's header: {error}")))?;
     let RequestHead { key, version, correlation_id, client_id, trace: client_trace } = header;
+    let (client_id, claimed_actor) =
+        match client_id.as_deref().filter(|_| Actor::applies_to(key)).and_then(Actor::split) {
+            Some((client_id, actor)) => (Some(client_id.into()), Some(Rc::new(actor))),
+            None => (client_id, None),
+        };
     // A forwarded request continues the trace of its Envelope. Ordinary clients cannot choose what
     // is traced.
     let parent = trace::current().or_else(|| client_trace.filter(|_| context.is_privileged()));
@@ -76,6 +90,7 @@ fn parse(
         version,
         correlation_id,
         client_id,
+        claimed_actor,
         received_at,
         trace,
         parent_id,
@@ -121,7 +136,7 @@ fn authenticate(ctx: &RequestContext) -> Result<(), Reply> {
 
 /// Checks that the API is allowed on this connection. Only controller APIs may be forwarded.
 /// Inter-broker APIs need an internal listener. So do Klamm's private APIs, unless ACLs protect
-/// them. The schema registry API is open to all clients.
+/// them or they are [`OPEN_TO_CLIENTS`].
 fn check_listener(ctx: &RequestContext) -> Result<(), Reply> {
     let (key, context) = (ctx.key, &ctx.context);
     if context.is_forwarded && !CONTROLLER.contains(&key) {
@@ -131,7 +146,7 @@ fn check_listener(ctx: &RequestContext) -> Result<(), Reply> {
     let is_protected = config.has_authorizer()
         && (!config.allow_by_default || context.session.privilege() != Privilege::Acls);
     if (BETWEEN_BROKERS.contains(&key)
-        || (key.is_private() && !is_protected && key != ApiKey::SchemaRegistry))
+        || (key.is_private() && !is_protected && !OPEN_TO_CLIENTS.contains(&key)))
         && !context.is_internal()
     {
         let reason = format!("{} is not available on listener {}", key.name(), context.listener);

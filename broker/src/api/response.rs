@@ -236,6 +236,10 @@ codes! {
     BalanceClusterResponse { [] no_throttle_time }
     AlterMirrorResponse { [] no_throttle_time }
     DescribeMirrorsResponse { [] no_throttle_time }
+    DescribeOwnersResponse { [] no_throttle_time }
+    AlterOwnersResponse { [] no_throttle_time }
+    ListDeletedTopicsResponse { [] no_throttle_time }
+    AlterDeletedTopicResponse { [] no_throttle_time }
     SyncMirrorResponse { [] no_throttle_time }
     QuorumMessageResponse { [] no_throttle_time }
     FetchMetadataResponse { [] no_throttle_time }

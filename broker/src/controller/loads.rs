@@ -10,6 +10,7 @@ use engine::metadata::{
     BrokerSpace, Capacities, Image, LEVEL_MIRRORS, METADATA_VERSION, ReplicaSize,
 };
 use futures_util::future::join_all;
+use wire::describe_log_dirs::request::DescribableLogDirTopic;
 use wire::{DescribeLogDirsRequest, DescribeTrafficRequest, DescribeTrafficResponse};
 
 use super::ActiveController;
@@ -75,7 +76,7 @@ impl Report {
             replicas.insert(id, ReplicaSize { bytes, uploaded });
         }
         for partition in &self.traffic.partitions {
-            let Some(topic) = image.topic(&partition.topic) else { continue };
+            let Some(topic) = image.topic_or_hidden(&partition.topic) else { continue };
             // A broker that has just started has seen only part of the last minute.
             let rate = loads.rates.entry((topic.id, partition.index)).or_default();
             *rate = partition.bytes_per_second.unsigned_abs().max(*rate);
@@ -131,12 +132,27 @@ fn reports_traffic(image: &Image, id: BrokerId) -> bool {
     features.any(|feature| &*feature.name == METADATA_VERSION && feature.max >= LEVEL_MIRRORS)
 }
 
+/// Deleted topics that are still kept are described only by name.
+fn hidden_topics_request(image: &Image) -> Option<DescribeLogDirsRequest> {
+    let topics = image.hidden_topics().map(|topic| DescribableLogDirTopic {
+        topic: (*topic.name).into(),
+        partitions: (0..).take(topic.partitions.len()).collect(),
+        ..Default::default()
+    });
+    let topics: Vec<_> = topics.collect();
+    (!topics.is_empty())
+        .then(|| DescribeLogDirsRequest { topics: Some(topics), ..Default::default() })
+}
+
 async fn ask(active: &ActiveController, id: BrokerId, image: &Image) -> Option<Report> {
     let (host, port) = active.node.address_of(id)?;
     let exchange = async {
         let connection = active.node.peers.connect(&host, port, Purpose::Controller).await?;
         let request = DescribeLogDirsRequest { topics: None, ..Default::default() };
-        let dirs = connection.send(&request, TIMEOUT).await?;
+        let mut dirs = connection.send(&request, TIMEOUT).await?;
+        if let Some(request) = hidden_topics_request(image) {
+            dirs.results.extend(connection.send(&request, TIMEOUT).await?.results);
+        }
         let request = DescribeTrafficRequest { include_partitions: true, ..Default::default() };
         let traffic = if reports_traffic(image, id) {
             connection.send(&request, TIMEOUT).await?
@@ -154,8 +170,8 @@ async fn ask(active: &ActiveController, id: BrokerId, image: &Image) -> Option<R
     };
     let dir = dirs.results.first()?;
     let mut sizes = BTreeMap::new();
-    for topic in &dir.topics {
-        let Some(metadata) = image.topic(&topic.name) else { continue };
+    for topic in dirs.results.iter().flat_map(|it| &it.topics) {
+        let Some(metadata) = image.topic_or_hidden(&topic.name) else { continue };
         for partition in &topic.partitions {
             let id = PartitionId { topic: metadata.id, index: partition.partition_index };
             sizes.insert(id, u64::try_from(partition.partition_size).unwrap_or(0));

@@ -7,6 +7,7 @@
 
 mod balance;
 mod create_topics;
+mod deleted_topics;
 mod event_queue;
 mod fenced;
 mod handovers;
@@ -37,6 +38,7 @@ use self::fenced::FencedBrokers;
 use self::pending_isr_removals::PendingIsrRemovals;
 use self::sessions::HeartbeatTracker;
 use crate::memory::MetadataBudget;
+use crate::metrics::Counter;
 use crate::node::Node;
 use crate::quorum::{Quorum, QuorumRef};
 
@@ -62,6 +64,8 @@ pub(crate) struct ActiveController {
     pub(crate) control: EventQueueRef,
     pub(crate) quorum: QuorumRef,
     pub(crate) metadata_budget: MetadataBudget,
+    /// The deleted topics that this node has purged before their time, to make room.
+    pub(crate) early_purges: Counter,
     /// The state of the disks, from this node's file system and the brokers' heartbeats.
     disks: Mutex<Disks>,
     /// The measurement from which the drains last chose their targets.
@@ -93,6 +97,7 @@ impl ActiveController {
             control,
             quorum: quorum_ref,
             metadata_budget,
+            early_purges: Counter::default(),
             disks: Mutex::new(Disks { ignores_case, ..Disks::default() }),
             drain_space: Mutex::default(),
             heartbeats: HeartbeatTracker::default(),
@@ -112,6 +117,7 @@ impl ActiveController {
         local: impl LocalSizes + LocalLogs + LocalShards + LocalLeaders + Clone + 'static,
     ) {
         spawn_local(sessions::run_session_expiry(Arc::clone(self), longest_session, local.clone()));
+        spawn_local(deleted_topics::run_expiry(Arc::clone(self)));
         spawn_local(leases::run_lease_expiry(Arc::clone(self)));
         spawn_local(min_isr::apply_min_isr_on_election(Arc::clone(self)));
         spawn_local(reassignments::run_reassignments(Arc::clone(self), local.clone()));

@@ -262,6 +262,10 @@ impl<S: CoordinatorShard> CoordinatorRuntime<S> {
     /// Queues deleted topics until the log accepts writes.
     pub(super) fn topics_deleted(&self, topics: &[(Arc<str>, TopicId)]) {
         self.deleted_topics.borrow_mut().extend_from_slice(topics);
+        if let Some(active) = &mut *self.active.borrow_mut() {
+            // The offsets of a hidden or undeleted topic become due for a move.
+            active.state.on_metadata(&self.log.metadata());
+        }
         self.wakeup.notify_one();
     }
 

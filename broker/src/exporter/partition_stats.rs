@@ -53,7 +53,7 @@ impl PartitionStats {
 
     fn add_partition(&mut self, partition: &Partition, now: Now) {
         if partition.has_corrupt_batch() {
-            self.corrupt_logs.push(partition.name().clone());
+            self.corrupt_logs.push(partition.log_name().clone());
         }
         let Some(stats) = partition.leader_stats() else { return };
         let (offsets, producers) = (partition.offsets(), partition.producers());

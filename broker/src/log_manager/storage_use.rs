@@ -132,7 +132,14 @@ impl StorageUse {
     /// Returns the current usage, apart from the cache, on a volume with this much free space.
     pub(crate) fn usage(&self, available: Option<u64>) -> DiskUsage {
         let deleting = self.deleting.load(Ordering::Relaxed);
-        DiskUsage { used: self.used(), deleting, cache: 0, limit: self.limit(), available }
+        DiskUsage {
+            used: self.used(),
+            deleting,
+            cache: 0,
+            purgeable: 0,
+            limit: self.limit(),
+            available,
+        }
     }
 
     /// Returns the part of [`Self::used`] that the broker frees when it needs the space.

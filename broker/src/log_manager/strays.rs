@@ -34,7 +34,7 @@ pub(crate) async fn move_strays_aside(logs: &LogManager, image: &Image) -> Vec<C
     let (log_dir, mut checkpoints, mut strays) = (logs.log_dir.clone(), Vec::new(), Vec::new());
     for discovered in log_dir.discovered_partitions() {
         let partition = &discovered.partition;
-        let topic = image.topic(&partition.topic);
+        let topic = image.topic_by_log_name(&partition.topic);
         let topic = topic.filter(|topic| discovered.may_belong_to(topic.id));
         match topic.and_then(|topic| topic.partition(partition.partition)) {
             Some(partition_state) if partition_state.replicas.contains(&logs.node.id) => {

@@ -37,7 +37,7 @@ impl State {
 
     /// Returns the controller logic, with this state as its input.
     pub(crate) fn controller(&self) -> Controller<'_> {
-        Controller { image: &self.image, settings: &self.settings }
+        Controller::new(&self.image, &self.settings)
     }
 
     /// Applies the records of one metadata change. `node` selects the per-broker settings.

@@ -15,6 +15,7 @@ use engine::{Offset, TopicId};
 use storage::AppendError;
 use wire::fetch::response::PartitionData;
 use wire::mirror::StopReason;
+use wire::ownership::{Change, ObjectKind};
 use wire::record::Header;
 use wire::{ErrorCode, FetchRequest, FetchResponse, Records, Str};
 use world::tasks::{PeriodicYield, TaskHandle};
@@ -452,7 +453,15 @@ impl Fetcher<'_> {
             return None;
         }
         let config = Arc::clone(partition.borrow().log_config());
-        let link = replicas.node.state().image.topic_by_id(id.topic)?.active_link().cloned()?;
+        let cluster = replicas.node.state();
+        let topic = cluster.image.topic_by_id(id.topic)?;
+        let link = topic.active_link()?;
+        let follows_start = self.copier.spec.follow_log_start
+            && cluster
+                .image
+                .mirror(&link.mirror)?
+                .check_change(&cluster.image, ObjectKind::Topic, &topic.name, Change::Trim)
+                .is_ok();
         let behind_ms = now.wall_ms - link.complete_as_of_ms.unwrap_or(link.since_ms);
         let fetched = Fetched {
             batches,
@@ -465,7 +474,7 @@ impl Fetcher<'_> {
         let end_min = self.with_entry(id, |entry| {
             entry.error = None;
             let end_min = entry.state.on_fetched(&fetched)?;
-            if self.copier.spec.follow_log_start || matches!(state, CopyState::Starting(_)) {
+            if follows_start || matches!(state, CopyState::Starting(_)) {
                 entry.start = entry.start.max(data.log_start_offset);
             }
             entry.awaited_offset = end;

@@ -10,6 +10,7 @@ use std::time::Duration;
 use engine::TopicId;
 use engine::metadata::Topic;
 use tokio::sync::Notify;
+use wire::ownership::{Change, ObjectKind};
 use wire::record::{BatchBuilder, ControlType, EndMarker};
 use wire::sync_mirror::response::{OpenTransaction, PartitionProgress};
 use world::tasks::{TaskHandle, spawn_local};
@@ -102,7 +103,12 @@ impl MirrorLeaders {
                 (Rc::clone(&copier), spawn_local(copier.run()))
             });
             let topics = state.image.mirrored_topics(name);
-            let writable = topics.filter(|(topic, _)| mirror.may_write(context, &topic.name));
+            let writable = topics.filter(|(topic, _)| {
+                mirror.may_write(context, &topic.name)
+                    && mirror
+                        .check_change(&state.image, ObjectKind::Topic, &topic.name, Change::Adopt)
+                        .is_ok()
+            });
             copier.assign(writable.flat_map(|(topic, link)| {
                 let running =
                     self.led_partitions(topic).filter(|it| !link.stopped.contains_key(&it.index));

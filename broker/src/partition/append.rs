@@ -125,6 +125,12 @@ impl Partition {
         self.log.queued_bytes() > 0
     }
 
+    /// Whether everything that was appended is written and below the high watermark.
+    pub(crate) fn is_all_committed(&self) -> bool {
+        let state = self.log.state();
+        state.high_watermark() == state.end() && !self.has_queued() && !self.log.has_write_job()
+    }
+
     pub(crate) fn queued_batches(&self) -> usize {
         self.log.queued_batches()
     }

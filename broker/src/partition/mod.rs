@@ -155,7 +155,17 @@ impl Partition {
     }
 
     pub(crate) fn name(&self) -> &TopicPartition {
+        &self.settings.name
+    }
+
+    /// The name of the directory and of the entries in the checkpoint files.
+    pub(crate) fn log_name(&self) -> &TopicPartition {
         self.log.partition()
+    }
+
+    /// Whether the topic is deleted but kept.
+    pub(crate) fn is_hidden(&self) -> bool {
+        self.settings.is_hidden
     }
 
     /// The leader, ISR and replicas in the metadata that was applied last.

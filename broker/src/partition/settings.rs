@@ -5,13 +5,17 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use config::Durability;
-use engine::BrokerId;
 use engine::log::LogConfig;
 use engine::tier::ManifestPointer;
+use engine::{BrokerId, TopicPartition};
 
 /// A partition's configuration, resolved from its topic's settings and metadata.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct Settings {
+    /// The topic's current name, and the index.
+    pub(crate) name: TopicPartition,
+    /// Whether the topic is deleted but kept. Retention and compaction then pause.
+    pub(crate) is_hidden: bool,
     pub(crate) log: Arc<LogConfig>,
     /// Whether acknowledgements wait for fsync.
     pub(crate) durability: Durability,

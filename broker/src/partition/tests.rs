@@ -53,6 +53,8 @@ fn follower_on(disk: Arc<dyn Disk>, dir: &Path) -> Partition {
         truncations: Vec::new(),
     };
     let settings = Settings {
+        name: TopicPartition::new("t", 0),
+        is_hidden: false,
         log: Arc::new(LogConfig::default()),
         durability: Durability::Replicated,
         flush_records: i64::MAX,

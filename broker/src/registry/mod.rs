@@ -10,14 +10,18 @@ mod log;
 mod validation;
 mod writer;
 
+use std::cell::Cell;
 use std::rc::Rc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use engine::metadata::SCHEMA_VERSION;
-use schemas::registry::{ApiError, Context, Decision, Request, Response, State, ValidatorCache};
+use schemas::registry::{
+    Action, ApiError, Context, Decision, Request, Response, State, ValidatorCache,
+};
 use tokio::sync::{Semaphore, mpsc, oneshot};
+use wire::ownership::{Actor, Change, Object, ObjectKind};
 use world::tasks::{Pool, blocking, spawn_local};
 
 use self::access::Access;
@@ -116,11 +120,16 @@ impl Registry {
     }
 
     /// Handles a client's request.
-    pub(crate) async fn serve(&self, session: &Session, request: Request) -> Response {
+    pub(crate) async fn serve(
+        &self,
+        session: &Session,
+        actor: &Actor,
+        request: Request,
+    ) -> Response {
         let (request, clock) = (Arc::new(request), &self.node.world.clock);
         let deadline = clock.tick() + REQUEST_TIMEOUT;
         let response = loop {
-            match self.attempt(session, &request).await {
+            match self.attempt(session, actor, &request).await {
                 Ok(response) => break response,
                 Err(reason) if clock.tick() >= deadline => {
                     break ApiError::unavailable(&reason).into();
@@ -147,19 +156,24 @@ impl Registry {
             .unwrap_or_else(|reason| ApiError::unavailable(&reason).into())
     }
 
-    async fn attempt(&self, session: &Session, request: &Arc<Request>) -> Available<Response> {
+    async fn attempt(
+        &self,
+        session: &Session,
+        actor: &Actor,
+        request: &Arc<Request>,
+    ) -> Available<Response> {
         if !self.node.lifecycle.is_serving() {
             return Err("the broker is starting".to_owned());
         }
         let access = Access::for_session(&self.node, session);
         if request.is_immutable() {
-            let (_, Decision { response, .. }) = self.decide(access.clone(), request).await;
+            let (_, Decision { response, .. }) = self.decide(access.clone(), actor, request).await;
             if response.status == 200 {
                 return Ok(response);
             }
         }
         let synced = self.sync().await;
-        let (position, decision) = self.decide(access, request).await;
+        let (position, decision) = self.decide(access, actor, request).await;
         if let Some((action, subject)) = &decision.denied {
             access::audit_denial(&self.node, session, *action, subject.as_deref());
             return Ok(decision.response);
@@ -202,16 +216,22 @@ impl Registry {
     async fn decide(
         &self,
         access: Option<Access>,
+        actor: &Actor,
         request: &Arc<Request>,
     ) -> (Option<Position>, Decision) {
         let permit = Arc::clone(&self.decisions).acquire_owned().await;
         let (snapshot, cluster, request) =
             (self.snapshot(), self.node.state(), Arc::clone(request));
         let cluster_id = Arc::clone(&self.node.cluster_id);
+        let actor = actor.clone();
         let work = move || {
             let _permit = permit;
+            let deleted_subject = Cell::new(None);
             let context = Context {
                 allows: &|action, subject| {
+                    if action == Action::Delete {
+                        deleted_subject.set(subject.map(|it| Object::new(ObjectKind::Subject, it)));
+                    }
                     access.as_ref().is_none_or(|it| it.allows(action, subject))
                 },
                 bytes_max: usize::try_from(cluster.settings.broker.schema_registry_max_bytes)
@@ -223,7 +243,15 @@ impl Registry {
                     .incarnation()
                     .map_or(0, |incarnation| incarnation.number.saturating_sub(1)),
             };
-            (snapshot.position, schemas::registry::decide(&snapshot.state, &context, &request))
+            let mut decision = schemas::registry::decide(&snapshot.state, &context, &request);
+            if let Some(subject) = deleted_subject.take()
+                && !decision.records.is_empty()
+                && let Err(refusal) = cluster.image.check_change(&actor, &subject, Change::Delete)
+            {
+                decision.response = ApiError::not_permitted(refusal.to_string()).into();
+                decision.records.clear();
+            }
+            (snapshot.position, decision)
         };
         blocking(&*self.node.world.tasks, Pool::Schemas, work).await
     }

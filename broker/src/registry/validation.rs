@@ -77,7 +77,7 @@ impl Policy {
 pub(crate) fn warn_if_disabled(state: &State) {
     if !state.settings.broker.schema_registry_enable {
         for Policy { topic, .. } in
-            state.image.topics().filter_map(|it| Policy::for_topic(state, &it.name))
+            state.image.visible_topics().filter_map(|it| Policy::for_topic(state, &it.name))
         {
             tracing::warn!(%topic, "records are not validated, because klamm.schema.registry.enable is false");
         }

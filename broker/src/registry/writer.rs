@@ -10,6 +10,7 @@ use std::sync::Arc;
 use schemas::registry::{Decision, Request, Response};
 use tokio::sync::{mpsc, oneshot};
 use wire::SchemaRegistryRequest;
+use wire::ownership::Actor;
 
 use super::log::{self, Log, Position};
 use super::{Available, Registry};
@@ -73,7 +74,7 @@ async fn commit(
     registry.sync().await?;
     let (position, Decision { response, records, .. }) = match decided {
         Some(decided) if decided.0 == registry.snapshot().position => decided,
-        _ => registry.decide(None, request).await,
+        _ => registry.decide(None, &Actor::Client, request).await,
     };
     if !records.is_empty() {
         log.append(position.ok_or("its topic was deleted")?, records).await?;

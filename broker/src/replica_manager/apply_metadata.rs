@@ -29,9 +29,16 @@ impl ReplicaManager {
         while states.changed().await.is_ok() {
             let next = Arc::clone(&states.borrow_and_update());
             let mut deleted = Vec::new();
+            let mut former_names = Vec::new();
             for change in next.image.changed_topics(&previous.image) {
                 match change {
-                    TopicChange::Set(_) => {}
+                    TopicChange::Set(topic) => {
+                        let old = previous
+                            .image
+                            .topic_by_id(topic.id)
+                            .filter(|old| old.name != topic.name);
+                        former_names.extend(old.map(|old| Arc::clone(&old.name)));
+                    }
                     TopicChange::Removed(topic) => {
                         for index in 0..topic.partitions.len() {
                             let index = i32::try_from(index).expect("partition indexes are i32");
@@ -46,7 +53,10 @@ impl ReplicaManager {
             }
             self.delete_unknown(&next.image);
             self.reconfigure(&next, &previous);
-            if !deleted.is_empty() {
+            for name in &former_names {
+                self.release_topic_metrics(name);
+            }
+            if !deleted.is_empty() || !former_names.is_empty() {
                 self.notify(|listener| listener.on_topics_deleted(&deleted));
             }
             self.node.applied.set(self.index, next.version);
@@ -57,7 +67,7 @@ impl ReplicaManager {
 
     /// Frees a deleted topic's counters for reuse, unless the topic has been recreated.
     fn release_topic_metrics(&self, topic: &str) {
-        let exists = || self.node.state().image.topic(topic).is_some();
+        let exists = || self.node.state().image.topic_or_hidden(topic).is_some();
         self.logs.metrics.topic_deleted(topic, exists);
     }
 
@@ -190,7 +200,7 @@ impl ReplicaManager {
             listener.map(|it| it.has_bucket_lost(id, partition.borrow().uploaded_local_offsets()));
         let (job, name) = {
             let mut partition = partition.borrow_mut();
-            let name = partition.name().clone();
+            let name = partition.log_name().clone();
             let placeholder = self.empty_log(&partition);
             let log = partition.detach_log(placeholder, reason);
             (log.delete(u128::from(suffix)), name)
@@ -200,7 +210,7 @@ impl ReplicaManager {
             // The topic still exists, and the replica may be assigned to this broker again.
             replicas.logs.block_dir(&name);
         } else {
-            self.release_topic_metrics(&name.topic);
+            self.release_topic_metrics(&partition.borrow().name().topic);
         }
         spawn_local(async move {
             let _scheduled = replicas.logs.storage.schedule_deletion(job.bytes());

@@ -20,7 +20,7 @@ impl ReplicaManager {
                 continue;
             }
             for partition in self.open_partitions() {
-                if partition.borrow().log_config().compact {
+                if partition.borrow().log_config().compact && !partition.borrow().is_hidden() {
                     let Ok(_permit) = self.logs.cleaner_permit.acquire().await else { return };
                     self.compact(&partition).await;
                 }

@@ -71,7 +71,7 @@ impl ReplicaManager {
             .discovered_partitions()
             .iter()
             .filter_map(|entry| {
-                let topic = state.image.topic(&entry.partition.topic)?;
+                let topic = state.image.topic_by_log_name(&entry.partition.topic)?;
                 topic.partition(entry.partition.partition)?;
                 let id = PartitionId { topic: topic.id, index: entry.partition.partition };
                 let owner = id.shard(self.router.len());
@@ -364,7 +364,7 @@ impl ReplicaManager {
     /// Returns a placeholder for a detached log. Does no I/O.
     pub(super) fn empty_log(&self, partition: &Partition) -> PartitionLog {
         let config = Arc::clone(partition.log_config());
-        self.logs.log_dir.create(partition.name(), partition.id().topic, config)
+        self.logs.log_dir.create(partition.log_name(), partition.id().topic, config)
     }
 
     /// Returns the checkpoints of this shard's logs.

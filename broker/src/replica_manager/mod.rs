@@ -178,7 +178,7 @@ impl ReplicaManager {
         // This broker has no replica, so the client must look up the leader.
         let settings =
             self.partition_settings(&state, id).ok_or(PartitionUnavailable::NotLeader)?;
-        let name = TopicPartition { topic: Arc::clone(&topic.name), partition: id.index };
+        let name = TopicPartition { topic: Arc::clone(topic.log_name()), partition: id.index };
         if !self.logs.claim_dir(&name, id.topic) {
             return Err(PartitionUnavailable::BeingRemoved);
         }
@@ -288,6 +288,9 @@ impl ReplicaManager {
         // A leader whose lease has expired may have been replaced.
         if !partition.is_leader() || !self.membership.may_lead(now) {
             return Err(PartitionUnavailable::NotLeader.into());
+        }
+        if origin.is_client() && partition.is_hidden() {
+            return Err(PartitionUnavailable::Unknown.into());
         }
         if origin.is_client() && partition.is_read_only() {
             return Err(AppendRejection::ReadOnlyCopy);

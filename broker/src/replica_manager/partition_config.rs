@@ -4,9 +4,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use config::{ReplicaSelector, TopicConfig};
-use engine::TopicId;
 use engine::metadata::TRANSACTION_STATE;
 use engine::metadata::{Resource, SCHEMA_REGISTRY, Topic, is_internal};
+use engine::{TopicId, TopicPartition};
 
 use super::ReplicaManager;
 use crate::ids::PartitionId;
@@ -45,8 +45,15 @@ impl ReplicaManager {
         cache.0 = cache.0.take().filter(|(topic, _)| *topic == id.topic);
         let (_, topic_config) =
             cache.0.get_or_insert_with(|| (id.topic, resolve_topic_config(state, topic)));
+        let mut log = log_config(topic_config, &state.settings.broker, id);
+        if topic.is_hidden() {
+            log.retention_ms = None;
+            log.retention_bytes = None;
+        }
         Some(Settings {
-            log: Arc::new(log_config(topic_config, &state.settings.broker, id)),
+            name: TopicPartition::new(Arc::clone(&topic.name), id.index),
+            is_hidden: topic.is_hidden(),
+            log: Arc::new(log),
             durability: topic.durability(topic_config, partition),
             flush_records: topic_config.flush_messages,
             flush_after: u64::try_from(topic_config.flush_ms)

@@ -86,7 +86,7 @@ async fn truncate(replicas: &Rc<ReplicaManager>, partition: &PartitionRef, plan:
     let keep_from = partition.borrow().first_offset_to_keep(plan);
     let stray_dir = keep_from.map(|_| {
         let suffix = replicas.node.world.rng.next_u64("truncated-folder");
-        logs.log_dir.stray_for_truncation(partition.borrow().name(), suffix)
+        logs.log_dir.stray_for_truncation(partition.borrow().log_name(), suffix)
     });
     if let Some((from, stray_dir)) = keep_from.zip(stray_dir.clone()) {
         job = job.with_stray_dir(stray_dir, from);
@@ -124,7 +124,7 @@ async fn checkpoints_allow_truncation(
     planned: &[(&PartitionRef, Truncation)],
 ) -> bool {
     let by_name: BTreeMap<TopicPartition, _> =
-        planned.iter().map(|entry| (entry.0.borrow().name().clone(), entry)).collect();
+        planned.iter().map(|entry| (entry.0.borrow().log_name().clone(), entry)).collect();
     let written = replicas.checkpoints.last_written().await;
     let allows = |checkpoint: &&Checkpoint| {
         let entry = by_name.get(&checkpoint.partition);

@@ -285,7 +285,9 @@ impl Connection {
         let target = head.uri.path_and_query().map_or("/", |it| it.as_str()).to_owned();
         // Treat HEAD as GET. hyper omits the body of the response.
         let method = if head.method == "HEAD" { "GET" } else { head.method.as_str() }.to_owned();
-        Ok(registry.serve(&self.session, Request { method, target, body }).await)
+        Ok(registry
+            .serve(&self.session, &wire::ownership::Actor::Client, Request { method, target, body })
+            .await)
     }
 
     async fn authenticate(&self, header: Option<&HeaderValue>) -> Result<(), ApiError> {

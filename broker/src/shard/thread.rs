@@ -166,7 +166,11 @@ async fn load_shard(shard: &Rc<Shard>, controller: &Arc<ActiveController>, state
                 Arc::clone(&shard.remote_log.tiers),
             ));
         }
-        spawn_local(tier::reclaim_space(Rc::clone(replicas), Arc::clone(&shard.remote_log.tiers)));
+        spawn_local(tier::reclaim_space(
+            Rc::clone(replicas),
+            Arc::clone(&shard.remote_log.tiers),
+            Rc::clone(&shard.channel),
+        ));
         spawn_local(strays::run_cleanup(Arc::clone(&replicas.logs)));
     }
 }

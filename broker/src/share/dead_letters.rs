@@ -82,7 +82,8 @@ async fn write_batch(
         counts.discarded.add(partition.change(|state| state.archived(&ranges, Offset::MAX)));
         return Ok(());
     }
-    let source = cluster.image.topic_by_id(partition.id.topic).ok_or(ErrorCode::UnknownTopicId)?;
+    let source =
+        cluster.image.visible_topic_by_id(partition.id.topic).ok_or(ErrorCode::UnknownTopicId)?;
     let route = DeadLetterRoute {
         group: &partition.group,
         source: &source.name,

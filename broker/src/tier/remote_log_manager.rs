@@ -185,7 +185,9 @@ impl RemoteLogManager {
     }
 
     fn is_compaction_enabled(&self, partition: &Partition) -> bool {
-        partition.log_config().compact && self.replicas.node.state().settings.broker.cleaner_enable
+        partition.log_config().compact
+            && !partition.is_hidden()
+            && self.replicas.node.state().settings.broker.cleaner_enable
     }
 
     /// Runs cycles while tasks are due. Other partitions can take the permit in between.

@@ -1,18 +1,22 @@
 //! Transaction markers: the coordinator sends them until they are replicated, and partition leaders append them.
+//!
+//! A transaction knows its topics by name. If a topic was deleted but kept meanwhile, the marker goes to it as well as
+//! to its successor, so that the transaction has the same outcome in both (ADR 0044).
 
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
-use engine::TopicPartition;
+use bytes::Bytes;
 use engine::log::admit::Origin;
 use engine::log::verification::Marker;
-use engine::metadata::{CONSUMER_OFFSETS, TRANSACTION_STATE};
+use engine::metadata::{CONSUMER_OFFSETS, Image, TRANSACTION_STATE};
 use engine::txn::{Markers, Operation, Request};
+use engine::{TopicId, TopicPartition};
 use futures_util::future::{BoxFuture, join_all, ready};
 use wire::record::{BatchBuilder, ControlType, EndMarker};
 use wire::write_txn_markers::request::{WritableTxnMarker, WritableTxnMarkerTopic};
-use wire::{ErrorCode, Str, WriteTxnMarkersRequest};
+use wire::{ErrorCode, Str, TaggedFields, WriteTxnMarkersRequest};
 
 use super::TransactionManager;
 use super::WRITE_TIMEOUT;
@@ -26,23 +30,96 @@ const BACKOFF_MIN: Duration = Duration::from_millis(20);
 const BACKOFF_MAX: Duration = Duration::from_millis(500);
 /// The number of failed attempts after which one warning is logged.
 const WARN_AT_ATTEMPT: u64 = 60;
+/// A transaction that starts this long after a deletion cannot reach the deleted topic. It allows for the difference
+/// between two clocks, and for a leader that has not heard of the deletion.
+const DELETION_MARGIN_MS: i64 = 5 * 60 * 1000;
+/// The tagged field of a request's topic with [`MarkerTarget::topic_id`].
+const TOPIC_ID_TAG: u32 = 10_000;
+/// The tagged field that stands for [`MarkerTarget::is_former`].
+const FORMER_TAG: u32 = 10_001;
+
+/// A partition that gets a marker.
+#[derive(Clone)]
+pub(crate) struct MarkerTarget {
+    partition: TopicPartition,
+    /// The topic that the sender knows under that name, if it says so.
+    topic_id: Option<TopicId>,
+    /// Whether the transaction knows the topic under a former name, and so may not have written to it.
+    is_former: bool,
+}
+
+impl MarkerTarget {
+    pub(crate) fn from_request(topic: &WritableTxnMarkerTopic, index: i32) -> Self {
+        let field = |tag| topic.unknown.as_slice().iter().find(|it| it.tag == tag);
+        Self {
+            partition: TopicPartition::new(&*topic.name, index),
+            topic_id: field(TOPIC_ID_TAG)
+                .and_then(|it| (*it.bytes).try_into().ok())
+                .map(wire::Uuid),
+            is_former: field(FORMER_TAG).is_some(),
+        }
+    }
+
+    fn to_request(&self) -> WritableTxnMarkerTopic {
+        let mut unknown = TaggedFields::default();
+        if let Some(id) = self.topic_id {
+            unknown.push(TOPIC_ID_TAG, Bytes::copy_from_slice(&id.0));
+        }
+        if self.is_former {
+            unknown.push(FORMER_TAG, Bytes::new());
+        }
+        WritableTxnMarkerTopic {
+            name: Str::from(&*self.partition.topic),
+            partition_indexes: vec![self.partition.partition],
+            unknown,
+        }
+    }
+
+    /// Returns `None` also if the sender's metadata differs from `image`.
+    fn resolve(&self, image: &Image) -> Option<PartitionId> {
+        let topic = image
+            .topic_or_hidden(&self.partition.topic)
+            .filter(|it| self.topic_id.is_none_or(|id| id == it.id))?;
+        let index = self.partition.partition;
+        topic.partition(index).map(|_| PartitionId { topic: topic.id, index })
+    }
+}
+
+/// Returns a partition to which the transaction may have written under this name, other than those of the topics in `done`.
+fn next_target(
+    image: &Image,
+    name: &TopicPartition,
+    started_ms: i64,
+    done: &[TopicId],
+) -> Option<(PartitionId, MarkerTarget)> {
+    let index = name.partition;
+    let former = image.formerly_named(&name.topic).into_iter().filter(|(topic, until_ms)| {
+        // A topic may have been deleted because it is offline. That must not hold up its successor.
+        let is_online = topic.partition(index).is_some_and(|it| it.leader.is_some());
+        started_ms <= until_ms + if is_online { DELETION_MARGIN_MS } else { 0 }
+    });
+    let mut topics = image.topic(&name.topic).into_iter().chain(former.map(|(topic, _)| topic));
+    let topic = topics.find(|it| !done.contains(&it.id) && it.partition(index).is_some())?;
+    let target = MarkerTarget {
+        partition: TopicPartition::new(Arc::clone(&topic.name), index),
+        topic_id: Some(topic.id),
+        is_former: topic.name != name.topic,
+    };
+    Some((PartitionId { topic: topic.id, index }, target))
+}
 
 /// A marker to send to one partition.
-pub(super) struct PartitionMarker(TopicPartition, Marker);
+pub(super) struct PartitionMarker(MarkerTarget, Marker);
 
 impl Batched for PartitionMarker {
     async fn send(peer: &Peer, items: Vec<Self>) -> Option<Vec<i16>> {
-        let markers = items.iter().map(|Self(partition, marker)| WritableTxnMarker {
+        let markers = items.iter().map(|Self(target, marker)| WritableTxnMarker {
             producer_id: marker.producer.id,
             producer_epoch: marker.producer.epoch,
             transaction_result: marker.commit,
             coordinator_epoch: marker.coordinator_epoch,
             transaction_version: if marker.is_bumped { 2 } else { 1 },
-            topics: vec![WritableTxnMarkerTopic {
-                name: Str::from(&*partition.topic),
-                partition_indexes: vec![partition.partition],
-                ..Default::default()
-            }],
+            topics: vec![target.to_request()],
             ..Default::default()
         });
         let request = WriteTxnMarkersRequest { markers: markers.collect(), ..Default::default() };
@@ -81,8 +158,11 @@ async fn deliver(
 ) {
     let node = &manager.replicas.node;
     let (mut backoff, mut attempts) = (BACKOFF_MIN, 0);
+    let mut done = Vec::new();
+    let next =
+        |done: &[TopicId]| next_target(&node.state().image, partition, decision.started_ms, done);
     while term.is_current()
-        && let Some(id) = resolve(manager, &partition.topic, partition.partition)
+        && let Some((id, target)) = next(&done)
     {
         let &Markers { producer, commit, is_bumped, .. } = decision;
         let marker = coordinator_epoch(manager, term).map(|coordinator_epoch| Marker {
@@ -94,16 +174,17 @@ async fn deliver(
         let code = match marker {
             None => ErrorCode::NotCoordinator,
             Some(marker) if node.leader_of(id) == Some(node.id) => {
-                write_marker(manager, &partition.topic, id.index, marker).await
+                write_marker(manager, &target, marker).await
             }
             Some(marker) => {
-                let item = PartitionMarker(partition.clone(), marker);
+                let item = PartitionMarker(target, marker);
                 manager.markers.send(manager, id, item).await
             }
         };
         // A partition that knows a newer epoch has already ended this transaction.
         if matches!(code, ErrorCode::None | ErrorCode::InvalidProducerEpoch) {
-            return;
+            done.push(id.topic);
+            continue;
         }
         attempts += 1;
         if attempts == WARN_AT_ATTEMPT {
@@ -123,26 +204,22 @@ fn coordinator_epoch(manager: &TransactionManager, term: &Term) -> Option<i32> {
     Some(partition.borrow().leader_epoch().0)
 }
 
-fn resolve(manager: &TransactionManager, topic: &str, index: i32) -> Option<PartitionId> {
-    let state = manager.replicas.node.state();
-    let topic = state.image.topic(topic)?;
-    topic.partition(index).map(|_| PartitionId { topic: topic.id, index })
-}
-
 /// Appends a marker to a partition that this broker leads, and waits until it is replicated.
 pub(crate) async fn write_marker(
     manager: &Rc<TransactionManager>,
-    topic: &str,
-    index: i32,
+    target: &MarkerTarget,
     marker: Marker,
 ) -> ErrorCode {
-    let Some(id) = resolve(manager, topic, index) else {
+    let is_former = target.is_former;
+    let Some(id) = target.resolve(&manager.replicas.node.state().image) else {
         return ErrorCode::UnknownTopicOrPartition;
     };
     let written = async {
         let appended = manager
             .replicas
-            .call_owner(manager, &manager.router, id, move |owner| append(owner, id, marker))
+            .call_owner(manager, &manager.router, id, move |owner| {
+                append(owner, id, marker, is_former)
+            })
             .await;
         appended.ok_or(ErrorCode::NotLeaderOrFollower)??.await
     };
@@ -158,9 +235,14 @@ fn append(
     manager: &TransactionManager,
     id: PartitionId,
     marker: Marker,
+    is_former: bool,
 ) -> Result<BoxFuture<'static, Result<(), ErrorCode>>, ErrorCode> {
     const MOVED: ErrorCode = ErrorCode::NotLeaderOrFollower;
     let replicas = &manager.replicas;
+    if is_former && has_nothing_to_end(manager, id, marker.producer.id) {
+        manager.verifications.invalidate(id, marker.producer.id);
+        return Ok(Box::pin(ready(Ok(()))));
+    }
     replicas.check_writable(id, Origin::Coordinator, Acks::All).map_err(|error| error.code())?;
     let partition = replicas.partition(id).map_err(|error| error.code())?;
     if partition.borrow().mirror_role().check_producer(marker.producer.id).is_err() {
@@ -194,4 +276,19 @@ fn append(
             }))
         }
     }
+}
+
+/// Whether this broker leads the partition, and no future leader can find an open transaction of the producer in it.
+fn has_nothing_to_end(manager: &TransactionManager, id: PartitionId, producer_id: i64) -> bool {
+    let replicas = &manager.replicas;
+    replicas.check_writable(id, Origin::Coordinator, Acks::Leader).is_ok()
+        && replicas.partition(id).is_ok_and(|partition| {
+            let partition = partition.borrow();
+            // Otherwise an earlier attempt's marker may still be lost.
+            let is_replicated = partition.is_all_committed();
+            partition
+                .producers()
+                .get(producer_id)
+                .is_none_or(|it| it.transaction_first_offset.is_none() && is_replicated)
+        })
 }

@@ -27,7 +27,7 @@ use crate::router::Router;
 use crate::tier::TieredStorage;
 
 pub(crate) use self::add_partitions::add_partitions;
-pub(crate) use self::markers::write_marker;
+pub(crate) use self::markers::{MarkerTarget, write_marker};
 pub(crate) use self::verification::Writer;
 
 /// How long a coordinator record or a marker may take to be replicated before the sender is asked to retry.

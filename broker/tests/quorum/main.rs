@@ -16,6 +16,7 @@ mod formation;
 mod groups;
 mod leader_changes;
 mod maintenance;
+mod protection;
 mod recovery;
 mod rejections;
 mod schemas;

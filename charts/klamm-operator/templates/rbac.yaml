@@ -50,7 +50,7 @@ subjects:
   - {kind: ServiceAccount, name: {{ include "klamm.name" $ | quote }}, namespace: {{ $.Release.Namespace | quote }}}
 {{- end }}
 {{- end }}
-{{- if or .Values.nodeAccess (not .Values.watchNamespaces) }}
+{{- if or .Values.nodeAccess .Values.protectVolumes (not .Values.watchNamespaces) }}
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
@@ -61,6 +61,7 @@ rules:
   {{- if not .Values.watchNamespaces }}
   {{- include "klamm.rules" . | nindent 2 }}
   {{- end }}
+  {{- if or .Values.nodeAccess (not .Values.watchNamespaces) }}
   # To detect a lost node and the volumes on it, and to look up node addresses.
   - apiGroups: [""]
     resources: [nodes]
@@ -68,6 +69,13 @@ rules:
   - apiGroups: [""]
     resources: [persistentvolumes]
     verbs: [get]
+  {{- end }}
+  {{- if or .Values.protectVolumes (not .Values.watchNamespaces) }}
+  # To give the volumes of a protected Cluster the reclaim policy Retain.
+  - apiGroups: [""]
+    resources: [persistentvolumes]
+    verbs: [get, patch]
+  {{- end }}
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRoleBinding

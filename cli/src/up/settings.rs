@@ -51,7 +51,7 @@ impl DesiredBrokers {
                 .or(spec.storage.size.bytes().ok())
                 .unwrap_or_default()
         };
-        let mut config = spec.config.clone();
+        let mut config = spec.broker_config();
         config.extend(spec.bucket_settings());
         if spec.schema_registry.is_some() {
             config.insert("klamm.schema.registry.enable".to_owned(), "true".to_owned());

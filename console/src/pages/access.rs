@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use auth::sasl::Mechanism;
 use auth::sasl::scram::{self, Hash};
+use client::admin::protection::{Change, Object, ObjectKind};
 use client::admin::{
     Acl, AclFilter, NewCredential, Operation, PatternType, Permission, QuotaEntity, ResourceType,
 };
@@ -49,13 +50,15 @@ pub(crate) async fn users(ctx: &Context) -> Result<Page> {
         users.entry(credential.user).or_default().push(Mechanism::Scram(credential.hash).name());
     }
     let users = Vec::from_iter(users);
+    let owners = ctx.admin().owners(ObjectKind::User).await?;
     let (shown, links) = paginate(ctx, &users);
     let rows = html! {
         @for (name, mechanisms) in shown {
-            @let declared = declared::notice(ctx, |it| matches!(it, Resource::User(it) if it.username() == *name));
+            @let owner = owners.get(&Object::new(ObjectKind::User, name));
+            @let declared = owner.filter(|it| !it.is_orphaned).map(|it| declared::show_owner(ctx, it, true));
             tr {
                 td.name { strong { (name) } }
-                td { @for mechanism in mechanisms { (badge("plain", mechanism)) " " } }
+                td { @for mechanism in mechanisms { (badge("plain", mechanism)) " " } @if let Some(it) = owner.filter(|it| it.is_orphaned) { (badge("warn", &format!("created for {it}"))) } }
                 td { a href=(url("/ui/acls", &[("q", &format!("User:{name}"))])) aria-label={ "ACLs of " (name) } { "ACLs" } }
                 td.number[declared.is_none()] { (declared.clone().unwrap_or_else(|| action_button(ctx, "Delete", "small risky", "user/delete", &[("name", name)]))) }
             }
@@ -76,6 +79,7 @@ pub(crate) async fn set_password(ctx: &Context) -> Result<Outcome> {
     let (user, password, admin) =
         (ctx.request.required("name")?, ctx.request.required("password")?, ctx.admin());
     let exists = admin.describe_credentials(Some(user)).await.is_ok_and(|it| !it.is_empty());
+    declared::check(ctx, ObjectKind::User, user, Change::ReplaceCredential).await?;
     if exists && !is_confirmed(ctx) {
         let consequence = html! { p { strong.name { (user) } " exists. The old password stops working, and the user's connections are closed." } };
         return Ok(ask(ctx, "Replace the password?", &consequence, "Replace the password", &[]));
@@ -102,6 +106,7 @@ pub(crate) async fn set_password(ctx: &Context) -> Result<Outcome> {
 
 pub(crate) async fn delete_user(ctx: &Context) -> Result<Outcome> {
     let user = ctx.request.required("name")?;
+    declared::check(ctx, ObjectKind::User, user, Change::ReplaceCredential).await?;
     if !is_confirmed(ctx) {
         let consequence = html! { p { "This destroys the password of " strong.name { (user) } ", and closes the user's connections. ACLs and quotas stay." } };
         return Ok(ask(ctx, "Delete the user?", &consequence, "Delete the user", &[]));

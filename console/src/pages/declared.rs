@@ -1,10 +1,57 @@
-//! Objects that a resource declares. The operator would revert a change to them, so pages show their YAML instead.
+//! Objects that a resource declares. The operator would revert a change to them, so pages name the resource instead.
 
-use crds::Resource;
+use client::admin::protection::{Change, Object, ObjectKind, Ownership};
+use crds::{Kind, Resource};
 use maud::{Markup, html};
 use serde_json::json;
 
 use crate::context::Context;
+use crate::problem::{Problem, Result};
+
+/// Fails if the brokers would refuse a change, so that the user is not asked to confirm it.
+pub(super) async fn check(
+    ctx: &Context,
+    kind: ObjectKind,
+    name: &str,
+    change: Change,
+) -> Result<()> {
+    let refusal = ctx.admin().refusal(&Object::new(kind, name), change).await?;
+    refusal.map_or(Ok(()), |it| Err(Problem::forbidden(it)))
+}
+
+/// Names the resource that declares an object. `may_see_spec` tells whether the user may see its YAML.
+pub(super) async fn owner_notice(
+    ctx: &Context,
+    kind: ObjectKind,
+    name: &str,
+    may_see_spec: bool,
+) -> Result<Option<Markup>> {
+    if let Some(ownership) = ctx.admin().owner(&Object::new(kind, name)).await? {
+        return Ok(Some(show_owner(ctx, &ownership, may_see_spec)));
+    }
+    // Brokers record owners only once their upgrade is finalized.
+    let declares = |it: &Resource| {
+        matches!(
+            (kind, it.kind()),
+            (ObjectKind::Topic, Kind::Topic)
+                | (ObjectKind::Group, Kind::ConsumerGroup)
+                | (ObjectKind::Subject, Kind::Schema)
+        ) && it.policy().managed_name().as_deref() == Some(name)
+    };
+    Ok(notice(ctx, |it| may_see_spec && declares(it)))
+}
+
+pub(super) fn show_owner(ctx: &Context, ownership: &Ownership, may_see_spec: bool) -> Markup {
+    let owner = ownership.owner.to_string();
+    html! {
+        @if let Some(yaml) = notice(ctx, |it| may_see_spec && it.key().to_string() == owner) {
+            (yaml)
+            @if ownership.to_string() != owner { p.muted { (ownership) } }
+        } @else {
+            p.notice.info { "Declared by " strong.name { (ownership) } ". To change it, edit that resource." }
+        }
+    }
+}
 
 /// Returns the resource's YAML if one matches.
 pub(super) fn notice(ctx: &Context, matches: impl Fn(&Resource) -> bool) -> Option<Markup> {

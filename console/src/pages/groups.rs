@@ -2,9 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use client::admin::protection::{Change, ObjectKind};
 use client::admin::{GroupDescription, GroupKind, GroupReset, OffsetSpec, ShareOffset};
 use client::{Isolation, TopicPartition};
-use crds::Resource;
 use diagnostics::facts::rows;
 use diagnostics::text::pluralize;
 use maud::{Markup, html};
@@ -172,8 +172,9 @@ pub(crate) async fn page(ctx: &Context) -> Result<Page> {
     } else {
         None
     };
+    let declared = declared::owner_notice(ctx, ObjectKind::Group, id, true).await?;
     let content = html! {
-        @if let Some(notice) = declared::notice(ctx, |it| matches!(it, Resource::ConsumerGroup(it) if it.group_id() == id)) { (notice) }
+        @if let Some(notice) = &declared { (notice) }
         div.stack id="group" data-live {
             dl.stats {
                 (stat("State", state_badge(&group.state)))
@@ -321,6 +322,7 @@ pub(crate) async fn reset(ctx: &Context) -> Result<Outcome> {
 
 pub(crate) async fn delete(ctx: &Context) -> Result<Outcome> {
     let (id, _, offsets) = describe(ctx).await?;
+    declared::check(ctx, ObjectKind::Group, id, Change::Delete).await?;
     if is_confirmed(ctx) {
         ctx.admin().delete_group(id).await?;
         return Ok(Outcome::Done {

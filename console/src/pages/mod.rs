@@ -7,6 +7,7 @@ pub(crate) mod access;
 mod chart;
 mod connectors;
 mod declared;
+pub(crate) mod deleted_topics;
 pub(crate) mod flow;
 pub(crate) mod groups;
 pub(crate) mod mirrors;

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
+use client::admin::protection::{Change, ObjectKind};
 use client::admin::schemas::escape;
-use crds::Resource;
 use maud::{Markup, html};
 use records::codec::{get, items, text, versions_path};
 use records::json;
@@ -118,8 +118,7 @@ pub(crate) async fn page(ctx: &Context) -> Result<Page> {
     let config = get(admin, &format!("/config/{}?defaultToGlobal=true", escape(subject)))
         .await
         .unwrap_or_default();
-    let declared =
-        declared::notice(ctx, |it| matches!(it, Resource::Schema(it) if it.subject() == subject));
+    let declared = declared::owner_notice(ctx, ObjectKind::Subject, subject, true).await?;
     let content = html! {
         @if let Some(notice) = &declared { (notice) }
         dl.stats {
@@ -211,6 +210,7 @@ pub(crate) async fn register(ctx: &Context) -> Result<Outcome> {
 
 pub(crate) async fn delete(ctx: &Context) -> Result<Outcome> {
     let subject = ctx.request.required("subject")?;
+    declared::check(ctx, ObjectKind::Subject, subject, Change::Delete).await?;
     if !is_confirmed(ctx) {
         let consequence = html! {
             p { "This soft-deletes all versions of " strong.name { (subject) } ". Existing records can still be decoded, but producers no longer find the schema." }

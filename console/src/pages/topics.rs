@@ -2,9 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use client::admin::protection::{Change, ObjectKind};
 use client::admin::{ConfigEntry, ConfigResource, ConfigSource, NewTopic, OffsetSpec};
 use client::{Isolation, TopicMetadata, TopicPartition};
-use crds::Resource;
 use diagnostics::facts::{Facts, rows};
 use diagnostics::text::{bytes, pluralize};
 use maud::{Markup, html};
@@ -70,13 +70,11 @@ pub(crate) async fn list(ctx: &Context) -> Result<Page> {
         }
         label { "Settings, one per line" textarea name="settings" rows="3" placeholder="retention.ms=86400000" {} }
     };
-    Ok(Page::new("topics", "Topics", content).with_actions(form_button(
-        ctx,
-        "Create a topic",
-        "topic/create",
-        "Create",
-        &fields,
-    )))
+    let actions = html! {
+        a.button href="/ui/topics/deleted" { "Recently deleted" }
+        (form_button(ctx, "Create a topic", "topic/create", "Create", &fields))
+    };
+    Ok(Page::new("topics", "Topics", content).with_actions(actions))
 }
 
 fn records_url(topic: &str, partition: &str) -> String {
@@ -102,9 +100,7 @@ pub(crate) async fn page(ctx: &Context) -> Result<Page> {
     let is_tiered = settings.as_ref().is_ok_and(|it| {
         it.get("remote.storage.enable").is_some_and(|it| it.value.as_deref() == Some("true"))
     });
-    let declared =
-        declared::notice(ctx, |it| matches!(it, Resource::Topic(it) if it.topic_name() == name))
-            .filter(|_| settings.is_ok());
+    let declared = declared::owner_notice(ctx, ObjectKind::Topic, name, settings.is_ok()).await?;
     let (row, partitions) = (
         rows::topics(&facts).into_iter().find(|it| it.name == name),
         partitions(ctx, name, &topic, &facts, is_tiered).await,
@@ -299,6 +295,7 @@ pub(crate) async fn delete(ctx: &Context) -> Result<Outcome> {
             "the cluster needs this topic; hint: `klamm topic delete` can delete it",
         ));
     }
+    declared::check(ctx, ObjectKind::Topic, name, Change::Delete).await?;
     let facts = ctx.session.samples.current(admin).await?;
     // The id makes sure that the topic that was asked about is the one that is deleted.
     if is_confirmed(ctx) {
@@ -326,12 +323,17 @@ pub(crate) async fn delete(ctx: &Context) -> Result<Outcome> {
     }
     let stored =
         facts.topics.get(name).map_or(0, |it| it.partitions.values().map(|it| it.bytes).sum());
+    let kept_ms = admin.deleted_topics().await?.retention_ms;
+    let owner = declared::owner_notice(ctx, ObjectKind::Topic, name, false).await?;
     let consequence = html! {
         p {
             "This destroys all records of " strong { (name) } ": " (pluralize(topic.partitions.len(), "partition")) " with "
             (bytes(stored)) " on disk, any copies in the bucket, and the offsets of " (pluralize(readers.count(), "group")) "."
         }
         @if unwritten > 0 { p { strong { (unwritten) " dead letters that are not written yet are discarded too." } } }
+        @if kept_ms > 0 { p { "You can undo this for " (diagnostics::text::age(kept_ms)) ", under Recently deleted." } }
+        @if let Some(owner) = owner { (owner) p { "The operator creates it again, empty." } }
+        (super::widgets::retype(name))
     };
     Ok(ask(
         ctx,

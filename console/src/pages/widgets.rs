@@ -194,6 +194,11 @@ pub(super) fn is_confirmed(ctx: &Context) -> bool {
     ctx.request.flag("confirmed")
 }
 
+/// A field that keeps the browser from submitting a question until the user has typed a topic's name.
+pub(super) fn retype(topic: &str) -> Markup {
+    html! { label { "Type the topic's name to confirm" input name="typed" required pattern=(topic.replace('.', "\\.")) title=(topic) autocomplete="off"; } }
+}
+
 /// Asks before a destructive action. The answer repeats the request with `extra` and `confirmed`.
 pub(super) fn ask(
     ctx: &Context,

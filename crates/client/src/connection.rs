@@ -275,7 +275,8 @@ _ => unreachable(format!("the TLS handshake was interrupted, so the listener may
     fn encode<R: Request>(&self, body: &R, version: i16) -> Result<Encoded, Error> {
         let correlation_id = self.inner.next_correlation_id.get();
         self.inner.next_correlation_id.set(correlation_id.wrapping_add(1));
-        let client_id = Some(&self.inner.client_id);
+        let with_actor = crate::actor::client_id(R::API_KEY, &self.inner.client_id);
+        let client_id = with_actor.as_ref().or(Some(&self.inner.client_id));
         match frame::traced_request(
             body,
             version,

@@ -14,6 +14,7 @@
 
 #![expect(clippy::disallowed_macros, reason = "a task-local is set only while its task is polled")]
 
+pub mod actor;
 pub mod admin;
 pub mod assignor;
 pub mod cluster;

@@ -75,7 +75,7 @@ impl Metadata {
             let partition = node.and_then(|node| node.process.as_ref()?.partition.as_ref());
             partition.is_some_and(|partition| partition.leader_epoch >= it.leader_epoch)
         };
-        let mut removals = Controller { image: &self.image, settings }.pending_isr_removals();
+        let mut removals = Controller::new(&self.image, settings).pending_isr_removals();
         removals.retain(has_applied);
         removals
     }
@@ -105,7 +105,7 @@ impl Metadata {
         mutant: Option<Mutant>,
         decide: impl FnOnce(Controller<'_>) -> Decision<R>,
     ) -> R {
-        let Decision { records, reply } = decide(Controller { image: &self.image, settings });
+        let Decision { records, reply } = decide(Controller::new(&self.image, settings));
         for record in records {
             match record {
                 Record::Partition { mut partition, .. } => {

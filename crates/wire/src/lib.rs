@@ -27,6 +27,8 @@ pub mod frame;
 mod generated;
 mod message;
 pub mod mirror;
+mod named_enum;
+pub mod ownership;
 pub mod record;
 mod trace;
 pub mod uuid;

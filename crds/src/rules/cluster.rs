@@ -479,6 +479,15 @@ pub(super) const RULES: &[Rule<ClusterSpec>] = &[
         }),
     },
     Rule {
+        field: ".deletedTopicRetention",
+        cel: "!has(self.deletedTopicRetention) || !has(self.config) || !('klamm.deleted.topic.retention.ms' in self.config)",
+        message: "is set twice: also as config[\"klamm.deleted.topic.retention.ms\"]",
+        predicate: Predicate::Always(|new| {
+            !(new.deleted_topic_retention.is_some()
+                && new.config.contains_key("klamm.deleted.topic.retention.ms"))
+        }),
+    },
+    Rule {
         field: ".schemaRegistry",
         cel: "!has(self.schemaRegistry) || !has(self.listeners) || \
               self.listeners.all(it, it.port != 8081)",

@@ -153,6 +153,15 @@ pub(super) const RULES: &[Rule<TopicSpec>] = &[
         }),
     },
     Rule {
+        field: ".protectFromClients",
+        cel: "!has(self.protectFromClients) || !has(self.config) || !('klamm.deletion.protection' in self.config)",
+        message: "is set twice: also as config[\"klamm.deletion.protection\"]",
+        predicate: Predicate::Always(|new| {
+            !(new.protect_from_clients.is_some()
+                && new.config.contains_key("klamm.deletion.protection"))
+        }),
+    },
+    Rule {
         field: ".unmanagedConfig",
         cel: "!has(self.unmanagedConfig) || !has(self.config) || \
               self.unmanagedConfig.all(key, !(key in self.config))",

@@ -125,6 +125,7 @@ async function deleteTopic(page) {
   await page.keyboard.press("Enter");
   await see(page, "This destroys all records of payments");
   assert.match(klamm("topic list"), /payments/);
+  await page.getByLabel("Type the topic's name to confirm").fill("payments");
   await click(page, "Delete the topic");
   await see(page, "Deleted payments");
   assert.doesNotMatch(klamm("topic list"), /payments/);

@@ -45,7 +45,7 @@ pub fn plan(cluster: &Cluster, observed: &Observed, now: Now) -> Plan {
     }
     if !observed.running.as_ref().is_some_and(|it| it.is_synced) {
         if observed.running.is_some() && observed.kafka.is_ok() {
-            plan.steps.push(Step::ValidateConfig(cluster.spec.config.clone()));
+            plan.steps.push(Step::ValidateConfig(cluster.spec.broker_config()));
         }
         plan.steps.push(Step::RunBrokers(declared.min(max_brokers)));
         // Outdated pods can be identified only after the new StatefulSets have been applied.

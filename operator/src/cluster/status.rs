@@ -373,6 +373,7 @@ fn set_conditions(
         | R::ConsoleDown
         | R::NotSpread
         | R::ClaimDeleted
+        | R::ReclaimPolicyNotSet
         | R::Secured
         | R::TopologyLabelMissing
         | R::NotInWatchNamespaces

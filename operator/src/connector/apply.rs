@@ -1,8 +1,10 @@
 //! Sends the requests that bring a connector in line with its spec. Each reconcile starts from what the
 //! workers report, so the operator can stop between any two of them.
 
+use std::rc::Rc;
 use std::time::Duration;
 
+use ::client::admin::protection::{Change, Object, ObjectKind};
 use crds::connect::connector::{ConnectorDeletionPolicy, ConnectorReason, DesiredConnectorState};
 use crds::{Cluster, Connect, Connector, ConnectorStatus};
 use serde_json::{Value, json};
@@ -13,6 +15,7 @@ use super::{Memory, Problem, plan, status};
 use crate::connect::client;
 use crate::connect::references::{Redactor, Sources};
 use crate::connect::rest::{Rest, RestError};
+use crate::kafka::{Admin, AdminError};
 use crate::platform::{ConnectPlatform, PlatformError};
 use crate::security::SecurityPlatform;
 use crate::security::secret::Data;
@@ -30,6 +33,7 @@ pub(crate) struct Executor<'a> {
     pub(crate) connect: &'a Connect,
     pub(crate) connector: &'a Connector,
     pub(crate) rest: Rest<'a>,
+    pub(crate) admin: Result<Rc<dyn Admin>, AdminError>,
     pub(crate) memory: &'a mut Memory,
     pub(crate) redactor: Redactor,
     pub(crate) now: Duration,
@@ -242,12 +246,25 @@ impl<'a> Executor<'a> {
                 errors.iter().take(ERRORS_SHOWN).map(|it| self.redactor.apply(it)).collect();
             return Err((ConnectorReason::InvalidConfig, shown.join("; ")));
         }
+        // A sink commits over the offsets of its group.
+        if running
+            .is_none_or(|it| config::running_group(&json!(it)) != config::running_group(&body))
+            && let Some(refusal) = self.refusal(&body, Change::Adopt).await?
+        {
+            return Err((
+                ConnectorReason::InvalidConfig,
+                format!("{refusal}; hint: give the sink its own group"),
+            ));
+        }
         let Some(running) = running else {
             let body = json!({ "name": self.name(), "config": body, "initial_state": plan::state_name(spec.state) });
             return self.rest.send("POST", "/connectors", &body).await.map(drop).map_err(rejected);
         };
         // The connector stays stopped until the token is stored, so repeating the deletion loses nothing.
         if running.get(RESET_KEY) != desired.get(RESET_KEY) {
+            if let Some(refusal) = self.refusal(&json!(running), Change::RemoveOffsets).await? {
+                return Err((ConnectorReason::ResetFailed, refusal));
+            }
             self.delete_offsets(status).await?;
         }
         self.rest
@@ -255,6 +272,16 @@ impl<'a> Executor<'a> {
             .await
             .map(drop)
             .map_err(rejected)
+    }
+
+    /// Asks the brokers about a change to the group of the sink with this configuration. A worker then makes the change
+    /// as an ordinary client.
+    async fn refusal(&self, config: &Value, change: Change) -> Result<Option<String>, Problem> {
+        let Some(group) = config::running_group(config) else { return Ok(None) };
+        let result = async {
+            self.admin.clone()?.refusal(Object::new(ObjectKind::Group, &group), change).await
+        };
+        result.await.map_err(|error| (ConnectorReason::StepFailed, error.to_string()))
     }
 
     async fn delete_offsets(&self, status: &ConnectorStatus) -> Result<(), Problem> {
@@ -293,11 +320,25 @@ impl<'a> Executor<'a> {
         Ok(())
     }
 
-    /// Removes the connector from the workers, and its values from their Secret.
-    pub(crate) async fn delete(&mut self, status: &mut ConnectorStatus) -> Result<(), Problem> {
+    /// Removes the connector from the workers, and its values from their Secret. Returns why its offsets were kept
+    /// despite its policy, if they were.
+    pub(crate) async fn delete(
+        &mut self,
+        cluster: &Cluster,
+        status: &mut ConnectorStatus,
+    ) -> Result<Option<String>, Problem> {
         let values = self.values().await?;
-        if !self.read("/config").await?.is_null() {
-            if self.connector.spec.deletion_policy == ConnectorDeletionPolicy::DeleteOffsets {
+        let running = self.read("/config").await?;
+        let mut retention = None;
+        if !running.is_null() {
+            let deletes_offsets =
+                self.connector.spec.deletion_policy == ConnectorDeletionPolicy::DeleteOffsets;
+            if deletes_offsets && cluster.spec.deletion_protection {
+                retention = Some("the Cluster has deletionProtection".to_owned());
+            } else if deletes_offsets {
+                retention = self.refusal(&running, Change::Delete).await?;
+            }
+            if deletes_offsets && retention.is_none() {
                 status::update(status, &self.read("/status").await?, &self.redactor);
                 self.delete_offsets(status).await.map_err(|(reason, message)| match reason {
                     ConnectorReason::ResetFailed => (
@@ -310,6 +351,7 @@ impl<'a> Executor<'a> {
             }
             self.act("DELETE", "").await?;
         }
-        values.store(&Data::new()).await.map_err(platform_problem)
+        values.store(&Data::new()).await.map_err(platform_problem)?;
+        Ok(retention)
     }
 }

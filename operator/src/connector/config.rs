@@ -30,11 +30,18 @@ pub(super) fn check(connector: &Connector) -> Result<(), String> {
 
 /// Returns a sink's consumer group. Connect's default, `connect-NAME`, would be shared with the sinks of
 /// other workers.
-fn sink_group(connector: &Connector, connect: &Connect) -> Option<String> {
+pub(crate) fn sink_group(connector: &Connector, connect: &Connect) -> Option<String> {
     let (config, name) = (&connector.spec.config, connector.metadata.name.as_deref()?);
     let default = || format!("{}.{name}", connect.group_id());
     (config.contains_key("topics") || config.contains_key("topics.regex"))
         .then(|| config.get(GROUP_KEY).cloned().unwrap_or_else(default))
+}
+
+/// Returns the consumer group in the configuration that the workers have, if it is that of a sink.
+pub(super) fn running_group(config: &Value) -> Option<String> {
+    config.get("topics").or(config.get("topics.regex"))?;
+    let default = || Some(format!("connect-{}", config["name"].as_str()?));
+    config[GROUP_KEY].as_str().map(str::to_owned).or_else(default)
 }
 
 /// Refuses the newer of two sinks with one group, because each would get only part of the records.

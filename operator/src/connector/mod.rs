@@ -12,7 +12,7 @@ mod status;
 mod tests;
 mod values;
 
-pub(crate) use config::check_group;
+pub(crate) use config::{check_group, sink_group};
 
 /// The reason and message of a `Ready` condition.
 pub(crate) type Problem = (ConnectorReason, String);

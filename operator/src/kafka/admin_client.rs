@@ -14,9 +14,10 @@ use client::admin::{
 use crds::consumer_group::{GroupState, GroupType};
 
 use super::{
-    Admin, AdminError, AdminFuture, ChangedTopics, ClusterDescription, GroupDescription,
-    GroupReset, LEASE_HOLDER, NewTopic, OffsetAt, Partition, QuorumStatus, RejectionKind,
-    ResetResult, RestartCheckResult, Setting, TopicDescription, TopicSize,
+    Admin, AdminError, AdminFuture, Change, ChangedTopics, Claim, ClusterDescription,
+    GroupDescription, GroupReset, LEASE_HOLDER, NewTopic, Object, OffsetAt, Ownership, Partition,
+    QuorumStatus, RejectionKind, ResetResult, RestartCheckResult, Setting, TopicDescription,
+    TopicSize,
 };
 
 /// How long the operator's disruption lease lasts after its last renewal. An operator that takes
@@ -402,6 +403,25 @@ impl Admin for client::Admin {
                 self.delete_topic_by_id(id).await.map_err(admin_error),
                 RejectionKind::UnknownTopic,
             )
+        })
+    }
+
+    fn owners(&self) -> AdminFuture<'_, Option<BTreeMap<Object, Ownership>>> {
+        Box::pin(async move { self.latest_owners().await.map_err(admin_error) })
+    }
+
+    fn alter_owners(&self, claims: Vec<Claim>) -> AdminFuture<'_, Vec<Option<String>>> {
+        Box::pin(async move { self.alter_owners(&claims).await.map_err(admin_error) })
+    }
+
+    fn refusal(&self, object: Object, change: Change) -> AdminFuture<'_, Option<String>> {
+        Box::pin(async move { self.latest_refusal(&object, change).await.map_err(admin_error) })
+    }
+
+    fn was_undeleted(&self, topic_id: String) -> AdminFuture<'_, bool> {
+        Box::pin(async move {
+            let Ok(id) = topic_id.parse() else { return Ok(false) };
+            self.was_undeleted(id).await.map_err(admin_error)
         })
     }
 

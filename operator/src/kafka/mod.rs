@@ -10,6 +10,7 @@ use std::future::Future;
 use std::ops::Range;
 use std::pin::Pin;
 
+pub use client::admin::protection::{Change, Claim, Object, Ownership};
 pub use client::admin::{
     BrokerDetails, ChangedTopics, DrainMode, ImpactKind, LeaseDescription, RestartCheckResult,
     RestartImpact, ShareOffset,
@@ -149,6 +150,18 @@ pub trait Admin {
 
     /// Deletes the topic with this ID. Succeeds if it does not exist.
     fn delete_topic(&self, topic_id: String) -> AdminFuture<'_, ()>;
+
+    /// Returns who declares what, or `None` if the brokers are too old to record that.
+    fn owners(&self) -> AdminFuture<'_, Option<BTreeMap<Object, Ownership>>>;
+
+    /// Records and releases owners. Returns the refusal of each claim, if it has one.
+    fn alter_owners(&self, claims: Vec<Claim>) -> AdminFuture<'_, Vec<Option<String>>>;
+
+    /// Returns why the brokers would refuse a change by the resource that is being reconciled.
+    fn refusal(&self, object: Object, change: Change) -> AdminFuture<'_, Option<String>>;
+
+    /// Whether the topic with this ID was deleted and has returned.
+    fn was_undeleted(&self, topic_id: String) -> AdminFuture<'_, bool>;
 
     /// Describes the group, if it exists.
     fn describe_group(&self, group: String) -> AdminFuture<'_, Option<GroupDescription>>;

@@ -104,6 +104,7 @@ pub(crate) struct Kubernetes {
     pull_secrets: Vec<String>,
     /// Rejected volume expansions by claim UID: the requested size, and the earliest time to retry.
     rejected_expansions: RefCell<BTreeMap<String, (String, Duration)>>,
+    reclaim_attempts: volumes::reclaim_policy::Attempts,
     /// The counters for `/metrics`.
     stats: Stats,
     image: String,
@@ -420,6 +421,10 @@ impl Platform for Kubernetes {
             lag_update_interval: LAG_UPDATE_INTERVAL,
             resync_period: RESYNC_PERIOD,
         }
+    }
+
+    fn protect_volumes<'a>(&'a self, cluster: &'a Cluster) -> PlatformFuture<'a, ()> {
+        Box::pin(self.apply_reclaim_policies(cluster))
     }
 
     fn watches(&self, namespace: &str) -> bool {

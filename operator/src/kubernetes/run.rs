@@ -108,6 +108,7 @@ async fn run_until(world: World, options: Options, stop: LocalFuture<()>) -> Res
         pull_secrets: options.pull_secrets.clone(),
         security: super::security::Security::default(),
         rejected_expansions: RefCell::default(),
+        reclaim_attempts: super::volumes::reclaim_policy::Attempts::default(),
         stats: Stats::default(),
         image: options.image.clone(),
         namespace: options.namespace.clone(),

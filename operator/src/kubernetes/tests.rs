@@ -55,6 +55,7 @@ impl Fixture {
             pull_secrets,
             security: super::security::Security::default(),
             rejected_expansions: RefCell::default(),
+            reclaim_attempts: super::volumes::reclaim_policy::Attempts::default(),
             stats: Stats::default(),
             image: image.to_owned(),
             namespace: "klamm-system".to_owned(),

@@ -105,6 +105,15 @@ impl Writer {
         self.merge(set, json!({ "spec": spec })).await
     }
 
+    /// Applies a merge patch to a PersistentVolume.
+    pub(super) async fn merge_volume(&self, name: &str, patch: Value) -> Result<(), PlatformError> {
+        let _permit = self.write_permit().await?;
+        let volumes: Api<k8s_openapi::api::core::v1::PersistentVolume> =
+            Api::all(self.client().clone());
+        let patched = volumes.patch(name, &PatchParams::default(), &Patch::Merge(patch)).await;
+        patched.map(drop).map_err(|error| api_error("PersistentVolume", name, &error))
+    }
+
     /// Applies a merge patch to a managed object.
     pub(super) async fn merge(&self, object: &Value, patch: Value) -> Result<(), PlatformError> {
         let kind = object["kind"].as_str().unwrap_or_default();

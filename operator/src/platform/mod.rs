@@ -100,6 +100,11 @@ pub trait Platform {
         no_op()
     }
 
+    /// Makes the volumes of a protected Cluster outlive their claims, and undoes that when the protection is lifted.
+    fn protect_volumes<'a>(&'a self, _: &'a Cluster) -> PlatformFuture<'a, ()> {
+        no_op()
+    }
+
     /// Deletes the volume of a removed node, if `storage.onScaleDown` is `Delete`. The caller has
     /// confirmed with the quorum that it holds no replicas.
     fn remove_volume<'a>(&'a self, _: &'a Cluster, _: i32) -> PlatformFuture<'a, ()> {

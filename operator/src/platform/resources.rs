@@ -107,6 +107,14 @@ impl Resources {
         members.into_iter().flatten().map(|(_, resource)| &**resource)
     }
 
+    /// Returns the Connects that refer to a Cluster.
+    pub(crate) fn connects(&self, cluster: &Key) -> impl Iterator<Item = &Resource> {
+        let parents = self.clusters().filter(|it| it.kind == Kind::Connect);
+        parents
+            .filter_map(|key| self.get(key).map(Rc::as_ref))
+            .filter(move |it| it.cluster_key() == *cluster)
+    }
+
     /// Returns the Users of a Cluster.
     pub fn users(&self, cluster: &Key) -> impl Iterator<Item = &User> {
         self.starting_at(cluster, Kind::User).filter_map(|resource| match resource {

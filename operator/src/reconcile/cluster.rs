@@ -1,6 +1,6 @@
 //! Reconciles one Cluster: observe, plan, apply, and update its status.
 
-use crds::cluster::{ClusterReason, NAMESPACE_UNWATCHED};
+use crds::cluster::{ClusterReason, NAMESPACE_UNWATCHED, VOLUMES_UNPROTECTED};
 use crds::{Cluster, ClusterStatus, Condition, Kind, Resource, conditions};
 
 use super::kinds::ResourceState;
@@ -26,6 +26,8 @@ pub(super) async fn reconcile(
         }
         None => security::Outcome::default(),
     };
+    let volumes =
+        if cluster.spec.paused { None } else { Some(platform.protect_volumes(cluster).await) };
     let mut observed = cluster::observe(cluster, platform).await;
     let mut plan = cluster::plan(cluster, &observed, now);
     let mut outcome = cluster::apply(cluster, &plan, platform).await;
@@ -50,6 +52,9 @@ pub(super) async fn reconcile(
     let mut status = cluster::status(cluster, &observed, &plan, &outcome, now);
     security::update_status(&mut status, cluster, &security_outcome, now);
     report_unwatched(&mut status, cluster, platform, now);
+    if let Some(result) = volumes {
+        report_volumes(&mut status, cluster, result, now);
+    }
     let is_ready =
         |it: &RunningBrokers| status.ready_replicas >= it.expected_ready() && it.count > 0;
     let ready = observed.running.as_ref().is_some_and(is_ready);
@@ -97,6 +102,30 @@ fn report_unwatched(
         message: format!(
             "the operator does not watch namespace {unwatched}, so its resources are ignored and \
              its Users cannot be revoked; hint: add it to the chart value watchNamespaces"
+        ),
+        observed_generation: cluster.metadata.generation,
+        last_transition_time: now.rfc3339(),
+    };
+    conditions::set(&mut status.conditions, condition);
+}
+
+fn report_volumes(
+    status: &mut ClusterStatus,
+    cluster: &Cluster,
+    protected: Result<(), PlatformError>,
+    now: Now,
+) {
+    let cause = match protected.err().filter(|_| cluster.spec.deletion_protection) {
+        None => return conditions::clear(&mut status.conditions, VOLUMES_UNPROTECTED),
+        Some(PlatformError::Forbidden(_)) => "the operator may not read or change PersistentVolumes; hint: set the chart value protectVolumes".to_owned(),
+        Some(error) => error.to_string(),
+    };
+    let condition = Condition {
+        type_: VOLUMES_UNPROTECTED.to_owned(),
+        status: true.into(),
+        reason: ClusterReason::ReclaimPolicyNotSet.as_str().to_owned(),
+        message: format!(
+            "deleting the namespace would delete the volumes, unless their reclaim policy is Retain: {cause}"
         ),
         observed_generation: cluster.metadata.generation,
         last_transition_time: now.rfc3339(),

@@ -7,7 +7,7 @@ use crds::resource::cluster_key;
 use crds::{Connector, ConnectorStatus, Kind, Resource};
 
 use super::kinds::ResourceState;
-use super::status::{emit_events, set_ready, write_status};
+use super::status::{emit_events, emit_retained, set_ready, write_status};
 use super::{ReconcileResult, Requeue};
 use crate::connect::references::Redactor;
 use crate::connect::rest::Rest;
@@ -80,14 +80,15 @@ async fn run(
 ) -> Option<Problem> {
     let (key, is_deleted) =
         (connector.connect_key(), connector.metadata.deletion_timestamp.is_some());
-    let (Some(connect), Some(platform), Some(security)) =
+    let (Some(connect), Some(workers_platform), Some(security)) =
         (resources.connect(&key), platform.connect(), platform.security())
     else {
         return (!is_deleted)
             .then(|| (ConnectorReason::ConnectNotFound, format!("{key} does not exist")));
     };
-    let workers = platform.workers(connect).await.unwrap_or_default();
-    let cluster = resources.cluster(&cluster_key(&connect.spec.cluster_ref, &connect.metadata));
+    let workers = workers_platform.workers(connect).await.unwrap_or_default();
+    let cluster_key = cluster_key(&connect.spec.cluster_ref, &connect.metadata);
+    let cluster = resources.cluster(&cluster_key);
     let Some(cluster) = cluster.filter(|_| !workers.ready.is_empty()) else {
         // Without a Cluster there are no configurations, and workers that never ran have none.
         let has_run = connect.status.as_ref().is_some_and(|it| !it.plugins.is_empty());
@@ -109,9 +110,10 @@ async fn run(
             format!("{key} has no ready worker{cause}; hint: {hint}"),
         ));
     };
-    let rest = Rest { world: platform.world(), workers: &workers.ready };
+    let rest = Rest { world: workers_platform.world(), workers: &workers.ready };
     let mut executor = Executor {
-        platform,
+        platform: workers_platform,
+        admin: platform.admin(&cluster_key),
         security,
         connect,
         connector,
@@ -121,7 +123,17 @@ async fn run(
         now: now.tick,
     };
     if is_deleted {
-        return executor.delete(status).await.err();
+        let result = executor.delete(cluster, status).await;
+        if let Ok(Some(reason)) = &result {
+            let key = crds::resource::key(Kind::Connector, &connector.metadata);
+            let reason = reason.split("; hint: ").next().unwrap_or_default();
+            emit_retained(
+                platform,
+                cluster_key,
+                format!("{key} was deleted, but its offsets were kept because {reason}"),
+            );
+        }
+        return result.err();
     }
     if let Err(message) = check_group(connector, connect, resources) {
         return Some((ConnectorReason::InvalidConfig, message));

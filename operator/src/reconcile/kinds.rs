@@ -9,10 +9,12 @@ use super::status::emit_retained;
 use super::{ReconcileResult, Requeue};
 use crate::cluster::{self, ClusterState};
 use crate::consumer_group::Progress;
-use crate::kafka::Admin;
+use crate::kafka::{Admin, Change};
 use crate::now::Now;
+use crate::owners::{Standing, declared_object};
 use crate::platform::{Platform, Resources};
-use crate::tenancy::{self, deletion};
+use crate::tenancy::deletion::{self, Retention};
+use crate::tenancy::{self, Denial, DenialReason};
 use crate::topic::TopicChanges;
 
 /// The observed state of a Cluster for its dependent resources, with a client if its brokers are
@@ -81,12 +83,28 @@ pub(super) async fn observe_parent(
     cluster::observe_state(key, resources, platform).await
 }
 
+/// Returns why a deleted resource must leave its data.
+async fn retention(
+    resource: &Resource,
+    resources: &Resources,
+    parent: Option<&ParentState>,
+) -> Option<Retention> {
+    let known = deletion::retention(resource, resources);
+    if known.is_some() || !deletion::is_about_to_delete(resource) {
+        return known;
+    }
+    let admin = parent?.1.as_ref()?;
+    // If this fails, the brokers still refuse the deletion itself, and the next reconcile asks again.
+    admin.refusal(declared_object(resource)?, Change::Delete).await.ok()?.map(Retention::Refused)
+}
+
 /// Ensures the resource's finalizer, applies the rules of [`tenancy`], then runs the reconciler of its kind.
 pub(super) async fn reconcile(
     platform: &dyn Platform,
     resource: &Resource,
     resources: &Resources,
     parent_state: Option<&ParentState>,
+    standing: Standing<'_>,
     state: &mut ResourceState,
     now: Now,
 ) -> ReconcileResult {
@@ -96,7 +114,7 @@ pub(super) async fn reconcile(
         tracing::warn!(resource = %resource.key(), %error, "cannot update the finalizer");
         return ReconcileResult::RETRY;
     }
-    if let Some(retention) = deletion::retention(resource, resources) {
+    if let Some(retention) = retention(resource, resources, parent_state).await {
         if let Err(error) = platform.remove_finalizer(&resource.key()).await {
             tracing::warn!(resource = %resource.key(), %error, "cannot remove the finalizer");
             return ReconcileResult::RETRY;
@@ -105,9 +123,16 @@ pub(super) async fn reconcile(
         return ReconcileResult { requeue: Requeue::Settled, steps: 1, ..ReconcileResult::RETRY };
     }
     let parent = parent_state;
-    let parent_state = || match tenancy::admit(resource, resources) {
-        Err(denial) => (ClusterState::Denied(denial), None),
-        Ok(()) => parent_state.cloned().unwrap_or((ClusterState::NotFound, None)),
+    let parent_state = || match (tenancy::admit(resource, resources), standing) {
+        (Err(denial), _) => (ClusterState::Denied(denial), None),
+        (Ok(()), Standing::Refused(reason)) => {
+            let message =
+                format!("{reason}; hint: delete this resource, or give it another name in Kafka");
+            (ClusterState::Denied(Denial { reason: DenialReason::Conflict, message }), None)
+        }
+        (Ok(()), Standing::Accepted | Standing::Unknown) => {
+            parent_state.cloned().unwrap_or((ClusterState::NotFound, None))
+        }
     };
     state.siblings.begin(resource, resources, platform.sibling_delay());
     let result = match resource {
@@ -115,7 +140,8 @@ pub(super) async fn reconcile(
             Box::pin(super::cluster::reconcile(platform, it, resources, state, now)).await
         }
         Resource::User(it) => {
-            Box::pin(super::user::reconcile(platform, it, resources, parent, state, now)).await
+            Box::pin(super::user::reconcile(platform, it, resources, parent, standing, state, now))
+                .await
         }
         Resource::Schema(it) => {
             Box::pin(super::schema::reconcile(
@@ -129,7 +155,7 @@ pub(super) async fn reconcile(
             .await
         }
         Resource::Mirror(it) => {
-            Box::pin(super::mirror::reconcile(platform, it, resources, state, now)).await
+            Box::pin(super::mirror::reconcile(platform, it, resources, standing, state, now)).await
         }
         Resource::Connect(it) => {
             Box::pin(super::connect::reconcile(platform, it, resources, state, now)).await

@@ -12,6 +12,7 @@ use super::status::{emit_events, set_ready, write_status};
 use super::{ReconcileResult, Requeue};
 use crate::mirror::{Problem, credentials, plan, status};
 use crate::now::Now;
+use crate::owners::Standing;
 use crate::platform::{Platform, PlatformError, Resources};
 use crate::security::SecurityPlatform;
 
@@ -22,6 +23,7 @@ pub(super) async fn reconcile(
     platform: &dyn Platform,
     mirror: &Mirror,
     resources: &Resources,
+    standing: Standing<'_>,
     state: &mut ResourceState,
     now: Now,
 ) -> ReconcileResult {
@@ -39,7 +41,9 @@ pub(super) async fn reconcile(
             Err(problem) => problem,
         }
     } else {
-        apply(platform, mirror, cluster, &mut status).await.unwrap_or_else(|problem| problem)
+        apply(platform, mirror, cluster, standing, &mut status)
+            .await
+            .unwrap_or_else(|problem| problem)
     };
     let (active, requeue) = match reason {
         MirrorReason::Mirroring
@@ -116,6 +120,7 @@ async fn apply(
     platform: &dyn Platform,
     mirror: &Mirror,
     cluster: Option<&Cluster>,
+    standing: Standing<'_>,
     status: &mut MirrorStatus,
 ) -> Result<Problem, Problem> {
     let cluster = cluster.ok_or_else(|| {
@@ -154,6 +159,9 @@ async fn apply(
     };
     let applied = match published {
         Err(problem) if needs_source => Err(problem),
+        _ if needs_source && standing == Standing::Unknown => {
+            Err(not_ready("the brokers do not know yet who declares which topic"))
+        }
         Ok(()) | Err(_) => alter(&admin, mirror, change).await,
     };
     let described = admin.describe_mirrors(Some(&name), false).await.map_err(not_ready)?;

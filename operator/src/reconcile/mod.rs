@@ -30,13 +30,16 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use std::time::Duration;
 
-use crds::{Key, Resource};
+use client::admin::protection::Actor;
+use crds::{Key, Kind, Resource};
 use futures_util::StreamExt as _;
 use futures_util::future::LocalBoxFuture;
 
 use self::kinds::{Changes, ParentState};
 use self::queue::{Queue, Schedule};
+use crate::cluster::ClusterState;
 use crate::now::Now;
+use crate::owners::{self, Owners, Standing, Target};
 pub use crate::platform::Requeue;
 use crate::platform::{Platform, Resources};
 
@@ -73,6 +76,8 @@ pub struct Reconciler {
     queue: Queue,
     /// The changes that the brokers last reported, by Cluster.
     changes: BTreeMap<Key, Changes>,
+    /// The owners that the brokers have recorded, for the Clusters whose last update succeeded.
+    owners: BTreeMap<Key, Owners>,
 }
 
 /// The result of reconciling one resource.
@@ -88,12 +93,24 @@ struct ReconcileResult {
 impl Reconciler {
     /// Creates a reconciler for all resources of `platform`.
     pub fn new(platform: Rc<dyn Platform>) -> Self {
-        Self { platform, cluster: None, queue: Queue::default(), changes: BTreeMap::new() }
+        Self {
+            platform,
+            cluster: None,
+            queue: Queue::default(),
+            changes: BTreeMap::new(),
+            owners: BTreeMap::new(),
+        }
     }
 
     /// Creates a reconciler for one Cluster and its dependent resources.
     pub fn for_cluster(platform: Rc<dyn Platform>, cluster: Key) -> Self {
-        Self { platform, cluster: Some(cluster), queue: Queue::default(), changes: BTreeMap::new() }
+        Self {
+            platform,
+            cluster: Some(cluster),
+            queue: Queue::default(),
+            changes: BTreeMap::new(),
+            owners: BTreeMap::new(),
+        }
     }
 
     /// Makes all resources due and runs a pass: Clusters first, then dependent resources
@@ -127,9 +144,13 @@ impl Reconciler {
         }
         let mut pass = Pass::default();
         let limits = self.platform.limits();
+        let mut settled = BTreeSet::new();
         for (key, mut schedule) in self.queue.take_parents(now.tick) {
             let result =
                 self.reconcile(&snapshot[&key], &resources, None, &mut schedule, now).await;
+            if key.kind == Kind::Cluster && result.requeue == Requeue::Settled {
+                settled.insert(key.clone());
+            }
             self.record(key, schedule, &result, now, &mut pass);
         }
         // Observe each Cluster once for all its dependents, after its own reconcile.
@@ -140,6 +161,10 @@ impl Reconciler {
                 now,
             )
             .await;
+        // A dependent that is gone is never due, and its object must still be released.
+        for cluster in settled.iter().filter(|it| !parents.contains_key(it)) {
+            self.observe_and_record_owners(cluster, &resources, now).await;
+        }
         let dependents = self.queue.take_dependents(now.tick, MAX_RECONCILES_PER_PASS);
         pass.left = self.queue.backlog(now.tick);
         let reconciles = dependents.into_iter().map(|(key, mut schedule)| {
@@ -183,14 +208,33 @@ impl Reconciler {
     ) -> BTreeMap<Key, RefCell<ParentState>> {
         let mut parents = BTreeMap::new();
         for cluster in clusters {
-            let (state, admin) =
-                kinds::observe_parent(&cluster, resources, self.platform.as_ref()).await;
+            let (state, admin) = self.observe_and_record_owners(&cluster, resources, now).await;
             let changes = self.changes.entry(cluster.clone()).or_default();
             changes.refresh(admin.as_deref(), now).await;
             self.queue.apply(&cluster, changes, now.tick, self.platform.limits().resync_period);
             parents.insert(cluster, RefCell::new((state, admin)));
         }
         parents
+    }
+
+    /// Observes a Cluster. It is not ready for its dependents until its brokers know what they declare.
+    async fn observe_and_record_owners(
+        &mut self,
+        key: &Key,
+        resources: &Resources,
+        now: Now,
+    ) -> ParentState {
+        let previous = self.owners.remove(key);
+        let observed = kinds::observe_parent(key, resources, self.platform.as_ref()).await;
+        let (ClusterState::Ready { id, .. }, Some(admin)) = &observed else { return observed };
+        let target = Target { key, id, admin: admin.as_ref() };
+        match Owners::update(previous, target, resources, self.platform.as_ref(), now.tick).await {
+            Ok(owners) => {
+                self.owners.insert(key.clone(), owners);
+                observed
+            }
+            Err(error) => (ClusterState::NotReady(error.to_string()), None),
+        }
     }
 
     /// Whether the changes that the brokers last reported may affect a resource.
@@ -226,15 +270,21 @@ impl Reconciler {
     ) -> ReconcileResult {
         let key = resource.key();
         self.platform.reconcile_started(&key);
-        let result = kinds::reconcile(
+        let standing = self
+            .owners
+            .get(&resource.parent_key())
+            .map_or(Standing::Unknown, |it| it.standing(resource));
+        let work = kinds::reconcile(
             self.platform.as_ref(),
             resource,
             resources,
             parent,
+            standing,
             &mut schedule.state,
             now,
-        )
-        .await;
+        );
+        let result =
+            client::actor::within(Actor::Resource(owners::owner(&key)), Box::pin(work)).await;
         // Reconcile once more after a change: the broker that responded may not have applied it yet.
         schedule.idle_as =
             (result.is_idle && !self.has_changes(resource)).then(|| Rc::clone(resource));

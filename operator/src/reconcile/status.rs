@@ -68,6 +68,7 @@ pub(super) fn emit_events(
         crds::topic::CONFIG_LEFTOVER,
         crds::cluster::RACK_UNKNOWN,
         crds::cluster::NAMESPACE_UNWATCHED,
+        crds::cluster::VOLUMES_UNPROTECTED,
     ] {
         if let Some(new) = get(new, type_)
             && get(old, type_).is_none_or(|old| old.message != new.message)

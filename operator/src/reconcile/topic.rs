@@ -1,5 +1,6 @@
 //! Reconciles one Topic: observe, plan, apply, and update its status.
 
+use crds::topic::TopicReason;
 use crds::{Kind, Resource, Topic};
 
 use super::kinds::{ParentState, ResourceState};
@@ -21,6 +22,17 @@ pub(super) async fn reconcile(
     let result = topic::observe(topic, cluster.clone(), resources, admin.clone()).await;
     let mut observed = result.unwrap_or_else(|error| topic::Observed::unreachable(&error));
     let plan = topic::plan(topic, &observed);
+    let is_replaced =
+        plan.rejections.iter().any(|it| it.reason == TopicReason::RecreatedExternally);
+    if let Some((admin, found)) =
+        admin.as_ref().zip(observed.topic.as_ref()).filter(|_| is_replaced)
+        && admin.was_undeleted(found.id.clone()).await == Ok(true)
+    {
+        let new = Topic { status: Some(topic::before_adoption(topic)), ..topic.clone() };
+        state.is_creating = false;
+        let written = write_status(platform, Resource::Topic(Box::new(new)), state, now).await;
+        return ReconcileResult { requeue: Requeue::Soon, written, ..ReconcileResult::RETRY };
+    }
     let mut outcome = topic::apply(topic, &plan, admin.as_deref(), platform).await;
     outcome.created_earlier =
         state.is_creating && topic.status.as_ref().is_none_or(|it| it.topic_id.is_none());

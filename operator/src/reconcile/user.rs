@@ -12,6 +12,7 @@ use super::status::{emit_events, write_status};
 use super::{ReconcileResult, Requeue};
 use crate::cluster::ClusterState;
 use crate::now::Now;
+use crate::owners::Standing;
 use crate::platform::{Platform, Resources};
 use crate::security::certificate::KeyPair;
 use crate::security::principal;
@@ -38,6 +39,7 @@ pub(super) async fn reconcile(
     user: &User,
     resources: &Resources,
     parent: Option<&ParentState>,
+    standing: Standing<'_>,
     state: &mut ResourceState,
     now: Now,
 ) -> ReconcileResult {
@@ -72,7 +74,9 @@ pub(super) async fn reconcile(
                 now,
             };
             let conflicting = resources.conflicting(&Resource::User(Box::new(user.clone())));
-            executor.run(user::plan(user, cluster, conflicting)).await
+            executor
+                .run(with_standing(user::plan(user, cluster, conflicting), user, standing))
+                .await
         }
         None if is_deleted => match platform.security().filter(|_| status.principal.is_some()) {
             Some(security) => {
@@ -115,6 +119,28 @@ pub(super) async fn reconcile(
         written = write_status(platform, Resource::User(Box::new(new)), state, now).await;
     }
     ReconcileResult { requeue: next, written, ..SETTLED }
+}
+
+/// Keeps a new User from a principal that is, or may be, someone else's.
+fn with_standing(plan: Plan, user: &User, standing: Standing<'_>) -> Plan {
+    match (plan, standing) {
+        (Plan::Claim, Standing::Refused(reason)) => {
+            let hint = match user.foreign_namespace() {
+                Some(_) => {
+                    "recreate the User with another spec.username, or ask the Cluster's team to run `klamm user revoke`"
+                }
+                None => {
+                    "set adoptExisting: true to replace them; deleting the User, also by a rollback, then revokes the login"
+                }
+            };
+            Plan::Reject(Problem::new(UserReason::Conflict, format!("{reason}; hint: {hint}")))
+        }
+        (Plan::Claim, Standing::Unknown) if !user::may_adopt(user) => Plan::Reject(Problem::new(
+            UserReason::ClusterNotReady,
+            "waiting for the brokers to confirm that the user name is free",
+        )),
+        (plan, _) => plan,
+    }
 }
 
 /// Everything besides time and Secrets that a User's result depends on.

@@ -33,7 +33,7 @@ pub(super) fn created_ms(resource: &Resource) -> Option<i64> {
     resource.meta().creation_timestamp.as_ref().map(|it| it.0.as_millisecond())
 }
 
-fn rank(resource: &Resource) -> (bool, Option<i64>, Key) {
+pub(crate) fn rank(resource: &Resource) -> (bool, Option<i64>, Key) {
     (!is_held(resource), created_ms(resource), resource.key())
 }
 

@@ -19,6 +19,8 @@ pub(crate) enum Retention {
     AdoptedByRelease,
     /// Another resource, with this key, declares the same object and takes it over.
     Transferred(Key),
+    /// The brokers refuse the deletion, for this reason.
+    Refused(String),
 }
 
 /// Whether the resource's deletion policy deletes its data.
@@ -26,11 +28,18 @@ pub fn deletes_data(resource: &Resource) -> bool {
     resource.policy().deletes_data()
 }
 
+/// Whether the resource is being deleted, and its policy would delete data that it manages.
+pub(crate) fn is_about_to_delete(resource: &Resource) -> bool {
+    resource.meta().deletion_timestamp.is_some()
+        && deletes_data(resource)
+        && claim::is_held(resource)
+}
+
 /// Returns the reason to keep the data of a resource that is being deleted, despite its deletion
-/// policy.
+/// policy. These reasons need no brokers, so they also hold while those are down or record no owners.
 pub(crate) fn retention(resource: &Resource, resources: &Resources) -> Option<Retention> {
     let is_deleted = |it: &Resource| it.meta().deletion_timestamp.is_some();
-    if !is_deleted(resource) || !deletes_data(resource) || !claim::is_held(resource) {
+    if !is_about_to_delete(resource) {
         return None;
     }
     let cluster = resources.cluster(&resource.cluster_key())?;
@@ -62,12 +71,15 @@ impl Retention {
     pub(crate) fn message(&self, resource: &Resource) -> String {
         let reason = match self {
             Self::Transferred(successor) => format!("{successor} declares it too"),
+            Self::Refused(refusal) => {
+                refusal.split("; hint: ").next().unwrap_or_default().to_owned()
+            }
             Self::AdoptedByRelease => "it existed before the Helm release declared it".to_owned(),
             Self::Protected => "the resource has deletionProtection".to_owned(),
             Self::ClusterProtected => "the Cluster has deletionProtection".to_owned(),
         };
         let hint = match self {
-            Self::Transferred(_) => "",
+            Self::Transferred(_) | Self::Refused(_) => "",
             Self::Protected | Self::ClusterProtected | Self::AdoptedByRelease => {
                 "; hint: apply the resource again to manage it"
             }

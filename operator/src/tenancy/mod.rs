@@ -61,6 +61,15 @@ impl<'a> Scope<'a> {
         }
     }
 
+    /// Whether the namespace may manage the topic or group with this name.
+    pub(crate) fn covers(&self, name: &str) -> bool {
+        match self {
+            Self::Excluded => false,
+            Self::Unrestricted => true,
+            Self::Granted(grant) => grant.is_some_and(|grant| grant.covers(name, false, false)),
+        }
+    }
+
     fn permits(&self, field: &NameField, name: &str) -> bool {
         match self {
             Self::Excluded => false,
@@ -117,7 +126,7 @@ fn conflicting<'a>(
 
 /// Whether a resource is permitted to name the object that it manages. Other names in its spec are
 /// ignored, so that a mistake in one does not transfer the object to another resource.
-fn may_claim(resource: &Resource, cluster: &Cluster) -> bool {
+pub(crate) fn may_claim(resource: &Resource, cluster: &Cluster) -> bool {
     let scope = Scope::for_namespace(&resource.key().namespace, cluster);
     let field = names::FIELDS.iter().find(|it| it.kind == resource.kind() && it.is_identity);
     field.zip(claim::name(resource)).is_some_and(|(field, name)| scope.permits(field, &name))

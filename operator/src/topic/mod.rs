@@ -25,6 +25,7 @@ pub use apply::apply;
 pub(crate) use changes::TopicChanges;
 pub use observe::observe;
 pub use plan::plan;
+pub(crate) use status::before_adoption;
 pub use status::status;
 
 /// The observed state of a topic.

@@ -103,6 +103,15 @@ pub fn status(
     status
 }
 
+/// Returns the status with which the next reconcile adopts an undeleted topic in place of the managed one.
+pub(crate) fn before_adoption(topic: &Topic) -> TopicStatus {
+    let mut status = topic.status.clone().unwrap_or_default();
+    status.topic_id = None;
+    status.creating = topic.spec.existing == ExistingPolicy::Fail;
+    conditions::clear(&mut status.conditions, RECORDS_LOST);
+    status
+}
+
 fn has_created(outcome: &Outcome) -> bool {
     outcome.created_earlier || outcome.applied.iter().any(|step| matches!(step, Step::Create(_)))
 }
@@ -152,7 +161,7 @@ fn records_lost(topic: &Topic, is_new_cluster: bool, now: Now) -> Condition {
     } else {
         let message = format!(
             "topic {name} was deleted outside of this resource and recreated empty at {timestamp}; hint: \
-             search the broker logs for the client that deleted it"
+             search the broker logs for the client that deleted it; `klamm topic list --deleted` shows whether it was kept"
         );
         (TopicReason::DeletedExternally, message)
     };

@@ -18,7 +18,7 @@ mod status;
 mod tests;
 
 pub(crate) use access::Access;
-pub(crate) use plan::{Plan, plan};
+pub(crate) use plan::{Plan, may_adopt, may_claim, plan};
 pub(crate) use status::set_conditions;
 
 /// The reason why a User does not match its spec.

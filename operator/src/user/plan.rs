@@ -5,7 +5,7 @@ use crds::user::{CredentialType, UserReason};
 use crds::{Cluster, Kind, Resource, User};
 
 use super::{Access, Problem};
-use crate::tenancy::claim;
+use crate::tenancy::{HELM_RELEASE_ANNOTATION, claim};
 
 /// The maximum length of a certificate's common name.
 const MAX_COMMON_NAME_LEN: usize = 64;
@@ -32,10 +32,7 @@ pub(crate) fn plan<'a>(
     conflicting: impl Iterator<Item = &'a Resource>,
 ) -> Plan {
     let resource = Resource::User(Box::new(user.clone()));
-    // A User that is no longer admitted keeps its claim until it has been revoked.
-    let conflicting = conflicting.filter(|it| {
-        claim::is_held(it) || matches!(it, Resource::User(it) if admit(it, cluster).is_ok())
-    });
+    let conflicting = conflicting.filter(|it| may_claim(it, cluster));
     let holder = claim::holder(&resource, conflicting);
     let is_holder = claim::is_held(&resource) && holder.is_none();
     if user.metadata.deletion_timestamp.is_some() {
@@ -56,6 +53,21 @@ pub(crate) fn plan<'a>(
         )),
         (Ok(_), None) => Plan::Claim,
     }
+}
+
+/// Whether a User can hold its principal. One that is no longer admitted does until it has been revoked.
+pub(crate) fn may_claim(user: &Resource, cluster: &Cluster) -> bool {
+    claim::is_held(user) || matches!(user, Resource::User(it) if admit(it, cluster).is_ok())
+}
+
+/// Whether a User may replace a password and ACLs that it has not set.
+pub(crate) fn may_adopt(user: &User) -> bool {
+    let is_in_release = user
+        .metadata
+        .annotations
+        .as_ref()
+        .is_some_and(|it| it.contains_key(HELM_RELEASE_ANNOTATION));
+    user.foreign_namespace().is_none() && user.spec.adopt_existing.unwrap_or(!is_in_release)
 }
 
 fn enforces_acls(cluster: &Cluster) -> bool {

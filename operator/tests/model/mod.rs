@@ -17,9 +17,10 @@ use crds::cluster::ListenerStatus;
 use crds::consumer_group::{GroupState, GroupType};
 use crds::{Cluster, Key, Kind, Resource};
 use operator::kafka::{
-    Admin, AdminError, AdminFuture, ChangedTopics, ClusterDescription, GroupDescription,
-    GroupReset, NewTopic, OffsetAt, Partition, QuorumStatus, RejectionKind, ResetResult,
-    RestartCheckResult, Setting, ShareOffset, TopicDescription, TopicSize,
+    Admin, AdminError, AdminFuture, Change, ChangedTopics, Claim, ClusterDescription,
+    GroupDescription, GroupReset, NewTopic, Object, OffsetAt, Ownership, Partition, QuorumStatus,
+    RejectionKind, ResetResult, RestartCheckResult, Setting, ShareOffset, TopicDescription,
+    TopicSize,
 };
 use operator::platform::{
     Event, Limits, Platform, PlatformError, PlatformFuture, Resources, RunningBrokers,
@@ -355,6 +356,23 @@ impl Admin for Model {
             state.deleted.push(topic_id);
             Ok(())
         })
+    }
+
+    /// The model stands for brokers that record no owners. `cli/tests/klamm/tenants` uses real ones.
+    fn owners(&self) -> AdminFuture<'_, Option<BTreeMap<Object, Ownership>>> {
+        Box::pin(std::future::ready(Ok(None)))
+    }
+
+    fn alter_owners(&self, _: Vec<Claim>) -> AdminFuture<'_, Vec<Option<String>>> {
+        unreachable!("the brokers record no owners")
+    }
+
+    fn refusal(&self, _: Object, _: Change) -> AdminFuture<'_, Option<String>> {
+        Box::pin(std::future::ready(Ok(None)))
+    }
+
+    fn was_undeleted(&self, _: String) -> AdminFuture<'_, bool> {
+        Box::pin(std::future::ready(Ok(false)))
     }
 
     fn describe_group(&self, group: String) -> AdminFuture<'_, Option<GroupDescription>> {

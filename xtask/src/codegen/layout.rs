@@ -9,7 +9,7 @@ use super::names::snake;
 use super::spec::{Kind, Spec};
 
 /// The directory of each API, by key. The generator fails for a key that is not listed.
-const DIRS: [(&str, &[i16]); 15] = [
+const DIRS: [(&str, &[i16]); 16] = [
     ("data", &[0, 1, 2, 21, 23, 10_012, 10_014]),
     ("group", &[10, 11, 12, 13, 14, 15, 16, 42, 68, 69]),
     ("offsets", &[8, 9, 47, 10_000]),
@@ -25,6 +25,7 @@ const DIRS: [(&str, &[i16]); 15] = [
         &[10_003, 10_004, 10_005, 10_006, 10_007, 10_008, 10_009, 10_010, 10_011, 10_021],
     ),
     ("mirrors", &[10_018, 10_019, 10_020]),
+    ("protection", &[10_023, 10_024, 10_025, 10_026]),
     ("share", &[76, 77, 78, 79, 84, 85, 90, 91, 92]),
     ("streams", &[88, 89]),
     ("schemas", &[10_015, 10_016]),

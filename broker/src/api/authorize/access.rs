@@ -1,6 +1,7 @@
 //! Checks the ACLs for the client of a request, and writes its audit events.
 
 use engine::group::Principal;
+use engine::metadata::{Refusal, Topic, visible_name};
 use engine::security::{Acls, Requester};
 use wire::ErrorCode;
 use wire::acl::Operation::{
@@ -8,6 +9,7 @@ use wire::acl::Operation::{
     IdempotentWrite, Read, Write,
 };
 use wire::acl::{CLUSTER_NAME, ResourceType};
+use wire::ownership::{Actor, Change, Object, ObjectKind};
 
 use crate::api::context::RequestContext;
 use crate::security::Privilege;
@@ -38,7 +40,40 @@ impl RequestContext {
         kind: ResourceType,
         name: &str,
     ) -> bool {
+        if kind == ResourceType::Topic
+            && !self.is_unrestricted()
+            && visible_name(name) != name
+            && let Some(topic) = self.state().image.topic_or_hidden(name)
+        {
+            return self.may_see_deleted(topic)
+                && self.would_allow(operation, kind, topic.visible_name());
+        }
         self.evaluate_acls(|acls, requester| acls.allows(requester, operation, kind, name))
+    }
+
+    /// Whether the client could read a topic when it was deleted, or can grant itself any right.
+    pub(in crate::api) fn may_see_deleted(&self, topic: &Topic) -> bool {
+        self.would_allow_on_cluster(Alter)
+            || self.evaluate_acls(|_, requester| topic.was_readable_by(requester))
+    }
+
+    /// Returns for whom the request was sent. Only an administrator of the cluster can act for a resource.
+    pub(in crate::api) fn actor(&self) -> Actor {
+        match self.claimed_actor.as_deref() {
+            None => Actor::Client,
+            Some(actor) if self.would_allow_on_cluster(Alter) => actor.clone(),
+            Some(_) => Actor::Console,
+        }
+    }
+
+    /// Checks that the owner and the protection of an object permit a change.
+    pub(in crate::api) fn check_change(
+        &self,
+        kind: ObjectKind,
+        name: &str,
+        change: Change,
+    ) -> Result<(), Refusal> {
+        self.state().image.check_change(&self.actor(), &Object::new(kind, name), change)
     }
 
     pub(in crate::api) fn would_allow_on_cluster(&self, operation: Operation) -> bool {

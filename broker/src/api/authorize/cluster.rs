@@ -28,6 +28,8 @@ impl_allow_all_rule!(
 // These handlers authorize each topic themselves, because auto-creation and paging depend on the
 // result.
 impl_allow_all_rule!(MetadataRequest, DescribeTopicPartitionsRequest);
+// These handlers leave out what the client may not describe.
+impl_allow_all_rule!(DescribeOwnersRequest, ListDeletedTopicsRequest);
 // The handler authorizes groups and topics, after converting all request versions to one format.
 impl_allow_all_rule!(OffsetFetchRequest);
 // These handlers authorize groups and topics, which may come from a session or from the group's
@@ -124,6 +126,24 @@ impl_cluster_rule! {
     DisruptionLeaseRequest: |it| if it.operation == 3 { Describe } else { Alter };
     BalanceClusterRequest: |it| if it.operation == 0 { Describe } else { Alter };
     TendTierRequest: |it| if matches!(it.operation, 3..=6) { Describe } else { Alter };
+}
+
+impl Rule for wire::AlterOwnersRequest {
+    fn authorize(&mut self, ctx: &RequestContext) -> AuthorizationResult<Self::Response> {
+        require(ctx.allows_on_cluster(Alter), || Self::Response {
+            error_code: CLUSTER_DENIED,
+            ..Default::default()
+        })
+    }
+
+    fn changes(&self) -> Vec<String> {
+        map_to_vec(&self.changes, |it| match &it.owner {
+            Some(owner) => {
+                format!("{} {}: owner {owner}, protection {}", it.kind, it.name, it.protection)
+            }
+            None => format!("{} {}: no owner", it.kind, it.name),
+        })
+    }
 }
 
 impl Rule for wire::ElectLeadersRequest {

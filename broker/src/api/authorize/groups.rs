@@ -128,7 +128,7 @@ impl Rule for wire::OffsetCommitRequest {
         let denied = remove_denied(&mut self.topics, |topic| {
             let name = match ctx.version {
                 ..10 => Some(&*topic.name),
-                _ => state.image.topic_by_id(topic.topic_id).map(|it| &*it.name),
+                _ => state.image.visible_topic_by_id(topic.topic_id).map(|it| &*it.name),
             };
             let error_code = match name {
                 _ if !may_commit => GROUP_DENIED,

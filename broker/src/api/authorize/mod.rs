@@ -6,6 +6,7 @@
 
 mod access;
 mod cluster;
+mod deleted_topics;
 mod groups;
 mod incremental;
 mod partitions;

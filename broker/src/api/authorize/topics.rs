@@ -69,12 +69,13 @@ impl Rule for wire::DeleteTopicsRequest {
 
     fn audit_lines(&self, ctx: &RequestContext) -> Vec<String> {
         let state = ctx.state();
-        let topics =
-            map_to_vec(&self.topics, |it| match (&it.name, state.image.topic_by_id(it.topic_id)) {
+        let topics = map_to_vec(&self.topics, |it| {
+            match (&it.name, state.image.visible_topic_by_id(it.topic_id)) {
                 (Some(name), _) => name.to_string(),
                 (None, Some(topic)) => format!("{} (id {})", topic.name, it.topic_id),
                 (None, None) => format!("id {}", it.topic_id),
-            });
+            }
+        });
         [topics, map_to_vec(&self.topic_names, ToString::to_string)].concat()
     }
 }

@@ -79,7 +79,7 @@ impl Rule for wire::TxnOffsetCommitRequest {
             (ctx.state(), deny_offsets(ctx, &self.transactional_id, &self.group_id));
         let denied = remove_denied(&mut self.topics, |topic| {
             let error_code = request_error.or_else(|| {
-                let name = match state.image.topic_by_id(topic.topic_id) {
+                let name = match state.image.visible_topic_by_id(topic.topic_id) {
                     Some(existing) => &*existing.name,
                     None if topic.topic_id.is_zero() => &*topic.name,
                     None => return Some(ErrorCode::UnknownTopicId.number()),

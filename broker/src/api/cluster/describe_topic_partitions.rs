@@ -35,7 +35,7 @@ pub(crate) async fn handle(
         names.extend(
             state
                 .image
-                .topics()
+                .visible_topics()
                 .map(|topic| &*topic.name)
                 .filter(|name| ctx.would_allow(Operation::Describe, ResourceType::Topic, name)),
         );

@@ -26,7 +26,7 @@ pub(crate) async fn handle(
     }
     types.retain(|it| requested.is_empty() || requested.contains(it));
     let state = ctx.state();
-    let topics = state.image.topics().map(|topic| (TOPIC, Str::from(&*topic.name)));
+    let topics = state.image.visible_topics().map(|topic| (TOPIC, Str::from(&*topic.name)));
     let brokers = state
         .image
         .live_brokers()

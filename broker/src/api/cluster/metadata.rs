@@ -80,7 +80,7 @@ pub(crate) async fn handle(ctx: RequestContext, request: MetadataRequest) -> Met
     let topics = match requested {
         RequestedTopics::All => state
             .image
-            .topics()
+            .visible_topics()
             .filter(|topic| ctx.would_allow(Operation::Describe, ResourceType::Topic, &topic.name))
             .map(|topic| describe(&view, topic))
             .collect(),
@@ -177,7 +177,7 @@ fn by_name(
     failed: &BTreeMap<String, ErrorCode>,
 ) -> MetadataResponseTopic {
     let is_allowed = view.ctx.allows(Operation::Describe, ResourceType::Topic, &name);
-    if is_allowed && let Some(topic) = view.state.image.topic(&name) {
+    if is_allowed && let Some(topic) = view.state.image.topic_or_hidden(&name) {
         return describe(view, topic);
     }
     let code = match check_topic_name(&name) {
@@ -194,7 +194,7 @@ fn by_name(
 }
 
 fn by_id(view: &ClientView<'_>, id: Uuid) -> MetadataResponseTopic {
-    match view.state.image.topic_by_id(id) {
+    match view.state.image.visible_topic_by_id(id) {
         Some(topic) if view.ctx.allows(Operation::Describe, ResourceType::Topic, &topic.name) => {
             describe(view, topic)
         }

@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use engine::metadata::{Resource, SCHEMA_REGISTRY, Topic, is_internal};
 use wire::delete_records::response::{DeleteRecordsPartitionResult, DeleteRecordsTopicResult};
+use wire::ownership::{Change, ObjectKind};
 use wire::{DeleteRecordsRequest, DeleteRecordsResponse, ErrorCode};
 
 use super::super::context::RequestContext;
@@ -31,10 +32,12 @@ pub(crate) async fn handle(
     let mut rejections = Vec::new();
     for topic in &request.topics {
         let metadata = state.image.topic(&topic.name);
+        let is_refused = ctx.check_change(ObjectKind::Topic, &topic.name, Change::Trim).is_err();
         for partition in &topic.partitions {
             let index = partition.partition_index;
             rejections.push(match metadata.filter(|topic| topic.partition(index).is_some()) {
                 None => Some(ErrorCode::UnknownTopicOrPartition),
+                Some(_) if is_refused => Some(ErrorCode::PolicyViolation),
                 Some(topic) => {
                     let id = PartitionId { topic: topic.id, index };
                     // Nothing else gets readers and coordinators past a lost segment. Schema IDs would be reused.

@@ -306,7 +306,10 @@ fn resolve(
     for (plan_index, ((topic, index), fetch_partition)) in plan.partitions.iter().enumerate() {
         let requested = if let TopicKey::Name(name) = topic { Some(&**name) } else { None };
         let (topic, unknown) = match topic {
-            TopicKey::Id(id) => (state.image.topic_by_id(*id), ErrorCode::UnknownTopicId),
+            TopicKey::Id(id) if params.reader.is_replica() => {
+                (state.image.topic_by_id(*id), ErrorCode::UnknownTopicId)
+            }
+            TopicKey::Id(id) => (state.image.visible_topic_by_id(*id), ErrorCode::UnknownTopicId),
             TopicKey::Name(name) => (state.image.topic(name), ErrorCode::UnknownTopicOrPartition),
         };
         match topic {

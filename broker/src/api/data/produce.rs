@@ -196,7 +196,7 @@ fn parse_request(
         .map(|partition| {
             let (name, id, topic) = match partition.topic {
                 TopicRef::Name(name) => (name, Uuid::ZERO, state.image.topic(name)),
-                TopicRef::Id(id) => ("", id, state.image.topic_by_id(id)),
+                TopicRef::Id(id) => ("", id, state.image.visible_topic_by_id(id)),
             };
             let records = partition.records.as_ref();
             let header = records.and_then(|records| Header::parse(&frame[records.clone()]).ok());

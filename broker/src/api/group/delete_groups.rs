@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use engine::group::DeleteGroup;
 use wire::delete_groups::response::DeletableGroupResult;
+use wire::ownership::{Change, ObjectKind};
 use wire::{DeleteGroupsRequest, DeleteGroupsResponse, ErrorCode, Str};
 
 use super::super::context::RequestContext;
@@ -20,6 +21,15 @@ pub(crate) async fn handle(
     let mut seen = BTreeSet::new();
     for group_id in request.groups_names {
         if !seen.insert(group_id.clone()) {
+            continue;
+        }
+        if let Err(refusal) = ctx.check_change(ObjectKind::Group, &group_id, Change::Delete) {
+            results.push(DeletableGroupResult {
+                group_id,
+                error_code: error_number(refusal.code()),
+                error_message: Some(refusal.to_string().into()),
+                ..Default::default()
+            });
             continue;
         }
         let delete = DeleteGroup(Arc::from(&*group_id));

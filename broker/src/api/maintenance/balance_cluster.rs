@@ -56,7 +56,7 @@ pub(crate) async fn handle(
     // Planning for thousands of partitions would block the shard for too long.
     let plan = move || {
         let State { image, settings, .. } = &*planning_state;
-        let controller = Controller { image, settings };
+        let controller = Controller::new(image, settings);
         let blocker = controller.balance_blocker().or(controller.measurement_blocker(&loads));
         (controller.plan_balance(&loads, MOVES_MAX), blocker)
     };

@@ -60,7 +60,7 @@ fn changed_resource(image: &Image, subject: Subject) -> ChangedResource {
             ChangedResource { r#type: Resource::BROKER, name, ..Default::default() }
         }
         Subject::Topic(topic_id) => {
-            let topic = image.topic_by_id(topic_id);
+            let topic = image.visible_topic_by_id(topic_id);
             let name = topic.map(|topic| Str::from(&*topic.name)).unwrap_or_default();
             ChangedResource { r#type: Resource::TOPIC, name, topic_id, ..Default::default() }
         }

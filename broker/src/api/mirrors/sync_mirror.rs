@@ -45,7 +45,7 @@ async fn import(ctx: &RequestContext, group: &ImportedGroup) -> Result<bool, Err
     let offsets = group.offsets.iter().filter_map(|it| {
         Some(OffsetToCommit {
             partition: TopicPartition::new(
-                Arc::clone(&state.image.topic_by_id(it.topic_id)?.name),
+                Arc::clone(&state.image.visible_topic_by_id(it.topic_id)?.name),
                 it.index,
             ),
             topic_id: it.topic_id,

@@ -76,7 +76,7 @@ fn find_topic<'s>(
     version: i16,
 ) -> Result<&'s Arc<Topic>, ErrorCode> {
     if version >= IDS_SINCE {
-        state.image.topic_by_id(topic.topic_id).ok_or(ErrorCode::UnknownTopicId)
+        state.image.visible_topic_by_id(topic.topic_id).ok_or(ErrorCode::UnknownTopicId)
     } else {
         topic_by_name_or_id(state, &topic.name, topic.topic_id)
             .ok_or(ErrorCode::UnknownTopicOrPartition)

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use engine::TopicPartition;
 use engine::group::DeleteOffsetsRequest;
 use wire::offset_delete::response::{OffsetDeleteResponsePartition, OffsetDeleteResponseTopic};
+use wire::ownership::{Change, ObjectKind};
 use wire::{ErrorCode, OffsetDeleteRequest, OffsetDeleteResponse};
 
 use super::super::context::RequestContext;
@@ -64,6 +65,8 @@ async fn delete(
     if request.group_id.is_empty() {
         return Err(ErrorCode::InvalidGroupId);
     }
+    ctx.check_change(ObjectKind::Group, &request.group_id, Change::RemoveOffsets)
+        .map_err(|it| it.code())?;
     let group = Arc::from(&*request.group_id);
     let delete = DeleteOffsetsRequest { group, partitions };
     match ctx.groups().request(&request.group_id, delete).await {

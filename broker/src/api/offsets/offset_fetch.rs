@@ -107,7 +107,7 @@ async fn fetch(
     let is_denied = |topic: &mut OffsetFetchRequestTopics| {
         let name = match ctx.version {
             ..IDS_SINCE => Some(&*topic.name),
-            _ => state.image.topic_by_id(topic.topic_id).map(|it| &*it.name),
+            _ => state.image.visible_topic_by_id(topic.topic_id).map(|it| &*it.name),
         };
         name.is_some_and(|name| !ctx.allows(Describe, ResourceType::Topic, name))
     };
@@ -160,7 +160,7 @@ fn resolve_topics(
     let mut unknown = Vec::new();
     for topic in topics {
         let (name, id): (Arc<str>, Uuid) = if version >= IDS_SINCE {
-            match state.image.topic_by_id(topic.topic_id) {
+            match state.image.visible_topic_by_id(topic.topic_id) {
                 Some(metadata) => (Arc::clone(&metadata.name), metadata.id),
                 None => {
                     unknown.push(topic);

@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use engine::TopicPartition;
 use engine::group::{ResetMode, ResetReply, ResetRequest, ResetTarget};
+use wire::ownership::{Change, ObjectKind};
 use wire::reset_group_offsets::response::{ResetPartitionResult, ResetTopicResult};
 use wire::{ErrorCode, ResetGroupOffsetsRequest, ResetGroupOffsetsResponse, Str};
 
@@ -35,6 +36,11 @@ pub(crate) async fn handle(
         error_message: Some(Str::from(message)),
         ..Default::default()
     };
+    if let Err(refusal) =
+        ctx.check_change(ObjectKind::Group, &request.group_id, Change::ResetOffsets)
+    {
+        return error_response(refusal.code(), &refusal.to_string());
+    }
     let reset = match parse(&ctx.state(), &request) {
         ParsedRequest::Reset(reset) => reset,
         ParsedRequest::Invalid(reason) => {

@@ -27,7 +27,7 @@ pub(crate) async fn handle(
             ApiError::too_large().into()
         }
         Some(registry) if is_forwarded => registry.serve_forwarded(session, request()).await,
-        Some(registry) => registry.serve(session, request()).await,
+        Some(registry) => registry.serve(session, &ctx.actor(), request()).await,
     };
     SchemaRegistryResponse { status: status.cast_signed(), body: body.into(), ..Default::default() }
 }

@@ -1,11 +1,13 @@
-//! The APIs for SASL, ACLs, SCRAM credentials and quotas.
+//! The APIs for SASL, ACLs, SCRAM credentials, quotas and owners.
 
 pub(super) mod alter_client_quotas;
+pub(super) mod alter_owners;
 pub(super) mod alter_user_scram_credentials;
 pub(super) mod create_acls;
 pub(super) mod delete_acls;
 pub(super) mod describe_acls;
 pub(super) mod describe_client_quotas;
+pub(super) mod describe_owners;
 pub(super) mod describe_user_scram_credentials;
 pub(super) mod sasl_authenticate;
 pub(super) mod sasl_handshake;
@@ -43,7 +45,8 @@ async fn decide<T: Clone + Send + 'static>(
     count: usize,
     decide: impl FnOnce(&Controller<'_>) -> Decision<SecurityResults<T>> + Send + 'static,
 ) -> Vec<Outcome<T>> {
-    match ctx.controller().control.decide(decide).await {
+    let actor = ctx.actor();
+    match ctx.controller().control.decide(move |it| decide(&it.acting_for(&actor))).await {
         Ok(results) => results
             .into_iter()
             .map(|it| it.or_else(|error| failure(error.code(), &error)))

@@ -30,10 +30,10 @@ pub(crate) async fn handle(
     }
     let resources: Vec<Resource> = changes.iter().map(|it| it.resource.clone()).collect();
     let (validate_only, author) = (request.validate_only, ctx.author());
-    let decision = ctx
-        .controller()
-        .control
-        .decide(move |c| c.with_author(c.alter_configs(changes, validate_only), author.as_ref()));
+    let actor = ctx.actor();
+    let decision = ctx.controller().control.decide(move |c| {
+        c.with_author(c.acting_for(&actor).alter_configs(changes, validate_only), author.as_ref())
+    });
     match decision.await {
         Ok(results) => {
             if !validate_only {

@@ -46,8 +46,13 @@ pub(crate) async fn handle(
     let mut changes = alterations.iter().flat_map(|it| &it.changes);
     let changes_min_isr = changes.any(|change| change.key == resource::MIN_ISR);
     let (validate_only, author) = (request.validate_only, ctx.author());
+    let actor = ctx.actor();
     let decision = ctx.controller().control.decide(move |c| {
-        c.incremental_alter_configs_as(alterations, validate_only, author.as_ref())
+        c.acting_for(&actor).incremental_alter_configs_as(
+            alterations,
+            validate_only,
+            author.as_ref(),
+        )
     });
     match decision.await {
         Ok(results) => {

@@ -9,6 +9,7 @@ use wire::alter_share_group_offsets::response::{
     AlterShareGroupOffsetsResponsePartition as PartitionResponse,
     AlterShareGroupOffsetsResponseTopic as TopicResponse,
 };
+use wire::ownership::{Change, ObjectKind};
 use wire::{AlterShareGroupOffsetsRequest, AlterShareGroupOffsetsResponse, ErrorCode, Uuid};
 
 use super::into_response_fields;
@@ -18,6 +19,15 @@ pub(crate) async fn handle(
     ctx: RequestContext,
     request: AlterShareGroupOffsetsRequest,
 ) -> AlterShareGroupOffsetsResponse {
+    if let Err(refusal) =
+        ctx.check_change(ObjectKind::Group, &request.group_id, Change::ResetOffsets)
+    {
+        return AlterShareGroupOffsetsResponse {
+            error_code: ErrorCode::PolicyViolation.number(),
+            error_message: Some(refusal.to_string().into()),
+            ..Default::default()
+        };
+    }
     let (state, mut offsets, mut responses) = (ctx.state(), BTreeMap::new(), Vec::new());
     for requested in request.topics {
         let is_allowed = ctx.allows(Operation::Read, ResourceType::Topic, &requested.topic_name);

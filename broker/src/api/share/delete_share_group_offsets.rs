@@ -3,6 +3,7 @@
 use engine::share::ShareError;
 use wire::acl::{Operation, ResourceType};
 use wire::delete_share_group_offsets::response::DeleteShareGroupOffsetsResponseTopic as TopicResponse;
+use wire::ownership::{Change, ObjectKind};
 use wire::{DeleteShareGroupOffsetsRequest, DeleteShareGroupOffsetsResponse, ErrorCode};
 
 use super::into_response_fields;
@@ -20,6 +21,8 @@ async fn delete(
     ctx: &RequestContext,
     request: DeleteShareGroupOffsetsRequest,
 ) -> Result<Vec<TopicResponse>, ShareError> {
+    ctx.check_change(ObjectKind::Group, &request.group_id, Change::RemoveOffsets)
+        .map_err(|it| ShareError::new(ErrorCode::PolicyViolation, it.to_string()))?;
     let state = ctx.state();
     let resolve = |name: &str| match ctx.allows(Operation::Read, ResourceType::Topic, name) {
         true => state.image.topic(name).map(|it| it.id).ok_or(ErrorCode::UnknownTopicOrPartition),

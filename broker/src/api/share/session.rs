@@ -91,7 +91,7 @@ pub(super) fn resolve(
     (topic, index): PartitionKey,
 ) -> Result<PartitionId, ErrorCode> {
     let state = ctx.state();
-    let metadata = state.image.topic_by_id(topic).ok_or(ErrorCode::UnknownTopicId)?;
+    let metadata = state.image.visible_topic_by_id(topic).ok_or(ErrorCode::UnknownTopicId)?;
     if !ctx.allows(Operation::Read, ResourceType::Topic, &metadata.name) {
         return Err(ErrorCode::TopicAuthorizationFailed);
     }

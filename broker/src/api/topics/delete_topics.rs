@@ -36,14 +36,23 @@ pub(crate) async fn handle(
             Err(reason) => responses.push(error_result(topic, ErrorCode::InvalidRequest, reason)),
         }
     }
-    match ctx.controller().control.decide(move |c| c.delete_topics(refs)).await {
+    let actor = ctx.actor();
+    let now_ms = ctx.now().wall_ms;
+    match ctx
+        .controller()
+        .control
+        .decide(move |c| c.acting_for(&actor).delete_topics(refs, now_ms))
+        .await
+    {
         Ok(deleted) => {
             let succeeded: Vec<_> = deleted.iter().filter(|topic| topic.result.is_ok()).collect();
             let (client, client_id) = (ctx.context.peer.ip(), ctx.client_id.as_deref());
             for topic in &succeeded {
                 tracing::info!(topic = topic.name.as_deref(), %client, client_id, "deleted a topic");
             }
-            let ids: Vec<TopicId> = succeeded.iter().map(|topic| topic.id).collect();
+            let mut ids: Vec<TopicId> = succeeded.iter().map(|topic| topic.id).collect();
+            // A topic that is kept also keeps its directories.
+            ids.retain(|id| ctx.state().image.topic_by_id(*id).is_none());
             let requested = Duration::from_millis(u64::try_from(request.timeout_ms).unwrap_or(0));
             // Wait, so that a client can recreate the topic immediately.
             ctx.logs().wait_for_dirs_released(&ids, requested.min(RELEASE_TIME_MAX)).await;

@@ -45,8 +45,9 @@ fn list(
                 .any(|topic| topic.name == name && topic.partition_indexes.contains(&index))
         })
     };
-    let ongoing =
-        image.reassignments().filter(|(topic, index, _)| is_requested(&topic.name, *index));
+    let ongoing = image
+        .reassignments()
+        .filter(|(topic, index, _)| !topic.is_hidden() && is_requested(&topic.name, *index));
     let ongoing = ongoing.map(|(topic, index, partition)| {
         ((topic.name.to_string(), index), describe(index, partition))
     });

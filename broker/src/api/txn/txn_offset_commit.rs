@@ -77,7 +77,7 @@ fn find_topic<'s>(
     version: i16,
 ) -> Result<&'s Arc<Topic>, ErrorCode> {
     let metadata = if version >= IDS_SINCE {
-        Some(state.image.topic_by_id(topic.topic_id).ok_or(ErrorCode::UnknownTopicId)?)
+        Some(state.image.visible_topic_by_id(topic.topic_id).ok_or(ErrorCode::UnknownTopicId)?)
     } else {
         state.image.topic(&topic.name)
     };

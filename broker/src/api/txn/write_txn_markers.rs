@@ -12,7 +12,7 @@ use wire::{ErrorCode, WriteTxnMarkersRequest, WriteTxnMarkersResponse};
 
 use super::super::context::RequestContext;
 use super::CONCURRENCY;
-use crate::transactions::write_marker;
+use crate::transactions::{MarkerTarget, write_marker};
 
 pub(crate) async fn handle(
     ctx: RequestContext,
@@ -21,7 +21,10 @@ pub(crate) async fn handle(
     let ctx = &ctx;
     let writes = request.markers.iter().flat_map(|marker| {
         marker.topics.iter().flat_map(move |topic| {
-            topic.partition_indexes.iter().map(move |index| write(ctx, marker, &topic.name, *index))
+            topic
+                .partition_indexes
+                .iter()
+                .map(move |index| write(ctx, marker, MarkerTarget::from_request(topic, *index)))
         })
     });
     let codes: Vec<_> = stream::iter(writes).buffered(CONCURRENCY).collect().await;
@@ -52,8 +55,7 @@ pub(crate) async fn handle(
 async fn write(
     ctx: &RequestContext,
     marker: &WritableTxnMarker,
-    topic: &str,
-    index: i32,
+    target: MarkerTarget,
 ) -> ErrorCode {
     if marker.transaction_result && !ctx.is_broker() {
         return ErrorCode::ClusterAuthorizationFailed;
@@ -67,5 +69,5 @@ async fn write(
         is_bumped: marker.transaction_version >= 2,
         coordinator_epoch: marker.coordinator_epoch,
     };
-    write_marker(&ctx.shard().transactions, topic, index, marker).await
+    write_marker(&ctx.shard().transactions, &target, marker).await
 }

@@ -83,7 +83,19 @@ metrics! {
         }
     };
 
-    /// Partitions in the cluster. Reported by the active controller.
+    /// Deleted topics that can still be undeleted. Reported by the active controller.
+    Gauge cluster_deleted_topics() = |scrape, out| {
+        if scrape.is_controller {
+            out.value(scrape.state.image.hidden_topics().count());
+        }
+    };
+
+    /// Deleted topics that this node has purged before their time, for lack of disk space or of room for partitions.
+    Counter deleted_topics_purged_early_total() = |scrape, out| {
+        out.value(scrape.exporter.controller.early_purges.get());
+    };
+
+    /// Partitions in the cluster, including those of deleted topics that are still kept. Reported by the active controller.
     Gauge cluster_partitions() = |scrape, out| {
         if scrape.is_controller {
             out.value(scrape.state.image.partition_count());

@@ -7,6 +7,7 @@ use client::{Admin, TopicPartition};
 use engine::metadata::CONSUMER_OFFSETS;
 use futures_util::{StreamExt, stream};
 use wire::mirror::ProblemReason;
+use wire::ownership::{Change, ObjectKind};
 use wire::sync_mirror::request::{ImportedGroup, ImportedOffset};
 use wire::{ErrorCode, SyncMirrorRequest};
 
@@ -121,6 +122,12 @@ impl Supervisor {
                     &listing.id,
                     "the user who defined the mirror needs Read on it",
                 ));
+                continue;
+            }
+            if let Err(refusal) =
+                mirror.check_change(&state.image, ObjectKind::Group, &listing.id, Change::Adopt)
+            {
+                problems.push(not_copied(&listing.id, refusal));
                 continue;
             }
             let Some(coordinator) =

@@ -16,6 +16,8 @@ use engine::{BrokerId, Offset};
 use wire::TendTierRequest;
 use world::tasks::{Pool, blocking, spawn_local};
 
+use super::purge::Purger;
+use crate::controller_client::ControllerChannel;
 use crate::ids::PartitionId;
 use crate::partition::TieredReplica;
 use crate::peer::Purpose;
@@ -58,6 +60,7 @@ struct Reclaimer {
     replicas: Rc<ReplicaManager>,
     tiers: Arc<TieredStorage>,
     leaders: Rc<Leaders>,
+    purger: Rc<Purger>,
     deletions: Rc<RefCell<BTreeMap<PartitionId, Deletion>>>,
     /// A number that changes with each transferred part and each committed upload.
     progress: i64,
@@ -66,7 +69,11 @@ struct Reclaimer {
 }
 
 /// Frees disk space as needed. Never returns.
-pub(crate) async fn reclaim_space(replicas: Rc<ReplicaManager>, tiers: Arc<TieredStorage>) {
+pub(crate) async fn reclaim_space(
+    replicas: Rc<ReplicaManager>,
+    tiers: Arc<TieredStorage>,
+    controller: Rc<ControllerChannel>,
+) {
     let logs = Arc::clone(&replicas.logs);
     let clock = &logs.node.world.clock;
     // The usage is known once all shards have opened their logs.
@@ -74,6 +81,7 @@ pub(crate) async fn reclaim_space(replicas: Rc<ReplicaManager>, tiers: Arc<Tiere
     let connections = PeerConnections::new(&logs.node);
     let leaders = Rc::new(Leaders { connections, busy: RefCell::default() });
     let mut reclaimer = Reclaimer {
+        purger: Purger::new(Rc::clone(&replicas), controller),
         replicas,
         tiers,
         leaders,
@@ -97,10 +105,12 @@ impl Reclaimer {
     async fn run_once(&mut self) -> Duration {
         let manager = Arc::clone(&self.replicas.logs);
         let (replicas, logs) = self.tiered_logs().await;
+        let are_uploads_working = self.check_uploads(&replicas);
+        let deleted = self.purger.measure(&replicas, &logs, are_uploads_working).await;
+        let purgeable = deleted.iter().map(|it| it.bytes).sum();
         let available = manager.volume_space().await.map(|space| space.available);
         let cache = self.tiers.disk_cache.bytes();
-        let disk = DiskUsage { cache, ..manager.storage.usage(available) };
-        let are_uploads_working = self.check_uploads(&replicas);
+        let disk = DiskUsage { cache, purgeable, ..manager.storage.usage(available) };
 
         let plan = reclaim::plan(&disk, &logs, are_uploads_working);
 
@@ -118,6 +128,7 @@ impl Reclaimer {
         } else {
             self.progressed_at = self.replicas.now().tick;
         }
+        self.purger.start(deleted, plan.purge_bytes);
         for (log, to) in &plan.deletions {
             self.start_deletion(replicas[*log].id, logs[*log].uploaded[0].base..*to);
         }
@@ -128,6 +139,7 @@ impl Reclaimer {
         self.replicas.membership.set_nearly_full(space.is_some_and(|it| it.is_nearly_full()));
         let is_busy = (plan.is_upload_urgent && are_uploads_working)
             || !plan.deletions.is_empty()
+            || plan.purge_bytes > 0
             || (plan.is_under_pressure && disk.deleting > 0)
             || manager.storage.is_paused();
         if is_busy { BUSY_INTERVAL } else { INTERVAL }

@@ -12,6 +12,7 @@ mod passwords;
 mod quotas;
 pub(crate) mod references;
 mod tls;
+mod undelete;
 
 use std::path::Path;
 use std::time::Duration;

@@ -4,6 +4,7 @@ mod access;
 mod dead_letters;
 mod delivery;
 mod logs;
+mod undelete;
 
 use std::time::Duration;
 

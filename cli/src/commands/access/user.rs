@@ -5,6 +5,8 @@ use std::path::PathBuf;
 use auth::sasl::Mechanism;
 use auth::sasl::scram::{self, Hash};
 use clap::builder::NonEmptyStringValueParser;
+use client::admin::protection::ObjectKind;
+use client::admin::{AclFilter, QuotaEntity};
 use client::admin::{CredentialInfo, NewCredential};
 use client::{Admin, ClusterOptions};
 use serde_json::json;
@@ -12,6 +14,7 @@ use serde_json::json;
 use crate::failure::Failure;
 use crate::options::Connect;
 use crate::output::{self, Format, FormatParser, Table};
+use crate::owner::Owner;
 use crate::security::password;
 use crate::session;
 
@@ -42,6 +45,11 @@ enum UserCommand {
     },
     /// Change a user's password, which closes the user's connections
     SetPassword(CredentialArgs),
+    /// Delete a user's credentials, ACLs and quotas
+    Revoke {
+        /// User name, or the subject of a certificate
+        name: String,
+    },
     /// Delete a user's credentials and close the user's connections; ACLs and quotas are kept
     #[command(visible_alias = "rm")]
     Delete {
@@ -80,13 +88,15 @@ pub(crate) fn run(args: &UserArgs) -> Result<(), Failure> {
         let admin = Admin::new(session::client(options.clone()));
         if let UserCommand::Create { credential: CredentialArgs { name, .. }, .. }
         | UserCommand::SetPassword(CredentialArgs { name, .. })
+        | UserCommand::Revoke { name }
         | UserCommand::Delete { name } = &args.command
             && let Some(warning) = admin.static_user_warning(name).await?
         {
             output::warning(output::printable(&warning));
         }
         match &args.command {
-            UserCommand::List { output } => list(admin.describe_credentials(None).await?, *output),
+            UserCommand::List { output } => list(&admin, *output).await,
+            UserCommand::Revoke { name } => revoke(&admin, name).await,
             UserCommand::Create { credential, mechanism } => {
                 let name = &credential.name;
                 if !admin.describe_credentials(Some(name)).await?.is_empty() {
@@ -202,13 +212,64 @@ impl CredentialArgs {
     }
 }
 
-fn list(mut stored: Vec<CredentialInfo>, format: Format) -> Result<(), Failure> {
+async fn revoke(admin: &Admin, name: &str) -> Result<(), Failure> {
+    if let Some(Owner(it)) = Owner::of(admin, ObjectKind::User, name).await?
+        && !it.is_orphaned
+    {
+        return Err(Failure::new(format!("{} declares user {name:?}", it.owner))
+            .hint("delete that resource"));
+    }
+    let credentials = admin.describe_credentials(Some(name)).await?;
+    for stored in &credentials {
+        admin.delete_credential(name, stored.hash).await?;
+    }
+    let filter = AclFilter { principal: Some(format!("User:{name}")), ..AclFilter::default() };
+    let acls = match admin.delete_acls(&[filter]).await {
+        Err(error) if error.code() == Some(wire::ErrorCode::SecurityDisabled) => 0,
+        deleted => deleted?.len(),
+    };
+    let entity: QuotaEntity = [("user".to_owned(), Some(name.to_owned()))].into();
+    let quotas = admin.describe_quotas(&entity).await?.remove(&entity).unwrap_or_default();
+    if credentials.len() + acls + quotas.len() == 0 {
+        return Err(Failure::new(format!("user {name:?} has no credential, ACL or quota"))
+            .hint("see `klamm user list`"));
+    }
+    if !quotas.is_empty() {
+        admin
+            .alter_quotas(&entity, &Vec::from_iter(quotas.keys().map(|key| (key.as_str(), None))))
+            .await?;
+    }
+    output::line(format_args!(
+        "revoked user {}: {} credential(s), {acls} ACL(s), {} quota(s)",
+        output::printable(name),
+        credentials.len(),
+        quotas.len()
+    ))
+}
+
+async fn list(admin: &Admin, format: Format) -> Result<(), Failure> {
+    let mut stored = admin.describe_credentials(None).await?;
+    let owners = Owner::all(admin, ObjectKind::User).await?;
     stored.sort_by_key(|it| (it.user.clone(), it.hash as i8));
-    let (mut table, mut rows) = (Table::new(&["NAME", "MECHANISM", "ITERATIONS"]), Vec::new());
+    let (mut table, mut rows) = (
+        Table::new(&[
+            "NAME",
+            "MECHANISM",
+            "ITERATIONS",
+            if owners.is_empty() { "" } else { "OWNER" },
+        ]),
+        Vec::new(),
+    );
     for CredentialInfo { user, hash, iterations } in stored {
         let mechanism = Mechanism::Scram(hash).name();
-        table.row([&user, mechanism, &iterations.to_string()]);
-        rows.push(json!({ "name": user, "mechanism": mechanism, "iterations": iterations }));
+        let owner = owners.get(&user);
+        table.row([
+            &user,
+            mechanism,
+            &iterations.to_string(),
+            &owner.map(|it| it.0.to_string()).unwrap_or_default(),
+        ]);
+        rows.push(json!({ "name": user, "mechanism": mechanism, "iterations": iterations, "owner": owner }));
     }
     match format {
         Format::Json => output::json(&rows),

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use client::admin::protection::ObjectKind;
 use client::admin::{GroupDescription, GroupKind, OffsetSpec, ShareOffset};
 use client::{Admin, Isolation, TopicPartition};
 use serde::Serialize;
@@ -9,6 +10,7 @@ use serde::Serialize;
 use crate::failure::Failure;
 use crate::options::Connect;
 use crate::output::{self, Format, FormatParser, Table};
+use crate::owner::Owner;
 use crate::session;
 
 /// Show a group's members, committed offsets and lag.
@@ -56,6 +58,7 @@ struct GroupDetails {
     protocol_type: String,
     protocol: String,
     coordinator: i32,
+    owner: Option<Owner>,
     members: Vec<MemberRow>,
     offsets: Vec<LagRow>,
     /// The settings that it overrides.
@@ -120,6 +123,7 @@ pub(super) fn run(args: &DescribeArgs) -> Result<(), Failure> {
         if details.kind == GroupKind::Share.name() {
             details.pending_dead_letters = Some(admin.pending_dead_letters(&args.group).await?);
         }
+        details.owner = Owner::of(&admin, ObjectKind::Group, &args.group).await?;
         // Settings need an ACL of their own, and Kafka 3 has none.
         match admin.group_overrides(&args.group).await {
             Err(client::Error::Refused { .. }) => {}
@@ -152,6 +156,7 @@ fn describe(name: &str, description: GroupDescription, offsets: Vec<LagRow>) -> 
         kind: description.kind.name(),
         config: BTreeMap::new(),
         pending_dead_letters: None,
+        owner: None,
         state: description.state,
         protocol_type: description.protocol_type,
         protocol: description.protocol,
@@ -170,6 +175,7 @@ fn print(details: &GroupDetails) -> Result<(), Failure> {
         details.coordinator,
         details.kind
     ))?;
+    details.owner.iter().try_for_each(Owner::print)?;
     for (key, value) in &details.config {
         output::line(format_args!("  {key}={}", output::printable(value)))?;
     }

@@ -2,11 +2,13 @@
 
 use std::io::IsTerminal;
 
+use client::admin::protection::ObjectKind;
 use serde_json::{Value, json};
 
 use super::{Common, get, items, text, versions_path};
 use crate::failure::Failure;
 use crate::output::{self, Format, Table};
+use crate::owner::Owner;
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct ListArgs {
@@ -38,6 +40,7 @@ pub(super) async fn list(args: &ListArgs) -> Result<(), Failure> {
     let (admin, query) = (args.common.admin()?, format!("?deleted={}", args.deleted));
     let listing = args.subject.as_deref().map_or("/subjects".to_owned(), versions_path);
     let (mut rows, mut table) = (Vec::new(), Table::new(&["SUBJECT", "VERSION", "ID", "TYPE", ""]));
+    let owners = Owner::all(&admin, ObjectKind::Subject).await?;
     for item in items(&get(&admin, &format!("{listing}{query}")).await?) {
         let path = match item {
             Value::String(subject) => format!("{}/latest", versions_path(subject)),
@@ -48,16 +51,18 @@ pub(super) async fn list(args: &ListArgs) -> Result<(), Failure> {
             ["subject", "version", "id", "schemaType"].map(|key| &response[key]),
             response["deleted"] == true,
         );
+        let owner = owners.get(text(subject));
+        let declared = owner.map(|it| format!("declared by {}", it.0)).unwrap_or_default();
         table.row([
             text(subject),
             &version.to_string(),
             &id.to_string(),
             text(format),
-            if deleted { "deleted" } else { "" },
+            if deleted { "deleted" } else { &declared },
         ]);
         rows.push(json!({
             "subject": subject, "version": version, "id": id, "schemaType": format,
-            "deleted": deleted,
+            "deleted": deleted, "owner": owner,
         }));
     }
     if args.common.output == Format::Json { output::json(&rows) } else { table.print() }

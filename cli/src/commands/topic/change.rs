@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use client::admin::protection::{Change, Object, ObjectKind, Protection};
 use client::admin::{ConfigResource, NewTopic, OffsetSpec};
 use client::{Isolation, TopicPartition};
 
@@ -167,6 +168,7 @@ pub(super) fn trim(args: &TrimArgs) -> Result<(), Failure> {
                     Some(wire::ErrorCode::InvalidTopic | wire::ErrorCode::PolicyViolation)
                 ) =>
             {
+                check_permitted(&admin, &args.topic, Change::Trim).await?;
                 return Err(Failure::new(format!("cannot trim {}: POLICY_VIOLATION", args.topic)).hint(
                     "a compacted or internal topic can only be trimmed to the offset after a damaged segment; see \
                      `klamm tier verify`",
@@ -179,6 +181,38 @@ pub(super) fn trim(args: &TrimArgs) -> Result<(), Failure> {
         }
         Ok(())
     })
+}
+
+async fn check_permitted(
+    admin: &client::Admin,
+    topic: &str,
+    change: Change,
+) -> Result<(), Failure> {
+    let refusal = admin.refusal(&Object::new(ObjectKind::Topic, topic), change).await?;
+    refusal.map_or(Ok(()), |it| Err(Failure::new(it)))
+}
+
+/// Checks all topics before the first is deleted. On a terminal, asks about each protected one.
+async fn check_owners(
+    admin: &client::Admin,
+    topics: &BTreeSet<String>,
+    may_ask: bool,
+) -> Result<(), Failure> {
+    for name in topics {
+        check_permitted(admin, name, Change::Delete).await?;
+        let Some(it) = admin.owner(&Object::new(ObjectKind::Topic, name)).await? else { continue };
+        output::warning(format_args!(
+            "{name} is declared by {it}, and will be created again, empty"
+        ));
+        if may_ask
+            && (it.protection != Protection::None || it.used_by.is_some())
+            && output::prompt("Type the topic's name to delete it: ")?
+                .is_some_and(|answer| answer != *name)
+        {
+            return Err(Failure::new("nothing was deleted"));
+        }
+    }
+    Ok(())
 }
 
 /// Fails if a share group has pending dead letters of these topics. A topic must be deletable while
@@ -258,6 +292,8 @@ pub(super) fn delete(args: &DeleteArgs) -> Result<(), Failure> {
         if !args.discard_dead_letters {
             check_dead_letters(&admin, &names).await?;
         }
+        check_owners(&admin, &names, !args.dry_run && !args.confirmation.yes).await?;
+        let kept_ms = admin.deleted_topics().await?.retention_ms;
         for name in &names {
             let result = match args.dry_run {
                 true => admin.cluster().topic(name, false).await.map(drop),
@@ -265,7 +301,15 @@ pub(super) fn delete(args: &DeleteArgs) -> Result<(), Failure> {
             };
             match result {
                 Ok(()) if args.dry_run => output::line(format_args!("{name} would be deleted"))?,
-                Ok(()) => output::line(format_args!("deleted {name}"))?,
+                Ok(()) => {
+                    output::line(format_args!("deleted {name}"))?;
+                    if kept_ms > 0 && !engine::metadata::is_internal(name) {
+                        let period = diagnostics::text::age(kept_ms);
+                        output::note(format_args!(
+                            "it is kept for {period}: `klamm topic undelete` brings it back, and `klamm topic purge` erases it"
+                        ));
+                    }
+                }
                 Err(error)
                     if args.if_exists
                         && error.code() == Some(wire::ErrorCode::UnknownTopicOrPartition) =>

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use client::admin::protection::ObjectKind;
 use client::admin::{ConfigResource, ConfigSource, OffsetSpec};
 use client::{Admin, Isolation, TopicPartition};
 use serde::Serialize;
@@ -10,6 +11,7 @@ use super::select;
 use crate::failure::Failure;
 use crate::options::Connect;
 use crate::output::{self, Format, FormatParser, Table};
+use crate::owner::Owner;
 use crate::session;
 
 /// Show a topic's partitions, offsets and settings.
@@ -37,6 +39,7 @@ struct TopicDetails {
     name: String,
     id: String,
     internal: bool,
+    owner: Option<Owner>,
     partitions: Vec<PartitionRow>,
     config: Vec<ConfigRow>,
 }
@@ -115,6 +118,7 @@ async fn describe(admin: &Admin, name: &str, with_defaults: bool) -> Result<Topi
         name: name.to_owned(),
         id: topic.id.to_string(),
         internal: topic.is_internal,
+        owner: Owner::of(admin, ObjectKind::Topic, name).await?,
         partitions: topic.partitions.iter().map(partition).collect(),
         config: shown
             .map(|setting| ConfigRow {
@@ -127,7 +131,9 @@ async fn describe(admin: &Admin, name: &str, with_defaults: bool) -> Result<Topi
 }
 
 fn print(details: &TopicDetails) -> Result<(), Failure> {
-    output::line(format_args!("topic {} (id {})\n", details.name, details.id))?;
+    output::line(format_args!("topic {} (id {})", details.name, details.id))?;
+    details.owner.iter().try_for_each(Owner::print)?;
+    output::line("")?;
     let heading = ["PARTITION", "LEADER", "REPLICAS", "ISR", "START", "END", "RECORDS"];
     let mut table = Table::new(&heading);
     let number = |offset: Option<i64>| offset.map_or("?".to_owned(), |offset| offset.to_string());

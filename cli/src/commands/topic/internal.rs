@@ -7,7 +7,7 @@ use crate::output;
 pub(super) struct Confirmation {
     /// Do not ask for confirmation, such as for the internal topic __consumer_offsets
     #[arg(short, long)]
-    yes: bool,
+    pub(super) yes: bool,
 }
 
 impl Confirmation {

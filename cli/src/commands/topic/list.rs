@@ -20,6 +20,9 @@ pub(super) struct ListArgs {
     /// Include internal topics such as __consumer_offsets
     #[arg(short, long)]
     internal: bool,
+    /// List the deleted topics that can still be undeleted
+    #[arg(long, conflicts_with = "internal")]
+    deleted: bool,
     /// Output format
     #[arg(short, long, value_name = "FORMAT", default_value = "text", value_parser = FormatParser)]
     output: Format,
@@ -96,6 +99,11 @@ pub(crate) fn table(rows: &[TopicRow]) -> Table {
 pub(super) fn run(args: &ListArgs) -> Result<(), Failure> {
     let patterns = Patterns::parse(&args.regex)?;
     session::run(async {
+        if args.deleted {
+            let is_selected = |name: &str| args.regex.is_empty() || patterns.matches(name);
+            return super::deleted::list(&session::admin(&args.connect)?, is_selected, args.output)
+                .await;
+        }
         let mut rows = gather(&session::admin(&args.connect)?, args.internal).await?;
         rows.retain(|it| args.regex.is_empty() || patterns.matches(&it.name));
         match args.output {

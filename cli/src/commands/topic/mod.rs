@@ -9,6 +9,7 @@ use crate::failure::Failure;
 use crate::output;
 
 mod change;
+mod deleted;
 mod describe;
 mod internal;
 mod list;
@@ -48,6 +49,10 @@ enum TopicCommand {
     /// Delete topics and their records
     #[command(visible_alias = "rm")]
     Delete(change::DeleteArgs),
+    /// Bring back a deleted topic that is still kept
+    Undelete(deleted::UndeleteArgs),
+    /// Erase deleted topics that are still kept
+    Purge(deleted::PurgeArgs),
     /// Same as `klamm produce`
     #[command(hide = true)]
     Produce(produce::ProduceArgs),
@@ -69,6 +74,8 @@ pub(crate) fn run(args: &TopicArgs) -> Result<(), Failure> {
         TopicCommand::ElectLeaders(args) => replicas::elect_leaders(args),
         TopicCommand::Trim(args) => change::trim(args),
         TopicCommand::Delete(args) => change::delete(args),
+        TopicCommand::Undelete(args) => deleted::undelete(args),
+        TopicCommand::Purge(args) => deleted::purge(args),
         TopicCommand::Produce(args) => produce::run(args),
         TopicCommand::Consume(args) => consume::run(args),
     }

@@ -110,7 +110,15 @@ impl Admin {
     /// # Errors
     /// If the broker does not respond, or one of its directories has failed.
     pub async fn describe_log_dirs(&self, id: i32) -> Result<Vec<LogDirDescription>, Error> {
-        let body = DescribeLogDirsRequest { topics: None, ..Default::default() };
+        self.request_log_dirs(id, DescribeLogDirsRequest { topics: None, ..Default::default() })
+            .await
+    }
+
+    pub(super) async fn request_log_dirs(
+        &self,
+        id: i32,
+        body: DescribeLogDirsRequest,
+    ) -> Result<Vec<LogDirDescription>, Error> {
         self.cluster
             .retry(async || {
                 let response = self.cluster.send_to_explicit_broker(id, &body).await?;

@@ -17,6 +17,7 @@ pub mod maintenance;
 pub mod mirrors;
 pub mod offsets;
 pub mod placement;
+pub mod protection;
 pub mod quorum;
 pub mod quotas;
 pub mod replicas;

@@ -93,6 +93,10 @@ settings! {
             row("auto.create.topics.enable", Kind::Boolean, "true");
         /// Whether topics may be deleted.
         delete_topic_enable: bool = row("delete.topic.enable", Kind::Boolean, "true");
+        /// How long a deleted topic is kept, hidden from clients, so that `klamm topic undelete` can
+        /// bring it back. 0 erases it at once. A change applies to later deletions.
+        deleted_topic_retention_ms: i64 =
+            row("klamm.deleted.topic.retention.ms", Kind::Long, "0").valid(Validator::AtLeast(0)).cluster_wide();
         /// The maximum number of partitions in the cluster.
         max_partitions: i32 =
             row("klamm.max.partitions", Kind::Int, "200000").valid(Validator::AtLeast(1)).cluster_wide();

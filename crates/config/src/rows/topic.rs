@@ -79,6 +79,9 @@ settings! {
         durability: Option<Durability> = row("klamm.durability", Kind::String, "auto")
             .valid(Validator::OneOf(&["auto", "fsync", "replicated"]))
             .aliases(&[alias("klamm.durability")]);
+        /// Whether brokers refuse every client's request to delete the topic, to delete its records, or
+        /// to make it keep fewer records.
+        deletion_protection: bool = row("klamm.deletion.protection", Kind::Boolean, "false");
         /// The rack whose brokers lead the topic's partitions whenever they can. Empty means any.
         leader_rack: String = row("klamm.leader.rack", Kind::String, "");
         /// How followers in other racks get new records. `direct`: from the leader. `bucket`: through

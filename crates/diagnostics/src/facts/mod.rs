@@ -8,6 +8,7 @@
 //! | `status.rs` | settings, voters, feature levels and maintenance state |
 //! | `transactions.rs` | open transactions that hold back partitions |
 //! | `mirrors.rs` | the status of each mirror |
+//! | `owners.rs` | users whose resource is gone |
 //! | `growth.rs` | records produced and consumed between two samples |
 //! | `rows.rs` | a summary row for each broker, topic and group |
 //! | `http.rs` | a broker's `/metrics` page and clock offset |
@@ -26,6 +27,7 @@ mod growth;
 pub mod http;
 mod load;
 pub mod mirrors;
+mod owners;
 pub mod rows;
 pub mod status;
 pub mod transactions;
@@ -60,6 +62,9 @@ pub struct Facts {
     pub groups: BTreeMap<String, GroupFacts>,
     /// The oldest open transaction of partitions that have one.
     pub transactions: Vec<transactions::TransactionFacts>,
+    /// The users that still have access although their resource is gone, with that resource.
+    #[serde(default)]
+    pub orphaned_users: BTreeMap<String, String>,
     /// The mirrors.
     pub mirrors: Vec<mirrors::MirrorFacts>,
     /// The voters of the metadata quorum and their progress.

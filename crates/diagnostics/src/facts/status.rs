@@ -52,6 +52,7 @@ pub async fn gather(
     .await;
     add_reassignments(admin, &mut facts).await;
     super::mirrors::add(admin, &mut facts).await;
+    super::owners::add(admin, &mut facts).await;
     super::transactions::add_open(admin, &mut facts).await;
     add_topic_settings(admin, &mut facts).await;
     if facts.topics.values().any(TopicFacts::is_tiered) {

@@ -15,6 +15,7 @@
 //! | `resources.rs` | problems reported in resource conditions |
 //! | `bucket.rs` | failing bucket requests |
 //! | `mirrors.rs` | mirrors that are behind, stopped or bypassed |
+//! | `owners.rs` | users whose resource is gone |
 //! | `versions.rs` | incomplete upgrades |
 //! | `clients.rs` | clients with old protocol versions |
 //! | `leaders.rs`, `racks.rs` | uneven leadership and rack placement |
@@ -43,6 +44,7 @@ mod leaders;
 mod logs;
 mod memory;
 mod mirrors;
+mod owners;
 mod partitions;
 mod quorum;
 mod racks;
@@ -124,6 +126,7 @@ pub fn findings(facts: &Facts) -> Vec<Finding> {
         groups::find,
         bucket::find,
         mirrors::find,
+        owners::find,
         replicas::find,
         security::find,
         clocks::find,

@@ -7,6 +7,7 @@ use super::offsets::CommittedOffset;
 use super::protocol::Group;
 use super::records::GroupRecord;
 use super::{GroupConfig, GroupError, GroupState};
+use crate::metadata::Image;
 use crate::{Now, TopicId, TopicPartition};
 
 /// Collects tombstones, up to the size of one batch.
@@ -36,18 +37,21 @@ impl Tombstones {
 }
 
 impl Group {
-    /// Adds tombstones for expired offsets. Offsets of subscribed topics do not expire. The group
+    /// Adds tombstones for expired offsets. Offsets of subscribed or hidden topics do not expire. The group
     /// itself is removed once it has neither offsets nor members.
     pub(super) fn expire(
         &self,
         offsets: &GroupOffsets,
+        image: &Image,
         now: Now,
         config: &GroupConfig,
         tombstones: &mut Tombstones,
     ) {
         let mut all_expired = true;
         for (partition, offset) in offsets {
-            if self.is_expired(partition, offset, now, config) {
+            if self.is_expired(partition, offset, now, config)
+                && !offset.is_set_aside(partition, image)
+            {
                 tombstones.push(GroupRecord::offset_tombstone(self.id(), partition));
             } else {
                 all_expired = false;

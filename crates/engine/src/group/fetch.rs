@@ -11,6 +11,7 @@ use std::sync::Arc;
 
 use super::header::GroupHeader;
 use super::offset_store::{GroupOffsets, Superseded};
+use super::renames::former_keys;
 use super::{FetchedOffset, Groups, OffsetSelection};
 use crate::metadata::Image;
 use crate::{TopicId, TopicPartition};
@@ -62,8 +63,10 @@ impl GroupHeader {
     ) -> Vec<FetchedOffset> {
         match selection {
             OffsetSelection::All => {
-                let partitions = offsets.keys().chain(superseded.keys().copied());
-                let partitions: BTreeSet<TopicPartition> = partitions.cloned().collect();
+                let replaced = superseded.iter().filter_map(|(key, it)| Some((*key, (*it)?)));
+                let stored = offsets.iter().chain(replaced);
+                let partitions: BTreeSet<TopicPartition> =
+                    stored.filter_map(|(key, it)| it.visible_key(key, image)).collect();
                 let fetched = partitions.iter().filter_map(|it| {
                     self.fetch_offset(it, TopicId::ZERO, offsets, superseded, image)
                 });
@@ -90,12 +93,19 @@ impl GroupHeader {
         superseded: &Superseded<'_>,
         image: &Image,
     ) -> Option<FetchedOffset> {
-        let committed = match superseded.get(partition) {
-            Some(committed) => *committed,
-            None => {
-                self.record_fetch(partition);
-                offsets.get(partition)
-            }
+        if !superseded.contains_key(partition) {
+            self.record_fetch(partition);
+        }
+        let stored_under = |key: &TopicPartition| {
+            let replicated = superseded.get(key).copied().unwrap_or_else(|| offsets.get(key));
+            replicated.filter(|it| it.visible_key(key, image).as_ref() == Some(partition))
+        };
+        let own = stored_under(partition);
+        // An offset of an erased topic may still be in the way.
+        let is_current = own.is_some_and(|it| it.topic(partition, image).is_some());
+        let committed = match is_current {
+            true => own,
+            false => former_keys(partition, image).iter().find_map(stored_under).or(own),
         }?;
         let is_same_topic = |id: TopicId| id == topic_id || id.is_zero() || topic_id.is_zero();
         let (offset, leader_epoch) = committed.position(partition, image);

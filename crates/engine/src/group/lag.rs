@@ -145,7 +145,9 @@ impl Groups {
 
 impl Group {
     fn progress(&self, offsets: &GroupOffsets, image: &Image) -> GroupProgress {
-        let positions = offsets.iter().map(|(partition, committed)| Position {
+        let visible =
+            offsets.iter().filter(|(key, it)| it.visible_key(key, image).as_ref() == Some(key));
+        let positions = visible.map(|(partition, committed)| Position {
             partition: partition.clone(),
             topic_id: committed.topic_id,
             offset: committed.position(partition, image).0,

@@ -42,6 +42,7 @@ mod offsets;
 mod pending;
 mod protocol;
 mod records;
+mod renames;
 mod reply;
 mod request;
 mod reset;
@@ -76,6 +77,7 @@ use self::expire::Tombstones;
 use self::offset_store::OffsetStore;
 use self::protocol::{Group, StepContext};
 use self::records::{GroupRecord, GroupSnapshot};
+use self::renames::Moves;
 use crate::{Now, Token, TopicId};
 
 /// Limits and timeouts for groups and offsets. Each field names its Kafka setting, if it has one.
@@ -155,6 +157,7 @@ pub struct Groups {
     group_bytes: usize,
     retained: RetainedMemory,
     offsets: OffsetStore,
+    moves: Moves,
     /// By share group, the number of records that were waiting for the dead-letter topic when their
     /// share state was deleted.
     discarded_dead_letters: Vec<(Arc<str>, u64)>,
@@ -174,6 +177,7 @@ impl Groups {
             group_bytes: 0,
             retained: RetainedMemory { used: 0, limit: usize::MAX },
             offsets: OffsetStore::default(),
+            moves: Moves::None,
             discarded_dead_letters: Vec::new(),
         }
     }
@@ -181,6 +185,9 @@ impl Groups {
     /// Sets the metadata that the following calls read.
     pub fn set_cluster(&mut self, cluster: Arc<dyn ClusterView>) {
         if !Arc::ptr_eq(&self.cluster, &cluster) {
+            if cluster.image().may_have_renamed(self.cluster.image()) {
+                self.moves = Moves::Due;
+            }
             self.cluster = cluster;
             self.cluster_version += 1;
         }
@@ -221,7 +228,9 @@ impl Groups {
     /// Handles a request. The reply to `token` is in the returned effects or, for a JoinGroup or
     /// SyncGroup that has to wait, in the effects of a later call.
     pub fn step(&mut self, token: Token, request: Request, now: Now) -> Effects {
-        if let Some(reply) = self.reject_if_over_budget(&request) {
+        if let Some(reply) =
+            self.reject_if_over_budget(&request).or_else(|| self.reject_if_occupied(&request))
+        {
             return self.finish(Vec::new(), vec![(token, reply)]);
         }
         let (mut records, mut replies) = self.apply_truncations(&request, now);
@@ -289,12 +298,18 @@ impl Groups {
     /// Returns when to call [`Groups::tick`] next, in monotonic time. An early call is harmless,
     /// and a late one only delays timeouts.
     pub fn next_deadline(&self) -> Option<Duration> {
+        if self.moves == Moves::Due {
+            return Some(Duration::ZERO);
+        }
         self.timers.first().map(|(at, _)| *at)
     }
 
     /// Runs the expired timers: session, rebalance and sync timeouts, and the initial rebalance
     /// delay.
     pub fn tick(&mut self, now: Now) -> Effects {
+        if self.moves == Moves::Due {
+            return self.move_offsets();
+        }
         let mut records = Vec::new();
         let mut replies = Vec::new();
         let due: Vec<_> = self.timers.iter().take_while(|(at, _)| *at <= now.tick).collect();
@@ -337,6 +352,7 @@ impl Groups {
             {
                 group.expire(
                     self.offsets.group_offsets(group.id()),
+                    self.cluster.image(),
                     now,
                     &self.config,
                     &mut tombstones,

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use super::protocol::Group;
 use super::records::GroupRecord;
+use super::renames::Moves;
 use super::{
     CommitReply, CommitRequest, Effects, EncodedRecord, GroupError, Groups, RecordError, Reply,
     Token, offsets,
@@ -24,7 +25,10 @@ impl Groups {
             if request.member.generation >= 0 && self.has_outdated_members(&request.group, now) {
                 return Err(GroupError::IllegalGeneration);
             }
-            if !self.has_reserve_memory() || !self.admits_commit(&request.group, &request.offsets) {
+            if !self.has_reserve_memory()
+                || !self.admits_commit(&request.group, &request.offsets)
+                || self.must_wait(&request.group, &request.offsets)
+            {
                 return Err(GroupError::CoordinatorNotAvailable);
             }
             let (reply, records) =
@@ -102,6 +106,9 @@ impl Groups {
             if commit { self.offsets.pending.commit_records(producer_id) } else { Vec::new() };
         self.offsets.begin_batch(&records);
         self.offsets.pending.end(producer_id, commit);
+        if self.moves == Moves::AwaitingTransaction {
+            self.moves = Moves::Due;
+        }
         for record in records {
             if let GroupRecord::Offset { group, partition, committed: Some(offset) } = record {
                 self.group_mut(&group);
@@ -112,7 +119,30 @@ impl Groups {
 
     /// The partitions for which an OffsetFetch with `require_stable` gets `UNSTABLE_OFFSET_COMMIT`.
     pub fn unstable_offsets(&self, group: &str) -> BTreeSet<TopicPartition> {
-        self.offsets.unstable(group)
+        let image = self.cluster.image();
+        let unstable = self.offsets.unstable(group);
+        if !image.has_name_histories() || unstable.is_empty() {
+            return unstable;
+        }
+        let latest = self.offsets.including_pending(group);
+        let mut visible = BTreeSet::new();
+        for key in unstable {
+            match latest.get(&key) {
+                Some(offset) => visible.extend(offset.visible_key(&key, image)),
+                // It may have been moved before its marker is replicated.
+                None => {
+                    let renamed = image
+                        .formerly_named(&key.topic)
+                        .into_iter()
+                        .filter(|(it, _)| !it.is_hidden());
+                    visible.extend(
+                        renamed.map(|(it, _)| TopicPartition::new(it.name.clone(), key.partition)),
+                    );
+                    visible.insert(key);
+                }
+            }
+        }
+        visible
     }
 }
 

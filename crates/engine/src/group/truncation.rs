@@ -54,7 +54,9 @@ impl Group {
         let corrected =
             step.offsets.group_offsets(self.id()).iter().filter_map(|(partition, stored)| {
                 let truncation_epoch = truncation_epoch(image, partition);
-                (truncation_epoch > stored.truncation_epoch).then(|| {
+                (truncation_epoch > stored.truncation_epoch
+                    && !stored.is_set_aside(partition, image))
+                .then(|| {
                     let (offset, leader_epoch) = stored.position(partition, image);
                     let committed = CommittedOffset {
                         offset,

@@ -14,6 +14,8 @@
 //! | Everything that is not uploaded | 40% | Closed segments are uploaded at once |
 //! | The same | 65% | Writes wait if their partition has a closed segment to upload |
 //! | Everything that can be freed | 90% | All writes wait |
+//!
+//! Topics that are deleted but kept go last, shortly before writes would wait, and never below 90% of the capacity.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BinaryHeap};
@@ -26,6 +28,8 @@ const TARGET_PERCENT: u64 = 75;
 const ROLL_PERCENT: u64 = 10;
 const URGENT_PERCENT: u64 = 40;
 const THROTTLE_PERCENT: u64 = 65;
+/// The share of the space that can be freed, deleted topics included, at which those are purged.
+const PURGE_PERCENT: u64 = 80;
 const PAUSE_PERCENT: u64 = 90;
 /// The share of the buffer that may be written before the next plan.
 const REPLAN_PERCENT: u64 = 3;
@@ -42,6 +46,8 @@ pub struct DiskUsage {
     pub used: u64,
     /// The part of `used` whose deletion is already scheduled.
     pub deleting: u64,
+    /// The part of `used` that belongs to deleted topics, and that only purging them frees.
+    pub purgeable: u64,
     /// The size of the remote read cache, which is not part of `used`.
     pub cache: u64,
     /// `klamm.storage.limit.bytes`.
@@ -83,6 +89,8 @@ pub struct ReclaimPlan {
     pub is_under_pressure: bool,
     /// The offset below which each log deletes its local segments.
     pub deletions: BTreeMap<usize, Offset>,
+    /// How much to free by purging deleted topics.
+    pub purge_bytes: u64,
     /// The logs that roll their active segment.
     pub rolls: Vec<usize>,
     /// Whether closed segments must be uploaded regardless of their topics' upload lag.
@@ -110,7 +118,12 @@ pub fn plan(disk: &DiskUsage, logs: &[TieredLog], are_uploads_working: bool) -> 
         if retained > pressure_at { retained - percent(capacity, TARGET_PERCENT) } else { 0 };
     // Writes wait only for space that is going to be freed.
     let reusable = if are_uploads_working { buffer } else { buffer.saturating_sub(backlog) };
+    let may_throttle = are_uploads_working && reusable > buffer_min;
+    let reusable = (reusable + disk.purgeable).min(capacity);
     let may_wait = reusable > buffer_min;
+    let margin = percent(reusable, 100 - PURGE_PERCENT)
+        .clamp(percent(capacity, 1), percent(capacity, 100 - PAUSE_PERCENT));
+    let shortage = (retained.saturating_sub(uploaded) + 1).saturating_sub(capacity - margin);
     let throttle_at = match of_buffer(THROTTLE_PERCENT).checked_sub(backlog) {
         Some(remaining) => disk.used.saturating_add(remaining),
         None => 0,
@@ -118,9 +131,10 @@ pub fn plan(disk: &DiskUsage, logs: &[TieredLog], are_uploads_working: bool) -> 
     ReclaimPlan {
         is_under_pressure: disk.used + disk.cache > pressure_at,
         deletions: oldest_uploaded(logs, excess),
+        purge_bytes: shortage.min(disk.purgeable),
         rolls: largest_active(logs, of_buffer(ROLL_PERCENT)),
         is_upload_urgent: backlog > of_buffer(URGENT_PERCENT),
-        throttle_at: (may_wait && are_uploads_working).then_some(throttle_at),
+        throttle_at: may_throttle.then_some(throttle_at),
         pause_at: may_wait.then(|| capacity - percent(reusable, 100 - PAUSE_PERCENT)),
         replan_at: Some(disk.used.saturating_add(of_buffer(REPLAN_PERCENT))),
     }

@@ -85,3 +85,14 @@ proptest! {
         }
     }
 }
+
+#[test]
+fn deleted_topics_are_purged_late_but_before_writes_wait() {
+    for purgeable in [1, 30, 400, 850] {
+        for used in 850..=LIMIT {
+            let plan = plan(&DiskUsage { purgeable, ..disk(used) }, &[], true);
+            assert!(plan.purge_bytes == 0 || used >= LIMIT / 10 * 9);
+            assert!(plan.purge_bytes > 0 || used < plan.pause_at.unwrap_or(LIMIT));
+        }
+    }
+}

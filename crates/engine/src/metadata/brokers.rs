@@ -140,7 +140,7 @@ impl Controller<'_> {
         let mut records = self.bootstrap_records(cluster_id);
         let mut image = self.image.clone();
         records.iter().for_each(|record| image.apply(record));
-        let controller = Controller { image: &image, settings: self.settings };
+        let controller = Controller::new(&image, self.settings);
         let mut decision = controller.register_broker(registration);
         if decision.reply.is_ok() {
             records.append(&mut decision.records);
@@ -361,7 +361,7 @@ impl Controller<'_> {
     ) -> Vec<Record> {
         let mut image = self.image.clone();
         image.apply(&record);
-        let controller = Controller { image: &image, settings: self.settings };
+        let controller = Controller::new(&image, self.settings);
         let mut records = vec![record];
         records.extend(
             controller
@@ -532,10 +532,10 @@ mod tests {
     /// Registers a broker again, and returns how many partitions it then leads although it may lack
     /// records.
     fn register_and_count_unclean(cluster: &mut Cluster, request: &Registration) -> u64 {
-        let controller = Controller { image: &cluster.image, settings: &cluster.settings };
+        let controller = Controller::new(&cluster.image, &cluster.settings);
         let count = controller.count_unclean_leaderships(request);
         cluster.run(|c| c.register_broker(request.clone())).unwrap();
-        let controller = Controller { image: &cluster.image, settings: &cluster.settings };
+        let controller = Controller::new(&cluster.image, &cluster.settings);
         assert_eq!(
             controller.count_unclean_leaderships(request),
             0,
@@ -649,7 +649,7 @@ mod tests {
             let (key, value) = (key.into(), Some(value.into()));
             cluster.image.apply(&Record::Config { resource, key, value });
         }
-        let controller = Controller { image: &cluster.image, settings: &cluster.settings };
+        let controller = Controller::new(&cluster.image, &cluster.settings);
         let fenced = controller.fence_broker(BrokerId(2), 2, true);
         fenced.records.iter().for_each(|record| cluster.image.apply(record));
         assert_eq!(cluster.partition_state(), "1/1,2/1/2", "one replica is below the minimum ISR");

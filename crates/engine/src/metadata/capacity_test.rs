@@ -34,7 +34,7 @@ impl Fixture {
     }
 
     fn controller(&self) -> Controller<'_> {
-        Controller { image: &self.cluster.image, settings: &self.cluster.settings }
+        Controller::new(&self.cluster.image, &self.cluster.settings)
     }
 
     /// Measures the disks. Replicas that are not in sync are still empty.

@@ -5,6 +5,7 @@
 //! such as `topics`, `configs`, `brokers`, `heartbeat`, `partitions` and `maintenance`.
 
 use config::Settings;
+use wire::ownership::Actor;
 
 use super::image::Image;
 use super::record::Record;
@@ -16,6 +17,21 @@ pub struct Controller<'a> {
     pub image: &'a Image,
     /// The settings of the broker that runs the controller.
     pub settings: &'a Settings,
+    /// For whom the request was sent.
+    pub actor: &'a Actor,
+}
+
+impl<'a> Controller<'a> {
+    /// Creates a controller for the requests of brokers and ordinary clients.
+    pub fn new(image: &'a Image, settings: &'a Settings) -> Self {
+        Self { image, settings, actor: &Actor::Client }
+    }
+
+    /// Returns a controller for a request that was sent for `actor`.
+    #[must_use]
+    pub fn acting_for(self, actor: &'a Actor) -> Self {
+        Self { actor, ..self }
+    }
 }
 
 /// The result of a request. Its records are appended atomically before the reply is sent. If there

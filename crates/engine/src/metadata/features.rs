@@ -54,6 +54,8 @@ pub(super) const LEVEL_ADDED_RESOURCES: i16 = 5;
 pub const LEVEL_MIRRORS: i16 = 6;
 /// Adds no record. Brokers may keep a journal, which older builds cannot replay.
 pub const LEVEL_JOURNAL: i16 = 7;
+/// Adds [`Record::Owner`], [`Record::RenameTopic`] and `klamm.deletion.protection`.
+pub const LEVEL_PROTECTION: i16 = 8;
 
 /// A feature that this build supports.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -66,7 +68,7 @@ pub struct Feature {
 
 /// All features that this build supports.
 pub const FEATURES: &[Feature] = &[
-    Feature { name: METADATA_VERSION, levels: LEVEL_INITIAL..=LEVEL_JOURNAL },
+    Feature { name: METADATA_VERSION, levels: LEVEL_INITIAL..=LEVEL_PROTECTION },
     Feature { name: SHARE_VERSION, levels: 0..=2 },
     Feature { name: TRANSACTION_VERSION, levels: 0..=2 },
     Feature { name: GROUP_VERSION, levels: 0..=1 },
@@ -203,6 +205,15 @@ pub enum FeatureProblem {
     /// Dropping a mirror would let producers write to its topics.
     #[error("mirror {0} exists; hint: promote or delete its topics, and delete it")]
     HasMirror(Arc<str>),
+    /// The lower level cannot keep a deleted topic.
+    #[error("the deleted topic {0} is still kept; hint: undelete or purge it")]
+    HasDeletedTopic(Arc<str>),
+    /// An older version would not find the topic's logs.
+    #[error(
+        "the directories of topic {0} have another name, which older versions do not look for; \
+         hint: copy its records to a new topic, and delete it"
+    )]
+    HasOtherLogName(Arc<str>),
 }
 
 fn levels(supported: Option<&SupportedFeature>) -> String {
@@ -336,6 +347,14 @@ impl Controller<'_> {
         if let Some((name, _)) = self.image.mirrors().next().filter(|_| level < LEVEL_MIRRORS) {
             return Err(FeatureProblem::HasMirror(Arc::clone(name)));
         }
+        if level < LEVEL_PROTECTION {
+            if let Some(topic) = self.image.hidden_topics().next() {
+                return Err(FeatureProblem::HasDeletedTopic(topic.visible_name().into()));
+            }
+            if let Some(topic) = self.image.topics().find(|it| *it.log_name() != it.name) {
+                return Err(FeatureProblem::HasOtherLogName(Arc::clone(&topic.name)));
+            }
+        }
         let tiered = self.image.topics().find(|topic| !topic.manifest_pointers.is_empty());
         if let Some(topic) = tiered.filter(|_| level < LEVEL_TIERED_STORAGE) {
             return Err(FeatureProblem::Tiered(topic.name.clone()));
@@ -349,14 +368,14 @@ impl Controller<'_> {
             _ if level > current => Err(FeatureProblem::Upgrade(current)),
             UpdateType::SafeDowngrade => match self.state_above_level(level).first() {
                 Some((description, _)) => Err(FeatureProblem::WouldLoseState(description.clone())),
-                None => Ok(vec![change]),
+                None => Ok(self.dispensable_state(level).into_iter().chain([change]).collect()),
             },
             UpdateType::UnsafeDowngrade => {
                 let dropped = self
                     .state_above_level(level)
                     .into_iter()
                     .map(|(_, removal_record)| removal_record);
-                Ok(dropped.chain([change]).collect())
+                Ok(dropped.chain(self.dispensable_state(level)).chain([change]).collect())
             }
         }
     }
@@ -392,6 +411,24 @@ impl Controller<'_> {
         }
     }
 
+    /// Returns the records that discard the owners, which the operator records again after an upgrade, and former names.
+    fn dispensable_state(&self, level: i16) -> Vec<Record> {
+        if level >= LEVEL_PROTECTION {
+            return Vec::new();
+        }
+        let owners = self
+            .image
+            .owners()
+            .map(|(it, _)| Record::Owner { object: it.clone(), ownership: None });
+        let renamed = self.image.topics().filter(|it| it.history.is_some());
+        let histories = renamed.map(|it| Record::RenameTopic {
+            id: it.id,
+            name: Arc::clone(&it.name),
+            history: None,
+        });
+        owners.chain(histories).collect()
+    }
+
     /// Lists the state that a metadata level cannot represent: a description of each item, and the
     /// record that discards it.
     fn state_above_level(&self, level: i16) -> Vec<(String, Record)> {
@@ -418,6 +455,9 @@ impl Controller<'_> {
             state.filter(|(_, removal_record)| removal_record.level() > level).collect();
         if level < LEVEL_UNCLEAN_RECOVERY {
             unsupported.extend(self.recovery_state_removals());
+        }
+        if level < LEVEL_PROTECTION {
+            unsupported.extend(self.protection_removals());
         }
         if level < LEVEL_MIRRORS {
             unsupported.extend(self.mirror_state_removals());

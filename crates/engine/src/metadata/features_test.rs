@@ -97,7 +97,7 @@ fn older_broker_can_register_until_the_level_is_finalized() {
 fn level_changes_only_in_the_requested_direction() {
     for kind in UPDATE_TYPES {
         let mut cluster = Cluster::with_brokers(1);
-        let highest = crate::metadata::LEVEL_JOURNAL;
+        let highest = crate::metadata::LEVEL_PROTECTION;
         assert_eq!(cluster.update(highest, kind), Ok(()), "the level is already finalized");
         let supported = FeatureProblem::Controller(1..=highest);
         for level in [i16::MIN, -1, 0, highest + 1, i16::MAX] {
@@ -119,7 +119,7 @@ fn level_changes_only_in_the_requested_direction() {
 #[test]
 fn feature_updates_are_atomic_and_a_dry_run_changes_nothing() {
     let cluster = Cluster::with_brokers(1);
-    let controller = super::Controller { image: &cluster.image, settings: &cluster.settings };
+    let controller = super::Controller::new(&cluster.image, &cluster.settings);
     let known = update(1, UpdateType::SafeDowngrade);
     let unknown = FeatureUpdate { name: "no.such.feature".to_owned(), ..known.clone() };
     for (updates, reason) in [

@@ -104,7 +104,7 @@ mod tests {
         let mut cluster = Cluster::with_brokers(3).with_setting("min.insync.replicas", "2");
         cluster.set_partition("1/1,2,3/1,2");
         let health = |cluster: &Cluster, id| {
-            let controller = Controller { image: &cluster.image, settings: &cluster.settings };
+            let controller = Controller::new(&cluster.image, &cluster.settings);
             controller.partition_health(BrokerId(id))
         };
         let as_leader = PartitionHealth {
@@ -126,7 +126,7 @@ mod tests {
     fn adding_replica_does_not_count_as_under_replicated() {
         let mut cluster = Cluster::with_brokers(2);
         cluster.set_partition("1/1,2/1//2");
-        let controller = Controller { image: &cluster.image, settings: &cluster.settings };
+        let controller = Controller::new(&cluster.image, &cluster.settings);
         let health = controller.partition_health(BrokerId(1));
         assert_eq!((health.under_replicated, health.reassigning), (0, 1));
     }
@@ -140,7 +140,7 @@ mod tests {
             let (key, value) = (key.into(), Some(value.into()));
             cluster.image.apply(&Record::Config { resource, key, value });
         }
-        let controller = Controller { image: &cluster.image, settings: &cluster.settings };
+        let controller = Controller::new(&cluster.image, &cluster.settings);
         assert_eq!(controller.partition_health(BrokerId(1)).under_min_isr, 1);
     }
 

@@ -121,7 +121,7 @@ impl Cluster {
 
     /// Applies all pending ISR removals, as if every broker had confirmed the leadership changes.
     pub(super) fn apply_isr_removals(&mut self) {
-        let controller = Controller { image: &self.image, settings: &self.settings };
+        let controller = Controller::new(&self.image, &self.settings);
         let removals = controller.pending_isr_removals();
         self.run(|c| c.remove_from_isr(&removals));
     }
@@ -162,7 +162,7 @@ impl Cluster {
     /// Runs a decision, round-trips its records through the codec, applies them and checks the
     /// invariants.
     pub(super) fn run<R>(&mut self, decide: impl FnOnce(Controller<'_>) -> Decision<R>) -> R {
-        let controller = Controller { image: &self.image, settings: &self.settings };
+        let controller = Controller::new(&self.image, &self.settings);
         let Decision { records, reply } = decide(controller);
         let level = self.image.metadata_version();
         for record in records {
@@ -291,7 +291,6 @@ enum Event {
     Create { name: String, partitions: i32, replicas: i16, config: Option<(String, String)> },
     Delete { name: String },
     Grow { name: String, count: i32 },
-    Claim { name: String, owner: Option<String> },
     Replace { name: String, key: String, value: String },
     Patch { name: String, operation: ConfigOperation, key: String, value: Option<String> },
     Restart { id: i32, incarnation: u8, logs_complete: bool, has_new_disk: bool },
@@ -341,7 +340,6 @@ fn event() -> impl Strategy<Value = Event> {
         ),
         1 => name().prop_map(|name| Event::Delete { name }),
         1 => (name(), -1..9i32).prop_map(|(name, count)| Event::Grow { name, count }),
-        1 => (name(), prop::option::of(value())).prop_map(|(name, owner)| Event::Claim { name, owner }),
         1 => (name(), key(), value()).prop_map(|(name, key, value)| Event::Replace { name, key, value }),
         1 => (name(), operation, key(), prop::option::of(value()))
             .prop_map(|(name, operation, key, value)| Event::Patch { name, operation, key, value }),
@@ -401,16 +399,11 @@ fn apply_event(cluster: &mut Cluster, event: Event, random_bits: u64) {
             cluster.run(|controller| controller.create_topics(vec![topic], false));
         }
         Event::Delete { name } => {
-            cluster.run(|controller| controller.delete_topics(vec![TopicRef::Name(name)]));
+            cluster.run(|controller| controller.delete_topics(vec![TopicRef::Name(name)], 0));
         }
         Event::Grow { name, count } => {
             let request = NewPartitions { topic: name, count, assignments: None };
             cluster.run(|controller| controller.create_partitions(vec![request], false));
-        }
-        Event::Claim { name, owner } => {
-            let topic = TopicRef::Name(name);
-            let _ =
-                cluster.run(|controller| controller.claim_topic(&topic, None, owner.as_deref()));
         }
         Event::Replace { name, key, value } => {
             let resource = Resource::Topic(name.into());

@@ -31,6 +31,7 @@ mod invariants_test;
 mod maintenance;
 mod mirrors;
 mod names;
+mod ownership;
 mod partitions;
 pub mod placement;
 mod record;
@@ -49,14 +50,15 @@ pub use configs::{
 pub use controller::{Controller, Decision};
 pub use features::{
     FEATURES, Feature, FeatureProblem, FeatureUpdate, GROUP_VERSION, LEVEL_JOURNAL, LEVEL_MIRRORS,
-    LevelTooLow, METADATA_VERSION, SCHEMA_VERSION, SHARE_VERSION, STREAMS_VERSION,
-    SupportedFeature, TRANSACTION_VERSION, UpdateFeaturesError, UpdateType,
+    LEVEL_PROTECTION, LevelTooLow, METADATA_VERSION, SCHEMA_VERSION, SHARE_VERSION,
+    STREAMS_VERSION, SupportedFeature, TRANSACTION_VERSION, UpdateFeaturesError, UpdateType,
 };
 pub use health::{PartitionChangeCounts, PartitionHealth};
 pub use heartbeat::{Heartbeat, HeartbeatReply};
 pub use image::{
-    Broker, Drain, Image, Lease, LogTruncation, Mirror, MirrorLink, Partition, ProducerIdJump,
-    Promotion, Topic, TopicChange,
+    Broker, Deletion, Drain, FormerName, Image, Lease, LogTruncation, Mirror, MirrorLink,
+    NameHistory, Partition, ProducerIdJump, Promotion, Topic, TopicChange, hidden_name,
+    visible_name,
 };
 pub use incarnation::{
     ClusterIncarnation, RestoreError, RestoreSource, RestoredTopic, is_epoch_skip,
@@ -71,6 +73,7 @@ pub use maintenance::{
 };
 pub use mirrors::{AlterMirror, MirrorError, SourceTopic, TopicProgress, TopicSync};
 pub use names::{TopicNameError, check_topic_name, topic_names_collide};
+pub use ownership::Refusal;
 pub use partitions::{
     AlterPartition, AlterPartitionError, AlterPartitionReply, CommitTier, CommitTierError,
     ElectLeaderError, ElectLeadersReply, ElectionType, Handover, HandoverAttempt, LogReport,
@@ -80,7 +83,7 @@ pub use partitions::{
 pub use record::{Record, Resource, ResourceError, Subject};
 pub use security::{CredentialChange, NAME_BYTES_MAX, QuotaChange, SecurityError, SecurityResults};
 pub use topics::{
-    Assignment, ClaimTopicError, CreatePartitionsError, CreateTopicError, CreatedTopic,
-    DeleteTopicError, DeletedTopic, MAX_PARTITIONS_PER_REQUEST, NewPartitions, NewTopic,
-    TooManyPartitions, TopicRef,
+    Assignment, CreatePartitionsError, CreateTopicError, CreatedTopic, DeleteTopicError,
+    DeletedTopic, MAX_PARTITIONS_PER_REQUEST, NewPartitions, NewTopic, TooManyPartitions, TopicRef,
+    Undelete, UndeleteError, WithRoom,
 };

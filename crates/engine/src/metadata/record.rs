@@ -5,15 +5,19 @@
 
 use std::sync::Arc;
 
+use wire::ownership::{Object, Ownership};
+
 use crate::ids::{BrokerId, TopicId};
 use crate::security::SecurityRecord;
 use crate::tier::ManifestPointer;
 
 use super::features::{
-    LEVEL_ADDED_RESOURCES, LEVEL_INITIAL, LEVEL_MAINTENANCE, LEVEL_MIRRORS, LEVEL_SECURITY,
-    LEVEL_TIERED_STORAGE, LEVEL_UNCLEAN_RECOVERY,
+    LEVEL_ADDED_RESOURCES, LEVEL_INITIAL, LEVEL_MAINTENANCE, LEVEL_MIRRORS, LEVEL_PROTECTION,
+    LEVEL_SECURITY, LEVEL_TIERED_STORAGE, LEVEL_UNCLEAN_RECOVERY,
 };
-use super::image::{Broker, Drain, Lease, Mirror, MirrorLink, Partition, ProducerIdJump};
+use super::image::{
+    Broker, Drain, Lease, Mirror, MirrorLink, NameHistory, Partition, ProducerIdJump,
+};
 use super::incarnation::ClusterIncarnation;
 
 /// One change to the cluster metadata.
@@ -103,7 +107,23 @@ pub enum Record {
         /// The topic ID.
         id: TopicId,
     },
-    /// Sets the Kubernetes resource that manages a topic.
+    /// Changes a topic's name, and whether it is deleted but kept. Its settings follow.
+    RenameTopic {
+        /// The topic ID.
+        id: TopicId,
+        /// The new name. The record is ignored if another topic has it.
+        name: Arc<str>,
+        /// The complete history.
+        history: Option<Arc<NameHistory>>,
+    },
+    /// Sets or removes the owner of a topic, group, subject or user.
+    Owner {
+        /// The object.
+        object: Object,
+        /// Its complete state.
+        ownership: Option<Arc<Ownership>>,
+    },
+    /// Has no effect. No release has written it, and [`Self::Owner`] takes its place.
     ClaimTopic {
         /// The topic ID.
         topic_id: TopicId,
@@ -186,6 +206,7 @@ impl Record {
             | Self::PendingRemoteDeletion { .. }
             | Self::ClusterIncarnation { .. } => LEVEL_TIERED_STORAGE,
             Self::Security(_) => LEVEL_SECURITY,
+            Self::RenameTopic { .. } | Self::Owner { .. } => LEVEL_PROTECTION,
             Self::Mirror { .. } | Self::MirrorLink { .. } | Self::ProducerIdJump(_) => {
                 LEVEL_MIRRORS
             }
@@ -221,7 +242,9 @@ impl Record {
             | Self::ChangeBroker { id, .. }
             | Self::UnregisterBroker { id, .. }
             | Self::Drain { id, .. } => Some(Subject::Broker(*id)),
-            Self::Topic { id, .. } | Self::RemoveTopic { id } => Some(Subject::Topic(*id)),
+            Self::Topic { id, .. } | Self::RemoveTopic { id } | Self::RenameTopic { id, .. } => {
+                Some(Subject::Topic(*id))
+            }
             Self::Partition { topic_id, .. } | Self::ClaimTopic { topic_id, .. } => {
                 Some(Subject::Topic(*topic_id))
             }
@@ -232,6 +255,7 @@ impl Record {
             | Self::ManifestPointer { .. }
             | Self::PendingRemoteDeletion { .. }
             | Self::Security(_)
+            | Self::Owner { .. }
             | Self::Mirror { .. }
             | Self::MirrorLink { .. }
             | Self::ProducerIdJump(_)

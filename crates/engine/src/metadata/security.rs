@@ -4,9 +4,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use wire::acl::{Acl, AclFilter, CLUSTER_NAME, PatternType, ResourceType};
+use wire::ownership::{Change, Object, ObjectKind};
 
 use super::features::LEVEL_SECURITY;
-use super::{Controller, Decision, LevelTooLow, Record};
+use super::{Controller, Decision, LevelTooLow, Record, Refusal};
 use crate::security::{
     Credential, CredentialKey, Entity, QuotaKind, Rate, SecurityRecord, parse_network,
 };
@@ -28,6 +29,9 @@ pub enum SecurityError {
     /// The finalized metadata level does not support security records.
     #[error(transparent)]
     LevelTooLow(#[from] LevelTooLow),
+    /// A resource declares the user.
+    #[error(transparent)]
+    Refused(#[from] Refusal),
     /// The request is invalid.
     #[error("{0}")]
     Invalid(&'static str),
@@ -126,6 +130,8 @@ impl Controller<'_> {
                 return Err(SecurityError::Duplicate);
             }
             let credential = credential?.map(Arc::new);
+            let user = Object::new(ObjectKind::User, &key.0);
+            self.image.check_change(self.actor, &user, Change::ReplaceCredential)?;
             match (existing.get(&key), &credential) {
                 (None, None) => return Err(SecurityError::NotFound),
                 (Some(old), Some(new)) if old == new => return Ok(()),
@@ -194,10 +200,12 @@ impl Controller<'_> {
             check_limit(count, MAX_CHANGES_PER_REQUEST, "changes per request")?;
             decide(item, &mut records)
         });
-        Decision {
-            reply: results.collect(),
-            records: records.into_iter().map(Record::Security).collect(),
+        let reply = results.collect();
+        let mut records: Vec<Record> = records.into_iter().map(Record::Security).collect();
+        if !records.is_empty() {
+            records.extend(self.revoked_orphans(&records));
         }
+        Decision { records, reply }
     }
 }
 
@@ -261,10 +269,7 @@ mod tests {
     fn at_level<T>(level: i16, decide: impl FnOnce(&Controller<'_>) -> T) -> T {
         let image =
             Image::from_records(&[Record::Feature { name: METADATA_VERSION.into(), level }]);
-        decide(&Controller {
-            image: &image,
-            settings: &config::Settings::resolve(BTreeMap::new()).unwrap(),
-        })
+        decide(&Controller::new(&image, &config::Settings::resolve(BTreeMap::new()).unwrap()))
     }
 
     fn acl(texts: [&str; 3]) -> Option<Acl> {

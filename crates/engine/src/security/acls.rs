@@ -58,7 +58,7 @@ impl Acls {
         entries.and_then(|it| it.get(&acl.principal)).is_some_and(|it| it.contains(acl))
     }
 
-    pub(super) fn set(&mut self, acl: &Arc<Acl>, is_present: bool) {
+    pub(crate) fn set(&mut self, acl: &Arc<Acl>, is_present: bool) {
         let names = self.patterns.entry((acl.resource_type, acl.pattern_type)).or_default();
         let principals = Arc::make_mut(names.entry(acl.resource_name.as_str().into()).or_default());
         let entries = principals.entry(acl.principal.clone()).or_default();

@@ -139,7 +139,7 @@ impl Cluster {
     }
 
     fn decide<R>(&mut self, decide: impl FnOnce(Controller<'_>) -> Decision<R>) -> R {
-        let controller = Controller { image: &self.image, settings: &self.settings };
+        let controller = Controller::new(&self.image, &self.settings);
         let Decision { records, reply } = decide(controller);
         records.iter().for_each(|record| self.image.apply(record));
         if !records.is_empty() {
@@ -488,7 +488,7 @@ impl Cluster {
     /// Completes the pending ISR removals of brokers that have applied their leadership change.
     fn complete_isr_removals(&mut self) {
         let (image, settings) = (&self.image, &self.settings);
-        let mut removals = Controller { image, settings }.pending_isr_removals();
+        let mut removals = Controller::new(image, settings).pending_isr_removals();
         let is_caught_up = |node: &Node| {
             node.process.as_ref().is_some_and(|it| it.applied == self.decisions.len())
         };

@@ -881,6 +881,46 @@ pub(crate) const CODECS: &[Codecs] = &[
         java: None,
     },
     Codecs {
+        wire_codec: wire_codec::<wire::AlterDeletedTopicRequest>(),
+        reference_codec: None,
+        java: None,
+    },
+    Codecs {
+        wire_codec: wire_codec::<wire::AlterDeletedTopicResponse>(),
+        reference_codec: None,
+        java: None,
+    },
+    Codecs {
+        wire_codec: wire_codec::<wire::AlterOwnersRequest>(),
+        reference_codec: None,
+        java: None,
+    },
+    Codecs {
+        wire_codec: wire_codec::<wire::AlterOwnersResponse>(),
+        reference_codec: None,
+        java: None,
+    },
+    Codecs {
+        wire_codec: wire_codec::<wire::DescribeOwnersRequest>(),
+        reference_codec: None,
+        java: None,
+    },
+    Codecs {
+        wire_codec: wire_codec::<wire::DescribeOwnersResponse>(),
+        reference_codec: None,
+        java: None,
+    },
+    Codecs {
+        wire_codec: wire_codec::<wire::ListDeletedTopicsRequest>(),
+        reference_codec: None,
+        java: None,
+    },
+    Codecs {
+        wire_codec: wire_codec::<wire::ListDeletedTopicsResponse>(),
+        reference_codec: None,
+        java: None,
+    },
+    Codecs {
         wire_codec: wire_codec::<wire::AddRaftVoterRequest>(),
         reference_codec: Some(reference_codec::<kafka_protocol::messages::AddRaftVoterRequest>()),
         java: Some("org.apache.kafka.common.message.AddRaftVoterRequestData"),

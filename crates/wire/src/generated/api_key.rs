@@ -232,6 +232,14 @@ pub enum ApiKey {
     DescribeTraffic = 10021,
     /// `PrepareHandover`, version 0.
     PrepareHandover = 10022,
+    /// `DescribeOwners`, version 0.
+    DescribeOwners = 10023,
+    /// `AlterOwners`, version 0.
+    AlterOwners = 10024,
+    /// `ListDeletedTopics`, version 0.
+    ListDeletedTopics = 10025,
+    /// `AlterDeletedTopic`, version 0.
+    AlterDeletedTopic = 10026,
 }
 
 /// The name and versions of one API.
@@ -361,6 +369,10 @@ impl ApiKey {
         Self::SyncMirror,
         Self::DescribeTraffic,
         Self::PrepareHandover,
+        Self::DescribeOwners,
+        Self::AlterOwners,
+        Self::ListDeletedTopics,
+        Self::AlterDeletedTopic,
     ];
 
     pub(crate) const fn info(self) -> ApiInfo {
@@ -1158,6 +1170,34 @@ impl ApiKey {
             },
             Self::PrepareHandover => ApiInfo {
                 name: "PrepareHandover",
+                first: 0,
+                last: 0,
+                latest_unstable: false,
+                flexible_from: 0,
+            },
+            Self::DescribeOwners => ApiInfo {
+                name: "DescribeOwners",
+                first: 0,
+                last: 0,
+                latest_unstable: false,
+                flexible_from: 0,
+            },
+            Self::AlterOwners => ApiInfo {
+                name: "AlterOwners",
+                first: 0,
+                last: 0,
+                latest_unstable: false,
+                flexible_from: 0,
+            },
+            Self::ListDeletedTopics => ApiInfo {
+                name: "ListDeletedTopics",
+                first: 0,
+                last: 0,
+                latest_unstable: false,
+                flexible_from: 0,
+            },
+            Self::AlterDeletedTopic => ApiInfo {
+                name: "AlterDeletedTopic",
                 first: 0,
                 last: 0,
                 latest_unstable: false,

@@ -64,7 +64,7 @@ pub fn dynamic_config(cluster: &Cluster) -> BTreeMap<String, String> {
     let canonical = |(key, value): (&String, &String)| {
         Some((key.clone(), dynamic_setting(key)?.canonical(value)))
     };
-    cluster.spec.config.iter().filter_map(canonical).collect()
+    cluster.spec.broker_config().iter().filter_map(canonical).collect()
 }
 
 /// Returns the ID of the broker to keep stopped, if any. Only one is supported: a second one that

@@ -317,3 +317,34 @@ fn hibernation_waits_while_a_pod_mounts_a_deleted_claim() {
         assert!(ready.contains("data-demo-0 was deleted"), "{ready}");
     });
 }
+
+#[test]
+fn volumes_of_a_protected_cluster_are_retained_or_reported() {
+    use k8s_openapi::api::core::v1::PersistentVolume;
+    run(async |mut fixture| {
+        let mut bound = claim(&json!({}));
+        bound["spec"]["volumeName"] = json!("disk");
+        fixture.server.put(WatchedKind::Claim, bound);
+        let volume = json!({
+            "apiVersion": "v1", "kind": "PersistentVolume", "metadata": { "name": "disk" },
+            "spec": { "persistentVolumeReclaimPolicy": "Delete" },
+        });
+        fixture.server.put_at("/api/v1/persistentvolumes/disk", volume);
+        let volumes = kube::Api::<PersistentVolume>::all(fixture.server.client());
+        for (is_protected, policy) in [(true, "Retain"), (false, "Delete")] {
+            fixture.declare(&spec_with(json!({ "deletionProtection": is_protected })));
+            fixture.settle().await;
+            let spec = volumes.get("disk").await.unwrap().spec.unwrap();
+            assert_eq!(spec.persistent_volume_reclaim_policy.unwrap(), policy);
+            assert_eq!(fixture.condition("VolumesUnprotected"), "");
+        }
+        fixture.server.forbid(&["persistentvolumes"]);
+        fixture.declare(&spec_with(json!({ "deletionProtection": true })));
+        fixture.settle().await;
+        let condition = fixture.condition("VolumesUnprotected");
+        assert!(
+            condition.starts_with("True") && condition.contains("protectVolumes"),
+            "{condition}"
+        );
+    });
+}

@@ -85,7 +85,7 @@ pub(super) fn encode_assignment(member: &Member<Consumer>, image: &Image) -> Byt
     let topics =
         group_adjacent(member.current.assigned.keys().copied()).filter_map(|(id, partitions)| {
             Some(TopicPartition {
-                topic: Str::from(&*image.topic_by_id(id)?.name),
+                topic: Str::from(&*image.visible_topic_by_id(id)?.name),
                 partitions,
                 ..Default::default()
             })

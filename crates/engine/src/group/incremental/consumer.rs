@@ -179,7 +179,7 @@ impl Membership<Consumer> {
         if self.assignment_epoch < self.epoch {
             // The member gives up unsubscribed topics without waiting for the assignor.
             let member = self.members.get_mut(id).expect("it was admitted");
-            let topic = |id| step.cluster.image().topic_by_id(id);
+            let topic = |id| step.cluster.image().visible_topic_by_id(id);
             member.target.retain(|(id, _)| {
                 topic(*id).is_some_and(|it| self.protocol.subscribes(&metadata, &it.name))
             });
@@ -259,8 +259,10 @@ impl Membership<Consumer> {
         for (text, members) in users {
             let Ok(mut pattern) = Pattern::new(text) else { continue };
             for member in members {
-                let owned =
-                    member.current.assignables().filter_map(|(id, _)| image.topic_by_id(*id));
+                let owned = member
+                    .current
+                    .assignables()
+                    .filter_map(|(id, _)| image.visible_topic_by_id(*id));
                 let named = &member.metadata.subscribed_topic_names;
                 let matched = owned.filter(|topic| {
                     named.binary_search_by(|it| it.as_str().cmp(&topic.name)).is_err()

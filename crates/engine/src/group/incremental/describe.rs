@@ -100,7 +100,7 @@ fn partitions<'a>(
     image: &Image,
 ) -> consumer::Assignment {
     let topics = group_adjacent(assignables.copied()).filter_map(|(topic_id, partitions)| {
-        let topic_name = Str::from(&*image.topic_by_id(topic_id)?.name);
+        let topic_name = Str::from(&*image.visible_topic_by_id(topic_id)?.name);
         Some(consumer::TopicPartitions { topic_id, topic_name, partitions, ..Default::default() })
     });
     consumer::Assignment { topic_partitions: topics.collect(), ..Default::default() }

@@ -69,8 +69,7 @@ impl Pattern {
         if self.scan.is_none()
             && self.checked_version.replace(step.cluster_version) != Some(step.cluster_version)
         {
-            let ids =
-                image.topics().map(|it| u128::from_be_bytes(it.id.0)).fold(0, u128::wrapping_add);
+            let ids = image.visible_topics().map(|it| fingerprint(it)).fold(0, u128::wrapping_add);
             if !self.inputs.as_ref().is_some_and(|it| it.0 == ids && Arc::ptr_eq(&it.1, acls)) {
                 self.inputs = Some((ids, Arc::clone(acls)));
                 self.scan = Some(Default::default());
@@ -89,7 +88,7 @@ impl Pattern {
                 .is_none_or(|it| acls.allows(it, Operation::Describe, ResourceType::Topic, name))
         };
         let mut work = 0;
-        for name in image.topics().map(|it| &it.name).skip_while(|name| **name <= last) {
+        for name in image.visible_topics().map(|it| &it.name).skip_while(|name| **name <= last) {
             if self.regex.matches(name) && may_describe(name) {
                 matches.insert(Arc::clone(name));
             }
@@ -101,4 +100,10 @@ impl Pattern {
         }
         std::mem::replace(&mut self.topics, matches) != self.topics
     }
+}
+
+/// A number that differs between topics, and changes when a topic is undeleted under another name.
+fn fingerprint(topic: &crate::metadata::Topic) -> u128 {
+    let deleted_at_ms = topic.former_names().last().map_or(0, |it| it.until_ms);
+    u128::from_be_bytes(topic.id.0) ^ u128::from(deleted_at_ms.unsigned_abs())
 }

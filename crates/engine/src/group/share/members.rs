@@ -52,7 +52,7 @@ impl ShareGroup {
             let topics = assignment.into_iter().filter_map(|(topic_id, partitions)| {
                 Some(described::TopicPartitions {
                     topic_id,
-                    topic_name: Str::from(&*image.topic_by_id(topic_id)?.name),
+                    topic_name: Str::from(&*image.visible_topic_by_id(topic_id)?.name),
                     partitions: partitions.collect(),
                     ..Default::default()
                 })

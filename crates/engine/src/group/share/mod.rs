@@ -187,7 +187,10 @@ impl Groups {
     /// The share partitions whose snapshot has records for a dead-letter topic.
     pub fn archiving_share_partitions(&self) -> Vec<(Arc<str>, PartitionKey)> {
         let partitions = self.share_groups().flat_map(|(id, group)| {
-            let archiving = group.partitions.iter().filter(|(_, it)| it.snapshot.is_archiving());
+            let archiving = group.partitions.iter().filter(|((topic, _), it)| {
+                it.snapshot.is_archiving()
+                    && self.cluster.image().topic_by_id(*topic).is_none_or(|it| !it.is_hidden())
+            });
             archiving.map(|(key, _)| (Arc::clone(id), *key))
         });
         partitions.collect()

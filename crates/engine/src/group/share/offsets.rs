@@ -24,7 +24,7 @@ use crate::{LeaderEpoch, Offset, TopicId, TopicPartition};
 impl ShareGroup {
     /// The start offset in every partition of the group's topics; -1 where there is none yet.
     pub fn positions(&self, image: &Image) -> impl Iterator<Item = Position> {
-        self.topics.keys().filter_map(|id| image.topic_by_id(*id)).flat_map(move |topic| {
+        self.topics.keys().filter_map(|id| image.visible_topic_by_id(*id)).flat_map(move |topic| {
             (0..topic.partitions.len() as i32).map(move |index| {
                 let snapshot = self.snapshot((topic.id, index), image).unwrap_or_default();
                 Position {

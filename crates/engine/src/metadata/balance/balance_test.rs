@@ -47,7 +47,7 @@ fn replicas(cluster: &Cluster, name: &str) -> String {
 }
 
 fn controller(cluster: &Cluster) -> Controller<'_> {
-    Controller { image: &cluster.image, settings: &cluster.settings }
+    Controller::new(&cluster.image, &cluster.settings)
 }
 
 /// Assigns sizes in GiB to the partitions, with the topics in name order.

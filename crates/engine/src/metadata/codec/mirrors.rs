@@ -80,7 +80,10 @@ impl Reader<'_> {
         self.bool("is present")?.then(|| read(self)).transpose()
     }
 
-    fn list<T, C: FromIterator<T>>(&mut self, read: fn(&mut Self) -> Result<T>) -> Result<C> {
+    pub(super) fn list<T, C: FromIterator<T>>(
+        &mut self,
+        read: fn(&mut Self) -> Result<T>,
+    ) -> Result<C> {
         (0..self.len(size_of::<i64>(), "list")?).map(|_| read(self)).collect()
     }
 

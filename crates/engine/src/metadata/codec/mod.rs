@@ -13,6 +13,7 @@ mod maintenance;
 mod mirrors;
 mod partition;
 mod primitives;
+mod protection;
 mod remote_storage;
 mod security;
 
@@ -84,6 +85,8 @@ const QUOTA: u8 = 21;
 const MIRROR: u8 = 22;
 const MIRROR_LINK: u8 = 23;
 const PRODUCER_ID_JUMP: u8 = 24;
+const RENAME_TOPIC: u8 = 25;
+const OWNER: u8 = 26;
 
 impl Record {
     /// Appends the encoded record to `out`.
@@ -179,6 +182,10 @@ impl Record {
                 w.bytes(&topic_id.0);
                 w.bool(*is_pending);
             }
+            Self::RenameTopic { id, name, history } => {
+                w.rename_topic(*id, name, history.as_deref())
+            }
+            Self::Owner { object, ownership } => w.owner(object, ownership.as_deref()),
             Self::Security(record) => w.security(record),
             Self::Mirror { name, mirror } => w.mirror(name, mirror.as_deref()),
             Self::MirrorLink { topic_id, link } => w.mirror_link(*topic_id, link.as_deref()),
@@ -255,6 +262,8 @@ impl Record {
             PRODUCER_ID_JUMP => {
                 Self::ProducerIdJump(ProducerIdJump { from: r.i64("from")?, to: r.i64("to")? })
             }
+            RENAME_TOPIC => r.rename_topic()?,
+            OWNER => r.owner()?,
             ACL => Self::Security(r.acl()?),
             CREDENTIAL => Self::Security(r.credential()?),
             QUOTA => Self::Security(r.quota()?),

@@ -18,6 +18,7 @@ use crate::telemetry::{SUBSCRIPTIONS_MAX, Subscription, SubscriptionError};
 
 use super::controller::{Controller, Decision};
 use super::features::LevelTooLow;
+use super::ownership::Refusal;
 use super::record::{Record, Resource};
 
 /// An AlterConfigs request for one resource, which replaces all of its overrides.
@@ -117,6 +118,9 @@ pub enum AlterConfigsError {
     /// Maps to `INVALID_CONFIG`.
     #[error(transparent)]
     Subscription(#[from] SubscriptionError),
+    /// Maps to `POLICY_VIOLATION`.
+    #[error(transparent)]
+    Refused(#[from] Refusal),
     /// The resource type requires a higher level of `klamm.metadata.version`.
     #[error(transparent)]
     LevelTooLow(#[from] LevelTooLow),
@@ -220,19 +224,31 @@ impl Controller<'_> {
         overrides: &Overrides,
     ) -> Result<(), AlterConfigsError> {
         match resource {
-            Resource::Topic(_) => self.settings.validate_topic(overrides)?,
+            Resource::Topic(name) => {
+                self.settings.validate_topic(overrides)?;
+                self.check_protection_level(overrides)?;
+                self.check_topic_settings(name, overrides)?;
+            }
             Resource::Group(_) | Resource::GroupAuthors(_) => {
                 self.settings.validate_group(overrides)?;
             }
             Resource::ClientMetrics(name) => drop(Subscription::parse(name, overrides)?),
             Resource::AllBrokers => {
                 config::validate_broker_config(overrides, Scope::AllBrokers)?;
-                self.settings.with_dynamic(overrides.clone(), Properties::new())?;
+                let with = |overrides: &Overrides| {
+                    self.settings.with_dynamic(overrides.clone(), Properties::new())
+                };
+                let current = with(&self.image.config(resource));
+                self.check_defaults(current.as_ref().unwrap_or(self.settings), &with(overrides)?)?;
             }
             Resource::Broker(_) => {
                 config::validate_broker_config(overrides, Scope::OneBroker)?;
                 let cluster_defaults = self.image.config(&Resource::AllBrokers);
-                self.settings.with_dynamic((*cluster_defaults).clone(), overrides.clone())?;
+                let with = |overrides: &Overrides| {
+                    self.settings.with_dynamic((*cluster_defaults).clone(), overrides.clone())
+                };
+                let current = with(&self.image.config(resource));
+                self.check_defaults(current.as_ref().unwrap_or(self.settings), &with(overrides)?)?;
             }
         }
         Ok(())

@@ -1,7 +1,7 @@
 //! Estimates the memory that the cluster metadata uses, so that the controller can reject requests
 //! that would exceed the limit (ADR 0030).
 
-use super::{Image, Mirror, MirrorLink, Partition, Topic};
+use super::{Image, Mirror, MirrorLink, NameHistory, Partition, Topic};
 use crate::metadata::internal::is_internal;
 use crate::metadata::record::{Record, Resource};
 use crate::security::SecurityRecord;
@@ -15,6 +15,8 @@ const TOPIC_BYTES: usize = 2048;
 const PARTITION_BYTES: usize = 512;
 /// The estimated memory of one config, ACL, credential or quota, excluding its strings.
 const ENTRY_BYTES: usize = 1024;
+/// The estimated memory of an owner, or of an ACL that is stored with a deleted topic.
+const SMALL_ENTRY_BYTES: usize = 384;
 /// How many copies of each string are assumed to be in memory.
 const STRING_COPIES: usize = 4;
 
@@ -52,6 +54,12 @@ impl Footprint {
         Self::from_bytes(ENTRY_BYTES).presence_change(false, link.is_some())
     }
 
+    fn history(history: Option<&NameHistory>) -> Self {
+        let Some(history) = history else { return Self::default() };
+        let acls = history.deletion.as_ref().map_or(0, |it| it.acls.len());
+        Self::from_bytes(ENTRY_BYTES + acls * SMALL_ENTRY_BYTES)
+    }
+
     pub(super) fn plus(self, other: Self) -> Self {
         Self { bytes: self.bytes + other.bytes, replicas: self.replicas + other.replicas }
     }
@@ -75,20 +83,21 @@ impl Image {
     /// Whether a client's request may append these records under the memory `limit`.
     ///
     /// Records that do not grow the metadata are always allowed. So are those that the cluster
-    /// needs to run: internal topics, reassignments and a restore. Topic and broker configs may
+    /// needs to run: internal topics, reassignments, owners, deletions and a restore. Topic and broker configs may
     /// exceed the limit by a quarter, so that an administrator can still change them.
     pub fn admits(&self, records: &[Record], limit: u64) -> bool {
         let (mut growth, mut may_use_reserve) = (Footprint::default(), true);
         for record in records {
             let change = match record {
                 Record::ClusterIncarnation { .. } => return true,
+                Record::RenameTopic { .. } | Record::Owner { .. } => Footprint::default(),
                 Record::Topic { name, .. } if is_internal(name) => return true,
                 Record::Partition { topic_id, index, partition } => {
                     let existing = self.topic_by_id(*topic_id).and_then(|it| it.partition(*index));
                     Footprint::partition(partition).presence_change(false, existing.is_none())
                 }
                 Record::Config { resource: Resource::Topic(name), key, value: Some(value) }
-                    if self.topic(name).is_none() =>
+                    if self.topic_or_hidden(name).is_none() =>
                 {
                     Footprint::entry(&[name, key, value])
                 }
@@ -117,11 +126,21 @@ impl Image {
     pub(super) fn footprint_change(&self, record: &Record) -> Footprint {
         let change = match record {
             Record::Topic { id, name } => {
-                let is_new = self.topic_by_id(*id).is_none() && self.topic(name).is_none();
+                let is_new =
+                    self.topic_by_id(*id).is_none() && self.topic_or_hidden(name).is_none();
                 is_new.then_some(Footprint::from_bytes(TOPIC_BYTES))
             }
-            Record::RemoveTopic { id } => {
-                self.topic_by_id(*id).map(|it| self.topic_footprint(it).times(-1))
+            Record::RemoveTopic { id } => self
+                .topic_by_id(*id)
+                .map(|it| self.topic_footprint(it, &it.name, it.history.as_deref()).times(-1)),
+            Record::RenameTopic { id, name, history } => self.renamable(*id, name).map(|it| {
+                let before = self.topic_footprint(it, &it.name, it.history.as_deref());
+                self.topic_footprint(it, name, history.as_deref()).plus(before.times(-1))
+            }),
+            Record::Owner { object, ownership } => {
+                let size =
+                    Footprint::from_bytes(SMALL_ENTRY_BYTES + STRING_COPIES * object.name.len());
+                Some(size.presence_change(self.owners.contains_key(object), ownership.is_some()))
             }
             Record::Partition { topic_id, index, partition } => {
                 let topic = self.topic_by_id(*topic_id);
@@ -133,7 +152,7 @@ impl Image {
                 })
             }
             Record::Config { resource: Resource::Topic(name), .. }
-                if self.topic(name).is_none() =>
+                if self.topic_or_hidden(name).is_none() =>
             {
                 None
             }
@@ -159,15 +178,19 @@ impl Image {
         change.unwrap_or_default()
     }
 
-    fn topic_footprint(&self, topic: &Topic) -> Footprint {
+    fn topic_footprint(
+        &self,
+        topic: &Topic,
+        name: &str,
+        history: Option<&NameHistory>,
+    ) -> Footprint {
         let config = self.config(&Resource::Topic(topic.name.clone()));
-        let settings =
-            config.iter().map(|(key, value)| Footprint::entry(&[&topic.name, key, value]));
+        let settings = config.iter().map(|(key, value)| Footprint::entry(&[name, key, value]));
         let partitions = topic.partitions.iter().map(Footprint::partition);
         let link = Footprint::link(topic.link.as_deref());
         settings
             .chain(partitions)
-            .chain([link])
+            .chain([link, Footprint::history(history)])
             .fold(Footprint::from_bytes(TOPIC_BYTES), Footprint::plus)
     }
 

@@ -6,10 +6,12 @@ use std::sync::Arc;
 use config::{Properties, SecurityConfig};
 use wire::acl::{Acl, Operation, ResourceType};
 use wire::mirror::{MirrorSpec, MirrorState, StopReason};
+use wire::ownership::{Actor, Change, Object, ObjectKind, Owner};
 
 use super::{Image, Topic};
 use crate::ids::{Offset, TopicId};
 use crate::metadata::configs::Author;
+use crate::metadata::ownership::Refusal;
 use crate::security::Requester;
 
 /// How many producer IDs may have been allocated since an image was current.
@@ -74,7 +76,34 @@ pub struct ProducerIdJump {
     pub to: i64,
 }
 
+impl MirrorLink {
+    /// Returns the link of a writable topic that no mirror is concerned with any more.
+    pub(in crate::metadata) fn without_mirror(&self) -> Self {
+        Self {
+            promotion: Some(Promotion::default()),
+            settings: self.settings.clone(),
+            ..Self::default()
+        }
+    }
+}
+
 impl Mirror {
+    /// Returns for whom the mirror acts.
+    pub fn actor(&self) -> Actor {
+        self.owner.as_deref().and_then(Owner::parse).map_or(Actor::Client, Actor::Resource)
+    }
+
+    /// Checks that the owner and the protection of an object permit a change by this mirror.
+    pub fn check_change(
+        &self,
+        image: &Image,
+        kind: ObjectKind,
+        name: &str,
+        change: Change,
+    ) -> Result<(), Refusal> {
+        image.check_change(&self.actor(), &Object::new(kind, name), change)
+    }
+
     /// Whether the mirror's author may perform an operation.
     pub fn allows(
         &self,

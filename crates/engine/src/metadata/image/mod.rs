@@ -9,6 +9,7 @@ mod configs;
 mod maintenance;
 mod memory;
 mod mirrors;
+mod name_history;
 mod partition;
 mod remote_storage;
 mod topics;
@@ -16,6 +17,7 @@ mod topics;
 pub use brokers::Broker;
 pub use maintenance::{Drain, Lease};
 pub use mirrors::{Mirror, MirrorLink, ProducerIdJump, Promotion};
+pub use name_history::{Deletion, FormerName, NameHistory, hidden_name, visible_name};
 pub use partition::{LogTruncation, Partition};
 pub use topics::{Topic, TopicChange};
 
@@ -24,6 +26,7 @@ use std::sync::Arc;
 
 use config::Properties;
 use imbl::{OrdMap, OrdSet};
+use wire::ownership::{Object, Ownership};
 
 use super::incarnation::ClusterIncarnation;
 use super::record::{Record, Resource};
@@ -45,6 +48,11 @@ pub struct Image {
     /// Pairs of a collision key and a topic name, ordered by key. The key is the name in lowercase,
     /// with `.` replaced by `_`.
     similar_names: OrdSet<(Arc<str>, Arc<str>)>,
+    /// The log names and former names of the topics that have a [`NameHistory`], in lowercase.
+    other_names: OrdSet<(Arc<str>, TopicId)>,
+    /// The topics that are deleted but kept, by the time of their deletion.
+    hidden_topics: OrdSet<(i64, TopicId)>,
+    owners: OrdMap<Object, Arc<Ownership>>,
     /// The most recently deleted topics, oldest first. See [`Image::deleted_topics`].
     deleted_topics: Arc<VecDeque<TopicId>>,
     pending_remote_deletions: Arc<BTreeSet<TopicId>>,
@@ -115,11 +123,16 @@ impl Image {
                 self.set_partition(*topic_id, *index, partition);
             }
             Record::RemoveTopic { id } => self.remove_topic(*id),
-            Record::ClaimTopic { topic_id, owner } => {
-                if let Some(topic) = self.topic_mut(*topic_id) {
-                    topic.owner = owner.clone();
-                }
+            Record::RenameTopic { id, name, history } => {
+                self.rename_topic(*id, name, history.as_ref())
             }
+            Record::Owner { object, ownership: Some(ownership) } => {
+                self.owners.insert(object.clone(), Arc::clone(ownership));
+            }
+            Record::Owner { object, ownership: None } => {
+                self.owners.remove(object);
+            }
+            Record::ClaimTopic { .. } => {}
             Record::Config { resource, key, value } => {
                 self.set_config(resource, key, value.as_deref());
             }
@@ -187,9 +200,12 @@ impl Image {
             records.extend((0..).zip(&topic.partitions).map(|(index, partition)| {
                 Record::Partition { topic_id: topic.id, index, partition: partition.clone() }
             }));
-            if topic.owner.is_some() {
-                let owner = topic.owner.clone();
-                records.push(Record::ClaimTopic { topic_id: topic.id, owner });
+            if topic.history.is_some() {
+                records.push(Record::RenameTopic {
+                    id: topic.id,
+                    name: topic.name.clone(),
+                    history: topic.history.clone(),
+                });
             }
             if topic.link.is_some() {
                 records.push(Record::MirrorLink { topic_id: topic.id, link: topic.link.clone() });
@@ -209,6 +225,10 @@ impl Image {
             mirror: Some(Arc::clone(mirror)),
         }));
         records.extend(self.security.records().map(Record::Security));
+        records.extend(self.owners().map(|(object, ownership)| Record::Owner {
+            object: object.clone(),
+            ownership: Some(Arc::clone(ownership)),
+        }));
         let pending_remote_deletions = self.pending_remote_deletions();
         records.extend(
             pending_remote_deletions
@@ -222,6 +242,16 @@ impl Image {
             }));
         }
         records
+    }
+
+    /// Returns the owner of an object, if a resource declares it.
+    pub fn ownership(&self, object: &Object) -> Option<&Arc<Ownership>> {
+        self.owners.get(object)
+    }
+
+    /// Returns all declared objects, ordered by kind and name.
+    pub fn owners(&self) -> impl ExactSizeIterator<Item = (&Object, &Arc<Ownership>)> {
+        self.owners.iter()
     }
 
     /// Returns the ACLs, credentials and quotas.

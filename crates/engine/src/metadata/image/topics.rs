@@ -6,7 +6,7 @@ use std::sync::Arc;
 use config::{Durability, TopicConfig};
 use imbl::ordmap::DiffItem;
 
-use super::{Image, MirrorLink, Partition};
+use super::{Image, MirrorLink, NameHistory, Partition};
 use crate::ids::TopicId;
 use crate::metadata::internal::is_internal;
 use crate::metadata::names::metric_name;
@@ -25,8 +25,8 @@ pub struct Topic {
     pub name: Arc<str>,
     /// The partitions, by index.
     pub partitions: Vec<Partition>,
-    /// The `namespace/name/uid` of the Kubernetes `Topic` resource that manages the topic.
-    pub owner: Option<Arc<str>>,
+    /// Set if the topic was deleted at some time, or its directories have another name.
+    pub history: Option<Arc<NameHistory>>,
     /// For each partition that has ever had data in remote storage, the pointer to the manifest
     /// that lists its remote segments.
     pub manifest_pointers: BTreeMap<i32, ManifestPointer>,
@@ -68,9 +68,9 @@ impl Topic {
 /// How one topic differs between two images.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum TopicChange {
-    /// The topic was created, or its state or settings changed.
+    /// The topic was created, or its name, state or settings changed.
     Set(Arc<Topic>),
-    /// The topic was deleted.
+    /// The topic was erased.
     Removed(Arc<Topic>),
 }
 
@@ -84,7 +84,7 @@ impl Image {
             id,
             name: name.clone(),
             partitions,
-            owner: None,
+            history: None,
             manifest_pointers,
             link: None,
         };
@@ -117,8 +117,9 @@ impl Image {
         }
         deleted.push_back(id);
         let Some(name) = self.topic_names_by_id.remove(&id) else { return };
-        let removed = self.topics.remove(&name);
-        self.partitions -= removed.expect("every indexed name has a topic").partitions.len();
+        let removed = self.topics.remove(&name).expect("every indexed name has a topic");
+        self.partitions -= removed.partitions.len();
+        self.forget_history(&removed);
         self.similar_names.remove(&collision_entry(&name));
         let resource = Resource::Topic(name);
         if self.configs.contains_key(&resource) {
@@ -133,9 +134,9 @@ impl Image {
         self.deleted_topics.iter().copied().filter(|id| self.topic_by_id(*id).is_none())
     }
 
-    /// Returns a topic by name.
+    /// Returns a topic by name, unless it is hidden.
     pub fn topic(&self, name: &str) -> Option<&Arc<Topic>> {
-        self.topics.get(name)
+        self.topics.get(name).filter(|it| !it.is_hidden())
     }
 
     /// Returns the topic names that differ from `name` only in case, periods and underscores.
@@ -145,12 +146,12 @@ impl Image {
         entries.take_while(move |(other, _)| *other == key).map(|(_, name)| &**name)
     }
 
-    /// Returns a topic by ID.
+    /// Returns a topic by ID, even if it is hidden. For a client, use [`Self::visible_topic_by_id`].
     pub fn topic_by_id(&self, id: TopicId) -> Option<&Arc<Topic>> {
         self.topics.get(self.topic_names_by_id.get(&id)?)
     }
 
-    /// Returns all topics, in name order.
+    /// Returns all topics in name order, including the hidden ones.
     pub fn topics(&self) -> impl Iterator<Item = &Arc<Topic>> {
         self.topics.values()
     }
@@ -169,9 +170,9 @@ impl Image {
         })
     }
 
-    /// Returns the number of topics.
+    /// Returns the number of topics that clients see.
     pub fn topic_count(&self) -> usize {
-        self.topics.len()
+        self.topics.len() - self.hidden_topics.len()
     }
 
     /// Returns the number of partitions in the cluster.
@@ -191,7 +192,9 @@ impl Image {
                 DiffItem::Update { old, new } => (Some(old.1), Some(new.1)),
                 DiffItem::Remove(_, old) => (Some(old), None),
             };
-            let removed = old.filter(|old| new.is_none_or(|new| new.id != old.id));
+            let removed = old.filter(|old| {
+                self.topic_by_id(old.id).is_none_or(|it| it.log_name() != old.log_name())
+            });
             changes.extend(removed.cloned().map(TopicChange::Removed));
             changed.extend(new.map(|new| (&new.name, new)));
         }
@@ -200,7 +203,7 @@ impl Image {
             | DiffItem::Update { new: (resource, _), .. }
             | DiffItem::Remove(resource, _)) = item;
             if let Resource::Topic(name) = resource {
-                changed.extend(self.topic(name).map(|topic| (&topic.name, topic)));
+                changed.extend(self.topic_or_hidden(name).map(|topic| (&topic.name, topic)));
             }
         }
         changes.extend(changed.into_values().cloned().map(TopicChange::Set));
@@ -213,7 +216,9 @@ impl Image {
     pub fn changed_partitions(&self, topic: &Topic, older: &Self) -> Vec<i32> {
         let is_promoted = |it: &Topic| it.link.as_ref().map(|link| link.promotion.is_some());
         let old = older.topic_by_id(topic.id).filter(|old| {
-            self.has_same_config(topic, older) && is_promoted(old) == is_promoted(topic)
+            old.name == topic.name
+                && self.has_same_config(topic, older)
+                && is_promoted(old) == is_promoted(topic)
         });
         let is_same = |old: &Topic, index: i32| {
             let (state, pointer) = (topic.partition(index), topic.manifest_pointers.get(&index));
@@ -224,7 +229,7 @@ impl Image {
     }
 }
 
-fn collision_entry(name: &Arc<str>) -> (Arc<str>, Arc<str>) {
+pub(super) fn collision_entry(name: &Arc<str>) -> (Arc<str>, Arc<str>) {
     let key = metric_name(name).to_ascii_lowercase();
     (if key == **name { Arc::clone(name) } else { key.into() }, Arc::clone(name))
 }

@@ -50,6 +50,7 @@ impl Controller<'_> {
         if let Some(incarnation) = self.image.incarnation() {
             records.push(Record::ClusterIncarnation { incarnation: Some(incarnation.next(id)) });
         }
+        records.extend(self.image.cleared_deadlines());
         let mut image = self.image.clone();
         for id in lost_brokers {
             if let Some(broker) = image.broker(*id) {

@@ -39,10 +39,13 @@ impl Controller<'_> {
         let is_exposed =
             |topic: &&Arc<Topic>| !is_internal(&topic.name) || &*topic.name == SCHEMA_REGISTRY;
         let existing = self.image.topics().filter(is_exposed);
-        let removed = existing.filter(|topic| source.topic_by_id(topic.id).is_none());
+        let removed =
+            existing.filter(|topic| source.topic(&topic.name).is_none_or(|it| it.id != topic.id));
         records.extend(removed.map(|topic| Record::RemoveTopic { id: topic.id }));
-        for topic in source.topics().filter(is_exposed) {
+        for topic in source.visible_topics().filter(is_exposed) {
             records.extend(match self.image.topic_by_id(topic.id) {
+                // It was undeleted under another name. The next call adds it again.
+                Some(existing) if existing.name != topic.name => continue,
                 Some(existing) => self.update_topic(existing, topic),
                 None => {
                     self.recreate_topic(topic, |index| topic.manifest_pointers.get(&index).copied())
@@ -164,7 +167,7 @@ mod tests {
         let epoch_before = epoch(&copy);
 
         let pointer = set_pointer(&mut source.image, 1, 2, 30);
-        source.run(|c| c.delete_topics(vec![TopicRef::Name("old".to_owned())]));
+        source.run(|c| c.delete_topics(vec![TopicRef::Name("old".to_owned())], 0));
         let topic = "orders".to_owned();
         let request = NewPartitions { topic, count: 3, assignments: None };
         source.run(|c| c.create_partitions(vec![request], false));

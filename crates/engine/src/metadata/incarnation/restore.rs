@@ -159,18 +159,20 @@ impl Controller<'_> {
             Record::Config { resource, .. } => !matches!(resource, Resource::Broker(_)),
             Record::PendingRemoteDeletion { .. }
             | Record::Security(_)
+            | Record::RenameTopic { .. }
+            | Record::Owner { .. }
             | Record::Mirror { .. }
             | Record::MirrorLink { .. }
             | Record::ProducerIdJump(_) => true,
             _ => false,
         };
         records.extend(previous.to_records().into_iter().filter(is_restored));
+        records.extend(previous.cleared_deadlines());
         records.iter().try_for_each(|record| self.require_level(record.level()))?;
         Ok((records, restored))
     }
 
-    /// Recreates a topic on this cluster's brokers. Its owner is not restored, so its Kubernetes
-    /// `Topic` resource must claim it again.
+    /// Recreates a topic on this cluster's brokers.
     pub(super) fn recreate_topic(
         &self,
         topic: &Topic,
@@ -254,7 +256,7 @@ mod tests {
         let manifest_pointers = [((topic_id, 1), pointer)].into();
         let source = RestoreSource { image: old.image.clone(), manifest_pointers };
         let mut new = Cluster::with_brokers(2);
-        let controller = Controller { image: &new.image, settings: &new.settings };
+        let controller = Controller::new(&new.image, &new.settings);
         assert_eq!(controller.brokers_missing(&old.image), 1);
         let restored = new.run(|c| c.restore(&source, incarnation(2))).unwrap();
         let offsets = vec![0..0, 2..9, 0..0, 0..0];

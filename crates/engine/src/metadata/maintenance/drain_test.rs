@@ -20,7 +20,7 @@ fn drain(cluster: &mut Cluster, id: i32, drain: impl Into<Option<Drain>>) {
 }
 
 fn progress(cluster: &Cluster, id: i32) -> super::DrainProgress {
-    let controller = Controller { image: &cluster.image, settings: &cluster.settings };
+    let controller = Controller::new(&cluster.image, &cluster.settings);
     controller.drain_progress(BrokerId(id), &Capacities::default()).expect("the broker has a drain")
 }
 

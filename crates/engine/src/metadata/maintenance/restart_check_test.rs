@@ -25,8 +25,7 @@ fn check(cluster: &Cluster, restarting: &[i32], voting: &[i32]) -> String {
 
 fn check_with(cluster: &Cluster, restarting: &[i32], voters: &[Voter]) -> String {
     let restarting: BTreeSet<BrokerId> = restarting.iter().copied().map(BrokerId).collect();
-    let controller =
-        crate::metadata::Controller { image: &cluster.image, settings: &cluster.settings };
+    let controller = crate::metadata::Controller::new(&cluster.image, &cluster.settings);
     let check = controller.restart_check(&restarting, voters).unwrap();
     let letters = |impact: &super::RestartImpact| {
         let lists =
@@ -128,8 +127,7 @@ fn stopping_broker_does_not_count_as_available() {
 #[test]
 fn unknown_broker_is_rejected() {
     let cluster = Cluster::with_brokers(1);
-    let controller =
-        crate::metadata::Controller { image: &cluster.image, settings: &cluster.settings };
+    let controller = crate::metadata::Controller::new(&cluster.image, &cluster.settings);
     assert!(controller.restart_check(&BTreeSet::from([BrokerId(7)]), &[]).is_err());
 }
 

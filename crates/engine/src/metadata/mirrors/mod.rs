@@ -221,13 +221,10 @@ impl Controller<'_> {
     fn delete_mirror(&self, name: &Arc<str>, mirror: &Mirror, now_ms: i64) -> Vec<Record> {
         let (promoted, active): (Vec<_>, Vec<_>) =
             self.image.mirrored_topics(name).partition(|(_, link)| link.promotion.is_some());
-        let anonymous = |link: &MirrorLink| MirrorLink {
-            promotion: Some(Default::default()),
-            settings: link.settings.clone(),
-            ..MirrorLink::default()
-        };
-        let mut records: Vec<Record> =
-            promoted.into_iter().map(|(topic, link)| link_record(topic, anonymous(link))).collect();
+        let mut records: Vec<Record> = promoted
+            .into_iter()
+            .map(|(topic, link)| link_record(topic, link.without_mirror()))
+            .collect();
         if active.is_empty() && !mirror.holds_registry {
             records.push(Record::Mirror { name: Arc::clone(name), mirror: None });
         } else if mirror.state != MirrorState::Detached {

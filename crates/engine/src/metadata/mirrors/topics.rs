@@ -7,6 +7,7 @@ use config::rows::topic as topic_rows;
 use config::{Properties, SecurityConfig};
 use wire::acl::{CLUSTER_NAME, Operation, ResourceType};
 use wire::mirror::{ProblemReason, StopReason};
+use wire::ownership::{Change, ObjectKind};
 
 use super::{link_record, mirror_record};
 use crate::ids::TopicId;
@@ -73,6 +74,7 @@ impl Controller<'_> {
         }) else {
             return decision;
         };
+        let actor = mirror.actor();
         let (mut new_topics, mut links, mut grown) = (Vec::new(), BTreeMap::new(), Vec::new());
         for source in &sync.topics {
             let local = self.image.topic(&source.name);
@@ -99,7 +101,7 @@ impl Controller<'_> {
                 let (topic, count) = (source.name.clone(), source.partitions);
                 grown.push(NewPartitions { topic, count, assignments: None });
             }
-            self.update_link(local, link, (source, is_recreated), &mut decision);
+            self.acting_for(&actor).update_link(local, link, (source, is_recreated), &mut decision);
         }
         let created = self.create_topics_on(new_topics, false, &sync.disks);
         decision.records.extend(created.records);
@@ -148,6 +150,9 @@ impl Controller<'_> {
                     .to_owned(),
             );
         }
+        mirror
+            .check_change(self.image, ObjectKind::Topic, &source.name, Change::Adopt)
+            .map_err(|it| it.to_string())?;
         match local.map(|it| (it, it.active_link())) {
             Some((_, Some(link))) if link.mirror == sync.name => {
                 return Ok(MirrorLink::clone(link));
@@ -216,6 +221,8 @@ impl Controller<'_> {
                 &link,
                 &mut decision.reply,
             );
+            let settings =
+                self.permitted_settings(topic, source, &link, settings, &mut decision.reply);
             for key in
                 COPIED_SETTINGS.into_iter().filter(|it| settings.get(*it) != link.settings.get(*it))
             {
@@ -231,6 +238,49 @@ impl Controller<'_> {
         if topic.link.as_deref() != Some(&link) {
             decision.records.push(link_record(topic, link));
         }
+    }
+
+    /// Returns the part of the source's settings that may apply now. Until the source is known to continue the topic's
+    /// records, that is only a longer retention.
+    fn permitted_settings(
+        &self,
+        topic: &Topic,
+        source: &SourceTopic,
+        link: &MirrorLink,
+        wanted: Properties,
+        problems: &mut Problems,
+    ) -> Properties {
+        if wanted == link.settings || source.empty_local == Some(topic.id) {
+            return wanted;
+        }
+        let current = self.image.config(&Resource::Topic(Arc::clone(&topic.name)));
+        let changed =
+            COPIED_SETTINGS.into_iter().filter(|it| wanted.get(*it) != link.settings.get(*it));
+        let with = |base: &Properties, keys: &[&str]| {
+            let mut settings = base.clone();
+            for key in keys {
+                match wanted.get(*key) {
+                    Some(value) => settings.insert((*key).to_owned(), value.clone()),
+                    None => settings.remove(*key),
+                };
+            }
+            settings
+        };
+        let mut keys: Vec<&str> = changed.collect();
+        if link.complete_as_of_ms.is_none() || !link.stopped.is_empty() {
+            keys.retain(|key| {
+                let next = with(&current, &[key]);
+                self.keeps_less(&next, &current) && !self.keeps_less(&current, &next)
+            });
+        } else if let Err(refusal) = self.check_topic_settings(&topic.name, &with(&current, &keys))
+        {
+            problems.push((ProblemReason::SettingsNotCopied, refusal.to_string()));
+            keys.retain(|key| !self.keeps_less(&current, &with(&current, &[key])));
+        }
+        if self.settings.validate_topic(&with(&current, &keys)).is_err() {
+            keys.clear();
+        }
+        with(&link.settings, &keys)
     }
 
     /// Returns the overrides that make the topic behave like the source's. A setting that someone

@@ -14,7 +14,7 @@ fn cluster_with(partition: &str) -> Cluster {
 }
 
 fn controller(cluster: &Cluster) -> Controller<'_> {
-    Controller { image: &cluster.image, settings: &cluster.settings }
+    Controller::new(&cluster.image, &cluster.settings)
 }
 
 /// Applies a decision without its handovers, and returns them.

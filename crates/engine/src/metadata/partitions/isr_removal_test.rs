@@ -9,7 +9,7 @@ use crate::metadata::Controller;
 use crate::metadata::invariants_test::Cluster;
 
 fn pending_removals(cluster: &Cluster) -> Vec<PendingIsrRemoval> {
-    Controller { image: &cluster.image, settings: &cluster.settings }.pending_isr_removals()
+    Controller::new(&cluster.image, &cluster.settings).pending_isr_removals()
 }
 
 /// In a cluster of brokers 1 to 4, checks which removals are pending, and the partition's state

@@ -120,7 +120,7 @@ fn deleted_topic_has_a_pending_remote_deletion_until_it_completes() {
     let is_unknown = |cluster: &mut Cluster| cluster.run(|c| c.is_unknown_topic(request.topic_id));
     assert!(!is_unknown(&mut cluster));
     let names = ["t", "other"].map(|name| TopicRef::Name(name.to_owned()));
-    cluster.run(|c| c.delete_topics(names.to_vec()));
+    cluster.run(|c| c.delete_topics(names.to_vec(), 0));
     assert!(!is_unknown(&mut cluster));
     assert!(
         cluster.image.pending_remote_deletions().eq([request.topic_id]),
@@ -154,7 +154,7 @@ fn level_cannot_be_lowered_while_a_topic_has_remote_data() {
             "{error}"
         );
     }
-    cluster.run(|c| c.delete_topics(vec![TopicRef::Name("t".to_owned())]));
+    cluster.run(|c| c.delete_topics(vec![TopicRef::Name("t".to_owned())], 0));
     let error = level(&mut cluster, 2, UpdateType::SafeDowngrade).unwrap_err();
     assert!(error.contains("objects of the deleted topic"), "{error}");
     assert_eq!(level(&mut cluster, 2, UpdateType::UnsafeDowngrade), Ok(()));

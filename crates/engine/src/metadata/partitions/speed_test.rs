@@ -43,7 +43,7 @@ fn fastest(mut work: impl FnMut()) -> Duration {
 /// Measures each decision that affects all partitions.
 fn decision_times(topics: u32) -> [(&'static str, Duration); 4] {
     let cluster = cluster(topics);
-    let controller = Controller { image: &cluster.image, settings: &cluster.settings };
+    let controller = Controller::new(&cluster.image, &cluster.settings);
     let count = cluster.image.partition_count();
     let request = cluster.image.topics().flat_map(|topic| {
         (0..).zip(&topic.partitions).map(move |(index, partition)| AlterPartition {
@@ -97,7 +97,7 @@ fn decisions_cover_all_partitions_and_scale_linearly() {
 
 fn check_min_isr_is_faster_than_reading_all_settings() {
     let cluster = cluster(1000);
-    let controller = Controller { image: &cluster.image, settings: &cluster.settings };
+    let controller = Controller::new(&cluster.image, &cluster.settings);
     let min_isr_only = fastest(|| {
         for topic in cluster.image.topics() {
             black_box(controller.min_isr(topic));

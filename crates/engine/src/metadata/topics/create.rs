@@ -8,6 +8,8 @@ use config::{ConfigDescription, ConfigError, Properties};
 use crate::ids::{BrokerId, TopicId};
 use crate::metadata::capacity::Disks;
 use crate::metadata::controller::{Controller, Decision};
+use crate::metadata::features::LevelTooLow;
+use crate::metadata::image::NameHistory;
 use crate::metadata::internal::is_internal;
 use crate::metadata::names::{TopicNameError, check_topic_name, metric_name};
 use crate::metadata::placement::{assign_replicas, lead_in_rack, lead_with_room};
@@ -108,6 +110,9 @@ pub enum CreateTopicError {
     /// Maps to `INVALID_CONFIG`.
     #[error(transparent)]
     Config(#[from] ConfigError),
+    /// A setting requires a higher level of `klamm.metadata.version`.
+    #[error(transparent)]
+    LevelTooLow(#[from] LevelTooLow),
 }
 
 /// The partitions, names and IDs that earlier topics of the same request have used.
@@ -118,6 +123,17 @@ struct RequestState {
     /// The topic names, keyed by their lowercase form, if the file system ignores case.
     lowercase: Option<BTreeMap<String, String>>,
     ids: BTreeSet<TopicId>,
+}
+
+impl RequestState {
+    fn new(controller: &Controller<'_>, disks: &Disks) -> Self {
+        Self {
+            budget: PartitionBudget::new(controller),
+            metric_names: BTreeMap::new(),
+            lowercase: disks.ignores_case.then(BTreeMap::new),
+            ids: BTreeSet::new(),
+        }
+    }
 }
 
 impl Controller<'_> {
@@ -141,12 +157,7 @@ impl Controller<'_> {
         disks: &Disks,
     ) -> Decision<Vec<(String, Result<CreatedTopic, CreateTopicError>)>> {
         let mut occurrences = count_occurrences(topics.iter().map(|topic| topic.name.clone()));
-        let mut state = RequestState {
-            budget: PartitionBudget::new(self),
-            metric_names: BTreeMap::new(),
-            lowercase: disks.ignores_case.then(BTreeMap::new),
-            ids: BTreeSet::new(),
-        };
+        let mut state = RequestState::new(self, disks);
         let mut decision = Decision::reply_only(Vec::with_capacity(occurrences.len()));
         for topic in topics {
             let result = match occurrences.remove(&topic.name) {
@@ -182,6 +193,7 @@ impl Controller<'_> {
         self.check_new_name(&topic.name, state)?;
         let overrides = overrides(&topic.configs)?;
         self.settings.validate_topic(&overrides)?;
+        self.check_protection_level(&overrides)?;
         let id = self.unused_id(topic.random_bits, state);
         let replicas = self.new_replicas(topic, id, disks)?;
         state.budget.reserve(replicas.len())?;
@@ -200,6 +212,16 @@ impl Controller<'_> {
             configs: self.settings.describe_topic(&overrides),
         };
         let mut records = vec![Record::Topic { id, name: name.clone() }];
+        if self.image.is_log_name_taken(&name) {
+            // With the ID, the log name stays within the length of a topic name.
+            let log_name = format!("{name:.226}.{id}").into();
+            let history = NameHistory { log_name, former_names: Vec::new(), deletion: None };
+            records.push(Record::RenameTopic {
+                id,
+                name: name.clone(),
+                history: Some(Arc::new(history)),
+            });
+        }
         records.extend(overrides.iter().map(|(key, value)| Record::Config {
             resource: Resource::Topic(name.clone()),
             key: key.as_str().into(),
@@ -207,6 +229,15 @@ impl Controller<'_> {
         }));
         records.extend(self.new_partitions(id, 0, replicas));
         Ok((records, created))
+    }
+
+    /// Checks that a topic could be created with this name.
+    pub(super) fn check_unused_name(
+        &self,
+        name: &str,
+        disks: &Disks,
+    ) -> Result<(), CreateTopicError> {
+        self.check_new_name(name, &RequestState::new(self, disks))
     }
 
     fn check_new_name(&self, name: &str, state: &RequestState) -> Result<(), CreateTopicError> {

@@ -5,8 +5,8 @@ use expect_test::{Expect, expect};
 use crate::ids::BrokerId;
 use crate::metadata::invariants_test::{Cluster, new_topic, registration};
 use crate::metadata::{
-    Assignment, CONSUMER_OFFSETS, ClaimTopicError, CreatePartitionsError, NewPartitions, NewTopic,
-    Resource, TRANSACTION_STATE, TopicRef, is_internal, new_internal_topic,
+    Assignment, CONSUMER_OFFSETS, CreatePartitionsError, NewPartitions, NewTopic, Resource,
+    TRANSACTION_STATE, TopicRef, is_internal, new_internal_topic,
 };
 
 /// Formats the topic's partitions as space-separated `leader:replicas`.
@@ -370,7 +370,7 @@ fn deleting_a_topic_removes_its_partitions_and_settings() {
     let b = cluster.image.topic("b").unwrap().id;
     let name = |name: &str| TopicRef::Name(name.to_owned());
     let mut delete = |topics: Vec<TopicRef>| {
-        let reply = cluster.run(|controller| controller.delete_topics(topics));
+        let reply = cluster.run(|controller| controller.delete_topics(topics, 0));
         let line = |item: crate::metadata::DeletedTopic| {
             let name = item.name.unwrap_or_else(|| "?".into());
             let result = item.result.map_or_else(|error| error.to_string(), |()| "ok".to_owned());
@@ -393,7 +393,7 @@ fn deleting_a_topic_removes_its_partitions_and_settings() {
     assert!(cluster.image.topic_by_id(id).is_none());
 
     let mut cluster = cluster.with_setting("delete.topic.enable", "false");
-    let reply = cluster.run(|controller| controller.delete_topics(vec![name("b")]));
+    let reply = cluster.run(|controller| controller.delete_topics(vec![name("b")], 0));
     assert!(reply[0].result.is_err());
     assert_eq!(cluster.image.topic_count(), 1);
 }
@@ -404,7 +404,7 @@ fn recreated_topic_has_a_new_id() {
     cluster.create("a", 2, 1);
     let before = cluster.image.clone();
     let old = before.topic("a").unwrap().id;
-    cluster.run(|controller| controller.delete_topics(vec![TopicRef::Id(old)]));
+    cluster.run(|controller| controller.delete_topics(vec![TopicRef::Id(old)], 0));
     let topic = NewTopic { random_bits: [99, 98], ..new_topic("a", 1, 1) };
     create(&mut cluster, vec![topic]);
     let new = cluster.image.topic("a").unwrap().id;
@@ -414,26 +414,4 @@ fn recreated_topic_has_a_new_id() {
         crate::metadata::TopicChange::Removed(removed),
         crate::metadata::TopicChange::Set(set),
     ] if removed.id == old && set.id == new));
-}
-
-#[test]
-fn claim_is_a_compare_and_set() {
-    let mut cluster = Cluster::with_brokers(1);
-    cluster.create("a", 1, 1);
-    let topic = TopicRef::Name("a".to_owned());
-    let mut claim = |expected: Option<&str>, owner: Option<&str>| {
-        cluster.run(|controller| controller.claim_topic(&topic, expected, owner))
-    };
-    assert_eq!(claim(None, Some("shop/orders/1")), Ok(()));
-    assert_eq!(claim(None, Some("shop/orders/1")), Ok(()), "claiming again changes nothing");
-    assert_eq!(
-        claim(None, Some("shop/other/2")),
-        Err(ClaimTopicError::Claimed { owner: Some("shop/orders/1".into()) })
-    );
-    assert_eq!(claim(Some("shop/orders/1"), Some("shop/orders/3")), Ok(()));
-    assert_eq!(claim(Some("shop/orders/3"), None), Ok(()));
-    assert_eq!(
-        cluster.run(|c| c.claim_topic(&TopicRef::Name("b".to_owned()), None, None)),
-        Err(ClaimTopicError::UnknownTopic)
-    );
 }

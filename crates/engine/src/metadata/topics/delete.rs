@@ -1,13 +1,22 @@
-//! The controller's handling of DeleteTopics and of topic claims. A claim records which Kubernetes
-//! `Topic` resource owns a topic.
+//! The controller's handling of DeleteTopics: it erases a topic, or hides it for a time (ADR 0044).
 
 use std::sync::Arc;
 
-use crate::ids::TopicId;
+use wire::acl::ResourceType;
+use wire::ownership::{Change, Object, ObjectKind};
+
+use crate::ids::{LeaderEpoch, TopicId};
 use crate::metadata::controller::{Controller, Decision};
+use crate::metadata::features::{LEVEL_PROTECTION, LevelTooLow};
+use crate::metadata::image::{Deletion, FormerName, NameHistory, Partition, Topic, hidden_name};
+use crate::metadata::internal::is_internal;
+use crate::metadata::ownership::Refusal;
 use crate::metadata::record::Record;
 
 use super::{TopicRef, count_occurrences};
+
+/// How many former names a topic keeps. They matter until its transactions have ended and its offsets have followed.
+const FORMER_NAMES_MAX: usize = 16;
 
 /// The result for one topic of a DeleteTopics request.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -35,26 +44,18 @@ pub enum DeleteTopicError {
     /// Maps to `TOPIC_DELETION_DISABLED`.
     #[error("topic deletion is disabled; hint: set delete.topic.enable=true")]
     Disabled,
-}
-
-/// The reason a topic cannot be claimed.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum ClaimTopicError {
-    /// Maps to `UNKNOWN_TOPIC_OR_PARTITION`.
-    #[error("the topic does not exist")]
-    UnknownTopic,
-    /// The topic's owner is not the expected one.
-    #[error("the topic is managed by {}", owner.as_deref().unwrap_or("nobody"))]
-    Claimed {
-        /// The current owner.
-        owner: Option<Arc<str>>,
-    },
+    /// Maps to `POLICY_VIOLATION`.
+    #[error(transparent)]
+    Refused(#[from] Refusal),
+    /// Maps to `POLICY_VIOLATION`. Erasing the topic would surprise whoever relies on the setting.
+    #[error("klamm.deleted.topic.retention.ms is set, but the topic cannot be kept: {0}")]
+    CannotKeep(#[from] LevelTooLow),
 }
 
 impl Controller<'_> {
     /// Deletes topics with their partitions and settings. Returns one result per requested topic,
     /// in request order.
-    pub fn delete_topics(&self, topics: Vec<TopicRef>) -> Decision<Vec<DeletedTopic>> {
+    pub fn delete_topics(&self, topics: Vec<TopicRef>, now_ms: i64) -> Decision<Vec<DeletedTopic>> {
         let existing = topics.iter().filter_map(|topic| self.find_topic(topic));
         let occurrences = count_occurrences(existing.map(|topic| topic.id));
         let mut decision = Decision::reply_only(Vec::with_capacity(topics.len()));
@@ -64,18 +65,10 @@ impl Controller<'_> {
                 (None, TopicRef::Name(_)) => Err(DeleteTopicError::UnknownName),
                 (None, TopicRef::Id(_)) => Err(DeleteTopicError::UnknownId),
                 (Some(topic), _) if occurrences[&topic.id] > 1 => Err(DeleteTopicError::Duplicate),
-                (Some(_), _) if !self.settings.broker.delete_topic_enable => {
-                    Err(DeleteTopicError::Disabled)
-                }
                 (Some(topic), _) => {
-                    decision.records.push(Record::RemoveTopic { id: topic.id });
-                    if !topic.manifest_pointers.is_empty() {
-                        let (topic_id, is_pending) = (topic.id, true);
-                        decision
-                            .records
-                            .push(Record::PendingRemoteDeletion { topic_id, is_pending });
-                    }
-                    Ok(())
+                    let retention_ms = self.settings.broker.deleted_topic_retention_ms;
+                    self.deletion_records(topic, retention_ms, now_ms)
+                        .map(|it| decision.records.extend(it))
                 }
             };
             let (name, id) = match (found, requested) {
@@ -88,26 +81,75 @@ impl Controller<'_> {
         decision
     }
 
-    /// Sets or changes a topic's owner, or releases the claim if `owner` is `None`. `expected` is
-    /// the owner that the caller last saw. A different one means that the caller lost a race.
-    pub fn claim_topic(
+    /// Returns the records that hide a topic for `retention_ms`, or erase it if that is 0.
+    pub(super) fn deletion_records(
         &self,
-        topic: &TopicRef,
-        expected: Option<&str>,
-        owner: Option<&str>,
-    ) -> Decision<Result<(), ClaimTopicError>> {
-        let Some(topic) = self.find_topic(topic) else {
-            return Decision::reply_only(Err(ClaimTopicError::UnknownTopic));
+        topic: &Topic,
+        retention_ms: i64,
+        now_ms: i64,
+    ) -> Result<Vec<Record>, DeleteTopicError> {
+        assert!(!topic.is_hidden(), "a topic is deleted once");
+        if !self.settings.broker.delete_topic_enable {
+            return Err(DeleteTopicError::Disabled);
+        }
+        let object = Object::new(ObjectKind::Topic, &topic.name);
+        self.image.check_change(self.actor, &object, Change::Delete)?;
+        if retention_ms == 0 || is_internal(&topic.name) || self.image.is_read_only_copy() {
+            return Ok(erase_records(topic));
+        }
+        self.require_level(LEVEL_PROTECTION)?;
+        let acls = self.image.security().acls.for_resource(ResourceType::Topic, &topic.name);
+        let deletion = Deletion {
+            deleted_at_ms: now_ms,
+            retention_ms,
+            purge_at_ms: Some(now_ms.saturating_add(retention_ms)),
+            ownership: self.image.ownership(&object).cloned(),
+            acls: acls.flat_map(|by_principal| by_principal.values().flatten()).cloned().collect(),
         };
-        let current_owner = topic.owner.as_deref();
-        if current_owner == owner {
-            return Decision::reply_only(Ok(()));
+        let mut former_names = topic.former_names().to_vec();
+        former_names.retain(|it| it.name != topic.name);
+        former_names.push(FormerName { name: Arc::clone(&topic.name), until_ms: now_ms });
+        former_names.drain(..former_names.len().saturating_sub(FORMER_NAMES_MAX));
+        let history = NameHistory {
+            log_name: Arc::clone(topic.log_name()),
+            former_names,
+            deletion: Some(deletion),
+        };
+        let mut records = rename_records(topic, hidden_name(&topic.name, topic.id), history);
+        // Its mirror starts again with a new topic.
+        if let Some(link) = &topic.link {
+            records.push(Record::MirrorLink {
+                topic_id: topic.id,
+                link: Some(Arc::new(link.without_mirror())),
+            });
         }
-        if current_owner != expected {
-            let owner = topic.owner.clone();
-            return Decision::reply_only(Err(ClaimTopicError::Claimed { owner }));
-        }
-        let record = Record::ClaimTopic { topic_id: topic.id, owner: owner.map(Arc::from) };
-        Decision { records: vec![record], reply: Ok(()) }
+        Ok(records)
     }
+}
+
+/// Returns the records that remove a topic from the brokers and the bucket.
+pub(super) fn erase_records(topic: &Topic) -> Vec<Record> {
+    let mut records = vec![Record::RemoveTopic { id: topic.id }];
+    if !topic.manifest_pointers.is_empty() {
+        records.push(Record::PendingRemoteDeletion { topic_id: topic.id, is_pending: true });
+    }
+    records
+}
+
+/// Returns the records that hide or undelete a topic. New leader epochs end the requests and queue locks that clients
+/// have under the old name.
+pub(super) fn rename_records(topic: &Topic, name: Arc<str>, history: NameHistory) -> Vec<Record> {
+    assert_eq!(history.log_name, *topic.log_name(), "directories are never renamed");
+    let mut records =
+        vec![Record::RenameTopic { id: topic.id, name, history: Some(Arc::new(history)) }];
+    let led = (0..).zip(&topic.partitions).filter(|(_, it)| it.leader.is_some());
+    records.extend(led.map(|(index, partition)| {
+        let partition = Partition {
+            leader_epoch: LeaderEpoch(partition.leader_epoch.0 + 1),
+            partition_epoch: partition.partition_epoch + 1,
+            ..partition.clone()
+        };
+        Record::Partition { topic_id: topic.id, index, partition }
+    }));
+    records
 }

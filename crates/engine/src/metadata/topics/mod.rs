@@ -1,11 +1,14 @@
-//! Controller decisions about topics: creation, adding partitions, deletion and claims (which
-//! Kubernetes resource owns a topic).
+//! Controller decisions about topics: creation, adding partitions, deletion, undeletion and purging.
 //!
 //! This file has their shared parts: partition limits, replica placement and topic references.
 
 mod create;
 mod create_partitions;
 mod delete;
+mod purge;
+mod undelete;
+#[cfg(test)]
+mod undelete_test;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -21,12 +24,14 @@ use super::record::Record;
 
 pub use create::{Assignment, CreateTopicError, CreatedTopic, NewTopic};
 pub use create_partitions::{CreatePartitionsError, NewPartitions};
-pub use delete::{ClaimTopicError, DeleteTopicError, DeletedTopic};
+pub use delete::{DeleteTopicError, DeletedTopic};
+pub use purge::WithRoom;
+pub use undelete::{Undelete, UndeleteError};
 
 /// The maximum number of partitions that one request may create.
 pub const MAX_PARTITIONS_PER_REQUEST: usize = 10_000;
 
-/// Identifies a topic to delete or claim.
+/// Identifies a topic to delete.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum TopicRef {
     /// By name.
@@ -186,7 +191,7 @@ impl Controller<'_> {
     pub(super) fn find_topic(&self, topic: &TopicRef) -> Option<&Arc<Topic>> {
         match topic {
             TopicRef::Name(name) => self.image.topic(name),
-            TopicRef::Id(id) => self.image.topic_by_id(*id),
+            TopicRef::Id(id) => self.image.visible_topic_by_id(*id),
         }
     }
 }

@@ -1,5 +1,7 @@
 //! Expansion, replacement and deletion of the brokers' volumes.
 
+pub(super) mod reclaim_policy;
+
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -70,7 +72,7 @@ impl Kubernetes {
         let Some(pod) = render::pod_name(name, &effective.spec, id) else { return Ok(()) };
         let claim = pod_claim(cluster, &pod, &self.cache.borrow());
         match claim {
-            Some(claim) => self.writer.delete(&claim).await,
+            Some(claim) => self.delete_claim(&claim).await,
             None => Ok(()),
         }
     }
@@ -92,7 +94,7 @@ impl Kubernetes {
             return Ok(());
         }
         // The claim is removed once no pod uses it, and the StatefulSet creates a new one.
-        self.writer.delete(&claim).await?;
+        self.delete_claim(&claim).await?;
         self.writer.force_delete(&pod_ref(cluster, node)).await
     }
 }

@@ -1,0 +1,12 @@
+//! Handles AlterDeletedTopic (API key 10026): undeletes or purges a topic that is deleted but kept.
+
+use wire::{AlterDeletedTopicRequest, AlterDeletedTopicResponse};
+
+use crate::api::context::RequestContext;
+
+pub(crate) async fn handle(
+    ctx: RequestContext,
+    request: AlterDeletedTopicRequest,
+) -> AlterDeletedTopicResponse {
+    ctx.controller().alter_deleted_topic(request, ctx.actor()).await
+}

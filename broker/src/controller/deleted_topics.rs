@@ -1,0 +1,136 @@
+//! Undeletes and purges the topics that are deleted but kept (ADR 0044).
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use engine::metadata::{Controller, Decision, Undelete, WithRoom};
+use wire::ownership::{Actor, DeletedTopicOperation};
+use wire::{AlterDeletedTopicRequest, AlterDeletedTopicResponse, ErrorCode};
+
+use super::{ActiveController, ControllerRequest};
+use crate::errors::KafkaCode;
+use crate::metadata::CommitError;
+
+const EXPIRY_INTERVAL: Duration = Duration::from_secs(1);
+
+/// An error code and its message.
+type Rejection = (ErrorCode, String);
+
+fn rejection(error: impl KafkaCode + ToString) -> Rejection {
+    (error.code(), error.to_string())
+}
+
+/// Purges deleted topics at their deadlines. Never returns.
+pub(super) async fn run_expiry(active: Arc<ActiveController>) {
+    let node = &active.node;
+    loop {
+        node.world.clock.sleep(EXPIRY_INTERVAL).await;
+        let now_ms = node.now().wall_ms;
+        if !node.leadership().is_active
+            || node.state().controller().purge_expired_topics(now_ms).records.is_empty()
+        {
+            continue;
+        }
+        // After a failure, the next round or the next controller tries again.
+        for topic in active
+            .control
+            .decide(move |it| it.purge_expired_topics(now_ms))
+            .await
+            .unwrap_or_default()
+        {
+            tracing::info!(%topic, "purged a deleted topic whose time is up");
+        }
+    }
+}
+
+impl ControllerRequest for AlterDeletedTopicRequest {
+    async fn handle(self, active: &Arc<ActiveController>) -> AlterDeletedTopicResponse {
+        active.alter_deleted_topic(self, Actor::Client).await
+    }
+}
+
+impl ActiveController {
+    pub(crate) async fn alter_deleted_topic(
+        self: &Arc<Self>,
+        request: AlterDeletedTopicRequest,
+        actor: Actor,
+    ) -> AlterDeletedTopicResponse {
+        use DeletedTopicOperation::{Purge, PurgeForSpace, Swap, Undelete};
+        let result = match DeletedTopicOperation::parse(&request.operation) {
+            Some(operation @ (Undelete | Swap)) => {
+                self.undelete(&request, operation == Swap, actor).await
+            }
+            Some(operation @ (Purge | PurgeForSpace)) => {
+                self.purge(&request, operation == PurgeForSpace, actor).await
+            }
+            None => Err((ErrorCode::InvalidRequest, "unknown operation".to_owned())),
+        };
+        let Err((code, message)) = result else { return AlterDeletedTopicResponse::default() };
+        AlterDeletedTopicResponse {
+            error_code: code.number(),
+            error_message: Some(message.into()),
+            ..Default::default()
+        }
+    }
+
+    async fn undelete(
+        self: &Arc<Self>,
+        request: &AlterDeletedTopicRequest,
+        may_swap: bool,
+        actor: Actor,
+    ) -> Result<(), Rejection> {
+        let undelete = Undelete {
+            id: request.topic_id,
+            name: (*request.name).into(),
+            may_swap,
+            settings: request
+                .settings
+                .iter()
+                .map(|it| (it.key.to_string(), it.value.to_string()))
+                .collect(),
+            now_ms: self.node.now().wall_ms,
+        };
+        let disks = self.disks();
+        let decision =
+            self.control.decide(move |it| it.acting_for(&actor).undelete_topic(&undelete, &disks));
+        decision.await.map_err(rejection)?.map_err(rejection)?;
+        tracing::info!(topic = &*request.name, id = %request.topic_id, "undeleted a topic");
+        if !request.settings.is_empty() {
+            super::apply_min_isr(self).await;
+        }
+        Ok(())
+    }
+
+    async fn purge(
+        &self,
+        request: &AlterDeletedTopicRequest,
+        is_for_space: bool,
+        actor: Actor,
+    ) -> Result<(), Rejection> {
+        let id = request.topic_id;
+        let decision = self.control.decide(move |it| it.acting_for(&actor).purge_topic(id));
+        let topic = decision.await.map_err(rejection)?.map_err(rejection)?;
+        self.early_purges.add(is_for_space.into());
+        tracing::info!(%topic, is_for_space, "purged a deleted topic");
+        Ok(())
+    }
+
+    /// Decides a request for new partitions. See [`Controller::with_room`].
+    pub(crate) async fn decide_with_room<R: Send + 'static>(
+        &self,
+        validate_only: bool,
+        decide: impl Fn(&Controller<'_>) -> Decision<R> + Send + 'static,
+        is_over_limit: fn(&R) -> bool,
+    ) -> Result<R, CommitError> {
+        let budget = self.metadata_budget;
+        let decision = self.control.decide(move |it| {
+            it.with_room(budget.limit(&it.settings.broker), validate_only, decide, is_over_limit)
+        });
+        let WithRoom { reply, purged } = decision.await?;
+        for topic in purged {
+            self.early_purges.inc();
+            tracing::warn!(%topic, "purged a deleted topic before its time, to make room for new partitions");
+        }
+        Ok(reply)
+    }
+}

@@ -1,0 +1,171 @@
+//! Lists, undeletes and purges the topics that are deleted but kept.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use wire::alter_deleted_topic::request::UndeleteSetting;
+use wire::describe_log_dirs::request::DescribableLogDirTopic;
+pub use wire::list_deleted_topics::response::ListedDeletedTopic as DeletedTopic;
+use wire::{AlterDeletedTopicRequest, DescribeLogDirsRequest, ListDeletedTopicsRequest, Uuid};
+
+use super::{Admin, DeletedTopicOperation};
+use crate::admin::OffsetSpec;
+use crate::{Error, Isolation, TopicPartition};
+
+/// The topics that can be undeleted.
+#[derive(Clone, Debug, Default)]
+pub struct DeletedTopics {
+    /// How long a topic that is deleted now is kept.
+    pub retention_ms: i64,
+    /// The topics, oldest deletion first.
+    pub topics: Vec<DeletedTopic>,
+}
+
+/// What a deleted topic holds. The numbers count offsets, so they include transaction markers and gaps.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct UndeletePreview {
+    /// The records.
+    pub records: i64,
+    /// Those that are older than the retention time, and may be removed on its return.
+    pub expired: i64,
+    /// The partitions without a leader, which are not counted.
+    pub offline_partitions: usize,
+}
+
+impl Admin {
+    /// Lists the deleted topics that the user could read.
+    pub async fn deleted_topics(&self) -> Result<DeletedTopics, Error> {
+        self.list_deleted(Uuid::ZERO).await
+    }
+
+    /// Whether a topic was deleted and has returned.
+    pub async fn was_undeleted(&self, id: Uuid) -> Result<bool, Error> {
+        Ok(self.list_deleted(id).await?.topics.iter().any(|it| it.is_undeleted))
+    }
+
+    async fn list_deleted(&self, topic_id: Uuid) -> Result<DeletedTopics, Error> {
+        if !self.supports_protection().await? {
+            return Ok(DeletedTopics::default());
+        }
+        let request = ListDeletedTopicsRequest { topic_id, ..Default::default() };
+        self.cluster
+            .retry(async || {
+                let response = self.cluster.send_to_any(&request).await?;
+                Error::check(
+                    response.error_code,
+                    || "cannot list deleted topics".to_owned(),
+                    response.error_message.as_ref(),
+                )?;
+                Ok(DeletedTopics {
+                    retention_ms: response.deleted_topic_retention_ms,
+                    topics: response.topics,
+                })
+            })
+            .await
+    }
+
+    /// Returns each topic's bytes on the disks of the live brokers, or `None` without Describe on the cluster.
+    pub async fn deleted_topic_sizes(
+        &self,
+        topics: &[DeletedTopic],
+    ) -> Result<Option<Vec<i64>>, Error> {
+        if topics.is_empty() || !self.may_describe_cluster().await? {
+            return Ok(None);
+        }
+        let named = topics.iter().map(|it| DescribableLogDirTopic {
+            topic: it.current_name.clone(),
+            partitions: (0..it.partitions).collect(),
+            ..Default::default()
+        });
+        let request =
+            DescribeLogDirsRequest { topics: Some(named.collect()), ..Default::default() };
+        let mut sizes = BTreeMap::<String, i64>::new();
+        for broker in self.describe_cluster().await?.brokers {
+            let dirs = self.request_log_dirs(broker.id, request.clone()).await?;
+            for (partition, bytes) in dirs.into_iter().flat_map(|it| it.partitions) {
+                *sizes.entry(partition.topic).or_default() += bytes;
+            }
+        }
+        Ok(Some(
+            topics.iter().map(|it| sizes.get(&*it.current_name).copied().unwrap_or(0)).collect(),
+        ))
+    }
+
+    /// Counts the records of a deleted topic, and those that `retention_ms` does not cover. A negative value covers all.
+    pub async fn preview_undelete(
+        &self,
+        topic: &DeletedTopic,
+        retention_ms: i64,
+    ) -> Result<UndeletePreview, Error> {
+        let name = topic.current_name.to_string();
+        let metadata = self.topics(Some(std::slice::from_ref(&name))).await?;
+        let partitions = metadata.topics.get(&name).into_iter().flat_map(|it| &it.partitions);
+        let led: BTreeSet<_> = partitions
+            .filter(|(_, it)| it.leader.is_some())
+            .map(|(index, _)| TopicPartition::new(&name, *index))
+            .collect();
+        let sum = async |spec| -> Result<i64, Error> {
+            Ok(self.offsets_or_end(spec, &led, Isolation::Uncommitted).await?.values().sum())
+        };
+        let start = sum(OffsetSpec::Earliest).await?;
+        let cutoff_ms = self.cluster.world().clock.wall_ms().saturating_sub(retention_ms);
+        let retained_from = if retention_ms >= 0 && cutoff_ms > 0 {
+            sum(OffsetSpec::Time(cutoff_ms)).await?
+        } else {
+            start
+        };
+        Ok(UndeletePreview {
+            records: sum(OffsetSpec::Latest).await? - start,
+            expired: retained_from - start,
+            offline_partitions: (topic.partitions.unsigned_abs() as usize)
+                .saturating_sub(led.len()),
+        })
+    }
+
+    /// Brings a topic back under `name`, with changed settings. With `may_swap`, a topic that has the name is deleted and kept.
+    pub async fn undelete_topic(
+        &self,
+        id: Uuid,
+        name: &str,
+        may_swap: bool,
+        settings: &BTreeMap<String, String>,
+    ) -> Result<(), Error> {
+        let operation =
+            if may_swap { DeletedTopicOperation::Swap } else { DeletedTopicOperation::Undelete };
+        let settings = settings.iter().map(|(key, value)| UndeleteSetting {
+            key: key.as_str().into(),
+            value: value.as_str().into(),
+            ..Default::default()
+        });
+        let request = AlterDeletedTopicRequest {
+            topic_id: id,
+            operation: operation.name().into(),
+            name: name.into(),
+            settings: settings.collect(),
+            ..Default::default()
+        };
+        self.cluster.retry(async || self.alter_deleted(&request, name).await).await?;
+        self.cluster.invalidate_cache();
+        Ok(())
+    }
+
+    /// Erases a deleted topic.
+    pub async fn purge_topic(&self, topic: &DeletedTopic) -> Result<(), Error> {
+        let operation = DeletedTopicOperation::Purge.name().into();
+        let request =
+            AlterDeletedTopicRequest { topic_id: topic.topic_id, operation, ..Default::default() };
+        self.retry_non_idempotent(async || self.alter_deleted(&request, &topic.name).await).await
+    }
+
+    async fn alter_deleted(
+        &self,
+        request: &AlterDeletedTopicRequest,
+        name: &str,
+    ) -> Result<(), Error> {
+        let response = self.cluster.send_to_any(request).await?;
+        Error::check(
+            response.error_code,
+            || format!("topic {name}"),
+            response.error_message.as_ref(),
+        )
+    }
+}

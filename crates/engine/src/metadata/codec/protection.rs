@@ -1,0 +1,104 @@
+//! Encodes owners, and the names and deletions of topics.
+
+use std::sync::Arc;
+
+use wire::ownership::{Object, ObjectKind, Ownership};
+
+use super::primitives::{Reader, Writer};
+use super::{DecodeRecordError, OWNER, RENAME_TOPIC};
+use crate::ids::TopicId;
+use crate::metadata::image::{Deletion, FormerName, NameHistory};
+use crate::metadata::record::Record;
+
+type Result<T> = std::result::Result<T, DecodeRecordError>;
+
+impl Writer<'_> {
+    pub(super) fn owner(&mut self, object: &Object, ownership: Option<&Ownership>) {
+        self.header(OWNER);
+        self.string(object.kind.name());
+        self.string(&object.name);
+        self.ownership(ownership);
+    }
+
+    fn ownership(&mut self, ownership: Option<&Ownership>) {
+        self.bool(ownership.is_some());
+        let Some(ownership) = ownership else { return };
+        self.string(&ownership.owner.to_string());
+        self.string(ownership.protection.name());
+        self.optional_string(ownership.used_by.as_ref().map(ToString::to_string).as_deref());
+        self.bool(ownership.is_orphaned);
+    }
+
+    pub(super) fn rename_topic(&mut self, id: TopicId, name: &str, history: Option<&NameHistory>) {
+        self.header(RENAME_TOPIC);
+        self.bytes(&id.0);
+        self.string(name);
+        self.bool(history.is_some());
+        let Some(history) = history else { return };
+        self.string(&history.log_name);
+        self.len(history.former_names.len());
+        for former in &history.former_names {
+            self.string(&former.name);
+            self.i64(former.until_ms);
+        }
+        self.bool(history.deletion.is_some());
+        let Some(deletion) = &history.deletion else { return };
+        self.i64(deletion.deleted_at_ms);
+        self.i64(deletion.retention_ms);
+        self.bool(deletion.purge_at_ms.is_some());
+        if let Some(purge_at_ms) = deletion.purge_at_ms {
+            self.i64(purge_at_ms);
+        }
+        self.ownership(deletion.ownership.as_deref());
+        self.len(deletion.acls.len());
+        for acl in &deletion.acls {
+            self.acl_fields(acl);
+        }
+    }
+}
+
+impl Reader<'_> {
+    pub(super) fn owner(&mut self) -> Result<Record> {
+        let kind = ObjectKind::parse(&self.string("kind")?);
+        let kind = kind.ok_or(DecodeRecordError::Invalid { field: "kind" })?;
+        let object = Object { kind, name: self.string("name")? };
+        Ok(Record::Owner { object, ownership: self.optional(Self::ownership)? })
+    }
+
+    fn ownership(&mut self) -> Result<Arc<Ownership>> {
+        let owner = self.string("owner")?;
+        let protection = self.string("protection")?;
+        let used_by = self.optional_string("used by")?;
+        let parsed = Ownership::parse(&owner, &protection, used_by.as_deref());
+        let parsed = parsed.ok_or(DecodeRecordError::Invalid { field: "owner" })?;
+        Ok(Arc::new(Ownership { is_orphaned: self.bool("is orphaned")?, ..parsed }))
+    }
+
+    pub(super) fn rename_topic(&mut self) -> Result<Record> {
+        Ok(Record::RenameTopic {
+            id: self.uuid("topic id")?,
+            name: self.string("topic")?,
+            history: self.optional(Self::name_history)?,
+        })
+    }
+
+    fn name_history(&mut self) -> Result<Arc<NameHistory>> {
+        Ok(Arc::new(NameHistory {
+            log_name: self.string("log name")?,
+            former_names: self.list(|r| {
+                Ok(FormerName { name: r.string("former name")?, until_ms: r.i64("until")? })
+            })?,
+            deletion: self.optional(Self::deletion)?,
+        }))
+    }
+
+    fn deletion(&mut self) -> Result<Deletion> {
+        Ok(Deletion {
+            deleted_at_ms: self.i64("deleted at")?,
+            retention_ms: self.i64("retention")?,
+            purge_at_ms: self.optional(|r| r.i64("purge at"))?,
+            ownership: self.optional(Self::ownership)?,
+            acls: self.list(Self::acl_fields)?,
+        })
+    }
+}

@@ -1,0 +1,131 @@
+//! Records and releases the owners of objects.
+
+use std::cell::LazyCell;
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use wire::ownership::{Actor, Claim, Object, ObjectKind, Owner, OwnerKind, Ownership};
+
+use super::Refusal;
+use crate::metadata::controller::{Controller, Decision};
+use crate::metadata::features::{LEVEL_PROTECTION, LevelTooLow};
+use crate::metadata::image::Image;
+use crate::metadata::record::Record;
+use crate::metadata::security::NAME_BYTES_MAX;
+
+const OWNERS_MAX: usize = 250_000;
+
+impl Controller<'_> {
+    /// Applies claims in order, and returns a result for each.
+    pub fn alter_owners(
+        &self,
+        claims: Vec<Claim>,
+    ) -> Decision<Result<Vec<Result<(), Refusal>>, LevelTooLow>> {
+        if let Err(error) = self.require_level(LEVEL_PROTECTION) {
+            return Decision::reply_only(Err(error));
+        }
+        let users = LazyCell::new(|| users_with_access(self.image));
+        let mut image = self.image.clone();
+        let mut records = Vec::new();
+        let results = claims.into_iter().map(|claim| {
+            let has_access =
+                claim.object.kind == ObjectKind::User && users.contains(&*claim.object.name);
+            let ownership = next_ownership(&image, &claim, has_access)?.map(Arc::new);
+            if image.ownership(&claim.object) != ownership.as_ref() {
+                let record = Record::Owner { object: claim.object, ownership };
+                image.apply(&record);
+                records.push(record);
+            }
+            Ok(())
+        });
+        Decision { reply: Ok(results.collect()), records }
+    }
+
+    /// Returns the records that forget the orphaned users whose last access `records` remove.
+    pub(in crate::metadata) fn revoked_orphans(&self, records: &[Record]) -> Vec<Record> {
+        let orphans: Vec<&Object> =
+            self.image.owners().filter(|(_, it)| it.is_orphaned).map(|(it, _)| it).collect();
+        if orphans.is_empty() {
+            return Vec::new();
+        }
+        let mut image = self.image.clone();
+        for record in records {
+            image.apply(record);
+        }
+        let users = users_with_access(&image);
+        let revoked = orphans.into_iter().filter(|it| !users.contains(&*it.name));
+        revoked.map(|it| Record::Owner { object: it.clone(), ownership: None }).collect()
+    }
+}
+
+/// Returns the users that have a password, or an ACL that no mirror has copied.
+fn users_with_access(image: &Image) -> BTreeSet<&str> {
+    let security = image.security();
+    let acls = security
+        .acls
+        .iter()
+        .filter(|acl| image.mirrors().all(|(_, it)| !it.copied_acls.contains(*acl)));
+    let principals = acls.filter_map(|acl| acl.principal.strip_prefix("User:"));
+    security.credentials.keys().map(|(user, _)| &**user).chain(principals).collect()
+}
+
+fn next_ownership(
+    image: &Image,
+    claim: &Claim,
+    has_access: bool,
+) -> Result<Option<Ownership>, Refusal> {
+    let facts = image.facts(&claim.object);
+    let foreign = |owner: &Owner| Err(Refusal::Foreign(claim.object.clone(), owner.clone()));
+    let is_given_up =
+        |it: &Ownership| it.is_orphaned || claim.previous_owner.as_ref() == Some(&it.owner);
+    let Some(wanted) = &claim.ownership else {
+        return match facts.ownership {
+            Some(current) if !is_given_up(current) => foreign(&current.owner),
+            current => Ok(current
+                .filter(|_| has_access)
+                .map(|it| Ownership { is_orphaned: true, ..it.clone() })),
+        };
+    };
+    let is_pipeline = |it: &Owner| matches!(it.kind, OwnerKind::Connect | OwnerKind::Connector);
+    match facts.ownership {
+        Some(current) if current.owner == wanted.owner => return Ok(Some(wanted.clone())),
+        // A team declares what its own pipeline uses.
+        Some(current)
+            if is_pipeline(&current.owner)
+                && !is_pipeline(&wanted.owner)
+                && facts.is_trusted(&wanted.owner, &current.owner) => {}
+        Some(current) if !is_given_up(current) => return foreign(&current.owner),
+        None if claim.object.name.len() > NAME_BYTES_MAX => {
+            return Err(Refusal::Limit("the name exceeds 1024 bytes"));
+        }
+        None if image.owners().len() >= OWNERS_MAX => {
+            return Err(Refusal::Limit("it has 250,000 of them"));
+        }
+        Some(_) | None => {}
+    }
+    if !claim.may_adopt {
+        let is_same_team =
+            facts.ownership.is_some_and(|it| it.owner.namespace == wanted.owner.namespace);
+        if has_access && !is_same_team {
+            return Err(Refusal::Exists(claim.object.clone()));
+        }
+        if let Some(mirror) =
+            copying_mirror(image, &claim.object).filter(|it| !facts.is_trusted(it, &wanted.owner))
+        {
+            return foreign(&mirror);
+        }
+    }
+    Ok(Some(wanted.clone()))
+}
+
+/// Returns the Mirror resource that copies into the object.
+fn copying_mirror(image: &Image, object: &Object) -> Option<Owner> {
+    let topic = image.topic(&object.name).filter(|_| object.kind == ObjectKind::Topic)?;
+    let mirror = image.mirror(&topic.active_link()?.mirror)?;
+    match mirror.actor() {
+        Actor::Resource(owner) if mirror.state != wire::mirror::MirrorState::Detached => {
+            Some(owner)
+        }
+        _ => None,
+    }
+}

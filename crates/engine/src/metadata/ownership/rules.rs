@@ -1,0 +1,136 @@
+//! Decides whether an actor may make a destructive change. ACLs are checked before, and apply as well.
+
+use wire::ownership::{Actor, Change, Object, ObjectKind, Owner, OwnerKind, Ownership, Protection};
+
+use super::DELETION_PROTECTION;
+use crate::metadata::image::Image;
+use crate::metadata::record::Resource;
+
+/// Why a change is refused. Maps to `POLICY_VIOLATION`.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum Refusal {
+    /// The topic has the protecting setting, and no resource keeps it there.
+    #[error("{0} has {DELETION_PROTECTION}=true; hint: set that to false first")]
+    ProtectedBySetting(Object),
+    /// The owner protects the topic from everyone.
+    #[error("{0} is protected by {1}; hint: set protectFromClients: false in that resource first")]
+    ProtectedFromClients(Object, Owner),
+    /// The owner or its Cluster has `deletionProtection`.
+    #[error("{0} is protected by {1}; hint: set deletionProtection: false in that resource first")]
+    Protected(Object, Owner),
+    /// A Connect or Connector keeps its state in the object.
+    #[error("{0} holds the state of {1}")]
+    InUse(Object, Owner),
+    /// Only the owner may make this change.
+    #[error("{0} belongs to {1}")]
+    Foreign(Object, Owner),
+    /// A user has a password or ACLs that no resource gave it.
+    #[error("{0} already has a password or ACLs")]
+    Exists(Object),
+    /// There are too many owners, or the name is too long.
+    #[error("the cluster cannot record an owner: {0}")]
+    Limit(&'static str),
+}
+
+/// What the metadata says about an object.
+#[derive(Clone, Copy, Debug, Default)]
+pub(in crate::metadata) struct Facts<'a> {
+    pub(in crate::metadata) ownership: Option<&'a Ownership>,
+    /// Whether the object is a topic with `klamm.deletion.protection=true`.
+    pub(in crate::metadata) has_protection_setting: bool,
+    /// The Cluster's namespace, whose resources are trusted by all others.
+    pub(in crate::metadata) cluster_namespace: Option<&'a str>,
+}
+
+impl Facts<'_> {
+    /// Whether the team of `owner` trusts `resource`.
+    pub(super) fn is_trusted(&self, resource: &Owner, owner: &Owner) -> bool {
+        resource.namespace == owner.namespace || self.cluster_namespace == Some(&resource.namespace)
+    }
+}
+
+/// Decides a change. The table in `docs/operations/delete-and-move.md` shows the results.
+pub(in crate::metadata) fn decide(
+    actor: &Actor,
+    object: &Object,
+    change: Change,
+    facts: &Facts<'_>,
+) -> Result<(), Refusal> {
+    let ownership = facts.ownership.filter(|it| !it.is_orphaned);
+    let is_destructive = !matches!(change, Change::Adopt | Change::ResetOffsets);
+    // The Cluster sets the defaults of all topics, and revokes the users that were deleted in its absence.
+    let is_owner = matches!(actor, Actor::Resource(it)
+        if it.kind == OwnerKind::Cluster || ownership.is_some_and(|own| own.owner == *it));
+    // The owner's spec is the truth, so protection stops only its deletion.
+    let applies_spec = is_owner && change != Change::Delete;
+    let is_guarded = is_destructive && !applies_spec;
+
+    match ownership {
+        Some(it) if is_guarded && it.protection == Protection::Clients => {
+            return Err(Refusal::ProtectedFromClients(object.clone(), it.owner.clone()));
+        }
+        _ if is_guarded && facts.has_protection_setting && change != Change::Unprotect => {
+            return Err(Refusal::ProtectedBySetting(object.clone()));
+        }
+        _ => {}
+    }
+    let Some(Ownership { owner, protection, used_by, .. }) = ownership else { return Ok(()) };
+    let foreign = || Err(Refusal::Foreign(object.clone(), owner.clone()));
+    let resource = match actor {
+        Actor::Client => return Ok(()),
+        Actor::Console => None,
+        Actor::Resource(it) if it.kind == OwnerKind::Cluster => return Ok(()),
+        Actor::Resource(it) if !facts.is_trusted(it, owner) => return foreign(),
+        // A standby declares the same topics and groups as its source, and follows the source's retention.
+        Actor::Resource(it) if it.kind == OwnerKind::Mirror && change != Change::Delete => {
+            return Ok(());
+        }
+        Actor::Resource(it) => Some(it),
+    };
+    let is_pipeline = matches!(owner.kind, OwnerKind::Connect | OwnerKind::Connector);
+    let user = used_by.as_ref().or(is_pipeline.then_some(owner)).filter(|it| resource != Some(it));
+    if let Some(user) = user.filter(|_| is_destructive && change != Change::Unprotect) {
+        return Err(Refusal::InUse(object.clone(), user.clone()));
+    }
+    if is_guarded && *protection != Protection::None {
+        return Err(Refusal::Protected(object.clone(), owner.clone()));
+    }
+    match (resource, change) {
+        _ if is_owner => Ok(()),
+        // The operator would undo it.
+        (None, Change::ReplaceCredential) => foreign(),
+        (None, _) | (Some(_), Change::Adopt) => Ok(()),
+        // A sink resets the group in which it runs.
+        (Some(it), Change::RemoveOffsets) if it.kind == OwnerKind::Connector => Ok(()),
+        (Some(_), _) => foreign(),
+    }
+}
+
+impl Image {
+    /// Checks that `actor` may make a destructive change.
+    pub fn check_change(
+        &self,
+        actor: &Actor,
+        object: &Object,
+        change: Change,
+    ) -> Result<(), Refusal> {
+        let facts = self.facts(object);
+        let result = decide(actor, object, change, &facts);
+        if change == Change::Delete && result.is_ok() {
+            assert!(!facts.has_protection_setting, "nobody deletes a topic that has the setting");
+        }
+        result
+    }
+
+    pub(super) fn facts(&self, object: &Object) -> Facts<'_> {
+        let cluster = self.ownership(&Object::new(ObjectKind::Cluster, ""));
+        Facts {
+            ownership: self.ownership(object).map(AsRef::as_ref),
+            has_protection_setting: object.kind == ObjectKind::Topic
+                && super::settings::is_protecting(
+                    &self.config(&Resource::Topic(object.name.clone())),
+                ),
+            cluster_namespace: cluster.map(|it| &*it.owner.namespace),
+        }
+    }
+}

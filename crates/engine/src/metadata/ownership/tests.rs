@@ -1,0 +1,124 @@
+use wire::ownership::{Actor, Change, Claim, Object, ObjectKind, Owner, Ownership};
+
+use super::{Facts, Refusal, decide};
+use crate::metadata::invariants_test::Cluster;
+use crate::metadata::{
+    AlterConfigsError, ConfigChange, ConfigOperation, IncrementalAlterConfigs, Resource,
+};
+
+fn actor(text: &str) -> Actor {
+    match text {
+        "client" => Actor::Client,
+        "console" => Actor::Console,
+        owner => Actor::Resource(Owner::parse(owner).unwrap()),
+    }
+}
+
+#[test]
+fn table_of_permitted_changes() {
+    use Change::{Adopt, Delete, ShortenRetention, Unprotect};
+    let object = Object::new(ObjectKind::Topic, "orders");
+    // The results for an unprotected topic, a protected one, one protected from clients, and one that a Connect uses.
+    for (who, change, expected) in [
+        ("client", Delete, "yy-y"),
+        ("client", Unprotect, "yy-y"),
+        ("console", Delete, "y---"),
+        ("console", ShortenRetention, "y---"),
+        ("Topic shop/orders", Delete, "y---"),
+        ("Topic shop/orders", ShortenRetention, "yyy-"),
+        ("Topic shop/orders", Unprotect, "yyyy"),
+        ("Topic shop/other", Delete, "----"),
+        ("Topic kafka/other", ShortenRetention, "----"),
+        ("Mirror lab/copy", Adopt, "----"),
+        ("Mirror shop/copy", Adopt, "yyyy"),
+        ("Mirror kafka/copy", ShortenRetention, "yy-y"),
+        ("Cluster kafka/demo", ShortenRetention, "yyyy"),
+    ] {
+        let states = [
+            ("None", None),
+            ("Tools", None),
+            ("Clients", None),
+            ("None", Some("Connect shop/etl")),
+        ];
+        let results = states.map(|(protection, used_by)| {
+            let ownership = Ownership::parse("Topic shop/orders", protection, used_by);
+            let facts = Facts {
+                ownership: ownership.as_ref(),
+                cluster_namespace: Some("kafka"),
+                ..Facts::default()
+            };
+            if decide(&actor(who), &object, change, &facts).is_ok() { 'y' } else { '-' }
+        });
+        assert_eq!(String::from_iter(results), expected, "{who}: {change:?}");
+    }
+}
+
+fn is_refused(cluster: &mut Cluster, resource: &Resource, settings: &str) -> bool {
+    let changes = settings.split(' ').map(|it| {
+        let (key, value) = it.split_once('=').unwrap();
+        let operation =
+            if value.is_empty() { ConfigOperation::Delete } else { ConfigOperation::Set };
+        ConfigChange { key: key.to_owned(), operation, value: Some(value.to_owned()) }
+    });
+    let request =
+        IncrementalAlterConfigs { resource: resource.clone(), changes: changes.collect() };
+    match cluster.run(|c| c.incremental_alter_configs(vec![request], false)).remove(0).1 {
+        Ok(()) => false,
+        Err(AlterConfigsError::Refused(_)) => true,
+        Err(error) => panic!("{settings}: {error}"),
+    }
+}
+
+#[test]
+fn no_setting_makes_a_protected_topic_keep_less() {
+    let mut cluster = Cluster::with_brokers(1);
+    cluster.create("a", 1, 1);
+    let topic = Resource::Topic("a".into());
+    assert!(!is_refused(&mut cluster, &topic, "klamm.deletion.protection=TRUE"));
+    for defaults in [Resource::AllBrokers, Resource::Broker(crate::BrokerId(1))] {
+        assert!(is_refused(&mut cluster, &defaults, "log.retention.ms=1"));
+        assert!(is_refused(&mut cluster, &defaults, "log.cleanup.policy=compact"));
+    }
+    assert!(!is_refused(&mut cluster, &topic, "retention.ms=-1 segment.ms=100000"));
+    for settings in [
+        "retention.ms=",
+        "retention.ms=5",
+        "retention.bytes=5",
+        "cleanup.policy=compact,delete",
+        "remote.log.delete.on.disable=true",
+        "retention.ms=5 klamm.deletion.protection=false",
+    ] {
+        assert!(is_refused(&mut cluster, &topic, settings), "{settings}");
+    }
+    assert!(!is_refused(&mut cluster, &Resource::AllBrokers, "log.retention.ms=1"));
+    assert!(!is_refused(&mut cluster, &topic, "klamm.deletion.protection="));
+    assert!(!is_refused(&mut cluster, &topic, "retention.ms=5"));
+}
+
+#[test]
+fn a_user_with_access_is_not_taken_and_not_forgotten() {
+    let mut cluster = Cluster::with_brokers(1);
+    let object = Object::new(ObjectKind::User, "lab.backup");
+    let claim = |cluster: &mut Cluster, owner: &str, previous: &str, may_adopt| {
+        let ownership = Ownership::parse(owner, "None", None);
+        let claim = Claim {
+            object: object.clone(),
+            ownership,
+            previous_owner: Owner::parse(previous),
+            may_adopt,
+        };
+        cluster.run(|c| c.alter_owners(vec![claim])).unwrap().remove(0)
+    };
+    let acl = wire::acl::Acl::from_parts([2, 3, 3, 3], ["orders", "User:lab.backup", "*"]);
+    cluster.run(|c| c.create_acls(vec![acl]));
+    let exists = Err(Refusal::Exists(object.clone()));
+    assert_eq!(claim(&mut cluster, "User lab/backup", "", false), exists);
+    claim(&mut cluster, "User kafka/backup", "", true).unwrap();
+    assert!(matches!(claim(&mut cluster, "User lab/backup", "", true), Err(Refusal::Foreign(..))));
+    claim(&mut cluster, "", "User kafka/backup", false).unwrap();
+    assert!(cluster.image.ownership(&object).unwrap().is_orphaned);
+    assert_eq!(claim(&mut cluster, "User lab/backup", "", false), exists);
+    cluster.run(|c| c.delete_acls(vec![Some(wire::acl::AclFilter::default())]));
+    assert_eq!(cluster.image.ownership(&object), None);
+    claim(&mut cluster, "User lab/backup", "", false).unwrap();
+}

@@ -1,0 +1,117 @@
+//! Erases topics that are deleted but kept: on request, at their deadline, or to make room for new partitions.
+
+use std::sync::Arc;
+
+use wire::ownership::{Change, Object, ObjectKind};
+
+use super::delete::erase_records;
+use super::undelete::UndeleteError;
+use crate::ids::TopicId;
+use crate::metadata::controller::{Controller, Decision};
+use crate::metadata::image::{Image, NameHistory, Topic};
+use crate::metadata::ownership::{Facts, decide};
+use crate::metadata::record::Record;
+
+/// The maximum number of topics that expire in one decision.
+const EXPIRED_MAX: usize = 256;
+
+/// The reply to a request for which deleted topics may have been purged.
+#[derive(Debug)]
+pub struct WithRoom<R> {
+    /// The reply.
+    pub reply: R,
+    /// The hidden names of the purged topics.
+    pub purged: Vec<Arc<str>>,
+}
+
+impl Controller<'_> {
+    /// Erases a deleted topic, and returns its hidden name.
+    pub fn purge_topic(&self, id: TopicId) -> Decision<Result<Arc<str>, UndeleteError>> {
+        let checked = self.find_hidden(id).and_then(|(topic, deletion)| {
+            let facts = Facts { ownership: deletion.ownership.as_deref(), ..Facts::default() };
+            let object = Object::new(ObjectKind::Topic, topic.visible_name());
+            decide(self.actor, &object, Change::Delete, &facts)
+                .map_err(|_| UndeleteError::WasProtected)?;
+            Ok(topic)
+        });
+        match checked {
+            Ok(topic) => {
+                Decision { records: erase_records(topic), reply: Ok(Arc::clone(&topic.name)) }
+            }
+            Err(error) => Decision::reply_only(Err(error)),
+        }
+    }
+
+    /// Erases the topics whose time is up, and returns their hidden names. Sets the deadlines that a recovery has cleared.
+    pub fn purge_expired_topics(&self, now_ms: i64) -> Decision<Vec<Arc<str>>> {
+        let mut decision = Decision::reply_only(Vec::new());
+        for topic in self.image.hidden_topics() {
+            let deletion = topic.deletion().expect("a hidden topic has a deletion");
+            match deletion.purge_at_ms {
+                None => decision.records.push(deadline_record(
+                    topic,
+                    Some(now_ms.saturating_add(deletion.retention_ms)),
+                )),
+                Some(at) if at <= now_ms && decision.reply.len() < EXPIRED_MAX => {
+                    decision.records.extend(erase_records(topic));
+                    decision.reply.push(Arc::clone(&topic.name));
+                }
+                Some(_) => {}
+            }
+        }
+        decision
+    }
+
+    /// Decides a request for new partitions. If only deleted topics are in its way, purges as few of the oldest as it
+    /// takes. `is_over_limit` tells whether a reply reports too many partitions.
+    pub fn with_room<R>(
+        &self,
+        memory_limit: u64,
+        validate_only: bool,
+        decide: impl Fn(&Controller<'_>) -> Decision<R>,
+        is_over_limit: impl Fn(&R) -> bool,
+    ) -> Decision<WithRoom<R>> {
+        let hidden: Vec<&Arc<Topic>> = self.image.hidden_topics().collect();
+        let attempt = |count: usize| {
+            let mut records: Vec<Record> =
+                hidden[..count].iter().flat_map(|it| erase_records(it)).collect();
+            let mut image = self.image.clone();
+            for record in &records {
+                image.apply(record);
+            }
+            let decision = decide(&Controller { image: &image, ..*self });
+            let fits =
+                !is_over_limit(&decision.reply) && image.admits(&decision.records, memory_limit);
+            records.extend(decision.records);
+            let purged = hidden[..count]
+                .iter()
+                .filter(|_| !validate_only)
+                .map(|it| Arc::clone(&it.name))
+                .collect();
+            (fits, Decision { records, reply: WithRoom { reply: decision.reply, purged } })
+        };
+        let (fits, mut decision) = attempt(0);
+        if !fits && !hidden.is_empty() && attempt(hidden.len()).0 {
+            let counts: Vec<usize> = (0..hidden.len()).collect();
+            decision = attempt(counts.partition_point(|count| !attempt(*count).0)).1;
+        }
+        decision.unless_validate_only(validate_only)
+    }
+}
+
+impl Image {
+    /// Returns the records that clear the deadlines of all deleted topics.
+    pub(in crate::metadata) fn cleared_deadlines(&self) -> impl Iterator<Item = Record> {
+        self.hidden_topics().map(|topic| deadline_record(topic, None))
+    }
+}
+
+fn deadline_record(topic: &Topic, purge_at_ms: Option<i64>) -> Record {
+    let mut history = NameHistory::clone(topic.history.as_ref().expect("the topic is hidden"));
+    history.deletion.as_mut().expect("the topic is hidden").purge_at_ms = purge_at_ms;
+    Record::RenameTopic {
+        id: topic.id,
+        name: Arc::clone(&topic.name),
+        history: Some(Arc::new(history)),
+    }
+}

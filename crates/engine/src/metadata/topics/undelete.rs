@@ -1,0 +1,137 @@
+//! Brings back a topic that is deleted but kept (ADR 0044).
+
+use std::sync::Arc;
+
+use config::{ConfigError, Properties};
+use wire::ownership::{Object, ObjectKind, Owner};
+
+use super::create::CreateTopicError;
+use super::delete::{DeleteTopicError, rename_records};
+use crate::ids::TopicId;
+use crate::metadata::capacity::Disks;
+use crate::metadata::controller::{Controller, Decision};
+use crate::metadata::image::{Deletion, NameHistory, Topic};
+use crate::metadata::internal::is_internal;
+use crate::metadata::record::{Record, Resource};
+
+/// A request to undelete a topic.
+#[derive(Clone, Debug, Default)]
+pub struct Undelete {
+    /// The topic ID.
+    pub id: TopicId,
+    /// The name under which it returns.
+    pub name: Arc<str>,
+    /// Whether to delete the topic that has this name now. That topic is kept too.
+    pub may_swap: bool,
+    /// Overrides that apply before retention resumes.
+    pub settings: Properties,
+    /// The current time.
+    pub now_ms: i64,
+}
+
+/// The reason a deleted topic was not undeleted or purged.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum UndeleteError {
+    /// Maps to `RESOURCE_NOT_FOUND`.
+    #[error("no deleted topic has this id; it may have been purged or undeleted")]
+    NotFound,
+    /// The name is invalid or taken.
+    #[error(transparent)]
+    Name(#[from] CreateTopicError),
+    /// The topic that has the name cannot be deleted.
+    #[error(transparent)]
+    Swap(#[from] DeleteTopicError),
+    /// Maps to `INVALID_CONFIG`.
+    #[error(transparent)]
+    Config(#[from] ConfigError),
+    /// Maps to `POLICY_VIOLATION`.
+    #[error("the topic was protected or in use when it was deleted; hint: use `klamm topic purge`")]
+    WasProtected,
+    /// Maps to `POLICY_VIOLATION`.
+    #[error(
+        "the records belonged to {former}, but {current} declares the name; hint: undelete the topic under another name"
+    )]
+    OtherTeam {
+        /// The owner at the deletion.
+        former: Owner,
+        /// The owner of the name.
+        current: Owner,
+    },
+}
+
+impl Controller<'_> {
+    /// Undeletes a topic.
+    pub fn undelete_topic(
+        &self,
+        request: &Undelete,
+        disks: &Disks,
+    ) -> Decision<Result<(), UndeleteError>> {
+        match self.undelete_records(request, disks) {
+            Ok(records) => Decision { records, reply: Ok(()) },
+            Err(error) => Decision::reply_only(Err(error)),
+        }
+    }
+
+    pub(super) fn find_hidden(&self, id: TopicId) -> Result<(&Topic, &Deletion), UndeleteError> {
+        let topic = self.image.topic_by_id(id).ok_or(UndeleteError::NotFound)?;
+        Ok((topic, topic.deletion().ok_or(UndeleteError::NotFound)?))
+    }
+
+    fn undelete_records(
+        &self,
+        request: &Undelete,
+        disks: &Disks,
+    ) -> Result<Vec<Record>, UndeleteError> {
+        let name = &request.name;
+        let successor = self.image.topic(name);
+        // The request is a retry.
+        if successor.is_some_and(|it| it.id == request.id && !it.former_names().is_empty()) {
+            return Ok(Vec::new());
+        }
+        let (topic, deletion) = self.find_hidden(request.id)?;
+        if is_internal(name) {
+            return Err(
+                CreateTopicError::InvalidRequest("the name is that of an internal topic").into()
+            );
+        }
+        let current = self.image.ownership(&Object::new(ObjectKind::Topic, name));
+        if let Some((former, current)) = deletion.ownership.as_ref().zip(current)
+            && former.owner.namespace != current.owner.namespace
+        {
+            return Err(UndeleteError::OtherTeam {
+                former: former.owner.clone(),
+                current: current.owner.clone(),
+            });
+        }
+        let mut overrides =
+            Arc::unwrap_or_clone(self.image.config(&Resource::Topic(Arc::clone(&topic.name))));
+        if !request.settings.is_empty() {
+            overrides.extend(request.settings.clone());
+            self.settings.validate_topic(&overrides)?;
+        }
+        let mut records = match successor.filter(|_| request.may_swap) {
+            Some(successor) => {
+                let retention_ms =
+                    deletion.retention_ms.max(self.settings.broker.deleted_topic_retention_ms);
+                assert!(retention_ms > 0, "a swap erases nothing");
+                self.deletion_records(successor, retention_ms, request.now_ms)?
+            }
+            None => {
+                self.check_unused_name(name, disks)?;
+                Vec::new()
+            }
+        };
+        let history = NameHistory {
+            log_name: Arc::clone(topic.log_name()),
+            former_names: topic.former_names().to_vec(),
+            deletion: None,
+        };
+        records.extend(rename_records(topic, Arc::clone(name), history));
+        records.extend(request.settings.iter().map(|(key, value)| Record::Config {
+            resource: Resource::Topic(Arc::clone(name)),
+            key: key.as_str().into(),
+            value: Some(value.as_str().into()),
+        }));
+        Ok(records)
+    }
+}

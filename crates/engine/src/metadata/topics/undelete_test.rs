@@ -1,0 +1,147 @@
+use std::collections::{BTreeMap, BTreeSet};
+
+use config::Settings;
+use proptest::prelude::*;
+
+use crate::ids::TopicId;
+use crate::metadata::invariants_test::{Cluster, new_topic};
+use crate::metadata::{
+    CreateTopicError, DeleteTopicError, Disks, FeatureUpdate, Image, METADATA_VERSION, NewTopic,
+    Resource, TopicChange, TopicRef, Undelete, UndeleteError, UpdateType,
+};
+
+fn cluster() -> Cluster {
+    let mut cluster = Cluster::with_brokers(1);
+    let settings = [("klamm.deleted.topic.retention.ms", "20"), ("klamm.max.partitions", "6")];
+    cluster.settings =
+        Settings::resolve(settings.map(|(key, value)| (key.to_owned(), value.to_owned())).into())
+            .unwrap();
+    cluster
+}
+
+/// Creates a topic whose `retention.ms` is `number`.
+fn create(cluster: &mut Cluster, name: &str, partitions: i32, number: u64) -> Option<TopicId> {
+    let configs = vec![("retention.ms".to_owned(), Some(number.to_string()))];
+    let topic = NewTopic { configs, random_bits: [number; 2], ..new_topic(name, partitions, 1) };
+    let result = cluster.run(|c| {
+        c.with_room(
+            u64::MAX,
+            false,
+            |c| c.create_topics(vec![topic.clone()], false),
+            |it| matches!(it[0].1, Err(CreateTopicError::TooManyPartitions(_))),
+        )
+    });
+    result.reply[0].1.as_ref().ok().map(|it| it.id)
+}
+
+fn delete(cluster: &mut Cluster, name: &str, now_ms: i64) -> Result<(), DeleteTopicError> {
+    cluster.run(|c| c.delete_topics(vec![TopicRef::Name(name.to_owned())], now_ms)).remove(0).result
+}
+
+fn undelete(
+    cluster: &mut Cluster,
+    id: TopicId,
+    name: &str,
+    may_swap: bool,
+) -> Result<(), UndeleteError> {
+    let request = Undelete { id, name: name.into(), may_swap, ..Undelete::default() };
+    cluster.run(|c| c.undelete_topic(&request, &Disks::default()))
+}
+
+fn hidden(cluster: &Cluster) -> Vec<&str> {
+    cluster.image.hidden_topics().map(|it| it.visible_name()).collect()
+}
+
+fn lower_level(cluster: &mut Cluster) -> bool {
+    let update = FeatureUpdate {
+        name: METADATA_VERSION.to_owned(),
+        level: 7,
+        update: UpdateType::UnsafeDowngrade,
+    };
+    cluster.run(|c| c.update_features(&[update], false)).is_ok()
+}
+
+#[test]
+fn new_partitions_displace_only_the_oldest_deleted_topics() {
+    let mut cluster = cluster();
+    for (number, name) in (1..).zip(["c", "b", "a"]) {
+        create(&mut cluster, name, 2, number).unwrap();
+        delete(&mut cluster, name, number.cast_signed()).unwrap();
+    }
+    assert_eq!(create(&mut cluster, "huge", 7, 4), None);
+    assert_eq!(hidden(&cluster), ["c", "b", "a"]);
+    create(&mut cluster, "new", 3, 5).unwrap();
+    assert_eq!(hidden(&cluster), ["a"]);
+}
+
+#[test]
+fn a_quorum_recovery_starts_the_period_again() {
+    let mut cluster = cluster();
+    create(&mut cluster, "a", 1, 1);
+    delete(&mut cluster, "a", 0).unwrap();
+    cluster.run(|c| crate::metadata::Decision {
+        records: c.quorum_recovery_records(&[], TopicId::ZERO),
+        reply: (),
+    });
+    let purged =
+        [100, 119, 120].map(|now_ms| cluster.run(|c| c.purge_expired_topics(now_ms)).len());
+    assert_eq!(purged, [0, 0, 1]);
+}
+
+#[test]
+fn the_level_is_lowered_only_if_older_versions_find_every_log() {
+    let mut cluster = cluster();
+    let id = create(&mut cluster, "a", 1, 1).unwrap();
+    delete(&mut cluster, "a", 0).unwrap();
+    assert!(!lower_level(&mut cluster));
+    undelete(&mut cluster, id, "b", false).unwrap();
+    assert!(!lower_level(&mut cluster));
+    delete(&mut cluster, "b", 0).unwrap();
+    undelete(&mut cluster, id, "a", false).unwrap();
+    assert!(lower_level(&mut cluster));
+    assert!(cluster.image.to_records().iter().all(|it| it.level() <= 7));
+    assert!(matches!(delete(&mut cluster, "a", 0), Err(DeleteTopicError::CannotKeep(_))));
+}
+
+proptest! {
+    #[test]
+    fn a_topic_keeps_its_directories_and_settings_until_it_is_purged(
+        steps in prop::collection::vec((0..8, 0..4_usize, 0..3_usize), 1..40),
+    ) {
+        let long = "x".repeat(249);
+        let mut cluster = cluster();
+        let mut created = BTreeMap::new();
+        for (number, (step, name, choice)) in (1_u64..).zip(steps) {
+            let name = ["a.b", "a_b", "c", &long][name];
+            let before = cluster.image.clone();
+            let id = before.hidden_topics().nth(choice).map_or(TopicId::ZERO, |it| it.id);
+            match step {
+                0 | 1 => if let Some(id) = create(&mut cluster, name, 1, number) {
+                    created.insert(id, (cluster.image.topic(name).unwrap().log_name().clone(), number.to_string()));
+                },
+                2 | 3 => prop_assert_eq!(delete(&mut cluster, name, number.cast_signed()).is_ok(), before.topic(name).is_some()),
+                4 | 5 => if undelete(&mut cluster, id, name, step == 5).is_ok() {
+                    prop_assert!(step == 5 || before.topic(name).is_none());
+                    prop_assert_eq!(cluster.image.topic(name).unwrap().id, id);
+                },
+                6 => prop_assert_eq!(cluster.run(|c| c.purge_topic(id)).is_ok(), !id.is_zero()),
+                _ => drop(cluster.run(|c| c.purge_expired_topics(number.cast_signed()))),
+            }
+            let image = &cluster.image;
+            for change in image.changed_topics(&before) {
+                if let TopicChange::Removed(topic) = change {
+                    prop_assert!(topic.is_hidden() && !(2..=5).contains(&step));
+                }
+            }
+            for topic in image.topics() {
+                let (log_name, retention) = &created[&topic.id];
+                prop_assert_eq!(image.topic_by_log_name(log_name).map(|it| it.id), Some(topic.id));
+                prop_assert!(crate::metadata::check_topic_name(log_name).is_ok());
+                prop_assert_eq!(&image.config(&Resource::Topic(topic.name.clone()))["retention.ms"], retention);
+            }
+            let metric_names: BTreeSet<_> = image.visible_topics().map(|it| it.name.replace('.', "_")).collect();
+            prop_assert_eq!(metric_names.len(), image.topic_count());
+            prop_assert_eq!(&Image::from_records(&image.to_records()), image);
+        }
+    }
+}

@@ -1,0 +1,90 @@
+//! Keeps the volumes of a protected Cluster when their claims are deleted, as they are with their namespace.
+
+use std::cell::RefCell;
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use crds::Cluster;
+use k8s_openapi::api::core::v1::PersistentVolume;
+use kube::{Api, ResourceExt};
+use serde_json::{Value, json};
+
+use super::super::write::api_error;
+use super::{Kubernetes, PlatformError};
+
+/// Holds the policy that the operator has replaced. A volume without it keeps its policy when the protection is lifted.
+const FORMER_POLICY: &str = "klamm.io/former-reclaim-policy";
+const RECHECK_INTERVAL: Duration = Duration::from_secs(600);
+const RETRY_INTERVAL: Duration = Duration::from_secs(30);
+
+/// The result of the last attempt for a volume.
+struct Attempt {
+    is_protected: bool,
+    result: Result<(), PlatformError>,
+    valid_until: Duration,
+}
+
+/// The recent attempts, by volume. The operator does not watch PersistentVolumes.
+#[derive(Default)]
+pub(in crate::kubernetes) struct Attempts(RefCell<BTreeMap<String, Attempt>>);
+
+impl Kubernetes {
+    /// Gives each volume the policy that the Cluster's protection asks for, and returns the first failure.
+    pub(in crate::kubernetes) async fn apply_reclaim_policies(
+        &self,
+        cluster: &Cluster,
+    ) -> Result<(), PlatformError> {
+        let is_protected = cluster.spec.deletion_protection;
+        let now = self.world.clock.tick();
+        let attempts = &self.reclaim_attempts.0;
+        attempts.borrow_mut().retain(|_, it| now < it.valid_until);
+        let mut claims = self.cache.borrow().claims(cluster);
+        claims.retain(|it| it["metadata"]["deletionTimestamp"].is_null());
+        let mut outcome = Ok(());
+        for name in claims.iter().filter_map(|it| it["spec"]["volumeName"].as_str()) {
+            let recent = attempts
+                .borrow()
+                .get(name)
+                .filter(|it| it.is_protected == is_protected)
+                .map(|it| it.result.clone());
+            if let Some(result) = recent {
+                outcome = outcome.and(result);
+                continue;
+            }
+            let result = self.set_retained(name, is_protected).await;
+            let valid_until = now
+                + if is_protected && result.is_err() { RETRY_INTERVAL } else { RECHECK_INTERVAL };
+            attempts.borrow_mut().insert(
+                name.to_owned(),
+                Attempt { is_protected, result: result.clone(), valid_until },
+            );
+            outcome = outcome.and(result);
+        }
+        outcome
+    }
+
+    /// Deletes a claim whose data is no longer needed. Its volume follows the policy of its StorageClass.
+    pub(super) async fn delete_claim(&self, claim: &Value) -> Result<(), PlatformError> {
+        if let Some(name) = claim["spec"]["volumeName"].as_str()
+            && let Err(error) = self.set_retained(name, false).await
+        {
+            tracing::debug!(volume = name, %error, "cannot restore the reclaim policy");
+        }
+        self.writer.delete(claim).await
+    }
+
+    async fn set_retained(&self, name: &str, is_retained: bool) -> Result<(), PlatformError> {
+        let volumes: Api<PersistentVolume> = Api::all(self.writer.client().clone());
+        let volume =
+            volumes.get(name).await.map_err(|it| api_error("PersistentVolume", name, &it))?;
+        let policy =
+            volume.spec.as_ref().and_then(|it| it.persistent_volume_reclaim_policy.as_deref());
+        let (next, former) = match (is_retained, policy, volume.annotations().get(FORMER_POLICY)) {
+            (true, None | Some("Retain"), _) | (false, _, None) => return Ok(()),
+            (true, policy, _) => ("Retain", policy),
+            (false, _, Some(former)) => (former.as_str(), None),
+        };
+        let patch = json!({ "metadata": { "annotations": { FORMER_POLICY: former } }, "spec": { "persistentVolumeReclaimPolicy": next } });
+        self.writer.merge_volume(name, patch).await
+    }
+}
