@@ -16,6 +16,8 @@ jobs:
           - name: simulate
             arguments: --workload transactions --brokers 3 --jobs 4 --seeds ${{ github.run_number }}0000..${{ github.run_number }}5000
           - name: simulate
+            arguments: --workload undeletes --brokers 3 --jobs 4 --seeds ${{ github.run_number }}0000..${{ github.run_number }}2000
+          - name: simulate
             arguments: --workload groups --brokers 3 --jobs 4 --seeds ${{ github.run_number }}0000..${{ github.run_number }}5000
           - { name: groups, arguments: "" }
           - name: simulate

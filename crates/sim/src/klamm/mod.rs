@@ -6,6 +6,7 @@
 //! | `read` | follows each topic from its start, and reads everything at the end |
 //! | `group` | members that join, consume, commit, and leave or die; offset fetches |
 //! | `transactions` | replaces those three in the transaction workload |
+//! | `undeletes` | deletes the topics of that workload, and brings them back |
 //! | `rebalance` | replaces them in the workload of consumer and streams groups |
 //! | `queues` | replaces them in the share group workload |
 //! | `recovery` | replaces them and the fault schedule in runs that lose records |
@@ -50,6 +51,7 @@ mod rebalance;
 mod recovery;
 mod replicas;
 mod transactions;
+mod undeletes;
 
 pub use bucket::{is_used as has_bucket, is_used_for_replication as replicates_via_bucket};
 
@@ -76,6 +78,8 @@ pub enum Workload {
     Records,
     /// Transactional workers.
     Transactions,
+    /// Transactional workers whose topics are deleted, replaced and undeleted.
+    Undeletes,
     /// Members of consumer and streams groups.
     Groups,
     /// Workers of a share group.
@@ -147,7 +151,7 @@ impl System for Klamm {
     fn checks(&self) -> &'static [Check] {
         match self.workload {
             Workload::Records => &checks::ALL,
-            Workload::Transactions => &checks::transactions::ALL,
+            Workload::Transactions | Workload::Undeletes => &checks::transactions::ALL,
             Workload::Groups => &checks::groups::ALL,
             Workload::Queues => &checks::queues::ALL,
             Workload::Recovery => &checks::recovery::ALL,
@@ -204,7 +208,7 @@ impl System for Klamm {
         let voters = &self.hosts.borrow()[..self.brokers];
         let extra = match self.workload {
             Workload::Records => &[],
-            Workload::Transactions => transactions::SETTINGS,
+            Workload::Transactions | Workload::Undeletes => transactions::SETTINGS,
             Workload::Groups => rebalance::SETTINGS,
             Workload::Queues => queues::SETTINGS,
             Workload::Recovery => recovery::SETTINGS,
@@ -223,6 +227,7 @@ impl System for Klamm {
             .chain(self.has_disk_pressure(simulation.seed()).then_some(limit))
             .chain(replication)
             .chain(extra.iter().copied())
+            .chain((self.workload == Workload::Undeletes).then_some(undeletes::RETENTION))
             .chain(restore)
             .chain(source)
             .collect();
@@ -336,6 +341,7 @@ impl System for Klamm {
         match self.workload {
             Workload::Records => {}
             Workload::Transactions => return transactions::start(simulation, &ctx),
+            Workload::Undeletes => return undeletes::start(simulation, &ctx),
             Workload::Groups => return rebalance::start(simulation, &ctx),
             Workload::Queues => return queues::start(simulation, &ctx),
             Workload::Recovery | Workload::Mirror => unreachable!("its script starts the clients"),
@@ -379,6 +385,9 @@ impl System for Klamm {
         let ctx = Rc::new(ClientContext::new(self.brokers, simulation.seed(), Rc::clone(history)));
         if self.workload == Workload::Queues {
             return Box::pin(queues::audit(world, ctx));
+        }
+        if self.workload == Workload::Undeletes {
+            return Box::pin(undeletes::audit(world, ctx));
         }
         if self.workload == Workload::Transactions {
             return Box::pin(transactions::audit(world, ctx));
@@ -493,13 +502,24 @@ struct ClientContext {
     history: SharedHistory,
     producers: Cell<u32>,
     commits: Cell<u64>,
+    /// Whether a topic may be deleted at present, so that its offsets are not shown.
+    may_hide_offsets: Cell<bool>,
 }
 
 impl ClientContext {
     fn new(brokers: usize, seed: u64, history: SharedHistory) -> Self {
         let (has_bucket, producers, commits) = (bucket::is_used(seed), Cell::new(0), Cell::new(0));
         let tiering = &bucket::TOPIC_SETTINGS;
-        Self { prefix: BROKER_PREFIX, brokers, has_bucket, tiering, history, producers, commits }
+        Self {
+            prefix: BROKER_PREFIX,
+            brokers,
+            has_bucket,
+            tiering,
+            history,
+            producers,
+            commits,
+            may_hide_offsets: Cell::new(false),
+        }
     }
 
     fn record(&self, event: Event) {

@@ -172,6 +172,7 @@ async fn write(
             Err(error) if error.code() == Some(ErrorCode::UnstableOffsetCommit) => {
                 world.clock.sleep(RETRY_BACKOFF).await;
             }
+            Ok(None) if ctx.may_hide_offsets.get() => world.clock.sleep(4 * RETRY_BACKOFF).await,
             result => break result?.unwrap_or(0),
         }
     };

@@ -36,6 +36,11 @@ fn the_transaction_workload_is_deterministic_and_keeps_its_properties() {
 }
 
 #[test]
+fn the_undelete_workload_is_deterministic_and_keeps_its_properties() {
+    check(Workload::Undeletes);
+}
+
+#[test]
 fn the_group_workload_is_deterministic_and_keeps_its_properties() {
     check(Workload::Groups);
 }
