@@ -56,6 +56,9 @@ pub(super) struct Args {
     /// Tests of librdkafka that run at once.
     #[arg(long, default_value_t = 6)]
     jobs: usize,
+    /// A further broker setting; may be repeated.
+    #[arg(long, value_name = "KEY=VALUE")]
+    set: Vec<String>,
 }
 
 pub(super) fn run(args: &Args) -> Result<ExitCode> {
@@ -84,12 +87,13 @@ pub(super) fn run(args: &Args) -> Result<ExitCode> {
         }
         let dir = tempfile::Builder::new().prefix("klamm-conformance-").tempdir()?;
         suite.prepare(&kafka, dir.path())?;
-        let mut broker = start_broker(&suite, args.kafka.then_some(&kafka), &klamm, dir.path())?;
+        let settings = format!("{}\n{}", suite.settings(), args.set.join("\n"));
+        let mut broker = start_broker(&settings, args.kafka.then_some(&kafka), &klamm, dir.path())?;
         let (replicated, tests): (Vec<_>, _) =
             tests.into_iter().partition(|test| NEED_THREE_BROKERS.contains(&test.as_str()));
         let mut outcomes = run_all(&suite, tests, suite.jobs(args.jobs), dir.path(), &logs)?;
         if !replicated.is_empty() {
-            let cluster = start_cluster(&suite, args.kafka)?;
+            let cluster = start_cluster(&settings, args.kafka)?;
             fs::write(
                 dir.path().join("test.conf"),
                 format!("bootstrap.servers={}\n", cluster.bootstrap()),
@@ -109,9 +113,10 @@ pub(super) fn run(args: &Args) -> Result<ExitCode> {
     Ok(ExitCode::SUCCESS)
 }
 
-fn start_cluster(suite: &Suite, is_kafka: bool) -> Result<Cluster> {
+fn start_cluster(settings: &str, is_kafka: bool) -> Result<Cluster> {
     let product = if is_kafka { Product::kafka()? } else { Product::klamm()? };
-    let settings = suite.settings().lines().chain(["auto.create.topics.enable=true"]);
+    let settings =
+        settings.lines().filter(|it| !it.is_empty()).chain(["auto.create.topics.enable=true"]);
     let settings = settings.map(str::to_owned).collect();
     let cluster = Cluster::launch(ClusterSpec {
         count: 3,
@@ -125,9 +130,14 @@ fn start_cluster(suite: &Suite, is_kafka: bool) -> Result<Cluster> {
     Ok(cluster)
 }
 
-fn start_broker(suite: &Suite, kafka: Option<&Kafka>, klamm: &Path, dir: &Path) -> Result<Process> {
+fn start_broker(
+    settings: &str,
+    kafka: Option<&Kafka>,
+    klamm: &Path,
+    dir: &Path,
+) -> Result<Process> {
     let file = dir.join("server.properties");
-    fs::write(&file, format!("{SETTINGS}{}\nlog.dirs={}/data\n", suite.settings(), dir.display()))?;
+    fs::write(&file, format!("{SETTINGS}{settings}\nlog.dirs={}/data\n", dir.display()))?;
     let mut command = if kafka.is_some() { Command::new("java") } else { launch::isolated(klamm) };
     match kafka {
         Some(kafka) => {
