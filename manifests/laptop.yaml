@@ -4,7 +4,7 @@
 apiVersion: klamm.io/v1alpha1
 kind: Cluster
 metadata: {name: demo}
-spec: {replicas: 1, storage: {size: 10Gi}}
+spec: {replicas: 1, storage: {size: 10Gi}, deletedTopicRetention: 1d}
 ---
 apiVersion: klamm.io/v1alpha1
 kind: Topic

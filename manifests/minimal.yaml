@@ -5,6 +5,7 @@ metadata: {name: demo}
 spec:
   replicas: 1
   storage: {size: 1Gi}
+  deletedTopicRetention: 1d
   template:
     resources:
       requests: {cpu: 50m}

@@ -9,6 +9,7 @@ metadata: {name: secure}
 spec:
   replicas: 3
   storage: {size: 10Gi}
+  deletedTopicRetention: 1d
   listeners:
     - name: client
       port: 9092
@@ -20,7 +21,10 @@ spec:
 apiVersion: klamm.io/v1alpha1
 kind: Topic
 metadata: {name: payments}
-spec: {clusterRef: {name: secure}, partitions: 6}
+spec:
+  clusterRef: {name: secure}
+  partitions: 6
+  protectFromClients: true    # nobody can delete or trim it until this is false
 ---
 apiVersion: klamm.io/v1alpha1
 kind: User

@@ -6,7 +6,7 @@
 apiVersion: klamm.io/v1alpha1
 kind: Cluster
 metadata: {name: demo}
-spec: {replicas: 3, storage: {size: 10Gi}}
+spec: {replicas: 3, storage: {size: 10Gi}, deletedTopicRetention: 1d}
 ---
 apiVersion: klamm.io/v1alpha1
 kind: Topic

@@ -5,6 +5,7 @@ metadata: {name: typed}
 spec:
   replicas: 1
   storage: {size: 1Gi}
+  deletedTopicRetention: 1d
   schemaRegistry: {}
 ---
 apiVersion: klamm.io/v1alpha1
