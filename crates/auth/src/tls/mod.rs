@@ -1,6 +1,7 @@
 //! TLS for both ends of a connection. A [`Tls`] is immutable; reloading builds a new one.
 
 mod revocation;
+mod revoked_issuers;
 mod stream;
 #[cfg(test)]
 mod tests;

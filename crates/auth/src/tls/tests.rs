@@ -42,6 +42,14 @@ impl TestCertificate {
         Self { der: certificate.unwrap().der().clone(), params, key }
     }
 
+    /// A second certificate for the same name and key.
+    fn reissued_by(&self, issuer: &Self) -> Self {
+        let issuer = Issuer::from_params(&issuer.params, &issuer.key);
+        let der = self.params.signed_by(&self.key, &issuer).unwrap().der().clone();
+        let key = KeyPair::from_pem(&self.key.serialize_pem()).unwrap();
+        Self { der, params: self.params.clone(), key }
+    }
+
     fn pem(&self) -> String {
         let body = BASE64_STANDARD.encode(&self.der);
         format!("-----BEGIN CERTIFICATE-----\n{body}\n-----END CERTIFICATE-----\n")
@@ -167,6 +175,46 @@ fn certificates_of_a_revoked_ca_are_rejected() {
         verifier.verify_client_cert(&leaf.der, &[], now()).is_ok()
     };
     assert_eq!([is_accepted(&valid), is_accepted(&revoked)], [true, false]);
+}
+
+#[test]
+fn a_revoked_ca_takes_the_truststore_entries_below_it_along() {
+    let root = TestCertificate::new("root", CA, None);
+    let policy = TestCertificate::new("policy", CA, Some(&root));
+    let issuing = TestCertificate::new("issuing", CA, Some(&policy));
+    let [leaf, pinned] = ["a", "b"].map(|it| TestCertificate::new(it, IsCa::NoCa, Some(&issuing)));
+    // The successor has the same name, and is cross-signed.
+    let new_root = TestCertificate::new("root", CA, None);
+    let cross_signed = new_root.reissued_by(&root);
+    let new_issuing = TestCertificate::new("issuing", CA, Some(&new_root));
+    let new_leaf = TestCertificate::new("c", IsCa::NoCa, Some(&new_issuing));
+    let trusted = [&pinned, &issuing, &policy, &root, &new_issuing, &cross_signed, &new_root];
+    let accepted = |revoked: &[&TestCertificate]| {
+        let verifier = verifier(&trusted, revoked);
+        [&leaf, &pinned, &new_leaf]
+            .map(|it| verifier.verify_client_cert(&it.der, &[], now()).is_ok())
+    };
+    assert_eq!(accepted(&[]), [true; 3]);
+    for revoked in [&root, &policy, &issuing] {
+        assert_eq!(accepted(&[revoked]), [false, false, true]);
+    }
+}
+
+#[test]
+fn another_certificate_for_the_key_of_a_revoked_ca_admits_nobody() {
+    let root = TestCertificate::new("root", CA, None);
+    let policy = TestCertificate::new("policy", CA, Some(&root));
+    let issuing = TestCertificate::new("issuing", CA, Some(&policy));
+    let chain = [issuing.der.clone(), policy.reissued_by(&root).der];
+    for issuer in [&policy, &issuing] {
+        let leaf = TestCertificate::new("a", IsCa::NoCa, Some(issuer));
+        let is_accepted = |revoked: &[&TestCertificate]| {
+            verifier(&[&root, &policy], revoked)
+                .verify_client_cert(&leaf.der, &chain, now())
+                .is_ok()
+        };
+        assert!(is_accepted(&[]) && !is_accepted(&[&policy]));
+    }
 }
 
 #[test]

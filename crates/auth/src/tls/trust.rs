@@ -115,7 +115,7 @@ pub(super) fn check_key_usage(leaf: &CertificateDer<'_>) -> Result<(), Certifica
 
 /// Whether a certificate is a CA. A version 1 certificate has no extensions, so it counts as a CA
 /// if it is its own issuer.
-fn may_issue(certificate: &x509_cert::Certificate) -> bool {
+pub(super) fn may_issue(certificate: &x509_cert::Certificate) -> bool {
     let fields = certificate.tbs_certificate();
     if fields.version() != Version::V3 {
         return fields.subject() == fields.issuer();

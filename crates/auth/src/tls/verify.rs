@@ -20,10 +20,11 @@ use rustls::{
 };
 use world::Clock;
 
+use super::ClientAuth;
+use super::revoked_issuers::RevokedIssuers;
 use super::trust::{
     CLIENT_AUTH, SERVER_AUTH, TrustStore, check_key_usage, has_chain_for_any_purpose,
 };
-use super::{ClientAuth, revocation};
 use crate::certificate::fingerprint;
 
 static SYSTEM_ROOTS: LazyLock<RootCertStore> = LazyLock::new(|| {
@@ -124,6 +125,7 @@ pub(super) struct ClientVerifier {
     /// The fingerprints of the truststore entries that are not revoked.
     pub(super) entries: Arc<BTreeSet<String>>,
     trust: TrustStore,
+    revoked_issuers: RevokedIssuers,
     /// `None` if no entry is a CA.
     chains: Option<Arc<dyn ClientCertVerifier>>,
     client_auth: ClientAuth,
@@ -137,8 +139,8 @@ impl ClientVerifier {
         client_auth: ClientAuth,
         provider: &Arc<CryptoProvider>,
     ) -> Result<Self, crate::Error> {
-        let mut entries = truststore.to_vec();
-        entries.retain(|der| revocation::fingerprints(der).iter().all(|it| !revoked.contains(it)));
+        let algorithms = provider.signature_verification_algorithms;
+        let (revoked_issuers, entries) = RevokedIssuers::new(truststore, revoked, algorithms)?;
         let trust = TrustStore::new(&entries)?;
         let chains = (!trust.roots.is_empty()).then(|| {
             let (roots, provider) = (Arc::clone(&trust.roots), Arc::clone(provider));
@@ -149,7 +151,8 @@ impl ClientVerifier {
             chains: chains.transpose().map_err(crate::Error::new)?,
             trust,
             client_auth,
-            algorithms: provider.signature_verification_algorithms,
+            revoked_issuers,
+            algorithms,
         })
     }
 }
@@ -173,6 +176,12 @@ impl ClientCertVerifier for ClientVerifier {
         intermediates: &[CertificateDer<'_>],
         now: UnixTime,
     ) -> Result<ClientCertVerified, Error> {
+        if self.revoked_issuers.have_issued(leaf) {
+            return Err(CertificateError::Revoked.into());
+        }
+        let mut intermediates = intermediates.to_vec();
+        intermediates.retain(|it| !self.revoked_issuers.have_issued(it));
+        let intermediates = &intermediates[..];
         match (self.trust.verify_entry(leaf, CLIENT_AUTH, now), &self.chains) {
             (Some(result), _) => Ok(result.map(|()| ClientCertVerified::assertion())?),
             (None, Some(chains)) => {
