@@ -5,14 +5,12 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 use engine::security::{Acls, Requester};
-use schemas::registry::{Action, Request, split_subject};
+use schemas::registry::{Action, Request, topic_of_subject};
 use wire::ApiKey;
 use wire::acl::{CLUSTER_NAME, Operation, ResourceType};
 
 use crate::node::Node;
 use crate::security::{Identity, Privilege, Session};
-
-pub(crate) const SUBJECT_SUFFIXES: [&str; 2] = ["-value", "-key"];
 
 /// A client and the ACLs that apply to it.
 #[derive(Clone)]
@@ -58,14 +56,6 @@ fn required_acl(action: Action, subject: Option<&str>) -> (Operation, ResourceTy
         return (operation, ResourceType::Cluster, CLUSTER_NAME.to_owned());
     };
     (operation, ResourceType::Topic, topic_of_subject(subject))
-}
-
-/// Returns the topic whose ACLs apply to a subject. The subject's context prefix is ignored.
-pub(crate) fn topic_of_subject(subject: &str) -> String {
-    let subject = split_subject(subject).1;
-    let topic = SUBJECT_SUFFIXES.iter().find_map(|it| subject.strip_suffix(it)).unwrap_or(subject);
-    // Protobuf serializers use import paths as subjects, and a topic name cannot contain a slash.
-    topic.replace('/', ".")
 }
 
 pub(super) fn audit_denial(node: &Node, session: &Session, action: Action, subject: Option<&str>) {

@@ -25,7 +25,6 @@ use wire::ownership::{Actor, Change, Object, ObjectKind};
 use world::tasks::{Pool, blocking, spawn_local};
 
 use self::access::Access;
-pub(crate) use self::access::{SUBJECT_SUFFIXES, topic_of_subject};
 pub(crate) use self::log::{Log, Position};
 pub(crate) use self::validation::{Policy, ValidationOutcome, Violations, warn_if_disabled};
 use crate::controller_client::ControllerChannel;

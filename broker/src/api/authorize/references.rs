@@ -8,14 +8,13 @@
 
 use engine::group::ClusterView;
 use engine::metadata::{Author, DEAD_LETTER_COPY, DEAD_LETTER_TOPIC, Resource};
-use schemas::registry::split_subject;
+use schemas::registry::{SUBJECT_SUFFIXES, split_subject, topic_of_subject};
 use wire::acl::Operation::{Describe, Read, Write};
 use wire::acl::ResourceType::{Group, Topic};
 use wire::create_topics::request::CreatableTopic;
 
 use super::{GROUP_DENIED, TOPIC_DENIED};
 use crate::api::context::RequestContext;
-use crate::registry::{SUBJECT_SUFFIXES, topic_of_subject};
 
 const SUBJECTS: [&str; 2] = ["klamm.schema.key.subject", "klamm.schema.value.subject"];
 

@@ -243,7 +243,7 @@ impl Call<'_> {
         if settings != before {
             if before == Settings::default() {
                 self.require_contexts(subject)?;
-                self.check_capacity("")?;
+                self.check_capacity(subject)?;
             }
             self.records.push(if settings == Settings::default() {
                 key.to_tombstone()

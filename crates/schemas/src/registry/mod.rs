@@ -2,6 +2,7 @@
 //! request to a response and the records to store.
 
 mod admin;
+mod capacity;
 mod check;
 mod contexts;
 mod contract;
@@ -20,7 +21,7 @@ pub use self::error::ApiError;
 use self::request::Target;
 pub use self::request::{Request, Response};
 pub use self::state::{Record, Reference, State};
-pub use self::subject::split_subject;
+pub use self::subject::{SUBJECT_SUFFIXES, split_subject, topic_of_subject};
 
 /// The highest level of `klamm.schema.version`. Level 2 adds metadata, rules, `validateNewSchemas`
 /// and contexts.
@@ -207,21 +208,5 @@ impl Call<'_> {
             "" => Ok(()),
             _ => self.require_level_2("A context"),
         }
-    }
-
-    /// Checks the size limit. The second half of the capacity is reserved for subjects that are
-    /// still small, so that one subject cannot fill the registry.
-    fn check_capacity(&self, subject: &str) -> Result<()> {
-        let (bytes, bytes_max) = (self.state.bytes(), self.context.bytes_max);
-        let problem = if bytes >= bytes_max {
-            "The registry is full".to_owned()
-        } else if bytes >= bytes_max / 2 && self.state.bytes_of(subject) >= bytes_max / 16 {
-            format!("The registry is half full, and subject '{subject}' has used its share")
-        } else {
-            return Ok(());
-        };
-        Err(ApiError::not_permitted(format!(
-            "{problem}; hint: delete schemas permanently, or raise klamm.schema.registry.max.bytes"
-        )))
     }
 }

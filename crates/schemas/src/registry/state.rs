@@ -258,12 +258,17 @@ impl State {
         self.bytes
     }
 
-    /// Estimates the memory that one subject uses, counting shared schemas in full.
-    pub(super) fn bytes_of(&self, subject: &str) -> usize {
-        let schemas = self
-            .versions_of(subject, true)
-            .filter_map(|(_, it)| self.definition(subject, it.id).ok());
-        schemas.map(|it| it.bytes() + ENTRY_BYTES + subject.len()).sum()
+    /// Estimates the memory that some subjects use, counting shared schemas and contexts in full.
+    pub(super) fn bytes_of(&self, is_counted: impl Fn(&str) -> bool) -> usize {
+        let configured = self.names_with_settings().filter(|it| is_counted(it));
+        let mut bytes: usize = configured.map(|it| ENTRY_BYTES + it.len()).sum();
+        let mut contexts = BTreeSet::new();
+        for ((subject, _), version) in self.versions.iter().filter(|(key, _)| is_counted(&key.0)) {
+            bytes += ENTRY_BYTES + subject.len();
+            bytes += self.definition(subject, version.id).map_or(0, RegisteredSchema::bytes);
+            contexts.insert(context_of(subject));
+        }
+        bytes + contexts.into_iter().map(context_bytes).sum::<usize>()
     }
 
     /// The number of schema ids.

@@ -4,6 +4,8 @@
 use super::error::INVALID_SUBJECT;
 use super::{ApiError, Result};
 
+/// What serializers append to a topic's name to form a subject.
+pub const SUBJECT_SUFFIXES: [&str; 2] = ["-value", "-key"];
 const SUBJECT_BYTES_MAX: usize = 512;
 /// Subjects in the default context are stored without this prefix.
 pub(super) const DEFAULT_CONTEXT: &str = ":.:";
@@ -18,6 +20,14 @@ pub fn split_subject(subject: &str) -> (&str, &str) {
     let subject = without_default_context(subject);
     let length = subject.strip_prefix(":.").and_then(|it| it.find(':')).map_or(0, |it| it + 3);
     subject.split_at(length)
+}
+
+/// Returns the topic whose ACLs apply to a subject. The subject's context prefix is ignored.
+pub fn topic_of_subject(subject: &str) -> String {
+    let subject = split_subject(subject).1;
+    let topic = SUBJECT_SUFFIXES.iter().find_map(|it| subject.strip_suffix(it)).unwrap_or(subject);
+    // Protobuf serializers use import paths as subjects, and a topic name cannot contain a slash.
+    topic.replace('/', ".")
 }
 
 pub(super) fn without_default_context(mut subject: &str) -> &str {

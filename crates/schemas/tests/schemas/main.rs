@@ -1,5 +1,6 @@
 //! Tests of the crate's public interface.
 
+mod capacity;
 mod compatibility;
 mod contexts;
 mod contracts;

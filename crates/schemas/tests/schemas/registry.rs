@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use schemas::registry::{Context, Request, State, decide};
+use schemas::registry::{Action, Context, Request, State, decide};
 use serde_json::{Value, json};
 
 use crate::{assert_contains, proto, record};
@@ -14,6 +14,8 @@ pub(crate) struct Registry {
     pub(crate) state: State,
     restores: u64,
     pub(crate) is_before_finalization: bool,
+    /// If set, the client may only read, and register and delete subjects with this prefix.
+    pub(crate) producer_of: Option<&'static str>,
 }
 
 impl Registry {
@@ -22,7 +24,11 @@ impl Registry {
         let request =
             Request { method: method.into(), target: target.into(), body: body.to_string().into() };
         let context = Context {
-            allows: &|_, _| true,
+            allows: &|action, subject| match (self.producer_of, action) {
+                (None, _) | (_, Action::Read) => true,
+                (Some(_), Action::Configure) => false,
+                (Some(prefix), _) => subject.is_some_and(|it| it.starts_with(prefix)),
+            },
             bytes_max: 20_000,
             restores: self.restores,
             feature_level: if self.is_before_finalization { 1 } else { 2 },
