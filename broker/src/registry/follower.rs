@@ -12,7 +12,7 @@ use schemas::registry::State;
 use tokio::sync::mpsc;
 use wire::FetchSchemasRequest;
 use wire::record::{Batches, Limits};
-use world::tasks::{Pool, blocking};
+use world::tasks::{Pool, blocking, spawn_local};
 
 use super::log::{self, Log, Position};
 use super::{Available, QUEUE_MAX, Registry, Snapshot, SyncRequest};
@@ -90,7 +90,7 @@ impl Follower {
         let (mut batches, end) = self.fetch(leader, position).await?;
         while position.offset < end {
             let apply = move || {
-                replay(&mut state, &batches)
+                replay(&mut state, position.offset, &batches)
                     .map(|next| (state, next))
                     .map_err(|error| format!("cannot read its log: {error}"))
             };
@@ -101,9 +101,30 @@ impl Follower {
                 Bytes::new()
             };
         }
+        state.reach_end(position.epoch, log::truncation_epoch(&node.state().image));
+        if leader == node.id {
+            self.store_gap(&state, position);
+        }
         self.publish(Snapshot { state, position: Some(position) });
         self.synced_at = now;
         Ok(())
+    }
+
+    /// Stores the IDs that are skipped for a gap in the log. If that fails, the next poll repeats it.
+    fn store_gap(&self, state: &State, end: Position) {
+        let restores = log::restores(&self.registry.node.state().image);
+        if let Some(record) = state.record_for_gap(restores)
+            && self.registry.check_writable().is_ok()
+        {
+            let log = Rc::clone(&self.log);
+            spawn_local(async move {
+                if log.append(end, vec![record]).await.is_ok() {
+                    tracing::warn!(
+                        "the schema registry may have lost records, and skips their ids"
+                    );
+                }
+            });
+        }
     }
 
     async fn fetch(&mut self, leader: BrokerId, from: Position) -> Available<(Bytes, Offset)> {
@@ -133,17 +154,26 @@ impl Follower {
 
 /// Applies `batches` to `state` and returns the next offset. An unreadable record is an error: if
 /// it were skipped, its schema ID could be assigned again.
-fn replay(state: &mut State, batches: &[u8]) -> Result<Offset, Box<dyn std::error::Error>> {
+fn replay(
+    state: &mut State,
+    from: Offset,
+    batches: &[u8],
+) -> Result<Offset, Box<dyn std::error::Error>> {
     let mut next = None;
     for batch in Batches::new(batches) {
         let batch = batch?;
+        let header = batch.header();
+        // A repair replaces records with an empty batch without a timestamp, or moves the log start.
+        let is_repaired = header.record_count == 0 && header.max_timestamp < 0;
+        let lacks_start = next.unwrap_or(from) == 0 && header.base_offset > 0;
+        state.begin_batch(header.leader_epoch, is_repaired || lacks_start);
         for record in &batch.records(Limits::default())? {
             let record = record?;
             state
                 .apply(record.key.unwrap_or_default(), record.value)
                 .map_err(|error| format!("offset {}: {error}", record.offset))?;
         }
-        next = Some(batch.header().next_offset());
+        next = Some(header.next_offset());
     }
     Ok(next.ok_or("records are missing")?)
 }

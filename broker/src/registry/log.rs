@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use engine::metadata::SCHEMA_REGISTRY;
+use engine::metadata::{Image, SCHEMA_REGISTRY};
 use engine::{BrokerId, Offset, TopicId};
 use schemas::registry::Record;
 use wire::record::{BatchBuilder, Codec, NewRecord};
@@ -61,6 +61,19 @@ pub(super) fn leader(node: &Node) -> Available<(BrokerId, Position)> {
         ))
     });
     result.ok_or_else(|| format!("{SCHEMA_REGISTRY} has no leader"))
+}
+
+/// The first leader epoch after the log was last shortened.
+pub(super) fn truncation_epoch(image: &Image) -> Option<i32> {
+    Some(image.topic(SCHEMA_REGISTRY)?.partition(0)?.truncation_epoch()?.0)
+}
+
+/// Counts the restores and quorum recoveries. Either can lose the topic itself, and with it the
+/// record of a truncation.
+pub(super) fn restores(image: &Image) -> u64 {
+    // Only a cluster with a bucket has incarnations, but each recovery skips 2^32 broker epochs.
+    let recoveries = image.last_broker_epoch().unsigned_abs() >> 32;
+    image.incarnation().map_or(0, |it| it.number.saturating_sub(1)).max(recoveries)
 }
 
 /// Reads and appends to this broker's replica of the registry's partition. Usable on any shard.

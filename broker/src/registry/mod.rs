@@ -237,10 +237,7 @@ impl Registry {
                     .unwrap_or(usize::MAX),
                 feature_level: cluster.image.feature(SCHEMA_VERSION).unwrap_or(0),
                 cluster_id: &cluster_id,
-                restores: cluster
-                    .image
-                    .incarnation()
-                    .map_or(0, |incarnation| incarnation.number.saturating_sub(1)),
+                restores: log::restores(&cluster.image),
             };
             let mut decision = schemas::registry::decide(&snapshot.state, &context, &request);
             if let Some(subject) = deleted_subject.take()

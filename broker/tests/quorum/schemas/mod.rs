@@ -4,6 +4,7 @@
 
 mod access;
 mod limits;
+mod losses;
 mod registry;
 mod validation;
 

@@ -7,6 +7,7 @@ mod check;
 mod contexts;
 mod contract;
 mod error;
+mod ids;
 pub mod import;
 mod read;
 mod register;
@@ -50,7 +51,7 @@ pub struct Context<'a> {
     pub allows: &'a dyn Fn(Action, Option<&str>) -> bool,
     /// The size limit. Nothing is added once [`State::bytes`] has reached it.
     pub bytes_max: usize,
-    /// How many times the cluster was restored from object storage.
+    /// How many times the cluster was restored from object storage, or its quorum recovered.
     pub restores: u64,
     /// The finalized level of `klamm.schema.version`.
     pub feature_level: i16,

@@ -42,7 +42,9 @@ impl<'a> Call<'a> {
                     "The response is larger than 16 MiB; hint: use offset and limit",
                 ));
             }
-            let description = summarize(version.id, self.state.definition(subject, version.id)?);
+            // A repair can remove a schema that a later version of another subject shares.
+            let Ok(definition) = self.state.definition(subject, version.id) else { continue };
+            let description = summarize(version.id, definition);
             out += &format!("{},", with_version(description, subject, (number, version)));
         }
         Ok(format!("[{}]", out.trim_end_matches(',')))

@@ -22,9 +22,6 @@ use crate::{Budget, Error, Format, Schema, protobuf};
 /// Maximum number of versions of one subject, including soft-deleted ones. Deleting them all must
 /// fit in one batch.
 const VERSIONS_MAX: usize = 10_000;
-/// How many schema IDs are skipped after a restore from object storage. Restored records may use
-/// schemas that were registered too late to be restored, and those IDs must not be reused.
-const IDS_SKIPPED_BY_RESTORE: i32 = 100_000;
 /// The step budget for all comparisons of one request. Parsing an earlier version takes one step
 /// per byte.
 const COMPARISON_STEPS_MAX: usize = 8_000_000;
@@ -306,11 +303,9 @@ impl Call<'_> {
         Ok(id)
     }
 
-    /// Returns the highest schema ID that may be in use, including those skipped after restores.
+    /// Returns the highest schema ID that may be in use, including those of lost records.
     pub(super) fn last_id(&self) -> i32 {
-        let LastId { id, restores } = self.state.last_id;
-        let missed = i32::try_from(self.context.restores.saturating_sub(restores)).unwrap_or(1);
-        id.saturating_add(missed.saturating_mul(IDS_SKIPPED_BY_RESTORE))
+        self.state.highest_possible_id(self.context.restores)
     }
 
     /// Iterates over the versions that equal the candidate, and then those that are equivalent to

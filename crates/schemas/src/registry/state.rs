@@ -11,6 +11,7 @@ use imbl::{OrdMap, OrdSet};
 use serde::{Deserialize, Serialize};
 
 use super::contract::Contract;
+use super::ids::IdHistory;
 use super::subject::{context_of, without_default_context};
 use crate::error::{bail, ensure};
 use crate::framing::{Guid, SchemaId};
@@ -162,6 +163,7 @@ pub struct State {
     /// The highest schema ID. New IDs are unique in the whole registry, and only an import can
     /// reuse an ID in another context.
     pub(super) last_id: LastId,
+    pub(super) ids: IdHistory,
     settings: OrdMap<String, Settings>,
     /// The schemas of each context, by context name.
     context_schemas: OrdMap<String, ContextSchemas>,
@@ -213,7 +215,10 @@ impl State {
     ) -> serde_json::Result<()> {
         match key {
             Key::InContext(..) => return Err(serde::de::Error::custom("contexts are nested")),
-            Key::LastId => self.last_id = serde_json::from_slice(value)?,
+            Key::LastId => {
+                self.last_id = serde_json::from_slice(value)?;
+                self.ids.note_stored();
+            }
             Key::Schema(id) => {
                 if let Some(old) = context_schemas.schemas.remove(&id) {
                     self.bytes -= old.bytes();
@@ -237,6 +242,7 @@ impl State {
                     context_schemas
                         .versions_by_id
                         .insert((new.id, subject.clone(), number), new.deleted);
+                    self.ids.note_used(new.id);
                     self.versions.insert((subject, number), new);
                 }
             }
