@@ -191,7 +191,7 @@ impl Schema {
     pub(crate) fn resolved_forms(&self) -> Option<[String; 2]> {
         let compiled = self.descriptor.as_ref()?;
         let imports = protobuf::describe_imports(&compiled.file);
-        Some([&self.canonical, &compiled.with_messages_first()].map(|it| format!("{imports}{it}")))
+        Some(compiled.java_forms().map(|it| format!("{imports}{it}")))
     }
 
     /// Whether Java and other clients give this Protobuf message different message indexes.
@@ -204,6 +204,11 @@ impl Schema {
     /// Whether this Protobuf schema's message indexes depend on whether map entries are counted.
     pub(crate) fn indexes_depend_on_map_entries(&self) -> bool {
         self.descriptor.as_ref().is_some_and(|it| protobuf::indexes_depend_on_map_entries(&it.file))
+    }
+
+    /// Whether this Protobuf schema has its map fields where Java and Go print them.
+    pub(crate) fn has_maps_first(&self) -> bool {
+        self.descriptor.as_ref().is_some_and(|it| protobuf::has_maps_first(&it.file))
     }
 
     pub(crate) fn source_bytes(&self) -> usize {

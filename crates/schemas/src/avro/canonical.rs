@@ -15,7 +15,7 @@ use crate::error::{bail, ensure};
 use crate::limits::{ElementCounter, check_name, increment_depth};
 use crate::{Error, Result};
 
-const PRIMITIVES: [&str; 8] =
+pub(super) const PRIMITIVES: [&str; 8] =
     ["null", "boolean", "int", "long", "float", "double", "bytes", "string"];
 const TYPE_KEYS: [&str; 10] = [
     "type",

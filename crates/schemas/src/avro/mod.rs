@@ -5,6 +5,7 @@ mod compatibility;
 mod convert;
 mod decimal;
 mod definitions;
+mod java_form;
 mod validate;
 
 use std::collections::BTreeMap;
@@ -16,6 +17,7 @@ use self::canonical::Canonicalizer;
 pub(crate) use self::compatibility::can_read;
 use self::decimal::Decimal;
 use self::definitions::{Definitions, parse_with_comments};
+pub(crate) use self::java_form::java_form;
 use crate::error::bail;
 use crate::limits::measure_json;
 use crate::{Dependency, Error, Result};

@@ -126,6 +126,24 @@ pub(crate) fn minify(text: &[u8]) -> String {
     String::from_utf8_lossy(&retained.map(|(byte, _)| byte).collect::<Vec<_>>()).into_owned()
 }
 
+/// Returns valid, minified JSON with one spelling for each string and number. Members keep their
+/// order.
+pub(crate) fn respell(mut text: &str) -> Result<String> {
+    let mut out = String::new();
+    while let Some(start) = text.find(|it| !"{}[]:,".contains(it)) {
+        out += &text[..start];
+        let mut values = serde_json::Deserializer::from_str(&text[start..]).into_iter::<Value>();
+        let Some(Ok(value)) = values.next() else { bail!("the text is not JSON") };
+        out += &match value.as_f64().filter(|it| value.is_f64() && it.abs() < 1e15) {
+            // This prints 15.0 as 15.
+            Some(number) if number.fract() == 0.0 => (number as i64).to_string(),
+            _ => value.to_string(),
+        };
+        text = &text[start + values.byte_offset()..];
+    }
+    Ok(out + text)
+}
+
 /// Loads referenced schemas for the library. A URI resolves to the reference with the longest name
 /// that the URI ends with.
 struct References {

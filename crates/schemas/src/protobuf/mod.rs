@@ -30,8 +30,8 @@ use protox::file::{File, FileResolver, GoogleFileResolver};
 pub(crate) use self::compatibility::can_read;
 pub(crate) use self::convert::{decode, encode, has_ambiguous_message_index};
 pub(crate) use self::imports::describe_imports;
-pub(crate) use self::numbering::indexes_depend_on_map_entries;
 use self::numbering::{MessageIndexes, has_groups};
+pub(crate) use self::numbering::{has_maps_first, indexes_depend_on_map_entries};
 pub(crate) use self::print::{Style, print};
 pub(crate) use self::validate::Plan;
 use crate::error::ensure;
@@ -54,9 +54,11 @@ impl Compiled {
         self.numbering.shifted(&self.file)
     }
 
-    /// Returns the schema's text with map fields placed after nested messages.
-    pub(crate) fn with_messages_first(&self) -> String {
-        print(&self.file, if has_groups(&self.file) { Style::Plain } else { Style::MessagesFirst })
+    /// Returns the schema's text in Java's order: with its map fields as declared, and with them
+    /// placed after nested messages.
+    pub(crate) fn java_forms(&self) -> [String; 2] {
+        let moved = if has_groups(&self.file) { Style::Plain } else { Style::MessagesFirst };
+        [Style::Plain, moved].map(|style| print::print_as_java(&self.file, style))
     }
 }
 

@@ -78,6 +78,12 @@ pub(crate) fn indexes_depend_on_map_entries(file: &FileDescriptor) -> bool {
     })
 }
 
+/// Whether no map field follows a nested message.
+pub(crate) fn has_maps_first(file: &FileDescriptor) -> bool {
+    messages_of(file)
+        .all(|parent| parent.child_messages().is_sorted_by_key(|it| !it.is_map_entry()))
+}
+
 /// Whether the file has a proto2 group. A group's message cannot be printed apart from its field.
 pub(super) fn has_groups(file: &FileDescriptor) -> bool {
     messages_of(file).any(|it| {

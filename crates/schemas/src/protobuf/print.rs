@@ -3,6 +3,7 @@
 
 use std::collections::{BTreeSet, VecDeque};
 
+use prost_reflect::prost::Message;
 use prost_reflect::prost_types::FieldDescriptorProto;
 use prost_reflect::prost_types::field_descriptor_proto::{Label, Type};
 use prost_reflect::{
@@ -31,9 +32,19 @@ pub(crate) enum Style {
 }
 
 pub(crate) fn print(file: &FileDescriptor, style: Style) -> String {
+    print_with(file, style, false)
+}
+
+/// Prints what Confluent's Java library keeps of the order of declarations. It puts oneofs after
+/// the other fields and public imports last, groups extensions, and drops the options of oneofs.
+pub(super) fn print_as_java(file: &FileDescriptor, style: Style) -> String {
+    print_with(file, style, true)
+}
+
+fn print_with(file: &FileDescriptor, style: Style, is_java: bool) -> String {
     let sorts = style == Style::Sorted;
     let is_proto3 = file.syntax() == Syntax::Proto3;
-    let mut out = Printer { text: String::new(), indent: 0, is_proto3, style };
+    let mut out = Printer { text: String::new(), indent: 0, is_proto3, is_java, style };
     out.line(&format!("syntax = \"proto{}\";", if is_proto3 { 3 } else { 2 }));
     if !file.package_name().is_empty() {
         out.line(&format!("package {};", file.package_name()));
@@ -42,6 +53,8 @@ pub(crate) fn print(file: &FileDescriptor, style: Style) -> String {
     let mut imports: Vec<_> = proto.dependency.iter().zip(0..).collect();
     if sorts {
         imports.sort();
+    } else if is_java {
+        imports.sort_by_key(|(_, index)| proto.public_dependency.contains(index));
     }
     for (name, index) in imports {
         let modifier = if proto.public_dependency.contains(&index) { "public " } else { "" };
@@ -77,6 +90,7 @@ struct Printer {
     text: String,
     indent: usize,
     is_proto3: bool,
+    is_java: bool,
     style: Style,
 }
 
@@ -120,7 +134,11 @@ impl Printer {
                         out.field(proto, &field.kind(), &field.options(), &mut pending);
                     }
                     Some(oneof) if oneofs.insert(proto.oneof_index) => {
-                        out.block(&format!("oneof {}", oneof.name()), &oneof.options(), |out| {
+                        let mut options = oneof.options();
+                        if out.is_java {
+                            options.clear();
+                        }
+                        out.block(&format!("oneof {}", oneof.name()), &options, |out| {
                             for it in out.ordered(oneof.fields()) {
                                 out.field(
                                     it.field_descriptor_proto(),
@@ -170,6 +188,13 @@ impl Printer {
         fields.sort_by_key(|it| {
             ((self.style == Style::Sorted).then(|| it.number()), it.path().last().copied())
         });
+        if self.is_java {
+            fields.sort_by_key(|it| {
+                let proto = it.field_descriptor_proto();
+                let oneof = proto.oneof_index.filter(|_| !proto.proto3_optional());
+                (it.is_group() && oneof.is_none(), oneof, it.is_group())
+            });
+        }
         fields
     }
 
@@ -240,6 +265,10 @@ impl Printer {
         extensions: impl Iterator<Item = ExtensionDescriptor>,
         pending: &mut Pending,
     ) {
+        let mut extensions: Vec<_> = extensions.collect();
+        if self.is_java {
+            extensions.sort_by_cached_key(|it| it.containing_message().full_name().to_owned());
+        }
         for it in extensions {
             self.declare_earlier(it.field_descriptor_proto(), &it.kind(), pending);
             self.line(&format!("extend .{} {{", it.containing_message().full_name()));

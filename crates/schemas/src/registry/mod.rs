@@ -6,6 +6,7 @@ mod capacity;
 mod check;
 mod contexts;
 mod contract;
+mod equivalence;
 mod error;
 mod ids;
 pub mod import;

@@ -1,6 +1,5 @@
 //! The endpoints that take a schema: registration, import, lookup and the compatibility test.
 
-use std::cell::OnceCell;
 use std::sync::{Mutex, OnceLock};
 
 use serde_json::json;
@@ -36,9 +35,6 @@ struct Candidate {
     normalizes: bool,
     /// Whether it was sent as a serialized Protobuf descriptor.
     is_descriptor: bool,
-    /// Whether its Protobuf message indexes depend on whether map entries are counted.
-    indexes_depend_on_map_entries: bool,
-    resolved_hashes: OnceCell<Option<[Guid; 2]>>,
     id: Option<i32>,
     version: Option<i32>,
 }
@@ -53,47 +49,20 @@ impl Candidate {
         self.has_hash_of(stored) && self.has_same_message_indexes(state, stored)
     }
 
-    /// Whether the candidate is the Avro schema `stored` with its references inlined. A generated
-    /// class sends that form, because it contains the types that its schema refers to.
-    fn is_inlined_form_of(&self, state: &State, stored: &RegisteredSchema) -> bool {
-        let inlined = || Some(hash(Format::Avro, &state.inline(stored).ok()?, &[]));
-        [self.definition.schema_type, stored.schema_type] == [Format::Avro; 2]
-            && self.definition.references.is_empty()
-            && !stored.references.is_empty()
-            && *stored.resolved_hash.get_or_init(inlined) == Some(self.definition.canonical_hash)
-    }
-
-    /// Whether the candidate and `stored` are the same Protobuf schema once their imports are
-    /// resolved. Their references may differ, because serializers choose the subjects of their
-    /// imports and omit built-in ones. Go's serializer also prints map fields before nested
-    /// messages, which is harmless if the stored schema's message indexes do not depend on map
-    /// entries.
-    fn matches_with_imports_resolved(&self, state: &State, stored: &RegisteredSchema) -> bool {
-        if [self.definition.schema_type, stored.schema_type] != [Format::Protobuf; 2]
-            || (stored.references == self.definition.references
-                && !self.indexes_depend_on_map_entries)
-        {
-            return false;
-        }
-        let resolved = stored.resolved_hash.get_or_init(|| {
-            let parsed = state.parse_stored(stored).ok()?;
-            Some(resolved_hashes(&parsed)?[usize::from(!parsed.indexes_depend_on_map_entries())])
-        });
-        let candidate_hashes = self.resolved_hashes.get_or_init(|| resolved_hashes(&self.parsed));
-        candidate_hashes
-            .zip(*resolved)
-            .is_some_and(|(candidate_hashes, resolved)| candidate_hashes.contains(&resolved))
-            && self.has_same_message_indexes(state, stored)
-    }
-
     /// Whether the candidate matches `stored` once references are resolved. A registration may omit
     /// references of `stored`, but one that changes a reference is meant to be a new version. A
     /// lookup may do both.
     fn is_equivalent(&self, state: &State, stored: &RegisteredSchema, is_lookup: bool) -> bool {
         let is_retained = |it: &Reference| stored.references.contains(it);
-        self.is_inlined_form_of(state, stored)
-            || ((is_lookup || self.definition.references.iter().all(is_retained))
-                && self.matches_with_imports_resolved(state, stored))
+        let references = &self.definition.references;
+        let has_its_references = match stored.schema_type {
+            Format::Avro => references.is_empty() || *references == stored.references,
+            Format::Json => *references == stored.references,
+            Format::Protobuf => is_lookup || references.iter().all(is_retained),
+        };
+        has_its_references
+            && state.is_printed_form(&self.definition, stored)
+            && self.has_same_message_indexes(state, stored)
     }
 
     fn has_hash_of(&self, stored: &RegisteredSchema) -> bool {
@@ -430,20 +399,10 @@ impl Call<'_> {
             normalized_hash: hash(format, &parsed.normalized, &sorted),
             contract,
             validator: Mutex::default(),
-            resolved_hash: OnceLock::new(),
+            printed_form: OnceLock::new(),
         };
         let is_descriptor = format == Format::Protobuf && protobuf::is_descriptor(&text);
-        Ok(Candidate {
-            definition,
-            parsed,
-            requested,
-            normalizes,
-            is_descriptor,
-            indexes_depend_on_map_entries,
-            resolved_hashes: OnceCell::new(),
-            id,
-            version,
-        })
+        Ok(Candidate { definition, parsed, requested, normalizes, is_descriptor, id, version })
     }
 
     /// Matches a Protobuf text without references to a registered version, by parsing it with that
@@ -496,11 +455,7 @@ impl Call<'_> {
     }
 }
 
-fn resolved_hashes(schema: &Schema) -> Option<[Guid; 2]> {
-    Some(schema.resolved_forms()?.map(|it| hash(Format::Protobuf, &it, &[])))
-}
-
-fn hash(format: Format, text: &str, references: &[Reference]) -> Guid {
+pub(super) fn hash(format: Format, text: &str, references: &[Reference]) -> Guid {
     let digest = Sha256::digest(json!([format, text, references]).to_string());
     Guid(*digest.first_chunk().expect("it has 32 bytes"))
 }

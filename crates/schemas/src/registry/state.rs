@@ -11,6 +11,7 @@ use imbl::{OrdMap, OrdSet};
 use serde::{Deserialize, Serialize};
 
 use super::contract::Contract;
+use super::equivalence::PrintedForm;
 use super::ids::IdHistory;
 use super::subject::{context_of, without_default_context};
 use crate::error::{bail, ensure};
@@ -57,9 +58,9 @@ pub(super) struct RegisteredSchema {
     /// The compiled validator, while the [`super::ValidatorCache`] keeps it alive.
     #[serde(skip)]
     pub(super) validator: Mutex<Weak<Validator>>,
-    /// A hash of the schema with its references resolved, computed when a lookup first needs it.
+    /// Computed when a lookup first needs it.
     #[serde(skip)]
-    pub(super) resolved_hash: OnceLock<Option<Guid>>,
+    pub(super) printed_form: OnceLock<Option<PrintedForm>>,
 }
 
 /// One version of a subject: its schema ID, and whether it is soft-deleted.

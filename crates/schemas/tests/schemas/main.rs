@@ -8,6 +8,7 @@ mod dialects;
 mod limits;
 mod patterns;
 mod payloads;
+mod printed;
 mod registry;
 
 use schemas::framing::Payload;
