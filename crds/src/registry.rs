@@ -48,7 +48,7 @@ pub struct Validation {
     #[serde(default)]
     pub key: ValidationLevel,
     /// `ID`: the schema id belongs to the subject. `Full`: the payload also matches that schema.
-    /// `JSON`: plain JSON matches the subject's latest version.
+    /// `JSON`: plain JSON matches the subject's declared version, or else its latest.
     #[serde(default)]
     pub value: ValidationLevel,
     /// The subject for keys, or a prefix followed by `*`. Defaults to `TOPIC-key`.
@@ -192,7 +192,7 @@ pub struct SchemaReference {
     /// The subject of the referenced schema.
     #[schemars(length(min = 1, max = 512))]
     pub subject: String,
-    /// Its version. If omitted, the latest is used, and each new one registers a version of this
+    /// Its version. If omitted, the declared or else the latest is used, and each new one registers a version of this
     /// schema too.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 1))]

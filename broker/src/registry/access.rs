@@ -5,10 +5,12 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 use engine::security::{Acls, Requester};
-use schemas::registry::{Action, Request, topic_of_subject};
+use schemas::registry::{Action, Request, Rule, topic_of_subject};
 use wire::ApiKey;
 use wire::acl::{CLUSTER_NAME, Operation, ResourceType};
 
+use super::Policy;
+use crate::metadata::State;
 use crate::node::Node;
 use crate::security::{Identity, Privilege, Session};
 
@@ -33,14 +35,29 @@ impl Access {
     }
 
     pub(super) fn allows(&self, action: Action, subject: Option<&str>) -> bool {
+        let (operation, kind, name) = required_acl(action, subject);
+        self.has_acl(operation, kind, &name)
+    }
+
+    /// Returns the enforced rules of the topics that the client may write to but not configure. The
+    /// rules of other topics do not count, or anyone could lock a subject by naming it.
+    pub(super) fn guards(&self, state: &State) -> Vec<Rule> {
+        let guarded = state.image.topics().filter(|it| {
+            self.has_acl(Operation::Write, ResourceType::Topic, &it.name)
+                && !self.has_acl(Operation::AlterConfigs, ResourceType::Topic, &it.name)
+        });
+        let policies = guarded.filter_map(|it| Policy::for_topic(state, &it.name));
+        policies.filter(|it| it.is_enforced).flat_map(|it| it.rules).flatten().collect()
+    }
+
+    fn has_acl(&self, operation: Operation, kind: ResourceType, name: &str) -> bool {
         let requester = Requester {
             principal: &self.identity.principal,
             alias: self.identity.alias.as_deref(),
             address: self.address,
             allow_by_default: self.allow_by_default,
         };
-        let (operation, kind, name) = required_acl(action, subject);
-        self.acls.allows(&requester, operation, kind, &name)
+        self.acls.allows(&requester, operation, kind, name)
     }
 }
 

@@ -233,6 +233,7 @@ impl Registry {
                     }
                     access.as_ref().is_none_or(|it| it.allows(action, subject))
                 },
+                guards: &|| access.as_ref().map(|it| it.guards(&cluster)).unwrap_or_default(),
                 bytes_max: usize::try_from(cluster.settings.broker.schema_registry_max_bytes)
                     .unwrap_or(usize::MAX),
                 feature_level: cluster.image.feature(SCHEMA_VERSION).unwrap_or(0),

@@ -38,7 +38,7 @@ const PARTS: [(&str, &[u8]); 2] = [("key", KEY_HEADER), ("value", VALUE_HEADER)]
 pub(crate) struct Policy {
     topic: Arc<str>,
     /// The rule for keys, and the rule for values.
-    rules: [Option<Rule>; 2],
+    pub(super) rules: [Option<Rule>; 2],
     pub(crate) is_enforced: bool,
 }
 

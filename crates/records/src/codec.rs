@@ -61,9 +61,9 @@ impl Part {
 /// The schema to encode with.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum SchemaChoice {
-    /// The latest of the topic's subject.
+    /// The declared or latest version of the topic's subject.
     Topic,
-    /// The latest of this subject.
+    /// The declared or latest version of this subject.
     Subject(String),
     /// The one with this id.
     Id(i32),
@@ -103,7 +103,7 @@ impl Encoder {
             let (response, id) = if let Some(SchemaChoice::Id(id)) = choice {
                 (get(admin, &format!("/schemas/ids/{id}?subject={}", escape(subject))).await?, *id)
             } else {
-                let response = get(admin, &format!("{}/latest", versions_path(subject))).await?;
+                let response = admin.current_schema(subject).await?;
                 let id = serde_json::from_value(response["id"].clone()).map_err(Error::invalid)?;
                 (response, id)
             };

@@ -240,6 +240,23 @@ impl Validator {
         }
     }
 
+    /// Whether this is a JSON Schema with a `default`.
+    pub(crate) fn has_json_defaults(&self) -> bool {
+        matches!(&self.plan, Plan::Json(plan) if plan.has_defaults())
+    }
+
+    /// Whether both are JSON Schemas, and this one can read the data of `writer`. The comparison is
+    /// added to `budget` as overhead.
+    pub(crate) fn can_read_json(&self, writer: &Self, budget: &mut Budget) -> bool {
+        let (Plan::Json(reader), Plan::Json(writer)) = (&self.plan, &writer.plan) else {
+            return false;
+        };
+        let mut steps = Budget::new(STEPS_MAX);
+        let result = reader.can_read(writer, &mut steps);
+        budget.add_overhead(steps.used());
+        result.is_ok()
+    }
+
     /// Estimates the validator's size in memory.
     pub fn memory_bytes(&self) -> usize {
         match &self.plan {

@@ -44,6 +44,7 @@ static STATE: LazyLock<State> = LazyLock::new(|| {
     let mut state = State::default();
     let context = Context {
         allows: &|_, _| true,
+        guards: &Vec::new,
         bytes_max: usize::MAX,
         restores: 0,
         feature_level: 2,

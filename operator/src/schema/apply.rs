@@ -16,8 +16,13 @@ pub(crate) async fn register(
     let (spec, subject) = (&schema.spec, escape(&schema.subject()));
     let mut references = Vec::new();
     for SchemaReference { name, subject, version } in &spec.references {
-        let target = format!("/subjects/{}/versions/{}", escape(subject), version.unwrap_or(-1));
-        let referenced = admin.registry("GET", &target, &Value::Null).await;
+        let referenced = match version {
+            Some(version) => {
+                let target = format!("/subjects/{}/versions/{version}", escape(subject));
+                admin.registry("GET", &target, &Value::Null).await
+            }
+            None => admin.current_schema(subject).await,
+        };
         let referenced = referenced
             .map_err(|error| (to_problem(&error).0, format!("reference {name}: {error}")))?;
         references
@@ -47,7 +52,12 @@ pub(crate) async fn register(
         .map_err(|it| to_problem(&it))?;
     (status.subject, status.id, status.version) =
         (Some(schema.subject()), registered["id"].as_i64(), registered["version"].as_i64());
-    Ok(())
+    let declared = json!({"version": status.version});
+    match admin.registry("PUT", &format!("/subjects/{subject}/declared"), &declared).await {
+        // Older brokers lack the route, and a read-only copy takes no records to validate.
+        Err(error) if !matches!(error.code(), Some(404 | 42205)) => Err(to_problem(&error)),
+        _ => Ok(()),
+    }
 }
 
 /// Returns the compatibility level in effect for the subject, and whether it overrides the

@@ -6,6 +6,7 @@ use base64::prelude::{BASE64_STANDARD, Engine};
 use serde_json::json;
 use wire::acl::{Operation, ResourceType};
 
+use super::validation::set;
 use super::{ENABLED, get, pause, rest, schema};
 use crate::cluster::run_with;
 use crate::security::{SASL, allow, set_password};
@@ -70,5 +71,31 @@ fn subjects_need_the_acls_of_their_topic() {
         cluster.start(3);
         pause(cluster, 1).await;
         assert!(cluster.start_failure(3).unwrap().contains(LISTENER));
+    });
+}
+
+#[test]
+fn a_producer_registers_no_version_that_would_loosen_its_validation() {
+    run_with(3, &[&ENABLED[..], &SASL, &[(LISTENER, "client")]].concat(), async |cluster| {
+        cluster.wait_until_ready().await;
+        cluster.create("orders").await;
+        set_password(cluster, "app", Hash::Sha512, "secret").await;
+        allow(cluster, Operation::Write, ResourceType::Topic, "orders").await;
+        let admin = client::Admin::new(cluster.clients());
+        admin.registry("PUT", "/config", &json!({"compatibility": "NONE"})).await.unwrap();
+        let login = BASE64_STANDARD.encode("app:secret");
+        let line = format!("POST /subjects/orders-key/versions Basic {login}");
+        let register = async |name| rest(cluster, 2, &line, &schema(name)).await;
+        set(cluster, "key.validation", "json").await;
+        assert_eq!(register("A").await["error_code"], 40301);
+        set(cluster, "key.validation", "full").await;
+        assert_eq!(register("A").await["id"], 1, "nothing is declared");
+        admin
+            .registry("PUT", "/subjects/orders-key/declared", &json!({"version": 1}))
+            .await
+            .unwrap();
+        assert_eq!(register("B").await["error_code"], 40301);
+        set(cluster, "validation.mode", "audit").await;
+        assert_eq!(register("B").await["id"], 2);
     });
 }

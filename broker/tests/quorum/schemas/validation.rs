@@ -20,7 +20,7 @@ const SECOND_ID: Option<&[u8]> = Some(b"\0\0\0\0\x02\x01");
 const INVALID: i16 = ErrorCode::InvalidRecord as i16;
 
 /// Sets `klamm.schema.{key}` on the topic.
-async fn set(cluster: &Cluster, key: &str, value: &str) {
+pub(super) async fn set(cluster: &Cluster, key: &str, value: &str) {
     let changes = [(format!("klamm.schema.{key}"), Some(value.to_owned()))].into();
     client::Admin::new(cluster.clients())
         .alter_configs(&ConfigResource::Topic("orders".into()), &changes, false)

@@ -1,4 +1,4 @@
-//! `klamm schema register`, `check` and `delete`.
+//! `klamm schema register`, `check`, `declare` and `delete`.
 
 use std::path::PathBuf;
 
@@ -62,6 +62,21 @@ pub(crate) struct DeleteArgs {
     /// Remove what is already soft-deleted. Records that use it can no longer be decoded
     #[arg(long)]
     permanent: bool,
+    #[command(flatten)]
+    common: Common,
+}
+
+#[derive(Debug, clap::Args)]
+pub(crate) struct DeclareArgs {
+    /// Subject
+    #[arg(value_parser = NonEmptyStringValueParser::new())]
+    subject: String,
+    /// Version
+    #[arg(id = "number", value_name = "VERSION", required_unless_present = "clear")]
+    version: Option<u32>,
+    /// Remove the declaration, so that the latest version applies
+    #[arg(long, conflicts_with = "number")]
+    clear: bool,
     #[command(flatten)]
     common: Common,
 }
@@ -133,6 +148,15 @@ pub(super) async fn register(
         Some(level) => register_at_level(&admin, candidate, &body, level).await?,
         None => admin.registry("POST", &candidate.target(), &body).await?,
     };
+    if let Ok(declared) = admin.registry("GET", &declared_path(subject), &Value::Null).await
+        && declared["version"] != response["version"]
+    {
+        output::warning(format_args!(
+            "version {} stays the declared one; hint: change the subject's Schema, or without one \
+             use `klamm schema declare`",
+            declared["version"]
+        ));
+    }
     candidate.common.print(
         &response,
         &format!("{subject}: version {}, id {}", response["version"], response["id"]),
@@ -176,6 +200,20 @@ pub(super) async fn check(candidate: &Candidate) -> Result<(), Failure> {
         output::json(&result)?;
     }
     Err(Failure::new(text(&response["messages"][0])))
+}
+
+fn declared_path(subject: &str) -> String {
+    format!("/subjects/{}/declared", escape(subject))
+}
+
+pub(super) async fn declare(
+    DeclareArgs { subject, version, clear, common }: &DeclareArgs,
+) -> Result<(), Failure> {
+    let method = if *clear { "DELETE" } else { "PUT" };
+    let body = json!({"version": version});
+    let response = common.admin()?.registry(method, &declared_path(subject), &body).await?;
+    let declared = version.map_or("no version".to_owned(), |it| format!("version {it}"));
+    common.print(&response, &format!("{subject}: {declared} is declared"))
 }
 
 pub(super) async fn delete(

@@ -28,6 +28,8 @@ pub(crate) enum SchemaCommand {
     Register(change::RegisterArgs),
     /// Check whether a schema could be registered; exits with status 1 if not
     Check(change::Candidate),
+    /// Choose the version that validation enforces, as a Schema resource does
+    Declare(change::DeclareArgs),
     /// Delete a subject or one of its versions
     Delete(change::DeleteArgs),
     /// Copy all schemas from another registry, with their ids and versions
@@ -65,6 +67,7 @@ pub(crate) fn run(command: &SchemaCommand) -> Result<(), Failure> {
             SchemaCommand::Get(args) => show::print_schema(args).await,
             SchemaCommand::Register(args) => change::register(args).await,
             SchemaCommand::Check(args) => change::check(args).await,
+            SchemaCommand::Declare(args) => change::declare(args).await,
             SchemaCommand::Delete(args) => change::delete(args).await,
             SchemaCommand::Import(args) => import::run(args).await,
         }

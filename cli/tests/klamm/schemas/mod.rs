@@ -50,6 +50,24 @@ fn schema(name: &str, spec: &str) -> String {
 }
 
 #[test]
+fn reverting_a_schema_reverts_the_validation_of_plain_json() {
+    let file = |kind: &str| {
+        let spec = format!(r#"type: JSON, schema: '{{"type": "{kind}"}}'"#);
+        cluster().to_owned() + &schema("sizes-value", &spec)
+    };
+    let up = Up::with(&file("integer"));
+    up.wait_for("Schema default/sizes-value InSync");
+    up.ok("topic create sizes -c klamm.schema.value.validation=json");
+    write(&up.file(), &file("number"));
+    eventually("fractions pass", || up.run_with("produce sizes", "1.5").code == 0);
+    write(&up.file(), &file("integer"));
+    eventually("they fail", || up.run_with("produce sizes", "1.5").err.contains("INVALID_RECORD"));
+    let registered = up.run_with("schema register sizes-value - -t json", "{}");
+    assert!(registered.err.contains("version 1 stays the declared one"), "{}", registered.err);
+    assert_eq!(up.ok("schema declare sizes-value 1"), "sizes-value: version 1 is declared\n");
+}
+
+#[test]
 fn a_leftover_level_is_reported_and_a_referenced_subject_outlives_its_resource() {
     let base = |extra_fields: &str| {
         let text = r#"{"type": "fixed", "name": "Id", "size": 4}"#;

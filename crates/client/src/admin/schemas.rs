@@ -40,6 +40,21 @@ pub fn escape(subject: &str) -> String {
 }
 
 impl Admin {
+    /// Returns a subject's declared version, or else its latest.
+    ///
+    /// # Errors
+    /// If the subject has no version, or cannot be read.
+    pub async fn current_schema(&self, subject: &str) -> Result<Value, RegistryError> {
+        let path = format!("/subjects/{}", escape(subject));
+        match self.registry("GET", &format!("{path}/declared"), &Value::Null).await {
+            // Older brokers lack the route.
+            Err(error) if matches!(error.code(), Some(404 | 40402)) => {
+                self.registry("GET", &format!("{path}/versions/latest"), &Value::Null).await
+            }
+            result => result,
+        }
+    }
+
     /// Sends a request with a JSON body, or `null` for none. `target` is a path and query.
     ///
     /// # Errors

@@ -109,7 +109,8 @@ settings! {
         /// `TOPIC-value`.
         schema_value_subject: String = row("klamm.schema.value.subject", Kind::String, "");
         /// How values are validated. `id`: the schema id belongs to the subject. `full`: the payload
-        /// also matches that schema. `json`: plain JSON matches the subject's latest version.
+        /// also matches that schema. `json`: plain JSON matches the subject's declared version,
+        /// or else its latest.
         schema_value_validation: String = row("klamm.schema.value.validation", Kind::String, "none")
             .valid(Validator::OneOf(&["none", "id", "full", "json"]));
         /// Whether the broker decompresses each produced batch and validates its records. Turning it off saves CPU, but

@@ -90,6 +90,10 @@ impl Plan {
         compatibility::can_read(&self.graph, &writer.graph, budget)
     }
 
+    pub(crate) fn has_defaults(&self) -> bool {
+        self.graph.nodes.iter().any(|it| it.has_default)
+    }
+
     pub(crate) fn memory_bytes(&self) -> usize {
         (self.graph.nodes.len() << 11)
             + self.graph.patterns.values().map(|it| (1 << 16) + it.matcher_bytes()).sum::<usize>()

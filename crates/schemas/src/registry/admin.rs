@@ -71,6 +71,7 @@ impl Call<'_> {
 
     fn delete(&mut self, subject: &str, versions: &[(i32, Version)]) -> Result<()> {
         self.writable_mode(subject)?;
+        self.check_guards(subject)?;
         let (state, is_permanent) = (self.state, self.target.flag("permanent"));
         let numbers: BTreeSet<_> = versions.iter().map(|it| it.0).collect();
         let is_still_used = |scope: &str, id| {
@@ -133,7 +134,11 @@ impl Call<'_> {
                 json!({"compatibility": compatibility, "normalize": normalize, "validateNewSchemas": validate_new_schemas}),
             ));
         }
-        let cleared = Settings { mode: current.mode, ..Settings::default() };
+        let cleared = Settings {
+            mode: current.mode,
+            declared_version: current.declared_version,
+            ..Settings::default()
+        };
         let Settings { compatibility, normalize, validate_new_schemas, .. } =
             self.get_or_clear(method, name, cleared, (CONFIG_NOT_SET, "compatibility level"))?;
         Ok(without_nulls(json!({
@@ -241,7 +246,8 @@ impl Call<'_> {
             self.state.own_settings(subject),
         );
         if settings != before {
-            if before == Settings::default() {
+            // A declaration needs a version, so their number is bounded.
+            if before == Settings::default() && settings.declared_version.is_none() {
                 self.require_contexts(subject)?;
                 self.check_capacity(subject)?;
             }

@@ -1,11 +1,11 @@
 //! Broker-side schema validation: checks the keys or values of a batch against the registry.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use super::State;
 use super::state::RegisteredSchema;
-use super::subject::without_default_context;
+use super::subject::{context_of, without_default_context};
 use crate::framing::{self, Payload, SchemaId};
 use crate::{Budget, Error, Format, Validator};
 
@@ -14,6 +14,8 @@ const CACHE_BYTES_MAX: usize = 32 << 20;
 const LOOKUP_STEPS: usize = 20;
 /// The steps charged for compiling a schema, in addition to one step per byte of the validator.
 const COMPILE_STEPS: usize = 100_000;
+/// How many earlier versions are tried for plain JSON that the current one rejects.
+const EARLIER_VERSIONS_MAX: usize = 32;
 
 /// How much of a key or value is checked.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -22,7 +24,8 @@ pub enum Level {
     Id,
     /// As `Id`, and the payload must also match that schema.
     Full,
-    /// The data must be JSON without a schema ID prefix, and match the subject's latest version.
+    /// The data must be JSON without a schema ID prefix, and match the subject's declared version,
+    /// or else its latest.
     Json,
 }
 
@@ -33,6 +36,16 @@ pub struct Rule {
     pub level: Level,
     /// A subject, or a prefix followed by `*`.
     pub subject: String,
+}
+
+impl Rule {
+    /// Whether the rule names this subject.
+    pub(super) fn covers(&self, subject: &str) -> bool {
+        let pattern = without_default_context(&self.subject);
+        pattern.strip_suffix('*').map_or(subject == pattern, |prefix| {
+            subject.starts_with(prefix) && context_of(subject) == context_of(prefix)
+        })
+    }
 }
 
 /// The reason that a key or value was not accepted.
@@ -80,12 +93,14 @@ pub struct Checker<'a> {
     cache: Option<&'a ValidatorCache>,
     accepted: Option<SchemaId>,
     validator: Option<Arc<Validator>>,
+    /// For plain JSON, whether `validator` can read the data of an earlier schema, by its ID.
+    readable: BTreeMap<i32, bool>,
 }
 
 impl<'a> Checker<'a> {
     /// Creates a checker. Without a cache, it neither compiles schemas nor parses JSON.
     pub fn new(state: &'a State, rule: &'a Rule, cache: Option<&'a ValidatorCache>) -> Self {
-        Self { state, rule, cache, accepted: None, validator: None }
+        Self { state, rule, cache, accepted: None, validator: None, readable: BTreeMap::new() }
     }
 
     /// Checks a key or value. `header` is the value of its schema ID header.
@@ -116,7 +131,7 @@ impl<'a> Checker<'a> {
         let mut steps = LOOKUP_STEPS;
         let mut is_allowed = |(name, _): (&str, i32)| {
             steps += 1;
-            subject.strip_suffix('*').map_or(name == subject, |prefix| name.starts_with(prefix))
+            self.rule.covers(name)
         };
         let matched = state
             .find(subject, id)
@@ -139,21 +154,52 @@ impl<'a> Checker<'a> {
             Some(validator) => validator,
             None => {
                 let subject = without_default_context(&self.rule.subject);
-                let latest = self
+                let current = self
                     .state
-                    .versions_of(subject, false)
-                    .next_back()
+                    .versions_from_declared(subject)
+                    .next()
                     .and_then(|(_, it)| self.state.definition(subject, it.id).ok());
-                let latest = latest.filter(|it| it.schema_type == Format::Json);
-                let latest = latest.ok_or_else(|| {
+                let current = current.filter(|it| it.schema_type == Format::Json);
+                let current = current.ok_or_else(|| {
                     Failure::Unmatched(Error::new(format_args!(
                         "subject '{subject}' has no JSON Schema"
                     )))
                 })?;
-                self.validator.insert(self.compiled(latest, budget)?)
+                self.validator.insert(self.compiled(current, budget)?)
             }
         };
-        validator.validate(Payload::plain(data), budget).map_err(Failure::Unmatched)
+        let Err(error) = validator.validate(Payload::plain(data), budget) else { return Ok(()) };
+        let current = Arc::clone(validator);
+        if current.has_json_defaults() && self.matches_earlier_version(&current, data, budget) {
+            return Ok(());
+        }
+        Err(Failure::Unmatched(error))
+    }
+
+    /// Whether the data matches an earlier version whose data `current` can read. Requiring a
+    /// property that has a default is a compatible change, so it must not stop older producers.
+    fn matches_earlier_version(
+        &mut self,
+        current: &Validator,
+        data: &[u8],
+        budget: &mut Budget,
+    ) -> bool {
+        let subject = without_default_context(&self.rule.subject);
+        let earlier = self.state.versions_from_declared(subject).skip(1);
+        for (_, version) in earlier.take(EARLIER_VERSIONS_MAX) {
+            if !budget.is_exhausted()
+                && let Ok(definition) = self.state.definition(subject, version.id)
+                && let Ok(earlier) = self.compiled(definition, budget)
+                && earlier.validate(Payload::plain(data), budget).is_ok()
+                && *self
+                    .readable
+                    .entry(version.id)
+                    .or_insert_with(|| current.can_read_json(&earlier, budget))
+            {
+                return true;
+            }
+        }
+        false
     }
 
     fn compiled(

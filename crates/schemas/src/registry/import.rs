@@ -22,6 +22,8 @@ pub struct Contents {
     pub versions: Vec<(Value, bool)>,
     /// The settings, each with its subject or context, or with `None` for the whole registry.
     configs: Vec<(Option<String>, Value)>,
+    /// The declared versions by subject. `None` withdraws a declaration.
+    declared: BTreeMap<String, Option<i64>>,
     /// The subjects that have a mode of their own.
     pub modes: Vec<String>,
 }
@@ -41,9 +43,14 @@ impl Contents {
         let versions = self.versions.iter().filter(|it| known.get(&key("", &it.0)) != Some(it));
         let known: BTreeMap<_, _> = earlier.configs.iter().map(|(name, it)| (name, it)).collect();
         let configs = self.configs.iter().filter(|(name, it)| known.get(name) != Some(&it));
+        let mut declared: BTreeMap<_, _> =
+            earlier.declared.keys().map(|it| (it.clone(), None)).collect();
+        declared.extend(self.declared.clone());
+        declared.retain(|subject, version| earlier.declared.get(subject) != Some(version));
         Self {
             versions: versions.cloned().collect(),
             configs: configs.cloned().collect(),
+            declared,
             modes: Vec::new(),
         }
     }
@@ -76,6 +83,7 @@ pub async fn read(get: &impl Get) -> Result<Contents, String> {
         configs.push((Some(context.clone()), get(&path).await?));
         modes.extend(read_only_mode(get, context).await);
     }
+    let mut declared = BTreeMap::new();
     for subject in subjects.iter().map(text) {
         let (path, escaped) = (versions_path(subject), escape(subject));
         // In this order, a version that is registered between the two requests is not mistaken for
@@ -90,8 +98,13 @@ pub async fn read(get: &impl Get) -> Result<Contents, String> {
         }
         configs.push((Some(subject.to_owned()), get(&format!("/config/{escaped}")).await?));
         modes.extend(read_only_mode(get, subject).await);
+        // Only Klamm has this route.
+        let response = get(&declared_path(subject)).await.unwrap_or_default();
+        if let Some(version) = response["version"].as_i64() {
+            declared.insert(subject.to_owned(), Some(version));
+        }
     }
-    Ok(Contents { versions: in_reference_order(versions), configs, modes })
+    Ok(Contents { versions: in_reference_order(versions), configs, declared, modes })
 }
 
 /// Describes the subject's mode if it is read-only. Errors are ignored: not every registry has
@@ -136,6 +149,7 @@ fn name(version: &Value) -> String {
 pub fn remove_unsupported(contents: &mut Contents, feature_level: i16) -> Vec<String> {
     let context = Context {
         allows: &|_, _| true,
+        guards: &Vec::new,
         bytes_max: usize::MAX,
         restores: 0,
         feature_level,
@@ -204,6 +218,13 @@ pub async fn write(
         }
         send("PUT", &path, &settings).await?;
     }
+    for (subject, version) in &contents.declared {
+        let method = if version.is_some() { "PUT" } else { "DELETE" };
+        let path = declared_path(subject);
+        if let Err(error) = send(method, &path, &json!({"version": version})).await {
+            warnings.push(format!("{path} is not copied: {error}"));
+        }
+    }
     Ok(warnings)
 }
 
@@ -215,6 +236,10 @@ fn escape(subject: &str) -> String {
 
 fn versions_path(subject: &str) -> String {
     format!("/subjects/{}/versions", escape(subject))
+}
+
+fn declared_path(subject: &str) -> String {
+    format!("/subjects/{}/declared", escape(subject))
 }
 
 fn items(list: &Value) -> &[Value] {
@@ -240,7 +265,7 @@ mod tests {
         };
         let versions = vec![version(2, json!({"properties": {"a": "1"}})), version(1, Value::Null)];
         let configs = vec![(Some(":.empty:".to_owned()), json!({}))];
-        let mut contents = Contents { versions, configs, modes: Vec::new() };
+        let mut contents = Contents { versions, configs, ..Contents::default() };
         assert_eq!(remove_unsupported(&mut contents, FEATURE_LEVEL_MAX), [""; 0]);
         assert_eq!(contents.configs.len(), 1);
     }
@@ -266,7 +291,7 @@ mod tests {
         ]);
         let configs = [None, Some("good"), Some("user"), Some(":.c:")]
             .map(|it| (it.map(str::to_owned), json!({})));
-        let mut contents = Contents { versions, configs: configs.into(), modes: Vec::new() };
+        let mut contents = Contents { versions, configs: configs.into(), ..Contents::default() };
         assert_eq!(remove_unsupported(&mut contents, FEATURE_LEVEL_MAX).len(), 3);
         let retained: Vec<_> =
             contents.versions.iter().map(|(it, _)| text(&it["subject"])).collect();

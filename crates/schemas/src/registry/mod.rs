@@ -6,6 +6,7 @@ mod capacity;
 mod check;
 mod contexts;
 mod contract;
+mod declared;
 mod equivalence;
 mod error;
 mod ids;
@@ -40,7 +41,7 @@ pub enum Action {
     Write,
     /// Delete versions.
     Delete,
-    /// Change the compatibility level or the mode, or choose ids.
+    /// Change the compatibility level, the mode or the declared version, or choose ids.
     Configure,
 }
 
@@ -50,6 +51,8 @@ pub struct Context<'a> {
     /// Whether the client may perform an action on a subject, or on the registry if the subject is
     /// `None`.
     pub allows: &'a dyn Fn(Action, Option<&str>) -> bool,
+    /// Returns the validation rules that are enforced on the client's own records.
+    pub guards: &'a dyn Fn() -> Vec<Rule>,
     /// The size limit. Nothing is added once [`State::bytes`] has reached it.
     pub bytes_max: usize,
     /// How many times the cluster was restored from object storage, or its quorum recovered.
@@ -131,6 +134,10 @@ impl Call<'_> {
             }
             ("GET", ["schemas", "guids", guid, "ids"]) => self.list_ids(guid)?,
             ("GET", ["subjects", subject, "metadata"]) => self.find_by_metadata(subject)?,
+            ("GET", ["subjects", subject, "declared"]) => self.get_declared(subject)?,
+            ("PUT" | "DELETE", ["subjects", subject, "declared"]) => {
+                self.set_declared(method, subject)?
+            }
             ("GET", ["subjects"]) => self.list_subjects(),
             ("POST", ["subjects", subject]) => self.look_up(subject)?,
             ("DELETE", ["subjects", subject]) => self.delete_subject(subject)?,

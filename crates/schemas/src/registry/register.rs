@@ -143,6 +143,9 @@ impl Call<'_> {
             return self.describe_version(subject, existing);
         }
         let is_import = self.writable_mode(subject)? == Mode::Import;
+        if !self.is_renumbering(subject, &candidate) {
+            self.check_guards(subject)?;
+        }
         self.check_capacity(subject)?;
         self.require_contexts(subject)?;
         if !candidate.definition.contract.is_empty() {
@@ -196,6 +199,17 @@ impl Call<'_> {
             subject,
             (number, version),
         ))
+    }
+
+    /// Whether the candidate differs from the subject's current version only in its Protobuf message
+    /// indexes. A generated class then needs an ID of its own, which admits no other records.
+    fn is_renumbering(&self, subject: &str, candidate: &Candidate) -> bool {
+        let current = self.state.versions_from_declared(subject).next();
+        current.and_then(|(_, it)| self.state.definition(subject, it.id).ok()).is_some_and(|it| {
+            it.schema_type == Format::Protobuf
+                && it.contract == candidate.definition.contract
+                && self.state.is_printed_form(&candidate.definition, it)
+        })
     }
 
     /// Validates a new version and checks its compatibility. Returns its schema ID, which is an
@@ -318,7 +332,11 @@ impl Call<'_> {
                 Compatibility::FullTransitive => (true, true, usize::MAX),
             };
         let budget = &mut Budget::new(COMPARISON_STEPS_MAX);
-        for (number, version) in earlier.iter().rev().take(count) {
+        // After a revert, producers use the declared version, which is not the latest.
+        let declared = self.state.own_settings(subject).declared_version;
+        let (older, recent) = earlier.split_at(earlier.len().saturating_sub(count));
+        let reverted_to = older.iter().find(|(number, _)| Some(*number) == declared);
+        for (number, version) in recent.iter().rev().chain(reverted_to) {
             let old = self.state.parse_stored(self.state.definition(subject, version.id)?)?;
             budget.spend(old.source_bytes()).map_err(|_| {
                 ApiError::new(

@@ -101,6 +101,9 @@ pub(super) struct Settings {
     pub(super) mode: Option<Mode>,
     #[serde(rename = "validateNewSchemas", skip_serializing_if = "Option::is_none")]
     pub(super) validate_new_schemas: Option<bool>,
+    /// The version that a subject's owner has chosen. It is not inherited, and older builds ignore it.
+    #[serde(rename = "declaredVersion", skip_serializing_if = "Option::is_none")]
+    pub(super) declared_version: Option<i32>,
 }
 
 /// The highest schema ID assigned. It is stored separately, so that IDs are not reused after a
@@ -386,6 +389,7 @@ impl State {
             normalize: own.normalize.or(outer.normalize),
             validate_new_schemas: own.validate_new_schemas.or(outer.validate_new_schemas),
             mode: own.mode.filter(|_| outer.mode != Some(Mode::ReadonlyOverride)).or(outer.mode),
+            declared_version: None,
         })
     }
 

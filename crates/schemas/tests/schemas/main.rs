@@ -4,6 +4,7 @@ mod capacity;
 mod compatibility;
 mod contexts;
 mod contracts;
+mod declared;
 mod dialects;
 mod limits;
 mod patterns;

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use schemas::registry::{Action, Context, Request, State, decide};
+use schemas::registry::{Action, Context, Request, Rule, State, decide};
 use serde_json::{Value, json};
 
 use crate::{assert_contains, proto, record};
@@ -13,6 +13,7 @@ pub(crate) struct Registry {
     log: BTreeMap<Vec<u8>, Vec<u8>>,
     pub(crate) state: State,
     restores: u64,
+    pub(crate) guards: Vec<Rule>,
     pub(crate) is_before_finalization: bool,
     /// If set, the client may only read, and register and delete subjects with this prefix.
     pub(crate) producer_of: Option<&'static str>,
@@ -29,6 +30,7 @@ impl Registry {
                 (Some(_), Action::Configure) => false,
                 (Some(prefix), _) => subject.is_some_and(|it| it.starts_with(prefix)),
             },
+            guards: &|| self.guards.clone(),
             bytes_max: 20_000,
             restores: self.restores,
             feature_level: if self.is_before_finalization { 1 } else { 2 },
