@@ -90,6 +90,12 @@ impl fmt::Display for Failure {
     }
 }
 
+impl From<diagnostics::names::Mistake> for Failure {
+    fn from(mistake: diagnostics::names::Mistake) -> Self {
+        Self::usage(mistake.problem).hint(mistake.hint)
+    }
+}
+
 impl From<client::Error> for Failure {
     fn from(error: client::Error) -> Self {
         let failure = Self::new(&error);

@@ -10,6 +10,7 @@ use serde::{Deserialize, Serialize};
 use crate::cluster_ref::ClusterRef;
 use crate::conditions::{Condition, reasons};
 use crate::duration::Span;
+use crate::invisible::VISIBLE_NAME;
 use crate::rules;
 
 /// Desired state of a ConsumerGroup.
@@ -47,7 +48,7 @@ pub struct ConsumerGroupSpec {
     pub cluster_ref: ClusterRef,
     /// The Kafka group id. Defaults to the resource's name. Immutable.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schemars(length(min = 1, max = 255))]
+    #[schemars(length(min = 1, max = 255), regex(pattern = VISIBLE_NAME))]
     pub group_id: Option<String>,
     /// Declares the group as a queue (a share group), and creates it. Omitted fields use the brokers'
     /// defaults.

@@ -29,6 +29,7 @@ pub mod conditions;
 pub mod connect;
 pub mod console;
 pub mod consumer_group;
+pub mod invisible;
 pub mod listener;
 pub mod mirror;
 pub mod names;

@@ -5,6 +5,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::conditions::{Condition, reasons};
+use crate::invisible::VISIBLE_NAME;
 use crate::{ClusterRef, Quantity, rules};
 
 /// Desired state of a Mirror.
@@ -37,15 +38,15 @@ pub struct MirrorSpec {
     /// The cluster to read from: Kafka 2.8 or later, or Klamm.
     pub source: MirrorSource,
     /// Regular expressions that match the whole names of the topics to copy. New matches are picked up.
-    #[schemars(length(min = 1, max = 100), inner(length(min = 1, max = 1024)))]
+    #[schemars(length(min = 1, max = 100), inner(length(min = 1, max = 1024), regex(pattern = VISIBLE_NAME)))]
     pub topics: Vec<String>,
     /// Regular expressions for topics to leave out.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    #[schemars(length(max = 100), inner(length(min = 1, max = 1024)))]
+    #[schemars(length(max = 100), inner(length(min = 1, max = 1024), regex(pattern = VISIBLE_NAME)))]
     pub exclude_topics: Vec<String>,
     /// Regular expressions for the groups whose offsets are copied. If omitted, none are.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    #[schemars(length(max = 100), inner(length(min = 1, max = 1024)))]
+    #[schemars(length(max = 100), inner(length(min = 1, max = 1024), regex(pattern = VISIBLE_NAME)))]
     pub groups: Vec<String>,
     /// `Mirroring` copies, and `Paused` does not. `CutOver` makes the topics writable once the source
     /// is idle and nothing is missing. `FailedOver` does so at once, without the source. Neither can be undone.

@@ -5,6 +5,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::conditions::{Condition, reasons};
+use crate::invisible::VISIBLE_NAME;
 use crate::listener::{Listener, ListenerType};
 use crate::{ClusterRef, ClusterSpec, rules};
 
@@ -53,11 +54,11 @@ pub struct Validation {
     pub value: ValidationLevel,
     /// The subject for keys, or a prefix followed by `*`. Defaults to `TOPIC-key`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schemars(length(min = 1, max = 512))]
+    #[schemars(length(min = 1, max = 512), regex(pattern = VISIBLE_NAME))]
     pub key_subject: Option<String>,
     /// The subject for values, or a prefix followed by `*`. Defaults to `TOPIC-value`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schemars(length(min = 1, max = 512))]
+    #[schemars(length(min = 1, max = 512), regex(pattern = VISIBLE_NAME))]
     pub value_subject: Option<String>,
     /// `Enforce` rejects a batch with an invalid record. `Audit` stores it and counts the violation.
     #[serde(default)]
@@ -114,7 +115,7 @@ pub struct SchemaSpec {
     pub cluster_ref: ClusterRef,
     /// The subject, usually `TOPIC-value`. Defaults to the resource's name. Immutable.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schemars(length(min = 1, max = 512))]
+    #[schemars(length(min = 1, max = 512), regex(pattern = VISIBLE_NAME))]
     pub subject: Option<String>,
     /// The schema language.
     #[serde(default, rename = "type")]
@@ -190,7 +191,7 @@ pub struct SchemaReference {
     #[schemars(length(min = 1, max = 1024))]
     pub name: String,
     /// The subject of the referenced schema.
-    #[schemars(length(min = 1, max = 512))]
+    #[schemars(length(min = 1, max = 512), regex(pattern = VISIBLE_NAME))]
     pub subject: String,
     /// Its version. If omitted, the declared or else the latest is used, and each new one registers a version of this
     /// schema too.

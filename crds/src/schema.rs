@@ -220,7 +220,9 @@ fn check_string(schema: &Map<String, Value>, text: &str, path: &str, errors: &mu
     if let Some(pattern) = schema.get("pattern").and_then(Value::as_str) {
         let regex = Regex::new(pattern).expect("tests compile every pattern of the schemas");
         if !regex.is_match(text) {
-            let example = if pattern.contains("Ki|Mi") {
+            let example = if pattern == crate::invisible::VISIBLE_NAME {
+                "remove its invisible characters and surrounding spaces".to_owned()
+            } else if pattern.contains("Ki|Mi") {
                 "a number and a unit, for example 10Gi or 500M".to_owned()
             } else if pattern.contains("Manual") {
                 "Manual, or numbers with w, d, h, m, s or ms, for example 24h".to_owned()

@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use crate::duration::Span;
+use crate::invisible::VISIBLE_NAME;
 use crate::quantity::Quantity;
 use crate::rules;
 use crate::user::Quotas;
@@ -146,13 +147,13 @@ pub struct NamespaceGrant {
     /// Topics with their subjects, groups and transactional ids that the namespace may manage and
     /// grant any operation on. A trailing `*` makes a name a prefix.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    #[schemars(length(max = 64), inner(length(min = 1, max = 255)))]
+    #[schemars(length(max = 64), inner(length(min = 1, max = 255), regex(pattern = VISIBLE_NAME)))]
     pub resources: Vec<String>,
     /// Topics on which only `Read`, `Describe` and `DescribeConfigs` may be granted. Resets may
     /// name them, and references and validation their subjects. A trailing `*` makes a name a
     /// prefix.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    #[schemars(length(max = 64), inner(length(min = 1, max = 255)))]
+    #[schemars(length(max = 64), inner(length(min = 1, max = 255), regex(pattern = VISIBLE_NAME)))]
     pub read_topics: Vec<String>,
     /// Default and maximum quotas of each User.
     #[serde(default, skip_serializing_if = "Option::is_none")]

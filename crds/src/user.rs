@@ -6,6 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::cluster_ref::ClusterRef;
 use crate::conditions::{Condition, reasons};
+use crate::invisible::VISIBLE_NAME;
 use crate::quantity::Quantity;
 use crate::rules;
 use crate::security::SecretTemplate;
@@ -38,7 +39,7 @@ pub struct UserSpec {
     /// The user name in Kafka. Defaults to the resource's name. Outside the Cluster's namespace,
     /// it is prefixed with the namespace and a dot. Immutable.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schemars(length(min = 1, max = 255))]
+    #[schemars(length(min = 1, max = 255), regex(pattern = VISIBLE_NAME))]
     pub username: Option<String>,
     /// The user's credential.
     pub authentication: UserAuthentication,
@@ -134,7 +135,7 @@ pub struct Producer {
     pub topics: Vec<String>,
     /// Transactional ids. A trailing `*` makes an id a prefix.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    #[schemars(length(max = 256), inner(length(min = 1, max = 255)))]
+    #[schemars(length(max = 256), inner(length(min = 1, max = 255), regex(pattern = VISIBLE_NAME)))]
     pub transactional_ids: Vec<String>,
 }
 
@@ -149,7 +150,7 @@ pub struct Consumer {
     pub topics: Vec<String>,
     /// Consumer group ids. A trailing `*` makes an id a prefix.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    #[schemars(length(max = 256), inner(length(min = 1, max = 255)))]
+    #[schemars(length(max = 256), inner(length(min = 1, max = 255), regex(pattern = VISIBLE_NAME)))]
     pub groups: Vec<String>,
 }
 
@@ -161,7 +162,7 @@ pub struct AclRule {
     pub resource: AclResource,
     /// Name of the resource, or `*` for all. Must be omitted for `Cluster`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schemars(length(min = 1, max = 255))]
+    #[schemars(length(min = 1, max = 255), regex(pattern = VISIBLE_NAME))]
     pub name: Option<String>,
     /// If true, the rule applies to all names that begin with `name`.
     #[serde(default)]

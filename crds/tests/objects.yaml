@@ -612,6 +612,15 @@
     consumer: {topics: ["*"], groups: [shop]}
     acls: [{resource: Cluster, operations: [Describe]}, {resource: Topic, name: hr, prefix: true, deny: true, operations: [All]}]
     quotas: {producerByteRate: 1Mi, requestPercentage: 50}
+- case: pasted names
+  kind: User
+  spec:
+    clusterRef: {name: demo}
+    username: "alice\u00a0"
+    authentication: {type: External}
+    consumer: {topics: [a], groups: ["caf\u00e9 staff", "sh\u200bop"]}
+    acls: [{resource: Topic, name: "salaries ", deny: true, operations: [Read]}]
+  errors: [spec.username, "spec.consumer.groups[1]", "spec.acls[0].name"]
 - case: a User with another identity
   kind: User
   old_spec: {clusterRef: {name: demo}, authentication: {type: SCRAM}}

@@ -128,7 +128,12 @@ async fn list(args: &ListArgs) -> Result<(), Failure> {
     }
     let mut table = Table::new(&["TRANSACTIONAL ID", "STATE", "PRODUCER", "COORDINATOR"]);
     for it in transactions {
-        table.row([it.id, it.state, it.producer_id.to_string(), it.coordinator.to_string()]);
+        table.row([
+            diagnostics::names::visible(&it.id),
+            it.state,
+            it.producer_id.to_string(),
+            it.coordinator.to_string(),
+        ]);
     }
     table.print()
 }

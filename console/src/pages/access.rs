@@ -9,6 +9,7 @@ use client::admin::{
     Acl, AclFilter, NewCredential, Operation, PatternType, Permission, QuotaEntity, ResourceType,
 };
 use crds::Resource;
+use diagnostics::names::{check_acl, check_name, visible};
 use diagnostics::text::pluralize;
 use maud::{Markup, html};
 use wire::acl::CLUSTER_NAME;
@@ -57,7 +58,7 @@ pub(crate) async fn users(ctx: &Context) -> Result<Page> {
             @let owner = owners.get(&Object::new(ObjectKind::User, name));
             @let declared = owner.filter(|it| !it.is_orphaned).map(|it| declared::show_owner(ctx, it, true));
             tr {
-                td.name { strong { (name) } }
+                td.name { strong { (visible(name)) } }
                 td { @for mechanism in mechanisms { (badge("plain", mechanism)) " " } @if let Some(it) = owner.filter(|it| it.is_orphaned) { (badge("warn", &format!("created for {it}"))) } }
                 td { a href=(url("/ui/acls", &[("q", &format!("User:{name}"))])) aria-label={ "ACLs of " (name) } { "ACLs" } }
                 td.number[declared.is_none()] { (declared.clone().unwrap_or_else(|| action_button(ctx, "Delete", "small risky", "user/delete", &[("name", name)]))) }
@@ -80,8 +81,11 @@ pub(crate) async fn set_password(ctx: &Context) -> Result<Outcome> {
         (ctx.request.required("name")?, ctx.request.required("password")?, ctx.admin());
     let exists = admin.describe_credentials(Some(user)).await.is_ok_and(|it| !it.is_empty());
     declared::check(ctx, ObjectKind::User, user, Change::ReplaceCredential).await?;
+    if !exists {
+        check_name("user", user).map_err(Problem::invalid)?;
+    }
     if exists && !is_confirmed(ctx) {
-        let consequence = html! { p { strong.name { (user) } " exists. The old password stops working, and the user's connections are closed." } };
+        let consequence = html! { p { strong.name { (visible(user)) } " exists. The old password stops working, and the user's connections are closed." } };
         return Ok(ask(ctx, "Replace the password?", &consequence, "Replace the password", &[]));
     } else if ctx.session.user.as_deref() == Some(user) {
         return Err(Problem::invalid(
@@ -108,7 +112,7 @@ pub(crate) async fn delete_user(ctx: &Context) -> Result<Outcome> {
     let user = ctx.request.required("name")?;
     declared::check(ctx, ObjectKind::User, user, Change::ReplaceCredential).await?;
     if !is_confirmed(ctx) {
-        let consequence = html! { p { "This destroys the password of " strong.name { (user) } ", and closes the user's connections. ACLs and quotas stay." } };
+        let consequence = html! { p { "This destroys the password of " strong.name { (visible(user)) } ", and closes the user's connections. ACLs and quotas stay." } };
         return Ok(ask(ctx, "Delete the user?", &consequence, "Delete the user", &[]));
     } else if ctx.session.user.as_deref() == Some(user) {
         return Err(Problem::invalid(
@@ -165,7 +169,7 @@ fn acl_of(ctx: &Context) -> Result<Acl> {
 }
 
 fn resource(acl: &Acl) -> Markup {
-    html! { (acl.resource_type.name()) " " code.data { (acl.resource_name) } @if acl.pattern_type == PatternType::Prefixed { " " (badge("plain", "prefix")) } }
+    html! { (acl.resource_type.name()) " " code.data { (visible(&acl.resource_name)) } @if acl.pattern_type == PatternType::Prefixed { " " (badge("plain", "prefix")) } }
 }
 
 pub(crate) async fn acls(ctx: &Context) -> Result<Page> {
@@ -185,7 +189,7 @@ pub(crate) async fn acls(ctx: &Context) -> Result<Page> {
     let rows = html! {
         @for acl in shown {
             tr {
-                td.name { (acl.principal) }
+                td.name { (visible(&acl.principal)) }
                 td { (badge(if acl.permission == Permission::Allow { "good" } else { "bad" }, acl.permission.name())) }
                 td { (acl.operation.name()) }
                 td { (resource(acl)) }
@@ -228,14 +232,16 @@ pub(crate) async fn acls(ctx: &Context) -> Result<Page> {
 }
 
 pub(crate) async fn add_acl(ctx: &Context) -> Result<Outcome> {
-    ctx.admin().create_acls(&[acl_of(ctx)?]).await?;
+    let acl = acl_of(ctx)?;
+    check_acl(&acl).map_err(Problem::invalid)?;
+    ctx.admin().create_acls(&[acl]).await?;
     Ok(Outcome::done("Added the ACL"))
 }
 
 pub(crate) async fn delete_acl(ctx: &Context) -> Result<Outcome> {
     let acl = acl_of(ctx)?;
     if !is_confirmed(ctx) {
-        let consequence = html! { p { "This removes " (acl.permission.name()) " " (acl.operation.name()) " on " (resource(&acl)) " for " strong.name { (acl.principal) } "." } };
+        let consequence = html! { p { "This removes " (acl.permission.name()) " " (acl.operation.name()) " on " (resource(&acl)) " for " strong.name { (visible(&acl.principal)) } "." } };
         return Ok(ask(ctx, "Delete the ACL?", &consequence, "Delete the ACL", &[]));
     }
     let filter = AclFilter {
@@ -255,7 +261,7 @@ pub(crate) async fn delete_acl(ctx: &Context) -> Result<Outcome> {
 
 fn entity_name(entity: &QuotaEntity) -> String {
     let parts = entity.iter().map(|(kind, name)| {
-        name.as_ref().map_or(format!("default {kind}"), |name| format!("{kind} {name}"))
+        name.as_ref().map_or(format!("default {kind}"), |name| format!("{kind} {}", visible(name)))
     });
     parts.collect::<Vec<_>>().join(", ")
 }
@@ -304,6 +310,7 @@ pub(crate) async fn set_quota(ctx: &Context) -> Result<Outcome> {
         request.required("kind")?.to_owned(),
         request.required("name").ok().map(str::to_owned),
     )]);
+    check_name("name", request.text("name")).map_err(Problem::invalid)?;
     for (key, _) in QUOTAS {
         changes.extend(request.number(key)?.map(|it: f64| (key, Some(it))));
     }

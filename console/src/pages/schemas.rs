@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use client::admin::protection::{Change, ObjectKind};
 use client::admin::schemas::escape;
+use diagnostics::names::{check_name, visible};
 use maud::{Markup, html};
 use records::codec::{get, items, text, versions_path};
 use records::json;
@@ -63,7 +64,7 @@ pub(crate) async fn list(ctx: &Context) -> Result<Page> {
     let rows = html! {
         @for (subject, latest) in shown.iter().zip(&latest) {
             tr {
-                td { a.name href=(subject_url(subject, "")) { (subject) } }
+                td { a.name href=(subject_url(subject, "")) { (visible(subject)) } }
                 td { @if !latest.is_null() { (badge("plain", format_of(latest))) } }
                 @for field in ["version", "id"] { td.number { @if let Some(number) = latest[field].as_i64() { (number) } } }
             }
@@ -202,6 +203,11 @@ pub(crate) async fn check(ctx: &Context) -> Result<Outcome> {
 
 pub(crate) async fn register(ctx: &Context) -> Result<Outcome> {
     let (subject, body) = candidate(ctx)?;
+    if let Err(mistake) = check_name("subject", subject)
+        && ctx.admin().current_schema(subject).await.is_err()
+    {
+        return Err(Problem::invalid(mistake));
+    }
     let registered = ctx.admin().registry("POST", &versions_path(subject), &body).await?;
     let message =
         format!("Registered as version {} with id {}", registered["version"], registered["id"]);
@@ -213,7 +219,7 @@ pub(crate) async fn delete(ctx: &Context) -> Result<Outcome> {
     declared::check(ctx, ObjectKind::Subject, subject, Change::Delete).await?;
     if !is_confirmed(ctx) {
         let consequence = html! {
-            p { "This soft-deletes all versions of " strong.name { (subject) } ". Existing records can still be decoded, but producers no longer find the schema." }
+            p { "This soft-deletes all versions of " strong.name { (visible(subject)) } ". Existing records can still be decoded, but producers no longer find the schema." }
         };
         return Ok(ask(ctx, "Delete the subject?", &consequence, "Delete the subject", &[]));
     }

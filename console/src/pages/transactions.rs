@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use client::{TransactionOptions, TransactionalProducer};
+use diagnostics::names::visible;
 use diagnostics::text::pluralize;
 use maud::html;
 
@@ -26,7 +27,7 @@ pub(crate) async fn page(ctx: &Context) -> Result<Page> {
     let rows = html! {
         @for it in &described {
             tr {
-                td.name { strong { (shorten(&it.listing.id, 200)) } }
+                td.name { strong { (shorten(&visible(&it.listing.id), 200)) } }
                 td { (badge("info", &it.listing.state)) }
                 td { @for topic in it.partitions.iter().map(|it| &it.topic).collect::<BTreeSet<_>>().iter().take(5) { (topic_link(topic)) " " } }
                 td.number { (it.listing.producer_id) }

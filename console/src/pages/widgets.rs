@@ -1,5 +1,6 @@
 //! The parts that pages are made of.
 
+use diagnostics::names::visible;
 use maud::{Markup, Render, html};
 
 use super::Outcome;
@@ -61,7 +62,7 @@ pub(super) fn topic_link(name: &str) -> Markup {
 }
 
 pub(super) fn group_link(id: &str) -> Markup {
-    html! { a.name href=(url("/ui/group", &[("id", id)])) { @if id.is_empty() { em { "empty id" } } (shorten(id, 200)) } }
+    html! { a.name href=(url("/ui/group", &[("id", id)])) { @if id.is_empty() { em { "empty id" } } (shorten(&visible(id), 200)) } }
 }
 
 pub(crate) fn problem(problem: &Problem) -> Markup {

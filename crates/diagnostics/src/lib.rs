@@ -4,5 +4,6 @@
 
 pub mod facts;
 pub mod findings;
+pub mod names;
 pub mod shell;
 pub mod text;

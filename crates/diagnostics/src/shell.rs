@@ -13,7 +13,7 @@ pub fn quote(text: &str) -> String {
     if !text.is_empty() && text.bytes().all(is_plain) {
         return text.to_owned();
     }
-    if !text.contains(|c: char| c.is_control() || "'`\\".contains(c)) {
+    if !text.contains(|c: char| crds::invisible::is_invisible(c) || "'`\\".contains(c)) {
         return format!("'{text}'");
     }
     let escape = |byte: u8| match is_plain(byte) || byte == b' ' {

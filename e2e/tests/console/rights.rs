@@ -165,6 +165,36 @@ fn each_route_allows_what_the_command_line_does() -> Result<()> {
 }
 
 #[test]
+fn pasted_names_are_refused_and_stored_ones_are_revealed() -> Result<()> {
+    let broker = secured_broker()?;
+    broker.administer("acl add --user alice --topic * --cluster-resource --operation All")?;
+    let console = console_with_login(&broker, "")?;
+    let login = basic("alice", PASSWORD);
+    let deny = "acl/add?permission=Deny&operation=Read&type=Topic&pattern=Literal";
+    for action in [
+        &format!("{deny}&principal=bob&name=salaries+"),
+        &format!("{deny}&principal=User:+bob&name=salaries"),
+        &format!("{deny}&principal=bob&name=salaries*"),
+        "user/set?name=bob%C2%A0&password=secret",
+        "quota/set?kind=user&name=bob%09&producer_byte_rate=1000",
+        "schema/register?subject=+a&format=AVRO&schema=%22long%22",
+    ] {
+        let (status, body) = console.send(&format!("POST /ui/{action}"), &[&login, FORM], "")?;
+        assert!(
+            status == 422 && (body.contains("pasting") || body.contains("wildcard")),
+            "{action}: {status} {body}"
+        );
+    }
+    broker.administer("acl add --user bob --deny --operation Read --topic a\u{200b} --verbatim")?;
+    assert!(broker.administer("acl list")?.contains(r#""a\u{200b}""#));
+    for (page, text) in [("acls", r"a\u{200b}"), ("overview", "may never match")] {
+        let (_, body) = console.send(&format!("GET /ui/{page}"), &[&login], "")?;
+        assert!(body.contains(text), "{body}");
+    }
+    Ok(())
+}
+
+#[test]
 fn logins_are_required_and_limited() -> Result<()> {
     let broker = secured_broker()?;
     let console = console_with_login(&broker, "")?;

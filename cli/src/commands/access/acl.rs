@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use client::Admin;
+use diagnostics::names::{check_acl, operation_names, visible};
 use wire::acl::{Acl, AclFilter, CLUSTER_NAME, Operation, PatternType, Permission, ResourceType};
 
 use crate::failure::Failure;
@@ -31,7 +32,13 @@ enum AclCommand {
     },
     /// Add ACLs
     #[command(visible_alias = "create")]
-    Add(Change),
+    Add {
+        #[command(flatten)]
+        change: Change,
+        /// Accept names that look like mistakes, such as those with invisible characters
+        #[arg(long)]
+        verbatim: bool,
+    },
     /// Delete the ACLs that `add` creates with the same flags
     #[command(visible_alias = "rm")]
     Delete {
@@ -96,40 +103,17 @@ fn principal(text: &str) -> Result<String, &'static str> {
     match text.split_once(':') {
         _ if ["", "User:"].contains(&text) => Err("the name is empty"),
         Some((kind, _)) if kind.bytes().all(|it| it.is_ascii_alphabetic()) => Ok(text.to_owned()),
+        // Kept as it is, so that `add` refuses it and `delete` finds it.
+        Some((kind, _)) if kind.replace(crds::invisible::is_invisible, "").trim() == "User" => {
+            Ok(text.to_owned())
+        }
         _ => Ok(format!("User:{text}")),
     }
 }
 
 fn operation(name: &str) -> Result<Operation, String> {
     Operation::parse(name.trim())
-        .ok_or_else(|| format!("expected one of {}", names(Operation::ALL)))
-}
-
-fn names(operations: &[Operation]) -> String {
-    operations.iter().map(|it| it.name()).collect::<Vec<_>>().join(", ")
-}
-
-/// The operations that have an effect on a resource.
-fn operations_on(resource: ResourceType) -> &'static [Operation] {
-    use Operation::*;
-    match resource {
-        ResourceType::Topic => {
-            &[All, Read, Write, Create, Delete, Alter, Describe, DescribeConfigs, AlterConfigs]
-        }
-        ResourceType::Group => &[All, Read, Delete, Describe, DescribeConfigs, AlterConfigs],
-        ResourceType::Cluster => &[
-            All,
-            Create,
-            Alter,
-            Describe,
-            ClusterAction,
-            DescribeConfigs,
-            AlterConfigs,
-            IdempotentWrite,
-        ],
-        ResourceType::TransactionalId => &[All, Write, Describe, TwoPhaseCommit],
-        ResourceType::DelegationToken | ResourceType::User => Operation::ALL,
-    }
+        .ok_or_else(|| format!("expected one of {}", operation_names(Operation::ALL)))
 }
 
 impl Selection {
@@ -223,33 +207,6 @@ impl Change {
     }
 }
 
-/// Refuses an ACL that a broker would store, but that would never match as intended.
-fn check_effective(acl: &Acl) -> Result<(), Failure> {
-    let (name, valid) = (&acl.resource_name, operations_on(acl.resource_type));
-    let address = acl.host.split('/').next().unwrap_or_default();
-    let (problem, hint) = if !valid.contains(&acl.operation) {
-        (
-            format!("{} does not apply to a {}", acl.operation.name(), acl.resource_type.name()),
-            format!("use {}", names(valid)),
-        )
-    } else if name.contains('*') && (name != "*" || acl.pattern_type == PatternType::Prefixed) {
-        (
-            format!("the * in {name:?} is not a wildcard"),
-            "use '*' alone, or a prefix with --prefixed".into(),
-        )
-    } else if !acl.principal.starts_with("User:") {
-        (format!("no client has the principal {:?}", acl.principal), "start it with `User:`".into())
-    } else if acl.host != "*" && address.parse::<std::net::IpAddr>().is_err() {
-        (
-            format!("the host {:?} is not an IP address", acl.host),
-            "ACLs do not match host names".into(),
-        )
-    } else {
-        return Ok(());
-    };
-    Err(Failure::usage(problem).hint(hint))
-}
-
 pub(crate) fn run(args: &AclArgs) -> Result<(), Failure> {
     session::run(async {
         let admin = session::admin(&args.connect)?;
@@ -257,9 +214,11 @@ pub(crate) fn run(args: &AclArgs) -> Result<(), Failure> {
             AclCommand::List { selection, output } => {
                 print(&find(&admin, &selection.filters(PatternType::Match)).await?, *output)
             }
-            AclCommand::Add(change) => {
+            AclCommand::Add { change, verbatim } => {
                 let acls = change.acls()?;
-                acls.iter().try_for_each(check_effective)?;
+                if !verbatim {
+                    acls.iter().try_for_each(check_acl)?;
+                }
                 if !change.dry_run {
                     admin.create_acls(&acls).await?;
                 }
@@ -329,7 +288,7 @@ fn print(acls: &[Acl], format: Format) -> Result<(), Failure> {
             acl.pattern_type.name(),
             &acl.host,
         ];
-        table.row(cells);
+        table.row(cells.map(visible));
         rows.push(FIELDS.into_iter().zip(cells).collect());
     }
     match format {

@@ -4,6 +4,7 @@ use std::net::IpAddr;
 
 use client::Admin;
 use client::admin::QuotaEntity;
+use diagnostics::names::{check_name, visible};
 use serde_json::json;
 
 use crate::failure::Failure;
@@ -39,6 +40,9 @@ enum QuotaCommand {
         entity: EntityArgs,
         #[command(flatten)]
         limits: Limits,
+        /// Accept names that look like mistakes, such as those with invisible characters
+        #[arg(long)]
+        verbatim: bool,
     },
     /// Delete quotas
     #[command(visible_alias = "rm")]
@@ -129,8 +133,8 @@ fn describe(entity: &QuotaEntity) -> String {
     let parts = entity
         .iter()
         .rev()
-        .map(|(kind, name)| format!("{kind}={}", name.as_deref().unwrap_or("<default>")));
-    output::printable(&parts.collect::<Vec<_>>().join(" "))
+        .map(|(kind, name)| format!("{kind}={}", visible(name.as_deref().unwrap_or("<default>"))));
+    parts.collect::<Vec<_>>().join(" ")
 }
 
 pub(crate) fn run(args: &QuotaArgs) -> Result<(), Failure> {
@@ -138,8 +142,13 @@ pub(crate) fn run(args: &QuotaArgs) -> Result<(), Failure> {
         let admin = session::admin(&args.connect)?;
         match &args.command {
             QuotaCommand::List { entity, output } => list(&admin, &entity.filter(), *output).await,
-            QuotaCommand::Set { entity, limits } => {
+            QuotaCommand::Set { entity, limits, verbatim } => {
                 let entity = entity.required()?;
+                if !verbatim {
+                    for (kind, name) in &entity {
+                        check_name(kind, name.as_deref().unwrap_or_default())?;
+                    }
+                }
                 let values = [
                     limits.producer_byte_rate,
                     limits.consumer_byte_rate,

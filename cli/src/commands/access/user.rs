@@ -9,6 +9,7 @@ use client::admin::protection::ObjectKind;
 use client::admin::{AclFilter, QuotaEntity};
 use client::admin::{CredentialInfo, NewCredential};
 use client::{Admin, ClusterOptions};
+use diagnostics::names::{check_name, visible};
 use serde_json::json;
 
 use crate::failure::Failure;
@@ -99,6 +100,7 @@ pub(crate) fn run(args: &UserArgs) -> Result<(), Failure> {
             UserCommand::Revoke { name } => revoke(&admin, name).await,
             UserCommand::Create { credential, mechanism } => {
                 let name = &credential.name;
+                check_name("user", name)?;
                 if !admin.describe_credentials(Some(name)).await?.is_empty() {
                     return Err(Failure::new(format!("user {name:?} already exists"))
                         .hint("use `klamm user set-password`"));
@@ -127,7 +129,7 @@ pub(crate) fn run(args: &UserArgs) -> Result<(), Failure> {
                 for stored in existing(&admin, name, login).await? {
                     admin.delete_credential(name, stored.hash).await?;
                 }
-                output::line(format_args!("deleted user {}", output::printable(name)))
+                output::line(format_args!("deleted user {}", visible(name)))
             }
         }
     })
@@ -207,7 +209,7 @@ impl CredentialArgs {
                 (result, _) => result?,
             }
         }
-        output::note(format_args!("{verb} user {}", output::printable(&self.name)));
+        output::note(format_args!("{verb} user {}", visible(&self.name)));
         Ok(())
     }
 }
@@ -264,7 +266,7 @@ async fn list(admin: &Admin, format: Format) -> Result<(), Failure> {
         let mechanism = Mechanism::Scram(hash).name();
         let owner = owners.get(&user);
         table.row([
-            &user,
+            &visible(&user),
             mechanism,
             &iterations.to_string(),
             &owner.map(|it| it.0.to_string()).unwrap_or_default(),

@@ -28,7 +28,14 @@ pub(super) fn run(args: &AlterArgs) -> Result<(), Failure> {
     let changes = config_changes(args.set.clone(), &args.unset)?;
     session::run(async {
         let resource = ConfigResource::Group(args.group.clone());
-        session::admin(&args.connect)?.alter_configs(&resource, &changes, args.dry_run).await?;
+        let admin = session::admin(&args.connect)?;
+        if let Err(mistake) = diagnostics::names::check_name("group", &args.group)
+            && !args.set.is_empty()
+            && admin.describe_group(&args.group).await?.is_none()
+        {
+            return Err(mistake.into());
+        }
+        admin.alter_configs(&resource, &changes, args.dry_run).await?;
         let outcome = if args.dry_run { "would be altered" } else { "altered" };
         output::line(format_args!("{} {outcome}", output::printable(&args.group)))
     })

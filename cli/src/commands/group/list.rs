@@ -71,7 +71,13 @@ pub(crate) fn table(rows: &[GroupRow]) -> Table {
     let mut table = Table::new(&["NAME", "STATE", "MEMBERS", "LAG", "TYPE"]);
     for row in rows {
         let (members, lag) = (row.members.to_string(), row.lag.to_string());
-        table.row([row.name.clone(), row.state.clone(), members, lag, row.kind.to_owned()]);
+        table.row([
+            diagnostics::names::visible(&row.name),
+            row.state.clone(),
+            members,
+            lag,
+            row.kind.to_owned(),
+        ]);
     }
     table
 }

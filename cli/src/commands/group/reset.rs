@@ -78,6 +78,9 @@ pub(super) fn run(args: &ResetArgs) -> Result<(), Failure> {
     session::run(async {
         let admin = session::admin(&args.connect)?;
         let kind = admin.describe_group(&args.group).await?.map(|it| it.kind);
+        if kind.is_none() {
+            diagnostics::names::check_name("group", &args.group)?;
+        }
         if !args.create && kind.is_none() {
             return Err(Failure::new(format!("group {} does not exist", args.group))
                 .hint("list the groups with `klamm group list`, or use --create"));

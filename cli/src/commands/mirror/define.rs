@@ -14,13 +14,13 @@ pub(super) struct Definition {
     #[arg(long, required = true, value_name = "HOST:PORT", value_delimiter = ',', value_parser = with_default_port)]
     source: Vec<String>,
     /// Regular expression for the whole names of the topics to copy; can be repeated
-    #[arg(long, required = true, value_name = "REGEX")]
+    #[arg(long, required = true, value_name = "REGEX", value_parser = pattern)]
     topics: Vec<String>,
     /// Regular expression for topics to leave out; can be repeated
-    #[arg(long, value_name = "REGEX")]
+    #[arg(long, value_name = "REGEX", value_parser = pattern)]
     exclude_topics: Vec<String>,
     /// Regular expression for the groups whose offsets are copied; can be repeated [default: none]
-    #[arg(long, value_name = "REGEX")]
+    #[arg(long, value_name = "REGEX", value_parser = pattern)]
     groups: Vec<String>,
     /// Also copy the ACLs of the topics and groups, and those of their producers' transactional ids
     #[arg(long)]
@@ -31,6 +31,11 @@ pub(super) struct Definition {
     /// Let topics that already have records become read-only and continue from the source
     #[arg(long)]
     adopt_existing: bool,
+}
+
+fn pattern(text: &str) -> Result<String, String> {
+    diagnostics::names::check_name("pattern", text).map_err(|it| it.to_string())?;
+    Ok(text.to_owned())
 }
 
 impl Definition {

@@ -144,6 +144,11 @@ pub(super) async fn register(
     RegisterArgs { compatibility, candidate }: &RegisterArgs,
 ) -> Result<(), Failure> {
     let (body, admin, subject) = (candidate.body()?, candidate.common.admin()?, &candidate.subject);
+    if let Err(mistake) = diagnostics::names::check_name("subject", subject)
+        && admin.current_schema(subject).await.is_err()
+    {
+        return Err(mistake.into());
+    }
     let response = match compatibility {
         Some(level) => register_at_level(&admin, candidate, &body, level).await?,
         None => admin.registry("POST", &candidate.target(), &body).await?,

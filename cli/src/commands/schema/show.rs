@@ -54,7 +54,7 @@ pub(super) async fn list(args: &ListArgs) -> Result<(), Failure> {
         let owner = owners.get(text(subject));
         let declared = owner.map(|it| format!("declared by {}", it.0)).unwrap_or_default();
         table.row([
-            text(subject),
+            diagnostics::names::visible(text(subject)).as_str(),
             &version.to_string(),
             &id.to_string(),
             text(format),

@@ -9,6 +9,7 @@
 //! | `transactions.rs` | open transactions that hold back partitions |
 //! | `mirrors.rs` | the status of each mirror |
 //! | `owners.rs` | users whose resource is gone |
+//! | `access.rs` | ACLs, users and quotas with doubtful names |
 //! | `growth.rs` | records produced and consumed between two samples |
 //! | `rows.rs` | a summary row for each broker, topic and group |
 //! | `http.rs` | a broker's `/metrics` page and clock offset |
@@ -23,6 +24,7 @@ use crds::conditions::{self, READY};
 use crds::{Condition, Resource};
 use serde::{Deserialize, Serialize};
 
+pub mod access;
 mod growth;
 pub mod http;
 mod load;
@@ -67,6 +69,8 @@ pub struct Facts {
     pub orphaned_users: BTreeMap<String, String>,
     /// The mirrors.
     pub mirrors: Vec<mirrors::MirrorFacts>,
+    /// The ACLs, users and quotas whose names are probably mistakes.
+    pub misnamed: Vec<access::MisnamedFacts>,
     /// The voters of the metadata quorum and their progress.
     pub voters: Vec<VoterFacts>,
     /// The feature levels, by feature name.

@@ -61,6 +61,7 @@ pub async fn gather(
     }
     add_broker_settings(admin, &mut facts).await;
     add_throttled_topics(admin, &mut facts).await;
+    super::access::add(admin, &mut facts).await;
     match admin.describe_voters().await {
         Ok(voters) => facts.voters = voters.into_iter().map(voter).collect(),
         Err(error) => facts.record_unknown("the metadata quorum", &error),

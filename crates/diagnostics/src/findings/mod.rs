@@ -20,7 +20,7 @@
 //! | `clients.rs` | clients with old protocol versions |
 //! | `leaders.rs`, `racks.rs` | uneven leadership and rack placement |
 //! | `partitions.rs` | topics with too many partitions |
-//! | `security.rs` | unauthenticated listeners and certificate problems |
+//! | `security.rs` | unauthenticated listeners, certificate problems and mistaken names |
 //! | `clocks.rs` | clock skew between brokers |
 //!
 //! A healthy cluster has no findings: matters of preference are not reported.

@@ -1,4 +1,4 @@
-//! Finds unauthenticated listeners, expiring certificates and failed reloads.
+//! Finds unauthenticated listeners, expiring certificates, failed reloads and mistaken names.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -13,7 +13,31 @@ use crate::text::age;
 const EXPIRY_WARNING_MS: i64 = 14 * 86_400_000;
 
 pub(super) fn find(facts: &Facts) -> Vec<Finding> {
-    certificates(facts).chain(reloads(facts)).chain(unauthenticated_listeners(facts)).collect()
+    certificates(facts)
+        .chain(reloads(facts))
+        .chain(unauthenticated_listeners(facts))
+        .chain(misnamed(facts, true))
+        .chain(misnamed(facts, false))
+        .collect()
+}
+
+/// Reports the first few denials with a mistaken name, or the first few other entries.
+fn misnamed(facts: &Facts, is_denial: bool) -> Vec<Finding> {
+    const REPORTED_MAX: usize = 10;
+    let (urgency, name) = match is_denial {
+        true => (Urgency::Now, "deny-ineffective"),
+        false => (Urgency::Sometime, "name-mistyped"),
+    };
+    let mut entries = facts.misnamed.iter().filter(|it| it.is_denial == is_denial);
+    let mut findings = Vec::new();
+    for entry in entries.by_ref().take(REPORTED_MAX) {
+        let remedy = format!("add it with the intended name, then run `klamm {}`", entry.deletion);
+        findings.push(Finding::new(urgency, name, &entry.problem, remedy));
+    }
+    if let (Some(last), more @ 1..) = (findings.last_mut(), entries.count()) {
+        last.problem += &format!(" (and {more} more)");
+    }
+    findings
 }
 
 fn certificates(facts: &Facts) -> impl Iterator<Item = Finding> {
