@@ -200,6 +200,10 @@ codes! {
     CreateAclsResponse { [results] }
     DeleteAclsResponse { [filter_results] }
     DescribeClientQuotasResponse { [] }
+    CreateDelegationTokenResponse { [] }
+    RenewDelegationTokenResponse { [] }
+    ExpireDelegationTokenResponse { [] }
+    DescribeDelegationTokenResponse { [] }
     DescribeUserScramCredentialsResponse { [] [results] }
     AlterClientQuotasResponse { [entries] }
     AlterUserScramCredentialsResponse { [results] }

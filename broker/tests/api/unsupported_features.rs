@@ -60,6 +60,25 @@ fn unserved_apis_are_not_advertised() {
 }
 
 #[test]
+fn delegation_token_apis_are_advertised_and_refused() {
+    with_broker(async |peer| {
+        let advertised = peer.call(api_versions_request(), 5).await.api_keys;
+        assert!((38..=41).all(|key| advertised.iter().any(|it| it.api_key == key)));
+        for version in 1..=2 {
+            let codes = [
+                peer.call(wire::CreateDelegationTokenRequest::default(), version).await.error_code,
+                peer.call(wire::RenewDelegationTokenRequest::default(), version).await.error_code,
+                peer.call(wire::ExpireDelegationTokenRequest::default(), version).await.error_code,
+                peer.call(wire::DescribeDelegationTokenRequest::default(), version)
+                    .await
+                    .error_code,
+            ];
+            assert_eq!(codes, [wire::ErrorCode::DelegationTokenRequestNotAllowed.number(); 4]);
+        }
+    });
+}
+
+#[test]
 fn transactional_batch_without_an_id_is_rejected_and_blocks_no_reader() {
     with_broker(async |peer| {
         peer.create("orders", 1).await;

@@ -604,6 +604,17 @@ fn administration(frames: &mut Vec<Frame>) -> Result<()> {
         ]),
         ..Default::default()
     })?;
+    add(frames, |_| RenewDelegationTokenRequest::default())?;
+    add(frames, |_| ExpireDelegationTokenRequest::default())?;
+    add(frames, |_| DescribeDelegationTokenRequest::default())?;
+    add(frames, |v| match v {
+        ..3 => CreateDelegationTokenRequest::default(),
+        _ => CreateDelegationTokenRequest {
+            owner_principal_type: None,
+            owner_principal_name: None,
+            ..Default::default()
+        },
+    })?;
     add(frames, |v| ListConfigResourcesRequest {
         resource_types: when(v >= 1, vec![2, 4, 8, 16, 32]),
         ..Default::default()

@@ -20,13 +20,17 @@ const DENIALS: [i16; 4] = [29, 30, 31, 53];
 const PASSWORD: &str = "canary-password";
 const TIMEOUT: Duration = Duration::from_secs(60);
 /// The APIs that deny nothing. ListGroups and ListTransactions filter their results.
-const OPEN: [ApiKey; 8] = [
+const OPEN: [ApiKey; 12] = [
     ApiKey::ApiVersions,
     ApiKey::SaslHandshake,
     ApiKey::SaslAuthenticate,
     ApiKey::DescribeCluster,
     ApiKey::GetTelemetrySubscriptions,
     ApiKey::PushTelemetry,
+    ApiKey::CreateDelegationToken,
+    ApiKey::RenewDelegationToken,
+    ApiKey::ExpireDelegationToken,
+    ApiKey::DescribeDelegationToken,
     ApiKey::ListGroups,
     ApiKey::ListTransactions,
 ];

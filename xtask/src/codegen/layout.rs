@@ -17,7 +17,7 @@ const DIRS: [(&str, &[i16]); 16] = [
     ("topics", &[19, 20, 34, 35, 37, 43, 45, 46, 75]),
     ("settings", &[32, 33, 44, 48, 49, 74]),
     ("cluster", &[3, 18, 55, 57, 58, 60, 64, 71, 72]),
-    ("security", &[17, 29, 30, 31, 36, 50, 51]),
+    ("security", &[17, 29, 30, 31, 36, 38, 39, 40, 41, 50, 51]),
     ("quorum", &[80, 81, 10_001, 10_002]),
     ("controller", &[56, 62, 63, 67, 10_013, 10_017, 10_022]),
     (
@@ -31,9 +31,9 @@ const DIRS: [(&str, &[i16]); 16] = [
     ("schemas", &[10_015, 10_016]),
 ];
 
-/// APIs that Klamm neither serves nor sends: delegation tokens, KRaft's own protocol, the separate share coordinator, log
+/// APIs that Klamm neither serves nor sends: KRaft's own protocol, the separate share coordinator, log
 /// directory assignment and topology descriptions. They get an `ApiKey`, so that errors can name them, but no messages.
-const UNUSED_APIS: [i16; 16] = [38, 39, 40, 41, 52, 53, 54, 59, 70, 73, 82, 83, 86, 87, 93, 94];
+const UNUSED_APIS: [i16; 12] = [52, 53, 54, 59, 70, 73, 82, 83, 86, 87, 93, 94];
 
 /// The messages that share one file.
 pub(super) struct Module<'a> {

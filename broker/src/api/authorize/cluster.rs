@@ -45,6 +45,13 @@ impl_allow_all_rule!(ReadShareGroupStateRequest, WriteShareGroupStateRequest);
 // A client reports only its own metrics. Managing subscriptions needs ACLs on the cluster's
 // configs.
 impl_allow_all_rule!(GetTelemetrySubscriptionsRequest, PushTelemetryRequest);
+// These are refused for every client.
+impl_allow_all_rule!(
+    CreateDelegationTokenRequest,
+    RenewDelegationTokenRequest,
+    ExpireDelegationTokenRequest,
+    DescribeDelegationTokenRequest
+);
 // The registry authorizes each subject. For a forwarded change, the handler requires a broker.
 impl_allow_all_rule!(SchemaRegistryRequest);
 

@@ -1,14 +1,18 @@
-//! The APIs for SASL, ACLs, SCRAM credentials, quotas and owners.
+//! Logins, ACLs, credentials, quotas, owners, and the delegation tokens that Klamm refuses.
 
 pub(super) mod alter_client_quotas;
 pub(super) mod alter_owners;
 pub(super) mod alter_user_scram_credentials;
 pub(super) mod create_acls;
+pub(super) mod create_delegation_token;
 pub(super) mod delete_acls;
 pub(super) mod describe_acls;
 pub(super) mod describe_client_quotas;
 pub(super) mod describe_owners;
+pub(super) mod describe_delegation_token;
 pub(super) mod describe_user_scram_credentials;
+pub(super) mod expire_delegation_token;
+pub(super) mod renew_delegation_token;
 pub(super) mod sasl_authenticate;
 pub(super) mod sasl_handshake;
 
@@ -18,7 +22,7 @@ use wire::{ErrorCode, Str};
 use super::context::RequestContext;
 use super::error_message;
 use crate::errors::KafkaCode;
-use crate::security::Privilege;
+use crate::security::{ANONYMOUS, Privilege};
 
 /// The result of one item of a request. An error is its code and message.
 pub(super) type Outcome<T> = Result<T, (i16, Option<Str>)>;
@@ -36,6 +40,16 @@ fn require_authorizer(ctx: &RequestContext) -> Outcome<()> {
         return Ok(());
     }
     failure(ErrorCode::SecurityDisabled, &"no authorizer is configured on the broker")
+}
+
+/// Returns the error code with which Kafka refuses delegation token requests if it has no token
+/// secret. The APIs are served because clients infer a broker's version from the advertised ones.
+fn token_refusal(ctx: &RequestContext) -> i16 {
+    if ctx.context.session.identity().principal.strip_prefix("User:") == Some(ANONYMOUS) {
+        ErrorCode::DelegationTokenRequestNotAllowed.number()
+    } else {
+        ErrorCode::DelegationTokenAuthDisabled.number()
+    }
 }
 
 /// Runs `decide` on the controller and commits its records. Returns a result for each of the
