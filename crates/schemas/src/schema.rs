@@ -186,9 +186,8 @@ impl Schema {
         self.descriptor.as_ref().map(Compiled::indexes_after_map_entries).unwrap_or_default()
     }
 
-    /// Returns two forms of a Protobuf schema with its imported types: as declared, and with its
-    /// map fields after its nested messages.
-    pub(crate) fn resolved_forms(&self) -> Option<[String; 2]> {
+    /// Returns the [`Compiled::java_forms`] of a Protobuf schema, with its imported types.
+    pub(crate) fn resolved_forms(&self) -> Option<[String; 3]> {
         let compiled = self.descriptor.as_ref()?;
         let imports = protobuf::describe_imports(&compiled.file);
         Some(compiled.java_forms().map(|it| format!("{imports}{it}")))

@@ -174,7 +174,9 @@ impl<'a> Canonicalizer<'a> {
                 ("enum", "symbols", Value::Array(symbols)) => {
                     self.list(symbols, |this, it| Ok(this.copy(it).clone()))?
                 }
-                ("enum", "default", _) | ("fixed", "size", _) => self.copy(value).clone(),
+                ("enum", "default", _) | ("fixed", "size", _) if !value.is_null() => {
+                    self.copy(value).clone()
+                }
                 _ => {
                     self.copy(value);
                     continue;

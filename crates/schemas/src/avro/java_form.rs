@@ -59,6 +59,12 @@ impl Reducer {
             // The use of a named type has no attributes of its own.
             _ => return object.retain(|key, _| key == "type"),
         };
+        if object["type"] == "error" {
+            object["type"] = "record".into();
+        }
+        if object["type"] == "enum" {
+            object.retain(|key, value| key != "default" || !value.is_null());
+        }
         let declared_in = text(object, "namespace").unwrap_or(enclosing).to_owned();
         object.retain(|key, _| meaningful.contains(&&**key) || !RESERVED.contains(&&**key));
         let full = text(object, "name").map(|it| qualify(it, &declared_in));
@@ -104,7 +110,11 @@ fn reduce_annotations(object: &mut Map<String, Value>, namespace: &str) {
     if let Some(Value::Array(aliases)) = object.remove("aliases")
         && !aliases.is_empty()
     {
-        let names = aliases.iter().filter_map(Value::as_str).map(|it| qualify(it, namespace));
+        // Java prints an alias in the null namespace like one in the type's namespace.
+        let names = aliases
+            .iter()
+            .filter_map(Value::as_str)
+            .map(|it| qualify(it.trim_start_matches('.'), namespace));
         object.insert("aliases".to_owned(), names.collect::<BTreeSet<_>>().into_iter().collect());
     }
 }

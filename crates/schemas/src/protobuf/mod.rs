@@ -54,11 +54,14 @@ impl Compiled {
         self.numbering.shifted(&self.file)
     }
 
-    /// Returns the schema's text in Java's order: with its map fields as declared, and with them
-    /// placed after nested messages.
-    pub(crate) fn java_forms(&self) -> [String; 2] {
-        let moved = if has_groups(&self.file) { Style::Plain } else { Style::MessagesFirst };
-        [Style::Plain, moved].map(|style| print::print_as_java(&self.file, style))
+    /// Returns the schema's text in Java's order: with its map fields as declared, with them
+    /// placed after nested messages, and normalized.
+    pub(crate) fn java_forms(&self) -> [String; 3] {
+        let styles = match has_groups(&self.file) {
+            true => [Style::Plain, Style::Plain, Style::Sorted],
+            false => [Style::Plain, Style::MessagesFirst, Style::Normalized],
+        };
+        styles.map(|style| print::print_as_java(&self.file, style))
     }
 }
 

@@ -29,6 +29,9 @@ pub(crate) enum Style {
     /// Prints nested messages before the fields, so that the output does not depend on where a map
     /// field was declared among them.
     MessagesFirst,
+    /// Both `Sorted` and `MessagesFirst`, and also sorts enum values, extensions and ranges, as
+    /// Confluent's normalization does.
+    Normalized,
 }
 
 pub(crate) fn print(file: &FileDescriptor, style: Style) -> String {
@@ -42,7 +45,7 @@ pub(super) fn print_as_java(file: &FileDescriptor, style: Style) -> String {
 }
 
 fn print_with(file: &FileDescriptor, style: Style, is_java: bool) -> String {
-    let sorts = style == Style::Sorted;
+    let sorts = matches!(style, Style::Sorted | Style::Normalized);
     let is_proto3 = file.syntax() == Syntax::Proto3;
     let mut out = Printer { text: String::new(), indent: 0, is_proto3, is_java, style };
     out.line(&format!("syntax = \"proto{}\";", if is_proto3 { 3 } else { 2 }));
@@ -122,7 +125,7 @@ impl Printer {
     fn message_as(&mut self, head: &str, message: &MessageDescriptor) {
         self.block(head, &message.options(), |out| {
             let mut pending = message.child_messages().collect();
-            if matches!(out.style, Style::Placeholders | Style::MessagesFirst) {
+            if matches!(out.style, Style::Placeholders | Style::MessagesFirst | Style::Normalized) {
                 pending = out.declare_messages(pending);
             }
             let mut oneofs = BTreeSet::new();
@@ -156,9 +159,8 @@ impl Printer {
             pending.iter().for_each(|it| out.message(it));
             message.child_enums().for_each(|it| out.enumeration(&it));
             let reserved = message.reserved_ranges().map(|it| ("reserved", it));
-            for (keyword, range) in
-                reserved.chain(message.extension_ranges().map(|it| ("extensions", it)))
-            {
+            let ranges = reserved.chain(message.extension_ranges().map(|it| ("extensions", it)));
+            for (keyword, range) in out.normalized(ranges, |(_, it)| it.start) {
                 out.line(&format!("{keyword} {} to {};", range.start, range.end.saturating_sub(1)));
             }
             out.reserved_names(message.reserved_names());
@@ -183,12 +185,24 @@ impl Printer {
         nested
     }
 
+    /// Sorts the items if the style is [`Style::Normalized`].
+    fn normalized<T, K: Ord>(
+        &self,
+        items: impl IntoIterator<Item = T>,
+        key: impl Fn(&T) -> K,
+    ) -> Vec<T> {
+        let mut items = Vec::from_iter(items);
+        if self.style == Style::Normalized {
+            items.sort_by_key(key);
+        }
+        items
+    }
+
     fn ordered(&self, fields: impl Iterator<Item = FieldDescriptor>) -> Vec<FieldDescriptor> {
         let mut fields: Vec<_> = fields.collect();
-        fields.sort_by_key(|it| {
-            ((self.style == Style::Sorted).then(|| it.number()), it.path().last().copied())
-        });
-        if self.is_java {
+        let sorts = matches!(self.style, Style::Sorted | Style::Normalized);
+        fields.sort_by_key(|it| (sorts.then(|| it.number()), it.path().last().copied()));
+        if self.is_java && !sorts {
             fields.sort_by_key(|it| {
                 let proto = it.field_descriptor_proto();
                 let oneof = proto.oneof_index.filter(|_| !proto.proto3_optional());
@@ -265,7 +279,7 @@ impl Printer {
         extensions: impl Iterator<Item = ExtensionDescriptor>,
         pending: &mut Pending,
     ) {
-        let mut extensions: Vec<_> = extensions.collect();
+        let mut extensions = self.normalized(extensions, ExtensionDescriptor::number);
         if self.is_java {
             extensions.sort_by_cached_key(|it| it.containing_message().full_name().to_owned());
         }
@@ -283,7 +297,7 @@ impl Printer {
         self.block(&format!("enum {}", it.name()), &it.options(), |out| {
             let mut values: Vec<_> = it.values().collect();
             values.sort_by_key(|value| value.path().last().copied());
-            for value in values {
+            for value in out.normalized(values, |it| (it.number(), it.name().to_owned())) {
                 out.line(&format!(
                     "{} = {}{};",
                     value.name(),
@@ -291,15 +305,17 @@ impl Printer {
                     bracketed(&assignments(&value.options()))
                 ));
             }
-            it.reserved_ranges().for_each(|range| {
+            for range in out.normalized(it.reserved_ranges(), |it| *it.start()) {
                 out.line(&format!("reserved {} to {};", range.start(), range.end()));
-            });
+            }
             out.reserved_names(it.reserved_names());
         });
     }
 
     fn reserved_names<'a>(&mut self, names: impl Iterator<Item = &'a str>) {
-        names.for_each(|name| self.line(&format!("reserved {};", quote(name.as_bytes()))));
+        for name in self.normalized(names, |it| *it) {
+            self.line(&format!("reserved {};", quote(name.as_bytes())));
+        }
     }
 
     /// The position of the message that a map or group field declares.

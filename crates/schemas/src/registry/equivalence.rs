@@ -13,13 +13,17 @@ use crate::{Format, avro, json};
 #[derive(Clone, Copy)]
 pub(super) enum PrintedForm {
     Text(Guid),
-    Protobuf {
-        as_declared: Guid,
-        /// The hash with all map fields after the nested messages.
-        with_maps_last: Guid,
-        has_maps_first: bool,
-        has_maps_last: bool,
-    },
+    Protobuf(ProtobufForm),
+}
+
+#[derive(Clone, Copy)]
+pub(super) struct ProtobufForm {
+    as_declared: Guid,
+    /// The hash with all map fields after the nested messages.
+    with_maps_last: Guid,
+    normalized: Guid,
+    has_maps_first: bool,
+    has_maps_last: bool,
 }
 
 impl State {
@@ -28,22 +32,17 @@ impl State {
         &self,
         candidate: &RegisteredSchema,
         stored: &RegisteredSchema,
+        normalizes: bool,
     ) -> bool {
         let form = |it: &RegisteredSchema| *it.printed_form.get_or_init(|| self.printed_form(it));
         match (form(candidate), form(stored)) {
             (Some(PrintedForm::Text(sent)), Some(PrintedForm::Text(stored))) => sent == stored,
-            (
-                Some(PrintedForm::Protobuf {
-                    as_declared: sent,
-                    with_maps_last: sent_with_maps_last,
-                    has_maps_first,
-                    ..
-                }),
-                Some(PrintedForm::Protobuf { as_declared, with_maps_last, has_maps_last, .. }),
-            ) => {
+            (Some(PrintedForm::Protobuf(sent)), Some(PrintedForm::Protobuf(stored))) => {
+                let is_reordered = sent.with_maps_last == stored.with_maps_last
+                    || (normalizes && sent.normalized == stored.normalized);
                 // Printers move map fields up. An author who moves them down wants a new version.
-                sent == as_declared
-                    || (sent_with_maps_last == with_maps_last && (has_maps_first || has_maps_last))
+                sent.as_declared == stored.as_declared
+                    || (is_reordered && (sent.has_maps_first || stored.has_maps_last))
             }
             _ => false,
         }
@@ -58,13 +57,15 @@ impl State {
             Format::Json => PrintedForm::Text(digest(json::respell(&definition.schema).ok()?)),
             Format::Protobuf => {
                 let parsed = self.parse_stored(definition).ok()?;
-                let [as_declared, with_maps_last] = parsed.resolved_forms()?.map(digest);
-                PrintedForm::Protobuf {
+                let [as_declared, with_maps_last, normalized] =
+                    parsed.resolved_forms()?.map(digest);
+                PrintedForm::Protobuf(ProtobufForm {
                     as_declared,
                     with_maps_last,
+                    normalized,
                     has_maps_first: parsed.has_maps_first(),
                     has_maps_last: !parsed.indexes_depend_on_map_entries(),
-                }
+                })
             }
         })
     }

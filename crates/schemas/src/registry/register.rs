@@ -61,7 +61,7 @@ impl Candidate {
             Format::Protobuf => is_lookup || references.iter().all(is_retained),
         };
         has_its_references
-            && state.is_printed_form(&self.definition, stored)
+            && state.is_printed_form(&self.definition, stored, self.normalizes)
             && self.has_same_message_indexes(state, stored)
     }
 
@@ -208,7 +208,7 @@ impl Call<'_> {
         current.and_then(|(_, it)| self.state.definition(subject, it.id).ok()).is_some_and(|it| {
             it.schema_type == Format::Protobuf
                 && it.contract == candidate.definition.contract
-                && self.state.is_printed_form(&candidate.definition, it)
+                && self.state.is_printed_form(&candidate.definition, it, false)
         })
     }
 

@@ -31,6 +31,7 @@ fn avro_attributes_that_java_drops_do_not_count() {
         ["null",{"type":"R","note":1}] == ["null","R"]
         {"type":"fixed","name":"n.F","size":1,"aliases":["n.G"]} == {"type":"fixed","name":"n.F","size":1,"aliases":["G"]}
         {"type":"fixed","name":"n.F","size":1,"aliases":["m.G"]} != {"type":"fixed","name":"n.F","size":1,"aliases":["G"]}
+        {"type":"enum","name":"n.E","symbols":["A"],"default":null,"aliases":[".G"]} == {"type":"enum","name":"n.E","symbols":["A"],"aliases":["G"]}
         "int","order":"descending" != "int"
         "int","doc":"x" != "int"
         "double","default":1 != "double","default":2
@@ -45,6 +46,8 @@ fn protobuf_declarations_that_java_moves_do_not_count() {
             message M { map<int32, bool> a = 1; map<int32, bool> b = 2; message N {} }
         message M { map<int32, bool> a = 1; message N {} } != message M { message N {} map<int32, bool> a = 1; }
         oneof x { bool a = 1; } bool c = 3; != oneof x { bool a = 1; bool c = 3; }
+        map<int32, bool> a = 1; == message M { repeated aEntry a = 1; \
+            message aEntry { option map_entry = true; int32 key = 1; bool value = 2; } }
         message A {} message B {} != message B {} message A {}";
     check("PROTOBUF", proto, rows);
 }
@@ -55,4 +58,14 @@ fn the_spelling_of_json_strings_and_numbers_does_not_count() {
         {"const":9007199254740993} != {"const":9007199254740992}
         {"const":"1"} != {"const":1}"#;
     check("JSON", str::to_owned, rows);
+}
+
+#[test]
+fn normalization_sorts_enum_values_and_reserved_numbers() {
+    let body = |text| json!({"schemaType": "PROTOBUF", "schema": proto(text)});
+    let mut registry = Registry::default();
+    registry.expect(REGISTER, &body("reserved 9, 7; enum E { A = 0; C = 2; B = 1; }"), 1);
+    let sorted = body("reserved 7; reserved 9; enum E { A = 0; B = 1; C = 2; }");
+    registry.expect("POST /subjects/s", &sorted, 40403);
+    registry.expect("POST /subjects/s?normalize=true", &sorted, 1);
 }
