@@ -1,3 +1,5 @@
+//! Tests that offsets stay with a topic that is deleted and undeleted.
+
 use std::collections::BTreeMap;
 use std::time::Duration;
 

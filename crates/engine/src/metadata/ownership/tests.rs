@@ -1,3 +1,5 @@
+//! Tests of the rule for destructive changes, and of claims.
+
 use wire::ownership::{Actor, Change, Claim, Object, ObjectKind, Owner, Ownership};
 
 use super::{Facts, Refusal, decide};

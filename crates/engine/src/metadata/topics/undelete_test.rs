@@ -1,3 +1,5 @@
+//! Tests of hiding, undeleting and purging topics.
+
 use std::collections::{BTreeMap, BTreeSet};
 
 use config::Settings;
