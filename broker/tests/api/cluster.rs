@@ -45,7 +45,7 @@ fn every_version_of_api_versions_lists_the_same_apis() {
                 if version < 3 { ApiVersionsRequest::default() } else { api_versions_request() };
             let response = peer.call(request, version).await;
             assert_eq!(response.error_code, 0, "v{version}");
-            assert_eq!(response.api_keys.len(), 66, "v{version}");
+            assert_eq!(response.api_keys.len(), 70, "v{version}");
             assert!(response.api_keys.iter().all(|api| api.api_key < 10_000), "v{version}");
             for api in &response.api_keys {
                 let key = ApiKey::from_number(api.api_key).unwrap();

@@ -1,5 +1,6 @@
 //! Handles DescribeOwners (API key 10023): who declares an object, and whether a change to it would be refused.
 
+use schemas::registry::topic_of_subject;
 use wire::acl::Operation::Describe;
 use wire::acl::ResourceType;
 use wire::describe_owners::response::OwnedObject;
@@ -8,7 +9,6 @@ use wire::{DescribeOwnersRequest, DescribeOwnersResponse, ErrorCode};
 
 use crate::api::context::RequestContext;
 use crate::api::error_message;
-use crate::registry::topic_of_subject;
 
 pub(crate) async fn handle(
     ctx: RequestContext,

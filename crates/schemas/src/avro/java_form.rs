@@ -106,7 +106,7 @@ impl Reducer {
 
 /// Reduces the documentation and aliases of a field or a named type.
 fn reduce_annotations(object: &mut Map<String, Value>, namespace: &str) {
-    object.retain(|key, value| key != "doc" || value.is_string());
+    object.retain(|key, value| key != "doc" || value.as_str().is_some_and(|it| !it.is_empty()));
     if let Some(Value::Array(aliases)) = object.remove("aliases")
         && !aliases.is_empty()
     {

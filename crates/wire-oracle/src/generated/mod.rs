@@ -1007,6 +1007,20 @@ pub(crate) const CODECS: &[Codecs] = &[
         java: Some("org.apache.kafka.common.message.CreateAclsResponseData"),
     },
     Codecs {
+        wire_codec: wire_codec::<wire::CreateDelegationTokenRequest>(),
+        reference_codec: Some(reference_codec::<
+            kafka_protocol::messages::CreateDelegationTokenRequest,
+        >()),
+        java: Some("org.apache.kafka.common.message.CreateDelegationTokenRequestData"),
+    },
+    Codecs {
+        wire_codec: wire_codec::<wire::CreateDelegationTokenResponse>(),
+        reference_codec: Some(reference_codec::<
+            kafka_protocol::messages::CreateDelegationTokenResponse,
+        >()),
+        java: Some("org.apache.kafka.common.message.CreateDelegationTokenResponseData"),
+    },
+    Codecs {
         wire_codec: wire_codec::<wire::DeleteAclsRequest>(),
         reference_codec: Some(reference_codec::<kafka_protocol::messages::DeleteAclsRequest>()),
         java: Some("org.apache.kafka.common.message.DeleteAclsRequestData"),
@@ -1027,6 +1041,20 @@ pub(crate) const CODECS: &[Codecs] = &[
         java: Some("org.apache.kafka.common.message.DescribeAclsResponseData"),
     },
     Codecs {
+        wire_codec: wire_codec::<wire::DescribeDelegationTokenRequest>(),
+        reference_codec: Some(reference_codec::<
+            kafka_protocol::messages::DescribeDelegationTokenRequest,
+        >()),
+        java: Some("org.apache.kafka.common.message.DescribeDelegationTokenRequestData"),
+    },
+    Codecs {
+        wire_codec: wire_codec::<wire::DescribeDelegationTokenResponse>(),
+        reference_codec: Some(reference_codec::<
+            kafka_protocol::messages::DescribeDelegationTokenResponse,
+        >()),
+        java: Some("org.apache.kafka.common.message.DescribeDelegationTokenResponseData"),
+    },
+    Codecs {
         wire_codec: wire_codec::<wire::DescribeUserScramCredentialsRequest>(),
         reference_codec: Some(reference_codec::<
             kafka_protocol::messages::DescribeUserScramCredentialsRequest,
@@ -1039,6 +1067,34 @@ pub(crate) const CODECS: &[Codecs] = &[
             kafka_protocol::messages::DescribeUserScramCredentialsResponse,
         >()),
         java: Some("org.apache.kafka.common.message.DescribeUserScramCredentialsResponseData"),
+    },
+    Codecs {
+        wire_codec: wire_codec::<wire::ExpireDelegationTokenRequest>(),
+        reference_codec: Some(reference_codec::<
+            kafka_protocol::messages::ExpireDelegationTokenRequest,
+        >()),
+        java: Some("org.apache.kafka.common.message.ExpireDelegationTokenRequestData"),
+    },
+    Codecs {
+        wire_codec: wire_codec::<wire::ExpireDelegationTokenResponse>(),
+        reference_codec: Some(reference_codec::<
+            kafka_protocol::messages::ExpireDelegationTokenResponse,
+        >()),
+        java: Some("org.apache.kafka.common.message.ExpireDelegationTokenResponseData"),
+    },
+    Codecs {
+        wire_codec: wire_codec::<wire::RenewDelegationTokenRequest>(),
+        reference_codec: Some(reference_codec::<
+            kafka_protocol::messages::RenewDelegationTokenRequest,
+        >()),
+        java: Some("org.apache.kafka.common.message.RenewDelegationTokenRequestData"),
+    },
+    Codecs {
+        wire_codec: wire_codec::<wire::RenewDelegationTokenResponse>(),
+        reference_codec: Some(reference_codec::<
+            kafka_protocol::messages::RenewDelegationTokenResponse,
+        >()),
+        java: Some("org.apache.kafka.common.message.RenewDelegationTokenResponseData"),
     },
     Codecs {
         wire_codec: wire_codec::<wire::SaslAuthenticateRequest>(),

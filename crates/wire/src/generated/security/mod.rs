@@ -2,9 +2,13 @@
 
 pub mod alter_user_scram_credentials;
 pub mod create_acls;
+pub mod create_delegation_token;
 pub mod delete_acls;
 pub mod describe_acls;
+pub mod describe_delegation_token;
 pub mod describe_user_scram_credentials;
+pub mod expire_delegation_token;
+pub mod renew_delegation_token;
 pub mod sasl_authenticate;
 pub mod sasl_handshake;
 
@@ -12,12 +16,20 @@ pub use alter_user_scram_credentials::request::AlterUserScramCredentialsRequest;
 pub use alter_user_scram_credentials::response::AlterUserScramCredentialsResponse;
 pub use create_acls::request::CreateAclsRequest;
 pub use create_acls::response::CreateAclsResponse;
+pub use create_delegation_token::request::CreateDelegationTokenRequest;
+pub use create_delegation_token::response::CreateDelegationTokenResponse;
 pub use delete_acls::request::DeleteAclsRequest;
 pub use delete_acls::response::DeleteAclsResponse;
 pub use describe_acls::request::DescribeAclsRequest;
 pub use describe_acls::response::DescribeAclsResponse;
+pub use describe_delegation_token::request::DescribeDelegationTokenRequest;
+pub use describe_delegation_token::response::DescribeDelegationTokenResponse;
 pub use describe_user_scram_credentials::request::DescribeUserScramCredentialsRequest;
 pub use describe_user_scram_credentials::response::DescribeUserScramCredentialsResponse;
+pub use expire_delegation_token::request::ExpireDelegationTokenRequest;
+pub use expire_delegation_token::response::ExpireDelegationTokenResponse;
+pub use renew_delegation_token::request::RenewDelegationTokenRequest;
+pub use renew_delegation_token::response::RenewDelegationTokenResponse;
 pub use sasl_authenticate::request::SaslAuthenticateRequest;
 pub use sasl_authenticate::response::SaslAuthenticateResponse;
 pub use sasl_handshake::request::SaslHandshakeRequest;
