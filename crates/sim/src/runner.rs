@@ -48,6 +48,11 @@ pub trait System {
         true
     }
 
+    /// Whether its properties hold with a full disk.
+    fn may_fill_disks(&self) -> bool {
+        true
+    }
+
     /// The names of the faults that [`Self::script`] injects.
     fn scripted_faults(&self) -> &'static [&'static str] {
         &[]

@@ -266,6 +266,7 @@ impl<S: System> Injector<'_, S> {
                 let count = if fault.param.is_multiple_of(2) { u32::MAX } else { 1 };
                 simulation.disk(host).fail_reads(count);
             }
+            FaultKind::DiskFull if !self.system.may_fill_disks() => return false,
             FaultKind::DiskFull => simulation.disk(host).set_capacity(0),
             FaultKind::DiskLost
             | FaultKind::RemoveVoter

@@ -180,6 +180,11 @@ impl System for Klamm {
         }
     }
 
+    /// A full disk purges deleted topics.
+    fn may_fill_disks(&self) -> bool {
+        self.workload != Workload::Undeletes
+    }
+
     fn tests_bucket_gc(&self) -> bool {
         self.workload == Workload::Records
     }
