@@ -8,7 +8,6 @@ use engine::log::writeback::CYCLE;
 use engine::metadata::LEVEL_JOURNAL;
 use storage::LogDir;
 use storage::journal::{JournalDamage, JournalLimits, Lsn};
-use world::Disk;
 use world::disk::is_full;
 use world::tasks::{Pool, blocking};
 
@@ -80,20 +79,18 @@ fn default_size(volume_bytes: u64, storage_limit: i64) -> u64 {
 
 /// Logs the result of the replay, and returns the damage. A damaged journal stays missing until the controller has been
 /// told, so a crash before that repeats the report.
-pub(crate) fn check_replay(disk: &dyn Disk, log_dir: &LogDir) -> io::Result<Option<JournalDamage>> {
+pub(crate) fn check_replay(log_dir: &LogDir) -> Option<JournalDamage> {
     let report = log_dir.replay_report();
     if report.bytes > 0 {
         tracing::info!(bytes = report.bytes, "replayed the journal");
     }
-    let is_missing = !log_dir.journal().exists() && data_dir::needs_journal(disk, log_dir.path())?;
-    let damage = report.damage.or(is_missing.then_some(JournalDamage::Missing));
-    if let Some(damage) = damage {
+    if let Some(damage) = report.damage {
         tracing::error!(
             path = %log_dir.journal().path().display(),
             "{damage}; any partition may lack recent records, which are lost unless another replica has them"
         );
     }
-    Ok(damage)
+    report.damage
 }
 
 impl LogManager {

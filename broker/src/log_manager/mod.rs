@@ -60,6 +60,8 @@ pub(crate) struct LogManager {
     /// The topic that owns each partition directory. A recreated topic may be on another shard, and must not write
     /// into a directory that is about to be deleted.
     dir_owners: Mutex<BTreeMap<TopicPartition, TopicId>>,
+    /// The stray directories that were found at startup, and still have a partition's name.
+    unmoved_strays: Mutex<Vec<storage::DiscoveredPartition>>,
     /// Whether the data directory is on a case-insensitive file system.
     pub(crate) ignores_case: bool,
 }
@@ -92,6 +94,7 @@ impl LogManager {
             tail_budget: tail_budget(broker, disk) / shard_count,
             follower_budget: follower_budget(broker, disk),
             dir_owners: Mutex::default(),
+            unmoved_strays: Mutex::default(),
             ignores_case: data_dir::ignores_case(disk, log_dir.path()),
             node,
             metrics,

@@ -43,17 +43,38 @@ pub(crate) async fn move_strays_aside(logs: &LogManager, image: &Image) -> Vec<C
             Some(_) | None => strays.push(discovered.clone()),
         }
     }
-    if !strays.is_empty() {
-        // There may be thousands, and this thread also sends the quorum's messages.
-        let deleted = image.deleted_topics().collect();
-        let work = move || strays.iter().for_each(|it| move_aside(&log_dir, it, &deleted));
-        blocking(&*logs.node.world.tasks, Pool::Files, work).await;
+    let unmoved = move_aside(logs, strays).await;
+    for stray in &unmoved {
+        logs.block_dir(&stray.partition);
     }
+    *logs.unmoved_strays.lock().expect("the lock is not poisoned") = unmoved;
     checkpoints
 }
 
-/// Renames one directory. This blocks on disk I/O.
-fn move_aside(log_dir: &LogDir, discovered: &DiscoveredPartition, deleted: &BTreeSet<TopicId>) {
+/// Returns the directories that could not be moved. A move needs disk space for the records that only the journal has.
+pub(crate) async fn move_aside(
+    logs: &LogManager,
+    mut strays: Vec<DiscoveredPartition>,
+) -> Vec<DiscoveredPartition> {
+    if strays.is_empty() {
+        return strays;
+    }
+    let log_dir = logs.log_dir.clone();
+    let deleted = logs.node.state().image.deleted_topics().collect();
+    // There may be thousands, and this thread also sends the quorum's messages.
+    let work = move || {
+        strays.retain(|it| !try_move(&log_dir, it, &deleted));
+        strays
+    };
+    blocking(&*logs.node.world.tasks, Pool::Files, work).await
+}
+
+/// Renames one directory, and returns whether its name is free. This blocks on disk I/O.
+fn try_move(
+    log_dir: &LogDir,
+    discovered: &DiscoveredPartition,
+    deleted: &BTreeSet<TopicId>,
+) -> bool {
     let partition = &discovered.partition;
     let is_deleted = discovered.topic_id.is_some_and(|id| deleted.contains(&id));
     let discarded = if is_deleted { log_dir.discard_journaled(partition) } else { Ok(()) };
@@ -68,13 +89,22 @@ fn move_aside(log_dir: &LogDir, discovered: &DiscoveredPartition, deleted: &BTre
         Err(error) if error.kind() == std::io::ErrorKind::NotFound => {}
         Err(error) => {
             tracing::error!(%partition, %error, "cannot move a stray partition directory aside");
+            return false;
         }
     }
+    true
 }
 
 /// Periodically deletes expired stray directories. Runs forever.
 pub(crate) async fn run_cleanup(logs: Arc<LogManager>) {
     loop {
+        let waiting =
+            std::mem::take(&mut *logs.unmoved_strays.lock().expect("the lock is not poisoned"));
+        let unmoved = move_aside(&logs, waiting.clone()).await;
+        for stray in waiting.iter().filter(|it| !unmoved.contains(it)) {
+            logs.release_dir(&stray.partition);
+        }
+        logs.unmoved_strays.lock().expect("the lock is not poisoned").extend(unmoved);
         delete_expired(&logs).await;
         logs.node.world.clock.sleep(CLEANUP_INTERVAL).await;
     }

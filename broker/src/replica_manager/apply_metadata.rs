@@ -161,7 +161,7 @@ impl ReplicaManager {
             return;
         }
         match self.partition(id) {
-            Ok(_) => {}
+            Ok(_) | Err(PartitionUnavailable::Stopping) => {}
             Err(PartitionUnavailable::BeingRemoved) => {
                 // The replica was re-added while its old files are still being deleted.
                 let replicas = Rc::clone(self);

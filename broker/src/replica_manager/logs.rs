@@ -1,7 +1,6 @@
 //! Loads, closes and deletes the logs of a shard's partitions.
 
 use std::cell::RefCell;
-use std::io::ErrorKind;
 use std::path::Path;
 use std::rc::Rc;
 use std::sync::Arc;
@@ -120,7 +119,10 @@ impl ReplicaManager {
         id: PartitionId,
     ) -> Option<LoadedLog> {
         let settings = self.partition_settings(state, id)?;
-        assert!(self.logs.claim_dir(&name, id.topic), "each directory is loaded once");
+        // An earlier topic's directory may still be in the way.
+        if !self.logs.claim_dir(&name, id.topic) {
+            return None;
+        }
         let log_dir = self.logs.log_dir.clone();
         let (config, wall_ms) = (Arc::clone(&settings.log), self.now().wall_ms);
         let partition_name = name.clone();
@@ -191,10 +193,11 @@ impl ReplicaManager {
                     );
                 }
                 let is_same_boot = self.logs.log_dir.is_same_boot();
-                if recovered.missing_offsets > 0
-                    && (is_same_boot
-                        || self.logs.log_dir.was_clean()
-                        || settings.durability == Durability::Fsync)
+                let should_be_complete = is_same_boot
+                    || self.logs.log_dir.was_clean()
+                    || settings.durability == Durability::Fsync;
+                if recovered.had_journal_damage
+                    || (recovered.missing_offsets > 0 && should_be_complete)
                 {
                     self.shortened_logs.borrow_mut().push((id, LogDamage::Shortened));
                 } else if recovered.truncated.is_some() && is_same_boot {
@@ -344,16 +347,13 @@ impl ReplicaManager {
 
     /// Renames a log that is not open, to keep its files as a stray.
     pub(super) async fn set_aside(&self, partition_dir: DiscoveredPartition) {
-        let (log_dir, name) = (self.logs.log_dir.clone(), partition_dir.partition.clone());
-        let work = move || log_dir.mark_as_stray(&partition_dir);
-        match blocking(&*self.node.world.tasks, Pool::Files, work).await {
-            Ok(path) => tracing::warn!(path = %path.display(), "moved a log aside"),
-            // The directory name is already free.
-            Err(error) if error.kind() == ErrorKind::NotFound => {}
-            Err(error) => {
-                tracing::error!(partition = %name, %error, "cannot move a log aside");
+        let name = partition_dir.partition.clone();
+        self.logs.block_dir(&name);
+        while !strays::move_aside(&self.logs, vec![partition_dir.clone()]).await.is_empty() {
+            if self.node.lifecycle.is_stopping() {
                 return;
             }
+            self.node.world.clock.sleep(REMOVAL_RETRY_BACKOFF).await;
         }
         if write_checkpoints_until_stopped(self, &name).await {
             self.logs.release_dir(&name);

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use config::{BrokerConfig, Restore, Settings};
 use engine::BrokerId;
-use storage::{LogDir, OpenError};
+use storage::LogDir;
 use wire::Uuid;
 use world::tasks::spawn_local;
 use world::{Bucket, World};
@@ -56,8 +56,7 @@ pub(super) async fn start_broker(
 
     let data_dir = acquire_data_dir(&world, &broker, bucket.as_deref(), lock_timeout).await?;
     let log_dir = LogDir::open(Arc::clone(&world.disk), &data_dir.path)?;
-    let journal_damage = journal::check_replay(&*world.disk, &log_dir)
-        .map_err(|source| OpenError::Io { path: data_dir.path.clone(), source })?;
+    let journal_damage = journal::check_replay(&log_dir);
     let previous = previous_broker_epoch::read(&*world.disk, &data_dir.path, log_dir.was_clean());
     let incarnation = previous.incarnation.unwrap_or_else(|| new_incarnation_id(&world));
     previous_broker_epoch::write_pending(&*world.disk, &data_dir.path, previous.epoch, incarnation)

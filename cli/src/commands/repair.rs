@@ -3,7 +3,7 @@
 use std::ops::Range;
 use std::path::PathBuf;
 
-use storage::journal::{JournalDamage, ReplayReport};
+use storage::journal::ReplayReport;
 use storage::repair::Repair;
 
 use crate::failure::Failure;
@@ -48,8 +48,7 @@ pub(crate) fn run(RepairCommand::Log(args): &RepairCommand) -> Result<(), Failur
             repair.replay.bytes
         ));
     }
-    let is_missing = dir.parent().is_some_and(|root| broker::lacks_journal(&*world.disk, root));
-    if let Some(damage) = repair.replay.damage.or(is_missing.then_some(JournalDamage::Missing)) {
+    if let Some(damage) = repair.replay.damage {
         output::note(format_args!(
             "{damage}; any partition of this broker may lack recent records, which it reports to the cluster at its next start"
         ));

@@ -138,6 +138,8 @@ pub struct RecoveryReport {
     /// The number of offsets between the log end offset and the checkpointed high watermark:
     /// committed, but lost locally.
     pub missing_offsets: i64,
+    /// Whether a journal was damaged since the log was last open, so that its end may be missing.
+    pub had_journal_damage: bool,
 }
 
 /// A torn tail that recovery truncated.
@@ -442,6 +444,7 @@ impl LogDir {
             tier,
             was_clean: inner.was_clean,
             is_same_boot: inner.is_same_boot,
+            has_journal_damage: inner.replay.damage.is_some(),
             now_ms,
         };
         let (loaded, report) = recover::open(params)?;

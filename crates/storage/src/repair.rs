@@ -162,6 +162,11 @@ impl<'a> Repair<'a> {
         let was_clean =
             recovery_point > 0 && self.disk.exists(&self.root.join(CLEAN_SHUTDOWN_MARKER));
         let end = next_base.unwrap_or(recovery_point);
+        let has_journal_damage =
+            self.replay.damage.is_some() || self.disk.exists(&self.dir.join(name::JOURNAL_DAMAGE));
+        let may_end_early = next_base
+            .zip(self.checkpoint.cleaned_offset)
+            .is_some_and(|(next, cleaned)| !has_journal_damage || next <= cleaned);
         // A broker that crashed can stop cleanly later, without ever opening this log. So even
         // then, batches may follow the recovery point.
         let limit = next_base.unwrap_or(base + Offset::from(i32::MAX));
@@ -192,7 +197,7 @@ impl<'a> Repair<'a> {
                         return Ok(());
                     }
                     Err(ScanEnd::Invalid(problem)) => break problem,
-                    Err(ScanEnd::Eof) if offset >= end || (!is_dense && next_base.is_some()) => {
+                    Err(ScanEnd::Eof) if offset >= end || may_end_early => {
                         return Ok(());
                     }
                     Err(ScanEnd::Eof) => break "the segment ends early".to_owned(),

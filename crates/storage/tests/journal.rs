@@ -444,15 +444,147 @@ fn first_append_after_a_roll_needs_a_flush() {
 }
 
 #[test]
-fn journal_from_an_earlier_copy_is_not_replayed_after_a_clean_stop() {
+fn journal_from_an_earlier_copy_is_not_replayed() {
     check(|_, mut fixture| {
         append_synced(&mut fixture, &["old"]);
-        for (name, text) in [(".kafka_cleanshutdown", ""), ("meta.properties", "klamm.format=1\n")]
-        {
-            fixture.disk.write_atomic(&fixture.root.join(name), text.as_bytes()).unwrap();
-        }
+        set_format(&fixture, 3);
+        assert!(LogDir::open(fixture.disk.clone(), &fixture.root).is_err());
+        set_format(&fixture, 1);
         let logs = LogDir::open(fixture.disk.clone(), &fixture.root).unwrap();
         assert_eq!(logs.replay_report().bytes, 0);
         assert!(fixture.disk.exists(&logs.journal().damaged_path()));
+    });
+}
+
+fn set_format(fixture: &LogFixture, format: u32) {
+    fixture
+        .disk
+        .write_atomic(
+            &fixture.root.join("meta.properties"),
+            format!("klamm.format={format}\n").as_bytes(),
+        )
+        .unwrap();
+}
+
+#[test]
+fn compacted_log_has_no_silent_gap_after_damage() {
+    for is_missing in [false, true] {
+        check(|machine, mut fixture| {
+            fixture.config =
+                Arc::new(LogConfig { compact: true, segment_bytes: 200, ..LogConfig::default() });
+            fixture
+                .log
+                .set_config(Arc::new(LogConfig { segment_bytes: 200, ..LogConfig::default() }));
+            fixture.dir.record_boot_id();
+            set_format(&fixture, 2);
+            append_synced(&mut fixture, &["first"]);
+            fixture.flush();
+            fixture.checkpoint();
+            append_synced(&mut fixture, &["damaged"]);
+            for value in ["rolled", "last"] {
+                fixture.append(&LogFixture::batch(&[value], NOW_MS));
+            }
+            let disk = fixture.disk.clone();
+            if is_missing {
+                disk.remove_file(Path::new(JOURNAL)).unwrap();
+                return assert_eq!(fixture.restart_on(disk).unwrap().0.log.state().end(), 1);
+            }
+            machine.corrupt(machine.position_of("damaged"));
+            let logs = LogDir::open(disk.clone(), &fixture.root).unwrap();
+            assert!(
+                logs.load(&partition(), TOPIC_ID, fixture.config.clone(), None, NOW_MS).is_err()
+            );
+            set_format(&fixture, 1);
+            Repair::plan(&disk, &fixture.partition_dir()).unwrap().remove_damage().unwrap();
+            let (mut fixture, report) = fixture.restart_on(disk).unwrap();
+            assert!(report.had_journal_damage);
+            assert_eq!(fixture.records(2), [(2, "rolled".into()), (3, "last".into())]);
+        });
+    }
+}
+
+#[test]
+fn damaged_end_entry_does_not_bring_a_segment_back() {
+    check(|machine, mut fixture| {
+        fixture.log.set_config(Arc::new(LogConfig { segment_bytes: 100, ..LogConfig::default() }));
+        append_synced(&mut fixture, &["removed"]);
+        let end_entry = 8192 + fixture.dir.journal().stats().end;
+        fixture.append(&LogFixture::batch(&["rolled"], NOW_MS));
+        fixture.flush();
+        fixture.log.set_config(fixture.config.clone());
+        append_synced(&mut fixture, &["a", "b"]);
+        let segment = fixture.partition_dir().join(format!("{:020}.log", 0));
+        fixture.disk.remove_file(&segment).unwrap();
+        machine.corrupt(end_entry);
+        assert!(
+            LogDir::open(fixture.disk.clone(), &fixture.root)
+                .unwrap()
+                .replay_report()
+                .damage
+                .is_some()
+        );
+        assert!(!fixture.disk.exists(&segment));
+    });
+}
+
+#[test]
+fn zeros_in_place_of_the_last_entry_withdraw_the_broker_epoch() {
+    check(|_, mut fixture| {
+        append_synced(&mut fixture, &["a", "b"]);
+        let start = 8192 + fixture.dir.journal().stats().end;
+        append_synced(&mut fixture, &["last"]);
+        let epoch_file = fixture.root.join(LogDir::BROKER_EPOCH_FILE);
+        fixture.disk.write_atomic(&epoch_file, b"").unwrap();
+        fixture
+            .disk
+            .open(Path::new(JOURNAL), OpenMode::Write)
+            .unwrap()
+            .write_all_at(&[IoSlice::new(&[0; 512])], start)
+            .unwrap();
+        LogDir::open(fixture.disk.clone(), &fixture.root).unwrap();
+        assert!(!fixture.disk.exists(&epoch_file));
+    });
+}
+
+#[test]
+fn shortened_file_and_wrong_topic_id_are_damage() {
+    for damage in [JournalDamage::Entry(8192), JournalDamage::TopicId] {
+        check(|_, mut fixture| {
+            append_synced(&mut fixture, &["a"]);
+            if damage == JournalDamage::TopicId {
+                let text = format!("version: 0\ntopic_id: {}", wire::Uuid([99; 16]));
+                fixture
+                    .disk
+                    .write_atomic(
+                        &fixture.partition_dir().join("partition.metadata"),
+                        text.as_bytes(),
+                    )
+                    .unwrap();
+            } else {
+                fixture
+                    .disk
+                    .open(Path::new(JOURNAL), OpenMode::Write)
+                    .unwrap()
+                    .set_len(8192)
+                    .unwrap();
+            }
+            let logs = LogDir::open(fixture.disk.clone(), &fixture.root).unwrap();
+            assert_eq!(logs.replay_report().damage, Some(damage));
+            assert!(fixture.disk.exists(&logs.journal().damaged_path()));
+        });
+    }
+}
+
+#[test]
+fn truncation_below_a_run_without_appends_is_not_damage() {
+    check(|machine, mut fixture| {
+        append_synced(&mut fixture, &["kept", "removed"]);
+        fixture.flush();
+        append_synced(&mut fixture, &["torn"]);
+        machine.corrupt(machine.position_of("torn"));
+        let mut fixture = machine.lose_power(fixture);
+        fixture.log.truncate_to(1).unwrap();
+        fixture.checkpoint();
+        assert!(!fixture.restart_on(machine.reboot()).unwrap().1.had_journal_damage);
     });
 }

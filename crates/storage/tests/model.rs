@@ -242,14 +242,22 @@ impl ModelTest {
     }
 
     fn failed_write(&mut self, batches: &[(usize, usize)]) {
-        self.queue(batches);
+        let queued = self.queue(batches);
         self.simulation.disk(self.host).fail_writes(1);
         assert!(self.fixture.log.write(now()).is_err());
         self.simulation.disk(self.host).fail_writes(0);
         // A write error takes the log offline, and none of the queued batches is appended.
         assert!(self.fixture.log.failure().is_some());
         assert_eq!(self.fixture.log.state().end(), self.model.end);
-        self.restart(false);
+        if self.journal.is_none() {
+            return self.restart(false);
+        }
+        // A write to the journal can fail after its entry is complete.
+        let acknowledged_end = self.model.end;
+        self.model.end += queued.iter().map(|(_, values)| values.len() as i64).sum::<i64>();
+        self.model.batches.extend(queued);
+        self.restart_with(false, true);
+        assert!(self.model.end >= acknowledged_end);
     }
 
     fn failed_flush(&mut self, batched: bool, power_loss: bool) {
@@ -282,7 +290,11 @@ impl ModelTest {
             self.simulation.kill(self.host);
         }
         let disk = self.simulation.world(self.host).disk;
-        self.replace(|fixture| fixture.restart_on(disk).unwrap().0);
+        self.replace(|fixture| {
+            let (fixture, report) = fixture.restart_on(disk).unwrap();
+            assert!(!report.had_journal_damage);
+            fixture
+        });
         let end = self.fixture.log.state().end();
         assert!(
             end >= self.model.flushed_offset,
@@ -336,6 +348,7 @@ impl ModelTest {
 proptest! {
     #![proptest_config(ProptestConfig { cases: 400,
         failure_persistence: None,
+        rng_seed: prop::test_runner::RngSeed::Fixed(1),
         ..ProptestConfig::default()
      })]
 

@@ -8,7 +8,7 @@ use client::admin::UpgradeType;
 
 use crate::cluster::{Cluster, NODES, run_with};
 use crate::tiers::bucket::{TOPIC, assert_records, produce};
-use crate::topics::create_on;
+use crate::topics::{create_on, reassign, wait_for_isr};
 
 const SETTINGS: [(&str, &str); 2] =
     [("klamm.durability", "fsync"), ("klamm.journal.buffer.min.partitions", "0")];
@@ -108,4 +108,28 @@ fn leader_with_a_damaged_journal_reports_it_and_gets_the_records_from_a_follower
             assert!(has_file(cluster, "klamm.journal.damaged"));
         },
     );
+}
+
+#[test]
+fn stray_that_a_full_disk_keeps_in_place_is_moved_before_its_name_is_used() {
+    run_with(8206, &SETTINGS, async |cluster| {
+        write_to_journals(cluster, &[1, 2]).await;
+        let space =
+            cluster.simulation.world(cluster.host(1)).disk.space(Path::new("/data")).unwrap();
+        cluster.kill(1);
+        let disk = cluster.simulation.disk(cluster.host(1));
+        disk.set_capacity(space.total - space.available + (40 << 10));
+        cluster.simulation.sleep(SETTLE_TIME).await;
+        reassign(cluster, 2, TOPIC, &[2]).await;
+        cluster.start(1);
+        cluster.simulation.sleep(SETTLE_TIME).await;
+        let has_stray =
+            || disk.files().iter().any(|(path, _)| path.to_string_lossy().contains("-stray"));
+        assert!(cluster.is_serving(1) && !has_stray());
+        disk.set_capacity(space.total);
+        reassign(cluster, 2, TOPIC, &[2, 1]).await;
+        cluster.simulation.sleep(3 * SETTLE_TIME).await;
+        wait_for_isr(cluster, 2, TOPIC, 2).await;
+        assert!(has_stray());
+    });
 }

@@ -24,6 +24,7 @@ pub(super) const BLOCK: u64 = BLOCK_BYTES as u64;
 pub(super) const HEADERS_BYTES: usize = 2 * BLOCK_BYTES;
 pub(super) const CHUNKS_MAX: u64 = 256;
 pub(super) const ENTRY_HEADER_BYTES: usize = 29;
+pub(super) const END_MARKER_BYTES: usize = 4;
 /// The largest append that the journal takes.
 pub const APPEND_BYTES_MAX: usize = 256 << 10;
 
@@ -120,6 +121,11 @@ impl Header {
         in_memory(lsn / self.chunk_bytes - self.start / self.chunk_bytes)
     }
 
+    /// Returns the bytes that follow the last entry, until the next one overwrites them.
+    pub(super) fn end_marker(&self, lsn: Lsn) -> [u8; END_MARKER_BYTES] {
+        (self.stamp(lsn)[0] ^ 0xffff_fffe).to_be_bytes()
+    }
+
     /// Returns the tag of the entry at `lsn`, and the mask of its checksum. They differ in each use of a chunk.
     fn stamp(&self, lsn: Lsn) -> [u32; 2] {
         let product = u128::from(lsn ^ self.salt) * 0x9e37_79b9_7f4a_7c15;
@@ -199,16 +205,6 @@ impl Entry {
         let is_intact =
             fields.get_u32() == crc32c(&bytes[..ENTRY_HEADER_BYTES - 4]) ^ payload_crc ^ mask;
         is_intact.then_some(Self { kind, run, position, synced, payload_bytes, payload_crc })
-    }
-
-    /// Whether the rest of the block at `lsn`, where there is no intact entry, shows that one was written.
-    pub(super) fn has_remains(rest: &[u8], header: &Header, lsn: Lsn) -> bool {
-        if lsn.is_multiple_of(BLOCK) {
-            // A new block still has the bytes of its last use.
-            rest.starts_with(&header.stamp(lsn)[0].to_be_bytes())
-        } else {
-            rest.iter().any(|byte| *byte != 0)
-        }
     }
 
     pub(super) fn size(&self) -> u64 {

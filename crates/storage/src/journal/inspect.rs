@@ -8,8 +8,10 @@ use world::{Disk, File, OpenMode};
 
 use super::Journal;
 use super::format::in_memory;
-use super::replay::{Action, JournalDamage, Targets, if_found};
+use super::lost_ends::remove_ended_runs;
+use super::replay::{JournalDamage, if_found};
 use super::scan::{Contents, read_header};
+use super::targets::{Action, Targets};
 use crate::log_dir::has_current_boot_id;
 use crate::segment::name;
 
@@ -55,7 +57,7 @@ impl JournalView {
             damage: None,
             targets: Targets::default(),
         };
-        if !journal.is_left_over()
+        if journal.is_needed()? != Some(false)
             && let Some(file) = if_found(disk.open(&view.path, OpenMode::Read))?
         {
             view.load(&journal, &*file, dir)?;
@@ -70,11 +72,16 @@ impl JournalView {
         };
         let is_same_boot = has_current_boot_id(&*journal.disk, &journal.root)?;
         let mut contents = Contents::read(file, &header, is_same_boot)?;
-        self.damage =
-            contents.damage.map(|(first, _)| JournalDamage::Entry(header.locate(first).start));
+        let is_torn = is_same_boot && contents.lacks_end_marker(file, &header)?;
+        let first_gap = contents.damage.map(|(first, _)| first).or(is_torn.then_some(contents.end));
+        self.damage = first_gap.map(|lsn| JournalDamage::Entry(header.locate(lsn).start));
         let partition = dir.file_name().and_then(|it| name::parse_dir(it.to_str()?));
         contents.runs.retain(|_, run| Some(&run.segment.partition) == partition.as_ref());
+        remove_ended_runs(journal, file, &header, &mut contents)?;
         self.targets = Targets::read(journal, &contents)?;
+        if self.targets.list.iter().any(|target| target.is_other_topic) {
+            self.damage.get_or_insert(JournalDamage::TopicId);
+        }
         let missing = self.targets.list.iter().filter(|target| target.len.is_none());
         self.missing_segments = missing.map(|target| target.state.path.clone()).collect();
         contents.for_each_append(file, &header, |lsn, entry, bytes| {

@@ -18,17 +18,19 @@
 //! | Beginning, truncating and ending runs | `runs` |
 //! | Growing the file and reusing chunks | `space` |
 //! | Segment files with their buffers | `disk`, `file`, `segments` |
-//! | Recovery | `scan`, `replay`, `inspect` |
+//! | Recovery | `scan`, `replay`, `targets`, `lost_ends`, `inspect` |
 
 mod disk;
 mod file;
 mod format;
 mod inspect;
+mod lost_ends;
 mod replay;
 mod runs;
 mod scan;
 mod segments;
 mod space;
+mod targets;
 mod writer;
 
 use std::io;
@@ -219,7 +221,10 @@ impl Journal {
         if let Err(error) = &result
             && !is_full(error)
         {
-            self.failure.get_or_init(|| format!("cannot write {}: {error}", self.path().display()));
+            let failure = self
+                .failure
+                .get_or_init(|| format!("cannot write {}: {error}", self.path().display()));
+            return Err(io::Error::other(failure.clone()));
         }
         result.map(Some)
     }

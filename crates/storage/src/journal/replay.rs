@@ -4,14 +4,15 @@
 //! | Found | Meaning | Action |
 //! | --- | --- | --- |
 //! | No file, and the directory needs none | A clean stop | Nothing |
-//! | A file, after a clean stop | It is from an earlier copy of the directory | Set it aside |
-//! | No file although one is needed, or no intact header | Damage | Report it |
+//! | A file, although the directory needs none | It is unused, or from an earlier copy | Delete it, or set it aside if it has runs |
+//! | No file although one is needed, no intact header, or a shortened file | Damage | Report it |
 //! | A gap that nothing later shows to have been synced | The end; a write may be torn | Ignore what follows |
-//! | An invalid entry at that end, in the same boot | It may have been acknowledged | Continue as after a power loss |
+//! | No marker at that end, in the same boot | An invalid entry may have been acknowledged | Continue as after a power loss |
 //! | A gap in the synced part | Damage | Report it, replay the rest, and set the file aside |
 //! | An append whose run has ended, or began before the start | Its segment is on disk or deleted | Skip it |
 //! | An append above its run's truncation | It was removed | Skip it |
-//! | An append whose directory has another topic's ID | The directory was replaced by hand | [`Action::Skip`] |
+//! | An append whose directory has another topic's ID | The ID is corrupt, or the directory was replaced | [`Action::Skip`], as damage |
+//! | A run before damage, whose segment is closed and has changed | The gap hides its end | Skip it |
 //! | An append before damage, where the file has other bytes | The gap may hide its truncation | [`Action::Skip`] |
 //! | An append to a file that lacks bytes that were synced | The segment is damaged | [`Action::Write`], as after damage |
 //! | An append beyond the end of the file, without damage | An earlier, unacknowledged write is lost | [`Action::Skip`] |
@@ -21,26 +22,23 @@
 
 use std::collections::BTreeMap;
 use std::fmt;
-use std::io::{self, IoSlice};
+use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use world::{Disk, File, OpenMode};
 
 use super::Journal;
-use super::file::BUFFER_BYTES_MAX;
-use super::format::{Header, Lsn, SegmentId, in_memory};
+use super::format::Header;
+use super::lost_ends::remove_ended_runs;
 use super::scan::{Contents, read_header};
-use super::segments::{Run, SegmentState};
+use super::segments::Run;
 use super::space::write_header;
+use super::targets::{Action, Targets};
 use super::writer::Writer;
-use crate::error::is_full;
-use crate::log_dir::{CLEAN_SHUTDOWN_MARKER, withdraw_boot_markers};
-use crate::partition_metadata::is_same_topic;
+use crate::log_dir::withdraw_boot_markers;
+use crate::sealed;
 use crate::segment::name;
-
-/// The memory in which a replay merges small appends.
-const BUFFERS_BYTES_MAX: u64 = 16 << 20;
 
 /// The reason why acknowledged records of any partition may be missing.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -51,6 +49,8 @@ pub enum JournalDamage {
     Header,
     /// The entry at this position in the file had been synced, and is corrupt.
     Entry(u64),
+    /// A partition directory has another topic ID than its entries.
+    TopicId,
 }
 
 impl fmt::Display for JournalDamage {
@@ -63,6 +63,9 @@ impl fmt::Display for JournalDamage {
                 )
             }
             Self::Header => write!(f, "the journal's header is corrupt"),
+            Self::TopicId => {
+                write!(f, "the journal has records for a directory whose topic id has changed")
+            }
             Self::Entry(position) => {
                 write!(f, "the journal's entry at position {position} is corrupt")
             }
@@ -77,140 +80,6 @@ pub struct ReplayReport {
     pub bytes: u64,
     /// The damage that was found, if any.
     pub damage: Option<JournalDamage>,
-}
-
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Action {
-    Skip,
-    Write,
-}
-
-/// A segment that has an open run.
-pub(super) struct Target {
-    pub state: Arc<SegmentState>,
-    id: SegmentId,
-    /// The length, including what was replayed so far, or `None` if there is no file.
-    pub len: Option<u64>,
-    is_other_topic: bool,
-    has_topic_id: bool,
-    /// Whether the file is shorter than its part that had been synced.
-    is_short: bool,
-}
-
-impl Target {
-    pub(super) fn read(journal: &Journal, id: &SegmentId) -> io::Result<Self> {
-        let dir = journal.root.join(id.partition.to_string());
-        let path = name::file(&dir, id.base, name::LOG);
-        let metadata = if_found(journal.disk.read(&dir.join(name::PARTITION_METADATA)))?;
-        let stored_id =
-            metadata.and_then(|bytes| name::parse_metadata(str::from_utf8(&bytes).ok()?));
-        Ok(Self {
-            len: if_found(journal.disk.open(&path, OpenMode::Read).and_then(|file| file.len()))?,
-            state: journal.segments.get_or_create(&path),
-            id: id.clone(),
-            is_other_topic: stored_id.is_some_and(|stored| !is_same_topic(stored, id.topic_id)),
-            has_topic_id: stored_id.is_some(),
-            is_short: false,
-        })
-    }
-
-    /// Decides about the append of `bytes` at `position`, in the entry at `lsn`. The file's length proves nothing even in
-    /// the same boot, because the volume may be a snapshot, or may have been detached.
-    pub(super) fn action(
-        &self,
-        journal: &Journal,
-        contents: &Contents,
-        lsn: Lsn,
-        position: u64,
-        bytes: &[u8],
-    ) -> io::Result<Action> {
-        let len = self.len.unwrap_or(0);
-        let precedes_damage = contents.damage.is_some_and(|(_, last)| lsn < last);
-        let follows_damage = contents.damage.is_some_and(|(first, _)| lsn > first);
-        let is_skipped = self.is_other_topic
-            || (!follows_damage && !self.is_short && position > len)
-            || (precedes_damage
-                && position < len
-                && self.has_other_bytes(journal, position, bytes)?);
-        Ok(if is_skipped { Action::Skip } else { Action::Write })
-    }
-
-    /// Zeros are what a lost write leaves.
-    fn has_other_bytes(&self, journal: &Journal, position: u64, bytes: &[u8]) -> io::Result<bool> {
-        let Some(file) = if_found(journal.disk.open(&self.state.path, OpenMode::Read))? else {
-            return Ok(false);
-        };
-        let mut stored = vec![0; bytes.len().min(in_memory(file.len()?.saturating_sub(position)))];
-        file.read_exact_at(&mut stored, position)?;
-        Ok(stored.iter().zip(bytes).any(|(stored, journaled)| *stored != 0 && stored != journaled))
-    }
-
-    fn dir(&self) -> &Path {
-        self.state.path.parent().expect("a segment is in a directory")
-    }
-
-    fn write(&mut self, journal: &Journal, position: u64, bytes: &[u8]) -> io::Result<()> {
-        if !self.has_topic_id {
-            journal.disk.create_dir_all(self.dir())?;
-            let text = name::metadata_text(self.id.topic_id);
-            journal
-                .disk
-                .write_atomic(&self.dir().join(name::PARTITION_METADATA), text.as_bytes())?;
-            self.has_topic_id = true;
-        }
-        if self.len.is_none() {
-            journal.disk.open(&self.state.path, OpenMode::Create)?;
-        }
-        if self.state.buffer().end() != Some(position) {
-            journal.write_buffer(&self.state)?;
-        }
-        self.state.extend_buffer(position, bytes);
-        self.len = self.len.max(Some(position + bytes.len() as u64));
-        if self.state.buffer().bytes.len() >= BUFFER_BYTES_MAX
-            || journal.stats().buffered_bytes >= BUFFERS_BYTES_MAX
-        {
-            self.write_if_room(journal)?;
-        }
-        Ok(())
-    }
-
-    /// On a full disk, the bytes stay in the buffer and in the journal.
-    fn write_if_room(&self, journal: &Journal) -> io::Result<()> {
-        match journal.write_buffer(&self.state) {
-            Err(error) if is_full(&error) => Ok(()),
-            result => result,
-        }
-    }
-}
-
-/// The segments of the open runs.
-#[derive(Default)]
-pub(super) struct Targets {
-    pub list: Vec<Target>,
-    by_run: BTreeMap<Lsn, usize>,
-}
-
-impl Targets {
-    pub(super) fn read(journal: &Journal, contents: &Contents) -> io::Result<Self> {
-        let mut targets = Self::default();
-        let mut by_id = BTreeMap::new();
-        for (lsn, run) in &contents.runs {
-            let index = *by_id.entry(run.segment.encode()).or_insert(targets.list.len());
-            if index == targets.list.len() {
-                // Only the oldest run knows what the file must have without the journal.
-                let mut target = Target::read(journal, &run.segment)?;
-                target.is_short = !target.is_other_topic
-                    && target.len.unwrap_or(0) < run.segment.synced_bytes.min(run.limit);
-                targets.list.push(target);
-            }
-            targets.by_run.insert(*lsn, index);
-        }
-        Ok(targets)
-    }
-
-    pub(super) fn of_run(&mut self, run: Lsn) -> &mut Target {
-        &mut self.list[self.by_run[&run]]
-    }
 }
 
 pub(super) fn if_found<T>(result: io::Result<T>) -> io::Result<Option<T>> {
@@ -229,10 +98,12 @@ impl Journal {
     ) -> io::Result<(Arc<Self>, ReplayReport)> {
         let journal = Self::new(disk, root);
         let mut report = ReplayReport::default();
-        if journal.is_left_over() {
-            tracing::warn!(path = %journal.damaged_path().display(), "set aside a journal that is older than the last clean stop");
-            journal.disk.rename(&journal.path(), &journal.damaged_path())?;
-            journal.disk.sync_dir(root)?;
+        match journal.is_needed()? {
+            Some(false) => journal.remove_leftover()?,
+            Some(true) if !journal.disk.exists(&journal.path()) => {
+                report.damage = Some(JournalDamage::Missing)
+            }
+            Some(true) | None => {}
         }
         if let Some(file) = if_found(journal.disk.open(&journal.path(), OpenMode::Write))? {
             // What is replayed must be on disk. After a failed sync, the page cache may claim more than that.
@@ -252,14 +123,43 @@ impl Journal {
         Ok((journal, report))
     }
 
-    /// Whether there is a file, although both the marker of a clean stop and the directory's format say that there is none.
-    pub(super) fn is_left_over(&self) -> bool {
-        let has_first_format = |text: Vec<u8>| {
-            String::from_utf8_lossy(&text).lines().any(|line| line == "klamm.format=1")
+    /// Whether the directory's format says that its logs are incomplete without a journal. `None` if it names no format.
+    pub(super) fn is_needed(&self) -> io::Result<Option<bool>> {
+        let read = |name: &str| {
+            if_found(self.disk.read(&self.root.join(name))).map(Option::unwrap_or_default)
         };
-        self.disk.exists(&self.path())
-            && self.disk.exists(&self.root.join(CLEAN_SHUTDOWN_MARKER))
-            && self.disk.read(&self.root.join("meta.properties")).is_ok_and(has_first_format)
+        // The copy is written first.
+        let copy = read("meta.properties.copy")?;
+        let original = read("meta.properties")?;
+        let original = String::from_utf8_lossy(&original);
+        let text = sealed::unseal(&copy).unwrap_or(&original);
+        match text.lines().find_map(|line| line.strip_prefix("klamm.format=")).map(str::trim) {
+            None => Ok(None),
+            Some("1") => Ok(Some(false)),
+            Some("2") => Ok(Some(true)),
+            Some(format) => Err(io::Error::other(format!(
+                "{} has format {format:?}; hint: run a newer version of klamm",
+                self.root.display()
+            ))),
+        }
+    }
+
+    fn remove_leftover(&self) -> io::Result<()> {
+        let Some(file) = if_found(self.disk.open(&self.path(), OpenMode::Read))? else {
+            return Ok(());
+        };
+        // A killed broker may not have synced its change of the format.
+        self.disk.sync_dir(&self.root)?;
+        let contents = read_header(&*file)?
+            .map(|header| Contents::read(&*file, &header, false))
+            .transpose()?;
+        if contents.is_some_and(|it| it.runs.is_empty()) {
+            self.disk.remove_file(&self.path())?;
+        } else {
+            tracing::warn!(path = %self.damaged_path().display(), "set aside a journal that is older than the logs");
+            self.disk.rename(&self.path(), &self.damaged_path())?;
+        }
+        self.disk.sync_dir(&self.root)
     }
 
     /// Returns where the last damaged journal is kept.
@@ -273,22 +173,24 @@ impl Journal {
         mut header: Header,
         is_same_boot: bool,
     ) -> io::Result<ReplayReport> {
-        let contents = Contents::read(&*file, &header, is_same_boot)?;
-        let damage =
+        let mut contents = Contents::read(&*file, &header, is_same_boot)?;
+        remove_ended_runs(self, &*file, &header, &mut contents)?;
+        let mut damage =
             contents.damage.map(|(first, _)| JournalDamage::Entry(header.locate(first).start));
-        let mut report = ReplayReport { bytes: 0, damage };
         let mut targets = Targets::read(self, &contents)?;
-        if let Some(remains) = contents.remains(&*file, &header)?.filter(|_| damage.is_none()) {
+        for target in targets.list.iter().filter(|target| target.is_other_topic) {
+            tracing::error!(path = %target.dir().display(), "not replaying records into a directory with another topic id");
+            damage.get_or_insert(JournalDamage::TopicId);
+        }
+        let mut report = ReplayReport { bytes: 0, damage };
+        if damage.is_none() && contents.lacks_end_marker(&*file, &header)? {
             if is_same_boot {
                 tracing::warn!(
                     "the journal ends in an incomplete write; recovering as after a power loss"
                 );
-                withdraw_boot_markers(&*self.disk, &self.root)?;
             }
-            file.write_all_at(
-                &[IoSlice::new(&vec![0; in_memory(remains.end - remains.start)])],
-                remains.start,
-            )?;
+            // A tool may not know the broker's boot ID, and either marker may exist without the other.
+            withdraw_boot_markers(&*self.disk, &self.root)?;
         }
         for target in targets.list.iter().filter(|target| target.is_short) {
             // The marker comes first, because the file will no longer be short.
@@ -308,8 +210,9 @@ impl Journal {
             Ok(())
         })?;
         targets.list.iter().try_for_each(|target| target.write_if_room(self))?;
-        for lsn in contents.runs.keys() {
-            let end = run_ends.get(lsn).copied().unwrap_or(0);
+        for (lsn, run) in &contents.runs {
+            // Even a run without appends claims a length, which a truncation has to revoke.
+            let end = run_ends.get(lsn).copied().unwrap_or(run.segment.synced_bytes.min(run.limit));
             targets.of_run(*lsn).state.runs().open.push(Run { lsn: *lsn, end });
         }
         if damage.is_some() {
@@ -325,10 +228,11 @@ impl Journal {
         header.synced = contents.end;
         header.generation += 1;
         write_header(&*file, &mut header)?;
+        let mut writer = Writer::new(Arc::clone(&file), header);
+        writer.mark_end()?;
         file.sync_data()?;
         // Read-ahead has cached the file in units that are too large for small writes.
         file.drop_cached(0, file.len()?);
-        let mut writer = Writer::new(file, header);
         writer.runs = contents
             .runs
             .keys()
@@ -337,8 +241,7 @@ impl Journal {
         self.install(Some(writer));
         // The segment may grow again, and the next replay must skip the same appends.
         for target in &targets.list {
-            let len = target.len.filter(|_| !target.is_other_topic);
-            self.truncate(&target.state, len.unwrap_or(0))?;
+            self.truncate(&target.state, target.len.unwrap_or(0))?;
         }
         Ok(report)
     }

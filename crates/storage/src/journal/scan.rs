@@ -2,13 +2,12 @@
 
 use std::collections::BTreeMap;
 use std::io;
-use std::ops::Range;
 
 use world::File;
 
 use super::format::{
-    APPEND_BYTES_MAX, BLOCK, ENTRY_HEADER_BYTES, Entry, HEADERS_BYTES, Header, Kind, Lsn,
-    SegmentId, in_memory,
+    APPEND_BYTES_MAX, ENTRY_HEADER_BYTES, Entry, HEADERS_BYTES, Header, Kind, Lsn, SegmentId,
+    in_memory,
 };
 
 const READ_BYTES: usize = 1 << 20;
@@ -127,23 +126,16 @@ impl Contents {
                 run.limit = run.limit.min(entry.position);
             }
         }
-        Ok(Self { end, damage: damaged.first().copied().zip(damaged.last().copied()), runs: begun })
+        let is_shortened = file.len()? < HEADERS_BYTES as u64 + header.size();
+        let damage = damaged.first().copied().zip(damaged.last().copied());
+        Ok(Self { end, damage: damage.or(is_shortened.then_some((end, end))), runs: begun })
     }
 
-    /// Returns the positions in the file of a torn or corrupt entry at the end, up to the end of its first block.
-    pub(super) fn remains(
-        &self,
-        file: &dyn File,
-        header: &Header,
-    ) -> io::Result<Option<Range<u64>>> {
-        if self.end == header.limit() {
-            return Ok(None);
-        }
-        let start = header.locate(self.end).start;
-        let end = (start + 1).next_multiple_of(BLOCK).min(file.len()?.max(start));
-        let mut rest = vec![0; in_memory(end - start)];
-        file.read_exact_at(&mut rest, start)?;
-        Ok(Entry::has_remains(&rest, header, self.end).then_some(start..end))
+    /// Whether a torn or corrupt entry may follow the last intact one.
+    pub(super) fn lacks_end_marker(&self, file: &dyn File, header: &Header) -> io::Result<bool> {
+        let mut reader = Reader { window_start: self.end, ..Reader::new(file, header) };
+        reader.move_window(self.end)?;
+        Ok(!reader.window.starts_with(&header.end_marker(self.end)))
     }
 
     /// Calls `visit` with the LSN, the entry and the bytes of each append that was not revoked.

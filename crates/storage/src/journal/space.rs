@@ -75,6 +75,7 @@ impl Journal {
         let result = (0..SPARE_CHUNKS)
             .try_for_each(|_| add_chunk(&*file, &mut header))
             .and_then(|()| write_header(&*file, &mut header))
+            .and_then(|()| Writer::new(Arc::clone(&file), header.clone()).mark_end())
             .and_then(|()| self.check_sync(file.sync_data()));
         if let Err(error) = result {
             // The first error is the one to report.

@@ -9,7 +9,9 @@ use wire::record::batch::{Crc32c, crc32c};
 use world::File;
 use world::disk::BLOCK_BYTES;
 
-use super::format::{BLOCK, ENTRY_HEADER_BYTES, Entry, Header, Kind, Lsn, in_memory};
+use super::format::{
+    BLOCK, END_MARKER_BYTES, ENTRY_HEADER_BYTES, Entry, Header, Kind, Lsn, in_memory,
+};
 use super::segments::SegmentState;
 
 static ZEROS: [u8; BLOCK_BYTES] = [0; BLOCK_BYTES];
@@ -78,20 +80,24 @@ impl Writer {
             payload_crc: payload.crc,
         };
         let end = self.end + entry.size();
-        let reserved = ((self.runs.len() + 1) * ENTRY_HEADER_BYTES) as u64;
+        let reserved = ((self.runs.len() + 1) * ENTRY_HEADER_BYTES + END_MARKER_BYTES) as u64;
         if kind != Kind::End && end + reserved > self.header.limit() {
             return Err(io::ErrorKind::StorageFull.into());
         }
         let encoded = entry.encode(&self.header, self.end);
-        let mut slices = Vec::with_capacity(payload.parts.len() + 2);
+        let mut slices = Vec::with_capacity(payload.parts.len() + 3);
         slices.push(IoSlice::new(&encoded));
         slices.extend(payload.parts.iter().map(|part| IoSlice::new(part)));
+        let marker = self.header.end_marker(end);
+        slices.push(IoSlice::new(&marker));
+        let [written_before, written] = [self.end, end].map(|lsn| lsn + END_MARKER_BYTES as u64);
         // The kernel would have to read a block that is not cached and is only partly overwritten.
-        if end > self.end.next_multiple_of(BLOCK) {
-            slices.push(IoSlice::new(&ZEROS[..in_memory(end.next_multiple_of(BLOCK) - end)]));
+        if written > written_before.next_multiple_of(BLOCK) {
+            slices
+                .push(IoSlice::new(&ZEROS[..in_memory(written.next_multiple_of(BLOCK) - written)]));
         }
         let room = self.header.locate(self.end);
-        if room.start + entry.size() <= room.end {
+        if room.start + (written - self.end) <= room.end {
             self.file.write_all_at(&slices, room.start)?;
         } else {
             self.write_across_chunks(&slices)?;
@@ -101,6 +107,11 @@ impl Writer {
             self.revoked = end;
         }
         Ok(())
+    }
+
+    /// Marks the end of a journal that was created or replayed.
+    pub(super) fn mark_end(&self) -> io::Result<()> {
+        self.write_across_chunks(&[IoSlice::new(&self.header.end_marker(self.end))])
     }
 
     fn write_across_chunks(&self, slices: &[IoSlice<'_>]) -> io::Result<()> {

@@ -66,6 +66,8 @@ pub(crate) struct LoadParams<'a> {
     /// Whether the machine has stayed up since the logs were last opened, so that even unsynced
     /// writes are intact.
     pub is_same_boot: bool,
+    /// Whether a damaged journal may have held the end of any segment.
+    pub has_journal_damage: bool,
     pub now_ms: i64,
 }
 
@@ -128,7 +130,26 @@ pub(crate) fn empty(
 }
 
 /// Recovers the log in a partition directory. Performs blocking I/O.
-pub(crate) fn open(mut params: LoadParams<'_>) -> Result<(LoadedLog, RecoveryReport), OpenError> {
+pub(crate) fn open(params: LoadParams<'_>) -> Result<(LoadedLog, RecoveryReport), OpenError> {
+    let LoadParams { disk, has_journal_damage, .. } = params;
+    let dir = params.dir.clone();
+    let path = dir.join(name::JOURNAL_DAMAGE);
+    let result = recover(params);
+    let marked = match &result {
+        Ok((_, report)) if report.had_journal_damage => disk.remove_file(&path),
+        // The repair and the start after it have to know.
+        Err(OpenError::Quarantined { .. } | OpenError::MissingStart { .. })
+            if has_journal_damage && disk.exists(&dir) =>
+        {
+            disk.open(&path, OpenMode::Create).map(drop)
+        }
+        Ok(_) | Err(_) => return result,
+    };
+    marked.and_then(|()| disk.sync_dir(&dir)).map_err(|source| OpenError::Io { path, source })?;
+    result
+}
+
+fn recover(mut params: LoadParams<'_>) -> Result<(LoadedLog, RecoveryReport), OpenError> {
     let mut report = RecoveryReport::default();
     let io_error = |path: &Path, source: io::Error| OpenError::Io { path: path.to_owned(), source };
     if params.config.compact {
@@ -139,6 +160,8 @@ pub(crate) fn open(mut params: LoadParams<'_>) -> Result<(LoadedLog, RecoveryRep
     listing
         .remove_below(params.disk, &params.dir, params.log_start, &mut report.removed_files)
         .map_err(|source| io_error(&params.dir, source))?;
+    report.had_journal_damage = listing.has_journal_damage;
+    params.has_journal_damage |= listing.has_journal_damage;
     if listing.logs.is_empty() {
         let missing_end =
             params.required_end().filter(|required| !params.is_remote_below(*required));
@@ -162,12 +185,6 @@ pub(crate) fn open(mut params: LoadParams<'_>) -> Result<(LoadedLog, RecoveryRep
     loader.run(&mut report)?;
     let SegmentLoader { mut segments, mut epochs, mut epochs_changed, has_epochs_file, .. } =
         loader;
-    if listing.has_journal_damage {
-        let path = params.dir.join(name::JOURNAL_DAMAGE);
-        let removed =
-            params.disk.remove_file(&path).and_then(|()| params.disk.sync_dir(&params.dir));
-        removed.map_err(|source| io_error(&path, source))?;
-    }
     let mut end = segments.back().map_or(params.log_start, |last| last.end);
     let first = segments.front().map_or(params.log_start, |first| first.base);
     if end < params.log_start {
@@ -368,10 +385,13 @@ impl<'a> SegmentLoader<'a> {
 
     /// Whether an offset gap before the segment at `base` is legitimate. Compacted logs written by
     /// Kafka or by older replicas have gaps between segments. In unflushed data, however, a gap can
-    /// also result from a power loss.
+    /// also result from a power loss, and in uncompacted data from a damaged journal.
     fn may_have_gap_before(&self, base: Offset) -> bool {
-        self.params.cleaned_offset.is_some()
-            && (self.params.is_same_boot || base <= self.flushed_offset)
+        let Some(cleaned_offset) = self.params.cleaned_offset else { return false };
+        if self.params.has_journal_damage {
+            return base <= cleaned_offset;
+        }
+        self.params.is_same_boot || base <= self.flushed_offset
     }
 
     /// Deletes `later_segments`, and truncates the last loaded segment to its valid size.

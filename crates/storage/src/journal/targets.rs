@@ -1,0 +1,172 @@
+//! The segments that a replay writes to, and the decision about each append. `replay` has the table of cases.
+
+use std::collections::BTreeMap;
+use std::io;
+use std::path::Path;
+use std::sync::Arc;
+
+use world::OpenMode;
+
+use super::Journal;
+use super::file::BUFFER_BYTES_MAX;
+use super::format::{Lsn, SegmentId, in_memory};
+use super::replay::if_found;
+use super::scan::Contents;
+use super::segments::SegmentState;
+use crate::error::is_full;
+use crate::partition_metadata::{PartitionMetadataFile, is_same_topic};
+use crate::segment::name;
+
+/// The memory in which a replay merges small appends.
+const BUFFERS_BYTES_MAX: u64 = 16 << 20;
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Action {
+    Skip,
+    Write,
+}
+
+/// A segment that has an open run.
+pub(super) struct Target {
+    pub state: Arc<SegmentState>,
+    id: SegmentId,
+    /// The length, including what was replayed so far, or `None` if there is no file.
+    pub len: Option<u64>,
+    pub is_other_topic: bool,
+    has_topic_id: bool,
+    /// Shared within a topic, so that a replay needs no more space than the broker did.
+    metadata_file: Arc<PartitionMetadataFile>,
+    /// Whether the file is shorter than its part that had been synced.
+    pub is_short: bool,
+}
+
+impl Target {
+    pub(super) fn read(journal: &Journal, id: &SegmentId) -> io::Result<Self> {
+        let dir = journal.root.join(id.partition.to_string());
+        let path = name::file(&dir, id.base, name::LOG);
+        let metadata = if_found(journal.disk.read(&dir.join(name::PARTITION_METADATA)))?;
+        let stored_id =
+            metadata.and_then(|bytes| name::parse_metadata(str::from_utf8(&bytes).ok()?));
+        Ok(Self {
+            len: if_found(journal.disk.open(&path, OpenMode::Read).and_then(|file| file.len()))?,
+            state: journal.segments.get_or_create(&path),
+            id: id.clone(),
+            is_other_topic: stored_id.is_some_and(|stored| !is_same_topic(stored, id.topic_id)),
+            has_topic_id: stored_id.is_some(),
+            metadata_file: Arc::default(),
+            is_short: false,
+        })
+    }
+
+    /// Decides about the append of `bytes` at `position`, in the entry at `lsn`. The file's length proves nothing even in
+    /// the same boot, because the volume may be a snapshot, or may have been detached.
+    pub(super) fn action(
+        &self,
+        journal: &Journal,
+        contents: &Contents,
+        lsn: Lsn,
+        position: u64,
+        bytes: &[u8],
+    ) -> io::Result<Action> {
+        let len = self.len.unwrap_or(0);
+        let precedes_damage = contents.damage.is_some_and(|(_, last)| lsn < last);
+        let follows_damage = contents.damage.is_some_and(|(first, _)| lsn > first);
+        let is_skipped = self.is_other_topic
+            || (!follows_damage && !self.is_short && position > len)
+            || (precedes_damage
+                && position < len
+                && self.has_other_bytes(journal, position, bytes)?);
+        Ok(if is_skipped { Action::Skip } else { Action::Write })
+    }
+
+    /// Zeros are what a lost write leaves.
+    pub(super) fn has_other_bytes(
+        &self,
+        journal: &Journal,
+        position: u64,
+        bytes: &[u8],
+    ) -> io::Result<bool> {
+        let Some(file) = if_found(journal.disk.open(&self.state.path, OpenMode::Read))? else {
+            return Ok(false);
+        };
+        let mut stored = vec![0; bytes.len().min(in_memory(file.len()?.saturating_sub(position)))];
+        file.read_exact_at(&mut stored, position)?;
+        Ok(stored.iter().zip(bytes).any(|(stored, journaled)| *stored != 0 && stored != journaled))
+    }
+
+    pub(super) fn dir(&self) -> &Path {
+        self.state.path.parent().expect("a segment is in a directory")
+    }
+
+    pub(super) fn write(
+        &mut self,
+        journal: &Journal,
+        position: u64,
+        bytes: &[u8],
+    ) -> io::Result<()> {
+        if !self.has_topic_id {
+            journal.disk.create_dir_all(self.dir())?;
+            let path = self.dir().join(name::PARTITION_METADATA);
+            if_found(journal.disk.remove_file(&path))?;
+            self.metadata_file.create(&*journal.disk, self.dir(), self.id.topic_id)?;
+            journal.disk.open(&path, OpenMode::Write)?.sync_data()?;
+            journal.disk.sync_dir(self.dir())?;
+            self.has_topic_id = true;
+        }
+        if self.len.is_none() {
+            journal.disk.open(&self.state.path, OpenMode::Create)?;
+        }
+        if self.state.buffer().end() != Some(position) {
+            journal.write_buffer(&self.state)?;
+        }
+        self.state.extend_buffer(position, bytes);
+        self.len = self.len.max(Some(position + bytes.len() as u64));
+        if self.state.buffer().bytes.len() >= BUFFER_BYTES_MAX
+            || journal.stats().buffered_bytes >= BUFFERS_BYTES_MAX
+        {
+            self.write_if_room(journal)?;
+        }
+        Ok(())
+    }
+
+    /// On a full disk, the bytes stay in the buffer and in the journal.
+    pub(super) fn write_if_room(&self, journal: &Journal) -> io::Result<()> {
+        match journal.write_buffer(&self.state) {
+            Err(error) if is_full(&error) => Ok(()),
+            result => result,
+        }
+    }
+}
+
+/// The segments of the open runs.
+#[derive(Default)]
+pub(super) struct Targets {
+    pub list: Vec<Target>,
+    by_run: BTreeMap<Lsn, usize>,
+}
+
+impl Targets {
+    pub(super) fn read(journal: &Journal, contents: &Contents) -> io::Result<Self> {
+        let mut targets = Self::default();
+        let mut by_id = BTreeMap::new();
+        let mut metadata_files = BTreeMap::new();
+        for (lsn, run) in &contents.runs {
+            let index = *by_id.entry(run.segment.encode()).or_insert(targets.list.len());
+            if index == targets.list.len() {
+                // Only the oldest run knows what the file must have without the journal.
+                let mut target = Target::read(journal, &run.segment)?;
+                target.is_short = !target.is_other_topic
+                    && target.len.unwrap_or(0) < run.segment.synced_bytes.min(run.limit);
+                target.metadata_file =
+                    Arc::clone(metadata_files.entry(run.segment.topic_id).or_default());
+                targets.list.push(target);
+            }
+            targets.by_run.insert(*lsn, index);
+        }
+        Ok(targets)
+    }
+
+    pub(super) fn of_run(&mut self, run: Lsn) -> &mut Target {
+        &mut self.list[self.by_run[&run]]
+    }
+}
