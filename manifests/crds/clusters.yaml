@@ -466,12 +466,20 @@ spec:
                     pattern: ^https?://[a-zA-Z0-9.:-]+/?$
                     type: string
                 type: object
+              deletedTopicRetention:
+                description: |-
+                  How long a deleted topic is kept, so that `klamm topic undelete` can bring it back. If omitted,
+                  deleting a topic erases it at once.
+                maxLength: 32
+                pattern: ^([0-9]{1,9}(ms|s|m|h|d|w))+$
+                type: string
               deletionProtection:
                 default: false
                 description: |-
                   If true, the API server rejects deletion of the Cluster, through an admission policy that is
                   installed with the CRDs. Deleting one of its Topics, ConsumerGroups or Schemas then keeps
-                  the data, unless that resource sets `deletionProtection: false`.
+                  the data, unless that resource sets `deletionProtection: false`. The operator also makes the
+                  volumes survive the deletion of the namespace, or reports `VolumesUnprotected`.
                 type: boolean
               disruption:
                 default:

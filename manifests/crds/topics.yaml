@@ -165,6 +165,11 @@ spec:
                 default: false
                 description: If true, the operator makes no changes but still updates the status.
                 type: boolean
+              protectFromClients:
+                description: |-
+                  If true, brokers also refuse Kafka clients and the command line that would delete the topic or
+                  its records, or shorten its retention. Sets `klamm.deletion.protection`, which outlives this resource.
+                type: boolean
               replicas:
                 description: Replication factor. Defaults to the brokers' `default.replication.factor`.
                 format: int32

@@ -47,6 +47,8 @@ spec:
     message: "spec.nodePools: storage.size must be greater than zero"
   - expression: "oldObject == null || (!has(object.spec.nodePools) || !has(oldObject.spec.nodePools) || oldObject.spec.nodePools.all(old, object.spec.nodePools.all(new, new.name != old.name || (quantity(string(has(new.storage) && has(new.storage.size) ? new.storage.size : object.spec.storage.size)).compareTo(quantity(string(has(old.storage) && has(old.storage.size) ? old.storage.size : oldObject.spec.storage.size))) >= 0 && (has(new.storage) && has(new.storage.storageClassName) ? new.storage.storageClassName : '') == (has(old.storage) && has(old.storage.storageClassName) ? old.storage.storageClassName : '')))))"
     message: "spec.nodePools: storage cannot shrink or change its class; hint: add a second pool"
+  - expression: "!has(object.spec.deletedTopicRetention) || !has(object.spec.config) || !('klamm.deleted.topic.retention.ms' in object.spec.config)"
+    message: "spec.deletedTopicRetention: is set twice: also as config[\"klamm.deleted.topic.retention.ms\"]"
 ---
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicyBinding
@@ -108,6 +110,8 @@ spec:
     message: "spec.replicationPath: is set twice: also as config[\"klamm.replication.path\"]"
   - expression: "!has(object.spec.leaderRack) || !has(object.spec.config) || !('klamm.leader.rack' in object.spec.config)"
     message: "spec.leaderRack: is set twice: also as config[\"klamm.leader.rack\"]"
+  - expression: "!has(object.spec.protectFromClients) || !has(object.spec.config) || !('klamm.deletion.protection' in object.spec.config)"
+    message: "spec.protectFromClients: is set twice: also as config[\"klamm.deletion.protection\"]"
   - expression: "!has(object.spec.unmanagedConfig) || !has(object.spec.config) || object.spec.unmanagedConfig.all(key, !(key in object.spec.config))"
     message: "spec.unmanagedConfig: lists a setting that is also in config; hint: remove it from one of them"
   - expression: "!has(object.spec.validation) || !has(object.spec.config) || object.spec.config.all(key, !key.startsWith('klamm.schema.'))"

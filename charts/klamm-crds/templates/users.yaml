@@ -108,6 +108,12 @@ spec:
                   type: object
                 maxItems: 256
                 type: array
+              adoptExisting:
+                description: |-
+                  Whether to take over a user that already has a password or ACLs, and replace them. Defaults to
+                  true, except in a Helm release, whose rollback would delete that user. A User outside the
+                  Cluster's namespace never does.
+                type: boolean
               authentication:
                 description: The user's credential.
                 properties:

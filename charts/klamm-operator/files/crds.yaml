@@ -46,6 +46,8 @@ spec:
     message: "spec.nodePools: storage.size must be greater than zero"
   - expression: "oldObject == null || (!has(object.spec.nodePools) || !has(oldObject.spec.nodePools) || oldObject.spec.nodePools.all(old, object.spec.nodePools.all(new, new.name != old.name || (quantity(string(has(new.storage) && has(new.storage.size) ? new.storage.size : object.spec.storage.size)).compareTo(quantity(string(has(old.storage) && has(old.storage.size) ? old.storage.size : oldObject.spec.storage.size))) >= 0 && (has(new.storage) && has(new.storage.storageClassName) ? new.storage.storageClassName : '') == (has(old.storage) && has(old.storage.storageClassName) ? old.storage.storageClassName : '')))))"
     message: "spec.nodePools: storage cannot shrink or change its class; hint: add a second pool"
+  - expression: "!has(object.spec.deletedTopicRetention) || !has(object.spec.config) || !('klamm.deleted.topic.retention.ms' in object.spec.config)"
+    message: "spec.deletedTopicRetention: is set twice: also as config[\"klamm.deleted.topic.retention.ms\"]"
 ---
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicyBinding
@@ -105,6 +107,8 @@ spec:
     message: "spec.replicationPath: is set twice: also as config[\"klamm.replication.path\"]"
   - expression: "!has(object.spec.leaderRack) || !has(object.spec.config) || !('klamm.leader.rack' in object.spec.config)"
     message: "spec.leaderRack: is set twice: also as config[\"klamm.leader.rack\"]"
+  - expression: "!has(object.spec.protectFromClients) || !has(object.spec.config) || !('klamm.deletion.protection' in object.spec.config)"
+    message: "spec.protectFromClients: is set twice: also as config[\"klamm.deletion.protection\"]"
   - expression: "!has(object.spec.unmanagedConfig) || !has(object.spec.config) || object.spec.unmanagedConfig.all(key, !(key in object.spec.config))"
     message: "spec.unmanagedConfig: lists a setting that is also in config; hint: remove it from one of them"
   - expression: "!has(object.spec.validation) || !has(object.spec.config) || object.spec.config.all(key, !key.startsWith('klamm.schema.'))"
@@ -724,12 +728,20 @@ spec:
                     pattern: ^https?://[a-zA-Z0-9.:-]+/?$
                     type: string
                 type: object
+              deletedTopicRetention:
+                description: |-
+                  How long a deleted topic is kept, so that `klamm topic undelete` can bring it back. If omitted,
+                  deleting a topic erases it at once.
+                maxLength: 32
+                pattern: ^([0-9]{1,9}(ms|s|m|h|d|w))+$
+                type: string
               deletionProtection:
                 default: false
                 description: |-
                   If true, the API server rejects deletion of the Cluster, through an admission policy that is
                   installed with the CRDs. Deleting one of its Topics, ConsumerGroups or Schemas then keeps
-                  the data, unless that resource sets `deletionProtection: false`.
+                  the data, unless that resource sets `deletionProtection: false`. The operator also makes the
+                  volumes survive the deletion of the namespace, or reports `VolumesUnprotected`.
                 type: boolean
               disruption:
                 default:
@@ -2347,6 +2359,11 @@ spec:
                 default: false
                 description: If true, the operator makes no changes but still updates the status.
                 type: boolean
+              protectFromClients:
+                description: |-
+                  If true, brokers also refuse Kafka clients and the command line that would delete the topic or
+                  its records, or shorten its retention. Sets `klamm.deletion.protection`, which outlives this resource.
+                type: boolean
               replicas:
                 description: Replication factor. Defaults to the brokers' `default.replication.factor`.
                 format: int32
@@ -3343,6 +3360,12 @@ spec:
                   type: object
                 maxItems: 256
                 type: array
+              adoptExisting:
+                description: |-
+                  Whether to take over a user that already has a password or ACLs, and replace them. Defaults to
+                  true, except in a Helm release, whose rollback would delete that user. A User outside the
+                  Cluster's namespace never does.
+                type: boolean
               authentication:
                 description: The user's credential.
                 properties:
