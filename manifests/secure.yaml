@@ -24,7 +24,8 @@ metadata: {name: payments}
 spec:
   clusterRef: {name: secure}
   partitions: 6
-  protectFromClients: true    # nobody can delete or trim it until this is false
+  retention: {time: 30d}
+  protectFromClients: true    # deleting or trimming it is refused until this is false
 ---
 apiVersion: klamm.io/v1alpha1
 kind: User

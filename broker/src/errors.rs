@@ -135,7 +135,9 @@ impl KafkaCode for UndeleteError {
             Self::Name(error) => error.code(),
             Self::Swap(error) => error.code(),
             Self::Config(_) => ErrorCode::InvalidConfig,
-            Self::WasProtected | Self::OtherTeam { .. } => ErrorCode::PolicyViolation,
+            Self::WasProtected | Self::Declared(..) | Self::OtherTeam { .. } => {
+                ErrorCode::PolicyViolation
+            }
         }
     }
 }

@@ -143,9 +143,10 @@ pub struct SchemaSpec {
 }
 
 impl Schema {
-    /// The subject in the registry.
+    /// The subject in the registry, which stores it without the default context.
     pub fn subject(&self) -> String {
-        self.spec.subject.clone().unwrap_or_else(|| self.name_any())
+        let subject = self.spec.subject.as_deref().map(|it| it.trim_start_matches(":.:"));
+        subject.map_or_else(|| self.name_any(), str::to_owned)
     }
 }
 

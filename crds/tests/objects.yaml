@@ -796,3 +796,15 @@
     leaderRack: b
     config: {klamm.replication.path: direct, klamm.leader.rack: c}
   errors: [spec.replicationPath, spec.leaderRack]
+
+# --- Protection
+
+- case: a Topic that sets its protection twice
+  kind: Topic
+  spec: {clusterRef: {name: a}, protectFromClients: true, config: {klamm.deletion.protection: "true"}}
+  errors: [spec.protectFromClients]
+
+- case: a Cluster that sets the retention of deleted topics twice
+  kind: Cluster
+  spec: {storage: {size: 1Gi}, deletedTopicRetention: 1d, config: {klamm.deleted.topic.retention.ms: "1"}}
+  errors: [spec.deletedTopicRetention]

@@ -69,6 +69,10 @@ rules:
   - apiGroups: [""]
     resources: [persistentvolumes]
     verbs: [get]
+  # To give the volumes of a protected Cluster the reclaim policy Retain.
+  - apiGroups: [""]
+    resources: [persistentvolumes]
+    verbs: [get, patch]
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRoleBinding

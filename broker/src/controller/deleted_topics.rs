@@ -3,13 +3,12 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use engine::metadata::{Controller, Decision, Undelete, WithRoom};
+use engine::metadata::Undelete;
 use wire::ownership::{Actor, DeletedTopicOperation};
 use wire::{AlterDeletedTopicRequest, AlterDeletedTopicResponse, ErrorCode};
 
 use super::{ActiveController, ControllerRequest};
 use crate::errors::KafkaCode;
-use crate::metadata::CommitError;
 
 const EXPIRY_INTERVAL: Duration = Duration::from_secs(1);
 
@@ -113,24 +112,5 @@ impl ActiveController {
         self.early_purges.add(is_for_space.into());
         tracing::info!(%topic, is_for_space, "purged a deleted topic");
         Ok(())
-    }
-
-    /// Decides a request for new partitions. See [`Controller::with_room`].
-    pub(crate) async fn decide_with_room<R: Send + 'static>(
-        &self,
-        validate_only: bool,
-        decide: impl Fn(&Controller<'_>) -> Decision<R> + Send + 'static,
-        is_over_limit: fn(&R) -> bool,
-    ) -> Result<R, CommitError> {
-        let budget = self.metadata_budget;
-        let decision = self.control.decide(move |it| {
-            it.with_room(budget.limit(&it.settings.broker), validate_only, decide, is_over_limit)
-        });
-        let WithRoom { reply, purged } = decision.await?;
-        for topic in purged {
-            self.early_purges.inc();
-            tracing::warn!(%topic, "purged a deleted topic before its time, to make room for new partitions");
-        }
-        Ok(reply)
     }
 }

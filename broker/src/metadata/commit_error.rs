@@ -24,7 +24,7 @@ pub(crate) enum CommitError {
     /// The change was rejected because the metadata would exceed its memory limit.
     #[error(
         "the cluster's metadata would exceed its memory limit of {limit} bytes; hint: delete unused topics, group \
-         settings, ACLs, users or quotas, or raise the brokers' memory limit or klamm.metadata.memory.bytes"
+         settings, ACLs, users or quotas, purge deleted topics, or raise the brokers' memory limit or klamm.metadata.memory.bytes"
     )]
     MemoryLimit { limit: u64 },
 }

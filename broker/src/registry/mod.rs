@@ -10,7 +10,7 @@ mod log;
 mod validation;
 mod writer;
 
-use std::cell::Cell;
+use std::cell::RefCell;
 use std::rc::Rc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
@@ -225,11 +225,15 @@ impl Registry {
         let actor = actor.clone();
         let work = move || {
             let _permit = permit;
-            let deleted_subject = Cell::new(None);
+            let changes = RefCell::new(Vec::new());
             let context = Context {
                 allows: &|action, subject| {
-                    if action == Action::Delete {
-                        deleted_subject.set(subject.map(|it| Object::new(ObjectKind::Subject, it)));
+                    if let Some(subject) = subject.filter(|_| action != Action::Read) {
+                        let change =
+                            if action == Action::Delete { Change::Delete } else { Change::Adopt };
+                        changes
+                            .borrow_mut()
+                            .push((Object::new(ObjectKind::Subject, subject), change));
                     }
                     access.as_ref().is_none_or(|it| it.allows(action, subject))
                 },
@@ -241,9 +245,9 @@ impl Registry {
                 restores: log::restores(&cluster.image),
             };
             let mut decision = schemas::registry::decide(&snapshot.state, &context, &request);
-            if let Some(subject) = deleted_subject.take()
-                && !decision.records.is_empty()
-                && let Err(refusal) = cluster.image.check_change(&actor, &subject, Change::Delete)
+            let check = |(subject, change)| cluster.image.check_change(&actor, &subject, change);
+            if !decision.records.is_empty()
+                && let Err(refusal) = changes.take().into_iter().try_for_each(check)
             {
                 decision.response = ApiError::not_permitted(refusal.to_string()).into();
                 decision.records.clear();

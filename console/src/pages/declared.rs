@@ -47,6 +47,8 @@ pub(super) fn show_owner(ctx: &Context, ownership: &Ownership, may_see_spec: boo
         @if let Some(yaml) = notice(ctx, |it| may_see_spec && it.key().to_string() == owner) {
             (yaml)
             @if ownership.to_string() != owner { p.muted { (ownership) } }
+        } @else if ownership.is_orphaned {
+            p.notice.info { "Protected by " strong.name { (ownership) } ". To change it, apply that resource again." }
         } @else {
             p.notice.info { "Declared by " strong.name { (ownership) } ". To change it, edit that resource." }
         }

@@ -83,18 +83,19 @@ pub(crate) async fn undelete(ctx: &Context) -> Result<Outcome> {
             next: Some("/ui/topics".to_owned()),
         });
     }
-    let preview = admin.preview_undelete(&topic, topic.retention_ms).await?;
+    let retention_ms = admin.retention_on_return(&topic.name, topic.retention_ms).await?;
+    let preview = admin.preview_undelete(&topic, retention_ms).await?;
     let is_taken = admin.topics(None).await?.topics.contains_key(&*topic.name);
     let consequence = html! {
         p { strong.name { (&*topic.name) } " returns with " (count(preview.records)) " records, its settings, and the offsets of its groups." }
         @if preview.offline_partitions > 0 { p { (preview.offline_partitions) " partitions have no leader, and their records are not counted." } }
         label { "Name" input name="as" value=(&*topic.name) required maxlength="249"; }
         @if is_taken {
-            p { "A newer topic has this name. Enter another one, or swap the two." }
+            p { "A newer topic has this name. Enter another one, or stop its clients and swap the two." }
             label.check { input type="checkbox" name="swap" value="true"; "Delete and keep the newer topic" }
         }
         @if preview.expired > 0 {
-            p { strong { (count(preview.expired)) " records are older than its retention of " (age(topic.retention_ms)) ", and would expire." } }
+            p { strong { (count(preview.expired)) " records are older than its retention of " (age(retention_ms)) ", and would expire." } }
             label.check { input type="checkbox" name="keep" value="true" checked[preview.expired == preview.records]; "Keep them: set retention.ms to -1" }
         }
     };

@@ -331,7 +331,7 @@ pub(crate) async fn delete(ctx: &Context) -> Result<Outcome> {
             (bytes(stored)) " on disk, any copies in the bucket, and the offsets of " (pluralize(readers.count(), "group")) "."
         }
         @if unwritten > 0 { p { strong { (unwritten) " dead letters that are not written yet are discarded too." } } }
-        @if kept_ms > 0 { p { "You can undo this for " (diagnostics::text::age(kept_ms)) ", under Recently deleted." } }
+        @if kept_ms > 0 { p { "You can undo this for " (diagnostics::text::age(kept_ms)) " under Recently deleted, unless a disk runs short." } }
         @if let Some(owner) = owner { (owner) p { "The operator creates it again, empty." } }
         (super::widgets::retype(name))
     };

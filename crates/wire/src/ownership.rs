@@ -158,7 +158,7 @@ pub struct Ownership {
     pub protection: Protection,
     /// A Connect or Connector that keeps its state in the object.
     pub used_by: Option<Owner>,
-    /// Whether the owner is gone. Only a user that still has access stays in this state.
+    /// Whether the owner is gone. Only a user that still has access, or a protected topic, stays in this state.
     pub is_orphaned: bool,
 }
 

@@ -278,6 +278,9 @@ impl<'a> Executor<'a> {
     /// as an ordinary client.
     async fn refusal(&self, config: &Value, change: Change) -> Result<Option<String>, Problem> {
         let Some(group) = config::running_group(config) else { return Ok(None) };
+        if group.contains("${") {
+            return Ok(Some("the sink's group comes from a Secret or a provider, so its owner cannot be checked".to_owned()));
+        }
         let result = async {
             self.admin.clone()?.refusal(Object::new(ObjectKind::Group, &group), change).await
         };

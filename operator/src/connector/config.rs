@@ -34,14 +34,19 @@ pub(crate) fn sink_group(connector: &Connector, connect: &Connect) -> Option<Str
     let (config, name) = (&connector.spec.config, connector.metadata.name.as_deref()?);
     let default = || format!("{}.{name}", connect.group_id());
     (config.contains_key("topics") || config.contains_key("topics.regex"))
-        .then(|| config.get(GROUP_KEY).cloned().unwrap_or_else(default))
+        .then(|| config.get(GROUP_KEY).map_or_else(default, |it| trimmed(it)))
+}
+
+/// Returns a setting as Kafka's Java client reads it.
+fn trimmed(value: &str) -> String {
+    value.trim_matches(|it| it <= ' ').to_owned()
 }
 
 /// Returns the consumer group in the configuration that the workers have, if it is that of a sink.
 pub(super) fn running_group(config: &Value) -> Option<String> {
     config.get("topics").or(config.get("topics.regex"))?;
     let default = || Some(format!("connect-{}", config["name"].as_str()?));
-    config[GROUP_KEY].as_str().map(str::to_owned).or_else(default)
+    config[GROUP_KEY].as_str().map(trimmed).or_else(default)
 }
 
 /// Refuses the newer of two sinks with one group, because each would get only part of the records.

@@ -126,8 +126,9 @@ pub(super) async fn reconcile(
     let parent_state = || match (tenancy::admit(resource, resources), standing) {
         (Err(denial), _) => (ClusterState::Denied(denial), None),
         (Ok(()), Standing::Refused(reason)) => {
+            let hint = "; hint: delete this resource, or give it another name in Kafka";
             let message =
-                format!("{reason}; hint: delete this resource, or give it another name in Kafka");
+                format!("{reason}{}", if reason.contains("; hint: ") { "" } else { hint });
             (ClusterState::Denied(Denial { reason: DenialReason::Conflict, message }), None)
         }
         (Ok(()), Standing::Accepted | Standing::Unknown) => {

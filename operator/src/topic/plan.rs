@@ -195,6 +195,7 @@ fn config_changes(
                 // A mirror's retention and compaction protect the copied records, so they are not drift.
                 setting.is_override
                     && !setting.is_mirrored
+                    && *key != "klamm.deletion.protection"
                     && !settings.contains_key(*key)
                     && !topic.spec.unmanaged_config.contains(*key)
             });

@@ -45,16 +45,16 @@ impl RequestContext {
             && visible_name(name) != name
             && let Some(topic) = self.state().image.topic_or_hidden(name)
         {
-            return self.may_see_deleted(topic)
+            return self.was_allowed(topic, operation)
                 && self.would_allow(operation, kind, topic.visible_name());
         }
         self.evaluate_acls(|acls, requester| acls.allows(requester, operation, kind, name))
     }
 
-    /// Whether the client could read a topic when it was deleted, or can grant itself any right.
-    pub(in crate::api) fn may_see_deleted(&self, topic: &Topic) -> bool {
+    /// Whether the client had a right when the topic was deleted, or can grant itself any.
+    fn was_allowed(&self, topic: &Topic, operation: Operation) -> bool {
         self.would_allow_on_cluster(Alter)
-            || self.evaluate_acls(|_, requester| topic.was_readable_by(requester))
+            || self.evaluate_acls(|_, requester| topic.was_allowed(requester, operation))
     }
 
     /// Returns for whom the request was sent. Only an administrator of the cluster can act for a resource.

@@ -1,6 +1,6 @@
 //! Handles CreatePartitions (API key 37): adds partitions to existing topics.
 
-use engine::metadata::{CreatePartitionsError, NewPartitions};
+use engine::metadata::NewPartitions;
 use wire::create_partitions::request::CreatePartitionsTopic;
 use wire::create_partitions::response::CreatePartitionsTopicResult;
 use wire::{CreatePartitionsRequest, CreatePartitionsResponse, Str};
@@ -16,15 +16,10 @@ pub(crate) async fn handle(
     let requested: Vec<NewPartitions> = request.topics.iter().map(parse).collect();
     let validate_only = request.validate_only;
     let disks = ctx.controller().disks();
-    let decision = ctx.controller().decide_with_room(
-        validate_only,
-        move |c| c.create_partitions_on(requested.clone(), false, &disks),
-        |results| {
-            results
-                .iter()
-                .any(|(_, it)| matches!(it, Err(CreatePartitionsError::TooManyPartitions(_))))
-        },
-    );
+    let decision = ctx
+        .controller()
+        .control
+        .decide(move |c| c.create_partitions_on(requested, validate_only, &disks));
     let results = match decision.await {
         Ok(results) => {
             let results = results.into_iter();

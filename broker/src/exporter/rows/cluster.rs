@@ -90,7 +90,7 @@ metrics! {
         }
     };
 
-    /// Deleted topics that this node has purged before their time, for lack of disk space or of room for partitions.
+    /// Deleted topics that this node has purged before their time, for lack of disk space.
     Counter deleted_topics_purged_early_total() = |scrape, out| {
         out.value(scrape.exporter.controller.early_purges.get());
     };

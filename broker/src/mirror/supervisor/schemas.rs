@@ -1,6 +1,7 @@
 //! Copies the source's schema registry. This cluster's stays in import mode meanwhile, so that it
 //! gives out no id that the source may use.
 
+use std::cell::RefCell;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -15,6 +16,9 @@ use world::tasks::{Pool, blocking};
 use super::Supervisor;
 use crate::mirror::source;
 use crate::mirror::status::Stage;
+
+/// The registry's error code for a change that a subject's owner or mode forbids.
+const NOT_PERMITTED: i64 = 42205;
 
 impl Supervisor {
     pub(super) async fn sync_schemas(&self) {
@@ -43,8 +47,18 @@ impl Supervisor {
         })
         .await;
         let local = self.local_registry()?;
+        let refusals = RefCell::new(Vec::new());
         let send = async |method: &str, target: &str, body: &Value| {
-            local.registry(method, target, body).await.map_err(|error| error.to_string())
+            match client::actor::within(self.mirror.actor(), local.registry(method, target, body))
+                .await
+            {
+                // A protected subject must not hold up the others.
+                Err(error) if method == "DELETE" && error.code() == Some(NOT_PERMITTED) => {
+                    refusals.borrow_mut().push(error.to_string());
+                    Ok(Value::Null)
+                }
+                result => result.map_err(|error| error.to_string()),
+            }
         };
         // Without a registry, there must be nothing to release.
         send("GET", "/mode", &Value::Null).await?;
@@ -52,8 +66,10 @@ impl Supervisor {
         send("PUT", "/mode?force=true", &mode).await?;
         let changes = supported.changed_since(&self.imported_schemas.borrow());
         write(&send, &changes).await?;
-        self.imported_schemas.replace(supported);
-        Ok(skipped)
+        if refusals.borrow().is_empty() {
+            self.imported_schemas.replace(supported);
+        }
+        Ok([skipped, refusals.take()].concat())
     }
 
     async fn source_registry(&self, url: &str) -> Result<RemoteRegistry, String> {

@@ -10,7 +10,7 @@ use engine::TopicId;
 use engine::log::reclaim::TieredLog;
 use engine::metadata::Topic;
 use wire::AlterDeletedTopicRequest;
-use wire::ownership::DeletedTopicOperation;
+use wire::ownership::{DeletedTopicOperation, Protection};
 use world::tasks::spawn_local;
 
 use crate::controller::LocalSizes;
@@ -39,7 +39,7 @@ impl Purger {
         Rc::new(Self { replicas, controller, is_busy: Cell::new(false) })
     }
 
-    /// Returns the deleted topics that take up space here, oldest first.
+    /// Returns the deleted topics that take up space here, oldest first, and those that were protected last.
     pub(super) async fn measure(
         &self,
         tiered: &[TieredReplica],
@@ -63,8 +63,13 @@ impl Purger {
         for (id, bytes) in sizes.into_iter().filter(|(_, bytes)| *bytes > 0) {
             *by_topic.entry(id.topic).or_default() += bytes;
         }
-        let hidden = state.image.hidden_topics();
+        let mut hidden: Vec<_> = state.image.hidden_topics().collect();
+        hidden.sort_by_key(|topic| {
+            let ownership = topic.deletion().and_then(|it| it.ownership.as_ref());
+            ownership.is_some_and(|it| it.protection != Protection::None)
+        });
         hidden
+            .into_iter()
             .filter_map(|topic| {
                 Some(Purgeable { topic: Arc::clone(topic), bytes: *by_topic.get(&topic.id)? })
             })

@@ -6,7 +6,7 @@ use auth::sasl::Mechanism;
 use auth::sasl::scram::{self, Hash};
 use clap::builder::NonEmptyStringValueParser;
 use client::admin::protection::ObjectKind;
-use client::admin::{AclFilter, QuotaEntity};
+use client::admin::{AclFilter, Permission};
 use client::admin::{CredentialInfo, NewCredential};
 use client::{Admin, ClusterOptions};
 use diagnostics::names::{check_name, visible};
@@ -46,7 +46,7 @@ enum UserCommand {
     },
     /// Change a user's password, which closes the user's connections
     SetPassword(CredentialArgs),
-    /// Delete a user's credentials, ACLs and quotas
+    /// Delete a user's credentials and Allow ACLs; Deny ACLs and quotas are kept
     Revoke {
         /// User name, or the subject of a certificate
         name: String,
@@ -225,27 +225,28 @@ async fn revoke(admin: &Admin, name: &str) -> Result<(), Failure> {
     for stored in &credentials {
         admin.delete_credential(name, stored.hash).await?;
     }
-    let filter = AclFilter { principal: Some(format!("User:{name}")), ..AclFilter::default() };
+    let filter = AclFilter {
+        principal: Some(format!("User:{name}")),
+        permission: Some(Permission::Allow),
+        ..AclFilter::default()
+    };
     let acls = match admin.delete_acls(&[filter]).await {
         Err(error) if error.code() == Some(wire::ErrorCode::SecurityDisabled) => 0,
         deleted => deleted?.len(),
     };
-    let entity: QuotaEntity = [("user".to_owned(), Some(name.to_owned()))].into();
-    let quotas = admin.describe_quotas(&entity).await?.remove(&entity).unwrap_or_default();
-    if credentials.len() + acls + quotas.len() == 0 {
-        return Err(Failure::new(format!("user {name:?} has no credential, ACL or quota"))
+    if credentials.len() + acls == 0 {
+        return Err(Failure::new(format!("user {name:?} has no credential or Allow ACL"))
             .hint("see `klamm user list`"));
     }
-    if !quotas.is_empty() {
-        admin
-            .alter_quotas(&entity, &Vec::from_iter(quotas.keys().map(|key| (key.as_str(), None))))
-            .await?;
+    if credentials.is_empty() {
+        output::warning(
+            "the user has no password here; its certificate or token still logs in, with the rights of User:*",
+        );
     }
     output::line(format_args!(
-        "revoked user {}: {} credential(s), {acls} ACL(s), {} quota(s)",
-        output::printable(name),
-        credentials.len(),
-        quotas.len()
+        "revoked user {}: {} credential(s), {acls} ACL(s)",
+        visible(name),
+        credentials.len()
     ))
 }
 

@@ -306,7 +306,7 @@ pub(super) fn delete(args: &DeleteArgs) -> Result<(), Failure> {
                     if kept_ms > 0 && !engine::metadata::is_internal(name) {
                         let period = diagnostics::text::age(kept_ms);
                         output::note(format_args!(
-                            "it is kept for {period}: `klamm topic undelete` brings it back, and `klamm topic purge` erases it"
+                            "it is kept for {period} unless a disk runs short: `klamm topic undelete` brings it back, and `klamm topic purge` erases it"
                         ));
                     }
                 }

@@ -12,7 +12,7 @@ use crate::options::Connect;
 use crate::output::{self, Format, Table};
 use crate::session;
 
-const NOT_KEPT: &str = "this cluster erases deleted topics at once; set the Cluster's deletedTopicRetention, or klamm.deleted.topic.retention.ms";
+const NOT_KEPT: &str = "this cluster keeps no deleted topics; that needs a finalized upgrade, and the Cluster's deletedTopicRetention or klamm.deleted.topic.retention.ms";
 
 pub(super) async fn list(
     admin: &Admin,
@@ -22,11 +22,12 @@ pub(super) async fn list(
     let DeletedTopics { retention_ms, mut topics } = admin.deleted_topics().await?;
     topics.retain(|it| is_selected(&it.name));
     let sizes = admin.deleted_topic_sizes(&topics).await?;
+    let offline = admin.offline_deleted_topics(&topics).await?;
     let mut table =
         Table::new(&["NAME", "ID", "PARTITIONS", "SIZE", "DELETED", "KEPT UNTIL", "OWNER"]);
     let mut rows = Vec::new();
     for (index, topic) in topics.iter().enumerate() {
-        let bytes = sizes.as_ref().map(|it| it[index]);
+        let bytes = sizes.as_ref().map(|it| it[index]).filter(|_| !offline.contains(&topic));
         let purge_at_ms = Some(topic.purge_at_ms).filter(|it| *it >= 0);
         table.row([
             topic.name.to_string(),
@@ -64,7 +65,7 @@ fn find<'a>(
         let hint = if deleted.retention_ms == 0 {
             NOT_KEPT
         } else {
-            "`klamm topic list --deleted` shows those that you could read"
+            "`klamm topic list --deleted` shows those that you could read or delete"
         };
         let with_id = id.map(|id| format!(" with id {id}")).unwrap_or_default();
         return Err(Failure::new(format!("no deleted topic {name}{with_id} is kept")).hint(hint));
@@ -96,7 +97,7 @@ pub(super) struct UndeleteArgs {
     /// Bring it back under another name
     #[arg(long = "as", value_name = "NEW")]
     new_name: Option<String>,
-    /// If a topic has the name, delete that one. It is kept too
+    /// If a topic has the name, delete that one. It is kept too. Stop its clients first
     #[arg(long)]
     swap: bool,
     /// A setting that changes before retention resumes, for example retention.ms=-1; may be repeated
@@ -135,6 +136,7 @@ pub(super) fn undelete(args: &UndeleteArgs) -> Result<(), Failure> {
         admin.undelete_topic(topic.topic_id, &name, args.swap, &settings).await?;
         if let Some(successor) = successor {
             output::line(format_args!("deleted and kept the newer {name} (id {})", successor.id))?;
+            output::note("restart the producers and consumers that have used it");
         }
         output::line(format_args!("undeleted {name}: {contents}"))
     })
@@ -152,6 +154,9 @@ async fn preview(
         .get("retention.ms")
         .and_then(|it| it.trim().parse().ok())
         .unwrap_or(topic.retention_ms);
+    let retention_ms = admin.retention_on_return(name, retention_ms).await?;
+    let owner =
+        admin.owner(&Object::new(ObjectKind::Topic, name)).await?.filter(|it| !it.is_orphaned);
     let preview = admin.preview_undelete(topic, retention_ms).await?;
     if preview.expired > 0 {
         let message = format!(
@@ -159,8 +164,12 @@ async fn preview(
             preview.expired, preview.records
         );
         if preview.expired == preview.records && !args.allow_expiry && !args.dry_run {
-            return Err(Failure::new(message)
-                .hint("add -c retention.ms=-1 to keep them, or --allow-expiry"));
+            let first = owner
+                .map(|it| format!("give {} an unlimited retention or add --as NEW, and ", it.owner))
+                .unwrap_or_default();
+            return Err(Failure::new(message).hint(format!(
+                "to keep them, {first}add -c retention.ms=-1; otherwise add --allow-expiry"
+            )));
         }
         output::warning(message);
     }
@@ -170,7 +179,13 @@ async fn preview(
             preview.offline_partitions
         ));
     }
-    if let Some(it) = admin.owner(&Object::new(ObjectKind::Topic, name)).await? {
+    if topic.retention_bytes >= 0 && !settings.contains_key("retention.bytes") {
+        output::note(format_args!(
+            "retention.bytes={} applies too, and is not previewed",
+            topic.retention_bytes
+        ));
+    }
+    if let Some(it) = owner {
         output::note(format_args!("{} declares {name}, and its settings will apply", it.owner));
     }
     Ok(format!("{} partitions, {} records", topic.partitions, preview.records))

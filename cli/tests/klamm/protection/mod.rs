@@ -36,6 +36,7 @@ fn topic_that_the_operator_has_recreated_is_swapped_back() {
     let up = up.restart();
     assert!(up.ok("topic list --deleted").contains("Topic default/orders"));
     assert_refused(&up, "topic undelete orders", "--swap");
+    assert_refused(&up, "topic undelete orders --swap -c retention.ms=-1", "would undo");
     assert!(up.ok("topic undelete orders --swap").contains("2 records"));
     assert_eq!(up.ok("consume orders -g shop -e"), "unread\n");
     eventually("the Topic adopts it", || up.ok("get topics").contains("Adopted"));

@@ -105,13 +105,16 @@ pub(super) fn random(kind: Kind, rng: &mut SeededRng) -> Resource {
         Kind::Connector => (
             "sink",
             json!({
-                "connectRef": { "name": "pipes" }, "class": "Sink", "config": { "topics": FEED, SINK_GROUP: pick(rng, &GROUPS) },
+                "connectRef": { "name": "pipes" }, "class": "Sink", "config": { "topics": FEED, SINK_GROUP: format!("{} ", pick(rng, &GROUPS)) },
                 "reset": token.map(|it| json!({ "token": it })), "deletionPolicy": pick(rng, &["DeleteOffsets", "DeleteOffsets", "Retain"]),
             }),
         ),
     };
     if kind != Kind::Connector {
         spec["clusterRef"] = json!({ "name": "shared", "namespace": PLATFORM_TEAM });
+    }
+    if kind == Kind::Schema && team == TEAMS[1] {
+        spec["subject"] = json!(format!(":.:{name}"));
     }
     metadata["name"] = json!(name);
     resource(kind, &metadata, &spec, &Value::Null)

@@ -37,6 +37,7 @@ struct TopicState {
     start: i64,
     end: i64,
     retention_ms: i64,
+    is_compacted: bool,
 }
 
 /// A change that the object's team may not want.
@@ -72,6 +73,7 @@ impl TopicState {
             start: offset(OffsetSpec::Earliest).await,
             end: offset(OffsetSpec::Latest).await,
             retention_ms,
+            is_compacted: settings["cleanup.policy"].value.as_deref() == Some("compact"),
         }
     }
 }
@@ -171,7 +173,7 @@ impl Snapshot {
             let changes = [
                 (new.start > old.start || new.end < old.end).then_some(Harm::Trimmed),
                 (new.end > old.end).then_some(Harm::Appended),
-                (new.retention_ms < old.retention_ms)
+                (new.retention_ms < old.retention_ms && !new.is_compacted)
                     .then_some(Harm::RetentionShortened(new.retention_ms)),
                 after
                     .mirrors

@@ -107,7 +107,7 @@ impl Worker {
             }
             ("PUT", action @ ("stop" | "resume"), _) => self.is_sink_stopped.set(action == "stop"),
             ("DELETE", "offsets", Some(sink)) => {
-                drop(self.admin.delete_group(sink[SINK_GROUP].as_str().unwrap()).await)
+                drop(self.admin.delete_group(sink[SINK_GROUP].as_str().unwrap().trim()).await)
             }
             ("DELETE", "sink", _) => drop(self.sink.take()),
             (method, path, _) => {
@@ -119,6 +119,7 @@ impl Worker {
 
     async fn run_sink(&self, config: Value) {
         self.sink.replace(Some(config.clone()));
-        commit(&self.admin, config[SINK_GROUP].as_str().unwrap(), FEED, self.sink_offset()).await;
+        commit(&self.admin, config[SINK_GROUP].as_str().unwrap().trim(), FEED, self.sink_offset())
+            .await;
     }
 }

@@ -8,7 +8,7 @@
 //! | `status.rs` | settings, voters, feature levels and maintenance state |
 //! | `transactions.rs` | open transactions that hold back partitions |
 //! | `mirrors.rs` | the status of each mirror |
-//! | `owners.rs` | users whose resource is gone |
+//! | `owners.rs` | users whose resource is gone, and deleted topics that are offline |
 //! | `access.rs` | ACLs, users and quotas with doubtful names |
 //! | `growth.rs` | records produced and consumed between two samples |
 //! | `rows.rs` | a summary row for each broker, topic and group |
@@ -67,6 +67,8 @@ pub struct Facts {
     /// The users that still have access although their resource is gone, with that resource.
     #[serde(default)]
     pub orphaned_users: BTreeMap<String, String>,
+    /// The hidden names of the deleted topics that have a partition without a leader.
+    pub offline_deleted_topics: Vec<String>,
     /// The mirrors.
     pub mirrors: Vec<mirrors::MirrorFacts>,
     /// The ACLs, users and quotas whose names are probably mistakes.

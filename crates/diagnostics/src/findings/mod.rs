@@ -15,7 +15,7 @@
 //! | `resources.rs` | problems reported in resource conditions |
 //! | `bucket.rs` | failing bucket requests |
 //! | `mirrors.rs` | mirrors that are behind, stopped or bypassed |
-//! | `owners.rs` | users whose resource is gone |
+//! | `owners.rs` | users whose resource is gone, and deleted topics that are offline |
 //! | `versions.rs` | incomplete upgrades |
 //! | `clients.rs` | clients with old protocol versions |
 //! | `leaders.rs`, `racks.rs` | uneven leadership and rack placement |

@@ -1,4 +1,4 @@
-//! Users that the operator created and that no resource declares any more.
+//! Users that no resource declares any more, and deleted topics that are offline.
 
 use super::{Finding, Urgency, suggested_command};
 use crate::facts::Facts;
@@ -12,5 +12,13 @@ pub(super) fn find(facts: &Facts) -> Vec<Finding> {
         };
         Finding::new(Urgency::Soon, "user-orphaned", format!("user {user} still has access, but {owner} no longer exists"), remedy)
     });
-    findings.collect()
+    let offline = facts.offline_deleted_topics.iter().map(|name| {
+        Finding::new(
+            Urgency::Soon,
+            "deleted-topic-offline",
+            format!("the deleted topic {name} has a partition without a leader, which holds up its transactions"),
+            format!("start its brokers, or erase it with {}", suggested_command("topic purge", name, "")),
+        )
+    });
+    findings.chain(offline).collect()
 }

@@ -85,5 +85,5 @@ pub use security::{CredentialChange, NAME_BYTES_MAX, QuotaChange, SecurityError,
 pub use topics::{
     Assignment, CreatePartitionsError, CreateTopicError, CreatedTopic, DeleteTopicError,
     DeletedTopic, MAX_PARTITIONS_PER_REQUEST, NewPartitions, NewTopic, TooManyPartitions, TopicRef,
-    Undelete, UndeleteError, WithRoom,
+    Undelete, UndeleteError,
 };

@@ -325,11 +325,14 @@ fn volumes_of_a_protected_cluster_are_retained_or_reported() {
         let mut bound = claim(&json!({}));
         bound["spec"]["volumeName"] = json!("disk");
         fixture.server.put(WatchedKind::Claim, bound);
-        let volume = json!({
+        let uid =
+            fixture.server.object(WatchedKind::Claim, "data-demo-0").unwrap()["metadata"]["uid"]
+                .take();
+        let mut volume = json!({
             "apiVersion": "v1", "kind": "PersistentVolume", "metadata": { "name": "disk" },
-            "spec": { "persistentVolumeReclaimPolicy": "Delete" },
+            "spec": { "persistentVolumeReclaimPolicy": "Delete", "claimRef": { "uid": uid } },
         });
-        fixture.server.put_at("/api/v1/persistentvolumes/disk", volume);
+        fixture.server.put_at("/api/v1/persistentvolumes/disk", volume.clone());
         let volumes = kube::Api::<PersistentVolume>::all(fixture.server.client());
         for (is_protected, policy) in [(true, "Retain"), (false, "Delete")] {
             fixture.declare(&spec_with(json!({ "deletionProtection": is_protected })));
@@ -345,6 +348,26 @@ fn volumes_of_a_protected_cluster_are_retained_or_reported() {
         assert!(
             condition.starts_with("True") && condition.contains("protectVolumes"),
             "{condition}"
+        );
+
+        // The claim now names a volume that another Cluster has left behind.
+        fixture.server.forbid(&[]);
+        volume["spec"] =
+            json!({ "persistentVolumeReclaimPolicy": "Retain", "claimRef": { "uid": "other" } });
+        volume["metadata"]["annotations"] = json!({ "klamm.io/former-reclaim-policy": "Delete" });
+        fixture.server.put_at("/api/v1/persistentvolumes/disk", volume);
+        fixture.declare(&three_brokers());
+        fixture.settle().await;
+        assert_eq!(
+            volumes
+                .get("disk")
+                .await
+                .unwrap()
+                .spec
+                .unwrap()
+                .persistent_volume_reclaim_policy
+                .unwrap(),
+            "Retain"
         );
     });
 }

@@ -41,7 +41,8 @@ impl Kubernetes {
         let mut claims = self.cache.borrow().claims(cluster);
         claims.retain(|it| it["metadata"]["deletionTimestamp"].is_null());
         let mut outcome = Ok(());
-        for name in claims.iter().filter_map(|it| it["spec"]["volumeName"].as_str()) {
+        for claim in claims.iter().filter(|it| it["status"]["phase"] == "Bound") {
+            let Some(name) = claim["spec"]["volumeName"].as_str() else { continue };
             let recent = attempts
                 .borrow()
                 .get(name)
@@ -51,7 +52,7 @@ impl Kubernetes {
                 outcome = outcome.and(result);
                 continue;
             }
-            let result = self.set_retained(name, is_protected).await;
+            let result = self.set_retained(claim, name, is_protected).await;
             let valid_until = now
                 + if is_protected && result.is_err() { RETRY_INTERVAL } else { RECHECK_INTERVAL };
             attempts.borrow_mut().insert(
@@ -66,17 +67,29 @@ impl Kubernetes {
     /// Deletes a claim whose data is no longer needed. Its volume follows the policy of its StorageClass.
     pub(super) async fn delete_claim(&self, claim: &Value) -> Result<(), PlatformError> {
         if let Some(name) = claim["spec"]["volumeName"].as_str()
-            && let Err(error) = self.set_retained(name, false).await
+            && let Err(error) = self.set_retained(claim, name, false).await
         {
             tracing::debug!(volume = name, %error, "cannot restore the reclaim policy");
         }
         self.writer.delete(claim).await
     }
 
-    async fn set_retained(&self, name: &str, is_retained: bool) -> Result<(), PlatformError> {
+    async fn set_retained(
+        &self,
+        claim: &Value,
+        name: &str,
+        is_retained: bool,
+    ) -> Result<(), PlatformError> {
         let volumes: Api<PersistentVolume> = Api::all(self.writer.client().clone());
         let volume =
             volumes.get(name).await.map_err(|it| api_error("PersistentVolume", name, &it))?;
+        // Whoever creates a claim can name any volume in it.
+        let bound_uid = volume.spec.as_ref().and_then(|it| it.claim_ref.as_ref()?.uid.as_deref());
+        if bound_uid.is_none() || bound_uid != claim["metadata"]["uid"].as_str() {
+            return Err(PlatformError::Failed(format!(
+                "PersistentVolume {name} is bound to another claim"
+            )));
+        }
         let policy =
             volume.spec.as_ref().and_then(|it| it.persistent_volume_reclaim_policy.as_deref());
         let (next, former) = match (is_retained, policy, volume.annotations().get(FORMER_POLICY)) {
@@ -84,7 +97,7 @@ impl Kubernetes {
             (true, policy, _) => ("Retain", policy),
             (false, _, Some(former)) => (former.as_str(), None),
         };
-        let patch = json!({ "metadata": { "annotations": { FORMER_POLICY: former } }, "spec": { "persistentVolumeReclaimPolicy": next } });
+        let patch = json!({ "metadata": { "resourceVersion": volume.resource_version(), "annotations": { FORMER_POLICY: former } }, "spec": { "persistentVolumeReclaimPolicy": next } });
         self.writer.merge_volume(name, patch).await
     }
 }

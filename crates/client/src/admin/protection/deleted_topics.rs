@@ -7,8 +7,8 @@ use wire::describe_log_dirs::request::DescribableLogDirTopic;
 pub use wire::list_deleted_topics::response::ListedDeletedTopic as DeletedTopic;
 use wire::{AlterDeletedTopicRequest, DescribeLogDirsRequest, ListDeletedTopicsRequest, Uuid};
 
-use super::{Admin, DeletedTopicOperation};
-use crate::admin::OffsetSpec;
+use super::{Admin, DeletedTopicOperation, Object, ObjectKind};
+use crate::admin::{ConfigResource, OffsetSpec};
 use crate::{Error, Isolation, TopicPartition};
 
 /// The topics that can be undeleted.
@@ -88,6 +88,39 @@ impl Admin {
         Ok(Some(
             topics.iter().map(|it| sizes.get(&*it.current_name).copied().unwrap_or(0)).collect(),
         ))
+    }
+
+    /// Returns the shorter of `retention_ms` and the retention that a resource gives to the topic `name`.
+    pub async fn retention_on_return(&self, name: &str, retention_ms: i64) -> Result<i64, Error> {
+        let owner = self.owner(&Object::new(ObjectKind::Topic, name)).await?;
+        if owner.is_none_or(|it| it.is_orphaned)
+            || !self.topics(None).await?.topics.contains_key(name)
+        {
+            return Ok(retention_ms);
+        }
+        let settings =
+            self.describe_configs(&ConfigResource::Topic(name.to_owned()), false).await?;
+        let value =
+            |key: &str| settings.get(key).and_then(|it| it.value.as_deref()).unwrap_or_default();
+        let declared = value("retention.ms")
+            .parse()
+            .ok()
+            .filter(|_| value("cleanup.policy").contains("delete"));
+        Ok(declared.into_iter().chain([retention_ms]).filter(|it| *it >= 0).min().unwrap_or(-1))
+    }
+
+    /// Returns the deleted topics of which a partition has no leader.
+    pub async fn offline_deleted_topics<'a>(
+        &self,
+        topics: &'a [DeletedTopic],
+    ) -> Result<Vec<&'a DeletedTopic>, Error> {
+        if topics.is_empty() {
+            return Ok(Vec::new());
+        }
+        let names: Vec<_> = topics.iter().map(|it| it.current_name.to_string()).collect();
+        let mut offline = self.topics(Some(&names)).await?.topics;
+        offline.retain(|_, topic| topic.partitions.values().any(|it| it.leader.is_none()));
+        Ok(topics.iter().filter(|it| offline.contains_key(&*it.current_name)).collect())
     }
 
     /// Counts the records of a deleted topic, and those that `retention_ms` does not cover. A negative value covers all.

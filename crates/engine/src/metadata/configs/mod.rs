@@ -170,6 +170,8 @@ impl Controller<'_> {
         }
         let mut decision = Decision::reply_only(Vec::with_capacity(occurrences.len()));
         let mut subscriptions = self.image.subscriptions().count();
+        // Two changes that are harmless alone may shorten a retention together.
+        let mut image = self.image.clone();
         for (resource, request) in requests {
             let result = match occurrences.remove(&resource) {
                 // A repeated resource, which already has its result.
@@ -187,7 +189,10 @@ impl Controller<'_> {
                         }
                         subscriptions += 1;
                     }
-                    decision.records.extend(self.diff_records(&resource, &overrides));
+                    let records = Vec::from_iter(self.diff_records(&resource, &overrides));
+                    image =
+                        Controller { image: &image, ..*self }.guarded_image(&resource, &records)?;
+                    decision.records.extend(records);
                     Ok(())
                 }),
                 Some(_) => Err(AlterConfigsError::DuplicateResource),
@@ -224,10 +229,9 @@ impl Controller<'_> {
         overrides: &Overrides,
     ) -> Result<(), AlterConfigsError> {
         match resource {
-            Resource::Topic(name) => {
+            Resource::Topic(_) => {
                 self.settings.validate_topic(overrides)?;
                 self.check_protection_level(overrides)?;
-                self.check_topic_settings(name, overrides)?;
             }
             Resource::Group(_) | Resource::GroupAuthors(_) => {
                 self.settings.validate_group(overrides)?;
@@ -235,20 +239,12 @@ impl Controller<'_> {
             Resource::ClientMetrics(name) => drop(Subscription::parse(name, overrides)?),
             Resource::AllBrokers => {
                 config::validate_broker_config(overrides, Scope::AllBrokers)?;
-                let with = |overrides: &Overrides| {
-                    self.settings.with_dynamic(overrides.clone(), Properties::new())
-                };
-                let current = with(&self.image.config(resource));
-                self.check_defaults(current.as_ref().unwrap_or(self.settings), &with(overrides)?)?;
+                self.settings.with_dynamic(overrides.clone(), Properties::new())?;
             }
             Resource::Broker(_) => {
                 config::validate_broker_config(overrides, Scope::OneBroker)?;
                 let cluster_defaults = self.image.config(&Resource::AllBrokers);
-                let with = |overrides: &Overrides| {
-                    self.settings.with_dynamic((*cluster_defaults).clone(), overrides.clone())
-                };
-                let current = with(&self.image.config(resource));
-                self.check_defaults(current.as_ref().unwrap_or(self.settings), &with(overrides)?)?;
+                self.settings.with_dynamic((*cluster_defaults).clone(), overrides.clone())?;
             }
         }
         Ok(())

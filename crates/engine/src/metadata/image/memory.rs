@@ -113,7 +113,14 @@ impl Image {
             may_use_reserve &= is_topic_or_broker_config || change.bytes <= 0;
             growth = growth.plus(change);
         }
-        let limit = limit.saturating_add(if may_use_reserve { limit / 4 } else { 0 });
+        // Deleted topics may fill the budget for a day, and must not prevent an ACL or a password meanwhile.
+        let is_crowded_out = growth.replicas == 0 && !self.hidden_topics.is_empty();
+        let reserve = match (may_use_reserve, is_crowded_out) {
+            (true, _) => limit / 4,
+            (false, true) => limit / 8,
+            (false, false) => 0,
+        };
+        let limit = limit.saturating_add(reserve);
         growth.bytes <= 0 || self.bytes_per_broker(self.footprint.plus(growth)) <= limit
     }
 

@@ -101,7 +101,18 @@ impl Mirror {
         name: &str,
         change: Change,
     ) -> Result<(), Refusal> {
-        image.check_change(&self.actor(), &Object::new(kind, name), change)
+        let object = Object::new(kind, name);
+        // Before there were owners, a team could fill a topic that the Cluster's namespace had declared for it.
+        if kind == ObjectKind::Topic && change == Change::Adopt {
+            let linked = image.topic(name).and_then(|it| image.mirror(&it.active_link()?.mirror));
+            let namespace = |object: &Object| image.ownership(object).map(|it| &it.owner.namespace);
+            if linked.is_some_and(|it| it.owner == self.owner)
+                && namespace(&object) == namespace(&Object::new(ObjectKind::Cluster, ""))
+            {
+                return Ok(());
+            }
+        }
+        image.check_change(&self.actor(), &object, change)
     }
 
     /// Whether the mirror's author may perform an operation.

@@ -96,14 +96,14 @@ impl Topic {
         self.history.as_ref().map_or(&[], |it| &it.former_names)
     }
 
-    /// Whether the topic is hidden, and the requester could read it at its deletion.
-    pub fn was_readable_by(&self, requester: &Requester<'_>) -> bool {
+    /// Whether the topic is hidden, and the requester could perform the operation at its deletion.
+    pub fn was_allowed(&self, requester: &Requester<'_>, operation: Operation) -> bool {
         let Some(deletion) = self.deletion() else { return false };
         let mut acls = Acls::default();
         for acl in &deletion.acls {
             acls.set(acl, true);
         }
-        acls.allows(requester, Operation::Read, ResourceType::Topic, self.visible_name())
+        acls.allows(requester, operation, ResourceType::Topic, self.visible_name())
     }
 }
 

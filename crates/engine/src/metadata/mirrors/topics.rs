@@ -241,7 +241,7 @@ impl Controller<'_> {
     }
 
     /// Returns the part of the source's settings that may apply now. Until the source is known to continue the topic's
-    /// records, that is only a longer retention.
+    /// records, they must not remove any.
     fn permitted_settings(
         &self,
         topic: &Topic,
@@ -250,7 +250,7 @@ impl Controller<'_> {
         wanted: Properties,
         problems: &mut Problems,
     ) -> Properties {
-        if wanted == link.settings || source.empty_local == Some(topic.id) {
+        if wanted == link.settings {
             return wanted;
         }
         let current = self.image.config(&Resource::Topic(Arc::clone(&topic.name)));
@@ -267,14 +267,26 @@ impl Controller<'_> {
             settings
         };
         let mut keys: Vec<&str> = changed.collect();
-        if link.complete_as_of_ms.is_none() || !link.stopped.is_empty() {
-            keys.retain(|key| {
-                let next = with(&current, &[key]);
-                self.keeps_less(&next, &current) && !self.keeps_less(&current, &next)
-            });
-        } else if let Err(refusal) = self.check_topic_settings(&topic.name, &with(&current, &keys))
-        {
-            problems.push((ProblemReason::SettingsNotCopied, refusal.to_string()));
+        let next = with(&current, &keys);
+        let may_have_adopted =
+            self.image.mirror(&link.mirror).is_some_and(|it| it.spec.adopt_existing);
+        let is_unconfirmed = may_have_adopted
+            && link.complete_as_of_ms.is_none()
+            && source.empty_local != Some(topic.id);
+        let is_contradicted = link
+            .stopped
+            .values()
+            .any(|it| matches!(it, StopReason::Diverged | StopReason::SourceTruncated));
+        let obstacle = if (is_unconfirmed || is_contradicted) && self.keeps_less(&current, &next) {
+            Some(format!(
+                "topic {}: the source's retention or cleanup policy waits until the source is known to continue its records",
+                topic.name
+            ))
+        } else {
+            self.check_topic_settings(&topic.name, &next).err().map(|it| it.to_string())
+        };
+        if let Some(message) = obstacle {
+            problems.push((ProblemReason::SettingsNotCopied, message));
             keys.retain(|key| !self.keeps_less(&current, &with(&current, &[key])));
         }
         if self.settings.validate_topic(&with(&current, &keys)).is_err() {

@@ -4,7 +4,8 @@ use std::cell::LazyCell;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use wire::ownership::{Actor, Claim, Object, ObjectKind, Owner, OwnerKind, Ownership};
+use wire::acl::{Acl, Permission};
+use wire::ownership::{Actor, Claim, Object, ObjectKind, Owner, OwnerKind, Ownership, Protection};
 
 use super::Refusal;
 use crate::metadata::controller::{Controller, Decision};
@@ -24,27 +25,37 @@ impl Controller<'_> {
         if let Err(error) = self.require_level(LEVEL_PROTECTION) {
             return Decision::reply_only(Err(error));
         }
-        let users = LazyCell::new(|| users_with_access(self.image));
+        let users = LazyCell::new(|| users_with(self.image, |_| true));
         let mut image = self.image.clone();
         let mut records = Vec::new();
         let results = claims.into_iter().map(|claim| {
             let has_access =
                 claim.object.kind == ObjectKind::User && users.contains(&*claim.object.name);
-            let ownership = next_ownership(&image, &claim, has_access)?.map(Arc::new);
-            if image.ownership(&claim.object) != ownership.as_ref() {
-                let record = Record::Owner { object: claim.object, ownership };
+            let result = next_ownership(&image, &claim, has_access);
+            // The previous owner is gone even if its successor is refused.
+            let release = Claim { ownership: None, ..claim };
+            let ownership = result
+                .clone()
+                .or_else(|refusal| next_ownership(&image, &release, has_access).or(Err(refusal)))?
+                .map(Arc::new);
+            if image.ownership(&release.object) != ownership.as_ref() {
+                let record = Record::Owner { object: release.object, ownership };
                 image.apply(&record);
                 records.push(record);
             }
-            Ok(())
+            result.map(drop)
         });
         Decision { reply: Ok(results.collect()), records }
     }
 
     /// Returns the records that forget the orphaned users whose last access `records` remove.
     pub(in crate::metadata) fn revoked_orphans(&self, records: &[Record]) -> Vec<Record> {
-        let orphans: Vec<&Object> =
-            self.image.owners().filter(|(_, it)| it.is_orphaned).map(|(it, _)| it).collect();
+        let orphans: Vec<&Object> = self
+            .image
+            .owners()
+            .filter(|(object, it)| object.kind == ObjectKind::User && it.is_orphaned)
+            .map(|(it, _)| it)
+            .collect();
         if orphans.is_empty() {
             return Vec::new();
         }
@@ -52,19 +63,19 @@ impl Controller<'_> {
         for record in records {
             image.apply(record);
         }
-        let users = users_with_access(&image);
+        let users = users_with(&image, |acl| acl.permission == Permission::Allow);
         let revoked = orphans.into_iter().filter(|it| !users.contains(&*it.name));
         revoked.map(|it| Record::Owner { object: it.clone(), ownership: None }).collect()
     }
 }
 
 /// Returns the users that have a password, or an ACL that no mirror has copied.
-fn users_with_access(image: &Image) -> BTreeSet<&str> {
+fn users_with(image: &Image, counts: fn(&Acl) -> bool) -> BTreeSet<&str> {
     let security = image.security();
     let acls = security
         .acls
         .iter()
-        .filter(|acl| image.mirrors().all(|(_, it)| !it.copied_acls.contains(*acl)));
+        .filter(|acl| counts(acl) && image.mirrors().all(|(_, it)| !it.copied_acls.contains(*acl)));
     let principals = acls.filter_map(|acl| acl.principal.strip_prefix("User:"));
     security.credentials.keys().map(|(user, _)| &**user).chain(principals).collect()
 }
@@ -81,6 +92,18 @@ fn next_ownership(
     let Some(wanted) = &claim.ownership else {
         return match facts.ownership {
             Some(current) if !is_given_up(current) => foreign(&current.owner),
+            Some(current) if claim.object.kind == ObjectKind::Topic => {
+                let is_protected =
+                    current.protection != Protection::None || facts.has_protection_setting;
+                // From now on only the setting stops clients, so that they can lift it.
+                let orphan = Ownership {
+                    protection: Protection::Tools,
+                    used_by: None,
+                    is_orphaned: true,
+                    ..current.clone()
+                };
+                Ok((is_protected && image.topic(&claim.object.name).is_some()).then_some(orphan))
+            }
             current => Ok(current
                 .filter(|_| has_access)
                 .map(|it| Ownership { is_orphaned: true, ..it.clone() })),
@@ -95,6 +118,11 @@ fn next_ownership(
                 && !is_pipeline(&wanted.owner)
                 && facts.is_trusted(&wanted.owner, &current.owner) => {}
         Some(current) if !is_given_up(current) => return foreign(&current.owner),
+        Some(current)
+            if facts.has_protection_setting && !facts.is_trusted(&wanted.owner, &current.owner) =>
+        {
+            return Err(Refusal::ProtectedBySetting(claim.object.clone()));
+        }
         None if claim.object.name.len() > NAME_BYTES_MAX => {
             return Err(Refusal::Limit("the name exceeds 1024 bytes"));
         }

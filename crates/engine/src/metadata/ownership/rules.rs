@@ -18,6 +18,11 @@ pub enum Refusal {
     /// The owner or its Cluster has `deletionProtection`.
     #[error("{0} is protected by {1}; hint: set deletionProtection: false in that resource first")]
     Protected(Object, Owner),
+    /// The topic has outlived a resource that protected it.
+    #[error(
+        "{0} is still protected by the deleted {1}; hint: apply that resource again, or use the command line"
+    )]
+    Retained(Object, Owner),
     /// A Connect or Connector keeps its state in the object.
     #[error("{0} holds the state of {1}")]
     InUse(Object, Owner),
@@ -56,29 +61,33 @@ pub(in crate::metadata) fn decide(
     change: Change,
     facts: &Facts<'_>,
 ) -> Result<(), Refusal> {
-    let ownership = facts.ownership.filter(|it| !it.is_orphaned);
+    let ownership =
+        facts.ownership.filter(|it| !it.is_orphaned || it.protection != Protection::None);
     let is_destructive = !matches!(change, Change::Adopt | Change::ResetOffsets);
-    // The Cluster sets the defaults of all topics, and revokes the users that were deleted in its absence.
-    let is_owner = matches!(actor, Actor::Resource(it)
-        if it.kind == OwnerKind::Cluster || ownership.is_some_and(|own| own.owner == *it));
-    // The owner's spec is the truth, so protection stops only its deletion.
-    let applies_spec = is_owner && change != Change::Delete;
+    let is_owner =
+        matches!(actor, Actor::Resource(it) if ownership.is_some_and(|own| own.owner == *it));
+    // The owner's spec is the truth, so its own protection does not stop a change of settings.
+    let applies_spec = is_owner && !matches!(change, Change::Delete | Change::Trim);
     let is_guarded = is_destructive && !applies_spec;
 
     match ownership {
         Some(it) if is_guarded && it.protection == Protection::Clients => {
             return Err(Refusal::ProtectedFromClients(object.clone(), it.owner.clone()));
         }
-        _ if is_guarded && facts.has_protection_setting && change != Change::Unprotect => {
+        Some(it) if it.protection == Protection::Clients => {}
+        _ if is_destructive && facts.has_protection_setting && change != Change::Unprotect => {
             return Err(Refusal::ProtectedBySetting(object.clone()));
         }
         _ => {}
     }
-    let Some(Ownership { owner, protection, used_by, .. }) = ownership else { return Ok(()) };
+    let Some(Ownership { owner, protection, used_by, is_orphaned }) = ownership else {
+        return Ok(());
+    };
     let foreign = || Err(Refusal::Foreign(object.clone(), owner.clone()));
     let resource = match actor {
         Actor::Client => return Ok(()),
         Actor::Console => None,
+        // It sets the defaults of all topics, and revokes the users that were deleted in its absence.
         Actor::Resource(it) if it.kind == OwnerKind::Cluster => return Ok(()),
         Actor::Resource(it) if !facts.is_trusted(it, owner) => return foreign(),
         // A standby declares the same topics and groups as its source, and follows the source's retention.
@@ -93,7 +102,8 @@ pub(in crate::metadata) fn decide(
         return Err(Refusal::InUse(object.clone(), user.clone()));
     }
     if is_guarded && *protection != Protection::None {
-        return Err(Refusal::Protected(object.clone(), owner.clone()));
+        let refusal = if *is_orphaned { Refusal::Retained } else { Refusal::Protected };
+        return Err(refusal(object.clone(), owner.clone()));
     }
     match (resource, change) {
         _ if is_owner => Ok(()),
@@ -102,6 +112,8 @@ pub(in crate::metadata) fn decide(
         (None, _) | (Some(_), Change::Adopt) => Ok(()),
         // A sink resets the group in which it runs.
         (Some(it), Change::RemoveOffsets) if it.kind == OwnerKind::Connector => Ok(()),
+        // A copy of a registry follows its deletions.
+        (Some(it), Change::Delete) if it.kind == OwnerKind::Mirror => Ok(()),
         (Some(_), _) => foreign(),
     }
 }

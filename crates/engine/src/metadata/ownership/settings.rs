@@ -1,13 +1,15 @@
 //! Finds the changes of settings that would remove records or protection.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use config::{Properties, Settings, TopicConfig};
-use wire::ownership::{Change, Object, ObjectKind};
+use wire::ownership::{Actor, Change, Object, ObjectKind};
 
-use super::{DELETION_PROTECTION, Refusal};
+use super::{DELETION_PROTECTION, Refusal, decide};
 use crate::metadata::controller::Controller;
 use crate::metadata::features::{LEVEL_PROTECTION, LevelTooLow};
+use crate::metadata::image::Image;
 use crate::metadata::record::{Record, Resource};
 
 pub(super) fn is_protecting(overrides: &Properties) -> bool {
@@ -33,10 +35,40 @@ fn keeps_less(current: &TopicConfig, next: &TopicConfig) -> bool {
         || (drops_bucket(next) && !drops_bucket(current))
 }
 
+/// A broker's settings before and after a change.
+struct Defaults {
+    current: Settings,
+    next: Settings,
+}
+
+impl Defaults {
+    fn keeps_less(&self, current: &Properties, next: &Properties) -> bool {
+        keeps_less(&self.current.topic_lenient(current), &self.next.topic_lenient(next))
+    }
+}
+
 impl Controller<'_> {
     /// Whether a topic with the overrides `next` removes some record sooner than with `current`.
     pub(in crate::metadata) fn keeps_less(&self, current: &Properties, next: &Properties) -> bool {
         keeps_less(&self.settings.topic_lenient(current), &self.settings.topic_lenient(next))
+    }
+
+    /// Returns the image after a change of a resource's settings, if the actor may make it.
+    pub(in crate::metadata) fn guarded_image(
+        &self,
+        resource: &Resource,
+        records: &[Record],
+    ) -> Result<Image, Refusal> {
+        let mut next = self.image.clone();
+        for record in records {
+            next.apply(record);
+        }
+        match resource {
+            Resource::Topic(name) => self.check_topic_settings(name, &next.config(resource))?,
+            Resource::AllBrokers | Resource::Broker(_) => self.check_defaults(&next)?,
+            Resource::Group(_) | Resource::GroupAuthors(_) | Resource::ClientMetrics(_) => {}
+        }
+        Ok(next)
     }
 
     /// Checks that the actor may replace a topic's overrides.
@@ -47,23 +79,25 @@ impl Controller<'_> {
     ) -> Result<(), Refusal> {
         let object = Object::new(ObjectKind::Topic, name);
         let current = self.image.config(&Resource::Topic(Arc::clone(name)));
+        let mut facts = self.image.facts(&object);
         if is_protecting(&current) && !is_protecting(next) {
-            self.image.check_change(self.actor, &object, Change::Unprotect)?;
+            decide(self.actor, &object, Change::Unprotect, &facts)?;
+            // A resource applies its whole spec at once.
+            facts.has_protection_setting = !matches!(self.actor, Actor::Resource(_));
         }
-        match self.image.check_change(self.actor, &object, Change::ShortenRetention) {
-            Err(refusal) if self.keeps_less(&current, next) => Err(refusal),
-            Ok(()) | Err(_) => Ok(()),
-        }
+        let Err(refusal) = decide(self.actor, &object, Change::ShortenRetention, &facts) else {
+            return Ok(());
+        };
+        let defaults = self.possible_defaults(self.image);
+        if defaults.iter().any(|it| it.keeps_less(&current, next)) { Err(refusal) } else { Ok(()) }
     }
 
-    /// Checks that the actor may change the broker settings that topics inherit.
-    pub(in crate::metadata) fn check_defaults(
-        &self,
-        current: &Settings,
-        next: &Settings,
-    ) -> Result<(), Refusal> {
+    /// Checks that the actor may change the broker settings that topics inherit, to those in `next`.
+    fn check_defaults(&self, next: &Image) -> Result<(), Refusal> {
         let none = Properties::new();
-        if current.topic_lenient(&none) == next.topic_lenient(&none) {
+        let mut defaults = self.possible_defaults(next);
+        defaults.retain(|it| it.current.topic_lenient(&none) != it.next.topic_lenient(&none));
+        if defaults.is_empty() {
             return Ok(());
         }
         for topic in self.image.visible_topics() {
@@ -74,11 +108,43 @@ impl Controller<'_> {
                 continue;
             };
             let overrides = self.image.config(&Resource::Topic(Arc::clone(&topic.name)));
-            if keeps_less(&current.topic_lenient(&overrides), &next.topic_lenient(&overrides)) {
+            if defaults.iter().any(|it| it.keeps_less(&overrides, &overrides)) {
                 return Err(refusal);
             }
         }
         Ok(())
+    }
+
+    /// Returns the settings that a topic may inherit on some broker.
+    fn possible_defaults(&self, next: &Image) -> Vec<Defaults> {
+        let mut files = vec![self.settings.clone()];
+        // A dedicated controller does not know the brokers' files, so it tries the extremes.
+        if self.settings.broker.is_controller_only() {
+            for (limit, policy) in [("-1", "delete"), ("1", "delete"), ("1", "compact")] {
+                let file = [
+                    ("log.retention.ms", limit),
+                    ("log.retention.bytes", limit),
+                    ("log.cleanup.policy", policy),
+                ];
+                let file = file.map(|(key, value)| (key.to_owned(), value.to_owned()));
+                files.push(Settings::resolve(file.into()).expect("the settings are valid"));
+            }
+        }
+        let brokers = self.image.brokers().map(|(id, _)| Resource::Broker(id));
+        let layers: BTreeSet<_> =
+            brokers.map(|it| (self.image.config(&it), next.config(&it))).collect();
+        let mut defaults = Vec::new();
+        for file in &files {
+            let resolve = |image: &Image, layer: &Properties| {
+                file.with_dynamic_lenient(&image.config(&Resource::AllBrokers), layer)
+                    .unwrap_or_else(|_| file.clone())
+            };
+            defaults.extend(layers.iter().map(|(old, new)| Defaults {
+                current: resolve(self.image, old),
+                next: resolve(next, new),
+            }));
+        }
+        defaults
     }
 
     /// Refuses the protecting setting while some broker may ignore it.

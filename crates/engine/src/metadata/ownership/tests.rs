@@ -34,7 +34,8 @@ fn table_of_permitted_changes() {
         ("Mirror lab/copy", Adopt, "----"),
         ("Mirror shop/copy", Adopt, "yyyy"),
         ("Mirror kafka/copy", ShortenRetention, "yy-y"),
-        ("Cluster kafka/demo", ShortenRetention, "yyyy"),
+        ("Cluster kafka/demo", ShortenRetention, "yy-y"),
+        ("Topic shop/orders", Change::Trim, "y---"),
     ] {
         let states = [
             ("None", None),
@@ -55,15 +56,18 @@ fn table_of_permitted_changes() {
     }
 }
 
-fn is_refused(cluster: &mut Cluster, resource: &Resource, settings: &str) -> bool {
+fn request(resource: &Resource, settings: &str) -> IncrementalAlterConfigs {
     let changes = settings.split(' ').map(|it| {
         let (key, value) = it.split_once('=').unwrap();
         let operation =
             if value.is_empty() { ConfigOperation::Delete } else { ConfigOperation::Set };
         ConfigChange { key: key.to_owned(), operation, value: Some(value.to_owned()) }
     });
-    let request =
-        IncrementalAlterConfigs { resource: resource.clone(), changes: changes.collect() };
+    IncrementalAlterConfigs { resource: resource.clone(), changes: changes.collect() }
+}
+
+fn is_refused(cluster: &mut Cluster, resource: &Resource, settings: &str) -> bool {
+    let request = request(resource, settings);
     match cluster.run(|c| c.incremental_alter_configs(vec![request], false)).remove(0).1 {
         Ok(()) => false,
         Err(AlterConfigsError::Refused(_)) => true,
@@ -123,4 +127,57 @@ fn a_user_with_access_is_not_taken_and_not_forgotten() {
     cluster.run(|c| c.delete_acls(vec![Some(wire::acl::AclFilter::default())]));
     assert_eq!(cluster.image.ownership(&object), None);
     claim(&mut cluster, "User lab/backup", "", false).unwrap();
+}
+
+#[test]
+fn retention_is_not_shortened_through_what_a_topic_inherits() {
+    let mut cluster = Cluster::with_brokers(2);
+    cluster.create("a", 1, 1);
+    let topic = Resource::Topic("a".into());
+    assert!(!is_refused(
+        &mut cluster,
+        &topic,
+        "klamm.deletion.protection=true retention.ms=604800000"
+    ));
+    let both = vec![
+        request(&topic, "retention.ms="),
+        request(&Resource::AllBrokers, "log.retention.ms=1"),
+    ];
+    assert!(cluster.run(|c| c.incremental_alter_configs(both, false))[1].1.is_err());
+    assert!(!is_refused(
+        &mut cluster,
+        &Resource::Broker(crate::BrokerId(2)),
+        "log.retention.ms=-1"
+    ));
+    assert!(is_refused(&mut cluster, &topic, "retention.ms=999999999"));
+}
+
+#[test]
+fn topic_stays_protected_after_its_resource_is_gone() {
+    let mut cluster = Cluster::with_brokers(1);
+    cluster.create("a", 1, 1);
+    let object = Object::new(ObjectKind::Topic, "a");
+    let topic = Resource::Topic("a".into());
+    let claim = |cluster: &mut Cluster, owner: &str, previous: &str| {
+        let ownership = Ownership::parse(owner, "Clients", None);
+        let claim = Claim {
+            object: object.clone(),
+            ownership,
+            previous_owner: Owner::parse(previous),
+            may_adopt: false,
+        };
+        cluster.run(|c| c.alter_owners(vec![claim])).unwrap().remove(0)
+    };
+    claim(&mut cluster, "Topic shop/a", "").unwrap();
+    assert!(!is_refused(&mut cluster, &topic, "klamm.deletion.protection=true"));
+    assert_eq!(
+        claim(&mut cluster, "Topic lab/a", "Topic shop/a"),
+        Err(Refusal::ProtectedBySetting(object.clone()))
+    );
+    assert!(!is_refused(&mut cluster, &topic, "klamm.deletion.protection=false"));
+    for (who, change) in [("console", Change::Delete), ("Mirror lab/copy", Change::Adopt)] {
+        assert!(cluster.image.check_change(&actor(who), &object, change).is_err(), "{who}");
+    }
+    cluster.run(|c| c.delete_topics(vec![crate::metadata::TopicRef::Name("a".to_owned())], 0));
+    assert_eq!(cluster.image.ownership(&object), None);
 }

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use wire::acl::ResourceType;
+use wire::acl::{Acl, Operation, Permission, ResourceType};
 use wire::ownership::{Change, Object, ObjectKind};
 
 use crate::ids::{LeaderEpoch, TopicId};
@@ -17,6 +17,9 @@ use super::{TopicRef, count_occurrences};
 
 /// How many former names a topic keeps. They matter until its transactions have ended and its offsets have followed.
 const FORMER_NAMES_MAX: usize = 16;
+
+/// How many ACLs a deletion stores. A deletion is never refused for its memory, so it has to stay small.
+const STORED_ACLS_MAX: usize = 32;
 
 /// The result for one topic of a DeleteTopics request.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -94,17 +97,22 @@ impl Controller<'_> {
         }
         let object = Object::new(ObjectKind::Topic, &topic.name);
         self.image.check_change(self.actor, &object, Change::Delete)?;
+        let ownership = self.image.ownership(&object).cloned();
+        // An owner that is gone protected this topic, and not its name.
+        let release = ownership
+            .as_ref()
+            .filter(|it| it.is_orphaned)
+            .map(|_| Record::Owner { object, ownership: None });
         if retention_ms == 0 || is_internal(&topic.name) || self.image.is_read_only_copy() {
-            return Ok(erase_records(topic));
+            return Ok(erase_records(topic).into_iter().chain(release).collect());
         }
         self.require_level(LEVEL_PROTECTION)?;
-        let acls = self.image.security().acls.for_resource(ResourceType::Topic, &topic.name);
         let deletion = Deletion {
             deleted_at_ms: now_ms,
             retention_ms,
             purge_at_ms: Some(now_ms.saturating_add(retention_ms)),
-            ownership: self.image.ownership(&object).cloned(),
-            acls: acls.flat_map(|by_principal| by_principal.values().flatten()).cloned().collect(),
+            ownership,
+            acls: self.acls_to_store(&topic.name),
         };
         let mut former_names = topic.former_names().to_vec();
         former_names.retain(|it| it.name != topic.name);
@@ -123,7 +131,24 @@ impl Controller<'_> {
                 link: Some(Arc::new(link.without_mirror())),
             });
         }
+        records.extend(release);
         Ok(records)
+    }
+
+    /// Returns the ACLs that decide who may read or delete a topic. If there are too many, they allow nothing.
+    fn acls_to_store(&self, name: &str) -> Vec<Arc<Acl>> {
+        let acls = self.image.security().acls.for_resource(ResourceType::Topic, name);
+        let mut all = acls.flat_map(|by_principal| by_principal.values().flatten()).peekable();
+        let Some(first) = all.peek().map(|it| Acl::clone(it)) else { return Vec::new() };
+        let relevant = all.filter(|it| {
+            matches!(it.operation, Operation::Read | Operation::Delete | Operation::All)
+        });
+        let relevant: Vec<_> = relevant.take(STORED_ACLS_MAX + 1).cloned().collect();
+        if (1..=STORED_ACLS_MAX).contains(&relevant.len()) {
+            return relevant;
+        }
+        // Without any ACL, `allow.everyone.if.no.acl.found` would apply.
+        vec![Arc::new(Acl { permission: Permission::Deny, ..first })]
     }
 }
 

@@ -25,7 +25,6 @@ use super::record::Record;
 pub use create::{Assignment, CreateTopicError, CreatedTopic, NewTopic};
 pub use create_partitions::{CreatePartitionsError, NewPartitions};
 pub use delete::{DeleteTopicError, DeletedTopic};
-pub use purge::WithRoom;
 pub use undelete::{Undelete, UndeleteError};
 
 /// The maximum number of partitions that one request may create.
@@ -59,6 +58,7 @@ struct PartitionBudget {
     /// The number of partitions in the cluster, including those of this request.
     in_cluster: usize,
     cluster_limit: usize,
+    has_deleted_topics: bool,
 }
 
 impl PartitionBudget {
@@ -66,6 +66,7 @@ impl PartitionBudget {
         let limit = controller.settings.broker.max_partitions;
         Self {
             in_request: 0,
+            has_deleted_topics: controller.image.hidden_topics().next().is_some(),
             in_cluster: controller.image.partition_count(),
             cluster_limit: usize::try_from(limit).expect("the setting is at least 1"),
         }
@@ -86,7 +87,11 @@ impl PartitionBudget {
             return Err(TooManyPartitions {
                 found: in_cluster,
                 limit: self.cluster_limit,
-                hint: "raise klamm.max.partitions",
+                hint: if self.has_deleted_topics {
+                    "deleted topics count too; use `klamm topic purge`, or raise klamm.max.partitions"
+                } else {
+                    "raise klamm.max.partitions"
+                },
             });
         }
         (self.in_request, self.in_cluster) = (in_request, in_cluster);

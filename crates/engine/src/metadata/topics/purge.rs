@@ -1,4 +1,4 @@
-//! Erases topics that are deleted but kept: on request, at their deadline, or to make room for new partitions.
+//! Erases topics that are deleted but kept: on request, or at their deadline.
 
 use std::sync::Arc;
 
@@ -14,15 +14,6 @@ use crate::metadata::record::Record;
 
 /// The maximum number of topics that expire in one decision.
 const EXPIRED_MAX: usize = 256;
-
-/// The reply to a request for which deleted topics may have been purged.
-#[derive(Debug)]
-pub struct WithRoom<R> {
-    /// The reply.
-    pub reply: R,
-    /// The hidden names of the purged topics.
-    pub purged: Vec<Arc<str>>,
-}
 
 impl Controller<'_> {
     /// Erases a deleted topic, and returns its hidden name.
@@ -60,42 +51,6 @@ impl Controller<'_> {
             }
         }
         decision
-    }
-
-    /// Decides a request for new partitions. If only deleted topics are in its way, purges as few of the oldest as it
-    /// takes. `is_over_limit` tells whether a reply reports too many partitions.
-    pub fn with_room<R>(
-        &self,
-        memory_limit: u64,
-        validate_only: bool,
-        decide: impl Fn(&Controller<'_>) -> Decision<R>,
-        is_over_limit: impl Fn(&R) -> bool,
-    ) -> Decision<WithRoom<R>> {
-        let hidden: Vec<&Arc<Topic>> = self.image.hidden_topics().collect();
-        let attempt = |count: usize| {
-            let mut records: Vec<Record> =
-                hidden[..count].iter().flat_map(|it| erase_records(it)).collect();
-            let mut image = self.image.clone();
-            for record in &records {
-                image.apply(record);
-            }
-            let decision = decide(&Controller { image: &image, ..*self });
-            let fits =
-                !is_over_limit(&decision.reply) && image.admits(&decision.records, memory_limit);
-            records.extend(decision.records);
-            let purged = hidden[..count]
-                .iter()
-                .filter(|_| !validate_only)
-                .map(|it| Arc::clone(&it.name))
-                .collect();
-            (fits, Decision { records, reply: WithRoom { reply: decision.reply, purged } })
-        };
-        let (fits, mut decision) = attempt(0);
-        if !fits && !hidden.is_empty() && attempt(hidden.len()).0 {
-            let counts: Vec<usize> = (0..hidden.len()).collect();
-            decision = attempt(counts.partition_point(|count| !attempt(*count).0)).1;
-        }
-        decision.unless_validate_only(validate_only)
     }
 }
 

@@ -49,6 +49,11 @@ pub enum UndeleteError {
     WasProtected,
     /// Maps to `POLICY_VIOLATION`.
     #[error(
+        "{0} declares the name, and would undo the change of {1}; hint: give that resource the same value first, or undelete the topic under another name"
+    )]
+    Declared(Owner, String),
+    /// Maps to `POLICY_VIOLATION`.
+    #[error(
         "the records belonged to {former}, but {current} declares the name; hint: undelete the topic under another name"
     )]
     OtherTeam {
@@ -102,6 +107,13 @@ impl Controller<'_> {
                 former: former.owner.clone(),
                 current: current.owner.clone(),
             });
+        }
+        let declared = self.image.config(&Resource::Topic(Arc::clone(name)));
+        if let Some(current) = current.filter(|it| !it.is_orphaned)
+            && let Some((key, _)) =
+                request.settings.iter().find(|(key, value)| declared.get(*key) != Some(value))
+        {
+            return Err(UndeleteError::Declared(current.owner.clone(), key.clone()));
         }
         let mut overrides =
             Arc::unwrap_or_clone(self.image.config(&Resource::Topic(Arc::clone(&topic.name))));

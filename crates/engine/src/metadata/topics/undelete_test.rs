@@ -8,8 +8,8 @@ use proptest::prelude::*;
 use crate::ids::TopicId;
 use crate::metadata::invariants_test::{Cluster, new_topic};
 use crate::metadata::{
-    CreateTopicError, DeleteTopicError, Disks, FeatureUpdate, Image, METADATA_VERSION, NewTopic,
-    Resource, TopicChange, TopicRef, Undelete, UndeleteError, UpdateType,
+    DeleteTopicError, Disks, FeatureUpdate, Image, METADATA_VERSION, NewTopic, Resource,
+    TopicChange, TopicRef, Undelete, UndeleteError, UpdateType,
 };
 
 fn cluster() -> Cluster {
@@ -25,15 +25,7 @@ fn cluster() -> Cluster {
 fn create(cluster: &mut Cluster, name: &str, partitions: i32, number: u64) -> Option<TopicId> {
     let configs = vec![("retention.ms".to_owned(), Some(number.to_string()))];
     let topic = NewTopic { configs, random_bits: [number; 2], ..new_topic(name, partitions, 1) };
-    let result = cluster.run(|c| {
-        c.with_room(
-            u64::MAX,
-            false,
-            |c| c.create_topics(vec![topic.clone()], false),
-            |it| matches!(it[0].1, Err(CreateTopicError::TooManyPartitions(_))),
-        )
-    });
-    result.reply[0].1.as_ref().ok().map(|it| it.id)
+    cluster.run(|c| c.create_topics(vec![topic], false))[0].1.as_ref().ok().map(|it| it.id)
 }
 
 fn delete(cluster: &mut Cluster, name: &str, now_ms: i64) -> Result<(), DeleteTopicError> {
@@ -64,16 +56,26 @@ fn lower_level(cluster: &mut Cluster) -> bool {
 }
 
 #[test]
-fn new_partitions_displace_only_the_oldest_deleted_topics() {
+fn new_partitions_displace_no_deleted_topic() {
     let mut cluster = cluster();
     for (number, name) in (1..).zip(["c", "b", "a"]) {
         create(&mut cluster, name, 2, number).unwrap();
         delete(&mut cluster, name, number.cast_signed()).unwrap();
     }
-    assert_eq!(create(&mut cluster, "huge", 7, 4), None);
+    assert_eq!(create(&mut cluster, "new", 1, 4), None);
     assert_eq!(hidden(&cluster), ["c", "b", "a"]);
-    create(&mut cluster, "new", 3, 5).unwrap();
-    assert_eq!(hidden(&cluster), ["a"]);
+}
+
+#[test]
+fn a_deletion_stores_few_acls() {
+    let mut cluster = cluster();
+    create(&mut cluster, "a", 1, 1);
+    let acls = (0..100)
+        .map(|it| wire::acl::Acl::from_parts([2, 3, 3, 3], ["a", &format!("User:{it}"), "*"]));
+    cluster.run(|c| c.create_acls(acls.collect()));
+    delete(&mut cluster, "a", 0).unwrap();
+    let stored = &cluster.image.hidden_topics().next().unwrap().deletion().unwrap().acls;
+    assert!(stored.iter().map(|it| it.permission).eq([wire::acl::Permission::Deny]));
 }
 
 #[test]
@@ -132,7 +134,7 @@ proptest! {
             let image = &cluster.image;
             for change in image.changed_topics(&before) {
                 if let TopicChange::Removed(topic) = change {
-                    prop_assert!(topic.is_hidden() && !(2..=5).contains(&step));
+                    prop_assert!(topic.is_hidden() && step > 5);
                 }
             }
             for topic in image.topics() {
