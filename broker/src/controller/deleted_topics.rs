@@ -15,7 +15,7 @@ const EXPIRY_INTERVAL: Duration = Duration::from_secs(1);
 /// An error code and its message.
 type Rejection = (ErrorCode, String);
 
-fn rejection(error: impl KafkaCode + ToString) -> Rejection {
+fn rejection(error: &(impl KafkaCode + ToString)) -> Rejection {
     (error.code(), error.to_string())
 }
 
@@ -92,7 +92,7 @@ impl ActiveController {
         let disks = self.disks();
         let decision =
             self.control.decide(move |it| it.acting_for(&actor).undelete_topic(&undelete, &disks));
-        decision.await.map_err(rejection)?.map_err(rejection)?;
+        decision.await.map_err(|it| rejection(&it))?.map_err(|it| rejection(&it))?;
         tracing::info!(topic = &*request.name, id = %request.topic_id, "undeleted a topic");
         if !request.settings.is_empty() {
             super::apply_min_isr(self).await;
@@ -108,7 +108,7 @@ impl ActiveController {
     ) -> Result<(), Rejection> {
         let id = request.topic_id;
         let decision = self.control.decide(move |it| it.acting_for(&actor).purge_topic(id));
-        let topic = decision.await.map_err(rejection)?.map_err(rejection)?;
+        let topic = decision.await.map_err(|it| rejection(&it))?.map_err(|it| rejection(&it))?;
         self.early_purges.add(is_for_space.into());
         tracing::info!(%topic, is_for_space, "purged a deleted topic");
         Ok(())

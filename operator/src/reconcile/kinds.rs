@@ -83,6 +83,13 @@ pub(super) async fn observe_parent(
     cluster::observe_state(key, resources, platform).await
 }
 
+/// What a pass has learned from a resource's brokers.
+#[derive(Clone, Copy)]
+pub(super) struct BrokerView<'a> {
+    pub(super) parent: Option<&'a ParentState>,
+    pub(super) standing: Standing<'a>,
+}
+
 /// Returns why a deleted resource must leave its data.
 async fn retention(
     resource: &Resource,
@@ -103,11 +110,11 @@ pub(super) async fn reconcile(
     platform: &dyn Platform,
     resource: &Resource,
     resources: &Resources,
-    parent_state: Option<&ParentState>,
-    standing: Standing<'_>,
+    view: BrokerView<'_>,
     state: &mut ResourceState,
     now: Now,
 ) -> ReconcileResult {
+    let BrokerView { parent: parent_state, standing } = view;
     if resource.meta().deletion_timestamp.is_none()
         && let Err(error) = platform.ensure_finalizer(resource).await
     {
@@ -122,7 +129,6 @@ pub(super) async fn reconcile(
         emit_retained(platform, resource.cluster_key(), retention.message(resource));
         return ReconcileResult { requeue: Requeue::Settled, steps: 1, ..ReconcileResult::RETRY };
     }
-    let parent = parent_state;
     let parent_state = || match (tenancy::admit(resource, resources), standing) {
         (Err(denial), _) => (ClusterState::Denied(denial), None),
         (Ok(()), Standing::Refused(reason)) => {
@@ -141,8 +147,7 @@ pub(super) async fn reconcile(
             Box::pin(super::cluster::reconcile(platform, it, resources, state, now)).await
         }
         Resource::User(it) => {
-            Box::pin(super::user::reconcile(platform, it, resources, parent, standing, state, now))
-                .await
+            Box::pin(super::user::reconcile(platform, it, resources, view, state, now)).await
         }
         Resource::Schema(it) => {
             Box::pin(super::schema::reconcile(

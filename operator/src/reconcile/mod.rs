@@ -35,7 +35,7 @@ use crds::{Key, Kind, Resource};
 use futures_util::StreamExt as _;
 use futures_util::future::LocalBoxFuture;
 
-use self::kinds::{Changes, ParentState};
+use self::kinds::{BrokerView, Changes, ParentState};
 use self::queue::{Queue, Schedule};
 use crate::cluster::ClusterState;
 use crate::now::Now;
@@ -278,8 +278,7 @@ impl Reconciler {
             self.platform.as_ref(),
             resource,
             resources,
-            parent,
-            standing,
+            BrokerView { parent, standing },
             &mut schedule.state,
             now,
         );

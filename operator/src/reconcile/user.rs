@@ -7,7 +7,7 @@ use crds::user::UserReason;
 use crds::{Cluster, Kind, Resource, User, UserStatus};
 use serde_json::{Value, json};
 
-use super::kinds::{ParentState, ResourceState};
+use super::kinds::{BrokerView, ResourceState};
 use super::status::{emit_events, write_status};
 use super::{ReconcileResult, Requeue};
 use crate::cluster::ClusterState;
@@ -38,8 +38,7 @@ pub(super) async fn reconcile(
     platform: &dyn Platform,
     user: &User,
     resources: &Resources,
-    parent: Option<&ParentState>,
-    standing: Standing<'_>,
+    BrokerView { parent, standing }: BrokerView<'_>,
     state: &mut ResourceState,
     now: Now,
 ) -> ReconcileResult {

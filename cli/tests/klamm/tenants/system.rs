@@ -126,8 +126,7 @@ impl System {
         start_broker(simulation, "source");
         let host = simulation.add_host("client");
         let world = simulation.world(host);
-        let listen =
-            |port| world.net.listen(SocketAddr::new(host.address().into(), port), 16).unwrap();
+        let listen = |port| world.net.listen(SocketAddr::new(host.address(), port), 16).unwrap();
         simulation.sleep(Duration::from_secs(3)).await;
         fill_source(&connect(&world, "source")).await;
         let admin = connect(&world, "broker");

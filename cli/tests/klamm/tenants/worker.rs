@@ -107,7 +107,7 @@ impl Worker {
             }
             ("PUT", action @ ("stop" | "resume"), _) => self.is_sink_stopped.set(action == "stop"),
             ("DELETE", "offsets", Some(sink)) => {
-                drop(self.admin.delete_group(sink[SINK_GROUP].as_str().unwrap().trim()).await)
+                drop(self.admin.delete_group(sink[SINK_GROUP].as_str().unwrap().trim()).await);
             }
             ("DELETE", "sink", _) => drop(self.sink.take()),
             (method, path, _) => {

@@ -101,7 +101,7 @@ impl Journal {
         match journal.is_needed()? {
             Some(false) => journal.remove_leftover()?,
             Some(true) if !journal.disk.exists(&journal.path()) => {
-                report.damage = Some(JournalDamage::Missing)
+                report.damage = Some(JournalDamage::Missing);
             }
             Some(true) | None => {}
         }
@@ -228,11 +228,11 @@ impl Journal {
         header.synced = contents.end;
         header.generation += 1;
         write_header(&*file, &mut header)?;
-        let mut writer = Writer::new(Arc::clone(&file), header);
+        let mut writer = Writer::new(file, header);
         writer.mark_end()?;
-        file.sync_data()?;
+        writer.file.sync_data()?;
         // Read-ahead has cached the file in units that are too large for small writes.
-        file.drop_cached(0, file.len()?);
+        writer.file.drop_cached(0, writer.file.len()?);
         writer.runs = contents
             .runs
             .keys()

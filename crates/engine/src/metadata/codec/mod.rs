@@ -183,7 +183,7 @@ impl Record {
                 w.bool(*is_pending);
             }
             Self::RenameTopic { id, name, history } => {
-                w.rename_topic(*id, name, history.as_deref())
+                w.rename_topic(*id, name, history.as_deref());
             }
             Self::Owner { object, ownership } => w.owner(object, ownership.as_deref()),
             Self::Security(record) => w.security(record),

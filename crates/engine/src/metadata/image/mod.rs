@@ -124,7 +124,7 @@ impl Image {
             }
             Record::RemoveTopic { id } => self.remove_topic(*id),
             Record::RenameTopic { id, name, history } => {
-                self.rename_topic(*id, name, history.as_ref())
+                self.rename_topic(*id, name, history.as_ref());
             }
             Record::Owner { object, ownership: Some(ownership) } => {
                 self.owners.insert(object.clone(), Arc::clone(ownership));
