@@ -606,7 +606,14 @@ fn administration(frames: &mut Vec<Frame>) -> Result<()> {
     })?;
     add(frames, |_| RenewDelegationTokenRequest::default())?;
     add(frames, |_| ExpireDelegationTokenRequest::default())?;
-    add(frames, |_| DescribeDelegationTokenRequest::default())?;
+    add(frames, |_| DescribeDelegationTokenRequest {
+        owners: Some(vec![describe_delegation_token::request::DescribeDelegationTokenOwner {
+            principal_type: "User".into(),
+            principal_name: "token-owner".into(),
+            ..Default::default()
+        }]),
+        ..Default::default()
+    })?;
     add(frames, |v| match v {
         ..3 => CreateDelegationTokenRequest::default(),
         _ => CreateDelegationTokenRequest {

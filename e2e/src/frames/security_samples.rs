@@ -128,7 +128,10 @@ pub fn privileged() -> Result<Vec<Frame>> {
     add(frames, |_| DescribeOwnersRequest::default())?;
     add(frames, |_| AlterOwnersRequest::default())?;
     add(frames, |_| ListDeletedTopicsRequest::default())?;
-    add(frames, |_| AlterDeletedTopicRequest::default())?;
+    add(frames, |_| AlterDeletedTopicRequest {
+        operation: "PurgeForSpace".into(),
+        ..Default::default()
+    })?;
     add(frames, |_| SyncMirrorRequest::default())?;
     add(frames, |_| QuorumMessageRequest::default())?;
     add(frames, |_| EnvelopeRequest::default())?;

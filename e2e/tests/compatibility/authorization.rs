@@ -19,8 +19,10 @@ const API_TABLE: &str = include_str!("../../../broker/src/api/mod.rs");
 const DENIALS: [i16; 4] = [29, 30, 31, 53];
 const PASSWORD: &str = "canary-password";
 const TIMEOUT: Duration = Duration::from_secs(60);
-/// The APIs that deny nothing. ListGroups and ListTransactions filter their results.
-const OPEN: [ApiKey; 12] = [
+/// The APIs that deny nothing. Those that list something filter their results.
+const OPEN: [ApiKey; 14] = [
+    ApiKey::DescribeOwners,
+    ApiKey::ListDeletedTopics,
     ApiKey::ApiVersions,
     ApiKey::SaslHandshake,
     ApiKey::SaslAuthenticate,
