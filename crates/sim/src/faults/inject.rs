@@ -187,6 +187,9 @@ impl<S: System> Injector<'_, S> {
     /// Replaces the fault with a kill while a new disk is not back in sync. Another machine crash,
     /// or a read error at startup, would then exceed the budget.
     async fn apply_budget(&mut self, fault: &Fault) -> Fault {
+        if fault.kind == FaultKind::DiskFull && !self.system.may_fill_disks() {
+            return Fault { kind: FaultKind::Kill, ..fault.clone() };
+        }
         let fallback = match fault.kind {
             kind if kind.causes_unclean_restart() => FaultKind::Kill,
             FaultKind::PowerLossAll => FaultKind::KillAll,
@@ -266,7 +269,6 @@ impl<S: System> Injector<'_, S> {
                 let count = if fault.param.is_multiple_of(2) { u32::MAX } else { 1 };
                 simulation.disk(host).fail_reads(count);
             }
-            FaultKind::DiskFull if !self.system.may_fill_disks() => return false,
             FaultKind::DiskFull => simulation.disk(host).set_capacity(0),
             FaultKind::DiskLost
             | FaultKind::RemoveVoter
