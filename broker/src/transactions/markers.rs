@@ -30,9 +30,9 @@ const BACKOFF_MIN: Duration = Duration::from_millis(20);
 const BACKOFF_MAX: Duration = Duration::from_millis(500);
 /// The number of failed attempts after which one warning is logged.
 const WARN_AT_ATTEMPT: u64 = 60;
-/// A transaction that starts this long after a deletion cannot reach the deleted topic. It allows for the difference
-/// between two clocks, and for a leader that has not heard of the deletion.
-const DELETION_MARGIN_MS: i64 = 5 * 60 * 1000;
+/// A transaction that starts this long after a deletion cannot reach the deleted topic. The two times come from
+/// different clocks. A needless marker costs one request, while a missing one loses a commit.
+const DELETION_MARGIN_MS: i64 = 3 * 60 * 60 * 1000;
 /// The tagged field of a request's topic with [`MarkerTarget::topic_id`].
 const TOPIC_ID_TAG: u32 = 10_000;
 /// The tagged field that stands for [`MarkerTarget::is_former`].
@@ -93,11 +93,8 @@ fn next_target(
     done: &[TopicId],
 ) -> Option<(PartitionId, MarkerTarget)> {
     let index = name.partition;
-    let former = image.formerly_named(&name.topic).into_iter().filter(|(topic, until_ms)| {
-        // A topic may have been deleted because it is offline. That must not hold up its successor.
-        let is_online = topic.partition(index).is_some_and(|it| it.leader.is_some());
-        started_ms <= until_ms + if is_online { DELETION_MARGIN_MS } else { 0 }
-    });
+    let former = image.formerly_named(&name.topic).into_iter();
+    let former = former.filter(|(_, until_ms)| started_ms <= until_ms + DELETION_MARGIN_MS);
     let mut topics = image.topic(&name.topic).into_iter().chain(former.map(|(topic, _)| topic));
     let topic = topics.find(|it| !done.contains(&it.id) && it.partition(index).is_some())?;
     let target = MarkerTarget {

@@ -38,6 +38,9 @@ fn the_transaction_workload_is_deterministic_and_keeps_its_properties() {
 #[test]
 fn the_undelete_workload_is_deterministic_and_keeps_its_properties() {
     check(Workload::Undeletes);
+    // The controller's clock is an hour behind while it deletes a topic.
+    let system = Klamm::new(3).with_workload(Workload::Undeletes);
+    assert_eq!(runner::run(&system, 345, 0, &PanicRecorder::install()).violations, []);
 }
 
 #[test]
