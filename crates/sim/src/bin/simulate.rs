@@ -19,6 +19,7 @@ use std::time::Instant;
 use anyhow::{Result, bail};
 use clap::Parser;
 use sim::campaign::{Totals, Trial};
+use sim::faults::FaultKind;
 use sim::klamm::{Klamm, Workload, has_bucket, replicates_via_bucket};
 use sim::panics::PanicRecorder;
 use sim::results;
@@ -221,6 +222,9 @@ fn run_pending(
 
 fn report(trials: &[Trial], args: &Args) -> Result<()> {
     let mut totals = Totals::with_checks(trials, args.brokers, args.system().checks());
+    if !args.system().may_fill_disks() {
+        totals.faults.remove(FaultKind::DiskFull.name());
+    }
     if args.bucket && args.workload == Workload::Records {
         totals.expect_bucket_faults();
     }
