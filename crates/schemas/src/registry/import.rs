@@ -98,13 +98,23 @@ pub async fn read(get: &impl Get) -> Result<Contents, String> {
         }
         configs.push((Some(subject.to_owned()), get(&format!("/config/{escaped}")).await?));
         modes.extend(read_only_mode(get, subject).await);
-        // Only Klamm has this route.
-        let response = get(&declared_path(subject)).await.unwrap_or_default();
-        if let Some(version) = response["version"].as_i64() {
+        if let Some(version) = declared_version(get, subject).await? {
             declared.insert(subject.to_owned(), Some(version));
         }
     }
     Ok(Contents { versions: in_reference_order(versions), configs, declared, modes })
+}
+
+/// Only Klamm has this route, and a gateway before another registry may refuse it. Any other failure
+/// is an error, because a mirror would withdraw the declaration.
+async fn declared_version(get: &impl Get, subject: &str) -> Result<Option<i64>, String> {
+    const REFUSALS: [u16; 5] = [400, 401, 403, 405, 501];
+    let is_refusal =
+        |error: &str| REFUSALS.iter().any(|it| error.contains(&format!("HTTP status {it}")));
+    match get(&declared_path(subject)).await {
+        Err(error) if is_refusal(&error) => Ok(None),
+        response => Ok(response?["version"].as_i64()),
+    }
 }
 
 /// Describes the subject's mode if it is read-only. Errors are ignored: not every registry has
@@ -296,5 +306,23 @@ mod tests {
         let retained: Vec<_> =
             contents.versions.iter().map(|(it, _)| text(&it["subject"])).collect();
         assert_eq!((retained, contents.configs.len()), (vec![":.c:s", "good", ":.c:user"], 3));
+    }
+}
+
+#[cfg(test)]
+mod declaration_tests {
+    use std::pin::pin;
+    use std::task::{Context, Poll, Waker};
+
+    #[test]
+    fn outage_is_not_taken_for_a_missing_declaration() {
+        for (error, expected) in
+            [("HTTP status 403", Some(None)), ("HTTP status 503", None), ("no response", None)]
+        {
+            let get = async |_: &str| Err(error.to_owned());
+            let result = pin!(super::declared_version(&get, "a"))
+                .poll(&mut Context::from_waker(Waker::noop()));
+            assert_eq!(result.map(Result::ok), Poll::Ready(expected), "{error}");
+        }
     }
 }
