@@ -230,6 +230,8 @@ pub fn lacks_journal(disk: &dyn Disk, path: &Path) -> bool {
 
 /// Changes the directory's format, so that versions without a journal refuse it, or accept it again.
 pub(crate) fn set_needs_journal(disk: &dyn Disk, path: &Path, is_needed: bool) -> io::Result<()> {
+    // Damage since the start must not reach the copy.
+    restore_identity(disk, path)?;
     let file = path.join(IDENTITY_FILE);
     let text = String::from_utf8_lossy(&disk.read(&file)?)
         .replace(&format_line(!is_needed), &format_line(is_needed));

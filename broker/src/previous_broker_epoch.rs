@@ -62,10 +62,10 @@ pub(crate) fn read(disk: &dyn Disk, dir: &Path, was_clean: bool) -> PreviousBrok
     PreviousBrokerEpoch::NONE
 }
 
-/// Removes the file after a disk failure, if that is still possible, so that the next start treats
+/// Removes the epoch after a disk failure, if that is still possible, so that the next start treats
 /// the logs as incomplete.
 pub(crate) fn remove(disk: &dyn Disk, dir: &Path) {
-    if let Err(error) = disk.remove_file(&dir.join(FILE)).and_then(|()| disk.sync_dir(dir)) {
+    if let Err(error) = storage::LogDir::withdraw_broker_epoch(disk, dir) {
         tracing::warn!(%error, "cannot remove the broker epoch file after a disk failure");
     }
 }

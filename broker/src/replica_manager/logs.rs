@@ -11,6 +11,7 @@ use engine::TopicPartition;
 use futures_util::StreamExt;
 use futures_util::future::join_all;
 use futures_util::stream::FuturesUnordered;
+use storage::log_dir::SyncedTo;
 use storage::{
     Checkpoint, DiscoveredPartition, FlushError, FlushJob, FlushReceipt, OpenError, PartitionLog,
     RecoveryReport, RemoveJob,
@@ -96,6 +97,7 @@ impl ReplicaManager {
         for entry in loaded {
             self.add_loaded(entry);
         }
+        self.has_loaded.set(true);
         if self.logs.journal.damage.is_some() {
             self.mark_all_shortened(state);
         }
@@ -127,7 +129,14 @@ impl ReplicaManager {
         let (config, wall_ms) = (Arc::clone(&settings.log), self.now().wall_ms);
         let partition_name = name.clone();
         let tier = settings.tier;
-        let work = move || log_dir.load(&partition_name, id.topic, config, tier, wall_ms);
+        let synced_to = match (settings.durability, settings.partition_state.replicas.len()) {
+            (Durability::Fsync, 1) => SyncedTo::HighWatermark,
+            (_, 1) if log_dir.is_same_boot() => SyncedTo::HighWatermark,
+            _ => SyncedTo::RecoveryPoint,
+        };
+        let work = move || {
+            log_dir.load_synced(&partition_name, id.topic, config, tier, wall_ms, synced_to)
+        };
         let log = blocking(&*self.node.world.tasks, Pool::Files, work).await;
         let log = log.map_err(|error| {
             if matches!(error, OpenError::Io { .. }) {
@@ -170,7 +179,7 @@ impl ReplicaManager {
             Ok(()) => {}
             Err(error) if error.is_full() => {
                 for (job, entry) in jobs.into_iter().zip(entry) {
-                    entry.flush = Some(job);
+                    self.sync_records(entry, job).await;
                 }
             }
             Err(error) => {
@@ -179,6 +188,21 @@ impl ReplicaManager {
                     entry.log = Err((error.to_string(), false));
                 }
             }
+        }
+    }
+
+    /// Lets a log serve its records although its flush has to wait for space. The journal may have acknowledged them.
+    async fn sync_records(&self, loaded: &mut LoadedLog, job: FlushJob) {
+        let (result, job) =
+            blocking(&*self.node.world.tasks, Pool::Flush, move || (job.sync_records(), job)).await;
+        loaded.flush = Some(job);
+        match (result, &mut loaded.log) {
+            (Ok(end), Ok((log, _))) => log.complete_record_sync(end),
+            (Err(error), log) if !error.is_full() => {
+                self.logs.report_disk_error(&error, false);
+                *log = Err((error.to_string(), false));
+            }
+            _ => {}
         }
     }
 
@@ -226,7 +250,8 @@ impl ReplicaManager {
                 if let Some(job) = flush {
                     resume_flush(&self.logs, &partition, job);
                 }
-                self.partitions.borrow_mut().insert(id, Rc::clone(&partition));
+                let other = self.partitions.borrow_mut().insert(id, Rc::clone(&partition));
+                assert!(other.is_none(), "a directory has one log");
                 self.announce_change(&partition);
             }
             Err((error, is_corrupt)) => {

@@ -102,6 +102,8 @@ pub(crate) struct ReplicaManager {
     is_low_on_space: Cell<bool>,
     /// Until when each partition's writes wait for the sake of a follower's disk.
     delayed_for_followers: RefCell<BTreeMap<PartitionId, Duration>>,
+    /// Whether the logs on the disk are in `partitions` or `offline`.
+    has_loaded: Cell<bool>,
     /// Whether the logs are being closed, so that no partition is handed out.
     closing: Cell<bool>,
 }
@@ -134,6 +136,7 @@ impl ReplicaManager {
             delayed_for_followers: RefCell::default(),
             writes: writes::Writes::default(),
             newly_opened: RefCell::default(),
+            has_loaded: Cell::new(false),
             closing: Cell::new(false),
             logs,
             membership,
@@ -171,6 +174,11 @@ impl ReplicaManager {
         }
         if let Some(offline) = self.offline.borrow().get(&id) {
             return Err(PartitionUnavailable::Offline(offline.reason.clone()));
+        }
+        // Peers and other shards can ask during startup. An empty log would share its directory
+        // with the one that is about to be loaded, and overwrite its segments.
+        if !self.has_loaded.get() {
+            return Err(PartitionUnavailable::NotLeader);
         }
         let state = self.node.state();
         let topic = state.image.topic_by_id(id.topic).ok_or(PartitionUnavailable::Unknown)?;

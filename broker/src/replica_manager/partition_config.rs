@@ -83,6 +83,12 @@ impl ReplicaManager {
                 && topic_config.remote_log_delete_on_disable,
             is_read_only: state.image.is_read_only_copy(),
             mirror: MirrorRole::of(topic, &state.image),
+            may_be_rewound: topic.may_be_rewound(id.index),
+            rewind: topic
+                .link
+                .as_ref()
+                .and_then(|link| link.history.rewinds.get(&id.index))
+                .copied(),
         })
     }
 }

@@ -1,10 +1,10 @@
 //! `klamm repair`: offline repairs of a stopped broker's data directory.
 
 use std::ops::Range;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use storage::journal::ReplayReport;
-use storage::repair::Repair;
+use storage::repair::{Repair, logs_with_journal_damage};
 
 use crate::failure::Failure;
 use crate::output::{self, Table};
@@ -27,7 +27,7 @@ pub(crate) enum RepairCommand {
 /// Arguments of `klamm repair log`.
 #[derive(Debug, clap::Args)]
 pub(crate) struct LogArgs {
-    /// The partition's directory, such as DATA_DIR/orders-0
+    /// The partition's directory, such as DATA_DIR/orders-0; or DATA_DIR, for all logs that a damaged journal has left offline
     #[arg(value_name = "PARTITION_DIR")]
     dir: PathBuf,
     /// Make the changes
@@ -41,7 +41,21 @@ pub(crate) struct LogArgs {
 pub(crate) fn run(RepairCommand::Log(args): &RepairCommand) -> Result<(), Failure> {
     let world = session::world();
     let dir = std::path::absolute(&args.dir).map_err(Failure::new)?;
-    let repair = Repair::plan(&world.disk, &dir).map_err(Failure::new)?;
+    let damaged = logs_with_journal_damage(&*world.disk, &dir);
+    if damaged.is_empty() || args.advance_start {
+        return repair_log(args, &dir);
+    }
+    let mut outcome = Ok(());
+    for dir in damaged {
+        output::line(format_args!("{}:", dir.display()))?;
+        outcome = outcome.and(repair_log(args, &dir));
+    }
+    outcome
+}
+
+fn repair_log(args: &LogArgs, dir: &Path) -> Result<(), Failure> {
+    let world = session::world();
+    let repair = Repair::plan(&world.disk, dir).map_err(Failure::new)?;
     if repair.replay.bytes > 0 {
         output::note(format_args!(
             "moved {} bytes from the journal to their segments",

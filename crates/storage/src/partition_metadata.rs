@@ -11,6 +11,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use engine::TopicId;
 use world::{Disk, File, OpenMode};
 
+use crate::error::is_full;
 use crate::segment::name;
 
 /// The most recently created file and its topic ID. The topic's next partition directory links to
@@ -47,6 +48,28 @@ impl PartitionMetadataFile {
         file.write_all_at(&[IoSlice::new(text.as_bytes())], 0)?;
         *lock_latest() = Some((topic_id, file));
         Ok(())
+    }
+
+    /// Durably replaces a missing or corrupt file. On a full disk, that is left to the next start, because only a running
+    /// broker can free space.
+    pub(crate) fn restore(&self, disk: &dyn Disk, dir: &Path, topic_id: TopicId) -> io::Result<()> {
+        match self.replace(disk, dir, topic_id) {
+            Err(error) if is_full(&error) => {
+                tracing::warn!(path = %dir.display(), %error, "cannot write a topic id");
+                Ok(())
+            }
+            result => result,
+        }
+    }
+
+    fn replace(&self, disk: &dyn Disk, dir: &Path, topic_id: TopicId) -> io::Result<()> {
+        let path = dir.join(name::PARTITION_METADATA);
+        if disk.exists(&path) {
+            disk.remove_file(&path)?;
+        }
+        self.create(disk, dir, topic_id)?;
+        disk.open(&path, OpenMode::Write)?.sync_data()?;
+        disk.sync_dir(dir)
     }
 }
 

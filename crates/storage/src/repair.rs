@@ -456,9 +456,19 @@ impl<'a> Repair<'a> {
     }
 }
 
+/// Returns the partition directories in `root` that a damaged journal may have left incomplete.
+pub fn logs_with_journal_damage(disk: &dyn Disk, root: &Path) -> Vec<PathBuf> {
+    let entries = disk.read_dir(root).unwrap_or_default();
+    let partitions = entries.iter().filter(|it| it.is_dir && name::parse_dir(&it.name).is_some());
+    partitions
+        .map(|it| root.join(&it.name))
+        .filter(|dir| disk.exists(&dir.join(name::JOURNAL_DAMAGE)))
+        .collect()
+}
+
 /// Returns the position and base offset of the first batch in `bytes` that has a valid checksum and
 /// lies within `offsets`.
-fn next_valid_batch(
+pub(crate) fn next_valid_batch(
     file: &dyn File,
     bytes: Range<u64>,
     offsets: Range<Offset>,

@@ -202,6 +202,10 @@ fn damage_is_reported_and_a_repair_keeps_the_later_records() {
             let loaded = logs.load(&partition(), TOPIC_ID, fixture.config.clone(), None, NOW_MS);
             assert!(matches!(loaded, Err(OpenError::Quarantined { .. })));
         }
+        assert_eq!(
+            storage::repair::logs_with_journal_damage(&*disk, &fixture.root),
+            [dir.as_path()]
+        );
         Repair::plan(&disk, &dir).unwrap().remove_damage().unwrap();
         assert_eq!(values(&mut fixture.restart_on(disk).unwrap().0), ["first", "last"]);
     });
@@ -499,6 +503,10 @@ fn compacted_log_has_no_silent_gap_after_damage() {
             let (mut fixture, report) = fixture.restart_on(disk).unwrap();
             assert!(report.had_journal_damage);
             assert_eq!(fixture.records(2), [(2, "rolled".into()), (3, "last".into())]);
+            let (fixture, report) = fixture.kill().unwrap();
+            assert!(report.had_journal_damage, "the controller has not been told");
+            fixture.dir.clear_damage_markers();
+            assert!(!fixture.kill().unwrap().1.had_journal_damage);
         });
     }
 }
@@ -542,7 +550,7 @@ fn zeros_in_place_of_the_last_entry_withdraw_the_broker_epoch() {
             .write_all_at(&[IoSlice::new(&[0; 512])], start)
             .unwrap();
         LogDir::open(fixture.disk.clone(), &fixture.root).unwrap();
-        assert!(!fixture.disk.exists(&epoch_file));
+        assert_eq!(fixture.disk.read(&epoch_file).unwrap(), b"-1\n");
     });
 }
 
@@ -586,5 +594,76 @@ fn truncation_below_a_run_without_appends_is_not_damage() {
         fixture.log.truncate_to(1).unwrap();
         fixture.checkpoint();
         assert!(!fixture.restart_on(machine.reboot()).unwrap().1.had_journal_damage);
+    });
+}
+
+#[test]
+fn damage_between_a_flush_and_its_checkpoint_removes_no_intact_record() {
+    check(|machine, mut fixture| {
+        append_synced(&mut fixture, &["damaged", "intact"]);
+        fixture.log.advance_high_watermark(2);
+        fixture.checkpoint();
+        fixture.log.flush_job().unwrap().run().unwrap();
+        fixture.dir.journal().sync().unwrap();
+        let dir = fixture.partition_dir();
+        machine.control().corrupt(&dir.join(format!("{:020}.log", 0)), 68, 0).unwrap();
+        let disk = machine.reboot();
+        let logs = LogDir::open(disk.clone(), &fixture.root).unwrap();
+        let synced_to = storage::log_dir::SyncedTo::HighWatermark;
+        assert!(
+            logs.load_synced(
+                &partition(),
+                TOPIC_ID,
+                fixture.config.clone(),
+                None,
+                NOW_MS,
+                synced_to
+            )
+            .is_err()
+        );
+        Repair::plan(&disk, &dir).unwrap().remove_damage().unwrap();
+        assert_eq!(values(&mut fixture.restart_on(disk).unwrap().0), ["intact"]);
+    });
+}
+
+#[test]
+fn damaged_end_entry_puts_no_record_into_a_later_topic() {
+    check(|machine, mut fixture| {
+        fixture.log =
+            fixture.dir.create(&partition(), wire::Uuid([99; 16]), fixture.config.clone());
+        append_synced(&mut fixture, &["old"; 3]);
+        let end_entry = 8192 + fixture.dir.journal().stats().end;
+        let successor = fixture.dir.create(&partition(), TOPIC_ID, fixture.config.clone());
+        std::mem::replace(&mut fixture.log, successor).delete(1).run().unwrap();
+        append_synced(&mut fixture, &["new"]);
+        machine.corrupt(end_entry);
+        assert_eq!(values(&mut fixture.restart_on(machine.reboot()).unwrap().0), ["new"]);
+    });
+}
+
+#[test]
+fn run_survives_the_loss_of_the_block_in_which_its_first_entry_ends() {
+    check(|machine, mut fixture| {
+        append_synced(&mut fixture, &[&"x".repeat(3880)]);
+        fixture.flush();
+        fixture.checkpoint();
+        let start = fixture.dir.journal().stats().end;
+        assert!((4030..4096).contains(&start), "{start}");
+        append_synced(&mut fixture, &["lost", &"y".repeat(4200), "kept"]);
+        let file = fixture.disk.open(Path::new(JOURNAL), OpenMode::Write).unwrap();
+        file.write_all_at(&[IoSlice::new(&[0; 4096])], 8192 + 4096).unwrap();
+        file.sync_data().unwrap();
+        assert!(LogDir::open(machine.reboot(), &fixture.root).unwrap().replay_report().bytes > 0);
+    });
+}
+
+#[test]
+fn log_without_a_topic_id_opens_on_a_full_disk() {
+    check(|machine, mut fixture| {
+        append_synced(&mut fixture, &["a"]);
+        fixture.disk.remove_file(&fixture.partition_dir().join("partition.metadata")).unwrap();
+        machine.control().set_capacity(0);
+        let disk = fixture.disk.clone();
+        assert_eq!(values(&mut fixture.restart_on(disk).unwrap().0), ["a"]);
     });
 }

@@ -133,3 +133,33 @@ fn stray_that_a_full_disk_keeps_in_place_is_moved_before_its_name_is_used() {
         assert!(has_stray());
     });
 }
+
+#[test]
+fn acknowledged_records_are_served_after_a_kill_on_a_full_disk() {
+    run_with(8207, &SETTINGS, async |cluster| {
+        write_to_journals(cluster, &[1]).await;
+        cluster.kill(1);
+        let files = cluster.simulation.world(cluster.host(1)).disk;
+        // Its flush then needs space.
+        files.remove_file(Path::new(&format!("/data/{TOPIC}-0/partition.metadata"))).unwrap();
+        cluster.simulation.disk(cluster.host(1)).set_capacity(0);
+        cluster.start(1);
+        cluster.simulation.sleep(SETTLE_TIME).await;
+        assert_records(cluster, 0, 4).await;
+    });
+}
+
+#[test]
+fn clean_stop_does_not_copy_a_damaged_identity() {
+    run_with(8208, &SETTINGS, async |cluster| {
+        write_to_journals(cluster, &[1]).await;
+        let disk = cluster.simulation.disk(cluster.host(1));
+        let path = Path::new("/data/meta.properties");
+        let text = String::from_utf8(disk.read(path).unwrap()).unwrap();
+        disk.corrupt(path, text.find("cluster.id").unwrap() as u64, 0).unwrap();
+        cluster.stop(1);
+        cluster.simulation.sleep(SETTLE_TIME).await;
+        cluster.start(1);
+        assert_records(cluster, 0, 4).await;
+    });
+}

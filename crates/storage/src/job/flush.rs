@@ -136,6 +136,22 @@ impl FlushJob {
         Ok(self.finish())
     }
 
+    /// Syncs only the segments and their directories, which needs no free space. Recovery can rebuild the rest. Pass the
+    /// result to [`crate::PartitionLog::complete_record_sync`]; the job still has to run.
+    ///
+    /// # Errors
+    /// As for [`Self::run`].
+    pub fn sync_records(&self) -> Result<Offset, FlushError> {
+        for (path, file) in &self.logs {
+            sync(&*self.disk, path, file.as_ref()).map_err(|error| flush_error(path, error))?;
+        }
+        for dir in self.dir.ancestors().take(2) {
+            make_sync_error_fatal(self.disk.sync_dir(dir))
+                .map_err(|error| flush_error(dir, error))?;
+        }
+        Ok(self.receipt.end)
+    }
+
     fn write_runs(&mut self) -> Result<(), FlushError> {
         self.written_runs.clear();
         for (path, _) in &self.logs {

@@ -21,13 +21,18 @@ pub(super) fn remove_ended_runs(
 ) -> io::Result<()> {
     let Some((_, last_gap)) = contents.damage else { return Ok(()) };
     let mut closed = BTreeMap::new();
+    let mut oldest_synced = BTreeMap::new();
     let mut changed = BTreeSet::new();
     for (lsn, run) in contents.runs.range(..last_gap) {
         let target = Target::read(journal, &run.segment)?;
         let files = if_found(journal.disk.read_dir(target.dir()))?.unwrap_or_default();
         let mut names = files.iter().filter_map(|it| name::parse(&it.name));
         if names.any(|(base, kind)| kind == name::LOG && base > run.segment.base) {
-            if target.len.is_none_or(|len| len < run.segment.synced_bytes.min(run.limit)) {
+            // A later run may count bytes that a full disk has left in an earlier one.
+            let synced = *oldest_synced
+                .entry(run.segment.encode())
+                .or_insert(run.segment.synced_bytes.min(run.limit));
+            if target.len.is_none_or(|len| len < synced) {
                 changed.insert(*lsn);
             }
             closed.insert(*lsn, target);

@@ -12,7 +12,7 @@
 //! | An append whose run has ended, or began before the start | Its segment is on disk or deleted | Skip it |
 //! | An append above its run's truncation | It was removed | Skip it |
 //! | An append whose directory has another topic's ID | The ID is corrupt, or the directory was replaced | [`Action::Skip`], as damage |
-//! | A run before damage, whose segment is closed and has changed | The gap hides its end | Skip it |
+//! | A run before damage, whose segment is closed and has changed, or whose directory a later topic uses | The gap hides its end | Skip it |
 //! | An append before damage, where the file has other bytes | The gap may hide its truncation | [`Action::Skip`] |
 //! | An append to a file that lacks bytes that were synced | The segment is damaged | [`Action::Write`], as after damage |
 //! | An append beyond the end of the file, without damage | An earlier, unacknowledged write is lost | [`Action::Skip`] |

@@ -16,6 +16,9 @@ use super::{Journal, locked};
 use crate::error::is_full;
 use crate::segment::name;
 
+/// More than the size of a `Begin` entry, which may reach into a second block.
+const BEGIN_BYTES_MAX: u64 = 512;
+
 /// Runs whose bytes are in their segment's file. They can end once the file, its directory and its topic ID are synced.
 pub(crate) struct WrittenRuns {
     state: Arc<SegmentState>,
@@ -40,7 +43,8 @@ impl Journal {
             let lsn = writer.end;
             if let Some(run) = runs.open.last().filter(|_| runs.is_growing) {
                 // Without a copy of its first entry, one bad bit or block would lose the whole run.
-                let is_in_first_block = |lsn: Lsn| lsn / BLOCK == run.lsn / BLOCK;
+                let is_in_first_block =
+                    |lsn: Lsn| lsn / BLOCK <= (run.lsn + BEGIN_BYTES_MAX) / BLOCK;
                 if runs.named_at == run.lsn
                     || (is_in_first_block(runs.named_at) && !is_in_first_block(lsn))
                 {

@@ -97,7 +97,7 @@ impl Contents {
         let mut synced = header.synced;
         let mut gaps = Vec::new();
         let mut expected = header.start;
-        let mut begun = BTreeMap::new();
+        let mut begun = BTreeMap::<Lsn, OpenRun>::new();
         let mut revocations = Vec::new();
         let mut reader = Reader::new(file, header);
         while let Some((lsn, entry, payload)) = reader.next_entry()? {
@@ -119,6 +119,14 @@ impl Contents {
         let (damaged, torn) = gaps.split_at(gaps.partition_point(|gap| *gap < synced));
         let end = torn.first().copied().unwrap_or(expected);
         begun.retain(|lsn, _| (header.start..end).contains(lsn));
+        if !damaged.is_empty() {
+            // A directory passes to another topic only after its runs have ended, although a gap may hide that.
+            let mut last_topics = BTreeMap::new();
+            for run in begun.values() {
+                last_topics.insert(run.segment.partition.clone(), run.segment.topic_id);
+            }
+            begun.retain(|_, run| last_topics[&run.segment.partition] == run.segment.topic_id);
+        }
         for (_, entry) in revocations.iter().filter(|(lsn, _)| *lsn < end) {
             if entry.kind == Kind::End {
                 begun.remove(&entry.run);

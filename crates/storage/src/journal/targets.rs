@@ -19,6 +19,8 @@ use crate::segment::name;
 
 /// The memory in which a replay merges small appends.
 const BUFFERS_BYTES_MAX: u64 = 16 << 20;
+/// How many topics keep their new `partition.metadata` open. Further ones take turns.
+const METADATA_FILES_MAX: usize = 128;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Action {
@@ -106,11 +108,7 @@ impl Target {
     ) -> io::Result<()> {
         if !self.has_topic_id {
             journal.disk.create_dir_all(self.dir())?;
-            let path = self.dir().join(name::PARTITION_METADATA);
-            if_found(journal.disk.remove_file(&path))?;
-            self.metadata_file.create(&*journal.disk, self.dir(), self.id.topic_id)?;
-            journal.disk.open(&path, OpenMode::Write)?.sync_data()?;
-            journal.disk.sync_dir(self.dir())?;
+            self.metadata_file.restore(&*journal.disk, self.dir(), self.id.topic_id)?;
             self.has_topic_id = true;
         }
         if self.len.is_none() {
@@ -157,8 +155,12 @@ impl Targets {
                 let mut target = Target::read(journal, &run.segment)?;
                 target.is_short = !target.is_other_topic
                     && target.len.unwrap_or(0) < run.segment.synced_bytes.min(run.limit);
+                let topic = Some(run.segment.topic_id);
+                let has_own_file = !target.has_topic_id
+                    && (metadata_files.len() < METADATA_FILES_MAX
+                        || metadata_files.contains_key(&topic));
                 target.metadata_file =
-                    Arc::clone(metadata_files.entry(run.segment.topic_id).or_default());
+                    Arc::clone(metadata_files.entry(topic.filter(|_| has_own_file)).or_default());
                 targets.list.push(target);
             }
             targets.by_run.insert(*lsn, index);

@@ -67,6 +67,15 @@ impl PartitionLog {
         self.flushed_offset()
     }
 
+    /// Advances [`PartitionLog::flushed_offset`], but not the recovery point, after [`FlushJob::sync_records`].
+    pub fn complete_record_sync(&mut self, end: Offset) {
+        assert!(
+            self.flush_state.in_flight && end <= self.state.end(),
+            "the flush covers written records"
+        );
+        self.durable.on_flushed(end);
+    }
+
     /// Closes the log and returns the final flush, to run on `Pool::Flush`. No other flush may be
     /// running. Queued batches that were not written are discarded.
     pub fn close(mut self) -> CloseJob {

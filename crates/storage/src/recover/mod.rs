@@ -32,7 +32,7 @@ use engine::{LeaderEpoch, Offset, TopicId, TopicPartition};
 use world::{Disk, OpenMode};
 
 use crate::error::OpenError;
-use crate::log_dir::{RecoveryReport, TruncatedTail};
+use crate::log_dir::{RecoveryReport, SyncedTo, TruncatedTail};
 use crate::partition_log::LoadedLog;
 use crate::segment::scan::{Scan, ScanDepth};
 use crate::segment::{Segment, name};
@@ -62,6 +62,7 @@ pub(crate) struct LoadParams<'a> {
     pub cleaned_offset: Option<Offset>,
     /// The quorum's record of the remote data, which may be missing locally.
     pub tier: Option<ManifestPointer>,
+    pub synced_to: SyncedTo,
     pub was_clean: bool,
     /// Whether the machine has stayed up since the logs were last opened, so that even unsynced
     /// writes are intact.
@@ -136,7 +137,6 @@ pub(crate) fn open(params: LoadParams<'_>) -> Result<(LoadedLog, RecoveryReport)
     let path = dir.join(name::JOURNAL_DAMAGE);
     let result = recover(params);
     let marked = match &result {
-        Ok((_, report)) if report.had_journal_damage => disk.remove_file(&path),
         // The repair and the start after it have to know.
         Err(OpenError::Quarantined { .. } | OpenError::MissingStart { .. })
             if has_journal_damage && disk.exists(&dir) =>
@@ -347,6 +347,9 @@ impl<'a> SegmentLoader<'a> {
             // offset.
             if end.max(self.params.log_start) < self.flushed_offset
                 || self.listing.has_journal_damage
+                || self
+                    .has_synced_batch_after(index, size, end)
+                    .map_err(|source| self.io_error(source))?
             {
                 let recovery_point = self.params.recovery_point.unwrap_or(end);
                 let problem = if self.listing.has_journal_damage {
@@ -372,6 +375,27 @@ impl<'a> SegmentLoader<'a> {
             self.rebuild_epochs().map_err(|source| self.io_error(source))?;
         }
         Ok(())
+    }
+
+    /// Whether truncating the segment `index` at the invalid bytes at `position` would remove intact, synced batches.
+    fn has_synced_batch_after(&self, index: usize, position: u64, end: Offset) -> io::Result<bool> {
+        let (base, len) = self.listing.logs[index];
+        let synced = end.max(self.params.log_start)..self.params.high_watermark;
+        if self.params.synced_to != SyncedTo::HighWatermark || position >= len || synced.is_empty()
+        {
+            return Ok(false);
+        }
+        if self.listing.logs[index + 1..]
+            .iter()
+            .any(|(base, len)| *len > 0 && synced.contains(base))
+        {
+            return Ok(true);
+        }
+        let file = self
+            .params
+            .disk
+            .open(&name::file(&self.params.dir, base, name::LOG), OpenMode::Read)?;
+        Ok(crate::repair::next_valid_batch(&*file, position + 1..len, synced)?.is_some())
     }
 
     /// Deletes the segments loaded so far, so that the local log starts with the next one.

@@ -1,11 +1,12 @@
-//! A log directory: partition discovery, checkpoints, stray directories and the clean shutdown
-//! marker.
+//! A log directory: partition discovery, checkpoints and the clean shutdown marker.
+
+mod strays;
 
 use std::collections::BTreeSet;
 use std::io::{self, IoSlice};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::Ordering;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, PoisonError};
 
 use engine::log::{Epochs, LogConfig};
 use engine::tier::{ManifestPointer, RemoteSegment};
@@ -13,6 +14,8 @@ use engine::{Offset, TopicId, TopicPartition};
 use world::buffers::BufferPool;
 use world::{Disk, OpenMode};
 
+use self::strays::STRAY_SUFFIX;
+pub use self::strays::{RemovedStray, StrayCleanup};
 use crate::checkpoint::{self, Checkpoints, Offsets};
 use crate::error::{OpenError, ReadError};
 use crate::journal::{Journal, ReplayReport};
@@ -31,13 +34,6 @@ pub(crate) const CLEAN_SHUTDOWN_MARKER: &str = ".kafka_cleanshutdown";
 
 /// The file that holds the ID of the boot during which all logs were last opened.
 const BOOT_ID_FILE: &str = ".klamm_boot";
-
-/// The suffix of a stray partition directory, as in Kafka.
-const STRAY_SUFFIX: &str = "-stray";
-
-/// A file in a stray directory. Its modification time is when the directory was first seen as a
-/// stray.
-const STRAY_MARKER: &str = ".klamm_aside";
 
 /// The maximum number of idle read buffers kept for reuse.
 const BUFFERS_IDLE_MAX: usize = 32;
@@ -66,6 +62,8 @@ struct Inner {
     checkpoints: Checkpoints,
     /// The stray directories that have not been deleted yet.
     strays: Mutex<BTreeSet<PathBuf>>,
+    /// The directories of the open logs that still have the file [`name::JOURNAL_DAMAGE`].
+    damaged: Mutex<BTreeSet<PathBuf>>,
     /// `None` once the directory is closed.
     writer: Mutex<Option<checkpoint::Writer>>,
 }
@@ -86,26 +84,6 @@ impl DiscoveredPartition {
     }
 }
 
-/// The result of [`LogDir::remove_strays`].
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct StrayCleanup {
-    /// The stray directories that were deleted.
-    pub removed: Vec<RemovedStray>,
-    /// The total size of the stray directories that remain.
-    pub remaining_bytes: u64,
-}
-
-/// A stray directory that was deleted.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct RemovedStray {
-    /// The directory.
-    pub path: PathBuf,
-    /// The size of its files.
-    pub bytes: u64,
-    /// Whether its topic was deleted. Otherwise it has expired.
-    pub is_topic_deleted: bool,
-}
-
 /// One partition's entries in the checkpoint files.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Checkpoint {
@@ -120,6 +98,15 @@ pub struct Checkpoint {
     /// The offset below which the log is compacted to one record per key. `None` if compaction has
     /// never left gaps in the log.
     pub cleaned_offset: Option<Offset>,
+}
+
+/// The checkpointed offset below which an invalid batch cannot be a torn write.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum SyncedTo {
+    /// This holds for every log.
+    RecoveryPoint,
+    /// The only replica of an `fsync` topic commits nothing before it is synced, and no write is torn without a reboot.
+    HighWatermark,
 }
 
 /// A summary of a log's recovery.
@@ -223,9 +210,23 @@ impl LogDir {
             discovered,
             checkpoints,
             strays: Mutex::new(strays),
+            damaged: Mutex::default(),
             writer: Mutex::new(Some(checkpoint::Writer::default())),
         };
         Ok(Self { inner: Arc::new(inner) })
+    }
+
+    /// Makes the next start treat the logs as incomplete. The file stays if it can, because a start on a full disk needs its blocks.
+    ///
+    /// # Errors
+    /// Fails if the file can be neither replaced nor removed.
+    pub fn withdraw_broker_epoch(disk: &dyn Disk, root: &Path) -> io::Result<()> {
+        let path = root.join(Self::BROKER_EPOCH_FILE);
+        if !disk.exists(&path) || disk.replace(&path, b"-1\n").is_ok() {
+            return Ok(());
+        }
+        disk.remove_file(&path)?;
+        disk.sync_dir(root)
     }
 
     /// Returns the path of the directory.
@@ -289,112 +290,9 @@ impl LogDir {
         self.inner.checkpoints.get(partition)
     }
 
-    /// Renames the directory of a partition that is no longer assigned to this broker, so that a
-    /// new topic with the same name does not load it. The data is kept for the time being: absence
-    /// from the metadata does not prove that the partition was deleted.
-    ///
-    /// # Errors
-    /// Fails if the directory cannot be renamed, or the rename cannot be synced.
-    pub fn mark_as_stray(&self, discovered: &DiscoveredPartition) -> io::Result<PathBuf> {
-        let stray_path = self.rename_to_stray(discovered)?;
-        // A stray that an operator restored still has its old marker. Restart its retention period.
-        let _ = self.inner.disk.remove_file(&stray_path.join(STRAY_MARKER));
-        self.strays().insert(stray_path.clone());
-        Ok(stray_path)
-    }
-
-    /// Returns a stray directory path for [`crate::TruncateJob::with_stray_dir`]. The directory
-    /// expires like any other stray.
-    pub fn stray_for_truncation(&self, partition: &TopicPartition, unique: u64) -> PathBuf {
-        let suffix = format!("-truncated.{unique:016x}{STRAY_SUFFIX}");
-        self.inner.root.join(name::dir_with_suffix(partition, &suffix))
-    }
-
-    /// Registers a stray directory that a truncation has created.
-    pub fn add_stray(&self, path: PathBuf) {
-        self.strays().insert(path);
-    }
-
-    fn rename_to_stray(&self, discovered: &DiscoveredPartition) -> io::Result<PathBuf> {
-        let inner = &*self.inner;
-        let name = discovered.partition.to_string();
-        let id = discovered.topic_id.map_or_else(|| "unknown".to_owned(), |id| id.to_string());
-        let candidate = |number: u32| {
-            let suffix = match number {
-                0 => format!(".{id}{STRAY_SUFFIX}"),
-                _ => format!(".{id}.{number}{STRAY_SUFFIX}"),
-            };
-            inner.root.join(name::dir_with_suffix(&discovered.partition, &suffix))
-        };
-        let mut candidates = (0..).map(candidate);
-        let stray_path =
-            candidates.find(|path| !inner.disk.exists(path)).expect("an unused name exists");
-        inner.disk.rename(&inner.root.join(name), &stray_path)?;
-        inner.disk.sync_dir(&inner.root)?;
-        Ok(stray_path)
-    }
-
-    fn strays(&self) -> MutexGuard<'_, BTreeSet<PathBuf>> {
-        self.inner.strays.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    /// Returns the paths of the stray directories.
-    pub fn stray_paths(&self) -> Vec<PathBuf> {
-        self.strays().iter().cloned().collect()
-    }
-
     /// Whether a broker has ever opened the logs in `root`.
     pub fn was_used(disk: &dyn Disk, root: &Path) -> bool {
         checkpoint::exist(disk, root)
-    }
-
-    /// Whether there are stray directories.
-    pub fn has_strays(&self) -> bool {
-        !self.strays().is_empty()
-    }
-
-    /// Deletes the directories that have been strays for at least `retention_ms`, and the logs of
-    /// `deleted_topics`. Truncated records always stay for the whole time. Blocks, so run it on
-    /// `Pool::Files`.
-    pub fn remove_strays(
-        &self,
-        now_ms: i64,
-        retention_ms: i64,
-        deleted_topics: &BTreeSet<TopicId>,
-    ) -> StrayCleanup {
-        let (disk, mut cleanup) = (&*self.inner.disk, StrayCleanup::default());
-        let paths = self.strays().clone();
-        for path in paths {
-            let stray_since_ms =
-                || disk.open(&path.join(STRAY_MARKER), OpenMode::Create)?.modified_ms();
-            let removed = disk.read_dir(&path).and_then(|entries| {
-                let bytes = entries.iter().map(|entry| entry.len).sum();
-                let is_topic_deleted = is_log_of(disk, &path, deleted_topics);
-                // If the marker cannot be created or read, treat the directory as a new stray.
-                if !is_topic_deleted && now_ms - stray_since_ms().unwrap_or(now_ms) < retention_ms {
-                    cleanup.remaining_bytes += bytes;
-                    return Ok(None);
-                }
-                disk.remove_dir_all(&path)?;
-                Ok(Some(RemovedStray { path: path.clone(), bytes, is_topic_deleted }))
-            });
-            match removed {
-                Ok(None) => {}
-                Ok(Some(removed)) => {
-                    self.strays().remove(&path);
-                    cleanup.removed.push(removed);
-                }
-                // The directory was already removed externally.
-                Err(error) if error.kind() == io::ErrorKind::NotFound => {
-                    self.strays().remove(&path);
-                }
-                Err(error) => {
-                    let path = path.display();
-                    tracing::warn!(%path, %error, "cannot remove a stray partition directory");
-                }
-            }
-        }
-        cleanup
     }
 
     /// Opens a partition's log, and recovers it after a crash. Blocks, so run it on `Pool::Files`.
@@ -412,6 +310,23 @@ impl LogDir {
         config: Arc<LogConfig>,
         tier: Option<ManifestPointer>,
         now_ms: i64,
+    ) -> Result<(PartitionLog, RecoveryReport), OpenError> {
+        self.load_synced(partition, topic_id, config, tier, now_ms, SyncedTo::RecoveryPoint)
+    }
+
+    /// Like [`Self::load`], for a log that may be known to be on disk beyond its recovery point.
+    ///
+    /// # Errors
+    /// As for [`Self::load`].
+    #[expect(clippy::too_many_arguments, reason = "each has its own type")]
+    pub fn load_synced(
+        &self,
+        partition: &TopicPartition,
+        topic_id: TopicId,
+        config: Arc<LogConfig>,
+        tier: Option<ManifestPointer>,
+        now_ms: i64,
+        synced_to: SyncedTo,
     ) -> Result<(PartitionLog, RecoveryReport), OpenError> {
         let inner = &*self.inner;
         let dir = inner.root.join(partition.to_string());
@@ -442,18 +357,22 @@ impl LogDir {
             high_watermark: checkpointed(&inner.checkpoints.high_watermarks).unwrap_or(0),
             cleaned_offset: checkpointed(&inner.checkpoints.cleaned),
             tier,
+            synced_to,
             was_clean: inner.was_clean,
             is_same_boot: inner.is_same_boot,
             has_journal_damage: inner.replay.damage.is_some(),
             now_ms,
         };
         let (loaded, report) = recover::open(params)?;
+        if report.had_journal_damage {
+            inner.damaged.lock().unwrap_or_else(PoisonError::into_inner).insert(loaded.dir.clone());
+        }
         if stored_id != Some(topic_id) && !loaded.segments.is_empty() {
             let path = loaded.dir.join(name::PARTITION_METADATA);
             if inner.was_clean {
                 tracing::warn!(path = %path.display(), "rewriting a missing or corrupt topic id");
             }
-            let result = inner.disk.write_atomic(&path, name::metadata_text(topic_id).as_bytes());
+            let result = inner.metadata_file.restore(&*inner.disk, &loaded.dir, topic_id);
             result.map_err(|source| OpenError::Io { path, source })?;
         }
         let mut log = self.build_log(loaded);
@@ -529,6 +448,21 @@ impl LogDir {
         )
     }
 
+    /// Stops reporting [`RecoveryReport::had_journal_damage`] for the logs that were opened. Call it once the controller knows.
+    /// Performs blocking I/O.
+    pub fn clear_damage_markers(&self) {
+        let disk = &self.inner.disk;
+        for dir in
+            std::mem::take(&mut *self.inner.damaged.lock().unwrap_or_else(PoisonError::into_inner))
+        {
+            if let Err(error) =
+                disk.remove_file(&dir.join(name::JOURNAL_DAMAGE)).and_then(|()| disk.sync_dir(&dir))
+            {
+                tracing::warn!(path = %dir.display(), %error, "cannot remove the marker of journal damage");
+            }
+        }
+    }
+
     /// Records the current boot ID. Call it once all logs are open and their torn tails are
     /// truncated. Until the machine reboots, the next startup can then trust unflushed data.
     /// Performs blocking I/O.
@@ -600,10 +534,11 @@ fn is_same_boot(disk: &dyn Disk, root: &Path) -> io::Result<bool> {
     Ok(is_same)
 }
 
-/// Removes the files that show the logs to be complete for as long as the machine stays up.
+/// Withdraws what shows the logs to be complete for as long as the machine stays up.
 pub(crate) fn withdraw_boot_markers(disk: &dyn Disk, root: &Path) -> io::Result<()> {
-    let markers = [LogDir::BROKER_EPOCH_FILE, BOOT_ID_FILE].map(|name| root.join(name));
-    markers.iter().filter(|path| disk.exists(path)).try_for_each(|path| disk.remove_file(path))
+    LogDir::withdraw_broker_epoch(disk, root)?;
+    let path = root.join(BOOT_ID_FILE);
+    if disk.exists(&path) { disk.remove_file(&path) } else { Ok(()) }
 }
 
 pub(crate) fn has_current_boot_id(disk: &dyn Disk, root: &Path) -> io::Result<bool> {
@@ -613,14 +548,6 @@ pub(crate) fn has_current_boot_id(disk: &dyn Disk, root: &Path) -> io::Result<bo
     }
     let stored_id = disk.read(&path)?;
     Ok(disk.boot_id(root).is_some_and(|boot_id| stored_id == boot_id.as_bytes()))
-}
-
-/// Whether a stray directory is a whole log of one of these topics. Both its name and its contents
-/// must have the topic's ID, and the name of a directory with truncated records has none.
-fn is_log_of(disk: &dyn Disk, stray: &Path, topics: &BTreeSet<TopicId>) -> bool {
-    let Ok(Some(id)) = read_topic_id(disk, stray) else { return false };
-    let name = stray.file_name().unwrap_or_default().to_string_lossy();
-    topics.contains(&id) && name.contains(&format!(".{id}"))
 }
 
 fn read_topic_id(disk: &dyn Disk, dir: &Path) -> Result<Option<TopicId>, OpenError> {
@@ -638,7 +565,7 @@ mod tests {
 
     use super::*;
 
-    fn open_temp_dir() -> (tempfile::TempDir, LogDir) {
+    pub(super) fn open_temp_dir() -> (tempfile::TempDir, LogDir) {
         let temp_dir = tempfile::tempdir().expect("create a temporary directory");
         let disk = Arc::new(RealDisk::new(PathBuf::from("/proc/sys/kernel/random/boot_id")));
         let dir =
@@ -676,76 +603,6 @@ mod tests {
                 });
             }
         });
-    }
-
-    #[test]
-    fn partition_with_longest_name_can_be_deleted_or_marked_as_stray() {
-        let (_temp_dir, dir) = open_temp_dir();
-        let partition = TopicPartition::new("t".repeat(249), 10_000);
-        let partition_dir = dir.path().join(partition.to_string());
-        let create_dir = || {
-            std::fs::create_dir(&partition_dir).expect("create a directory with the longest name");
-        };
-        let id = wire::Uuid([7; 16]);
-        create_dir();
-        let log = dir.create(&partition, id, Arc::new(LogConfig::default()));
-        log.delete(7).run().expect("delete the log");
-        assert!(!partition_dir.exists());
-        create_dir();
-        let discovered = DiscoveredPartition { partition, topic_id: Some(id) };
-        let stray_path = dir.mark_as_stray(&discovered).expect("mark the partition as stray");
-        assert!(stray_path.exists() && !partition_dir.exists());
-    }
-
-    #[test]
-    fn stray_is_counted_until_it_expires() {
-        let (_temp_dir, dir) = open_temp_dir();
-        let partition = TopicPartition::new("orders", 0);
-        let partition_dir = dir.path().join(partition.to_string());
-        std::fs::create_dir(&partition_dir).expect("create the partition directory");
-        let disk = Arc::clone(&dir.inner.disk);
-        let log =
-            disk.open(&partition_dir.join("0.log"), OpenMode::Create).expect("create the segment");
-        log.write_all_at(&[IoSlice::new(&[1; 100])], 0).expect("write the segment");
-        let discovered = DiscoveredPartition { partition, topic_id: None };
-        let stray_path = dir.mark_as_stray(&discovered).expect("mark the partition as stray");
-        // A reopened directory also discovers the stray, as it would one left by an older version.
-        for dir in [dir.clone(), LogDir::open(disk, dir.path()).expect("reopen the log directory")]
-        {
-            assert!(dir.has_strays());
-            let now_ms = log.modified_ms().expect("read the modification time");
-            let cleanup = dir.remove_strays(now_ms, 60_000, &BTreeSet::new());
-            assert_eq!(cleanup, StrayCleanup { removed: Vec::new(), remaining_bytes: 100 });
-        }
-        let later_ms = log.modified_ms().expect("read the modification time") + 3_600_000;
-        let removed =
-            RemovedStray { path: stray_path.clone(), bytes: 100, is_topic_deleted: false };
-        let expected = StrayCleanup { removed: vec![removed], remaining_bytes: 0 };
-        assert_eq!(dir.remove_strays(later_ms, 60_000, &BTreeSet::new()), expected);
-        assert!(!stray_path.exists() && !dir.has_strays());
-    }
-
-    #[test]
-    fn deleting_a_topic_frees_its_stray_log_but_not_its_truncated_records() {
-        let (_temp_dir, dir) = open_temp_dir();
-        let partition = TopicPartition::new("orders", 0);
-        let [deleted, unknown] = [7, 8].map(|byte| wire::Uuid([byte; 16]));
-        let create = |path: &Path, id| {
-            std::fs::create_dir(path).expect("create the directory");
-            let file = path.join(name::PARTITION_METADATA);
-            let written = dir.inner.disk.write_atomic(&file, name::metadata_text(id).as_bytes());
-            written.expect("write the topic id");
-        };
-        let [deleted_log, unknown_log] = [deleted, unknown].map(|id| {
-            create(&dir.path().join(partition.to_string()), id);
-            let found = DiscoveredPartition { partition: partition.clone(), topic_id: Some(id) };
-            dir.mark_as_stray(&found).expect("mark the partition as stray")
-        });
-        let truncated = dir.stray_for_truncation(&partition, 1);
-        create(&truncated, deleted);
-        dir.add_stray(truncated.clone());
-        dir.remove_strays(0, 60_000, &[deleted].into());
-        assert!(!deleted_log.exists() && unknown_log.exists() && truncated.exists());
     }
 
     #[test]
