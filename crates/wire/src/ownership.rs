@@ -202,7 +202,7 @@ pub struct Claim {
     pub ownership: Option<Ownership>,
     /// An owner that has given up the object.
     pub previous_owner: Option<Owner>,
-    /// Whether to take an object that is in use without an owner.
+    /// Whether to take an object that is in use without an owner. A release with it forgets the deleted owner of a group or subject.
     pub may_adopt: bool,
 }
 
@@ -235,6 +235,7 @@ impl Actor {
                 | ApiKey::AlterUserScramCredentials
                 | ApiKey::SchemaRegistry
                 | ApiKey::DescribeOwners
+                | ApiKey::ValidateConfig
         )
     }
 

@@ -8,7 +8,7 @@ mod plan;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use client::admin::protection::{Object, Owner, Ownership};
+use client::admin::protection::{Claim, Object, ObjectKind, Owner, Ownership};
 use crds::{Key, Resource};
 use imbl::ordmap::DiffItem;
 
@@ -19,6 +19,8 @@ use crate::platform::{Platform, ResourceMap, Resources};
 
 /// How often all owners are read again, because a restore or a recovery may have changed them.
 const RELOAD_INTERVAL: Duration = Duration::from_secs(60);
+/// How many groups and subjects without a resource are looked up at each reload.
+const ORPHAN_CHECKS_MAX: usize = 50;
 
 /// The brokers' answer to a resource's declaration.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -36,6 +38,7 @@ pub(crate) struct Owners {
     /// The cluster's ID, and the generation of its resource.
     identity: (String, Option<i64>),
     reload_at: Duration,
+    reloads: usize,
     /// `None` if the brokers record no owners.
     recorded: Option<BTreeMap<Object, Ownership>>,
     /// The resources, and the objects of pipelines, at the last update.
@@ -63,16 +66,21 @@ impl Owners {
         let cluster = resources.cluster(target.key).expect("a cluster that responds is declared");
         let identity = (target.id.to_owned(), cluster.metadata.generation);
         let mut changed = BTreeSet::new();
+        let reloads = previous.as_ref().map_or(0, |it| it.reloads);
         let mut owners = match previous
             .filter(|it| it.identity == identity && now < it.reload_at && it.recorded.is_some())
         {
             Some(owners) => owners,
             None => {
                 let recorded = target.admin.owners().await?;
+                if let Some(recorded) = &recorded {
+                    forget_deleted_objects(target.admin, recorded, reloads).await?;
+                }
                 changed.extend(recorded.iter().flat_map(BTreeMap::keys).cloned());
                 Self {
                     identity,
                     reload_at: now + RELOAD_INTERVAL,
+                    reloads: reloads + 1,
                     recorded,
                     resources: ResourceMap::new(),
                     pipeline_objects: Vec::new(),
@@ -106,7 +114,8 @@ impl Owners {
                     recorded.insert(claim.object, wanted);
                 }
                 (None, _) => {
-                    recorded.remove(&claim.object);
+                    // The brokers may keep the owner as an orphan. The next reload tells.
+                    recorded.entry(claim.object).and_modify(|it| it.is_orphaned = true);
                 }
             }
         }
@@ -129,4 +138,40 @@ fn changed_objects(old: &ResourceMap, new: &ResourceMap) -> Vec<Object> {
         DiffItem::Update { old, new } => vec![old.1, new.1],
     });
     changed.filter_map(|it| declared_object(it)).collect()
+}
+
+/// A protected group or subject that outlives its resource keeps its owner until it is deleted too. Each reload checks
+/// the next few of them.
+async fn forget_deleted_objects(
+    admin: &dyn Admin,
+    recorded: &BTreeMap<Object, Ownership>,
+    reloads: usize,
+) -> Result<(), AdminError> {
+    let orphans = recorded.iter().filter(|(object, it)| {
+        it.is_orphaned && matches!(object.kind, ObjectKind::Group | ObjectKind::Subject)
+    });
+    let orphans: Vec<&Object> = orphans.map(|(object, _)| object).collect();
+    let first = reloads * ORPHAN_CHECKS_MAX % orphans.len().max(1);
+    let mut claims = Vec::new();
+    for object in
+        orphans.iter().copied().cycle().skip(first).take(ORPHAN_CHECKS_MAX.min(orphans.len()))
+    {
+        let name = object.name.to_string();
+        let exists = match object.kind {
+            ObjectKind::Group => admin.describe_group(name).await.map(|it| it.is_some()),
+            _ => admin.has_subject(name).await,
+        };
+        match exists {
+            Ok(false) => claims.push(Claim {
+                object: object.clone(),
+                ownership: None,
+                previous_owner: None,
+                may_adopt: true,
+            }),
+            // The others would wait as long.
+            Err(AdminError::Unreachable(_)) => break,
+            Ok(true) | Err(_) => {}
+        }
+    }
+    admin.alter_owners(claims).await.map(drop)
 }

@@ -113,7 +113,17 @@ impl<'a> Declarations<'a> {
             .filter(|_| object.kind == ObjectKind::Group)
             .min_by_key(|it| claim::rank(it));
         let holder = self.holder(object).or(owning_pipeline).or(first_pipeline);
-        let ownership = holder.map(|it| self.ownership(it, pipelines));
+        let mut ownership = holder.map(|it| self.ownership(it, pipelines));
+        // A successor may never adopt the object, so the former protection lasts until it has.
+        if let Some(wanted) = ownership.as_mut().filter(|it| it.protection == Protection::None)
+            && recorded.is_some_and(|it| it.protection != Protection::None)
+            && holder.is_some_and(|it| {
+                matches!(it.kind(), Kind::Topic | Kind::ConsumerGroup | Kind::Schema)
+                    && !claim::is_held(it)
+            })
+        {
+            wanted.protection = Protection::Tools;
+        }
         if ownership.as_ref() == recorded.filter(|it| !it.is_orphaned) {
             return None;
         }

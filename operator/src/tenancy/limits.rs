@@ -27,6 +27,7 @@ pub(crate) struct Budget<'a> {
 
 /// Topics, partitions and retained bytes.
 type Amounts = [i64; 3];
+const UNITS: [&str; 3] = ["topics", "partitions", "retained bytes"];
 
 impl<'a> Budget<'a> {
     /// Returns the budget of the Topic's namespace, or `None` if it has no limits.
@@ -80,6 +81,29 @@ impl<'a> Budget<'a> {
         Ok(())
     }
 
+    /// Deleted topics that are kept have a second budget of the same size. A team can therefore re-create all its topics,
+    /// but cannot fill the cluster by doing that repeatedly.
+    pub(crate) fn check_kept(&self, kept: &[(String, TopicSize)]) -> Result<(), String> {
+        let counted = kept.iter().filter(|(name, _)| self.counts(name));
+        let used = counted.map(|(_, size)| amounts(size)).fold([0; 3], add);
+        for ((unit, used), limit) in UNITS.into_iter().zip(used).zip(self.amounts_max()) {
+            if let Some(limit) = limit.filter(|it| used > *it) {
+                return Err(format!(
+                    "namespace {} may keep {limit} {unit} after their deletion, and it has {used}; hint: wait until they \
+                     are purged, or use `klamm topic purge`",
+                    self.grant.name
+                ));
+            }
+        }
+        Ok(())
+    }
+
+    fn amounts_max(&self) -> [Option<i64>; 3] {
+        // A limit that is too large to parse counts as unlimited.
+        let bytes = self.limits.retained_bytes.as_ref().map(|it| it.bytes().unwrap_or(i64::MAX));
+        [self.limits.topics, self.limits.partitions, bytes]
+    }
+
     fn is_admitted(&self, resource: &Resource) -> bool {
         super::admit(resource, self.resources).is_ok()
     }
@@ -93,9 +117,7 @@ impl<'a> Budget<'a> {
         current: Option<&TopicSize>,
     ) -> Result<Amounts, String> {
         let namespace = &self.grant.name;
-        // A limit that is too large to parse counts as unlimited.
-        let bytes = self.limits.retained_bytes.as_ref().map(|it| it.bytes().unwrap_or(i64::MAX));
-        let limits = [self.limits.topics, self.limits.partitions, bytes];
+        let limits @ [_, _, bytes] = self.amounts_max();
         let missing = |field: &str| {
             format!("namespace {namespace} has limits on its topics; hint: set spec.{field}")
         };
@@ -111,7 +133,7 @@ impl<'a> Budget<'a> {
         let (before, after) = (current.map_or([0; 3], amounts), amounts(&desired));
         let growth = [0, 1, 2].map(|index| (after[index] - before[index]).max(0));
         let total = add(used, growth);
-        for (index, unit) in ["topics", "partitions", "retained bytes"].into_iter().enumerate() {
+        for (index, unit) in UNITS.into_iter().enumerate() {
             if let Some(limit) = limits[index].filter(|it| growth[index] > 0 && total[index] > *it)
             {
                 return Err(format!(

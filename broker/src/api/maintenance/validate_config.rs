@@ -3,7 +3,8 @@
 use std::collections::BTreeMap;
 
 use config::Properties;
-use engine::metadata::Resource;
+use engine::metadata::{Controller, Resource};
+use wire::ownership::Actor;
 use wire::validate_config::response::ConfigProblem;
 use wire::{ErrorCode, Str, ValidateConfigRequest, ValidateConfigResponse};
 
@@ -19,7 +20,7 @@ pub(crate) async fn handle(
         configs.map(|it| (it.name.to_string(), it.value.to_string())).collect();
     let problems: BTreeMap<String, String> = match request.resource_type {
         Resource::TOPIC => ctx.state().settings.topic_config_errors(&configs),
-        Resource::BROKER => config::broker_config_errors(&configs),
+        Resource::BROKER => broker_problems(&ctx, &configs),
         other => {
             let reason = format!("cannot validate settings of resource type {other}");
             return ValidateConfigResponse {
@@ -39,4 +40,19 @@ pub(crate) async fn handle(
     });
     let errors = errors.collect();
     ValidateConfigResponse { error_message: None, errors, ..Default::default() }
+}
+
+fn broker_problems(ctx: &RequestContext, configs: &Properties) -> BTreeMap<String, String> {
+    let mut problems = config::broker_config_errors(configs);
+    let actor = ctx.actor();
+    let state = ctx.state();
+    // The operator sends a Cluster's whole `config` before it writes the brokers' files.
+    if matches!(actor, Actor::Resource(_)) {
+        let controller =
+            Controller { image: &state.image, settings: &state.settings, actor: &actor };
+        if let Err(refusal) = controller.check_declared_defaults(configs) {
+            problems.entry("log.retention.ms".to_owned()).or_insert_with(|| refusal.to_string());
+        }
+    }
+    problems
 }

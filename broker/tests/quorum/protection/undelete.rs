@@ -205,3 +205,39 @@ fn restore_keeps_a_deleted_topic_hidden_even_after_its_deadline() {
         assert_records(cluster, 0, 100).await;
     });
 }
+
+#[test]
+fn commit_reaches_a_deleted_topic_whatever_the_clocks_say() {
+    run_with(8305, &SMALL, async |cluster| {
+        create_on(cluster, cluster.wait_until_ready().await, TOPIC, &NODES).await;
+        let mut producer = producer(cluster, "late").await;
+        write(cluster, &mut producer, "late", 1).await;
+        for id in NODES {
+            cluster.simulation.jump_clock(cluster.host(id), -10 * 3_600_000);
+        }
+        let id = delete(cluster, TOPIC).await;
+        producer.commit().await.unwrap();
+        sleep_secs(cluster, 2).await;
+        undelete(cluster, id, TOPIC).await;
+        assert_eq!(read(cluster, 0).await.len(), 1);
+    });
+}
+
+#[test]
+fn offsets_do_not_expire_right_after_their_topic_returns() {
+    let expiry =
+        [("offsets.retention.minutes", "10"), ("offsets.retention.check.interval.ms", "1000")];
+    run_with(8306, &[&SMALL[..], &expiry].concat(), async |cluster| {
+        create_on(cluster, cluster.wait_until_ready().await, TOPIC, &NODES).await;
+        let mut producer = producer(cluster, "idle").await;
+        write(cluster, &mut producer, "idle", 1).await;
+        producer.commit().await.unwrap();
+        let id = delete(cluster, TOPIC).await;
+        for id in NODES {
+            cluster.simulation.jump_clock(cluster.host(id), 3_600_000);
+        }
+        undelete(cluster, id, TOPIC).await;
+        sleep_secs(cluster, 5).await;
+        assert_eq!(committed_offset(&Admin::new(cluster.clients()), "idle").await, Some(1));
+    });
+}

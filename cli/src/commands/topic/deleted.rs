@@ -174,6 +174,13 @@ async fn preview(
         output::warning(message);
     }
     if preview.offline_partitions > 0 {
+        if retention_ms >= 0 && !args.allow_expiry && !args.dry_run {
+            return Err(Failure::new(format!(
+                "{} partitions have no leader, so it is unknown how many records would expire",
+                preview.offline_partitions
+            ))
+            .hint("start their brokers, or add -c retention.ms=-1 or --allow-expiry"));
+        }
         output::warning(format_args!(
             "{} partitions have no leader, and their records are not counted",
             preview.offline_partitions
@@ -183,6 +190,11 @@ async fn preview(
         output::note(format_args!(
             "retention.bytes={} applies too, and is not previewed",
             topic.retention_bytes
+        ));
+    }
+    if let Some(former) = topic.owner.as_ref().filter(|_| owner.is_none() && !settings.is_empty()) {
+        output::warning(format_args!(
+            "if you apply {former} again, give it these settings first, or its own apply to the records"
         ));
     }
     if let Some(it) = owner {

@@ -1,6 +1,6 @@
 //! Owners and deleted topics on the command line, under `klamm up`.
 
-use crate::process::{Shell, Up, eventually, write};
+use crate::process::{Ports, Shell, Up, eventually, write};
 
 fn document(kind: &str, metadata: &str, spec: &str) -> String {
     format!(
@@ -83,4 +83,158 @@ fn user_that_nobody_declares_is_reported_until_it_is_revoked() {
     });
     up.ok("user revoke app");
     assert!(!up.run("doctor --watch 1s").out.contains("user revoke"));
+}
+
+#[test]
+fn shorter_default_in_the_brokers_files_does_not_reach_a_protected_topic() {
+    let up = Up::with(&(cluster("") + &topic("protectFromClients: true")));
+    up.wait_for("Topic default/orders Created");
+    write(
+        &up.file(),
+        &(cluster("config: {log.retention.hours: '1'}") + &topic("protectFromClients: true")),
+    );
+    eventually("the Cluster reports the refusal", || {
+        up.ok("get clusters -o json").contains("its own retention")
+    });
+}
+
+#[test]
+fn protected_group_and_subject_outlive_their_resources_until_they_are_deleted() {
+    let remaining = cluster("deletionProtection: true, schemaRegistry: {}") + &topic("");
+    let group = document("ConsumerGroup", "name: shop", "clusterRef: {name: demo}");
+    let schema =
+        document("Schema", "name: orders-value", r#"clusterRef: {name: demo}, schema: '"int"'"#);
+    let up = Up::with_brokers(8, &[remaining.as_str(), &group, &schema].concat());
+    up.wait_for("Topic default/orders Created");
+    up.ok_with("produce orders", "read\n");
+    up.ok("consume orders -g shop -n 1");
+    eventually("the schema is registered", || up.ok("schema list").contains("orders-value"));
+    write(&up.file(), &remaining);
+    let is_orphaned =
+        |up: &Up, list: &str| up.ok(list).replace(' ', "").contains(r#""orphaned":true"#);
+    eventually("both keep their owner", || {
+        is_orphaned(&up, "group describe shop -o json") && is_orphaned(&up, "schema list -o json")
+    });
+    up.ok("group delete shop");
+    let up = up.restart();
+    write(&up.file(), &(remaining + &document("Topic", "name: later", "clusterRef: {name: demo}")));
+    up.wait_for("Topic default/later Created");
+    up.ok("consume orders -g shop -n 1");
+    assert!(!is_orphaned(&up, "group describe shop -o json"));
+    assert!(is_orphaned(&up, "schema list -o json"));
+}
+
+#[test]
+fn validated_topic_keeps_its_subject_under_another_name() {
+    let schema =
+        document("Schema", "name: counts-value", r#"clusterRef: {name: demo}, schema: '"int"'"#);
+    let up =
+        Up::with_brokers(8, &(cluster("deletedTopicRetention: 1d, schemaRegistry: {}") + &schema));
+    up.ok("topic create counts -c klamm.schema.value.validation=full");
+    up.ok("topic delete counts");
+    up.ok("topic undelete counts --as older");
+    assert!(up.ok("topic describe older").contains("counts-value"));
+}
+
+#[test]
+fn a_team_cannot_exceed_its_limits_with_deleted_topics() {
+    let cluster = cluster(
+        "deletedTopicRetention: 1d, allowedNamespaces: {from: Names, names: [lab]}, authorization: {superUsers: ['User:ANONYMOUS'], \
+         namespaces: [{name: lab, resources: [lab.*], limits: {partitions: 2}}]}",
+    );
+    let topic = document(
+        "Topic",
+        "name: lab.a, namespace: lab",
+        "clusterRef: {name: demo, namespace: default}, partitions: 2",
+    );
+    let up = Up::with_brokers(8, &(cluster + &topic));
+    for _ in 0..2 {
+        eventually("the topic exists", || up.run("topic delete lab.a").code == 0);
+    }
+    eventually("the Topic is refused", || {
+        up.ok("get topics -o json").contains("after their deletion")
+    });
+}
+
+#[test]
+fn revoking_a_user_keeps_what_it_is_denied() {
+    let up = Up::with_brokers(8, &cluster("authorization: {superUsers: ['User:ANONYMOUS']}"));
+    up.ok("acl add --user app --topic orders --operation Read");
+    up.ok("acl add --user app --topic salaries --operation Read --deny");
+    up.ok("user revoke app");
+    let acls = up.ok("acl list");
+    assert!(acls.contains("salaries") && !acls.contains("orders"), "{acls}");
+}
+
+#[test]
+fn deleted_topic_without_a_leader_is_reported() {
+    let up = Up::with_brokers(
+        3,
+        &cluster("deletedTopicRetention: 1d").replace("replicas: 1", "replicas: 3"),
+    );
+    up.ok("topic create spread -p 3 --replicas 1");
+    up.ok("topic delete spread");
+    up.ok("cluster kill 2");
+    eventually("the doctor reports it", || {
+        up.run("doctor --watch 1s").out.contains("unclean election")
+    });
+    assert_refused(&up, "topic undelete spread", "unknown how many records would expire");
+}
+
+#[test]
+#[ignore = "slow; `cargo xtask test` runs it"]
+fn mirror_does_not_delete_a_protected_subject() {
+    let registry = Ports::reserve(1);
+    let cluster = cluster("schemaRegistry: {}");
+    let schema = document(
+        "Schema",
+        "name: a-value",
+        r#"clusterRef: {name: demo}, schema: '"int"', deletionProtection: true"#,
+    );
+    let source = Up::with_registry(1, &(cluster.clone() + &schema), registry.first);
+    eventually("the schema is registered", || source.ok("schema list").contains("a-value"));
+    source.ok("topic create a");
+    let spec = format!(
+        "clusterRef: {{name: demo}}, topics: [a], source: {{bootstrap: '{}', schemaRegistry: 'http://127.0.0.1:{}'}}",
+        source.bootstrap, registry.first
+    );
+    let mirroring = cluster.clone() + &document("Mirror", "name: copy", &spec);
+    let standby = Up::with(&mirroring);
+    eventually("it is copied", || standby.ok("schema list").contains("a-value"));
+    write(&standby.file(), &(mirroring + &schema));
+    write(&source.file(), &cluster);
+    eventually("it is declared", || standby.ok("schema list").contains("Schema default/a-value"));
+    eventually("it is left", || source.ok("schema list").contains("no longer exists"));
+    source.ok("schema delete a-value");
+    eventually("the refusal is reported", || {
+        standby.ok("get mirrors -o json").contains("is protected")
+    });
+    assert!(standby.ok("schema list").contains("a-value"));
+}
+
+#[test]
+fn revoking_a_user_opens_no_topic_to_everyone() {
+    let up = Up::with_brokers(
+        8,
+        &cluster(
+            "authorization: {superUsers: ['User:ANONYMOUS']}, config: {allow.everyone.if.no.acl.found: 'true'}",
+        ),
+    );
+    up.ok("acl add --user app --topic orders --operation Read");
+    up.ok("user revoke app");
+    let acls = up.ok("acl list");
+    assert!(acls.contains("Deny") && !acls.contains("Allow"), "{acls}");
+}
+
+#[test]
+fn broker_does_not_start_with_a_shorter_default_for_a_protected_topic() {
+    let mut up = Up::with(&(cluster("") + &topic("protectFromClients: true")));
+    up.wait_for("Topic default/orders Created");
+    up.ok_with("produce orders", "kept\n");
+    up.stop();
+    let arguments =
+        "up -f orders.yaml --listen 127.0.0.1:0 --http off --console off --set log.retention.ms=1";
+    crate::process::Background::start(&mut up.command(arguments), "")
+        .wait_for("start with log.retention.ms=604800000");
+    assert_eq!(up.restart().ok("consume orders -e"), "kept\n");
 }

@@ -3,7 +3,8 @@
 use wire::ApiKey;
 use wire::ownership::Actor;
 
-pub(super) const CONSOLE_ACTIONS: [&str; 9] = [
+pub(super) const CONSOLE_ACTIONS: [&str; 10] = [
+    "topic/empty",
     "topic/delete",
     "topic/configure",
     "topic/undelete",
@@ -24,9 +25,9 @@ pub(super) const COMMANDS: [&str; 8] = [
     "schema delete",
     "user create",
 ];
-/// These remove no committed record, offset, schema or password.
+/// These remove no committed record, offset, schema or password, except as any producer can.
 const HARMLESS_ACTIONS: &str = "topic/create topic/grow records/produce group/redrive schema/check schema/register acl/add \
-    acl/delete quota/set quota/delete transaction/abort mirror/state";
+    acl/delete quota/set quota/delete transaction/abort mirror/state record/resend record/delete-key";
 /// These act for the resource that the mirror or the claim names.
 const APIS_WITH_THEIR_OWN_ACTOR: [ApiKey; 3] =
     [ApiKey::AlterMirror, ApiKey::SyncMirror, ApiKey::AlterOwners];

@@ -133,6 +133,7 @@ async fn post(system: &System, action: &str, index: usize) -> String {
         .unwrap_or_default();
     let fields = match action {
         "topic/delete" => format!("name={topic}&id={id}"),
+        "topic/empty" => format!("name={topic}&end={id}~0-1"),
         "topic/configure" => format!("name={topic}&settings=retention.ms%3D3600000"),
         "topic/undelete" | "topic/purge" => format!("id={deleted}&swap=true"),
         "group/delete" => format!("id={group}"),

@@ -17,7 +17,7 @@ pub(super) fn find(facts: &Facts) -> Vec<Finding> {
             Urgency::Soon,
             "deleted-topic-offline",
             format!("the deleted topic {name} has a partition without a leader, which holds up its transactions"),
-            format!("start its brokers, or erase it with {}", suggested_command("topic purge", name, "")),
+            format!("start its brokers. If their disks are lost, undelete it and request an unclean election. If nobody needs it, erase it with {}", suggested_command("topic purge", name, "")),
         )
     });
     findings.chain(offline).collect()

@@ -14,12 +14,15 @@ use super::{Kubernetes, PlatformError};
 
 /// Holds the policy that the operator has replaced. A volume without it keeps its policy when the protection is lifted.
 const FORMER_POLICY: &str = "klamm.io/former-reclaim-policy";
+/// Holds the manifest that creates the claim again. Only its labels tell a new Cluster the ID and the state of the old one.
+const SAVED_CLAIM: &str = "klamm.io/claim";
 const RECHECK_INTERVAL: Duration = Duration::from_secs(600);
 const RETRY_INTERVAL: Duration = Duration::from_secs(30);
 
 /// The result of the last attempt for a volume.
 struct Attempt {
-    is_protected: bool,
+    /// `None` without protection.
+    saved_claim: Option<String>,
     result: Result<(), PlatformError>,
     valid_until: Duration,
 }
@@ -43,10 +46,11 @@ impl Kubernetes {
         let mut outcome = Ok(());
         for claim in claims.iter().filter(|it| it["status"]["phase"] == "Bound") {
             let Some(name) = claim["spec"]["volumeName"].as_str() else { continue };
+            let saved_claim = is_protected.then(|| manifest(claim));
             let recent = attempts
                 .borrow()
                 .get(name)
-                .filter(|it| it.is_protected == is_protected)
+                .filter(|it| it.saved_claim == saved_claim)
                 .map(|it| it.result.clone());
             if let Some(result) = recent {
                 outcome = outcome.and(result);
@@ -57,7 +61,7 @@ impl Kubernetes {
                 + if is_protected && result.is_err() { RETRY_INTERVAL } else { RECHECK_INTERVAL };
             attempts.borrow_mut().insert(
                 name.to_owned(),
-                Attempt { is_protected, result: result.clone(), valid_until },
+                Attempt { saved_claim, result: result.clone(), valid_until },
             );
             outcome = outcome.and(result);
         }
@@ -92,12 +96,45 @@ impl Kubernetes {
         }
         let policy =
             volume.spec.as_ref().and_then(|it| it.persistent_volume_reclaim_policy.as_deref());
-        let (next, former) = match (is_retained, policy, volume.annotations().get(FORMER_POLICY)) {
-            (true, None | Some("Retain"), _) | (false, _, None) => return Ok(()),
-            (true, policy, _) => ("Retain", policy),
-            (false, _, Some(former)) => (former.as_str(), None),
+        let annotation = |key: &str| volume.annotations().get(key).map(String::as_str);
+        let (next, former) = match (is_retained, policy) {
+            (true, None | Some("Retain")) => (policy, annotation(FORMER_POLICY)),
+            (true, _) => (Some("Retain"), policy),
+            (false, _) => (annotation(FORMER_POLICY).or(policy), None),
         };
-        let patch = json!({ "metadata": { "resourceVersion": volume.resource_version(), "annotations": { FORMER_POLICY: former } }, "spec": { "persistentVolumeReclaimPolicy": next } });
+        let saved_claim = is_retained.then(|| manifest(claim));
+        if next == policy
+            && former == annotation(FORMER_POLICY)
+            && saved_claim.as_deref() == annotation(SAVED_CLAIM)
+        {
+            return Ok(());
+        }
+        let patch = json!({
+            "metadata": {
+                "resourceVersion": volume.resource_version(),
+                "annotations": { FORMER_POLICY: former, SAVED_CLAIM: saved_claim },
+            },
+            "spec": { "persistentVolumeReclaimPolicy": next },
+        });
         self.writer.merge_volume(name, patch).await
     }
+}
+
+/// Returns a claim with the same name and labels that binds to the same volume.
+fn manifest(claim: &Value) -> String {
+    let metadata = &claim["metadata"];
+    let spec = &claim["spec"];
+    let manifest = json!({
+        "apiVersion": "v1",
+        "kind": "PersistentVolumeClaim",
+        "metadata": { "namespace": metadata["namespace"], "name": metadata["name"], "labels": metadata["labels"] },
+        "spec": {
+            "accessModes": spec["accessModes"],
+            "resources": { "requests": claim["status"]["capacity"] },
+            "storageClassName": spec["storageClassName"].as_str().unwrap_or_default(),
+            "volumeAttributesClassName": spec["volumeAttributesClassName"],
+            "volumeName": spec["volumeName"],
+        },
+    });
+    manifest.to_string()
 }

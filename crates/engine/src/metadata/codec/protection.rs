@@ -12,6 +12,11 @@ use crate::metadata::record::Record;
 
 type Result<T> = std::result::Result<T, DecodeRecordError>;
 
+// The states of a topic that has a name history.
+const NEVER_DELETED: u8 = 0;
+const DELETED: u8 = 1;
+const RETURNED: u8 = 2;
+
 impl Writer<'_> {
     pub(super) fn owner(&mut self, object: &Object, ownership: Option<&Ownership>) {
         self.header(OWNER);
@@ -41,8 +46,20 @@ impl Writer<'_> {
             self.string(&former.name);
             self.i64(former.until_ms);
         }
-        self.bool(history.deletion.is_some());
-        let Some(deletion) = &history.deletion else { return };
+        match (&history.deletion, history.returned_at_ms) {
+            (None, None) => self.u8(NEVER_DELETED),
+            (Some(deletion), _) => {
+                self.u8(DELETED);
+                self.deletion(deletion);
+            }
+            (None, Some(returned_at_ms)) => {
+                self.u8(RETURNED);
+                self.i64(returned_at_ms);
+            }
+        }
+    }
+
+    fn deletion(&mut self, deletion: &Deletion) {
         self.i64(deletion.deleted_at_ms);
         self.i64(deletion.retention_ms);
         self.bool(deletion.purge_at_ms.is_some());
@@ -83,13 +100,21 @@ impl Reader<'_> {
     }
 
     fn name_history(&mut self) -> Result<Arc<NameHistory>> {
-        Ok(Arc::new(NameHistory {
+        let mut history = NameHistory {
             log_name: self.string("log name")?,
             former_names: self.list(|r| {
                 Ok(FormerName { name: r.string("former name")?, until_ms: r.i64("until")? })
             })?,
-            deletion: self.optional(Self::deletion)?,
-        }))
+            returned_at_ms: None,
+            deletion: None,
+        };
+        match self.u8("state")? {
+            NEVER_DELETED => {}
+            DELETED => history.deletion = Some(self.deletion()?),
+            RETURNED => history.returned_at_ms = Some(self.i64("returned at")?),
+            _ => return Err(DecodeRecordError::Invalid { field: "state" }),
+        }
+        Ok(Arc::new(history))
     }
 
     fn deletion(&mut self) -> Result<Deletion> {

@@ -24,6 +24,8 @@ pub struct NameHistory {
     pub log_name: Arc<str>,
     /// The names under which it was deleted, oldest first. Offsets and transactions may still refer to them.
     pub former_names: Vec<FormerName>,
+    /// When it was undeleted. The retention of its groups' offsets starts again then.
+    pub returned_at_ms: Option<i64>,
     /// Set while it is hidden.
     pub deletion: Option<Deletion>,
 }

@@ -33,7 +33,7 @@ impl Controller<'_> {
                 claim.object.kind == ObjectKind::User && users.contains(&*claim.object.name);
             let result = next_ownership(&image, &claim, has_access);
             // The previous owner is gone even if its successor is refused.
-            let release = Claim { ownership: None, ..claim };
+            let release = Claim { ownership: None, may_adopt: false, ..claim };
             let ownership = result
                 .clone()
                 .or_else(|refusal| next_ownership(&image, &release, has_access).or(Err(refusal)))?
@@ -89,20 +89,21 @@ fn next_ownership(
     let foreign = |owner: &Owner| Err(Refusal::Foreign(claim.object.clone(), owner.clone()));
     let is_given_up =
         |it: &Ownership| it.is_orphaned || claim.previous_owner.as_ref() == Some(&it.owner);
+    let stays_protected = |it: &Ownership| {
+        let may_exist = match claim.object.kind {
+            ObjectKind::Topic => image.topic(&claim.object.name).is_some(),
+            ObjectKind::Group | ObjectKind::Subject => true,
+            ObjectKind::User | ObjectKind::Cluster => false,
+        };
+        may_exist && (it.protection != Protection::None || facts.has_protection_setting)
+    };
     let Some(wanted) = &claim.ownership else {
         return match facts.ownership {
             Some(current) if !is_given_up(current) => foreign(&current.owner),
-            Some(current) if claim.object.kind == ObjectKind::Topic => {
-                let is_protected =
-                    current.protection != Protection::None || facts.has_protection_setting;
-                // From now on only the setting stops clients, so that they can lift it.
-                let orphan = Ownership {
-                    protection: Protection::Tools,
-                    used_by: None,
-                    is_orphaned: true,
-                    ..current.clone()
-                };
-                Ok((is_protected && image.topic(&claim.object.name).is_some()).then_some(orphan))
+            Some(current) if claim.object.kind != ObjectKind::User => {
+                // The metadata lists neither groups nor subjects, so the operator says when one is gone.
+                let is_gone = current.is_orphaned && claim.may_adopt;
+                Ok((stays_protected(current) && !is_gone).then(|| protecting_orphan(current)))
             }
             current => Ok(current
                 .filter(|_| has_access)
@@ -120,6 +121,20 @@ fn next_ownership(
         Some(current) if !is_given_up(current) => return foreign(&current.owner),
         Some(current)
             if facts.has_protection_setting && !facts.is_trusted(&wanted.owner, &current.owner) =>
+        {
+            return Err(Refusal::ProtectedBySetting(claim.object.clone()));
+        }
+        // A pipeline only uses what a resource has protected.
+        Some(current)
+            if stays_protected(current)
+                && (!facts.is_trusted(&wanted.owner, &current.owner)
+                    || (is_pipeline(&wanted.owner) && !is_pipeline(&current.owner))) =>
+        {
+            return Err(Refusal::NotHandedOver(claim.object.clone(), current.owner.clone()));
+        }
+        None if facts.has_protection_setting
+            && !claim.may_adopt
+            && facts.cluster_namespace != Some(&wanted.owner.namespace) =>
         {
             return Err(Refusal::ProtectedBySetting(claim.object.clone()));
         }
@@ -144,6 +159,16 @@ fn next_ownership(
         }
     }
     Ok(Some(wanted.clone()))
+}
+
+/// Returns what remains of an owner that protected its object. Only the setting stops clients, so that they can lift it.
+pub(in crate::metadata) fn protecting_orphan(former: &Ownership) -> Ownership {
+    Ownership {
+        owner: former.owner.clone(),
+        protection: Protection::Tools,
+        used_by: None,
+        is_orphaned: true,
+    }
 }
 
 /// Returns the Mirror resource that copies into the object.

@@ -9,6 +9,7 @@ mod settings;
 #[cfg(test)]
 mod tests;
 
+pub(super) use self::claims::protecting_orphan;
 pub use self::rules::Refusal;
 pub(super) use self::rules::{Facts, decide};
 

@@ -4,6 +4,7 @@ use wire::ownership::{Actor, Change, Object, ObjectKind, Owner, OwnerKind, Owner
 
 use super::DELETION_PROTECTION;
 use crate::metadata::image::Image;
+use crate::metadata::internal::is_internal;
 use crate::metadata::record::Resource;
 
 /// Why a change is refused. Maps to `POLICY_VIOLATION`.
@@ -18,11 +19,24 @@ pub enum Refusal {
     /// The owner or its Cluster has `deletionProtection`.
     #[error("{0} is protected by {1}; hint: set deletionProtection: false in that resource first")]
     Protected(Object, Owner),
-    /// The topic has outlived a resource that protected it.
+    /// A change of the brokers' defaults would reach a protected topic.
+    #[error(
+        "{0} is protected, and would keep fewer records with these defaults; hint: give it its own retention first"
+    )]
+    InheritsRetention(Object),
+    /// The object has outlived a resource that protected it.
     #[error(
         "{0} is still protected by the deleted {1}; hint: apply that resource again, or use the command line"
     )]
     Retained(Object, Owner),
+    /// Another team's protection has outlived its resource.
+    #[error(
+        "{0} is still protected by the deleted {1}; hint: to hand it over, declare it with deletionProtection: false and deletionPolicy: Retain in that namespace or the Cluster's, and then delete that resource"
+    )]
+    NotHandedOver(Object, Owner),
+    /// The topic has the groups, transactions or schemas of all teams.
+    #[error("{0} is internal; hint: use the command line")]
+    Internal(Object),
     /// A Connect or Connector keeps its state in the object.
     #[error("{0} holds the state of {1}")]
     InUse(Object, Owner),
@@ -69,6 +83,13 @@ pub(in crate::metadata) fn decide(
     // The owner's spec is the truth, so its own protection does not stop a change of settings.
     let applies_spec = is_owner && !matches!(change, Change::Delete | Change::Trim);
     let is_guarded = is_destructive && !applies_spec;
+    if is_destructive
+        && *actor == Actor::Console
+        && object.kind == ObjectKind::Topic
+        && is_internal(&object.name)
+    {
+        return Err(Refusal::Internal(object.clone()));
+    }
 
     match ownership {
         Some(it) if is_guarded && it.protection == Protection::Clients => {
@@ -96,7 +117,8 @@ pub(in crate::metadata) fn decide(
         }
         Actor::Resource(it) => Some(it),
     };
-    let is_pipeline = matches!(owner.kind, OwnerKind::Connect | OwnerKind::Connector);
+    let is_pipeline =
+        !is_orphaned && matches!(owner.kind, OwnerKind::Connect | OwnerKind::Connector);
     let user = used_by.as_ref().or(is_pipeline.then_some(owner)).filter(|it| resource != Some(it));
     if let Some(user) = user.filter(|_| is_destructive && change != Change::Unprotect) {
         return Err(Refusal::InUse(object.clone(), user.clone()));

@@ -50,7 +50,7 @@ impl Defaults {
 impl Controller<'_> {
     /// Whether a topic with the overrides `next` removes some record sooner than with `current`.
     pub(in crate::metadata) fn keeps_less(&self, current: &Properties, next: &Properties) -> bool {
-        keeps_less(&self.settings.topic_lenient(current), &self.settings.topic_lenient(next))
+        self.possible_defaults(self.image).iter().any(|it| it.keeps_less(current, next))
     }
 
     /// Returns the image after a change of a resource's settings, if the actor may make it.
@@ -88,8 +88,7 @@ impl Controller<'_> {
         let Err(refusal) = decide(self.actor, &object, Change::ShortenRetention, &facts) else {
             return Ok(());
         };
-        let defaults = self.possible_defaults(self.image);
-        if defaults.iter().any(|it| it.keeps_less(&current, next)) { Err(refusal) } else { Ok(()) }
+        if self.keeps_less(&current, next) { Err(refusal) } else { Ok(()) }
     }
 
     /// Checks that the actor may change the broker settings that topics inherit, to those in `next`.
@@ -100,16 +99,40 @@ impl Controller<'_> {
         if defaults.is_empty() {
             return Ok(());
         }
+        self.check_inheriting_topics(|overrides| {
+            defaults.iter().any(|it| it.keeps_less(overrides, overrides))
+        })
+    }
+
+    /// Checks that the actor may restart this broker with the `declared` settings, which are all that it will have.
+    pub fn check_declared_defaults(&self, declared: &Properties) -> Result<(), Refusal> {
+        let mut log_settings = declared.clone();
+        log_settings.retain(|key, _| key.starts_with("log."));
+        let file = self.settings.with_dynamic(Properties::new(), Properties::new());
+        // A broker does not start with invalid settings.
+        let Ok(next) = Settings::resolve(log_settings) else { return Ok(()) };
+        // If only a dynamic setting keeps more, its removal is refused instead.
+        let current = [self.settings, file.as_ref().unwrap_or(self.settings)];
+        self.check_inheriting_topics(|overrides| {
+            current
+                .iter()
+                .all(|it| keeps_less(&it.topic_lenient(overrides), &next.topic_lenient(overrides)))
+        })
+    }
+
+    /// Fails if a topic that is protected from the actor would keep less, judging by its overrides.
+    fn check_inheriting_topics(
+        &self,
+        keeps_less: impl Fn(&Properties) -> bool,
+    ) -> Result<(), Refusal> {
         for topic in self.image.visible_topics() {
             let object = Object::new(ObjectKind::Topic, &topic.name);
-            let Err(refusal) =
-                self.image.check_change(self.actor, &object, Change::ShortenRetention)
-            else {
+            if self.image.check_change(self.actor, &object, Change::ShortenRetention).is_ok() {
                 continue;
-            };
+            }
             let overrides = self.image.config(&Resource::Topic(Arc::clone(&topic.name)));
-            if defaults.iter().any(|it| it.keeps_less(&overrides, &overrides)) {
-                return Err(refusal);
+            if keeps_less(&overrides) {
+                return Err(Refusal::InheritsRetention(object));
             }
         }
         Ok(())
@@ -118,10 +141,15 @@ impl Controller<'_> {
     /// Returns the settings that a topic may inherit on some broker.
     fn possible_defaults(&self, next: &Image) -> Vec<Defaults> {
         let mut files = vec![self.settings.clone()];
-        // A dedicated controller does not know the brokers' files, so it tries the extremes.
-        if self.settings.broker.is_controller_only() {
+        // A dedicated controller does not know the brokers' files, so it tries the extremes. The operator gives all nodes the same.
+        let is_declared = self.image.ownership(&Object::new(ObjectKind::Cluster, "")).is_some();
+        if self.settings.broker.is_controller_only() && !is_declared {
+            const LONGEST: &str = "9223372036854775807";
             for (limit, policy) in [("-1", "delete"), ("1", "delete"), ("1", "compact")] {
+                let lag = if limit == "-1" { LONGEST } else { "0" };
                 let file = [
+                    ("log.cleaner.min.compaction.lag.ms", lag),
+                    ("log.cleaner.delete.retention.ms", lag),
                     ("log.retention.ms", limit),
                     ("log.retention.bytes", limit),
                     ("log.cleanup.policy", policy),

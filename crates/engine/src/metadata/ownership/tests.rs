@@ -181,3 +181,72 @@ fn topic_stays_protected_after_its_resource_is_gone() {
     cluster.run(|c| c.delete_topics(vec![crate::metadata::TopicRef::Name("a".to_owned())], 0));
     assert_eq!(cluster.image.ownership(&object), None);
 }
+
+#[test]
+fn groups_and_subjects_stay_protected_until_they_are_forgotten() {
+    let mut cluster = Cluster::with_brokers(1);
+    for (kind, owner) in
+        [(ObjectKind::Group, "ConsumerGroup shop/a"), (ObjectKind::Subject, "Schema shop/a")]
+    {
+        let object = Object::new(kind, "a");
+        let forget = Claim {
+            object: object.clone(),
+            ownership: None,
+            previous_owner: None,
+            may_adopt: true,
+        };
+        let declare = Claim { ownership: Ownership::parse(owner, "Tools", None), ..forget.clone() };
+        let release =
+            Claim { previous_owner: Owner::parse(owner), may_adopt: false, ..forget.clone() };
+        cluster
+            .run(|c| c.alter_owners(vec![declare, forget.clone(), release.clone(), release]))
+            .unwrap();
+        let may_delete =
+            |who| cluster.image.check_change(&actor(who), &object, Change::Delete).is_ok();
+        assert_eq!(
+            ["console", "Connector lab/sink", "client"].map(may_delete),
+            [false, false, true]
+        );
+        cluster.run(|c| c.alter_owners(vec![forget])).unwrap();
+        assert_eq!(cluster.image.ownership(&object), None);
+    }
+}
+
+#[test]
+fn protection_passes_neither_to_a_pipeline_nor_to_another_team() {
+    let mut cluster = Cluster::with_brokers(1);
+    cluster.create("a", 1, 1);
+    assert!(!is_refused(
+        &mut cluster,
+        &Resource::Topic("a".into()),
+        "klamm.deletion.protection=true"
+    ));
+    let mut is_accepted = |kind, owner: &str, protection: &str, previous: &str| {
+        let ownership = Ownership::parse(owner, protection, None);
+        let claim = Claim {
+            object: Object::new(kind, "a"),
+            ownership,
+            previous_owner: Owner::parse(previous),
+            may_adopt: false,
+        };
+        cluster.run(|c| c.alter_owners(vec![claim])).unwrap().remove(0).is_ok()
+    };
+    assert!(!is_accepted(ObjectKind::Topic, "Topic lab/a", "Clients", ""));
+    assert!(is_accepted(ObjectKind::Group, "ConsumerGroup shop/a", "Tools", ""));
+    let successors = [
+        "Connector lab/sink",
+        "Connector shop/sink",
+        "ConsumerGroup lab/a",
+        "ConsumerGroup shop/b",
+    ];
+    assert_eq!(
+        successors.map(|it| is_accepted(ObjectKind::Group, it, "None", "ConsumerGroup shop/a")),
+        [false, false, false, true]
+    );
+}
+
+#[test]
+fn the_console_does_not_shorten_an_internal_topic() {
+    let object = Object::new(ObjectKind::Topic, "__consumer_offsets");
+    assert!(decide(&Actor::Console, &object, Change::ShortenRetention, &Facts::default()).is_err());
+}

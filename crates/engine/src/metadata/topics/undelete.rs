@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use config::{ConfigError, Properties};
-use wire::ownership::{Object, ObjectKind, Owner};
+use wire::ownership::{Object, ObjectKind, Owner, Protection};
 
 use super::create::CreateTopicError;
 use super::delete::{DeleteTopicError, rename_records};
@@ -12,6 +12,7 @@ use crate::metadata::capacity::Disks;
 use crate::metadata::controller::{Controller, Decision};
 use crate::metadata::image::{Deletion, NameHistory, Topic};
 use crate::metadata::internal::is_internal;
+use crate::metadata::ownership::protecting_orphan;
 use crate::metadata::record::{Record, Resource};
 
 /// A request to undelete a topic.
@@ -47,6 +48,11 @@ pub enum UndeleteError {
     /// Maps to `POLICY_VIOLATION`.
     #[error("the topic was protected or in use when it was deleted; hint: use `klamm topic purge`")]
     WasProtected,
+    /// Maps to `POLICY_VIOLATION`.
+    #[error(
+        "another cleanup policy or size limit would remove records as soon as the topic is back; hint: undelete it with its own settings, under a name that no Topic declares"
+    )]
+    KeepsLess,
     /// Maps to `POLICY_VIOLATION`.
     #[error(
         "{0} declares the name, and would undo the change of {1}; hint: give that resource the same value first, or undelete the topic under another name"
@@ -108,19 +114,11 @@ impl Controller<'_> {
                 current: current.owner.clone(),
             });
         }
-        let declared = self.image.config(&Resource::Topic(Arc::clone(name)));
-        if let Some(current) = current.filter(|it| !it.is_orphaned)
-            && let Some((key, _)) =
-                request.settings.iter().find(|(key, value)| declared.get(*key) != Some(value))
-        {
-            return Err(UndeleteError::Declared(current.owner.clone(), key.clone()));
-        }
-        let mut overrides =
-            Arc::unwrap_or_clone(self.image.config(&Resource::Topic(Arc::clone(&topic.name))));
-        if !request.settings.is_empty() {
-            overrides.extend(request.settings.clone());
-            self.settings.validate_topic(&overrides)?;
-        }
+        let overrides = self.overrides_on_return(
+            topic,
+            request,
+            current.filter(|it| !it.is_orphaned).map(|it| &it.owner),
+        )?;
         let mut records = match successor.filter(|_| request.may_swap) {
             Some(successor) => {
                 let retention_ms =
@@ -136,14 +134,75 @@ impl Controller<'_> {
         let history = NameHistory {
             log_name: Arc::clone(topic.log_name()),
             former_names: topic.former_names().to_vec(),
+            returned_at_ms: Some(request.now_ms),
             deletion: None,
         };
         records.extend(rename_records(topic, Arc::clone(name), history));
-        records.extend(request.settings.iter().map(|(key, value)| Record::Config {
-            resource: Resource::Topic(Arc::clone(name)),
-            key: key.as_str().into(),
-            value: Some(value.as_str().into()),
+        if let Some(former) =
+            deletion.ownership.as_ref().filter(|it| it.protection != Protection::None)
+            && current.is_none_or(|it| it.is_orphaned)
+        {
+            let ownership = Some(Arc::new(protecting_orphan(former)));
+            records.push(Record::Owner { object: Object::new(ObjectKind::Topic, name), ownership });
+        }
+        let subjects = self.former_subjects(topic, name, &overrides);
+        records.extend(request.settings.iter().chain(&subjects).map(|(key, value)| {
+            Record::Config {
+                resource: Resource::Topic(Arc::clone(name)),
+                key: key.as_str().into(),
+                value: Some(value.as_str().into()),
+            }
         }));
         Ok(records)
+    }
+
+    /// Returns the topic's overrides with those of the request. `owner` declares the name under which it returns.
+    fn overrides_on_return(
+        &self,
+        topic: &Topic,
+        request: &Undelete,
+        owner: Option<&Owner>,
+    ) -> Result<Properties, UndeleteError> {
+        let stored = self.image.config(&Resource::Topic(Arc::clone(&topic.name)));
+        let mut overrides = Properties::clone(&stored);
+        if !request.settings.is_empty() {
+            overrides.extend(request.settings.clone());
+            self.settings.validate_topic(&overrides)?;
+        }
+        let mut eventual = overrides.clone();
+        if let Some(owner) = owner {
+            let declared = self.image.config(&Resource::Topic(Arc::clone(&request.name)));
+            if let Some((key, _)) =
+                request.settings.iter().find(|(key, value)| declared.get(*key) != Some(value))
+            {
+                return Err(UndeleteError::Declared(owner.clone(), key.clone()));
+            }
+            eventual.extend(Properties::clone(&declared));
+        }
+        // The preview shows only what `retention.ms` removes.
+        let mut previewed = Arc::unwrap_or_clone(stored);
+        previewed.extend(
+            eventual.get_key_value("retention.ms").map(|(key, value)| (key.clone(), value.clone())),
+        );
+        if self.keeps_less(&previewed, &eventual) {
+            return Err(UndeleteError::KeepsLess);
+        }
+        Ok(overrides)
+    }
+
+    /// Returns the settings with which a validated topic keeps its default subjects under another name.
+    fn former_subjects(&self, topic: &Topic, name: &str, overrides: &Properties) -> Properties {
+        let config = self.settings.topic_lenient(overrides);
+        let former = topic.visible_name();
+        let mut settings = Properties::new();
+        for (part, level, subject) in [
+            ("key", config.schema_key_validation, config.schema_key_subject),
+            ("value", config.schema_value_validation, config.schema_value_subject),
+        ] {
+            if name != former && level != "none" && subject.is_empty() {
+                settings.insert(format!("klamm.schema.{part}.subject"), format!("{former}-{part}"));
+            }
+        }
+        settings
     }
 }

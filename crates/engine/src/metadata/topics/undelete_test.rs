@@ -79,6 +79,59 @@ fn a_deletion_stores_few_acls() {
 }
 
 #[test]
+fn reading_and_deleting_stay_separate_rights() {
+    use wire::acl::{Acl, Operation};
+    let mut cluster = cluster();
+    create(&mut cluster, "a", 1, 1);
+    let acls = [(3, "User:reader"), (6, "User:eraser")]
+        .map(|(operation, user)| Acl::from_parts([2, 3, operation, 3], ["a", user, "*"]));
+    cluster.run(|c| c.create_acls(acls.into()));
+    delete(&mut cluster, "a", 0).unwrap();
+    let topic = cluster.image.hidden_topics().next().unwrap();
+    for (principal, expected) in [("User:reader", [true, false]), ("User:eraser", [false, true])] {
+        let requester = crate::security::Requester {
+            principal,
+            alias: None,
+            address: [127, 0, 0, 1].into(),
+            allow_by_default: false,
+        };
+        assert_eq!(
+            [Operation::Read, Operation::Delete].map(|it| topic.was_allowed(&requester, it)),
+            expected
+        );
+    }
+}
+
+#[test]
+fn a_topic_returns_with_its_protection_and_its_cleanup_policy() {
+    use wire::ownership::{Actor, Change, Claim, Object, ObjectKind, Ownership};
+    let mut cluster = cluster();
+    let id = create(&mut cluster, "a", 1, 1).unwrap();
+    let ownership = Ownership::parse("Topic shop/a", "Tools", None);
+    let claim = Claim {
+        object: Object::new(ObjectKind::Topic, "a"),
+        ownership,
+        previous_owner: None,
+        may_adopt: true,
+    };
+    cluster.run(|c| c.alter_owners(vec![claim])).unwrap();
+    delete(&mut cluster, "a", 0).unwrap();
+    let settings = [("cleanup.policy".to_owned(), "compact".to_owned())].into();
+    let compacting = Undelete { id, name: "b".into(), settings, ..Undelete::default() };
+    assert_eq!(
+        cluster.run(|c| c.undelete_topic(&compacting, &Disks::default())),
+        Err(UndeleteError::KeepsLess)
+    );
+    undelete(&mut cluster, id, "b", false).unwrap();
+    assert!(
+        cluster
+            .image
+            .check_change(&Actor::Console, &Object::new(ObjectKind::Topic, "b"), Change::Delete)
+            .is_err()
+    );
+}
+
+#[test]
 fn a_quorum_recovery_starts_the_period_again() {
     let mut cluster = cluster();
     create(&mut cluster, "a", 1, 1);
