@@ -1,4 +1,4 @@
-//! Mirrors: CPU per GB against MirrorMaker 2, the time of a cut-over, the age of group offsets, and memory.
+//! Mirrors: CPU per GB against MirrorMaker 2, the time of a cut-over, the age of group offsets, memory and distance.
 //!
 //! One Kafka broker has the records. Each round copies them once with a mirror into one Klamm broker, and once with
 //! MirrorMaker 2 into a second Kafka broker. The source's CPU counts for neither.
@@ -12,6 +12,7 @@ use e2e::cache;
 use e2e::cluster::{Cluster, Product, SECOND_CLUSTER};
 use e2e::kafka::{KAFKA_VERSION, Kafka};
 use e2e::process::{Process, wait_until_every};
+use e2e::relay::Relay;
 use wire::list_offsets::request::{ListOffsetsPartition, ListOffsetsTopic};
 
 use crate::compare::median;
@@ -19,6 +20,7 @@ use crate::load::{ProduceArgs, Target, produce};
 use crate::usage::{peak_memory, reset_peak_memory, total_cpu_seconds};
 
 const PARTITIONS: i32 = 12;
+const ROUND_TRIP: Duration = Duration::from_millis(80);
 const TIMEOUT: Duration = Duration::from_secs(600);
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 const KAFKA_SETTINGS: [&str; 2] =
@@ -36,7 +38,7 @@ pub(crate) struct Args {
     #[arg(long, default_value_t = 3)]
     rounds: usize,
     /// Run only one part.
-    #[arg(long, value_parser = ["cpu", "cutover", "memory"])]
+    #[arg(long, value_parser = ["cpu", "cutover", "memory", "distance"])]
     only: Option<String>,
 }
 
@@ -56,15 +58,29 @@ pub(crate) fn run(args: &Args) -> Result<()> {
     if is_selected("memory") {
         measure_memory(&klamm(1, &[SECOND_CLUSTER])?, &klamm(1, &[])?)?;
     }
+    if is_selected("distance") {
+        let (relay, source) = Relay::start(
+            Product::kafka()?,
+            &KAFKA_SETTINGS,
+            ROUND_TRIP,
+            std::sync::Arc::new(|_| ()),
+        )?;
+        measure_distance(args, &source, &relay, &klamm(1, &[])?)?;
+    }
     Ok(())
 }
 
 fn fill(source: &Cluster, topic: &str, partitions: i32, bytes: u64) -> Result<u64> {
+    Ok(produce(&load_of(source, topic, partitions, bytes)?)?.records)
+}
+
+/// Creates the topic.
+fn load_of(source: &Cluster, topic: &str, partitions: i32, bytes: u64) -> Result<ProduceArgs> {
     let target = Target::for_cluster(source, topic, partitions)?;
     crate::load::prepare_topic(&target, &[])?;
     let batch_records =
         usize::try_from((bytes >> 10) / u64::from(partitions.unsigned_abs()))?.clamp(1, 64);
-    let load = ProduceArgs {
+    Ok(ProduceArgs {
         target,
         bytes,
         batch_records,
@@ -72,8 +88,7 @@ fn fill(source: &Cluster, topic: &str, partitions: i32, bytes: u64) -> Result<u6
         inflight: 5,
         connections: 1,
         rate: None,
-    };
-    Ok(produce(&load)?.records)
+    })
 }
 
 /// Waits until a single broker has this many records of a topic.
@@ -184,31 +199,97 @@ fn measure_cut_over(source: &Cluster, klamm: &Cluster) -> Result<()> {
         "mirror create m --source {} --topics .* --groups .* --wait",
         source.bootstrap()
     ))?;
-    let mut ages = Vec::new();
-    for offset in 2..22_i64 {
-        // The pauses differ, so that the commits fall into all phases of the mirror's cycle.
-        std::thread::sleep(Duration::from_millis(offset.cast_unsigned() * 137 % 750));
-        source.commit("orders-0-0", "orders-0", &[offset])?;
-        let committed = Instant::now();
-        wait_until_every(POLL_INTERVAL / 4, "the offset is copied", TIMEOUT, || {
-            let Ok(json) = klamm.run_klamm("group describe orders-0-0 -o json") else {
-                return Ok(None);
-            };
-            let group: serde_json::Value = serde_json::from_str(&json)?;
-            Ok((group["offsets"][0]["committed"] == offset).then_some(()))
-        })?;
-        ages.push(committed.elapsed().as_secs_f64());
-    }
-    let longest = ages.iter().copied().fold(0.0, f64::max);
-    println!(
-        "a commit arrives after {:.2} s in the median, and {longest:.2} s at most",
-        median(ages.into_iter())
-    );
+    let ages = (2..22).map(|offset| time_commit(source, klamm, "orders-0-0", "orders-0", offset));
+    print_ages(ages.collect::<Result<_>>()?);
     let started = Instant::now();
     klamm.run_klamm("mirror cutover m --wait 1m")?;
     klamm.produce("orders-0", "first\n")?;
     println!("1,000 partitions accept writes {:.1?} after the cut-over began", started.elapsed());
     Ok(())
+}
+
+/// Copies one partition through the relay, and then 1,000 groups that keep committing while it grows.
+fn measure_distance(args: &Args, source: &Cluster, relay: &Relay, klamm: &Cluster) -> Result<()> {
+    const GROUPS: i64 = 1000;
+    let mut rates = Vec::new();
+    for round in 0..args.rounds {
+        let topic = format!("far-{round}");
+        let load = ProduceArgs {
+            batch_records: 900,
+            inflight: 16,
+            ..load_of(source, &topic, 1, args.bytes)?
+        };
+        let records = produce(&load)?.records;
+        let started = Instant::now();
+        klamm.run_klamm(&format!(
+            "mirror create {topic} --source {} --topics {topic}",
+            relay.address()
+        ))?;
+        wait_for_records(klamm, &topic, 1, records)?;
+        rates.push(args.bytes as f64 / 1e6 / started.elapsed().as_secs_f64());
+        klamm.run_klamm(&format!("mirror delete {topic}"))?;
+    }
+    println!("one partition is copied at {rates:.0?} MB/s, with a round trip of {ROUND_TRIP:?}");
+
+    // Offsets wait for earlier records, so the load must fit the link.
+    let load = ProduceArgs { rate: Some(10_000), ..load_of(source, "orders", 3, 4 << 20)? };
+    produce(&load)?;
+    let commit_all = |offset| {
+        (0..GROUPS)
+            .try_for_each(|group| source.commit(&format!("group-{group}"), "orders", &[offset; 3]))
+    };
+    commit_all(0)?;
+    klamm.run_klamm(&format!(
+        "mirror create m --source {} --topics orders --groups .* --wait",
+        relay.address()
+    ))?;
+    let ages = std::thread::scope(|scope| -> Result<Vec<f64>> {
+        let deadline = Instant::now() + Duration::from_secs(30);
+        let rounds = move || (1..).take_while(move |_| Instant::now() < deadline);
+        let committer = scope.spawn(move || rounds().try_for_each(commit_all));
+        let load = &load;
+        let producer = scope.spawn(move || rounds().try_for_each(|_| produce(load).map(drop)));
+        let mut ages = Vec::new();
+        for offset in rounds() {
+            ages.push(time_commit(source, klamm, "probe", "orders", offset)?);
+        }
+        committer.join().expect("it does not panic")?;
+        producer.join().expect("it does not panic")?;
+        Ok(ages)
+    })?;
+    print!("beside {GROUPS} groups, ");
+    print_ages(ages);
+    Ok(())
+}
+
+/// Returns the seconds until a commit shows in the copy.
+fn time_commit(
+    source: &Cluster,
+    klamm: &Cluster,
+    group: &str,
+    topic: &str,
+    offset: i64,
+) -> Result<f64> {
+    // The pauses differ, so that the commits fall into all phases of the mirror's cycle.
+    std::thread::sleep(Duration::from_millis(offset.cast_unsigned() * 137 % 750));
+    source.commit(group, topic, &[offset])?;
+    let committed = Instant::now();
+    wait_until_every(POLL_INTERVAL / 4, "the offset is copied", TIMEOUT, || {
+        let Ok(json) = klamm.run_klamm(&format!("group describe {group} -o json")) else {
+            return Ok(None);
+        };
+        let group: serde_json::Value = serde_json::from_str(&json)?;
+        Ok((group["offsets"][0]["committed"] == offset).then_some(()))
+    })?;
+    Ok(committed.elapsed().as_secs_f64())
+}
+
+fn print_ages(ages: Vec<f64>) {
+    let longest = ages.iter().copied().fold(0.0, f64::max);
+    println!(
+        "a commit arrives after {:.2} s in the median, and {longest:.2} s at most",
+        median(ages.into_iter())
+    );
 }
 
 /// Copies 10,000 partitions, and then stays idle.

@@ -44,7 +44,7 @@ pub struct MirrorSpec {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 100), inner(length(min = 1, max = 1024), regex(pattern = VISIBLE_NAME)))]
     pub exclude_topics: Vec<String>,
-    /// Regular expressions for the groups whose offsets are copied. If omitted, none are.
+    /// Regular expressions for the groups whose offsets and settings are copied. If omitted, none are.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 100), inner(length(min = 1, max = 1024), regex(pattern = VISIBLE_NAME)))]
     pub groups: Vec<String>,
@@ -52,6 +52,10 @@ pub struct MirrorSpec {
     /// is idle and nothing is missing. `FailedOver` does so at once, without the source. Neither can be undone.
     #[serde(default)]
     pub state: DesiredMirrorState,
+    /// Topics and groups to cut over while the others go on, in the state `Mirroring`. Each change of the
+    /// patterns cuts over what they match then. Removing a pattern does not undo that.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub cut_over: Option<MirrorPart>,
     /// Whether to copy the ACLs of the topics and groups, and those of transactional ids. Only allowed
     /// in the Cluster's namespace.
     #[serde(default)]
@@ -71,6 +75,19 @@ pub struct MirrorSpec {
     /// to reverse a mirror. Empty topics are always adopted.
     #[serde(default)]
     pub adopt_existing: bool,
+}
+
+/// Some of a Mirror's topics and groups.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct MirrorPart {
+    /// Regular expressions for the topics that become writable.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(length(max = 100), inner(length(min = 1, max = 1024), regex(pattern = VISIBLE_NAME)))]
+    pub topics: Vec<String>,
+    /// Regular expressions for the groups that are no longer copied, so that they can run here.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(length(max = 100), inner(length(min = 1, max = 1024), regex(pattern = VISIBLE_NAME)))]
+    pub groups: Vec<String>,
 }
 
 /// The cluster that a Mirror reads from.
@@ -160,9 +177,9 @@ reasons! {
         Paused: "Nothing is copied.",
         CutOver: "The topics are writable, and have all of the source's records.",
         FailedOver: "The topics are writable, and may lack the source's last records.",
-        Starting: "The source has not been measured yet.",
+        Starting: "Not everything has been compared with the source yet.",
         Promoting: "A cut-over or failover is in progress. The message says what it waits for.",
-        Degraded: "Something is not copied. The message has the first problem, and `klamm mirror status` all.",
+        Degraded: "Something is not copied. The message has the first problem of each kind, and `klamm mirror status` all.",
         LateWrites: "The source has records beyond the promotion.",
         ClusterNotFound: "The Cluster does not exist.",
         ClusterNotReady: "The Cluster's brokers are not responding, or have not finalized a version with mirrors.",

@@ -75,6 +75,36 @@ spec:
                 required:
                 - name
                 type: object
+              cutOver:
+                description: |-
+                  Topics and groups to cut over while the others go on, in the state `Mirroring`. Each change of the
+                  patterns cuts over what they match then. Removing a pattern does not undo that.
+                properties:
+                  groups:
+                    description: >-
+                      Regular expressions for the groups that are no longer copied, so that they can
+                      run here.
+                    items:
+                      maxLength: 1024
+                      minLength: 1
+                      pattern: >-
+                        ^[^
+                        \x{0}-\x{1f}\x{7f}-\x{a0}\x{ad}\x{34f}\x{61c}\x{115f}-\x{1160}\x{1680}\x{17b4}-\x{17b5}\x{180b}-\x{180f}\x{2000}-\x{200f}\x{2028}-\x{202f}\x{205f}-\x{206f}\x{2800}\x{3000}\x{3164}\x{fe00}-\x{fe0f}\x{feff}\x{ffa0}\x{fff0}-\x{fffd}\x{1bca0}-\x{1bca3}\x{1d173}-\x{1d17a}\x{e0000}-\x{e0fff}]( *[^ \x{0}-\x{1f}\x{7f}-\x{a0}\x{ad}\x{34f}\x{61c}\x{115f}-\x{1160}\x{1680}\x{17b4}-\x{17b5}\x{180b}-\x{180f}\x{2000}-\x{200f}\x{2028}-\x{202f}\x{205f}-\x{206f}\x{2800}\x{3000}\x{3164}\x{fe00}-\x{fe0f}\x{feff}\x{ffa0}\x{fff0}-\x{fffd}\x{1bca0}-\x{1bca3}\x{1d173}-\x{1d17a}\x{e0000}-\x{e0fff}])*$
+                      type: string
+                    maxItems: 100
+                    type: array
+                  topics:
+                    description: Regular expressions for the topics that become writable.
+                    items:
+                      maxLength: 1024
+                      minLength: 1
+                      pattern: >-
+                        ^[^
+                        \x{0}-\x{1f}\x{7f}-\x{a0}\x{ad}\x{34f}\x{61c}\x{115f}-\x{1160}\x{1680}\x{17b4}-\x{17b5}\x{180b}-\x{180f}\x{2000}-\x{200f}\x{2028}-\x{202f}\x{205f}-\x{206f}\x{2800}\x{3000}\x{3164}\x{fe00}-\x{fe0f}\x{feff}\x{ffa0}\x{fff0}-\x{fffd}\x{1bca0}-\x{1bca3}\x{1d173}-\x{1d17a}\x{e0000}-\x{e0fff}]( *[^ \x{0}-\x{1f}\x{7f}-\x{a0}\x{ad}\x{34f}\x{61c}\x{115f}-\x{1160}\x{1680}\x{17b4}-\x{17b5}\x{180b}-\x{180f}\x{2000}-\x{200f}\x{2028}-\x{202f}\x{205f}-\x{206f}\x{2800}\x{3000}\x{3164}\x{fe00}-\x{fe0f}\x{feff}\x{ffa0}\x{fff0}-\x{fffd}\x{1bca0}-\x{1bca3}\x{1d173}-\x{1d17a}\x{e0000}-\x{e0fff}])*$
+                      type: string
+                    maxItems: 100
+                    type: array
+                type: object
               excludeTopics:
                 description: Regular expressions for topics to leave out.
                 items:
@@ -94,8 +124,8 @@ spec:
                 type: boolean
               groups:
                 description: >-
-                  Regular expressions for the groups whose offsets are copied. If omitted, none
-                  are.
+                  Regular expressions for the groups whose offsets and settings are copied. If
+                  omitted, none are.
                 items:
                   maxLength: 1024
                   minLength: 1

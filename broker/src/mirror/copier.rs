@@ -7,19 +7,20 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
-use client::{Cluster, ClusterMetadata, TopicPartition};
-use engine::metadata::{MirrorLink, Topic};
-use engine::mirror::CopyState;
+use client::mirror_source::{MirrorSource, Position, SettingsKind};
+use client::{ClusterMetadata, TopicPartition};
+use engine::metadata::{Image, MirrorLink, Topic};
+use engine::mirror::{CopyState, RecordCount, SourceCompaction, SourceEpoch};
 use engine::{LeaderEpoch, Offset, TopicId};
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 use tokio::sync::Notify;
 use wire::Str;
-use wire::mirror::{MirrorSpec, StopReason};
+use wire::mirror::{MirrorSpec, Problem, SourceSettings, StopReason};
+use wire::ownership::{Change, ObjectKind};
 use wire::sync_mirror::response::PartitionProgress;
 
-use super::source::{self, Position, Problem};
-use super::{Mirrors, fetcher};
+use super::{Mirrors, fetcher, source};
 use crate::ids::PartitionId;
 use crate::replica_manager::ReplicaManager;
 use crate::tier::TieredStorage;
@@ -31,14 +32,30 @@ const REFRESH_BACKOFF: Duration = Duration::from_millis(200);
 /// How long to wait after a read has failed.
 const FAILURE_BACKOFF: Duration = Duration::from_secs(1);
 
+/// A partition's leader in the source.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) struct SourceLeader {
+    pub(super) broker: i32,
+    pub(super) epoch: i32,
+}
+
 /// One partition that is being copied.
 pub(super) struct Entry {
     pub(super) topic: Str,
     pub(super) source_id: TopicId,
     /// The local leader epoch that `state` belongs to.
     pub(super) epoch: LeaderEpoch,
-    /// The leader in the source, and its epoch.
-    pub(super) source_leader: Option<(i32, i32)>,
+    pub(super) source_leader: Option<SourceLeader>,
+    /// The epoch of `source_leader`, once its log is known to have lost nothing that was copied.
+    pub(super) checked_epoch: Option<SourceEpoch>,
+    /// Otherwise, the first offset that differs.
+    pub(super) diverged_at: Option<Offset>,
+    /// If this leader began with an empty log, what it has copied up to the source's end at that time.
+    pub(super) first_copy: Option<RecordCount>,
+    /// Whether it met removed records after tombstones could have expired.
+    pub(super) needs_recount: bool,
+    /// It is read again after each interruption, because the metadata may have older settings.
+    pub(super) compaction: Option<SourceCompaction>,
     pub(super) state: CopyState,
     /// The next fetch waits until the high watermark has reached this offset.
     pub(super) awaited_offset: Offset,
@@ -63,7 +80,7 @@ pub(super) struct Copier {
     /// Counts the changes to `entries` that fetchers have not made themselves.
     pub(super) generation: Cell<u64>,
     /// The client and the brokers of the source.
-    pub(super) source: RefCell<Option<(Cluster, BTreeMap<i32, client::Broker>)>>,
+    pub(super) source: RefCell<Option<(MirrorSource, BTreeMap<i32, client::Broker>)>>,
     /// The number of source brokers that are fetched from.
     pub(super) fetcher_count: Cell<usize>,
     pub(super) refresh_due: Notify,
@@ -99,7 +116,8 @@ impl Copier {
         &self,
         partitions: impl Iterator<Item = (PartitionId, &'a Topic, &'a MirrorLink)>,
     ) {
-        let (mut previous, mut is_changed) = (self.entries.take(), false);
+        let mut previous = self.entries.take();
+        let mut is_changed = false;
         let entries = partitions.filter_map(|(id, topic, link)| {
             let epoch = topic.partition(id.index)?.leader_epoch;
             let kept = previous.remove(&id).filter(|it| it.epoch == epoch);
@@ -109,7 +127,16 @@ impl Copier {
                 source_id: link.source_id,
                 epoch,
                 source_leader: None,
-                state: CopyState::default(),
+                checked_epoch: None,
+                diverged_at: None,
+                first_copy: None,
+                needs_recount: false,
+                compaction: None,
+                // The count was in the memory of an earlier leader.
+                state: match link.history.pending_recounts.contains(&id.index) {
+                    true => CopyState::Stopped(StopReason::OvertakenByCompaction),
+                    false => CopyState::Unchecked,
+                },
                 awaited_offset: 0,
                 start: 0,
                 retry_at: Duration::ZERO,
@@ -126,23 +153,58 @@ impl Copier {
     }
 
     pub(super) fn describe(&self, id: PartitionId, progress: &mut PartitionProgress) {
-        if let Some(entry) = self.entries.borrow().get(&id) {
-            progress.is_verified = entry.state == CopyState::Copying;
-            let (node, refresh_error) = (self.replicas.node.id, self.refresh_error.borrow());
-            let local =
-                entry.write_error.as_ref().map(|it| format!("broker {node} of this cluster: {it}"));
-            progress.last_error =
-                local.or(refresh_error.clone()).or(entry.error.clone()).map(Str::from);
-            if let CopyState::Stopped(reason) = entry.state {
-                progress.stop_reason = Some(reason.name().into());
-            }
+        let entries = self.entries.borrow();
+        let Some(entry) = entries.get(&id).filter(|entry| entry.epoch.0 == progress.leader_epoch)
+        else {
+            return;
+        };
+        let may_append = self.may_append(id, entry);
+        progress.is_verified =
+            entry.state == CopyState::Copying && may_append && !entry.needs_recount;
+        progress.needs_recount = entry.needs_recount;
+        if let Some(checked) =
+            entry.checked_epoch.filter(|_| entry.state.is_appending() && !may_append)
+        {
+            progress.awaits_source_epoch = true;
+            progress.source_epoch = checked.epoch;
+            progress.source_epoch_start = checked.start;
         }
+        let node = self.replicas.node.id;
+        let local_error = entry
+            .write_error
+            .as_ref()
+            .map(|error| format!("broker {node} of this cluster: {error}"));
+        let error = local_error.or(self.refresh_error.borrow().clone()).or(entry.error.clone());
+        progress.last_error = error.map(Str::from);
+        if let CopyState::Stopped(reason) = entry.state {
+            progress.stop_reason = Some(reason.name().into());
+            progress.diverged_at = entry.diverged_at.unwrap_or(-1);
+        }
+    }
+
+    /// Whether the source's current epoch was checked and stored, so that a later loss will show.
+    pub(super) fn may_append(&self, id: PartitionId, entry: &Entry) -> bool {
+        let image = &self.replicas.node.state().image;
+        let link = image.topic_by_id(id.topic).and_then(|topic| topic.active_link());
+        link.zip(entry.checked_epoch).is_some_and(|(link, checked)| {
+            link.may_append(image, id.index, checked.epoch, entry.needs_recount)
+        })
+    }
+
+    /// Whether a topic drops the records that the source has deleted from its start.
+    pub(super) fn follows_start(&self, image: &Image, topic: &Topic) -> bool {
+        let may_trim = |mirror: &Arc<engine::metadata::Mirror>| {
+            mirror.check_change(image, ObjectKind::Topic, &topic.name, Change::Trim).is_ok()
+        };
+        let is_ignored = topic.link.as_ref().is_some_and(|link| link.history.ignores_source_start);
+        self.spec.follow_log_start && !is_ignored && image.mirror(&self.name).is_some_and(may_trim)
     }
 
     /// Runs until its task is aborted.
     pub(super) async fn run(self: Rc<Self>) {
         let clock = &self.replicas.node.world.clock;
-        let (mut fetchers, mut leaders) = (FuturesUnordered::new(), BTreeSet::new());
+        let mut fetchers = FuturesUnordered::new();
+        let mut leaders = BTreeSet::new();
         let mut pause = Duration::ZERO;
         loop {
             let mut refresh = Box::pin(async {
@@ -163,12 +225,14 @@ impl Copier {
             };
             drop(refresh);
             pause = if result.is_ok() { REFRESH_BACKOFF } else { FAILURE_BACKOFF };
-            self.refresh_error.replace(result.err().map(|(_, cause)| cause));
+            self.refresh_error.replace(result.err().map(|problem| problem.message));
             if self.refresh_error.borrow().is_some() {
                 self.source.take();
                 self.refresh_due.notify_one();
             }
-            for (leader, _) in self.entries.borrow().values().filter_map(|it| it.source_leader) {
+            for leader in
+                self.entries.borrow().values().filter_map(|it| Some(it.source_leader?.broker))
+            {
                 if leaders.insert(leader) {
                     fetchers.push(fetcher::run(&self, leader));
                 }
@@ -188,31 +252,35 @@ impl Copier {
             self.source.take();
             return Ok(());
         };
-        let cached = self.source.borrow().as_ref().map(|(cluster, _)| cluster.clone());
-        let cluster = match cached {
-            Some(cluster) => cluster,
-            None => source::connect(node, &self.name, &self.spec).await?,
+        let cached = self.source.borrow().as_ref().map(|(source, _)| source.clone());
+        let source = match cached {
+            Some(source) => source,
+            None => source::connect(node, &self.shared, &self.name, &self.spec).await?,
         };
-        let metadata =
-            source::metadata(node, &cluster, &mirror, Some(&Vec::from_iter(topics))).await?;
-        self.source.replace(Some((cluster.clone(), metadata.brokers.clone())));
+        let metadata = source::list_topics(node, &source, &mirror, &topics, false).await?.metadata;
+        self.source.replace(Some((source.clone(), metadata.brokers.clone())));
         self.route(&metadata);
-        self.explain_rejections(&cluster, &metadata).await;
+        self.check_epochs(&source, &metadata).await;
+        Box::pin(self.read_compaction(&source)).await;
+        self.explain_rejections(&source, &metadata).await;
         Ok(())
     }
 
     fn route(&self, metadata: &ClusterMetadata) {
         for (id, entry) in self.entries.borrow_mut().iter_mut() {
             let topic = metadata.topics.get(&*entry.topic);
-            if topic.is_some_and(|it| {
-                it.id != entry.source_id && !it.id.is_zero() && !entry.source_id.is_zero()
+            if topic.is_some_and(|topic| {
+                topic.id != entry.source_id && !topic.id.is_zero() && !entry.source_id.is_zero()
             }) {
-                entry.state = CopyState::Stopped(StopReason::SourceRecreated);
+                entry.state.stop(StopReason::SourceRecreated);
             }
-            let partition = topic.and_then(|it| it.partitions.get(&id.index));
-            let leader = partition.and_then(|it| Some((it.leader?, it.leader_epoch)));
+            let partition = topic.and_then(|topic| topic.partitions.get(&id.index));
+            let leader = partition
+                .and_then(|it| Some(SourceLeader { broker: it.leader?, epoch: it.leader_epoch }));
             if leader != entry.source_leader {
                 entry.source_leader = leader;
+                entry.checked_epoch = None;
+                entry.compaction = None;
                 entry.state.reset();
             }
             if leader.is_none() {
@@ -224,29 +292,56 @@ impl Copier {
         self.generation.set(self.generation.get() + 1);
     }
 
-    async fn explain_rejections(&self, cluster: &Cluster, metadata: &ClusterMetadata) {
-        let name = |id: &PartitionId, entry: &Entry| TopicPartition::new(&*entry.topic, id.index);
-        let rejected: BTreeSet<_> = {
-            let entries = self.entries.borrow();
-            let rejected =
-                entries.iter().filter(|(_, it)| matches!(it.state, CopyState::OutOfRange(_)));
-            rejected.map(|(id, entry)| name(id, entry)).collect()
-        };
-        if rejected.is_empty() {
-            return;
+    async fn read_compaction(&self, source: &MirrorSource) {
+        let is_due = |entry: &Entry| entry.compaction.is_none() && entry.source_leader.is_some();
+        let names: BTreeSet<String> = self
+            .entries
+            .borrow()
+            .values()
+            .filter(|entry| is_due(entry))
+            .map(|entry| entry.topic.to_string())
+            .collect();
+        let described = source
+            .read_settings(SettingsKind::Topic, &Vec::from_iter(names), &BTreeSet::new())
+            .await;
+        for entry in self.entries.borrow_mut().values_mut().filter(|entry| is_due(entry)) {
+            match described.get(&*entry.topic).map(|topic| &topic.settings) {
+                Some(SourceSettings::Failed(cause)) => {
+                    entry.error = Some(cause.clone());
+                    self.refresh_due.notify_one();
+                }
+                Some(settings) => entry.compaction = Some(SourceCompaction::of(settings)),
+                None => self.refresh_due.notify_one(),
+            }
         }
-        let (starts, error) =
-            source::list_offsets(cluster, metadata, &rejected, Position::Start).await;
-        let state = self.replicas.node.state();
-        for (id, entry) in self.entries.borrow_mut().iter_mut() {
-            let Some(start) = starts.get(&name(id, entry)) else { continue };
-            let Ok(partition) = self.replicas.partition(*id) else { continue };
-            let link = state.image.topic_by_id(id.topic).and_then(|it| it.active_link());
-            let was_complete = link.is_some_and(|it| it.complete_as_of_ms.is_some());
-            entry.state.on_source_start(*start, partition.borrow().next_offset(), was_complete);
+    }
+
+    async fn explain_rejections(&self, source: &MirrorSource, metadata: &ClusterMetadata) {
+        let mut rejected = BTreeMap::new();
+        for (id, entry) in self.entries.borrow().iter() {
+            if matches!(entry.state, CopyState::OutOfRange(_)) {
+                rejected.insert(TopicPartition::new(&*entry.topic, id.index), *id);
+            }
         }
-        if error.is_some() {
-            self.refresh_due.notify_one();
+        let starts = source
+            .list_offsets(metadata, &rejected.keys().cloned().collect(), Position::Start)
+            .await;
+        let image = &self.replicas.node.state().image;
+        let mut entries = self.entries.borrow_mut();
+        for (name, id) in rejected {
+            if let Ok(start) = starts[&name]
+                && let Some(entry) = entries.get_mut(&id)
+                && let Ok(partition) = self.replicas.partition(id)
+                && let Some(topic) = image.topic_by_id(id.topic)
+                && let Some(link) = topic.active_link()
+            {
+                let end = partition.borrow().next_offset();
+                let may_skip =
+                    link.may_skip(image, id.index, end, self.follows_start(image, topic));
+                entry.state.on_source_start(start, end, may_skip);
+            } else {
+                self.refresh_due.notify_one();
+            }
         }
     }
 }

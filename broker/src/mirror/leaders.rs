@@ -11,7 +11,6 @@ use engine::TopicId;
 use engine::metadata::Topic;
 use tokio::sync::Notify;
 use wire::ownership::{Change, ObjectKind};
-use wire::record::{BatchBuilder, ControlType, EndMarker};
 use wire::sync_mirror::response::{OpenTransaction, PartitionProgress};
 use world::tasks::{TaskHandle, spawn_local};
 
@@ -20,7 +19,7 @@ use super::{Mirrors, lock};
 use crate::ids::PartitionId;
 use crate::metadata::State;
 use crate::partition::{MirrorRole, PartitionRef};
-use crate::replica_manager::ReplicaManager;
+use crate::replica_manager::{ReplicaManager, truncate_logs};
 use crate::tier::TieredStorage;
 
 const ABORT_BACKOFF: Duration = Duration::from_millis(100);
@@ -95,6 +94,7 @@ impl MirrorLeaders {
             is_current
         });
         lock(&self.shared.traffic).retain(|name, _| state.image.mirror(name).is_some());
+        lock(&self.shared.logins).retain(|name, _| state.image.mirror(name).is_some());
         let context = (&state.image, &self.replicas.node.security.config);
         for (name, mirror) in state.image.mirrors().filter(|(_, it)| it.state.is_copying()) {
             let (copier, _) = copiers.entry(Arc::clone(name)).or_insert_with(|| {
@@ -102,7 +102,7 @@ impl MirrorLeaders {
                     Copier::new(&self.replicas, &self.tiers, &self.shared, name, &mirror.spec);
                 (Rc::clone(&copier), spawn_local(copier.run()))
             });
-            let topics = state.image.mirrored_topics(name);
+            let topics = state.image.read_only_topics(name);
             let writable = topics.filter(|(topic, _)| {
                 mirror.may_write(context, &topic.name)
                     && mirror
@@ -125,8 +125,13 @@ impl MirrorLeaders {
         ids.filter(|id| id.shard(replicas.router.len()) == replicas.index)
     }
 
-    /// Describes the partitions of `topics` that this shard leads.
-    pub(crate) fn report(&self, name: &str, topics: &[TopicId]) -> Vec<PartitionProgress> {
+    /// Describes the partitions of `topics` that this shard leads, and their transactions from `since_ms` on.
+    pub(crate) fn report(
+        &self,
+        name: &str,
+        topics: &[TopicId],
+        since_ms: Option<i64>,
+    ) -> Vec<PartitionProgress> {
         if !self.replicas.node.lifecycle.is_serving() {
             // Opening a partition before its log is loaded would create an empty one.
             return Vec::new();
@@ -146,6 +151,7 @@ impl MirrorLeaders {
                 high_watermark: partition.offsets().high_watermark,
                 end_offset: partition.next_offset(),
                 is_copying,
+                leader_epoch: partition.leader_epoch().0,
                 open_transactions: open
                     .map(|(first_offset, producer_id)| OpenTransaction {
                         producer_id,
@@ -155,7 +161,16 @@ impl MirrorLeaders {
                     .collect(),
                 ..Default::default()
             };
-            copier.iter().for_each(|it| it.describe(id, &mut progress));
+            if let Some(since_ms) = since_ms {
+                let recent = partition.producers().iter().filter(|(_, producer)| {
+                    producer.transaction_first_offset.is_some()
+                        || (producer.coordinator_epoch >= 0 && producer.last_seen_ms >= since_ms)
+                });
+                progress.recent_producers = recent.map(|(id, _)| id).collect();
+            }
+            if let Some(copier) = &copier {
+                copier.describe(id, &mut progress);
+            }
             partition.is_watermark_current().then_some(progress)
         };
         topics.flat_map(|topic| self.led_partitions(topic)).filter_map(describe).collect()
@@ -163,6 +178,9 @@ impl MirrorLeaders {
 
     /// Takes note of a partition whose role or settings have changed.
     pub(crate) fn on_changed(&self, partition: &PartitionRef) {
+        if partition.borrow().planned_truncation().is_some_and(|plan| plan.is_rewind()) {
+            truncate_logs(&self.replicas, vec![Rc::clone(partition)]);
+        }
         let partition = partition.borrow();
         if matches!(partition.mirror_role(), MirrorRole::Promoted { .. })
             && partition.is_leader()
@@ -191,7 +209,8 @@ impl MirrorLeaders {
     /// Returns whether the partition has to be checked again.
     fn abort_copied_transactions(&self, id: PartitionId) -> bool {
         let Ok(partition) = self.replicas.partition(id) else { return false };
-        let (state, now) = (self.replicas.node.state(), self.replicas.now());
+        let state = self.replicas.node.state();
+        let now = self.replicas.now();
         let markers: Vec<_> = {
             let partition = partition.borrow();
             if !partition.is_leader()
@@ -199,18 +218,7 @@ impl MirrorLeaders {
             {
                 return false;
             }
-            let producers = partition.producers();
-            let copied =
-                producers.open_transactions().filter(|(_, id)| !state.image.is_local_producer(*id));
-            let marker = |(_, id)| {
-                let producer = producers.get(id)?;
-                let marker = EndMarker {
-                    kind: ControlType::Abort,
-                    coordinator_epoch: producer.coordinator_epoch,
-                };
-                Some(BatchBuilder::end_marker(id, producer.epoch, marker, now.wall_ms))
-            };
-            copied.filter_map(marker).collect()
+            partition.abort_markers(now, |id| !state.image.is_local_producer(id))
         };
         // A failed write reopens the transactions.
         let is_pending = !markers.is_empty() || partition.borrow().has_queued();

@@ -2,10 +2,11 @@
 //!
 //! | Where | Work | Module |
 //! | --- | --- | --- |
-//! | Each partition's leader | Fetches from the source and appends | `leaders`, `copier`, `fetcher` |
+//! | Each partition's leader | Fetches from the source and appends | `leaders`, `copier`, `epochs`, `fetcher` |
 //! | The active controller | Topics, settings, groups, ACLs, schemas, lag and promotions | `supervisor` |
 
 mod copier;
+mod epochs;
 mod fetcher;
 mod leaders;
 mod source;
@@ -25,6 +26,10 @@ pub(crate) use self::supervisor::supervise;
 #[derive(Default)]
 pub(crate) struct Mirrors {
     traffic: Mutex<BTreeMap<Arc<str>, Traffic>>,
+    /// Each fetcher whose last response was full holds a clone.
+    busy_fetchers: Arc<()>,
+    /// The login of each mirror, so that its connections share a token.
+    logins: Mutex<BTreeMap<Arc<str>, source::CachedLogin>>,
     /// Empty unless this node is the active controller.
     statuses: Mutex<BTreeMap<Arc<str>, Arc<Mutex<Status>>>>,
 }

@@ -1,32 +1,33 @@
 //! Connects to a mirror's source. Its credentials are files on this node, and never in the metadata.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use auth::ClientSecurity;
-use client::{Cluster, ClusterMetadata, ClusterOptions, TopicPartition};
+use auth::{ClientSecurity, Login};
+use client::mirror_source::{MirrorSource, TopicListing};
+use client::{Cluster, ClusterOptions};
 use config::Properties;
-use engine::Offset;
 use engine::metadata::Mirror;
-use futures_util::future::join_all;
-use wire::list_offsets::request::{ListOffsetsPartition, ListOffsetsTopic};
-use wire::mirror::{MirrorSpec, ProblemReason};
-use wire::{ListOffsetsRequest, Str};
+use wire::mirror::{MirrorSpec, Problem, ProblemReason};
 use world::World;
 use world::tasks::{Pool, blocking};
 
+use super::{Mirrors, lock};
 use crate::node::Node;
 
-pub(super) const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 const CREDENTIALS_DIR: &str = "klamm.mirror.credentials.dir";
 
-/// A problem for a mirror's status.
-pub(super) type Problem = (ProblemReason, String);
+/// A login, and the credentials that it was read from.
+pub(super) struct CachedLogin {
+    properties: Properties,
+    login: Option<Arc<Login>>,
+}
 
 pub(super) fn unavailable(cause: impl std::fmt::Display) -> Problem {
-    (ProblemReason::SourceUnavailable, cause.to_string())
+    Problem::new(ProblemReason::SourceUnavailable, cause)
 }
 
 /// Reads the mirror's credentials file, if it has one.
@@ -34,7 +35,8 @@ pub(super) async fn properties(node: &Node, spec: &MirrorSpec) -> Result<Propert
     let Some(name) = &spec.credentials else { return Ok(Properties::new()) };
     let dir = node.state().settings.broker.mirror_credentials_dir.clone();
     let path = Path::new(&dir).join(format!("{name}.properties")).to_string_lossy().into_owned();
-    let (file, disk) = (auth::Source::File(CREDENTIALS_DIR, path), Arc::clone(&node.world.disk));
+    let file = auth::Source::File(CREDENTIALS_DIR, path);
+    let disk = Arc::clone(&node.world.disk);
     let failed = |cause: &str| format!("node {}: {name}.properties {cause}", node.id);
     let text = blocking(&*node.world.tasks, Pool::Files, move || file.read(&*disk)).await;
     let text = text.map_err(|error| format!("node {}: {error}", node.id))?;
@@ -51,13 +53,25 @@ pub(super) async fn properties(node: &Node, spec: &MirrorSpec) -> Result<Propert
 /// Returns a client that does not retry. It reads the credentials again.
 pub(super) async fn connect(
     node: &Node,
-    name: &str,
+    shared: &Mirrors,
+    name: &Arc<str>,
     spec: &MirrorSpec,
-) -> Result<Cluster, Problem> {
-    let (properties, world) =
-        (properties(node, spec).await.map_err(unavailable)?, node.world.clone());
-    let load = move || ClientSecurity::from_properties(&properties, &world);
-    let security = blocking(&*node.world.tasks, Pool::Files, load).await.map_err(unavailable)?;
+) -> Result<MirrorSource, Problem> {
+    let properties = properties(node, spec).await.map_err(unavailable)?;
+    let world = node.world.clone();
+    let load = move || (ClientSecurity::from_properties(&properties, &world), properties);
+    let (security, properties) = blocking(&*node.world.tasks, Pool::Files, load).await;
+    let mut security = security.map_err(unavailable)?;
+    let mut logins = lock(&shared.logins);
+    match logins.get(name).filter(|cached| cached.properties == properties) {
+        Some(cached) => security.login.clone_from(&cached.login),
+        None => {
+            drop(logins.insert(
+                Arc::clone(name),
+                CachedLogin { properties, login: security.login.clone() },
+            ));
+        }
+    }
     let options = ClusterOptions {
         bootstrap: spec.bootstrap.clone(),
         client_id: format!("klamm-mirror-{name}"),
@@ -66,7 +80,7 @@ pub(super) async fn connect(
         only_bootstrap: false,
         security,
     };
-    Ok(Cluster::new(node.world.clone(), rotate_bootstrap(options, &node.world)))
+    Ok(MirrorSource::new(Cluster::new(node.world.clone(), rotate_bootstrap(options, &node.world))))
 }
 
 /// Starts with a random server, so that one that hangs does not hold up every attempt.
@@ -76,15 +90,16 @@ fn rotate_bootstrap(mut options: ClusterOptions, world: &World) -> ClusterOption
     options
 }
 
-/// Fetches the metadata of `topics`, or of all, and checks that it is that of the mirror's source.
-pub(super) async fn metadata(
+/// As [`MirrorSource::list_topics`], and checks that the cluster is the mirror's source.
+pub(super) async fn list_topics(
     node: &Node,
-    source: &Cluster,
+    source: &MirrorSource,
     mirror: &Mirror,
-    topics: Option<&[String]>,
-) -> Result<ClusterMetadata, Problem> {
-    let metadata = source.metadata(topics).await.map_err(unavailable)?;
-    let found = metadata.cluster_id.as_deref().unwrap_or_default();
+    named: &BTreeSet<String>,
+    lists_all: bool,
+) -> Result<TopicListing, Problem> {
+    let listing = source.list_topics(named, lists_all).await.map_err(unavailable)?;
+    let found = listing.metadata.cluster_id.as_deref().unwrap_or("");
     let cause = match &mirror.source_cluster_id {
         _ if found == &*node.cluster_id => "the source has this cluster's own id".to_owned(),
         Some(expected) if **expected != *found => {
@@ -92,80 +107,9 @@ pub(super) async fn metadata(
                 "the source's cluster id is {found}, but the topics were copied from {expected}"
             )
         }
-        _ => return Ok(metadata),
+        _ => return Ok(listing),
     };
-    Err((ProblemReason::WrongSource, cause))
-}
-
-/// The offset that [`list_offsets`] looks up.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Position {
-    Start,
-    LastStable,
-    HighWatermark,
-    /// The first record from this time on. A partition without one counts as an error.
-    Since(i64),
-}
-
-/// Asks all leaders at once. Returns the offsets that are available, and the first error.
-pub(super) async fn list_offsets(
-    source: &Cluster,
-    metadata: &ClusterMetadata,
-    partitions: &BTreeSet<TopicPartition>,
-    position: Position,
-) -> (BTreeMap<TopicPartition, Offset>, Option<String>) {
-    let (mut by_leader, mut error) = (BTreeMap::<i32, Vec<ListOffsetsTopic>>::new(), None);
-    for partition in partitions {
-        let state = metadata
-            .topics
-            .get(&partition.topic)
-            .and_then(|it| it.partitions.get(&partition.partition));
-        let Some((leader, state)) = state.and_then(|it| Some((it.leader?, it))) else {
-            error.get_or_insert_with(|| format!("{partition} has no leader in the source"));
-            continue;
-        };
-        let topics = by_leader.entry(leader).or_default();
-        if topics.last().is_none_or(|it| *it.name != *partition.topic) {
-            topics
-                .push(ListOffsetsTopic { name: Str::from(&partition.topic), ..Default::default() });
-        }
-        topics.last_mut().expect("one was added").partitions.push(ListOffsetsPartition {
-            partition_index: partition.partition,
-            current_leader_epoch: state.leader_epoch,
-            timestamp: match position {
-                Position::Start => -2,
-                Position::LastStable | Position::HighWatermark => -1,
-                Position::Since(ms) => ms,
-            },
-            ..Default::default()
-        });
-    }
-    let responses = by_leader.into_iter().map(async |(leader, topics)| {
-        let isolation_level = i8::from(position == Position::LastStable);
-        let request =
-            ListOffsetsRequest { replica_id: -1, isolation_level, topics, ..Default::default() };
-        source.send_to_broker(leader, &request).await
-    });
-    let mut offsets = BTreeMap::new();
-    for response in join_all(responses).await {
-        let response = response.unwrap_or_else(|cause| {
-            error.get_or_insert_with(|| cause.to_string());
-            Default::default()
-        });
-        for topic in &response.topics {
-            for result in &topic.partitions {
-                let partition = TopicPartition::new(&*topic.name, result.partition_index);
-                if result.error_code == 0 && result.offset >= 0 {
-                    offsets.insert(partition, result.offset);
-                } else {
-                    error.get_or_insert_with(|| {
-                        format!("{partition}: {}", error_name(result.error_code))
-                    });
-                }
-            }
-        }
-    }
-    (offsets, error)
+    Err(Problem::new(ProblemReason::WrongSource, cause))
 }
 
 pub(super) fn error_name(code: i16) -> &'static str {

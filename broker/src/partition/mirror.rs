@@ -2,9 +2,12 @@
 
 use std::sync::Arc;
 
+use bytes::BytesMut;
 use engine::metadata::{Image, Topic};
+use engine::replication::replica::{Truncation, TruncationKind};
 use engine::{Now, Offset};
 use storage::AppendError;
+use wire::record::{BatchBuilder, ControlType, EndMarker};
 
 use super::{AppendRejection, Partition};
 
@@ -43,6 +46,34 @@ impl MirrorRole {
 impl Partition {
     pub(crate) fn mirror_role(&self) -> &MirrorRole {
         &self.settings.mirror
+    }
+
+    /// Returns the truncation that a repair has ordered, if the log is from before it and too long.
+    pub(super) fn due_rewind(&self) -> Option<Truncation> {
+        let rewind = self.settings.rewind?;
+        let log = self.log.state();
+        let is_due = self.log.epochs().latest()?.epoch < rewind.leader_epoch
+            && log.end() > rewind.end_offset;
+        is_due.then(|| Truncation {
+            leader_epoch: self.leader_epoch(),
+            to: rewind.end_offset,
+            kind: TruncationKind::Rewind { is_full: rewind.end_offset <= log.start() },
+            is_committed: false,
+        })
+    }
+
+    /// Returns a marker for each open transaction of the chosen producers.
+    pub(crate) fn abort_markers(&self, now: Now, is_chosen: impl Fn(i64) -> bool) -> Vec<BytesMut> {
+        let producers = self.producers();
+        let marker = |(_, id)| {
+            let producer = producers.get(id).filter(|_| is_chosen(id))?;
+            let marker = EndMarker {
+                kind: ControlType::Abort,
+                coordinator_epoch: producer.coordinator_epoch,
+            };
+            Some(BatchBuilder::end_marker(id, producer.epoch, marker, now.wall_ms))
+        };
+        producers.open_transactions().filter_map(marker).collect()
     }
 
     /// Queues the source's batches for the next write. The log then reaches at least `end_min`.

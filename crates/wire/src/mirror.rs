@@ -99,19 +99,76 @@ named_enum! {
         CatchingUp,
         /// The source has records beyond the promotion.
         LateWrites,
+        /// A pattern matches nothing that the source lists.
+        NothingMatches,
+        /// The source's user may not see everything that a pattern matches.
+        PartlyVisible,
+        /// This cluster keeps fewer of a topic's records than the source.
+        ShorterRetention,
+        /// A topic or group uses this cluster's settings instead of the source's.
+        LocalSettings,
+        /// Only one of the clusters has an ACL, and the mirror leaves it so.
+        LocalAcls,
+        /// A group that reads promoted topics still has members in the source.
+        ConsumersOnSource,
+        /// A group has yet to read records that this cluster has deleted.
+        UnreadRecords,
+        /// A queue would get jobs here that it has finished in the source.
+        JobsRepeat,
     }
 }
 
 impl ProblemReason {
     /// Whether the problem is only for information, and does not hold up a cut-over.
     pub fn is_notice(self) -> bool {
-        matches!(self, Self::SourceTopicDeleted | Self::GroupRunsHere)
+        matches!(
+            self,
+            Self::SourceTopicDeleted
+                | Self::GroupRunsHere
+                | Self::NothingMatches
+                | Self::PartlyVisible
+                | Self::ShorterRetention
+                | Self::LocalSettings
+                | Self::LocalAcls
+                | Self::ConsumersOnSource
+                | Self::UnreadRecords
+                | Self::JobsRepeat
+        )
     }
 
     /// Whether the problem is a normal step of a cut-over.
     pub fn is_wait(self) -> bool {
         matches!(self, Self::SourceInUse | Self::CatchingUp)
     }
+}
+
+/// An entry in a mirror's status.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Problem {
+    /// Its kind.
+    pub reason: ProblemReason,
+    /// What it concerns, and the cause.
+    pub message: String,
+}
+
+impl Problem {
+    /// Creates a problem.
+    pub fn new(reason: ProblemReason, message: impl std::fmt::Display) -> Self {
+        Self { reason, message: message.to_string() }
+    }
+}
+
+/// The settings of a topic or group in a mirror's source.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum SourceSettings {
+    /// A topic's effective settings, or a group's overrides.
+    Read(std::collections::BTreeMap<String, String>),
+    /// The source does not describe them.
+    Unsupported,
+    /// The source's user lacks DescribeConfigs.
+    Denied,
+    /// The request failed with this error.
+    Failed(String),
 }
 
 /// The operation of an AlterMirror request.
@@ -127,12 +184,27 @@ pub enum MirrorOperation {
     Delete = 3,
     /// Checks the stopped partitions again.
     Retry = 4,
+    /// Lets stopped partitions continue, at the cost of records.
+    Repair = 5,
+    /// Describes what [`Self::Repair`] would do.
+    PreviewRepair = 6,
+    /// Cuts over chosen topics and groups. Without any, withdraws that request.
+    CutOverPart = 7,
 }
 
 impl MirrorOperation {
     /// Returns the operation with this code.
     pub fn from_code(code: i8) -> Option<Self> {
-        let all = [Self::Create, Self::Apply, Self::SetState, Self::Delete, Self::Retry];
+        let all = [
+            Self::Create,
+            Self::Apply,
+            Self::SetState,
+            Self::Delete,
+            Self::Retry,
+            Self::Repair,
+            Self::PreviewRepair,
+            Self::CutOverPart,
+        ];
         all.into_iter().find(|it| *it as i8 == code)
     }
 }

@@ -14,7 +14,7 @@ use crate::security::{Owner, Secret, SecurityPlatform};
 
 const TOKEN_URL: &str = "sasl.oauthbearer.token.endpoint.url";
 /// The keys of the source's Secret, each with the client property that it sets.
-const KEYS: [(&str, &str); 16] = [
+const KEYS: [(&str, &str); 17] = [
     ("bootstrap.servers", "bootstrap.servers"),
     ("security.protocol", "security.protocol"),
     ("sasl.mechanism", "sasl.mechanism"),
@@ -28,6 +28,7 @@ const KEYS: [(&str, &str); 16] = [
     ("sasl.oauthbearer.client.id", "sasl.oauthbearer.client.id"),
     ("sasl.oauthbearer.client.secret", "sasl.oauthbearer.client.secret"),
     ("sasl.oauthbearer.scope", "sasl.oauthbearer.scope"),
+    ("sasl.oauthbearer.extensions", "sasl.oauthbearer.extensions"),
     ("schema.registry.url", "schema.registry.url"),
     ("basic.auth.user.info", "basic.auth.user.info"),
     ("schema.registry.ca.crt", "schema.registry.ssl.truststore.certificates"),

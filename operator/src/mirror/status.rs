@@ -1,6 +1,6 @@
 //! Derives a Mirror's status from the brokers' report. Performs no I/O.
 
-use client::admin::mirrors::{DescribedMirror, MirrorState, ProblemReason};
+use client::admin::mirrors::{DescribedMirror, MirrorProblem, MirrorState, ProblemReason};
 use crds::MirrorStatus;
 use crds::mirror::{MirrorLag, MirrorReason};
 
@@ -11,7 +11,8 @@ pub(crate) fn update(status: &mut MirrorStatus, mirror: &DescribedMirror) -> Pro
     let state = MirrorState::parse(&mirror.state);
     status.name = Some(mirror.name.to_string());
     status.state = Some(mirror.state.to_string());
-    (status.topics, status.partitions) = (Some(mirror.topic_count), Some(mirror.partition_count));
+    status.topics = Some(mirror.topic_count);
+    status.partitions = Some(mirror.partition_count);
     status.stopped_partitions = Some(mirror.stopped_partitions).filter(|it| *it > 0);
     status.aborted_transactions =
         i32::try_from(mirror.aborted.len()).ok().filter(|_| state == Some(MirrorState::FailedOver));
@@ -20,19 +21,39 @@ pub(crate) fn update(status: &mut MirrorStatus, mirror: &DescribedMirror) -> Pro
         seconds: mirror.lag_ms.max(0) / 1000,
         seconds_remaining: (mirror.remaining_ms >= 0).then_some(mirror.remaining_ms / 1000),
     });
-    let mut problems = mirror.problems.iter().map(|it| (ProblemReason::parse(&it.reason), it));
-    let first = problems.find(|(reason, _)| !reason.is_some_and(ProblemReason::is_notice));
-    let message =
-        first.map(|(_, it)| format!("{}: {}", it.reason, it.message).chars().take(1000).collect());
+    let has_reason = |problem: &MirrorProblem, is_wanted: fn(ProblemReason) -> bool| {
+        ProblemReason::parse(&problem.reason).is_some_and(is_wanted)
+    };
+    let mut problems: Vec<&MirrorProblem> = mirror.problems.iter().collect();
+    problems.dedup_by_key(|problem| &problem.reason);
+    problems.sort_by_key(|problem| {
+        (has_reason(problem, ProblemReason::is_notice), problem.is_unrelated)
+    });
+    let first = problems.first().filter(|problem| !has_reason(problem, ProblemReason::is_notice));
+    // A leader change or a new group must not make a running Mirror start again.
+    let was_running = status.conditions.iter().any(|condition| {
+        condition.reason == MirrorReason::Mirroring.as_str()
+            && condition.observed_generation == status.observed_generation
+    });
     let reason = match (state, first) {
         (Some(MirrorState::CuttingOver | MirrorState::FailingOver), _) => MirrorReason::Promoting,
-        (_, Some((Some(ProblemReason::LateWrites), _))) => MirrorReason::LateWrites,
+        _ if mirror.is_cutting_over_part => MirrorReason::Promoting,
+        (_, Some(problem)) if has_reason(problem, |it| it == ProblemReason::LateWrites) => {
+            MirrorReason::LateWrites
+        }
         (Some(MirrorState::Paused), _) => MirrorReason::Paused,
         (_, Some(_)) => MirrorReason::Degraded,
         (Some(MirrorState::CutOver), None) => MirrorReason::CutOver,
         (Some(MirrorState::FailedOver), None) => MirrorReason::FailedOver,
-        (_, None) if status.lag.is_none() => MirrorReason::Starting,
+        (_, None) if status.lag.is_none() || (!was_running && !mirror.unexamined.is_empty()) => {
+            MirrorReason::Starting
+        }
         (_, None) => MirrorReason::Mirroring,
     };
-    (reason, message.unwrap_or_default())
+    let mut sentences: Vec<String> =
+        problems.iter().map(|problem| format!("{}: {}", problem.reason, problem.message)).collect();
+    if reason == MirrorReason::Starting && !mirror.unexamined.is_empty() {
+        sentences.insert(0, format!("waiting for {}", mirror.unexamined.join(", ")));
+    }
+    (reason, sentences.join(". ").chars().take(1000).collect())
 }

@@ -1,9 +1,9 @@
 //! Reconciles one Mirror: publishes its credentials, applies its definition, and writes its status.
 
 use client::Admin;
-use client::admin::mirrors::{MirrorChange, MirrorOperation, MirrorState};
+use client::admin::mirrors::{MirrorChange, MirrorOperation, MirrorSpec, MirrorState};
 use crds::conditions::{READY, RECONCILING, STALLED};
-use crds::mirror::MirrorReason;
+use crds::mirror::{MirrorPart, MirrorReason};
 use crds::resource::cluster_key;
 use crds::{Cluster, Kind, Mirror, MirrorStatus, Resource};
 
@@ -111,6 +111,25 @@ async fn alter(admin: &Admin, mirror: &Mirror, change: MirrorChange<'_>) -> Resu
     })
 }
 
+/// Applies the definition, and then requests or withdraws the cut-over of chosen topics and groups.
+async fn define(admin: &Admin, mirror: &Mirror, change: MirrorChange<'_>) -> Result<(), Problem> {
+    alter(admin, mirror, change).await?;
+    if change.state != Some(MirrorState::Mirroring) {
+        return Ok(());
+    }
+    let withdrawal = MirrorChange::new(change.name, MirrorOperation::CutOverPart);
+    if let Some(MirrorPart { topics, groups }) = mirror.spec.cut_over.clone() {
+        let part = MirrorSpec { topics, groups, ..MirrorSpec::default() };
+        return alter(admin, mirror, MirrorChange { spec: Some(&part), ..withdrawal }).await;
+    }
+    // Older brokers do not know the operation.
+    let described = admin.describe_mirrors(Some(change.name), false).await.map_err(not_ready)?;
+    if described.iter().any(|described| described.has_part) {
+        alter(admin, mirror, withdrawal).await?;
+    }
+    Ok(())
+}
+
 /// Treats a refusal as success: the mirror does not exist, is not this resource's, or is past copying.
 fn unless_refused(result: Result<(), Problem>) -> Result<(), Problem> {
     result.or_else(|problem| if problem.0 == MirrorReason::Refused { Ok(()) } else { Err(problem) })
@@ -162,7 +181,7 @@ async fn apply(
         _ if needs_source && standing == Standing::Unknown => {
             Err(not_ready("the brokers do not know yet who declares which topic"))
         }
-        Ok(()) | Err(_) => alter(&admin, mirror, change).await,
+        Ok(()) | Err(_) => define(&admin, mirror, change).await,
     };
     let described = admin.describe_mirrors(Some(&name), false).await.map_err(not_ready)?;
     let owner = crds::resource::key(Kind::Mirror, &mirror.metadata).to_string();

@@ -1,6 +1,6 @@
-//! Handles AlterMirror (API key 10018): creates, changes, promotes or deletes a mirror.
+//! Handles AlterMirror (API key 10018): creates, changes, repairs, promotes or deletes a mirror.
 
-use engine::metadata::{AlterMirror, MirrorError};
+use engine::metadata::{AlterMirror, MirrorError, RepairTarget};
 use wire::mirror::{MirrorOperation, MirrorSpec, MirrorState};
 use wire::{AlterMirrorRequest, AlterMirrorResponse};
 
@@ -16,8 +16,35 @@ pub(crate) async fn handle(
         Ok(change) => change,
         Err(cause) => return error_response(&MirrorError::Invalid(cause)),
     };
+    if matches!(change.operation, MirrorOperation::Repair | MirrorOperation::PreviewRepair) {
+        return repair(&ctx, &request, change).await;
+    }
     match ctx.controller().control.decide(move |it| it.alter_mirror(&change)).await {
         Ok(Ok(())) => AlterMirrorResponse::default(),
+        Ok(Err(error)) => error_response(&error),
+        Err(error) => error_response(&error),
+    }
+}
+
+async fn repair(
+    ctx: &RequestContext,
+    request: &AlterMirrorRequest,
+    change: AlterMirror,
+) -> AlterMirrorResponse {
+    let target = RepairTarget {
+        bounds: ctx.shard().mirrors.shared.log_bounds(&change.name),
+        mirror: change.name,
+        topic: request.topic.as_deref().map(str::to_owned),
+        partition: Some(request.partition).filter(|index| *index != -1),
+        is_preview: change.operation == MirrorOperation::PreviewRepair,
+        now_ms: change.now_ms,
+    };
+    match ctx.controller().control.decide(move |it| it.repair_mirror(&target)).await {
+        Ok(Ok(report)) => AlterMirrorResponse {
+            repairs: report.repaired.into_iter().map(Into::into).collect(),
+            refused_repairs: report.refused.into_iter().map(Into::into).collect(),
+            ..Default::default()
+        },
         Ok(Err(error)) => error_response(&error),
         Err(error) => error_response(&error),
     }

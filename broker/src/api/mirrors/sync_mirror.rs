@@ -1,12 +1,13 @@
 //! Handles SyncMirror (API key 10020): reports a mirror's partitions to the active controller, and
 //! stores the group offsets that it has read from the source.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use engine::TopicPartition;
-use engine::group::{ImportRequest, OffsetToCommit};
+use engine::group::{ImportRequest, ImportedStart, OffsetToCommit};
 use futures_util::{StreamExt, stream};
-use wire::sync_mirror::request::ImportedGroup;
+use wire::sync_mirror::request::{ImportedGroup, ImportedOffset};
 use wire::sync_mirror::response::ImportResult;
 use wire::{ErrorCode, SyncMirrorRequest, SyncMirrorResponse};
 
@@ -17,11 +18,17 @@ use crate::errors::KafkaCode;
 const CONCURRENCY: usize = 256;
 
 pub(crate) async fn handle(ctx: RequestContext, request: SyncMirrorRequest) -> SyncMirrorResponse {
-    let (mut partitions, topics) = (Vec::new(), Arc::new(request.topic_ids));
+    let mut partitions = Vec::new();
+    let topics = Arc::new(request.topic_ids);
+    let since_ms = Some(request.transactions_since_ms).filter(|ms| *ms >= 0);
     for index in (0..ctx.shard().router.len()).filter(|_| !topics.is_empty()) {
-        let (name, topics) = (request.name.clone(), Arc::clone(&topics));
-        let report =
-            ctx.shard().router.shard(index).call(move |it| it.mirrors.report(&name, &topics));
+        let name = request.name.clone();
+        let topics = Arc::clone(&topics);
+        let report = ctx
+            .shard()
+            .router
+            .shard(index)
+            .call(move |it| it.mirrors.report(&name, &topics, since_ms));
         partitions.extend(report.await.unwrap_or_default());
     }
     let imports = stream::iter(&request.groups).map(|group| import(&ctx, group));
@@ -35,27 +42,45 @@ pub(crate) async fn handle(ctx: RequestContext, request: SyncMirrorRequest) -> S
 
 /// Returns whether the group has run on this cluster.
 async fn import(ctx: &RequestContext, group: &ImportedGroup) -> Result<bool, ErrorCode> {
-    if group.is_share {
-        let offsets = group.offsets.iter().map(|it| ((it.topic_id, it.index), it.offset)).collect();
-        let imported =
-            ctx.groups().share_step(&group.group_id, |step| step.import_offsets(offsets));
-        return imported.await.map(|it| !it).map_err(|error| error.code);
-    }
     let state = ctx.state();
-    let offsets = group.offsets.iter().filter_map(|it| {
-        Some(OffsetToCommit {
-            partition: TopicPartition::new(
-                Arc::clone(&state.image.visible_topic_by_id(it.topic_id)?.name),
-                it.index,
-            ),
-            topic_id: it.topic_id,
-            offset: it.offset,
+    let mut starts = BTreeMap::new();
+    let mut request = ImportRequest {
+        group: (*group.group_id).into(),
+        offsets: Vec::new(),
+        only_if_missing: BTreeSet::new(),
+    };
+    for imported in &group.offsets {
+        // With older metadata than the controller's, the offset would be dropped and yet confirmed.
+        let topic = state
+            .image
+            .visible_topic_by_id(imported.topic_id)
+            .filter(|topic| topic.active_link().is_some());
+        let topic = topic.ok_or(ErrorCode::UnknownTopicId)?;
+        let ImportedOffset { topic_id, index, offset, only_if_missing, .. } = *imported;
+        if group.is_share {
+            starts.insert((topic_id, index), ImportedStart { offset, only_if_missing });
+            continue;
+        }
+        let partition = TopicPartition::new(Arc::clone(&topic.name), index);
+        if only_if_missing {
+            request.only_if_missing.insert(partition.clone());
+        }
+        let metadata = (*imported.metadata).into();
+        request.offsets.push(OffsetToCommit {
+            partition,
+            topic_id,
+            offset,
             leader_epoch: -1,
-            metadata: (*it.metadata).into(),
-        })
-    });
-    let request = ImportRequest { group: (*group.group_id).into(), offsets: offsets.collect() };
+            metadata,
+        });
+    }
+    if group.is_share {
+        let follows =
+            ctx.groups().share_step(&group.group_id, move |step| step.import_offsets(&starts));
+        return follows.await.map(|follows| !follows).map_err(|error| error.code);
+    }
     let reply =
         ctx.groups().request(&group.group_id, request).await.map_err(|error| error.code())?;
-    reply.map(|it| it.is_local).map_err(|error| KafkaCode::code(&error))
+    let reply = reply.map_err(|error| KafkaCode::code(&error))?;
+    if reply.is_pending { Err(ErrorCode::UnstableOffsetCommit) } else { Ok(reply.is_local) }
 }

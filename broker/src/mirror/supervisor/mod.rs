@@ -1,9 +1,15 @@
 //! The active controller's task for each mirror. It does everything except copy records.
+//!
+//! Independent loops copy each area, and leave their results in the mirror's inventory. For a
+//! cut-over they run more often, and the engine judges the inventory after each reading of the partitions.
 
+mod access;
 mod groups;
+mod late_use;
 mod partitions;
 mod promotion;
 mod schemas;
+mod siblings;
 mod topics;
 
 use std::cell::RefCell;
@@ -11,18 +17,18 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use client::Cluster;
+use client::mirror_source::{MirrorSource, TopicListing};
 use engine::BrokerId;
-use engine::metadata::{Controller, Decision, Mirror};
-use engine::mirror::{CatchUpEstimate, Selection};
+use engine::metadata::{Controller, Decision, Mirror, MirrorPart};
+use engine::mirror::{Area, Inventory, NameKind, Pass, Selection};
 use futures_util::future::join_all;
-use wire::mirror::{MirrorState, ProblemReason};
+use tokio::sync::Notify;
+use wire::mirror::{MirrorState, Problem};
 use wire::{SyncMirrorRequest, SyncMirrorResponse};
 use world::tasks::{TaskHandle, spawn_local};
 
-use super::source::{self, Problem};
-use super::status::{Stage, Status};
-use super::{Mirrors, lock};
+use super::status::Status;
+use super::{Mirrors, lock, source};
 use crate::controller::ActiveController;
 use crate::controller_client::ControllerChannel;
 use crate::node::Node;
@@ -31,24 +37,23 @@ use crate::peer_connections::{ConnectionKey, PeerConnections};
 
 const PROGRESS_INTERVAL: Duration = Duration::from_millis(750);
 const TOPICS_INTERVAL: Duration = Duration::from_secs(5);
-const SCHEMAS_INTERVAL: Duration = Duration::from_secs(10);
+/// How often every loop runs during a cut-over.
+const CUT_OVER_INTERVAL: Duration = Duration::from_millis(250);
 const BROKER_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Runs a supervisor for each mirror while this node is the active controller. A change of a
 /// mirror's state or definition replaces its supervisor, so nothing waits for an unreachable source.
 pub(crate) async fn supervise(active: Arc<ActiveController>, shared: Arc<Mirrors>) {
     let node = &active.node;
-    let (mut states, mut leaderships) = (node.states(), node.leaderships());
+    let mut states = node.states();
+    let mut leaderships = node.leaderships();
     let mut running: BTreeMap<Arc<str>, (Arc<Mirror>, TaskHandle)> = BTreeMap::new();
     loop {
         let state = Arc::clone(&states.borrow_and_update());
         let is_active = leaderships.borrow_and_update().is_active;
         let current = |name: &str| state.image.mirror(name).filter(|_| is_active);
         running.retain(|name, (started, task)| {
-            let is_same = current(name).is_some_and(|it| {
-                (it.state, it.state_since_ms, &it.spec)
-                    == (started.state, started.state_since_ms, &started.spec)
-            });
+            let is_same = current(name).is_some_and(|mirror| mirror.has_same_task(started));
             if !is_same {
                 task.abort();
             }
@@ -61,22 +66,27 @@ pub(crate) async fn supervise(active: Arc<ActiveController>, shared: Arc<Mirrors
             }
             // The patterns were compiled when they were stored.
             let Ok(selection) = Selection::new(&mirror.spec) else { continue };
+            let Ok(part) = mirror.pending_part().map(MirrorPart::selection).transpose() else {
+                continue;
+            };
             let supervisor = Supervisor {
+                shared: Arc::clone(&shared),
                 active: Arc::clone(&active),
                 node: Arc::clone(node),
                 name: Arc::clone(name),
                 mirror: Arc::clone(mirror),
-                selection,
+                selection: Arc::new(selection),
+                part,
                 status: Arc::clone(lock(&shared.statuses).entry(Arc::clone(name)).or_default()),
                 peers: PeerConnections::new(node),
                 channel: ControllerChannel::new(&active),
                 source: RefCell::default(),
-                estimate: RefCell::default(),
-                groups: RefCell::default(),
-                deleted_topics: RefCell::default(),
-                imported_schemas: RefCell::default(),
+                topics_due: Notify::new(),
             };
-            lock(&supervisor.status).problems.clear();
+            supervisor.report(|status| {
+                status.inventory = Inventory::default();
+                status.obstacles.clear();
+            });
             running.insert(
                 Arc::clone(name),
                 (Arc::clone(mirror), spawn_local(Box::pin(supervisor.run()))),
@@ -96,49 +106,33 @@ struct Supervisor {
     name: Arc<str>,
     /// The mirror when this supervisor started. Its state and definition are still current.
     mirror: Arc<Mirror>,
-    selection: Selection,
+    selection: Arc<Selection>,
+    /// The topics and groups that are being cut over while the rest go on.
+    part: Option<Selection>,
+    shared: Arc<Mirrors>,
     status: Arc<Mutex<Status>>,
     peers: PeerConnections,
     channel: ControllerChannel,
-    source: RefCell<Option<Cluster>>,
-    estimate: RefCell<CatchUpEstimate>,
-    /// The source's matching groups, as last listed.
-    groups: RefCell<Vec<client::admin::GroupListing>>,
-    /// The mirrored topics that the source has confirmed it does not have.
-    deleted_topics: RefCell<BTreeSet<String>>,
-    imported_schemas: RefCell<::schemas::registry::import::Contents>,
+    source: RefCell<Option<MirrorSource>>,
+    /// Notified when a matching topic or partition appears.
+    topics_due: Notify,
 }
 
 impl Supervisor {
     async fn run(self) {
-        let measure = async || drop(self.measure().await);
+        let watch_interval =
+            if self.is_cutting_over() { 4 * CUT_OVER_INTERVAL } else { TOPICS_INTERVAL };
+        let watch = self.repeat(watch_interval, async || self.watch_source().await);
         match self.mirror.state {
-            MirrorState::Mirroring => {
-                let copy_groups = async || {
-                    if let Some(measured) = self.measure().await {
-                        self.sync_groups(&measured).await;
-                    }
-                };
-                tokio::join!(
-                    biased;
-                    self.repeat(TOPICS_INTERVAL, async || self.sync_topics().await),
-                    self.repeat(PROGRESS_INTERVAL, copy_groups),
-                    self.repeat(SCHEMAS_INTERVAL, async || self.sync_schemas().await),
-                );
+            MirrorState::Mirroring | MirrorState::CuttingOver => {
+                tokio::join!(biased; self.follow_topics(), self.follow_progress(), self.follow_schemas(), watch);
             }
-            MirrorState::Paused => self.repeat(TOPICS_INTERVAL, measure).await,
-            MirrorState::CuttingOver => {
-                self.repeat(PROGRESS_INTERVAL / 3, async || self.try_cut_over().await).await;
-            }
+            MirrorState::Paused => drop(tokio::join!(biased; self.follow_progress(), watch)),
             MirrorState::FailingOver => {
                 self.repeat(PROGRESS_INTERVAL, async || self.fail_over().await).await;
             }
             MirrorState::CutOver | MirrorState::FailedOver => {
-                tokio::join!(
-                    biased;
-                    self.repeat(PROGRESS_INTERVAL, async || self.release_registry().await),
-                    self.repeat(TOPICS_INTERVAL, async || self.watch_late_writes().await),
-                );
+                tokio::join!(biased; self.repeat(PROGRESS_INTERVAL, async || self.release_registry().await), watch);
             }
             MirrorState::Detached => {
                 let clean_up = async || {
@@ -151,14 +145,22 @@ impl Supervisor {
         }
     }
 
-    /// Runs `work` forever. Work that takes longer than `interval` is followed by a short pause.
+    fn is_cutting_over(&self) -> bool {
+        self.mirror.is_cutting_over()
+    }
+
     async fn repeat(&self, interval: Duration, work: impl AsyncFn()) {
-        let clock = &self.node.world.clock;
         loop {
-            let started = clock.tick();
+            let started = self.node.now().tick;
             Box::pin(work()).await;
-            clock.sleep_until((started + interval).max(clock.tick() + interval / 4)).await;
+            self.pause(started, interval).await;
         }
+    }
+
+    /// Waits until `interval` after `started`. Work that took longer is followed by a short pause.
+    async fn pause(&self, started: Duration, interval: Duration) {
+        let clock = &self.node.world.clock;
+        clock.sleep_until((started + interval).max(clock.tick() + interval / 4)).await;
     }
 
     /// The mirror in the latest metadata.
@@ -166,31 +168,65 @@ impl Supervisor {
         Arc::clone(self.node.state().image.mirror(&self.name).unwrap_or(&self.mirror))
     }
 
-    fn report(&self, stage: Stage, problems: Vec<Problem>) {
+    /// Changes the status, and logs the kinds of problems that are new.
+    fn report(&self, change: impl FnOnce(&mut Status)) {
         let mut status = lock(&self.status);
-        let previous = status.problems.entry(stage).or_default();
-        let is_new = |reason: ProblemReason| {
-            !reason.is_wait() && previous.iter().all(|(it, _)| *it != reason)
-        };
-        if let Some((reason, cause)) = problems.iter().find(|(reason, _)| is_new(*reason)) {
-            tracing::warn!(mirror = %self.name, reason = reason.name(), ?cause, "the mirror has a problem");
+        change(&mut status);
+        let mut reasons = BTreeSet::new();
+        for Problem { reason, message } in status.problems() {
+            if reasons.insert(reason) && !reason.is_wait() && !status.logged.contains(&reason) {
+                tracing::warn!(mirror = %self.name, reason = reason.name(), cause = ?message, "the mirror has a problem");
+            }
         }
-        *previous = problems;
+        status.logged = reasons;
     }
 
-    /// Returns the source's client and the metadata of `topics`, or of all.
-    async fn source_metadata(
+    /// Stores the result of a pass. One that failed as a whole keeps what was known of its items.
+    fn report_pass(&self, area: Area, result: Result<Pass, Problem>) {
+        self.report(|status| {
+            let stored = status.inventory.passes.entry(area).or_default();
+            match result {
+                Ok(pass) => *stored = pass,
+                Err(problem) => stored.gaps = vec![problem],
+            }
+        });
+    }
+
+    async fn connect(&self) -> Result<MirrorSource, Problem> {
+        if let Some(source) = self.source.borrow().clone() {
+            return Ok(source);
+        }
+        let source =
+            source::connect(&self.node, &self.shared, &self.name, &self.mirror.spec).await?;
+        Ok(self.source.borrow_mut().get_or_insert(source).clone())
+    }
+
+    /// Lists the source's topics. Those that the mirror has or names are requested explicitly.
+    async fn list_topics(
         &self,
-        topics: Option<&[String]>,
-    ) -> Result<(Cluster, client::ClusterMetadata), Problem> {
-        let cached = self.source.borrow().clone();
-        let cluster = match cached {
-            Some(cluster) => cluster,
-            None => source::connect(&self.node, &self.name, &self.mirror.spec).await?,
-        };
-        let metadata = source::metadata(&self.node, &cluster, &self.current(), topics).await;
-        self.source.replace(metadata.is_ok().then(|| cluster.clone()));
-        Ok((cluster, metadata?))
+        source: &MirrorSource,
+        lists_all: bool,
+    ) -> Result<TopicListing, Problem> {
+        let mut named = self.selection.literal_names(NameKind::Topic);
+        named.extend(
+            self.node
+                .state()
+                .image
+                .mirrored_topics(&self.name)
+                .map(|(topic, _)| topic.name.to_string()),
+        );
+        let listing =
+            source::list_topics(&self.node, source, &self.current(), &named, lists_all).await;
+        if listing.is_err() {
+            // The credentials may have changed.
+            self.source.take();
+        }
+        listing
+    }
+
+    /// Whether the mirror copies a topic of the source, or should.
+    fn should_copy(&self, name: &str) -> bool {
+        self.node.state().image.should_copy(&self.name, name, self.selection.has_topic(name))
     }
 
     /// Commits a decision. One that changes nothing does not reach the controller's queue.

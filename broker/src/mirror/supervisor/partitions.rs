@@ -1,163 +1,393 @@
 //! Compares the ends of the source's partitions with those that the local leaders report.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::convert::Infallible;
 use std::sync::Arc;
 
-use client::{Cluster, ClusterMetadata, TopicPartition};
-use engine::metadata::TopicProgress;
-use engine::mirror::PartitionLag;
-use engine::{Offset, TopicId};
+use client::mirror_source::{Position, TopicListing, explain};
+use engine::metadata::{CONSUMER_OFFSETS, CheckedEpoch, Image, LogBounds, TopicProgress};
+use engine::mirror::{
+    CatchUpEstimate, CopyLog, LedCopy, NameKind, PartitionEvidence, PartitionLag, Progress,
+    SourceEpoch, SourceLog, Watched,
+};
+use engine::{LeaderEpoch, Now, TopicId, TopicPartition};
 use wire::SyncMirrorRequest;
-use wire::mirror::{ProblemReason, StopReason};
+use wire::mirror::{MirrorState, Problem, ProblemReason, StopReason};
 use wire::sync_mirror::response::PartitionProgress;
 
-use super::Supervisor;
+use super::groups::{GroupReading, OffsetState};
+use super::{CUT_OVER_INTERVAL, PROGRESS_INTERVAL, Supervisor, TOPICS_INTERVAL};
 use crate::ids::PartitionId;
 use crate::mirror::lock;
-use crate::mirror::source::{self, Position, Problem};
-use crate::mirror::status::Stage;
+
+/// How many readings follow each other quickly after the mirror has got new partitions.
+const QUICK_ROUNDS: u8 = 6;
 
 pub(super) type Reports = BTreeMap<PartitionId, PartitionProgress>;
+pub(super) type SourceLogs = BTreeMap<TopicPartition, SourceLog>;
 
-/// The source's side of a mirror at one moment.
-pub(super) struct SourceEnds {
-    pub(super) cluster: Cluster,
-    pub(super) metadata: ClusterMetadata,
-    /// The mirrored partitions whose topics the source still has.
-    pub(super) partitions: BTreeMap<TopicPartition, PartitionId>,
-    /// The high watermarks of those whose leaders responded.
-    pub(super) ends: BTreeMap<TopicPartition, Offset>,
-    pub(super) error: Option<String>,
-}
-
-/// Both sides. The source was asked first.
-pub(super) struct Measured {
-    pub(super) source: SourceEnds,
-    pub(super) reports: Reports,
+/// What one reading leaves for the next.
+#[derive(Default)]
+struct ProgressState {
+    logs: SourceLogs,
+    offsets: OffsetState,
+    estimate: CatchUpEstimate,
 }
 
 impl Supervisor {
-    pub(super) fn topic_ids(&self) -> Vec<TopicId> {
-        self.node.state().image.mirrored_topics(&self.name).map(|(topic, _)| topic.id).collect()
+    /// Measures the lag, copies group offsets, and cuts over when that is requested and safe.
+    pub(super) async fn follow_progress(&self) {
+        let mut state = ProgressState::default();
+        let mut quick_rounds = 0;
+        loop {
+            let started = self.node.now();
+            let partitions = state.logs.len();
+            let reports = Box::pin(self.read_progress(&mut state, started)).await;
+            if self.is_cutting_over() {
+                Box::pin(self.try_cut_over(&reports)).await;
+            }
+            quick_rounds = if state.logs.len() > partitions {
+                QUICK_ROUNDS
+            } else {
+                quick_rounds.saturating_sub(1)
+            };
+            let interval = match self.mirror.state {
+                MirrorState::Paused => TOPICS_INTERVAL,
+                _ if self.is_cutting_over() || quick_rounds > 0 => CUT_OVER_INTERVAL,
+                _ => PROGRESS_INTERVAL,
+            };
+            self.pause(started.tick, interval).await;
+        }
     }
 
-    pub(super) async fn poll_leaders(&self, topics: &[TopicId]) -> Reports {
-        let (state, mut requests) = (self.node.state(), BTreeMap::<_, SyncMirrorRequest>::new());
-        for topic in topics.iter().filter_map(|id| state.image.topic_by_id(*id)) {
-            for leader in
-                topic.partitions.iter().filter_map(|it| it.leader).collect::<BTreeSet<_>>()
-            {
-                requests.entry(leader).or_default().topic_ids.push(topic.id);
+    async fn read_progress(&self, state: &mut ProgressState, started: Now) -> Reports {
+        let read = tokio::select! {
+            biased;
+            read = Box::pin(self.read_source(&state.logs)) => read,
+            never = self.serve_leaders() => match never {},
+        };
+        let reports = self.poll_leaders(&self.topic_ids(), None).await;
+        let completeness = self.update_lag(
+            read.as_ref().ok().map(|(_, logs)| logs),
+            &reports,
+            started.wall_ms,
+            &mut state.estimate,
+        );
+        self.store_reports(&reports, completeness).await;
+        let mut progress = Progress { started_at: started.tick, ..Progress::default() };
+        let (groups, logs) = match read {
+            Ok(read) => read,
+            Err(problem) => {
+                progress.gaps.push(problem);
+                // A failover's preview still names the topics that were never copied.
+                progress.partitions = self.evidence(&state.logs, &reports);
+                progress.partitions.retain(|_, evidence| evidence.copy == CopyLog::NotMirrored);
+                self.report(|status| status.inventory.progress = Some(progress));
+                return reports;
+            }
+        };
+        progress.partitions = self.evidence(&logs, &reports);
+        if let Some(groups) = groups {
+            Box::pin(self.copy_offsets(
+                groups,
+                &state.logs,
+                &reports,
+                &mut state.offsets,
+                &mut progress,
+            ))
+            .await;
+        }
+        state.logs = logs;
+        self.report(|status| {
+            let mut missing = progress
+                .partitions
+                .iter()
+                .filter(|(_, evidence)| evidence.copy == CopyLog::NotMirrored);
+            if missing.any(|(name, _)| !status.inventory.is_refused(&name.topic)) {
+                self.topics_due.notify_one();
+            }
+            status.inventory.progress = Some(progress);
+        });
+        reports
+    }
+
+    /// Keeps storing what leaders wait for, while a broker of the source is slow to respond.
+    async fn serve_leaders(&self) -> Infallible {
+        loop {
+            self.node.world.clock.sleep(PROGRESS_INTERVAL).await;
+            let reports = Box::pin(self.poll_leaders(&self.topic_ids(), None)).await;
+            self.store_reports(&reports, BTreeMap::new()).await;
+        }
+    }
+
+    /// Reads the groups first, so that the ends cover everything that was written before their commits.
+    async fn read_source(
+        &self,
+        previous: &SourceLogs,
+    ) -> Result<(Option<GroupReading>, SourceLogs), Problem> {
+        let source = self.connect().await?;
+        let copies_groups = self.mirror.state.is_copying() && !self.mirror.spec.groups.is_empty();
+        let mut groups = if copies_groups { Some(self.read_groups(&source).await) } else { None };
+        let state = self.node.state();
+        let mut listing =
+            self.list_topics(&source, !self.selection.is_literal(NameKind::Topic)).await?;
+        if let (Some(groups), Some(topic)) =
+            (&mut groups, listing.metadata.topics.get(CONSUMER_OFFSETS))
+            && topic.partitions.values().any(|partition| partition.leader.is_none())
+        {
+            groups.gaps.push(Problem::new(
+                ProblemReason::GroupsNotCopied,
+                "some groups have no coordinator in the source",
+            ));
+        }
+        listing.retain(|name| self.should_copy(name));
+        let mut logs = self.unreadable_logs(&state.image, &mut listing);
+        let partitions = listing.partitions();
+        // In this order, the two are only equal if no transaction was open.
+        let stable = match self.is_cutting_over() {
+            true => source.list_offsets(&listing.metadata, &partitions, Position::LastStable).await,
+            false => BTreeMap::new(),
+        };
+        let (ends, starts) = tokio::join!(
+            biased;
+            source.list_offsets(&listing.metadata, &partitions, Position::HighWatermark),
+            source.list_offsets(&listing.metadata, &partitions, Position::Start),
+        );
+        let now = self.node.now().tick;
+        for ((partition, end), start) in ends.into_iter().zip(starts.into_values()) {
+            let name = TopicPartition::new(partition.topic.as_str(), partition.partition);
+            let log = match (end, start, stable.get(&partition).cloned().transpose()) {
+                (Ok(end), Ok(start), Ok(last_stable)) => SourceLog::Read {
+                    start,
+                    end: Watched::next(previous.get(&name).and_then(SourceLog::end), end, now),
+                    last_stable,
+                },
+                (Err(error), ..) | (_, Err(error), _) | (.., Err(error)) => {
+                    SourceLog::Unknown(explain(&error))
+                }
+            };
+            logs.insert(name, log);
+        }
+        Ok((groups, logs))
+    }
+
+    /// Returns the mirrored partitions that are not in the listing, and removes the topics that were
+    /// created again. `image` must be older than the listing.
+    fn unreadable_logs(&self, image: &Image, listing: &mut TopicListing) -> SourceLogs {
+        let mut logs = SourceLogs::new();
+        for (topic, link) in image.read_only_topics(&self.name) {
+            let (first, log) =
+                match (listing.metadata.topics.get(&*topic.name), listing.errors.get(&*topic.name))
+                {
+                    (Some(source), _) if link.is_from(source.id) => (
+                        source.partitions.len(),
+                        SourceLog::Unknown("the source does not list it".to_owned()),
+                    ),
+                    (Some(_), _) => {
+                        listing.metadata.topics.remove(&*topic.name);
+                        (0, SourceLog::Unknown(StopReason::SourceRecreated.meaning().to_owned()))
+                    }
+                    (None, Some(error)) => (0, SourceLog::Unknown(explain(error))),
+                    (None, None) => (0, SourceLog::Deleted),
+                };
+            for index in (0..).take(topic.partitions.len()).skip(first) {
+                logs.insert(TopicPartition::new(Arc::clone(&topic.name), index), log.clone());
             }
         }
-        let responses = self.call_brokers(requests).await.into_iter();
-        let reports = responses
-            .flat_map(|(broker, it)| it.partitions.into_iter().map(move |it| (broker, it)));
-        let by_id = reports
-            .map(|(broker, it)| (broker, PartitionId { topic: it.topic_id, index: it.index }, it));
-        by_id
-            .filter(|(broker, id, _)| self.node.leader_of(*id) == Some(*broker))
-            .map(|(_, id, it)| (id, it))
+        logs
+    }
+
+    /// Returns a partition's ID, if this mirror copies it.
+    pub(super) fn local_id(&self, image: &Image, name: &TopicPartition) -> Option<PartitionId> {
+        let topic = image.topic(&name.topic)?;
+        let is_copied =
+            topic.active_link()?.mirror == self.name && topic.partition(name.partition).is_some();
+        is_copied.then_some(PartitionId { topic: topic.id, index: name.partition })
+    }
+
+    fn evidence(
+        &self,
+        logs: &SourceLogs,
+        reports: &Reports,
+    ) -> BTreeMap<TopicPartition, PartitionEvidence> {
+        let image = &self.node.state().image;
+        let copy_of = |name: &TopicPartition| {
+            let Some(id) = self.local_id(image, name) else { return CopyLog::NotMirrored };
+            let stop = image
+                .topic_by_id(id.topic)
+                .and_then(|topic| topic.active_link()?.stopped.get(&id.index));
+            match (stop, reports.get(&id)) {
+                (Some(reason), _) => CopyLog::Stopped(*reason),
+                (None, None) => CopyLog::NoLeader,
+                (None, Some(report)) => CopyLog::Led(LedCopy {
+                    start: report.start_offset,
+                    high_watermark: report.high_watermark,
+                    end: report.end_offset,
+                    is_verified: report.is_verified,
+                    error: report.last_error.as_deref().map(str::to_owned),
+                }),
+            }
+        };
+        logs.iter()
+            .map(|(name, log)| {
+                (name.clone(), PartitionEvidence { source: log.clone(), copy: copy_of(name) })
+            })
             .collect()
     }
 
-    pub(super) async fn source_ends(&self) -> Result<SourceEnds, Problem> {
+    pub(super) fn topic_ids(&self) -> Vec<TopicId> {
+        self.node.state().image.read_only_topics(&self.name).map(|(topic, _)| topic.id).collect()
+    }
+
+    /// Asks the leaders of `topics` for their partitions, and for the transactions from `since_ms` on.
+    pub(super) async fn poll_leaders(&self, topics: &[TopicId], since_ms: Option<i64>) -> Reports {
         let state = self.node.state();
-        let names: Vec<_> =
-            state.image.mirrored_topics(&self.name).map(|(it, _)| it.name.to_string()).collect();
-        let (cluster, metadata) = self.source_metadata(Some(&names)).await?;
-        let mut partitions = BTreeMap::new();
-        for (topic, link) in state.image.mirrored_topics(&self.name) {
-            let source = metadata.topics.get(&*topic.name);
-            let source = source.filter(|it| {
-                it.id == link.source_id || it.id.is_zero() || link.source_id.is_zero()
-            });
-            for &index in source.iter().flat_map(|it| it.partitions.keys()) {
-                partitions.insert(
-                    TopicPartition::new(&*topic.name, index),
-                    PartitionId { topic: topic.id, index },
-                );
+        let mut requests: BTreeMap<_, SyncMirrorRequest> = BTreeMap::new();
+        for topic in topics.iter().filter_map(|id| state.image.topic_by_id(*id)) {
+            let leaders: BTreeSet<_> =
+                topic.partitions.iter().filter_map(|partition| partition.leader).collect();
+            for leader in leaders {
+                let request = requests.entry(leader).or_default();
+                request.topic_ids.push(topic.id);
+                request.transactions_since_ms = since_ms.unwrap_or(-1);
             }
         }
-        let wanted = partitions.keys().cloned().collect();
-        let (ends, error) =
-            source::list_offsets(&cluster, &metadata, &wanted, Position::HighWatermark).await;
-        Ok(SourceEnds { cluster, metadata, partitions, ends, error })
-    }
-
-    /// Updates the lag, and stores what the leaders have stopped. Returns `None` without the source.
-    pub(super) async fn measure(&self) -> Option<Measured> {
-        let asked_ms = self.node.now().wall_ms;
-        let source = self.source_ends().await;
-        let reports = self.poll_leaders(&self.topic_ids()).await;
-        let progress = self.update_lag(source.as_ref().ok(), &reports, asked_ms);
-        // A failure leaves the partitions stopped on their leaders, which report them again.
-        let _ = self.decide(move |it| it.record_mirror_progress(&progress)).await;
-        let mut problems = match &source {
-            Ok(source) => Vec::from_iter(source.error.as_ref().map(source::unavailable)),
-            Err(problem) => vec![problem.clone()],
-        };
-        let (state, mut failing) = (self.node.state(), BTreeMap::<_, Vec<_>>::new());
-        for (id, report) in reports.iter().filter(|_| source.is_ok()) {
-            if let Some((error, topic)) =
-                report.last_error.as_deref().zip(state.image.topic_by_id(id.topic))
-            {
-                failing.entry(error).or_default().push((Arc::clone(&topic.name), id.index));
-            }
-        }
-        problems.extend(failing.into_iter().map(|(error, partitions)| {
-            let ((topic, index), others) = (&partitions[0], partitions.len() - 1);
-            let others = if others > 0 { format!(" and {others} more") } else { String::new() };
-            (ProblemReason::PartitionFailing, format!("{topic}-{index}{others}: {error}"))
-        }));
-        self.report(Stage::Partitions, problems);
-        Some(Measured { source: source.ok()?, reports })
-    }
-
-    fn update_lag(
-        &self,
-        source: Option<&SourceEnds>,
-        reports: &Reports,
-        asked_ms: i64,
-    ) -> BTreeMap<TopicId, TopicProgress> {
-        let (state, mut status) = (self.node.state(), lock(&self.status));
-        let (mut previous, mut progress) =
-            (std::mem::take(&mut status.partitions), BTreeMap::new());
-        for (topic, link) in state.image.mirrored_topics(&self.name) {
-            let mut topic_progress =
-                TopicProgress { complete_as_of_ms: Some(i64::MAX), ..Default::default() };
-            let is_deleted =
-                source.is_some_and(|it| !it.metadata.topics.contains_key(&*topic.name));
-            let mut name = TopicPartition::new(&*topic.name, 0);
-            for index in (0..).take(topic.partitions.len()) {
-                let id = PartitionId { topic: topic.id, index };
-                let (mut lag, report) = (
-                    previous.remove(&id).unwrap_or_else(|| PartitionLag::new(asked_ms)),
-                    reports.get(&id),
-                );
-                name.partition = index;
-                let end = source.and_then(|it| it.ends.get(&name).copied());
-                if let Some(end) = end.or(report.filter(|_| is_deleted).map(|it| it.high_watermark))
-                {
-                    lag.on_source_end(end, asked_ms);
-                }
-                if let Some(report) = report {
-                    let stop = report.stop_reason.as_deref().and_then(StopReason::parse);
-                    topic_progress.stopped.extend(stop.map(|it| (index, it)));
-                    lag.on_end(
-                        report.high_watermark,
-                        stop.is_none() && !link.stopped.contains_key(&index),
+        let responses = self.call_brokers(requests).await;
+        let state = self.node.state();
+        let mut reports = Reports::new();
+        for (broker, response) in responses {
+            for report in response.partitions {
+                let partition = state
+                    .image
+                    .topic_by_id(report.topic_id)
+                    .and_then(|topic| topic.partition(report.index));
+                // Older brokers report no epoch.
+                if partition.is_some_and(|it| {
+                    it.leader == Some(broker)
+                        && [it.leader_epoch.0, -1].contains(&report.leader_epoch)
+                }) {
+                    reports.insert(
+                        PartitionId { topic: report.topic_id, index: report.index },
+                        report,
                     );
                 }
-                topic_progress.complete_as_of_ms =
-                    topic_progress.complete_as_of_ms.min(lag.complete_as_of_ms);
-                status.partitions.insert(id, lag);
             }
-            progress.insert(topic.id, topic_progress);
         }
-        let total = status.partitions.values().filter_map(PartitionLag::records).sum();
-        status.remaining =
-            source.and_then(|_| self.estimate.borrow_mut().update(total, self.node.now().tick));
+        reports
+    }
+
+    /// Stores the leaders' stops and checked epochs, with the `progress` that is already known.
+    async fn store_reports(
+        &self,
+        reports: &Reports,
+        mut progress: BTreeMap<TopicId, TopicProgress>,
+    ) {
+        for (id, report) in reports {
+            if let Some(reason) = report.stop_reason.as_deref().and_then(StopReason::parse) {
+                let topic = progress.entry(id.topic).or_default();
+                topic.stopped.insert(id.index, reason);
+                topic
+                    .diverged_at
+                    .extend((report.diverged_at >= 0).then_some((id.index, report.diverged_at)));
+            } else if report.awaits_source_epoch {
+                let source =
+                    SourceEpoch { epoch: report.source_epoch, start: report.source_epoch_start };
+                let checked = CheckedEpoch {
+                    source,
+                    leader_epoch: LeaderEpoch(report.leader_epoch),
+                    needs_recount: report.needs_recount,
+                };
+                progress.entry(id.topic).or_default().epochs.insert(id.index, checked);
+            }
+        }
+        if let Err(error) =
+            self.decide(move |controller| controller.record_mirror_progress(&progress)).await
+        {
+            tracing::debug!(mirror = %self.name, %error, "cannot store progress; the leaders report it again");
+        }
+    }
+
+    fn log_bounds(
+        &self,
+        logs: Option<&SourceLogs>,
+        reports: &Reports,
+    ) -> BTreeMap<TopicPartition, LogBounds> {
+        let image = &self.node.state().image;
+        let starts = logs.into_iter().flatten().filter_map(|(name, log)| {
+            let SourceLog::Read { start, end, .. } = log else { return None };
+            let copy = reports.get(&self.local_id(image, name)?)?;
+            Some((
+                name.clone(),
+                LogBounds {
+                    copy_start: copy.start_offset,
+                    source_start: *start,
+                    copy_end: copy.end_offset,
+                    source_end: end.offset,
+                },
+            ))
+        });
+        starts.collect()
+    }
+
+    /// Returns for each topic when it was last complete.
+    fn update_lag(
+        &self,
+        logs: Option<&SourceLogs>,
+        reports: &Reports,
+        asked_ms: i64,
+        estimate: &mut CatchUpEstimate,
+    ) -> BTreeMap<TopicId, TopicProgress> {
+        let image = &self.node.state().image;
+        let mut status = lock(&self.status);
+        status.partitions.retain(|id, _| image.topic_by_id(id.topic).is_some());
+        status.bounds = self.log_bounds(logs, reports);
+        let mut progress = BTreeMap::new();
+        let mut total = 0;
+        for (topic, link) in image.read_only_topics(&self.name) {
+            let mut complete_as_of_ms = Some(i64::MAX);
+            let mut later_starts = BTreeMap::new();
+            for index in (0..).take(topic.partitions.len()) {
+                let id = PartitionId { topic: topic.id, index };
+                let lag =
+                    status.partitions.entry(id).or_insert_with(|| PartitionLag::new(asked_ms));
+                let log = logs.and_then(|logs| {
+                    logs.get(&TopicPartition::new(Arc::clone(&topic.name), index))
+                });
+                if let Some(end) = log.and_then(SourceLog::end) {
+                    lag.on_source_end(end.offset, asked_ms);
+                }
+                if let Some(report) = reports.get(&id) {
+                    let is_deleted = log == Some(&SourceLog::Deleted);
+                    if is_deleted {
+                        lag.on_source_end(report.high_watermark, asked_ms);
+                    }
+                    let is_idle = (is_deleted || !report.is_copying) && !link.is_unconfirmed(image);
+                    lag.on_end(
+                        report.high_watermark,
+                        (report.is_verified || is_idle) && !link.stopped.contains_key(&index),
+                    );
+                }
+                // A repair may have removed what was complete.
+                let restarted_ms = link.history.restarted_at_ms.get(&index);
+                lag.complete_as_of_ms.take_if(|complete_ms| Some(&*complete_ms) < restarted_ms);
+                total += lag.records().unwrap_or(0);
+                complete_as_of_ms = complete_as_of_ms.min(lag.complete_as_of_ms);
+                if link.history.adoption.is_some() {
+                    match status.bounds.get(&TopicPartition::new(Arc::clone(&topic.name), index)) {
+                        Some(bounds) if bounds.source_start > bounds.copy_start => {
+                            later_starts.insert(index, bounds.source_start);
+                        }
+                        Some(_) => {}
+                        None => complete_as_of_ms = None,
+                    }
+                }
+            }
+            progress.insert(
+                topic.id,
+                TopicProgress { complete_as_of_ms, later_starts, ..TopicProgress::default() },
+            );
+        }
+        status.remaining = logs.and_then(|_| estimate.update(total, self.node.now().tick));
         progress
     }
 }

@@ -1,158 +1,178 @@
-//! Follows the source's topics, their settings and the ACLs.
+//! Follows the source's topics and their settings.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::time::Duration;
 
-use client::admin::{AclFilter, Operation, ResourceType};
-use client::{Admin, ClusterMetadata};
+use client::ClusterMetadata;
+use client::mirror_source::{DescribedSettings, MirrorSource, SettingsKind};
 use engine::TopicId;
-use engine::metadata::{SourceTopic, TopicSync};
-use engine::mirror::COPIED_SETTINGS;
-use wire::acl::CLUSTER_NAME;
-use wire::mirror::ProblemReason;
+use engine::metadata::{Record, SourceTopic, TopicSync};
+use engine::mirror::{Area, NameKind, Pass};
+use wire::mirror::{Problem, ProblemReason};
 
-use super::Supervisor;
+use super::access::AccessState;
+use super::{CUT_OVER_INTERVAL, Supervisor, TOPICS_INTERVAL};
 use crate::ids::PartitionId;
-use crate::mirror::source::{Problem, unavailable};
-use crate::mirror::status::Stage;
+use crate::mirror::source::unavailable;
 
 /// How many topics one decision covers.
 const TOPICS_PER_DECISION: usize = 100;
+/// How often the source is asked what it hides. It logs each refusal.
+pub(super) const PROBE_INTERVAL: Duration = Duration::from_secs(60);
+
+/// The names with which the source was asked what it hides, and that it refused.
+#[derive(Default)]
+pub(super) struct DeniedProbes {
+    topics: BTreeSet<String>,
+    pub(super) groups: BTreeSet<String>,
+    due_at: Duration,
+}
 
 impl Supervisor {
-    pub(super) async fn sync_topics(&self) {
-        let (source, metadata) = match self.source_metadata(None).await {
-            Ok((cluster, metadata)) => (Admin::new(cluster), metadata),
-            Err(problem) => return self.report(Stage::Topics, vec![problem]),
-        };
-        let problems = self.apply_topics(&source, &metadata).await;
-        self.report(Stage::Topics, problems.unwrap_or_else(|problem| vec![problem]));
-        if self.mirror.spec.acls {
-            let error = self.sync_acls(&source).await.err();
-            self.report(
-                Stage::Acls,
-                Vec::from_iter(error.map(|it| (ProblemReason::AclsNotCopied, it))),
-            );
+    /// Copies topics, and then the group settings and ACLs that depend on them.
+    pub(super) async fn follow_topics(&self) {
+        let interval = if self.is_cutting_over() { 2 * CUT_OVER_INTERVAL } else { TOPICS_INTERVAL };
+        let mut probes = DeniedProbes::default();
+        let mut access = AccessState::default();
+        loop {
+            let started = self.node.now().tick;
+            let source = self.connect().await;
+            let pass = match &source {
+                Ok(source) => Box::pin(self.sync_topics(source, &mut probes)).await,
+                Err(problem) => Err(problem.clone()),
+            };
+            let is_right_source = pass.is_ok();
+            self.report_pass(Area::Topics, pass);
+            if let (Ok(source), true) = (source, is_right_source) {
+                Box::pin(self.sync_access(&source, &probes, &mut access)).await;
+            }
+            tokio::select! {
+                biased;
+                () = self.pause(started, interval) => {}
+                () = self.topics_due.notified() => {}
+            }
         }
     }
 
-    async fn apply_topics(
+    async fn sync_topics(
         &self,
-        source: &Admin,
-        metadata: &ClusterMetadata,
-    ) -> Result<Vec<Problem>, Problem> {
+        source: &MirrorSource,
+        probes: &mut DeniedProbes,
+    ) -> Result<Pass, Problem> {
+        let mut pass = Pass { started_at: self.node.now().tick, ..Pass::default() };
         let state = self.node.state();
-        let linked: BTreeSet<&str> =
-            state.image.mirrored_topics(&self.name).map(|(it, _)| &*it.name).collect();
-        let is_wanted =
-            |name: &&String| linked.contains(name.as_str()) || self.selection.has_topic(name);
-        let names: Vec<String> = metadata.topics.keys().filter(is_wanted).cloned().collect();
-        let mut problems = Vec::new();
-        // Asked by name, the source tells a deleted topic from one that may no longer be read.
-        source.cluster().invalidate_cache();
-        let missing: BTreeSet<&str> =
-            linked.iter().copied().filter(|it| !metadata.topics.contains_key(*it)).collect();
-        let found = source.cluster().topics(missing.clone()).await.map_err(unavailable)?;
-        self.deleted_topics.replace(
-            missing.into_iter().filter(|it| !found.contains_key(*it)).map(str::to_owned).collect(),
-        );
-        problems.extend(self.deleted_topics.borrow().iter().map(|name| {
-            (
-                ProblemReason::SourceTopicDeleted,
-                format!("topic {name} is no longer in the source; its copy stays"),
-            )
-        }));
-        let unlinked = names.iter().filter(|it| !linked.contains(it.as_str()));
-        let empty = self
-            .empty_topics(unlinked.filter_map(|it| Some(state.image.topic(it)?.id)).collect())
-            .await;
+        let mut listing = self.list_topics(source, true).await?;
+        if pass.started_at >= probes.due_at {
+            probes.topics = source
+                .denied_topics(&self.selection.probes(NameKind::Topic))
+                .await
+                .map_err(unavailable)?;
+            probes.groups = source.denied_groups(&self.selection.probes(NameKind::Group)).await;
+            probes.due_at = pass.started_at + PROBE_INTERVAL;
+        }
+        let linked = || state.image.mirrored_topics(&self.name).map(|(topic, _)| &*topic.name);
+        let mut known = listing.names();
+        known.append(&mut linked().collect::<Vec<_>>());
+        pass.gaps = self.selection.listing_notices(NameKind::Topic, &known, &probes.topics);
+        listing.retain(|name| self.should_copy(name));
+        pass.items.extend(listing.problems().map(|(name, problem)| (name.clone(), vec![problem])));
+        for (topic, _) in state.image.read_only_topics(&self.name) {
+            if !listing.metadata.topics.contains_key(&*topic.name) {
+                let message =
+                    format!("topic {} is no longer in the source; its copy stays", topic.name);
+                let deleted = Problem { reason: ProblemReason::SourceTopicDeleted, message };
+                pass.items.entry(topic.name.to_string()).or_insert(vec![deleted]);
+            }
+        }
+        let names: Vec<String> = listing.metadata.topics.keys().cloned().collect();
         for names in names.chunks(TOPICS_PER_DECISION) {
-            let settings = source.describe_topic_configs(names).await.map_err(unavailable)?;
-            let describe = |name: &String| {
-                let (topic, rng) = (&metadata.topics[name], &self.node.world.rng);
-                let replicas =
-                    topic.partitions.values().map(|it| it.replicas.len()).min().unwrap_or(1);
+            let sync = self.read_topics(source, &listing.metadata, names).await;
+            let security = Arc::clone(&self.node.security);
+            match self
+                .decide(move |controller| controller.sync_mirror_topics(&sync, &security.config))
+                .await
+            {
+                Ok(results) => pass.items.extend(results),
+                Err(cause) => pass.gaps.push(Problem::new(ProblemReason::TopicNotMirrored, cause)),
+            }
+        }
+        if listing.names().is_empty() && linked().next().is_none() {
+            let cause =
+                "no topic matches; hint: check the patterns, and that the source allows Describe";
+            pass.gaps.push(Problem::new(ProblemReason::TopicNotMirrored, cause));
+        }
+        Ok(pass)
+    }
+
+    async fn read_topics(
+        &self,
+        source: &MirrorSource,
+        metadata: &ClusterMetadata,
+        names: &[String],
+    ) -> TopicSync {
+        let state = self.node.state();
+        let existing =
+            names.iter().filter_map(|name| Some((name.clone(), state.image.topic(name)?)));
+        let to_adopt: BTreeMap<String, TopicId> = existing
+            .filter(|(_, topic)| topic.active_link().is_none())
+            .map(|(name, topic)| (name, topic.id))
+            .collect();
+        let needs_former_link = |name: &&String| {
+            let link = state.image.topic(name).and_then(|topic| topic.active_link());
+            let is_first_link = link.is_some_and(|link| link.history.generation == 1);
+            to_adopt.contains_key(*name) || (is_first_link && self.mirror.spec.adopt_existing)
+        };
+        let with_links = names.iter().filter(needs_former_link).cloned().collect();
+        let described = source.read_settings(SettingsKind::Topic, names, &with_links).await;
+        let empty = self.empty_topics(to_adopt.values().copied().collect()).await;
+        let rng = &self.node.world.rng;
+        let topics =
+            described.into_iter().map(|(name, DescribedSettings { settings, former_link, .. })| {
+                let topic = &metadata.topics[&name];
+                let replicas = topic
+                    .partitions
+                    .values()
+                    .map(|partition| partition.replicas.len())
+                    .min()
+                    .unwrap_or(1);
                 SourceTopic {
-                    name: name.clone(),
                     id: topic.id,
                     partitions: i32::try_from(topic.partitions.len()).unwrap_or(i32::MAX),
                     replication_factor: i16::try_from(replicas).unwrap_or(1),
-                    settings: settings.get(name).map(|all| {
-                        let value =
-                            |key: &str| Some((key.to_owned(), all.get(key)?.value.clone()?));
-                        COPIED_SETTINGS.into_iter().filter_map(value).collect()
-                    }),
-                    is_selected: self.selection.has_topic(name),
-                    empty_local: state
-                        .image
-                        .topic(name)
-                        .map(|it| it.id)
-                        .filter(|id| empty.contains(id)),
+                    settings,
+                    former_link: match former_link.map(|bytes| Record::decode(&bytes)) {
+                        Some(Ok(Record::MirrorLink { link, .. })) => link,
+                        // Without it, the topic is adopted as if nothing were known of its records.
+                        _ => None,
+                    },
+                    is_selected: self.selection.has_topic(&name),
+                    empty_local: to_adopt.get(&name).copied().filter(|id| empty.contains(id)),
                     random_bits: [rng.next_u64("topic-id"), rng.next_u64("topic-id")],
+                    name,
                 }
-            };
-            let sync = TopicSync {
-                name: Arc::clone(&self.name),
-                source_cluster_id: metadata.cluster_id.as_deref().unwrap_or_default().into(),
-                topics: names.iter().map(describe).collect(),
-                disks: self.active.disks(),
-                now_ms: self.node.now().wall_ms,
-            };
-            let security = Arc::clone(&self.node.security);
-            match self.decide(move |it| it.sync_mirror_topics(&sync, &security.config)).await {
-                Ok(refused) => problems.extend(refused),
-                Err(cause) => problems.push((ProblemReason::TopicNotMirrored, cause)),
-            }
+            });
+        TopicSync {
+            name: Arc::clone(&self.name),
+            source_cluster_id: metadata.cluster_id.as_deref().unwrap_or("").into(),
+            topics: topics.collect(),
+            disks: self.active.disks(),
+            now_ms: self.node.now().wall_ms,
         }
-        if names.is_empty() && linked.is_empty() {
-            let cause =
-                "no topic matches; hint: check the patterns, and that the source allows Describe";
-            problems.push((ProblemReason::TopicNotMirrored, cause.to_owned()));
-        }
-        Ok(problems)
     }
 
     /// Returns the local topics that have never had a record.
     async fn empty_topics(&self, topics: Vec<TopicId>) -> BTreeSet<TopicId> {
-        let (state, reports): (_, BTreeMap<_, _>) =
-            (self.node.state(), self.poll_leaders(&topics).await);
-        let is_empty = |topic: &TopicId| {
-            let count = state.image.topic_by_id(*topic).map_or(0, |it| it.partitions.len());
+        let reports = self.poll_leaders(&topics, None).await;
+        let state = self.node.state();
+        let is_empty = |id: &TopicId| {
+            let count = state.image.topic_by_id(*id).map_or(0, |topic| topic.partitions.len());
             (0..).take(count).all(|index| {
                 reports
-                    .get(&PartitionId { topic: *topic, index })
-                    .is_some_and(|it| it.end_offset == 0)
+                    .get(&PartitionId { topic: *id, index })
+                    .is_some_and(|report| report.end_offset == 0)
             })
         };
-        topics.iter().copied().filter(is_empty).collect()
-    }
-
-    async fn sync_acls(&self, source: &Admin) -> Result<(), String> {
-        self.check_may_alter_cluster()?;
-        if !self.node.security.config.has_authorizer() {
-            return Err("this cluster does not enforce ACLs; hint: turn on authorization, or do not copy ACLs".to_owned());
-        }
-        let all =
-            source.describe_acls(&AclFilter::default()).await.map_err(|error| error.to_string())?;
-        let (state, name) = (self.node.state(), Arc::clone(&self.name));
-        let topics: Vec<&str> =
-            state.image.mirrored_topics(&self.name).map(|(it, _)| &*it.name).collect();
-        let groups = match self.mirror.spec.groups.is_empty() {
-            true => Vec::new(),
-            false => source.list_groups().await.map_err(|error| error.to_string())?,
-        };
-        let groups: Vec<&str> =
-            groups.iter().map(|it| &*it.id).filter(|it| self.selection.has_group(it)).collect();
-        let acls = self.selection.acls(&all, &topics, &groups);
-        self.decide(move |it| it.sync_mirror_acls(&name, &acls)).await?
-    }
-
-    pub(super) fn check_may_alter_cluster(&self) -> Result<(), String> {
-        let context = (&self.node.state().image, &self.node.security.config);
-        let is_allowed =
-            self.current().allows(context, Operation::Alter, ResourceType::Cluster, CLUSTER_NAME);
-        is_allowed
-            .then_some(())
-            .ok_or_else(|| "the user who defined the mirror needs Alter on the cluster".to_owned())
+        topics.into_iter().filter(is_empty).collect()
     }
 }

@@ -3,15 +3,22 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use client::admin::mirrors::MirrorSpec;
-use client::admin::{AclFilter, ConfigEntry, ConfigSource, NewTopic, OffsetSpec};
-use client::{Admin, ClusterMetadata, Isolation, TopicPartition};
-use engine::mirror::{COPIED_SETTINGS, Selection, check_spec};
+use client::admin::{AclFilter, ConfigResource, NewTopic, OffsetSpec};
+use client::mirror_source::{
+    DescribedSettings, MirrorSource, SettingsKind, TopicListing, explain, is_denied,
+};
+use client::{Admin, Isolation};
+use config::Properties;
+use engine::metadata::DEAD_LETTER_TOPIC;
+use engine::mirror::{
+    COPIED_SETTINGS, Selection, check_spec, copied_settings, is_same_value, unread_settings,
+};
+use futures_util::{StreamExt, stream};
 use serde::Serialize;
-use wire::fetch::request::{FetchPartition, FetchTopic};
-use wire::{ErrorCode, FetchRequest};
+use wire::mirror::{Problem, SourceSettings};
 
 use super::define::Definition;
-use super::{SourceArgs, source_failure};
+use super::{SourceArgs, batches, inventory, source_failure};
 use crate::failure::Failure;
 use crate::options::Connect;
 use crate::output::{self, Format, FormatParser, Table, pluralize};
@@ -19,6 +26,9 @@ use crate::session;
 
 /// A compacted topic that keeps tombstones for less than this leaves little time for an outage.
 const SHORT_TOMBSTONE_RETENTION_MS: i64 = 3_600_000;
+
+/// How many partitions are read at once.
+const CONCURRENCY: usize = 32;
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct CheckArgs {
@@ -60,33 +70,60 @@ struct Report {
 
 impl Report {
     fn add(&mut self, level: Level, subject: impl Into<String>, message: impl Into<String>) {
-        self.findings.push(Finding { level, subject: subject.into(), message: message.into() });
+        self.findings.push(Finding {
+            level,
+            subject: subject.into(),
+            message: message.into().replace("; hint: ", "; "),
+        });
+    }
+
+    fn error(&mut self, subject: &str, message: impl Into<String>) {
+        self.add(Level::Error, subject, message);
+    }
+
+    fn warning(&mut self, subject: &str, message: impl Into<String>) {
+        self.add(Level::Warning, subject, message);
+    }
+
+    fn add_problems(&mut self, subject: &str, problems: Vec<Problem>) {
+        for Problem { reason, message } in problems {
+            self.add(
+                if reason.is_notice() { Level::Warning } else { Level::Error },
+                subject,
+                message,
+            );
+        }
     }
 }
 
 struct Check {
     spec: MirrorSpec,
     selection: Selection,
-    source: Admin,
+    source: MirrorSource,
     local: Admin,
-    metadata: ClusterMetadata,
+    listing: TopicListing,
     report: Report,
 }
 
 pub(super) async fn run(args: &CheckArgs) -> Result<(), Failure> {
-    let (spec, local) = (args.definition.spec(), session::admin(&args.connect)?);
+    let spec = args.definition.spec();
+    let local = session::admin(&args.connect)?;
     check_spec("check", &spec).map_err(Failure::usage)?;
-    let (selection, source) = (
-        Selection::new(&spec).map_err(Failure::usage)?,
-        args.source.admin(&spec.bootstrap, &args.connect)?,
-    );
-    let mut metadata = source.topics(None).await.map_err(source_failure)?;
-    metadata.topics.retain(|name, _| selection.has_topic(name));
-    let report = Report { topics: metadata.topics.keys().cloned().collect(), ..Report::default() };
-    let mut check = Check { spec, selection, source, local, metadata, report };
+    let selection = Selection::new(&spec).map_err(Failure::usage)?;
+    let source =
+        MirrorSource::new(args.source.admin(&spec.bootstrap, &args.connect)?.cluster().clone());
+    let topics =
+        inventory::topics(&source, &selection, &BTreeSet::new()).await.map_err(source_failure)?;
+    let mut report = Report {
+        topics: topics.listing.metadata.topics.keys().cloned().collect(),
+        ..Report::default()
+    };
+    report.add_problems("topics", topics.notices);
+    let mut check = Check { spec, selection, source, local, listing: topics.listing, report };
     check.clusters().await?;
+    check.schemas(&args.source).await?;
     check.topics().await?;
-    check.records().await.map_err(source_failure)?;
+    check.records().await;
     check.groups().await;
     check.access().await;
     let mut report = check.report;
@@ -98,9 +135,10 @@ fn print(report: &Report, format: Format) -> Result<(), Failure> {
     if format == Format::Json {
         output::json(report)?;
     } else {
-        let (topics, groups) =
-            (pluralize(report.topics.len(), "topic"), pluralize(report.groups.len(), "group"));
-        let (partitions, offsets) = (pluralize(report.partitions, "partition"), report.offsets);
+        let topics = pluralize(report.topics.len(), "topic");
+        let groups = pluralize(report.groups.len(), "group");
+        let partitions = pluralize(report.partitions, "partition");
+        let offsets = report.offsets;
         output::line(format_args!(
             "{topics} with {partitions} and {offsets} offsets, and {groups}"
         ))?;
@@ -119,270 +157,280 @@ fn print(report: &Report, format: Format) -> Result<(), Failure> {
     }
 }
 
-fn partitions_of(metadata: &ClusterMetadata) -> BTreeSet<TopicPartition> {
-    let topics = metadata.topics.iter();
-    topics
-        .flat_map(|(name, it)| {
-            it.partitions.keys().map(move |index| TopicPartition::new(name, *index))
-        })
-        .collect()
-}
-
 impl Check {
     async fn clusters(&mut self) -> Result<(), Failure> {
-        if self.metadata.cluster_id == Some(self.local.describe_cluster().await?.cluster_id) {
-            self.report.add(Level::Error, "source", "it has this cluster's own id");
+        if self.listing.metadata.cluster_id == Some(self.local.describe_cluster().await?.cluster_id)
+        {
+            self.report.error("source", "it has this cluster's own id");
         }
         if !self.local.supports_mirrors().await? {
-            self.report.add(
-                Level::Error,
+            self.report.error(
                 "this cluster",
                 "it cannot have mirrors; upgrade Klamm and run `klamm cluster finalize`",
             );
         }
-        if self.metadata.topics.is_empty() {
-            self.report.add(
-                Level::Error,
-                "source",
-                "no topic matches, or the user may not describe any",
-            );
+        if self.listing.metadata.topics.is_empty() {
+            self.report.error("source", "no topic matches, or the user may not describe any");
         }
-        if self.spec.schema_registry.is_none() {
-            if self
+        Ok(())
+    }
+
+    async fn schemas(&mut self, source: &SourceArgs) -> Result<(), Failure> {
+        let Some(url) = &self.spec.schema_registry else {
+            let names = ["_schemas", "__schema_registry"].map(str::to_owned).into();
+            if !self
                 .source
-                .cluster()
-                .topics(["_schemas", "__schema_registry"].into())
+                .list_topics(&names, false)
                 .await
-                .is_ok_and(|it| !it.is_empty())
+                .map_err(source_failure)?
+                .metadata
+                .topics
+                .is_empty()
             {
-                self.report.add(
-                    Level::Warning,
+                self.report.warning(
                     "schemas",
                     "the source has a schema registry; add --schema-registry to copy it",
                 );
             }
-        } else if let Err(error) =
-            self.local.registry("GET", "/mode", &serde_json::Value::Null).await
-        {
-            self.report.add(Level::Error, "schemas", error.to_string());
-        } else if self
-            .local
-            .registry("GET", "/subjects?deleted=true", &serde_json::Value::Null)
-            .await?[0]
-            .is_string()
-        {
-            self.report.add(
-                Level::Warning,
-                "schemas",
-                "this cluster has schemas, whose ids may collide with the source's",
-            );
+            return Ok(());
+        };
+        match self.local.registry("GET", "/subjects?deleted=true", &serde_json::Value::Null).await {
+            Err(error) => self.report.error("schemas", error.to_string()),
+            Ok(subjects) if subjects[0].is_string() => {
+                self.report.warning(
+                    "schemas",
+                    "this cluster has schemas, whose ids may collide with the source's",
+                );
+            }
+            Ok(_) => {}
+        }
+        // The brokers may reach a registry that this command cannot.
+        match async { source.registry(url)?.get("/subjects").await }.await {
+            Ok(subjects) if subjects.is_array() => {}
+            Ok(_) => self.report.error("schemas", "the URL is not that of a schema registry"),
+            Err(cause) => self.report.warning("schemas", format!("not checked: {cause}")),
         }
         Ok(())
     }
 
     async fn topics(&mut self) -> Result<(), Failure> {
-        let settings = self
-            .source
-            .describe_topic_configs(&self.report.topics)
-            .await
-            .map_err(source_failure)?;
-        let mut existing = self.local.topics(None).await?;
-        existing.topics.retain(|name, _| self.metadata.topics.contains_key(name));
+        for (name, error) in &self.listing.errors {
+            self.report.error(&format!("topic {name}"), explain(error));
+        }
+        let none = BTreeSet::new();
+        let described =
+            self.source.read_settings(SettingsKind::Topic, &self.report.topics, &none).await;
+        let local = MirrorSource::new(self.local.cluster().clone());
+        let existing = local.list_topics(&described.keys().cloned().collect(), false).await?;
         let ends = self
             .local
-            .offsets_or_end(OffsetSpec::Latest, &partitions_of(&existing), Isolation::Uncommitted)
+            .offsets_or_end(OffsetSpec::Latest, &existing.partitions(), Isolation::Uncommitted)
             .await?;
         let used: BTreeSet<_> =
-            ends.iter().filter(|(_, end)| **end > 0).map(|(it, _)| &it.topic).collect();
-        for (name, topic) in self.metadata.topics.clone() {
+            ends.iter().filter(|(_, end)| **end > 0).map(|(name, _)| &name.topic).collect();
+        let names: Vec<String> = existing.metadata.topics.keys().cloned().collect();
+        let local_settings = local.read_settings(SettingsKind::Topic, &names, &none).await;
+        for (name, described) in described {
             let subject = format!("topic {name}");
-            let Some(settings) = settings.get(&name) else {
-                self.report.add(
-                    Level::Error,
-                    subject,
-                    "its settings cannot be read; allow DescribeConfigs in the source",
-                );
-                continue;
-            };
-            self.settings(&subject, settings);
-            let value = |key: &str| Some((key.to_owned(), settings.get(key)?.value.clone()?));
-            match existing.topics.get(&name) {
-                Some(_) if used.contains(&name) && !self.spec.adopt_existing => {
-                    self.report.add(Level::Error, subject, "it has records on this cluster");
+            let partitions = self.listing.metadata.topics[&name].partitions.len();
+            let configs = self.settings(&subject, &described, local_settings.get(&name));
+            match (existing.metadata.topics.get(&name), configs) {
+                (Some(_), _) if used.contains(&name) && !self.spec.adopt_existing => {
+                    self.report.error(&subject, "it has records on this cluster");
                 }
-                Some(local) if local.partitions.len() > topic.partitions.len() => {
-                    self.report.add(
-                        Level::Error,
-                        subject,
-                        "it has more partitions on this cluster",
-                    );
+                (Some(local), _) if local.partitions.len() > partitions => {
+                    self.report.error(&subject, "it has more partitions on this cluster");
                 }
-                Some(_) => self.report.add(
-                    Level::Warning,
-                    subject,
-                    "it exists on this cluster, and would become read-only",
-                ),
-                None => {
-                    if value("remote.storage.enable").is_some_and(|(_, it)| it == "true") {
-                        self.report.add(
-                            Level::Warning,
-                            subject.clone(),
-                            "it is tiered, but its copy would keep the whole history on disk; create it first with \
-                             remote.storage.enable=true",
-                        );
-                    }
-                    let partitions = i32::try_from(topic.partitions.len()).ok();
-                    let configs = COPIED_SETTINGS.into_iter().filter_map(value).collect();
+                (Some(_), _) => self
+                    .report
+                    .warning(&subject, "it exists on this cluster, and would become read-only"),
+                (None, Some(configs)) => {
+                    let partitions = Some(i32::try_from(partitions).unwrap_or(i32::MAX));
                     let topic = NewTopic { name, partitions, configs, ..NewTopic::default() };
                     if let Err(error) = self.local.create_topic(&topic, true).await {
-                        self.report.add(Level::Error, subject, error.to_string());
+                        self.report.error(&subject, error.to_string());
                     }
                 }
+                (None, None) => {}
             }
         }
         Ok(())
     }
 
-    fn settings(&mut self, subject: &str, settings: &BTreeMap<String, ConfigEntry>) {
-        let overrides = settings.values().filter(|it| it.source == ConfigSource::Topic);
-        let left: Vec<_> = overrides
-            .map(|it| it.name.as_str())
-            .filter(|it| !COPIED_SETTINGS.contains(it))
-            .collect();
+    /// Returns the settings that would be copied, if they can be read.
+    fn settings(
+        &mut self,
+        subject: &str,
+        source: &DescribedSettings,
+        local: Option<&DescribedSettings>,
+    ) -> Option<Properties> {
+        let is_chosen = |key: &str| local.is_some_and(|local| local.own_keys.contains(key));
+        let SourceSettings::Read(settings) = &source.settings else {
+            let problem = unread_settings(&source.settings, local.is_some(), is_chosen);
+            self.report.add_problems(subject, Vec::from_iter(problem));
+            return None;
+        };
+        let copied = copied_settings(settings);
+        let is_copied = |key: &str| {
+            COPIED_SETTINGS.contains(&key) || key == "message.timestamp.difference.max.ms"
+        };
+        let left: Vec<&str> =
+            source.own_keys.iter().map(String::as_str).filter(|key| !is_copied(key)).collect();
         if !left.is_empty() {
-            self.report.add(Level::Warning, subject, format!("not copied: {}", left.join(", ")));
+            self.report.warning(subject, format!("not copied: {}", left.join(", ")));
         }
-        let value =
-            |key: &str| settings.get(key).and_then(|it| it.value.as_deref()).unwrap_or_default();
-        if value("cleanup.policy").contains("compact")
-            && value("delete.retention.ms")
-                .parse()
-                .is_ok_and(|it: i64| it < SHORT_TOMBSTONE_RETENTION_MS)
-        {
-            let retention = value("delete.retention.ms");
-            self.report.add(Level::Warning, subject, format!("the copy stops if it falls more than {retention} ms behind (delete.retention.ms)"));
-        }
-    }
-
-    /// Reads the oldest batch of each topic's first partition.
-    async fn records(&mut self) -> Result<(), client::Error> {
-        let partitions = partitions_of(&self.metadata);
-        let starts = self
-            .source
-            .offsets_or_end(OffsetSpec::Earliest, &partitions, Isolation::Uncommitted)
-            .await?;
-        let ends = self
-            .source
-            .offsets_or_end(OffsetSpec::Latest, &partitions, Isolation::Uncommitted)
-            .await?;
-        self.report.partitions = partitions.len();
-        self.report.offsets = ends.values().sum::<i64>() - starts.values().sum::<i64>();
-        for (TopicPartition { topic, .. }, start) in
-            starts.into_iter().filter(|(it, _)| it.partition == 0)
-        {
-            let Some(leader) =
-                self.metadata.topics[&topic].partitions.get(&0).and_then(|it| it.leader)
-            else {
-                continue;
-            };
-            let partitions = vec![FetchPartition {
-                fetch_offset: start,
-                partition_max_bytes: 64,
-                ..Default::default()
-            }];
-            let topics =
-                vec![FetchTopic { topic: (&topic).into(), partitions, ..Default::default() }];
-            let (cluster, request) = (
-                self.source.cluster(),
-                FetchRequest { max_bytes: 64, topics, ..Default::default() },
-            );
-            let connection = cluster.broker(leader).await?;
-            let version = connection.version::<FetchRequest>(12)?;
-            let response = connection
-                .send_with_version(&request, version, cluster.options().request_timeout)
-                .await?;
-            for data in response.responses.iter().flat_map(|it| &it.partitions) {
-                let magic =
-                    data.records.as_ref().and_then(|it| it.chunks().next()?.get(16).copied());
-                if data.error_code == ErrorCode::TopicAuthorizationFailed.number() {
-                    self.report.add(
-                        Level::Error,
-                        format!("topic {topic}"),
-                        "it cannot be read; allow Read in the source",
-                    );
-                } else if magic.is_some_and(|it| it < 2) {
-                    self.report.add(
-                        Level::Error,
-                        format!("topic {topic}"),
-                        "it has records in format v0 or v1",
+        if let Some(DescribedSettings { settings: SourceSettings::Read(here), .. }) = local {
+            for (key, here) in here.iter().filter(|(key, _)| is_chosen(key)) {
+                if let Some(there) =
+                    copied.get(key).filter(|there| !is_same_value(key, here, there))
+                {
+                    self.report.warning(
+                        subject,
+                        format!("{key} is set to {here} here, and is {there} in the source"),
                     );
                 }
             }
         }
-        Ok(())
+        if local.is_none()
+            && settings.get("remote.storage.enable").is_some_and(|value| value == "true")
+        {
+            self.report.warning(
+                subject,
+                "it is tiered, but its copy would keep the whole history on disk; create it first with remote.storage.enable=true",
+            );
+        }
+        if copied.get("cleanup.policy").is_some_and(|policy| policy.contains("compact"))
+            && let Some(retention) = copied.get("delete.retention.ms")
+            && retention.parse().is_ok_and(|ms: i64| ms < SHORT_TOMBSTONE_RETENTION_MS)
+        {
+            self.report.warning(subject, format!("the copy stops if it falls more than {retention} ms behind (delete.retention.ms)"));
+        }
+        Some(copied)
+    }
+
+    /// Reads the oldest batch of each partition.
+    async fn records(&mut self) {
+        let ranges = inventory::ranges(&self.source, &self.listing.partitions()).await;
+        self.report.partitions = ranges.len();
+        self.report.offsets = ranges.values().flatten().map(|range| range.end - range.start).sum();
+        let reads = stream::iter(ranges).map(async |(name, range)| {
+            let first = async { batches::fetch(self.source.cluster(), &name, range?, 64).await };
+            let cause = match first.await {
+                // The magic byte has the same position in every format.
+                Ok(bytes) if bytes.get(16).is_some_and(|magic| *magic < 2) => {
+                    "it has records in format v0 or v1".to_owned()
+                }
+                Ok(_) => return None,
+                // Retention has just removed that batch.
+                Err(error) if error.code() == Some(wire::ErrorCode::OffsetOutOfRange) => {
+                    return None;
+                }
+                Err(error) if is_denied(&error) => {
+                    "it cannot be read; allow Read in the source".to_owned()
+                }
+                Err(error) => format!("it cannot be read: {}", explain(&error)),
+            };
+            Some((name.topic, cause))
+        });
+        let causes: BTreeSet<_> = reads.buffered(CONCURRENCY).collect().await;
+        for (topic, cause) in causes.into_iter().flatten() {
+            self.report.error(&format!("topic {topic}"), cause);
+        }
     }
 
     async fn groups(&mut self) {
-        let listed = match self.source.list_groups().await {
-            Ok(listed) => listed,
-            Err(error) => return self.report.add(Level::Error, "groups", error.to_string()),
-        };
-        for group in listed {
-            let subject = format!("group {}", group.id);
-            let partitions = match group.protocol_type == "share" {
-                true => self
-                    .source
-                    .share_offsets(&group.id)
-                    .await
-                    .map(|it| it.into_keys().collect::<Vec<_>>()),
-                false => {
-                    self.source.fetch_offsets(&group.id).await.map(|it| it.into_keys().collect())
+        let groups = inventory::groups(&self.source, &self.selection, |_| true).await;
+        self.report.add_problems("groups", groups.gaps);
+        for (id, offsets) in groups.offsets {
+            let subject = format!("group {id}");
+            let is_selected = self.selection.has_group(&id);
+            let topics: BTreeSet<_> = match offsets {
+                Ok(offsets) => offsets.into_keys().map(|name| name.topic).collect(),
+                Err(error) => {
+                    self.report.add(
+                        if is_selected { Level::Error } else { Level::Warning },
+                        subject,
+                        explain(&error),
+                    );
+                    continue;
                 }
             };
-            let is_selected = self.selection.has_group(&group.id);
-            let topics: BTreeSet<_> = match partitions {
-                Ok(partitions) => partitions.into_iter().map(|it| it.topic).collect(),
-                Err(error) if is_selected => {
-                    return self.report.add(Level::Error, subject, error.to_string());
-                }
-                Err(_) => continue,
-            };
-            let (mirrored, others): (Vec<_>, Vec<_>) =
-                topics.into_iter().partition(|it| self.metadata.topics.contains_key(it));
+            let (mirrored, others): (Vec<_>, Vec<_>) = topics
+                .into_iter()
+                .partition(|name| self.listing.metadata.topics.contains_key(name));
             if mirrored.is_empty() {
                 continue;
             }
             if !is_selected {
-                self.report.add(
-                    Level::Warning,
-                    subject,
-                    "it reads these topics, but --groups does not match it",
-                );
+                self.report
+                    .warning(&subject, "it reads these topics, but --groups does not match it");
                 continue;
             }
             if !others.is_empty() {
-                self.report.add(
-                    Level::Warning,
+                self.report.warning(
                     &subject,
                     format!("it also reads {}, which is not copied", others.join(", ")),
                 );
             }
-            if group.protocol_type == "share" {
-                self.report.add(
-                    Level::Warning,
+            if groups.listed[&id].is_share {
+                self.report.warning(&subject, "drain it first, or the records after its oldest unfinished one are delivered again");
+            }
+            self.report.groups.push(id);
+        }
+        let configured = groups
+            .listed
+            .iter()
+            .filter(|(id, group)| group.has_settings && self.selection.has_group(id));
+        let ids: Vec<String> = configured.map(|(id, _)| id.clone()).collect();
+        for (id, described) in
+            self.source.read_settings(SettingsKind::Group, &ids, &BTreeSet::new()).await
+        {
+            self.group_settings(&id, groups.listed[&id].is_share, described.settings).await;
+        }
+    }
+
+    async fn group_settings(&mut self, id: &str, is_share: bool, settings: SourceSettings) {
+        let subject = format!("group {id}");
+        let settings = match settings {
+            SourceSettings::Read(settings) if !settings.is_empty() => settings,
+            SourceSettings::Read(_) | SourceSettings::Unsupported => return,
+            SourceSettings::Failed(cause) => return self.report.error(&subject, cause),
+            SourceSettings::Denied => {
+                let level = if is_share { Level::Error } else { Level::Warning };
+                return self.report.add(
+                    level,
                     subject,
-                    "only its start offsets are copied, so later records are delivered again",
+                    "its settings cannot be read; allow DescribeConfigs on it in the source",
                 );
             }
-            self.report.groups.push(group.id);
+        };
+        if let Some(topic) = settings
+            .get(DEAD_LETTER_TOPIC)
+            .filter(|topic| !topic.is_empty() && !self.listing.metadata.topics.contains_key(*topic))
+        {
+            self.report.warning(&subject, format!("its dead-letter topic {topic} is not copied; add it to --topics, or create it here"));
+        }
+        let mut changes = BTreeMap::new();
+        for (key, value) in settings {
+            match config::rows::group::find(&key) {
+                Ok(_) => drop(changes.insert(key, Some(value))),
+                Err(_) => self.report.warning(&subject, format!("not copied: {key}")),
+            }
+        }
+        if let Err(error) =
+            self.local.alter_configs(&ConfigResource::Group(id.to_owned()), &changes, true).await
+        {
+            self.report.error(&subject, error.to_string());
         }
     }
 
     /// Reports what a mirror never copies. The source's user may lack the rights to see it.
     async fn access(&mut self) {
-        match self.source.describe_acls(&AclFilter::default()).await {
+        let source = self.source.admin();
+        match source.describe_acls(&AclFilter::default()).await {
             Ok(acls) => {
-                let topics: Vec<&str> = self.metadata.topics.keys().map(String::as_str).collect();
+                let topics: Vec<&str> =
+                    self.listing.metadata.topics.keys().map(String::as_str).collect();
                 let groups: Vec<&str> = self.report.groups.iter().map(String::as_str).collect();
                 let copied = self.selection.acls(&acls, &topics, &groups);
                 let count = acls.iter().filter(|it| !copied.contains(it)).count();
@@ -402,7 +450,7 @@ impl Check {
             Err(_) => {}
         }
         let local = self.local.describe_credentials(None).await.unwrap_or_default();
-        match self.source.describe_credentials(None).await {
+        match source.describe_credentials(None).await {
             Ok(users) => {
                 let missing = users
                     .into_iter()
@@ -422,7 +470,7 @@ impl Check {
                 format!("passwords are not copied, and the users cannot be listed: {error}"),
             ),
         }
-        if self.source.describe_quotas(&BTreeMap::new()).await.is_ok_and(|it| !it.is_empty()) {
+        if source.describe_quotas(&BTreeMap::new()).await.is_ok_and(|it| !it.is_empty()) {
             self.report.add(
                 Level::Warning,
                 "quotas",

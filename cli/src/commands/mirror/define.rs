@@ -19,7 +19,7 @@ pub(super) struct Definition {
     /// Regular expression for topics to leave out; can be repeated
     #[arg(long, value_name = "REGEX", value_parser = pattern)]
     exclude_topics: Vec<String>,
-    /// Regular expression for the groups whose offsets are copied; can be repeated [default: none]
+    /// Regular expression for the groups whose offsets and settings are copied; can be repeated [default: none]
     #[arg(long, value_name = "REGEX", value_parser = pattern)]
     groups: Vec<String>,
     /// Also copy the ACLs of the topics and groups, and those of their producers' transactional ids
@@ -33,7 +33,7 @@ pub(super) struct Definition {
     adopt_existing: bool,
 }
 
-fn pattern(text: &str) -> Result<String, String> {
+pub(super) fn pattern(text: &str) -> Result<String, String> {
     diagnostics::names::check_name("pattern", text).map_err(|it| it.to_string())?;
     Ok(text.to_owned())
 }
@@ -85,7 +85,8 @@ fn rate(text: &str) -> Result<u64, String> {
 }
 
 pub(super) async fn create(args: &CreateArgs) -> Result<(), Failure> {
-    let (name, admin) = (&args.target.name, session::admin(&args.target.connect)?);
+    let name = &args.target.name;
+    let admin = session::admin(&args.target.connect)?;
     let spec = MirrorSpec {
         credentials: args.credentials.clone(),
         rate_limit: args.rate_limit,

@@ -1,8 +1,11 @@
 //! `klamm mirror`: copies topics from another cluster with their offsets, and promotes them.
 
+mod batches;
 mod check;
 mod define;
+mod inventory;
 mod promote;
+mod repair;
 mod status;
 mod verify;
 
@@ -12,6 +15,7 @@ use client::Admin;
 use client::admin::mirrors::{
     DescribedMirror, MirrorChange, MirrorOperation, MirrorSpec, MirrorState, spec_of,
 };
+use client::remote_registry::RemoteRegistry;
 
 use crate::failure::Failure;
 use crate::options::{Connect, with_default_port};
@@ -27,7 +31,7 @@ pub(crate) enum MirrorCommand {
     /// Show the state, lag and problems of mirrors
     #[command(visible_aliases = ["list", "ls"])]
     Status(status::StatusArgs),
-    /// Read both clusters and compare their records; exits with 1 if they differ
+    /// Read both clusters and compare everything that the mirror copies; exits with 1 if they differ
     Verify(verify::VerifyArgs),
     /// Make the topics writable, once the source is idle and nothing is missing
     Cutover(promote::CutoverArgs),
@@ -37,10 +41,12 @@ pub(crate) enum MirrorCommand {
     Reverse(promote::ReverseArgs),
     /// Stop copying for now
     Pause(Target),
-    /// Continue copying
+    /// Continue copying, and withdraw a pending cut-over
     Resume(Target),
     /// Compare the stopped partitions with the source again
     Retry(Target),
+    /// Let stopped partitions continue: set diverged records aside, or copy a partition again
+    Repair(repair::RepairArgs),
     /// Delete a mirror and keep its topics; they stay read-only unless they were promoted
     Delete(Target),
 }
@@ -75,6 +81,18 @@ impl SourceArgs {
         source.security.profile.clone_from(&self.source_profile);
         session::admin_of_other_cluster(&source)
     }
+
+    /// Opens the source's registry with the same keys that the brokers read from their file.
+    fn registry(&self, url: &str) -> Result<RemoteRegistry, String> {
+        let mut properties = config::Properties::new();
+        if let Some(path) = &self.source_config {
+            let text = crate::user_file::properties(path).map_err(|error| error.to_string())?;
+            // The parser's message may quote a secret.
+            properties = config::properties::parse(&text)
+                .map_err(|_| format!("{} has an invalid line", path.display()))?;
+        }
+        RemoteRegistry::from_properties(session::world(), url, &properties)
+    }
 }
 
 /// Describes an error of the source. The usual hints name the flags for this cluster.
@@ -106,6 +124,7 @@ pub(crate) fn run(command: &MirrorCommand) -> Result<(), Failure> {
                     .await?;
                 output::line(format_args!("mirror {name} checks its stopped partitions again"))
             }
+            MirrorCommand::Repair(args) => repair::run(args).await,
             MirrorCommand::Delete(target) => delete(target).await,
         }
     }))
@@ -163,6 +182,9 @@ async fn delete(Target { name, connect }: &Target) -> Result<(), Failure> {
         output::warning(output::printable(&format!(
             "{owner} creates the mirror again if it still exists"
         )));
+    }
+    if mirror.late_records > 0 {
+        status::warn_of_notices(&mirror);
     }
     if mirror.topic_count > 0 && !state_of(&mirror)?.is_promoted() {
         output::note(format_args!(

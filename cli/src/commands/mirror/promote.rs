@@ -6,6 +6,7 @@ use client::Admin;
 use client::admin::mirrors::{
     DescribedMirror, MirrorChange, MirrorOperation, MirrorSpec, MirrorState, ProblemReason,
 };
+use engine::mirror::Selection;
 
 use super::status::{self, PROBLEM_GRACE, Progress, find_problem};
 use super::{SourceArgs, Target, definition_of, describe, set_state, source_failure, state_of};
@@ -14,6 +15,8 @@ use crate::options::{duration, with_default_port};
 use crate::output::{self, Format, FormatParser, pluralize};
 use crate::session;
 
+/// The length up to which names are joined into one pattern.
+const PATTERN_BYTES: usize = 600;
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 #[derive(Debug, clap::Args)]
@@ -23,6 +26,12 @@ const POLL_INTERVAL: Duration = Duration::from_millis(100);
                         the cut-over; run it again to follow that."
 )]
 pub(crate) struct CutoverArgs {
+    /// Only the topics that match this regular expression, while the others go on; can be repeated
+    #[arg(long, value_name = "REGEX", value_parser = super::define::pattern)]
+    topics: Vec<String>,
+    /// Only the groups that match this regular expression; they are no longer copied; can be repeated
+    #[arg(long, value_name = "REGEX", value_parser = super::define::pattern)]
+    groups: Vec<String>,
     /// How long to wait for the source's clients to stop, instead of refusing
     #[arg(long, value_name = "TIME", value_parser = duration)]
     wait: Option<Duration>,
@@ -73,7 +82,46 @@ pub(crate) struct ReverseArgs {
 
 pub(super) async fn cutover(args: &CutoverArgs) -> Result<(), Failure> {
     let admin = session::admin(&args.target.connect)?;
-    report(&cut_over(&admin, &args.target.name, args.wait).await?, args.output)
+    let name = &args.target.name;
+    if args.topics.is_empty() && args.groups.is_empty() {
+        return report(&cut_over(&admin, name, args.wait).await?, args.output);
+    }
+    let part = MirrorSpec {
+        topics: args.topics.clone(),
+        groups: args.groups.clone(),
+        ..MirrorSpec::default()
+    };
+    let selection = Selection::new(&part).map_err(Failure::usage)?;
+    let mirror = cut_over_part(&admin, name, &part, args.wait).await?;
+    if args.output == Format::Json {
+        return output::json(&status::to_json(&mirror));
+    }
+    let topics =
+        status::promoted_topics(&mirror).iter().filter(|name| selection.has_topic(name)).count();
+    let groups = mirror.moved_groups.iter().filter(|id| selection.has_group(id)).count();
+    let rest = mirror.topics.iter().filter(|topic| !topic.is_promoted).count();
+    output::line(format_args!(
+        "cut over {} and {}; mirror {name} still copies {}",
+        pluralize(topics, "topic"),
+        pluralize(groups, "group"),
+        pluralize(rest, "topic")
+    ))
+}
+
+async fn cut_over_part(
+    admin: &Admin,
+    name: &str,
+    part: &MirrorSpec,
+    wait: Option<Duration>,
+) -> Result<DescribedMirror, Failure> {
+    let withdrawal = MirrorChange::new(name, MirrorOperation::CutOverPart);
+    if !describe(admin, name, false).await?.is_cutting_over_part {
+        // The same patterns may match more than they did the last time.
+        admin.alter_mirror(withdrawal).await?;
+    }
+    admin.alter_mirror(MirrorChange { spec: Some(part), ..withdrawal }).await?;
+    let is_done = |mirror: &DescribedMirror| mirror.has_part && !mirror.is_cutting_over_part;
+    await_cut_over(admin, name, wait, MirrorState::Mirroring, is_done).await
 }
 
 async fn cut_over(
@@ -83,19 +131,34 @@ async fn cut_over(
 ) -> Result<DescribedMirror, Failure> {
     let before = state_of(&describe(admin, name, false).await?)?;
     set_state(admin, name, MirrorState::CutOver).await?;
+    let previous = if before == MirrorState::Paused { before } else { MirrorState::Mirroring };
+    await_cut_over(admin, name, wait, previous, is_promoted).await
+}
+
+fn is_promoted(mirror: &DescribedMirror) -> bool {
+    state_of(mirror).is_ok_and(MirrorState::is_promoted)
+}
+
+/// Follows a cut-over, and returns the mirror to the `previous` state if it is refused or interrupted.
+async fn await_cut_over(
+    admin: &Admin,
+    name: &str,
+    wait: Option<Duration>,
+    previous: MirrorState,
+    is_done: fn(&DescribedMirror) -> bool,
+) -> Result<DescribedMirror, Failure> {
     let refusal = tokio::select! {
         biased;
         _ = session::shutdown_signal() => "interrupted".to_owned(),
-        outcome = watch(admin, name, wait) => match outcome? {
+        outcome = watch(admin, name, wait, is_done) => match outcome? {
             None => return describe(admin, name, true).await,
             Some(refusal) => refusal,
         },
     };
     // Otherwise the next pause in the source's traffic would promote the topics.
-    let previous = if before == MirrorState::Paused { before } else { MirrorState::Mirroring };
     let reverted = set_state(admin, name, previous).await;
     let mirror = describe(admin, name, true).await?;
-    if state_of(&mirror)?.is_promoted() {
+    if is_done(&mirror) {
         return Ok(mirror);
     }
     reverted.map_err(|error| Failure::new(format!("the cut-over is still pending: {error}")))?;
@@ -107,36 +170,46 @@ async fn watch(
     admin: &Admin,
     name: &str,
     wait: Option<Duration>,
+    is_done: fn(&DescribedMirror) -> bool,
 ) -> Result<Option<String>, Failure> {
     let clock = &admin.cluster().world().clock;
     let started = clock.tick();
-    let (mut progress, mut healthy_at) = (Progress::new(started), started);
+    let mut progress = Progress::new(started);
+    let mut healthy_at = started;
+    let mut last_pending = None;
     loop {
-        let (mirror, now) = (describe(admin, name, false).await?, clock.tick());
-        match state_of(&mirror)? {
-            MirrorState::CutOver | MirrorState::FailedOver => return Ok(None),
-            MirrorState::FailingOver => {}
-            MirrorState::CuttingOver => {
-                let is_final =
-                    |it| matches!(it, ProblemReason::SourceInUse | ProblemReason::PartitionStopped);
-                let is_late = now >= started + wait.unwrap_or_default();
-                match (find_problem(&mirror, is_final), find_problem(&mirror, |it| !it.is_wait())) {
-                    (Some(problem), _) if is_late => return Ok(Some(problem)),
-                    (_, Some(problem)) if is_late && now >= healthy_at + PROBLEM_GRACE => {
-                        return Ok(Some(problem));
-                    }
-                    (_, Some(_)) => {}
-                    (_, None) => healthy_at = now,
+        let mirror = describe(admin, name, false).await?;
+        let now = clock.tick();
+        let state = state_of(&mirror)?;
+        if is_done(&mirror) {
+            // The promotion clears most of them.
+            status::warn_of_notices(last_pending.as_ref().unwrap_or(&mirror));
+            return Ok(None);
+        }
+        if state == MirrorState::CuttingOver || mirror.is_cutting_over_part {
+            let is_final = |reason| {
+                matches!(reason, ProblemReason::SourceInUse | ProblemReason::PartitionStopped)
+            };
+            let is_late = now >= started + wait.unwrap_or_default();
+            match (
+                find_problem(&mirror, is_final),
+                find_problem(&mirror, |reason| !reason.is_wait()),
+            ) {
+                (Some(problem), _) if is_late => return Ok(Some(problem)),
+                (_, Some(problem)) if is_late && now >= healthy_at + PROBLEM_GRACE => {
+                    return Ok(Some(problem));
                 }
+                (_, Some(_)) => {}
+                (_, None) => healthy_at = now,
             }
-            other => {
-                return Err(Failure::new(format!(
-                    "someone has changed the mirror's state to {}",
-                    other.name()
-                )));
-            }
+        } else if state != MirrorState::FailingOver {
+            return Err(Failure::new(format!(
+                "someone has changed the mirror's state to {}",
+                state.name()
+            )));
         }
         progress.show(&mirror, now);
+        last_pending = Some(mirror);
         clock.sleep(POLL_INTERVAL).await;
     }
 }
@@ -157,29 +230,68 @@ fn report(mirror: &DescribedMirror, format: Format) -> Result<(), Failure> {
         ));
     }
     match status::aborted(mirror) {
-        table if !table.is_empty() => table.print(),
-        _ if verb == "failed" => output::line("no open transaction was found"),
-        _ => Ok(()),
+        table if !table.is_empty() => table.print()?,
+        _ if verb == "failed" => output::line("no open transaction was found")?,
+        _ => {}
+    }
+    let torn = status::possibly_torn(mirror);
+    if !torn.is_empty() {
+        torn.print()?;
+        output::warning(
+            "the last transactions of these producers may be committed in some partitions and missing in others",
+        );
+    }
+    Ok(())
+}
+
+/// Prints what a failover would leave behind besides the lag, and returns a description of that.
+fn preview_loss(mirror: &DescribedMirror) -> String {
+    for problem in mirror.problems.iter().filter(|problem| {
+        !ProblemReason::parse(&problem.reason).is_some_and(ProblemReason::is_wait)
+    }) {
+        output::warning(output::printable(&format!("{}: {}", problem.reason, problem.message)));
+    }
+    if !mirror.unexamined.is_empty() {
+        output::warning(output::printable(&format!(
+            "not compared with the source: {}",
+            mirror.unexamined.join(", ")
+        )));
+    }
+    if mirror.group_count > 0 && mirror.groups_age_ms >= 0 {
+        output::note(format_args!(
+            "groups would repeat their last {} s",
+            mirror.groups_age_ms / 1000 + 1
+        ));
+    }
+    let records = pluralize(mirror.lag_records.unsigned_abs() as usize, "record");
+    match (mirror.lag_records, mirror.lag_ms) {
+        (..0, _) | (_, ..0) => "it is not known how many records only the source has".to_owned(),
+        _ if mirror.is_lag_unbounded => format!(
+            "a failover would lose at least {records}; it is not known how many more, or how old they are"
+        ),
+        (_, ms) => format!(
+            "a failover would lose at least {records}, and at most what the source received in the last {} s",
+            ms / 1000 + 1
+        ),
     }
 }
 
 pub(super) async fn failover(args: &FailoverArgs) -> Result<(), Failure> {
-    let (name, admin) = (&args.target.name, session::admin(&args.target.connect)?);
+    let name = &args.target.name;
+    let admin = session::admin(&args.target.connect)?;
     let mirror = describe(&admin, name, false).await?;
     if !args.yes && !state_of(&mirror)?.is_promoted() {
-        let loss = match (mirror.lag_records, mirror.lag_ms) {
-            (..0, _) | (_, ..0) => {
-                "it is not known how many records only the source has".to_owned()
-            }
-            (records, ms) => format!(
-                "a failover would lose at least {}, and at most what the source received in the last {} s",
-                pluralize(records.unsigned_abs() as usize, "record"),
-                ms / 1000 + 1
-            ),
-        };
+        let loss = preview_loss(&mirror);
         return Err(Failure::new(format!("nothing was changed; {loss}")).hint(
             "add --yes to accept this loss, or use `klamm mirror cutover` if the source is up",
         ));
+    }
+    for problem in mirror
+        .problems
+        .iter()
+        .filter(|problem| problem.reason == ProblemReason::TopicNotMirrored.name())
+    {
+        output::warning(output::printable(&format!("left behind: {}", problem.message)));
     }
     set_state(&admin, name, MirrorState::FailedOver).await?;
     if let Some(owner) =
@@ -187,13 +299,14 @@ pub(super) async fn failover(args: &FailoverArgs) -> Result<(), Failure> {
     {
         output::note(output::printable(&format!("also set spec.state of {owner} to FailedOver")));
     }
-    watch(&admin, name, None).await?;
+    watch(&admin, name, None, is_promoted).await?;
     report(&describe(&admin, name, true).await?, args.output)
 }
 
 pub(super) async fn reverse(args: &ReverseArgs) -> Result<(), Failure> {
-    let (name, admin) = (&args.target.name, session::admin(&args.target.connect)?);
-    let mirror = describe(&admin, name, false).await?;
+    let name = &args.target.name;
+    let admin = session::admin(&args.target.connect)?;
+    let mirror = describe(&admin, name, true).await?;
     if let Some(owner) = mirror.owner.as_deref() {
         return Err(Failure::new(format!("{owner} manages mirror {name}")).hint(
             "set its state to CutOver and wait, delete it, and apply a Mirror with adoptExisting to the other Cluster",
@@ -201,7 +314,7 @@ pub(super) async fn reverse(args: &ReverseArgs) -> Result<(), Failure> {
     }
     let spec = definition_of(&mirror)?;
     let source = args.source.admin(&spec.bootstrap, &args.target.connect)?;
-    let reversed = reversed(args, &admin, spec).await?;
+    let reversed = reversed(args, &admin, with_all_topics(spec, &mirror)?).await?;
     let cluster_id = source.describe_cluster().await.map_err(source_failure)?.cluster_id;
     if mirror.source_cluster_id.as_deref() != Some(&cluster_id) {
         return Err(Failure::new(format!(
@@ -214,6 +327,13 @@ pub(super) async fn reverse(args: &ReverseArgs) -> Result<(), Failure> {
         )
         .hint("use `klamm mirror cutover` to move without a way back"));
     }
+    if (reversed.acls || reversed.follow_log_start)
+        && !(admin.has_mirror_history().await?
+            && source.has_mirror_history().await.map_err(source_failure)?)
+    {
+        return Err(Failure::new("an older version cannot safely reverse a mirror that copies ACLs or follows the log start").hint("upgrade both clusters, and run `klamm cluster finalize` on each"));
+    }
+    warn_of_new_topics(&admin, &source, &reversed).await?;
     // A paused mirror changes nothing, and shows that the source accepts the definition.
     let existing = source.describe_mirrors(Some(name), false).await.map_err(source_failure)?.pop();
     if existing.as_ref().is_some_and(|it| {
@@ -243,12 +363,58 @@ pub(super) async fn reverse(args: &ReverseArgs) -> Result<(), Failure> {
             "this cluster is writable, but the source does not follow it: {}",
             failure.message()
         ))
-        .hint("see `mirror status` there, fix the cause, and repeat this command")
+        .hint("see `mirror status` there, fix the cause or run `mirror repair` there, and repeat this command")
     })?;
     admin.alter_mirror(MirrorChange::new(name, MirrorOperation::Delete)).await?;
     output::line(format_args!(
         "mirror {name} now runs in the former source, whose topics are read-only"
     ))
+}
+
+/// Names the standby's own topics, and those that the source has deleted.
+async fn warn_of_new_topics(
+    admin: &Admin,
+    source: &Admin,
+    spec: &MirrorSpec,
+) -> Result<(), Failure> {
+    let selection = Selection::new(spec).map_err(Failure::new)?;
+    let there = source.cluster().metadata(None).await.map_err(source_failure)?;
+    for name in admin.cluster().metadata(None).await?.topics.keys() {
+        if selection.has_topic(name) && !there.topics.contains_key(name) {
+            output::warning(format_args!(
+                "topic {name} is only here; it is copied too, and becomes read-only here at the next reversal"
+            ));
+        }
+    }
+    Ok(())
+}
+
+/// Adds the mirror's topics that no longer match, which would otherwise be writable in both clusters.
+fn with_all_topics(mut spec: MirrorSpec, mirror: &DescribedMirror) -> Result<MirrorSpec, Failure> {
+    let unmatched = |spec: &MirrorSpec| -> Result<Vec<&str>, Failure> {
+        let selection = Selection::new(spec).map_err(Failure::new)?;
+        Ok(mirror
+            .topics
+            .iter()
+            .map(|topic| &*topic.name)
+            .filter(|name| !selection.has_topic(name))
+            .collect())
+    };
+    let included = MirrorSpec { exclude_topics: Vec::new(), ..spec.clone() };
+    let mut patterns: Vec<String> = Vec::new();
+    for name in unmatched(&included)?.iter().map(|name| name.replace('.', r"\.")) {
+        match patterns.last_mut().filter(|pattern| pattern.len() + name.len() < PATTERN_BYTES) {
+            Some(pattern) => pattern.extend(["|", &name]),
+            None => patterns.push(name),
+        }
+    }
+    spec.topics.extend(patterns);
+    for name in unmatched(&spec)? {
+        output::warning(format_args!(
+            "topic {name} is excluded, so both clusters will accept writes to it"
+        ));
+    }
+    Ok(spec)
 }
 
 async fn reversed(

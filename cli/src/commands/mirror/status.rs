@@ -1,9 +1,10 @@
 //! `klamm mirror status`.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use client::Admin;
-use client::admin::mirrors::{DescribedMirror, ProblemReason};
+use client::admin::mirrors::{DescribedMirror, MirrorState, ProblemReason};
 use serde_json::{Value, json};
 
 use super::{describe, state_of};
@@ -15,10 +16,12 @@ use crate::session;
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// How long a wait tolerates a problem.
 pub(super) const PROBLEM_GRACE: Duration = Duration::from_secs(15);
+/// How long new partitions may take to get their leaders.
+const LEADER_GRACE: Duration = Duration::from_secs(60);
 /// How often progress is printed if there is no terminal.
 const LOG_INTERVAL: Duration = Duration::from_secs(10);
 /// A mirror that is at most this far behind has caught up.
-const CAUGHT_UP_MS: i64 = 3000;
+pub(super) const CAUGHT_UP_MS: i64 = 3000;
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct StatusArgs {
@@ -57,8 +60,17 @@ pub(super) async fn run(args: &StatusArgs) -> Result<(), Failure> {
     summary(std::slice::from_ref(&mirror)).print()?;
     let mut problems = Table::new(&["PROBLEM", "CAUSE"]);
     mirror.problems.iter().for_each(|it| problems.row([&*it.reason, &*it.message]));
+    if !mirror.unexamined.is_empty() && state_of(&mirror)?.is_copying() {
+        output::note(printable(&format!(
+            "not compared with the source yet: {}",
+            mirror.unexamined.join(", ")
+        )));
+    }
     let topics = if args.partitions { partitions(&mirror) } else { topics(&mirror) };
-    for table in [topics, aborted(&mirror), problems].into_iter().filter(|it| !it.is_empty()) {
+    for table in [topics, moved(&mirror), aborted(&mirror), possibly_torn(&mirror), problems]
+        .into_iter()
+        .filter(|it| !it.is_empty())
+    {
         output::line("")?;
         table.print()?;
     }
@@ -110,7 +122,11 @@ fn summary(mirrors: &[DescribedMirror]) -> Table {
             mirror.topic_count.to_string(),
             mirror.group_count.to_string(),
             number(mirror.lag_records),
-            duration(mirror.lag_ms),
+            format!(
+                "{}{}",
+                if mirror.is_lag_unbounded && mirror.lag_ms >= 0 { ">" } else { "" },
+                duration(mirror.lag_ms)
+            ),
             duration(mirror.remaining_ms),
             reasons.join(","),
         ]);
@@ -173,6 +189,53 @@ pub(super) fn aborted(mirror: &DescribedMirror) -> Table {
     table
 }
 
+/// The topics and groups that were cut over while the rest go on.
+fn moved(mirror: &DescribedMirror) -> Table {
+    let mut table = Table::new(&["CUT OVER", "NAME"]);
+    if !state_of(mirror).is_ok_and(MirrorState::is_promoted) {
+        promoted_topics(mirror).into_iter().for_each(|name| table.row(["topic", name]));
+        mirror.moved_groups.iter().for_each(|id| table.row(["group", id]));
+        for id in mirror.released_groups.iter().filter(|id| !mirror.moved_groups.contains(id)) {
+            table.row(["settings and ACLs of group", id]);
+        }
+    }
+    table
+}
+
+pub(super) fn promoted_topics(mirror: &DescribedMirror) -> Vec<&str> {
+    mirror.topics.iter().filter(|topic| topic.is_promoted).map(|topic| &*topic.name).collect()
+}
+
+/// The producers whose last transactions a failover may have torn, each with its topics.
+fn recent_producers(mirror: &DescribedMirror) -> BTreeMap<i64, Vec<&str>> {
+    let mut producers: BTreeMap<_, Vec<_>> = BTreeMap::new();
+    for topic in &mirror.topics {
+        for id in &topic.recent_producers {
+            producers.entry(*id).or_default().push(&*topic.name);
+        }
+    }
+    producers
+}
+
+pub(super) fn possibly_torn(mirror: &DescribedMirror) -> Table {
+    let mut table = Table::new(&["POSSIBLY TORN: PRODUCER ID", "TOPICS"]);
+    for (id, topics) in recent_producers(mirror) {
+        table.row([id.to_string(), topics.join(",")]);
+    }
+    table
+}
+
+/// Prints the problems that hold nothing up.
+pub(super) fn warn_of_notices(mirror: &DescribedMirror) {
+    for problem in &mirror.problems {
+        if ProblemReason::parse(&problem.reason)
+            .is_some_and(|reason| reason.is_notice() || reason == ProblemReason::LateWrites)
+        {
+            output::warning(printable(&format!("{}: {}", problem.reason, problem.message)));
+        }
+    }
+}
+
 pub(super) fn to_json(mirror: &DescribedMirror) -> Value {
     let seconds = |ms: i64| known(ms).map(|it| it as f64 / 1000.0);
     let partitions = mirror.topics.iter().flat_map(|topic| {
@@ -189,6 +252,9 @@ pub(super) fn to_json(mirror: &DescribedMirror) -> Value {
     });
     let problems =
         mirror.problems.iter().map(|it| json!({"reason": &*it.reason, "message": &*it.message}));
+    let torn = recent_producers(mirror)
+        .into_iter()
+        .map(|(id, topics)| json!({"producerId": id, "topics": topics}));
     json!({
         "name": &*mirror.name,
         "state": &*mirror.state,
@@ -208,10 +274,17 @@ pub(super) fn to_json(mirror: &DescribedMirror) -> Value {
         "problems": problems.collect::<Vec<_>>(),
         "partitions": partitions.collect::<Vec<_>>(),
         "aborted": aborted.collect::<Vec<_>>(),
+        "possiblyTorn": torn.collect::<Vec<_>>(),
+        "promotedTopics": promoted_topics(mirror),
+        "movedGroups": mirror.moved_groups.iter().map(|id| &**id).collect::<Vec<_>>(),
+        "releasedGroups": mirror.released_groups.iter().map(|id| &**id).collect::<Vec<_>>(),
+        "unexamined": mirror.unexamined.iter().map(|name| &**name).collect::<Vec<_>>(),
+        "lagIsLowerBound": mirror.is_lag_unbounded,
     })
 }
 
-/// Returns the first problem for which `is_wanted` holds, as text. Notices do not count.
+/// Returns the first problem for which `is_wanted` holds, as text. Notices do not count, nor does what a
+/// pending cut-over ignores.
 pub(super) fn find_problem(
     mirror: &DescribedMirror,
     is_wanted: impl Fn(ProblemReason) -> bool,
@@ -222,7 +295,7 @@ pub(super) fn find_problem(
     mirror
         .problems
         .iter()
-        .find(|it| counts(&it.reason))
+        .find(|it| counts(&it.reason) && !it.is_unrelated)
         .map(|it| format!("{}: {}", it.reason, it.message))
 }
 
@@ -252,6 +325,12 @@ impl Progress {
             duration(mirror.remaining_ms)
         );
         text.extend(find_problem(mirror, |_| true).map(|it| format!("; {}", printable(&it))));
+        text.extend(
+            mirror
+                .unexamined
+                .first()
+                .map(|name| format!("; not compared yet: {}", printable(name))),
+        );
         self.initial_lag = self.initial_lag.max(lag);
         self.bar.set_length(self.initial_lag.unsigned_abs());
         self.bar.set_position(self.initial_lag.abs_diff(lag));
@@ -266,7 +345,8 @@ impl Progress {
 pub(super) async fn wait_until_caught_up(admin: &Admin, name: &str) -> Result<(), Failure> {
     let clock = &admin.cluster().world().clock;
     let started = clock.tick();
-    let (mut progress, mut healthy_at) = (Progress::new(started), started);
+    let mut progress = Progress::new(started);
+    let mut healthy_at = started;
     loop {
         let mirror = describe(admin, name, true).await?;
         if !state_of(&mirror)?.is_copying() {
@@ -275,12 +355,19 @@ pub(super) async fn wait_until_caught_up(admin: &Admin, name: &str) -> Result<()
                 mirror.state
             )));
         }
-        match find_problem(&mirror, |it| !it.is_wait()) {
+        let unreported =
+            || unreported_topic(&mirror).filter(|_| clock.tick() >= started + LEADER_GRACE);
+        match find_problem(&mirror, |it| !it.is_wait() && it != ProblemReason::LateWrites)
+            .or_else(unreported)
+        {
             Some(problem) if clock.tick() >= healthy_at + PROBLEM_GRACE => {
                 return Err(Failure::new(problem));
             }
             Some(_) => {}
-            None if is_caught_up(&mirror, clock.tick() - started) => return Ok(()),
+            None if is_caught_up(&mirror, clock.tick() - started) => {
+                warn_of_notices(&mirror);
+                return Ok(());
+            }
             None => healthy_at = clock.tick(),
         }
         progress.show(&mirror, clock.tick());
@@ -288,11 +375,25 @@ pub(super) async fn wait_until_caught_up(admin: &Admin, name: &str) -> Result<()
     }
 }
 
+fn unreported_topic(mirror: &DescribedMirror) -> Option<String> {
+    let mut read_only = mirror.topics.iter().filter(|topic| !topic.is_promoted);
+    let topic = read_only
+        .find(|topic| topic.partitions.iter().any(|partition| partition.end_offset < 0))?;
+    Some(format!(
+        "no leader on this cluster reports topic {}; hint: run `klamm doctor`, and check that the brokers are super users",
+        topic.name
+    ))
+}
+
 /// The lag in seconds starts at zero, so a mirror with records left must have been watched for longer.
 fn is_caught_up(mirror: &DescribedMirror, waited: Duration) -> bool {
-    let mut partitions = mirror.topics.iter().flat_map(|it| &it.partitions);
+    let mut partitions =
+        mirror.topics.iter().filter(|it| !it.is_promoted).flat_map(|it| &it.partitions);
     let is_recent = mirror.lag_ms <= CAUGHT_UP_MS && waited.as_millis() as i64 > 2 * CAUGHT_UP_MS;
     mirror.topic_count > 0
+        && mirror.unexamined.is_empty()
+        && !mirror.is_lag_unbounded
+        && mirror.groups_age_ms <= waited.as_millis() as i64
         && partitions.all(|it| lag(it.end_offset, it.source_end_offset).is_some())
         && (is_recent || (mirror.lag_records == 0 && waited >= 2 * POLL_INTERVAL))
 }

@@ -1,9 +1,11 @@
 //! Defines, promotes and describes mirrors. Only Klamm serves these requests.
 
 use wire::alter_mirror::request::MirrorSetting;
-pub use wire::describe_mirrors::response::DescribedMirror;
+pub use wire::describe_mirrors::response::{DescribedMirror, MirrorProblem};
 pub use wire::mirror::{MirrorOperation, MirrorSpec, MirrorState, ProblemReason};
-use wire::{AlterMirrorRequest, DescribeMirrorsRequest, Str};
+use wire::{
+    AlterMirrorRequest, AlterMirrorResponse, DescribeMirrorsRequest, DescribeMirrorsResponse, Str,
+};
 
 use super::Admin;
 use crate::Error;
@@ -41,6 +43,11 @@ impl Admin {
         Ok(self.finalized_level("klamm.metadata.version").await? >= Some(6))
     }
 
+    /// Whether its mirrors also remember what a reversal needs.
+    pub async fn has_mirror_history(&self) -> Result<bool, Error> {
+        Ok(self.finalized_level("klamm.metadata.version").await? >= Some(9))
+    }
+
     /// Creates, changes or deletes a mirror.
     pub async fn alter_mirror(&self, change: MirrorChange<'_>) -> Result<(), Error> {
         let settings = change.spec.map(MirrorSpec::to_settings).unwrap_or_default().into_iter();
@@ -58,17 +65,62 @@ impl Admin {
                 .collect(),
             ..Default::default()
         };
-        let send = async || {
-            let response = self.cluster.send_to_any(&request).await?;
-            let context = || format!("mirror {}", change.name);
-            Error::check(response.error_code, context, response.error_message.as_ref())
+        let is_idempotent =
+            !matches!(change.operation, MirrorOperation::Create | MirrorOperation::Delete);
+        self.send_alter_mirror(&request, is_idempotent).await.map(drop)
+    }
+
+    /// Repairs a mirror's stopped partitions, or only those of a topic, or one partition. Returns what
+    /// was done, or with `is_preview` what would be.
+    pub async fn repair_mirror(
+        &self,
+        name: &str,
+        topic: Option<&str>,
+        partition: Option<i32>,
+        is_preview: bool,
+    ) -> Result<AlterMirrorResponse, Error> {
+        let operation =
+            if is_preview { MirrorOperation::PreviewRepair } else { MirrorOperation::Repair };
+        let request = AlterMirrorRequest {
+            name: name.into(),
+            operation: operation as i8,
+            topic: topic.map(Str::from),
+            partition: partition.unwrap_or(-1),
+            ..Default::default()
         };
-        match change.operation {
-            MirrorOperation::Create | MirrorOperation::Delete => {
-                self.retry_non_idempotent(send).await
-            }
-            _ => self.cluster.retry(send).await,
+        self.send_alter_mirror(&request, is_preview).await
+    }
+
+    async fn send_alter_mirror(
+        &self,
+        request: &AlterMirrorRequest,
+        is_idempotent: bool,
+    ) -> Result<AlterMirrorResponse, Error> {
+        let send = async || {
+            let response = self.cluster.send_to_any(request).await?;
+            let context = || format!("mirror {}", request.name);
+            Error::check(response.error_code, context, response.error_message.as_ref())?;
+            Ok(response)
+        };
+        if is_idempotent {
+            self.cluster.retry(send).await
+        } else {
+            self.retry_non_idempotent(send).await
         }
+    }
+
+    /// Returns the metadata record of what promoted mirrors from the cluster `source_id` have left, if any.
+    pub async fn former_mirror(&self, source_id: &str) -> Result<Option<bytes::Bytes>, Error> {
+        if !self.has_mirror_history().await? {
+            return Ok(None);
+        }
+        let request = DescribeMirrorsRequest {
+            name: Some(Str::EMPTY),
+            former_source: Some(source_id.into()),
+            ..Default::default()
+        };
+        Ok(Some(self.send_describe_mirrors(&request).await?.former_mirror)
+            .filter(|record| !record.is_empty()))
     }
 
     /// Describes all mirrors, or the one with this name if it exists.
@@ -79,12 +131,19 @@ impl Admin {
     ) -> Result<Vec<DescribedMirror>, Error> {
         let name = name.map(Str::from);
         let request = DescribeMirrorsRequest { name, include_topics, ..Default::default() };
+        Ok(self.send_describe_mirrors(&request).await?.mirrors)
+    }
+
+    async fn send_describe_mirrors(
+        &self,
+        request: &DescribeMirrorsRequest,
+    ) -> Result<DescribeMirrorsResponse, Error> {
         self.cluster
             .retry(async || {
-                let response = self.cluster.send_to_any(&request).await?;
+                let response = self.cluster.send_to_any(request).await?;
                 let context = || "cannot describe mirrors".to_owned();
                 Error::check(response.error_code, context, response.error_message.as_ref())?;
-                Ok(response.mirrors)
+                Ok(response)
             })
             .await
     }

@@ -41,7 +41,7 @@ pub(super) async fn add(admin: &Admin, facts: &mut Facts) {
 
 fn to_facts(mirror: &DescribedMirror) -> MirrorFacts {
     let is_promoted = MirrorState::parse(&mirror.state).is_some_and(MirrorState::is_promoted);
-    let read_only = mirror.topics.iter().filter(|_| !is_promoted);
+    let read_only = mirror.topics.iter().filter(|topic| !is_promoted && !topic.is_promoted);
     MirrorFacts {
         name: mirror.name.to_string(),
         state: mirror.state.to_string(),

@@ -22,6 +22,14 @@ fn problems(mirror: &MirrorFacts) -> impl Iterator<Item = Finding> {
     mirror.problems.iter().filter(move |(reason, _)| seen.insert(reason)).filter_map(
         |(reason, message)| {
             let (urgency, name, action) = match ProblemReason::parse(reason) {
+                Some(ProblemReason::ConsumersOnSource) => {
+                    (Urgency::Soon, "mirror-consumers-on-source", "move them")
+                }
+                Some(ProblemReason::ShorterRetention) => (
+                    Urgency::Sometime,
+                    "mirror-shorter-retention",
+                    "remove the topic's own setting, unless it is intended",
+                ),
                 Some(it) if it.is_notice() || it.is_wait() => return None,
                 Some(ProblemReason::LateWrites) => (
                     Urgency::Now,
@@ -31,7 +39,7 @@ fn problems(mirror: &MirrorFacts) -> impl Iterator<Item = Finding> {
                 Some(ProblemReason::PartitionStopped) => (
                     Urgency::Soon,
                     "mirror-stopped",
-                    "save what only this cluster has, and delete the topic here to copy it again",
+                    "`klamm mirror repair` shows how it can continue",
                 ),
                 _ => (Urgency::Soon, "mirror-degraded", "remove the cause"),
             };

@@ -1,7 +1,7 @@
 //! The state of a partition leader that copies from a source.
 //!
 //! The source can lose records whenever its leader or the connection changes. So before it appends,
-//! the leader fetches its own last batch again and compares it.
+//! the leader asks where the last [`SourceEpoch`] ends, and compares its own last batch with the source's.
 //!
 //! ```text
 //! Unchecked ─► Comparing ─► Copying ◄─ Starting
@@ -13,8 +13,31 @@
 use wire::mirror::StopReason;
 use wire::record::{Batch, BatchError, Batches};
 
-use super::{BatchMatch, compare_batches};
+use super::{BatchMatch, Recount, compare_batches};
 use crate::Offset;
+
+/// A leader epoch of the source. The copy is a prefix of that leader's log.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct SourceEpoch {
+    /// The epoch; -1 if the source has none.
+    pub epoch: i32,
+    /// Its first offset; [`Offset::MAX`] if the source does not tell.
+    pub start: Offset,
+}
+
+impl SourceEpoch {
+    /// Returns up to where a later log agrees with this leader's. The arguments are that log's answer
+    /// to OffsetForLeaderEpoch for this epoch.
+    pub fn common_end(self, found_epoch: i32, found_end: Offset) -> Offset {
+        if self.epoch < 0 || found_epoch < 0 || found_end < 0 {
+            Offset::MAX
+        } else if found_epoch < self.epoch {
+            found_end.min(self.start)
+        } else {
+            found_end
+        }
+    }
+}
 
 /// See the module documentation.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -29,10 +52,12 @@ pub enum CopyState {
     Probing(Offset),
     /// The source rejected a fetch at this offset. Its log start offset tells why.
     OutOfRange(Offset),
-    /// The local log is new, and begins at this start offset of the source.
+    /// The local log continues at this start offset of the source.
     Starting(Offset),
     /// Fetching at the local end.
     Copying,
+    /// Reading the source again, after which it is `Copying`.
+    Recounting(Recount),
     /// Nothing more is copied.
     Stopped(StopReason),
 }
@@ -73,6 +98,7 @@ impl CopyState {
             Self::Unchecked => NextStep::FindLastBatch,
             Self::Comparing(offset) | Self::Starting(offset) => NextStep::Fetch(offset),
             Self::Probing(_) | Self::Copying => NextStep::Fetch(end),
+            Self::Recounting(recount) => NextStep::Fetch(recount.fetch_offset()),
             Self::OutOfRange(_) => NextStep::FindSourceStart,
             Self::Stopped(reason) => NextStep::Stop(reason),
         }
@@ -85,13 +111,36 @@ impl CopyState {
         }
     }
 
+    /// Stops for good. The first reason is kept.
+    pub fn stop(&mut self, reason: StopReason) {
+        if !matches!(self, Self::Stopped(_)) {
+            *self = Self::Stopped(reason);
+        }
+    }
+
+    /// Whether the next response would be appended without a comparison.
+    pub fn is_appending(self) -> bool {
+        matches!(self, Self::Copying | Self::Starting(_))
+    }
+
+    /// Takes the offset of a fetch that the source rejected.
+    pub fn on_out_of_range(&mut self, offset: Offset) {
+        assert!(matches!(self.next_step(offset), NextStep::Fetch(_)), "{self:?} sent no fetch");
+        *self = match self {
+            Self::Recounting(_) => Self::Stopped(StopReason::OvertakenByCompaction),
+            _ => Self::OutOfRange(offset),
+        };
+    }
+
     /// Takes an offset in the last local batch that was copied, if one is left.
     pub fn on_last_batch(&mut self, offset: Option<Offset>) {
+        assert_eq!(*self, Self::Unchecked, "the last batch is looked up once for each check");
         *self = offset.map_or(Self::Copying, Self::Comparing);
     }
 
-    /// Takes the source's log start offset. `was_complete` is whether the topic has ever caught up.
-    pub fn on_source_start(&mut self, start: Offset, end: Offset, was_complete: bool) {
+    /// Takes the source's log start offset. `may_skip` is whether records that the source has deleted
+    /// may be left out.
+    pub fn on_source_start(&mut self, start: Offset, end: Offset, may_skip: bool) {
         let Self::OutOfRange(rejected) = *self else { return };
         *self = if start <= rejected {
             Self::Stopped(StopReason::SourceTruncated)
@@ -99,11 +148,21 @@ impl CopyState {
             Self::Comparing(start)
         } else if start == end {
             Self::Copying
-        } else if end == 0 && !was_complete {
+        } else if may_skip {
             Self::Starting(start)
         } else {
             Self::Stopped(StopReason::OvertakenByRetention)
         };
+    }
+
+    /// Takes a response during a recount.
+    pub fn on_recounted(&mut self, batches: &[u8]) {
+        let Self::Recounting(recount) = self else { unreachable!("{self:?} is no recount") };
+        match recount.on_fetched(batches) {
+            Some(true) => *self = Self::Copying,
+            Some(false) => *self = Self::Stopped(StopReason::OvertakenByCompaction),
+            None => {}
+        }
     }
 
     /// Judges a response. If its batches are to be appended, returns the offset that the log must
@@ -222,9 +281,9 @@ mod tests {
 
     #[test]
     fn the_source_start_explains_a_rejected_offset() {
-        let explained = |rejected, start, end, was_complete| {
+        let explained = |rejected, start, end, may_skip| {
             let mut state = CopyState::OutOfRange(rejected);
-            state.on_source_start(start, end, was_complete);
+            state.on_source_start(start, end, may_skip);
             state
         };
         let overtaken = CopyState::Stopped(StopReason::OvertakenByRetention);
@@ -232,8 +291,31 @@ mod tests {
         assert_eq!(explained(5, 7, 10, true), CopyState::Comparing(7));
         assert_eq!(explained(5, 10, 10, true), CopyState::Copying);
         assert_eq!(explained(10, 11, 10, false), overtaken);
-        assert_eq!(explained(0, 11, 0, false), CopyState::Starting(11));
-        assert_eq!(explained(0, 11, 0, true), overtaken);
+        assert_eq!(explained(10, 11, 10, true), CopyState::Starting(11));
+        assert_eq!(explained(0, 11, 0, false), overtaken);
+    }
+
+    #[test]
+    fn a_later_log_shares_only_what_it_has_of_the_stored_epoch() {
+        let stored = SourceEpoch { epoch: 3, start: 5 };
+        assert_eq!(stored.common_end(3, 8), 8);
+        assert_eq!(stored.common_end(2, 12), 5, "an earlier leader returned with other records");
+        assert_eq!(stored.common_end(-1, -1), Offset::MAX, "only batches can be compared");
+    }
+
+    #[test]
+    fn a_recount_must_find_every_copied_record() {
+        let mut copied = crate::mirror::RecordCount::new(0, 6);
+        for offset in [0, 0, 3, 5] {
+            assert_eq!(copied.recount(), None);
+            copied.add(&batch_at(offset, "a"));
+        }
+        let stopped = CopyState::Stopped(StopReason::OvertakenByCompaction);
+        for (found, expected) in [([0, 3, 5], CopyState::Copying), ([0, 3, 6], stopped)] {
+            let mut state = CopyState::Recounting(copied.recount().unwrap());
+            found.into_iter().for_each(|offset| state.on_recounted(&batch_at(offset, "a")));
+            assert_eq!(state, expected);
+        }
     }
 
     #[test]

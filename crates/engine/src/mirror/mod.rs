@@ -4,10 +4,28 @@
 
 mod compare;
 mod copy;
+mod inventory;
+mod keys;
 mod lag;
+mod offsets;
+mod recount;
 mod selection;
+mod settings;
+mod verdict;
 
 pub use compare::{BatchMatch, compare_batches};
-pub use copy::{CopyState, Fetched, NextStep, has_removed_records};
+pub use copy::{CopyState, Fetched, NextStep, SourceEpoch, has_removed_records};
+pub use inventory::{
+    Area, CopyLog, GroupEvidence, Inventory, LedCopy, OffsetEvidence, PartitionEvidence, Pass,
+    Progress, SourceLog, Watched,
+};
+pub use keys::{KeyDifference, LastValues};
 pub use lag::{CatchUpEstimate, PartitionLag};
-pub use selection::{COPIED_SETTINGS, Selection, check_spec};
+pub use offsets::{Dependency, HeldOffsets};
+pub use recount::{RecordCount, Recount};
+pub(crate) use selection::{ANYONE, allows_producing};
+pub use selection::{NameKind, Selection, check_spec};
+pub use settings::{
+    COPIED_SETTINGS, SourceCompaction, copied_settings, is_same_value, unread_settings,
+};
+pub use verdict::{CutOverScope, Verdict, decide_cut_over};

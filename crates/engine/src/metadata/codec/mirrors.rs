@@ -8,23 +8,30 @@ use super::primitives::{Reader, Writer};
 use super::{DecodeRecordError, MIRROR, MIRROR_LINK, PRODUCER_ID_JUMP};
 use crate::ids::TopicId;
 use crate::metadata::configs::Author;
-use crate::metadata::image::{Mirror, MirrorLink, ProducerIdJump, Promotion};
+use crate::metadata::image::{
+    LinkHistory, Mirror, MirrorHistory, MirrorLink, ProducerIdJump, Promotion,
+};
 
 type Result<T> = std::result::Result<T, DecodeRecordError>;
 
 impl Writer<'_> {
-    fn list<T>(&mut self, items: impl ExactSizeIterator<Item = T>, write: impl Fn(&mut Self, T)) {
+    pub(super) fn list<T>(
+        &mut self,
+        items: impl ExactSizeIterator<Item = T>,
+        write: impl Fn(&mut Self, T),
+    ) {
         self.len(items.len());
         items.for_each(|item| write(self, item));
     }
 
-    fn pair(&mut self, key: &str, value: &str) {
+    pub(super) fn pair(&mut self, key: &str, value: &str) {
         self.string(key);
         self.string(value);
     }
 
     pub(super) fn mirror(&mut self, name: &str, mirror: Option<&Mirror>) {
-        self.header(MIRROR);
+        let has_history = mirror.is_some_and(|it| it.history != MirrorHistory::default());
+        self.bytes(&[MIRROR, has_history.into()]);
         self.string(name);
         self.bool(mirror.is_some());
         let Some(mirror) = mirror else { return };
@@ -41,10 +48,14 @@ impl Writer<'_> {
         self.optional_string(mirror.source_cluster_id.as_deref());
         self.list(mirror.copied_acls.iter(), |w, acl| w.acl_fields(acl));
         self.bool(mirror.holds_registry);
+        if has_history {
+            self.mirror_history(&mirror.history);
+        }
     }
 
     pub(super) fn mirror_link(&mut self, topic_id: TopicId, link: Option<&MirrorLink>) {
-        self.header(MIRROR_LINK);
+        let has_history = link.is_some_and(|it| it.history != LinkHistory::default());
+        self.bytes(&[MIRROR_LINK, has_history.into()]);
         self.bytes(&topic_id.0);
         self.bool(link.is_some());
         let Some(link) = link else { return };
@@ -66,6 +77,9 @@ impl Writer<'_> {
                 w.i64(*first_offset);
             });
         }
+        if has_history {
+            self.link_history(&link.history);
+        }
     }
 
     pub(super) fn producer_id_jump(&mut self, jump: ProducerIdJump) {
@@ -76,7 +90,10 @@ impl Writer<'_> {
 }
 
 impl Reader<'_> {
-    pub(super) fn optional<T>(&mut self, read: fn(&mut Self) -> Result<T>) -> Result<Option<T>> {
+    pub(super) fn optional<T>(
+        &mut self,
+        read: impl FnOnce(&mut Self) -> Result<T>,
+    ) -> Result<Option<T>> {
         self.bool("is present")?.then(|| read(self)).transpose()
     }
 
@@ -84,10 +101,10 @@ impl Reader<'_> {
         &mut self,
         read: fn(&mut Self) -> Result<T>,
     ) -> Result<C> {
-        (0..self.len(size_of::<i64>(), "list")?).map(|_| read(self)).collect()
+        (0..self.len(size_of::<i32>(), "list")?).map(|_| read(self)).collect()
     }
 
-    fn pair(&mut self) -> Result<(String, String)> {
+    pub(super) fn pair(&mut self) -> Result<(String, String)> {
         Ok((self.string("key")?.to_string(), self.string("value")?.to_string()))
     }
 
@@ -95,7 +112,7 @@ impl Reader<'_> {
         parse(&self.string(field)?).ok_or(DecodeRecordError::Invalid { field })
     }
 
-    pub(super) fn mirror(&mut self) -> Result<Arc<Mirror>> {
+    pub(super) fn mirror(&mut self, version: u8) -> Result<Arc<Mirror>> {
         let settings: Vec<_> = self.list(Self::pair)?;
         let spec =
             MirrorSpec::from_settings(settings.iter().map(|(key, value)| (&**key, &**value)));
@@ -114,10 +131,11 @@ impl Reader<'_> {
             source_cluster_id: self.optional_string("source")?,
             copied_acls: self.list(Self::acl_fields)?,
             holds_registry: self.bool("holds registry")?,
+            history: if version > 0 { self.mirror_history()? } else { MirrorHistory::default() },
         }))
     }
 
-    pub(super) fn mirror_link(&mut self) -> Result<Arc<MirrorLink>> {
+    pub(super) fn mirror_link(&mut self, version: u8) -> Result<Arc<MirrorLink>> {
         Ok(Arc::new(MirrorLink {
             mirror: self.string("mirror")?,
             source_id: self.uuid("source id")?,
@@ -133,6 +151,7 @@ impl Reader<'_> {
                         .list(|r| Ok((r.i32("index")?, r.i64("producer")?, r.i64("first")?)))?,
                 })
             })?,
+            history: if version > 0 { self.link_history()? } else { LinkHistory::default() },
         }))
     }
 }

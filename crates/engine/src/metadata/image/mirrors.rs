@@ -8,7 +8,7 @@ use wire::acl::{Acl, Operation, ResourceType};
 use wire::mirror::{MirrorSpec, MirrorState, StopReason};
 use wire::ownership::{Actor, Change, Object, ObjectKind, Owner};
 
-use super::{Image, Topic};
+use super::{Image, LinkHistory, MirrorHistory, Topic};
 use crate::ids::{Offset, TopicId};
 use crate::metadata::configs::Author;
 use crate::metadata::ownership::Refusal;
@@ -36,6 +36,8 @@ pub struct Mirror {
     pub copied_acls: BTreeSet<Arc<Acl>>,
     /// Whether the schema registry may be in import mode for this mirror.
     pub holds_registry: bool,
+    /// The state that needs a later metadata level.
+    pub history: MirrorHistory,
 }
 
 /// The link from a topic to its mirror. It outlives the promotion and the mirror.
@@ -56,6 +58,8 @@ pub struct MirrorLink {
     pub stopped: BTreeMap<i32, StopReason>,
     /// Set once the topic accepts producers.
     pub promotion: Option<Promotion>,
+    /// The state that needs a later metadata level.
+    pub history: LinkHistory,
 }
 
 /// Where the copy of a topic ended.
@@ -77,17 +81,34 @@ pub struct ProducerIdJump {
 }
 
 impl MirrorLink {
-    /// Returns the link of a writable topic that no mirror is concerned with any more.
-    pub(in crate::metadata) fn without_mirror(&self) -> Self {
+    /// Whether the source's topic with this ID is the one that is copied. Not every source has IDs.
+    pub fn is_from(&self, source_id: TopicId) -> bool {
+        self.source_id == source_id || self.source_id.is_zero() || source_id.is_zero()
+    }
+
+    /// Returns the link of a writable topic that no mirror is concerned with any more. It keeps what a
+    /// later mirror between the same topics needs.
+    #[must_use]
+    pub fn without_mirror(&self) -> Self {
+        let ends = self.promotion.iter().flat_map(|promotion| promotion.ends.clone()).collect();
         Self {
-            promotion: Some(Promotion::default()),
-            settings: self.settings.clone(),
-            ..Self::default()
+            mirror: Arc::default(),
+            promotion: Some(Promotion { ends, aborted: Vec::new() }),
+            history: LinkHistory { recent_producers: BTreeSet::new(), ..self.history.clone() },
+            ..self.clone()
         }
     }
 }
 
 impl Mirror {
+    /// Whether the definition and the requested change are the same as in an `earlier` version.
+    pub fn has_same_task(&self, earlier: &Self) -> bool {
+        self.state == earlier.state
+            && self.state_since_ms == earlier.state_since_ms
+            && self.spec == earlier.spec
+            && self.pending_part() == earlier.pending_part()
+    }
+
     /// Returns for whom the mirror acts.
     pub fn actor(&self) -> Actor {
         self.owner.as_deref().and_then(Owner::parse).map_or(Actor::Client, Actor::Resource)
@@ -144,6 +165,11 @@ impl Mirror {
 }
 
 impl Topic {
+    /// See [`MirrorLink::may_be_rewound`].
+    pub fn may_be_rewound(&self, index: i32) -> bool {
+        self.active_link().is_some_and(|link| link.may_be_rewound(index))
+    }
+
     /// Returns the link to a mirror, while that makes the topic read-only.
     pub fn active_link(&self) -> Option<&Arc<MirrorLink>> {
         self.link.as_ref().filter(|it| it.promotion.is_none())
@@ -175,6 +201,23 @@ impl Image {
     ) -> impl Iterator<Item = (&'a Arc<Topic>, &'a Arc<MirrorLink>)> {
         let linked = self.topics().filter_map(|topic| Some((topic, topic.link.as_ref()?)));
         linked.filter(move |(_, link)| *link.mirror == *mirror)
+    }
+
+    /// Returns those of a mirror's topics that have not been promoted.
+    pub fn read_only_topics<'a>(
+        &'a self,
+        mirror: &'a str,
+    ) -> impl Iterator<Item = (&'a Arc<Topic>, &'a Arc<MirrorLink>)> {
+        self.mirrored_topics(mirror).filter(|(_, link)| link.promotion.is_none())
+    }
+
+    /// Whether a mirror copies a topic of the source, or should. `is_selected` is whether it matches.
+    pub fn should_copy(&self, mirror: &str, topic: &str, is_selected: bool) -> bool {
+        let has_moved = |mirror: &Arc<Mirror>| mirror.history.moved_topics.contains_key(topic);
+        match self.topic(topic).and_then(|topic| topic.link.as_ref()) {
+            Some(link) if *link.mirror == *mirror => link.promotion.is_none(),
+            _ => is_selected && !self.mirror(mirror).is_some_and(has_moved),
+        }
     }
 
     /// Returns the jump of the producer IDs; all zero if there has been none.

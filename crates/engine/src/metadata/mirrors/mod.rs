@@ -1,5 +1,5 @@
 //! The controller's decisions about mirrors (ADR 0035): their life cycle here, and what follows the
-//! source in `topics` and `progress`.
+//! source in the submodules.
 //!
 //! ```text
 //! Mirroring ⇄ Paused ⇄ CuttingOver ─► CutOver
@@ -7,30 +7,44 @@
 //!     └─────────┴──────────┴─► Detached ─► Mirroring or FailingOver
 //! ```
 
+mod acls;
+mod adoption;
+mod groups;
 mod progress;
+mod promotion;
+mod repair;
+mod settings;
 #[cfg(test)]
 mod tests;
 mod topics;
 
-pub use self::progress::TopicProgress;
+pub use self::acls::AclSync;
+pub use self::groups::{GroupSync, SourceGroupSettings};
+pub use self::progress::{CheckedEpoch, TopicProgress};
+pub use self::promotion::Promotions;
+pub use self::repair::{LogBounds, RepairReport, RepairTarget};
 pub use self::topics::{SourceTopic, TopicSync};
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use wire::mirror::{MirrorOperation, MirrorSpec, MirrorState};
+use wire::mirror::{MirrorOperation, MirrorSpec, MirrorState, Problem};
 
 use super::configs::Author;
 use super::controller::{Controller, Decision};
-use super::features::{LEVEL_MIRRORS, LevelTooLow};
-use super::image::{Mirror, MirrorLink, ProducerIdJump, Topic};
+use super::features::{LEVEL_MIRROR_HISTORY, LEVEL_MIRRORS, LevelTooLow};
+use super::image::{LinkHistory, Mirror, MirrorHistory, MirrorLink, MirrorPart, ProducerIdJump};
 use super::record::Record;
+use crate::ids::TopicId;
 use crate::mirror::check_spec;
 
 const MIRRORS_MAX: usize = 32;
 /// Producer IDs jump to a random place in this range. Kafka never gets there, and JSON numbers are
 /// still exact.
 const JUMP_TARGETS: std::ops::Range<i64> = 1 << 40..(1 << 53) - (1 << 40);
+
+/// The problems of each item that a decision covers, by name.
+type ItemResults = BTreeMap<String, Vec<Problem>>;
 
 /// A request to change a mirror.
 #[derive(Clone, Debug)]
@@ -73,12 +87,9 @@ pub enum MirrorError {
     Refused(String),
 }
 
-fn mirror_record(name: &Arc<str>, mirror: Mirror) -> Record {
-    Record::Mirror { name: Arc::clone(name), mirror: Some(Arc::new(mirror)) }
-}
-
-fn link_record(topic: &Topic, link: MirrorLink) -> Record {
-    Record::MirrorLink { topic_id: topic.id, link: Some(Arc::new(link)) }
+/// Whether a mirror could bring a standby's own ACLs or deletions to its primary, if nothing were remembered.
+fn needs_history(spec: &MirrorSpec) -> bool {
+    spec.adopt_existing && (spec.acls || spec.follow_log_start)
 }
 
 /// Returns the state that a request for `wanted` leads to.
@@ -102,6 +113,25 @@ fn next_state(current: MirrorState, wanted: MirrorState) -> Result<MirrorState, 
 }
 
 impl Controller<'_> {
+    /// Returns the record that stores as much of a mirror as the metadata level allows, unless nothing has changed.
+    fn mirror_record(&self, name: &Arc<str>, mut mirror: Mirror) -> Option<Record> {
+        if !self.image.has_mirror_history() {
+            mirror.history = MirrorHistory::default();
+        }
+        let is_changed = self.image.mirror(name).is_none_or(|stored| **stored != mirror);
+        is_changed
+            .then(|| Record::Mirror { name: Arc::clone(name), mirror: Some(Arc::new(mirror)) })
+    }
+
+    /// Like [`Self::mirror_record`], for a link.
+    fn link_record(&self, topic_id: TopicId, mut link: MirrorLink) -> Option<Record> {
+        if !self.image.has_mirror_history() {
+            link.history = LinkHistory::default();
+        }
+        let stored = self.image.topic_by_id(topic_id).and_then(|topic| topic.link.as_deref());
+        (stored != Some(&link)).then(|| Record::MirrorLink { topic_id, link: Some(Arc::new(link)) })
+    }
+
     /// Creates, changes or deletes a mirror.
     pub fn alter_mirror(&self, request: &AlterMirror) -> Decision<Result<(), MirrorError>> {
         match self.alter_mirror_records(request) {
@@ -112,7 +142,8 @@ impl Controller<'_> {
 
     fn alter_mirror_records(&self, request: &AlterMirror) -> Result<Vec<Record>, MirrorError> {
         self.require_level(LEVEL_MIRRORS)?;
-        let (name, existing) = (&request.name, self.image.mirror(&request.name));
+        let name = &request.name;
+        let existing = self.image.mirror(name);
         // A failover must work even if the operator does not. A resource's own state then follows.
         let is_failover = request.operation == MirrorOperation::SetState
             && request.state == Some(MirrorState::FailedOver);
@@ -142,20 +173,67 @@ impl Controller<'_> {
             }
             MirrorOperation::Retry => {
                 existing.ok_or_else(not_found)?;
-                let topics = self.image.mirrored_topics(name);
-                let stopped = topics.filter(|(_, link)| !link.stopped.is_empty());
-                let cleared = stopped.map(|(topic, link)| {
-                    link_record(topic, MirrorLink { stopped: BTreeMap::new(), ..(**link).clone() })
+                let cleared = self.image.read_only_topics(name).filter_map(|(topic, link)| {
+                    let mut link = MirrorLink::clone(link);
+                    link.stopped.clear();
+                    link.history.diverged_at.clear();
+                    self.link_record(topic.id, link)
                 });
                 Ok(cleared.collect())
             }
+            MirrorOperation::CutOverPart => self.choose_part(request, live.ok_or_else(not_found)?),
+            MirrorOperation::Repair | MirrorOperation::PreviewRepair => {
+                Err(MirrorError::Invalid("a repair needs a target".to_owned()))
+            }
         }
+    }
+
+    fn choose_part(
+        &self,
+        request: &AlterMirror,
+        mirror: &Mirror,
+    ) -> Result<Vec<Record>, MirrorError> {
+        let MirrorSpec { topics, groups, .. } = request.spec.clone();
+        let mut mirror = mirror.clone();
+        if topics.is_empty() && groups.is_empty() {
+            mirror.history.part = None;
+        } else if mirror
+            .history
+            .part
+            .as_ref()
+            .is_none_or(|part| part.topics != topics || part.groups != groups)
+        {
+            self.require_level(LEVEL_MIRROR_HISTORY)?;
+            // The limits of a definition apply, but the list of topics may be empty.
+            let limited = MirrorSpec {
+                exclude_topics: topics.clone(),
+                groups: groups.clone(),
+                ..mirror.spec.clone()
+            };
+            check_spec(&request.name, &limited).map_err(MirrorError::Invalid)?;
+            if mirror.state != MirrorState::Mirroring {
+                return Err(MirrorError::Refused(format!(
+                    "chosen topics are cut over in the state Mirroring, not {}",
+                    mirror.state.name()
+                )));
+            }
+            if request.owner.is_none() && mirror.pending_part().is_some() {
+                return Err(MirrorError::Refused(
+                    "other topics or groups are being cut over; hint: wait for that, or withdraw it with `klamm mirror resume`".to_owned(),
+                ));
+            }
+            mirror.history.part = Some(MirrorPart { topics, groups, is_done: false });
+        }
+        Ok(Vec::from_iter(self.mirror_record(&request.name, mirror)))
     }
 
     fn define_mirror(&self, request: &AlterMirror) -> Result<Vec<Record>, MirrorError> {
         let AlterMirror { name, spec, .. } = request;
         check_spec(name, spec).map_err(MirrorError::Invalid)?;
         let existing = self.image.mirror(name);
+        if needs_history(spec) && !existing.is_some_and(|mirror| needs_history(&mirror.spec)) {
+            self.require_level(LEVEL_MIRROR_HISTORY)?;
+        }
         let others = || self.image.mirrors().filter(|(other, _)| *other != name);
         let copies_schemas = |it: &Mirror| {
             it.holds_registry || (it.spec.schema_registry.is_some() && it.state.is_copying())
@@ -170,7 +248,9 @@ impl Controller<'_> {
         } else {
             None
         };
-        refusal.map_or(Ok(()), |it| Err(MirrorError::Refused(it)))?;
+        if let Some(refusal) = refusal {
+            return Err(MirrorError::Refused(refusal));
+        }
         let mut mirror = existing.map(|it| Mirror::clone(it)).unwrap_or(Mirror {
             spec: MirrorSpec::default(),
             state: MirrorState::Detached,
@@ -180,12 +260,16 @@ impl Controller<'_> {
             source_cluster_id: None,
             copied_acls: BTreeSet::new(),
             holds_registry: false,
+            history: MirrorHistory::default(),
         });
         if mirror.state == MirrorState::Detached {
-            (mirror.state, mirror.state_since_ms) = (MirrorState::Mirroring, request.now_ms);
+            mirror.state = MirrorState::Mirroring;
+            mirror.state_since_ms = request.now_ms;
+            mirror.history.part = None;
         }
         mirror.spec = spec.clone();
-        (mirror.owner, mirror.author) = (request.owner.clone(), request.author.clone());
+        mirror.owner.clone_from(&request.owner);
+        mirror.author.clone_from(&request.author);
         let mut records = self.jump_producer_ids(request.random_bits);
         records.extend(self.changed_mirror(request, mirror)?);
         Ok(records)
@@ -199,10 +283,13 @@ impl Controller<'_> {
     ) -> Result<Option<Record>, MirrorError> {
         let state = request.state.map_or(Ok(mirror.state), |it| next_state(mirror.state, it))?;
         if state != mirror.state {
-            (mirror.state, mirror.state_since_ms) = (state, request.now_ms);
+            mirror.state = state;
+            mirror.state_since_ms = request.now_ms;
         }
-        let is_changed = self.image.mirror(&request.name).is_none_or(|it| **it != mirror);
-        Ok(is_changed.then(|| mirror_record(&request.name, mirror)))
+        if state != MirrorState::Mirroring || request.operation == MirrorOperation::SetState {
+            mirror.history.part.take_if(|part| !part.is_done);
+        }
+        Ok(self.mirror_record(&request.name, mirror))
     }
 
     /// Moves the producer IDs out of the way of the copied ones. Otherwise a new producer's first
@@ -219,17 +306,26 @@ impl Controller<'_> {
 
     /// Removes a mirror, or detaches it while its topics are read-only or the registry imports.
     fn delete_mirror(&self, name: &Arc<str>, mirror: &Mirror, now_ms: i64) -> Vec<Record> {
-        let (promoted, active): (Vec<_>, Vec<_>) =
-            self.image.mirrored_topics(name).partition(|(_, link)| link.promotion.is_some());
-        let mut records: Vec<Record> = promoted
-            .into_iter()
-            .map(|(topic, link)| link_record(topic, link.without_mirror()))
-            .collect();
-        if active.is_empty() && !mirror.holds_registry {
-            records.push(Record::Mirror { name: Arc::clone(name), mirror: None });
-        } else if mirror.state != MirrorState::Detached {
-            let (state, state_since_ms) = (MirrorState::Detached, now_ms);
-            records.push(mirror_record(name, Mirror { state, state_since_ms, ..mirror.clone() }));
+        if self.image.read_only_topics(name).next().is_none() && !mirror.holds_registry {
+            let topics = self.image.mirrored_topics(name);
+            let released = topics
+                .filter_map(|(topic, link)| self.link_record(topic.id, link.without_mirror()));
+            return released
+                .chain([Record::Mirror { name: Arc::clone(name), mirror: None }])
+                .collect();
+        }
+        let mut records = Vec::new();
+        // Topics that were cut over before the rest stay in the mirror, or it could adopt them again.
+        if mirror.state.is_promoted() {
+            for (topic, link) in self.image.mirrored_topics(name) {
+                records.extend(self.link_record(topic.id, link.without_mirror()));
+            }
+        }
+        if mirror.state != MirrorState::Detached {
+            let mut detached =
+                Mirror { state: MirrorState::Detached, state_since_ms: now_ms, ..mirror.clone() };
+            detached.history.part = None;
+            records.extend(self.mirror_record(name, detached));
         }
         records
     }
@@ -243,10 +339,52 @@ impl Controller<'_> {
 
     /// Records whether the schema registry may be in import mode for a mirror.
     pub fn set_holds_registry(&self, name: &Arc<str>, holds_registry: bool) -> Decision<()> {
-        let mirror = self.image.mirror(name).filter(|it| it.holds_registry != holds_registry);
-        let record =
-            mirror.map(|it| mirror_record(name, Mirror { holds_registry, ..(**it).clone() }));
+        let record = self.image.mirror(name).and_then(|mirror| {
+            self.mirror_record(name, Mirror { holds_registry, ..Mirror::clone(mirror) })
+        });
         Decision { records: Vec::from_iter(record), reply: () }
+    }
+
+    /// Returns a mirror that would do harm without its history: it would copy moved topics and groups again, or a
+    /// standby's own retention or ACLs.
+    pub(super) fn mirror_that_needs_history(&self) -> Option<Arc<str>> {
+        let mut unfinished = self.image.mirrors().filter(|(_, mirror)| !mirror.state.is_promoted());
+        let found = unfinished.find(|(name, mirror)| {
+            let mut links = self.image.read_only_topics(name).map(|(_, link)| link);
+            !mirror.history.moved_groups.is_empty()
+                || !mirror.history.moved_topics.is_empty()
+                || links.any(|link| {
+                    link.holds_back_deletions() || (mirror.spec.acls && link.history.generation > 1)
+                })
+        });
+        found.map(|(name, _)| Arc::clone(name))
+    }
+
+    /// Returns the records that discard the histories, if `level` cannot store them.
+    pub(super) fn mirror_history_removals(&self, level: i16) -> Vec<Record> {
+        let mut records = Vec::new();
+        if level >= LEVEL_MIRROR_HISTORY {
+            return records;
+        }
+        for source in self.image.former_sources() {
+            records.push(Record::FormerMirror { source: Arc::clone(source), former: None });
+        }
+        for (name, mirror) in self.image.mirrors() {
+            let history = MirrorHistory::default();
+            records.extend(self.mirror_record(name, Mirror { history, ..Mirror::clone(mirror) }));
+        }
+        // A lower level removes the links themselves.
+        for topic in
+            self.image.topics().chain(self.image.hidden_topics()).filter(|_| level >= LEVEL_MIRRORS)
+        {
+            if let Some(link) = &topic.link {
+                let history = LinkHistory::default();
+                records.extend(
+                    self.link_record(topic.id, MirrorLink { history, ..MirrorLink::clone(link) }),
+                );
+            }
+        }
+        records
     }
 
     /// Lists what earlier mirrors have left, with the records that discard it.

@@ -1,7 +1,7 @@
 //! Tests of the controller's decisions about mirrors.
 
 use config::Properties;
-use wire::mirror::{ProblemReason, StopReason};
+use wire::mirror::{ProblemReason, SourceSettings, StopReason};
 
 use super::*;
 use crate::metadata::AlterConfigs;
@@ -33,7 +33,11 @@ fn source_topic(id: u8, partitions: i32, retention_ms: &str) -> SourceTopic {
         id: wire::Uuid([id; 16]),
         partitions,
         replication_factor: 3,
-        settings: Some(Properties::from([("retention.ms".to_owned(), retention_ms.to_owned())])),
+        settings: SourceSettings::Read(Properties::from([(
+            "retention.ms".to_owned(),
+            retention_ms.to_owned(),
+        )])),
+        former_link: None,
         is_selected: true,
         empty_local: None,
         random_bits: [u64::from(id), 1],
@@ -67,15 +71,16 @@ impl Cluster {
         };
         let security = self.settings.security().unwrap();
         let problems = self.run(|it| it.sync_mirror_topics(&sync, &security));
-        problems.into_iter().map(|(reason, _)| reason).collect()
+        problems.into_values().flatten().map(|it| it.reason).filter(|it| !it.is_notice()).collect()
     }
 
     fn promote(&mut self, state: MirrorState, ends: &[i64]) -> MirrorState {
         self.alter(MirrorOperation::SetState, Some(state)).unwrap();
         let (observed, id) =
             (Arc::clone(self.image.mirror("m").unwrap()), self.image.topic("t").unwrap().id);
-        let promotions = [(id, Promotion { ends: ends.to_vec(), aborted: Vec::new() })].into();
-        self.run(|it| it.promote_mirror(&"m".into(), &observed, &promotions, 3));
+        let topics = [(id, Promotion { ends: ends.to_vec(), aborted: Vec::new() })].into();
+        let promotions = Promotions { topics, now_ms: 3, ..Promotions::default() };
+        self.run(|it| it.promote_mirror(&"m".into(), &observed, &promotions));
         self.image.mirror("m").unwrap().state
     }
 
@@ -195,4 +200,244 @@ fn only_a_failover_overrides_the_managing_resource() {
 fn mirrors_need_their_metadata_level() {
     let refused = Cluster::with_brokers(1).without_recovery().alter(MirrorOperation::Create, None);
     assert!(matches!(refused, Err(MirrorError::LevelTooLow(_))));
+}
+
+#[test]
+fn only_a_partition_that_contradicts_its_source_holds_back_a_shorter_retention() {
+    for (reason, problems, retention) in [
+        (StopReason::OvertakenByRetention, vec![], "5"),
+        (StopReason::Diverged, vec![ProblemReason::SettingsNotCopied], "1000"),
+    ] {
+        let mut cluster = Cluster::mirroring();
+        let topic = cluster.image.topic("t").unwrap();
+        let mut link = topic.link.clone().unwrap();
+        Arc::make_mut(&mut link).complete_as_of_ms = Some(1);
+        Arc::make_mut(&mut link).stopped.insert(0, reason);
+        let records = vec![Record::MirrorLink { topic_id: topic.id, link: Some(link) }];
+        cluster.run(|_| Decision { records, reply: () });
+        assert_eq!(cluster.sync(source_topic(1, 2, "5")), problems);
+        assert_eq!(cluster.retention(), retention);
+    }
+}
+
+#[test]
+fn a_teams_mirror_continues_only_the_platforms_topics_that_it_already_copies() {
+    use wire::ownership::{Change, Claim, Object, ObjectKind, Ownership};
+    let mut cluster = Cluster::with_brokers(3);
+    let create = AlterMirror {
+        owner: Some("Mirror lab/m".into()),
+        ..request(MirrorOperation::Create, None)
+    };
+    cluster.run(|it| it.alter_mirror(&create)).unwrap();
+    cluster.sync(source_topic(1, 2, "1000"));
+    let owners = [
+        (ObjectKind::Cluster, "", "Cluster kafka/c"),
+        (ObjectKind::Topic, "t", "Topic kafka/t"),
+        (ObjectKind::Topic, "u", "Topic kafka/u"),
+    ];
+    let claims = owners.map(|(kind, name, owner)| Claim {
+        object: Object::new(kind, name),
+        ownership: Ownership::parse(owner, "None", None),
+        previous_owner: None,
+        may_adopt: true,
+    });
+    cluster.run(|it| it.alter_owners(claims.into())).unwrap();
+    let mirror = cluster.image.mirror("m").unwrap();
+    let may_copy =
+        |name| mirror.check_change(&cluster.image, ObjectKind::Topic, name, Change::Adopt).is_ok();
+    assert_eq!(["t", "u"].map(may_copy), [true, false]);
+}
+
+#[test]
+fn no_combination_of_settings_removes_records_before_the_source_is_confirmed() {
+    let source = |policy: &str, retention: &str| {
+        let settings = [("cleanup.policy", policy), ("retention.ms", retention)];
+        let settings = SourceSettings::Read(
+            settings.map(|(key, value)| (key.to_owned(), value.to_owned())).into(),
+        );
+        SourceTopic { settings, ..source_topic(1, 2, "") }
+    };
+    for (first, second) in [
+        (source("compact", "-1"), source("delete", "5")),
+        (source("delete", "5"), source("compact", "5")),
+    ] {
+        let mut cluster = Cluster::with_brokers(3);
+        cluster.alter(MirrorOperation::Create, None).unwrap();
+        cluster.sync(first);
+        cluster.follow_again();
+        for _ in 0..2 {
+            assert_eq!(cluster.sync(second.clone()), [ProblemReason::SettingsNotCopied]);
+            let config =
+                cluster.settings.topic_lenient(&cluster.image.config(&Resource::Topic("t".into())));
+            assert!(!config.cleanup_policy.delete || config.retention_ms == -1);
+        }
+    }
+}
+
+impl Cluster {
+    /// Fails over at the offsets 4 and 5, and defines a mirror that adopts topics.
+    fn follow_again(&mut self) {
+        self.promote(MirrorState::FailedOver, &[4, 5]);
+        self.alter(MirrorOperation::Delete, None).unwrap();
+        let mut create = request(MirrorOperation::Create, None);
+        create.spec.adopt_existing = true;
+        self.run(|it| it.alter_mirror(&create)).unwrap();
+    }
+
+    fn link(&self) -> &MirrorLink {
+        self.image.topic("t").unwrap().link.as_ref().unwrap()
+    }
+
+    fn stop_at(&mut self, diverged_at: i64) {
+        let progress = TopicProgress {
+            stopped: [(0, StopReason::Diverged)].into(),
+            diverged_at: [(0, diverged_at)].into(),
+            ..Default::default()
+        };
+        let progress = [(self.image.topic("t").unwrap().id, progress)].into();
+        self.run(|it| it.record_mirror_progress(&progress));
+    }
+
+    fn repair(&mut self) -> RepairReport {
+        self.repair_from(0)
+    }
+
+    fn repair_from(&mut self, source: i64) -> RepairReport {
+        let target = RepairTarget {
+            mirror: "m".into(),
+            topic: None,
+            partition: None,
+            bounds: [(
+                crate::TopicPartition::new("t", 0),
+                LogBounds { source_start: source, ..Default::default() },
+            )]
+            .into(),
+            is_preview: false,
+            now_ms: 9,
+        };
+        self.run(|it| it.repair_mirror(&target)).unwrap()
+    }
+
+    fn set(&mut self, key: &str, value: &str) {
+        let records = vec![Record::Config {
+            resource: Resource::Topic("t".into()),
+            key: key.into(),
+            value: Some(value.into()),
+        }];
+        self.run(|_| Decision { records, reply: () });
+    }
+
+    fn sync_group(&mut self, dead_letter_topic: &str) -> Vec<Problem> {
+        let overrides = SourceSettings::Read(
+            [(crate::metadata::DEAD_LETTER_TOPIC.to_owned(), dead_letter_topic.to_owned())].into(),
+        );
+        let groups =
+            [("team.g".to_owned(), SourceGroupSettings { is_share: true, overrides })].into();
+        let sync = GroupSync { name: "m".into(), groups, predecessor: None };
+        let security = self.settings.security().unwrap();
+        self.run(|it| it.sync_mirror_groups(&sync, &security)).into_values().flatten().collect()
+    }
+}
+
+#[test]
+fn an_adopted_topic_continues_from_the_later_of_the_two_links() {
+    for (generation, expected) in [(0, 4), (2, 40)] {
+        let mut cluster = Cluster::mirroring();
+        cluster.follow_again();
+        let of_source = MirrorLink {
+            source_id: cluster.image.topic("t").unwrap().id,
+            promotion: Some(Promotion { ends: vec![40, -1], aborted: Vec::new() }),
+            history: LinkHistory { generation, ..LinkHistory::default() },
+            ..MirrorLink::default()
+        };
+        cluster.sync(SourceTopic {
+            former_link: Some(Arc::new(of_source)),
+            ..source_topic(1, 2, "1000")
+        });
+        assert_eq!(cluster.link().common_end(0).unwrap().offset, expected);
+        assert!(
+            !cluster.link().may_append(&cluster.image, 0, 0, false),
+            "its leader has to check that first"
+        );
+    }
+}
+
+#[test]
+fn a_repair_rewinds_as_far_as_needed_unless_the_topic_is_protected() {
+    for (key, value, expected) in [
+        ("cleanup.policy", "delete", Some(7)),
+        ("cleanup.policy", "compact", Some(0)),
+        ("klamm.deletion.protection", "true", None),
+    ] {
+        let mut cluster = Cluster::mirroring();
+        cluster.set(key, value);
+        cluster.stop_at(7);
+        assert_eq!(cluster.repair().refused.is_empty(), expected.is_some());
+        let rewind = cluster.link().history.rewinds.get(&0);
+        assert_eq!(rewind.map(|it| it.end_offset), expected);
+        assert_eq!(cluster.image.partition("t", 0).unwrap().truncations.last(), rewind);
+    }
+}
+
+#[test]
+fn a_source_cannot_send_dead_letters_outside_the_mirrors_scope() {
+    let mut cluster = Cluster::with_brokers(1);
+    let mut create = request(MirrorOperation::Create, None);
+    create.spec.scope = vec!["team.*".to_owned(), "dlq.team.*".to_owned()];
+    cluster.run(|it| it.alter_mirror(&create)).unwrap();
+    assert_eq!(cluster.sync_group("dlq.team.g"), []);
+    assert_eq!(cluster.sync_group("dlq.other")[0].reason, ProblemReason::GroupsNotCopied);
+    assert!(cluster.image.config(&Resource::Group("team.g".into())).values().eq(["dlq.team.g"]));
+}
+
+#[test]
+fn the_history_survives_its_encoding_and_a_downgrade_discards_it() {
+    use crate::metadata::{FeatureUpdate, METADATA_VERSION, UpdateType};
+    let mut cluster = Cluster::mirroring();
+    cluster.sync_group("dlq.g");
+    cluster.follow_again();
+    cluster.sync(source_topic(1, 2, "1000"));
+    cluster.sync_group("dlq.g");
+    cluster.stop_at(0);
+    cluster.repair();
+    cluster.stop_at(3);
+    let records = cluster.image.to_records();
+    assert_eq!(records.iter().filter(|it| it.level() == LEVEL_MIRROR_HISTORY).count(), 3);
+    for record in records {
+        let mut bytes = Vec::new();
+        record.encode(&mut bytes);
+        assert!((0..bytes.len()).all(|end| Record::decode(&bytes[..end]).is_err()));
+        assert_eq!(Record::decode(&bytes), Ok(record));
+    }
+    let update = FeatureUpdate {
+        name: METADATA_VERSION.to_owned(),
+        level: LEVEL_MIRRORS,
+        update: UpdateType::SafeDowngrade,
+    };
+    cluster.run(|it| it.update_features(&[update], false)).unwrap();
+    cluster.sync(source_topic(1, 3, "2000"));
+    assert!(cluster.image.to_records().iter().all(|it| it.level() <= LEVEL_MIRRORS));
+}
+
+#[test]
+fn a_repair_keeps_or_names_the_history_that_the_source_lacks() {
+    for (source_start, expected) in
+        [(7, "from offset 7 on aside; groups"), (5, "offsets 0 to 4 will not return")]
+    {
+        let mut cluster = Cluster::mirroring();
+        cluster.set("cleanup.policy", "compact");
+        cluster.stop_at(7);
+        assert!(cluster.link().may_be_rewound(0));
+        let report = cluster.repair_from(source_start);
+        assert!(report.repaired[0].contains(expected), "{report:?}");
+        assert!(!cluster.link().may_be_rewound(0));
+    }
+}
+
+#[test]
+fn brokers_learn_when_a_partition_must_hold_its_uploads() {
+    let mut cluster = Cluster::mirroring();
+    let older = cluster.image.clone();
+    cluster.stop_at(7);
+    assert_eq!(cluster.image.changed_partitions(cluster.image.topic("t").unwrap(), &older), [0]);
 }

@@ -89,7 +89,7 @@ impl Run {
     }
 
     /// Reads a partition. After a promotion, this also waits for its transactions to end.
-    async fn read(&self, side: &Side, name: &TopicPartition) -> Log {
+    pub(super) async fn read(&self, side: &Side, name: &TopicPartition) -> Log {
         let read = async |admin: &Admin| -> Result<Log, Error> {
             let names = [name.clone()].into();
             let bound = async |spec| {

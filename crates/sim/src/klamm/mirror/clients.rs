@@ -31,18 +31,19 @@ pub(super) struct Clients {
     pub(super) ctx: ClientContext,
     /// The records that were acknowledged outside a transaction, or whose commit was.
     pub(super) committed: RefCell<RecordSets>,
+    /// The producer ID and the records of each transaction whose commit was requested.
+    pub(super) transactions: RefCell<Vec<(i64, RecordSets)>>,
 }
 
 impl Clients {
     pub(super) fn new(ctx: ClientContext) -> Rc<Self> {
-        Rc::new(Self { ctx, committed: RefCell::default() })
+        Rc::new(Self { ctx, committed: RefCell::default(), transactions: RefCell::default() })
     }
 
     /// Starts the producers and optionally a group, and returns their hosts.
     pub(super) fn start(self: &Rc<Self>, simulation: &Simulation, has_group: bool) -> Vec<HostId> {
         let start = |name: &str, work: &dyn Fn(World, Rc<Self>) -> LocalFuture<()>| {
-            let host = simulation
-                .add_host(&format!("{name}-of-{}", self.ctx.prefix.trim_end_matches('-')));
+            let host = simulation.add_host(&format!("{name}-{}", simulation.hosts().len()));
             simulation.start(host, |world| work(world, Rc::clone(self)));
             host
         };
@@ -86,6 +87,13 @@ impl Clients {
         let Ok(delivery) = producer.send(record).await else { return false };
         delivery.wait().await.is_ok()
             && self.committed.borrow_mut().entry(to.clone()).or_default().insert(id)
+    }
+
+    /// Writes one record, however many attempts that takes.
+    pub(super) async fn write_to(&self, world: &World, partition: &TopicPartition) {
+        while !self.send(&self.new_producer(world), partition).await {
+            world.clock.sleep(RETRY_BACKOFF).await;
+        }
     }
 
     /// The cluster's first producers write one record to each partition. If both clusters gave out the
@@ -147,6 +155,7 @@ impl Clients {
         producer: &mut TransactionalProducer,
         written: RecordSets,
     ) -> Result<(), Error> {
+        self.transactions.borrow_mut().push((producer.identity().0, written.clone()));
         producer.commit().await?;
         for (partition, ids) in written {
             self.committed.borrow_mut().entry(partition).or_default().extend(ids);
@@ -173,7 +182,7 @@ impl Clients {
         }
     }
 
-    /// Acts as a group that keeps up with the source.
+    /// Acts as a group that keeps up with the source. The metadata of each commit lists all ends before it.
     async fn commit_offsets(self: Rc<Self>, world: World) {
         loop {
             let admin = Admin::new(self.ctx.cluster(&world, Duration::ZERO));
@@ -181,8 +190,17 @@ impl Clients {
                 .offsets_or_end(OffsetSpec::Latest, &partitions().into(), Isolation::Uncommitted)
                 .await;
             if let Ok(ends) = ends {
-                let committed =
-                    |(it, offset)| (it, CommittedOffset { offset, ..Default::default() });
+                let metadata = ends.values().map(i64::to_string).collect::<Vec<_>>().join(" ");
+                let committed = |(it, offset)| {
+                    (
+                        it,
+                        CommittedOffset {
+                            offset,
+                            metadata: metadata.clone(),
+                            ..Default::default()
+                        },
+                    )
+                };
                 // The audit reads the group's offsets from both clusters, so the outcome does not matter.
                 let _ =
                     admin.commit_offsets(GROUP, &ends.into_iter().map(committed).collect()).await;

@@ -36,12 +36,12 @@ impl Run {
         required
     }
 
-    fn stop(&self, clients: &[HostId]) {
+    pub(super) fn stop(&self, clients: &[HostId]) {
         clients.iter().for_each(|it| self.simulation.kill(*it));
     }
 
     /// Requests the state, and may restart a broker before the mirror gets there.
-    async fn promote(&self, state: MirrorState) {
+    pub(super) async fn promote(&self, state: MirrorState) {
         self.set_state(state).await;
         if self.draw("interrupt", 2) == 0 {
             self.sleep_up_to("delay", 3000).await;

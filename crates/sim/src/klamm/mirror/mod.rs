@@ -5,6 +5,7 @@
 
 mod audit;
 mod clients;
+pub(super) mod drills;
 mod endings;
 mod faults;
 
@@ -22,7 +23,7 @@ use world::World;
 use world::simulated::{HostId, Simulation};
 
 use self::clients::Clients;
-use super::{ClientContext, Klamm, ORDERS, PORT, RETRY_BACKOFF, VIEWS, Workload, bucket, draw};
+use super::{ClientContext, Klamm, ORDERS, PORT, RETRY_BACKOFF, VIEWS, bucket, draw};
 use crate::checks::mirror::{Ending, FIRST_COPY_PRODUCER};
 use crate::faults::FaultCounts;
 use crate::runner::{SharedHistory, System};
@@ -92,7 +93,7 @@ impl Run {
     fn new(klamm: Klamm, simulation: Simulation, history: &SharedHistory) -> Self {
         let world = simulation.world(simulation.add_host("admin"));
         let size = if draw(&world, "source-size", 3) == 0 { 3 } else { 1 };
-        let source = Klamm { is_source: true, ..Klamm::new(size).with_workload(Workload::Mirror) };
+        let source = Klamm { is_source: true, ..Klamm::new(size).with_workload(klamm.workload) };
         let add = |id| simulation.add_host(&format!("{SOURCE_PREFIX}{id}"));
         source.hosts.replace((0..size).map(add).collect());
         let side = |klamm: Klamm, prefix, first_producer: u32| {

@@ -5,7 +5,7 @@ pub mod request {
     use crate::codec::prelude::*;
 
     /// `AlterMirrorRequest`, version 0.
-    #[derive(Clone, Debug, Default, PartialEq)]
+    #[derive(Clone, Debug, PartialEq)]
     pub struct AlterMirrorRequest {
         /// In every version.
         pub name: Str,
@@ -17,20 +17,58 @@ pub mod request {
         pub state: Option<Str>,
         /// In every version.
         pub settings: Vec<MirrorSetting>,
+        /// In every version; may be null; tag 0.
+        pub topic: Option<Str>,
+        /// In every version; tag 1; default `-1`.
+        pub partition: i32,
         /// Tagged fields that this build does not know.
         pub unknown: TaggedFields,
     }
 
+    impl Default for AlterMirrorRequest {
+        fn default() -> Self {
+            Self {
+                name: Str::EMPTY,
+                operation: 0,
+                owner: None,
+                state: None,
+                settings: Vec::new(),
+                topic: None,
+                partition: -1,
+                unknown: TaggedFields::EMPTY,
+            }
+        }
+    }
+
     impl AlterMirrorRequest {
         fn read(r: &mut Reader, v: i16) -> Result<Self, DecodeError> {
-            Ok(Self {
+            let mut this = Self {
                 name: r.str(true)?,
                 operation: r.i8()?,
                 owner: r.str_opt(true)?,
                 state: r.str_opt(true)?,
                 settings: r.array(true, 3, |r| MirrorSetting::read(r, v))?,
-                unknown: r.tags(true)?,
-            })
+                topic: None,
+                partition: -1,
+                unknown: TaggedFields::EMPTY,
+            };
+            for _ in 0..r.tag_count()? {
+                let (tag, mut field) = r.tag()?;
+                match tag {
+                    0 => {
+                        let r = &mut field;
+                        this.topic = r.str_opt(true)?;
+                        r.finish()?;
+                    }
+                    1 => {
+                        let r = &mut field;
+                        this.partition = r.i32()?;
+                        r.finish()?;
+                    }
+                    _ => this.unknown.push(tag, field.take_rest()),
+                }
+            }
+            Ok(this)
         }
 
         fn write(&self, w: &mut Writer, v: i16) -> Result<(), EncodeError> {
@@ -39,7 +77,23 @@ pub mod request {
             w.str_opt(true, self.owner.as_ref())?;
             w.str_opt(true, self.state.as_ref())?;
             w.array(true, &self.settings, |w, x| x.write(w, v))?;
-            w.tags(true, &self.unknown, "AlterMirrorRequest", v)
+            let tag_0 = self.topic.is_some();
+            let tag_1 = self.partition != -1;
+            let mut unknown = self.unknown.as_slice();
+            w.tag_count(usize::from(tag_0) + usize::from(tag_1), &self.unknown)?;
+            if tag_0 {
+                w.tag(&mut unknown, 0, |w| {
+                    w.str_opt(true, self.topic.as_ref())?;
+                    Ok(())
+                })?;
+            }
+            if tag_1 {
+                w.tag(&mut unknown, 1, |w| {
+                    w.i32(self.partition);
+                    Ok(())
+                })?;
+            }
+            w.tags_rest(unknown)
         }
     }
 
@@ -81,23 +135,62 @@ pub mod response {
         pub error_code: i16,
         /// In every version; may be null.
         pub error_message: Option<Str>,
+        /// In every version; tag 0.
+        pub repairs: Vec<Str>,
+        /// In every version; tag 1.
+        pub refused_repairs: Vec<Str>,
         /// Tagged fields that this build does not know.
         pub unknown: TaggedFields,
     }
 
     impl AlterMirrorResponse {
         fn read(r: &mut Reader, _v: i16) -> Result<Self, DecodeError> {
-            Ok(Self {
+            let mut this = Self {
                 error_code: r.i16()?,
                 error_message: r.str_opt(true)?,
-                unknown: r.tags(true)?,
-            })
+                repairs: Vec::new(),
+                refused_repairs: Vec::new(),
+                unknown: TaggedFields::EMPTY,
+            };
+            for _ in 0..r.tag_count()? {
+                let (tag, mut field) = r.tag()?;
+                match tag {
+                    0 => {
+                        let r = &mut field;
+                        this.repairs = r.array(true, 1, |r| r.str(true))?;
+                        r.finish()?;
+                    }
+                    1 => {
+                        let r = &mut field;
+                        this.refused_repairs = r.array(true, 1, |r| r.str(true))?;
+                        r.finish()?;
+                    }
+                    _ => this.unknown.push(tag, field.take_rest()),
+                }
+            }
+            Ok(this)
         }
 
-        fn write(&self, w: &mut Writer, v: i16) -> Result<(), EncodeError> {
+        fn write(&self, w: &mut Writer, _v: i16) -> Result<(), EncodeError> {
             w.i16(self.error_code);
             w.str_opt(true, self.error_message.as_ref())?;
-            w.tags(true, &self.unknown, "AlterMirrorResponse", v)
+            let tag_0 = !self.repairs.is_empty();
+            let tag_1 = !self.refused_repairs.is_empty();
+            let mut unknown = self.unknown.as_slice();
+            w.tag_count(usize::from(tag_0) + usize::from(tag_1), &self.unknown)?;
+            if tag_0 {
+                w.tag(&mut unknown, 0, |w| {
+                    w.array(true, &self.repairs, |w, x| w.str(true, x))?;
+                    Ok(())
+                })?;
+            }
+            if tag_1 {
+                w.tag(&mut unknown, 1, |w| {
+                    w.array(true, &self.refused_repairs, |w, x| w.str(true, x))?;
+                    Ok(())
+                })?;
+            }
+            w.tags_rest(unknown)
         }
     }
 

@@ -11,19 +11,47 @@ pub mod request {
         pub name: Option<Str>,
         /// In every version.
         pub include_topics: bool,
+        /// In every version; may be null; tag 0.
+        pub former_source: Option<Str>,
         /// Tagged fields that this build does not know.
         pub unknown: TaggedFields,
     }
 
     impl DescribeMirrorsRequest {
         fn read(r: &mut Reader, _v: i16) -> Result<Self, DecodeError> {
-            Ok(Self { name: r.str_opt(true)?, include_topics: r.bool()?, unknown: r.tags(true)? })
+            let mut this = Self {
+                name: r.str_opt(true)?,
+                include_topics: r.bool()?,
+                former_source: None,
+                unknown: TaggedFields::EMPTY,
+            };
+            for _ in 0..r.tag_count()? {
+                let (tag, mut field) = r.tag()?;
+                match tag {
+                    0 => {
+                        let r = &mut field;
+                        this.former_source = r.str_opt(true)?;
+                        r.finish()?;
+                    }
+                    _ => this.unknown.push(tag, field.take_rest()),
+                }
+            }
+            Ok(this)
         }
 
-        fn write(&self, w: &mut Writer, v: i16) -> Result<(), EncodeError> {
+        fn write(&self, w: &mut Writer, _v: i16) -> Result<(), EncodeError> {
             w.str_opt(true, self.name.as_ref())?;
             w.bool(self.include_topics);
-            w.tags(true, &self.unknown, "DescribeMirrorsRequest", v)
+            let tag_0 = self.former_source.is_some();
+            let mut unknown = self.unknown.as_slice();
+            w.tag_count(usize::from(tag_0), &self.unknown)?;
+            if tag_0 {
+                w.tag(&mut unknown, 0, |w| {
+                    w.str_opt(true, self.former_source.as_ref())?;
+                    Ok(())
+                })?;
+            }
+            w.tags_rest(unknown)
         }
     }
 
@@ -44,25 +72,49 @@ pub mod response {
         pub error_message: Option<Str>,
         /// In every version.
         pub mirrors: Vec<DescribedMirror>,
+        /// In every version; tag 0.
+        pub former_mirror: Bytes,
         /// Tagged fields that this build does not know.
         pub unknown: TaggedFields,
     }
 
     impl DescribeMirrorsResponse {
         fn read(r: &mut Reader, v: i16) -> Result<Self, DecodeError> {
-            Ok(Self {
+            let mut this = Self {
                 error_code: r.i16()?,
                 error_message: r.str_opt(true)?,
                 mirrors: r.array(true, 81, |r| DescribedMirror::read(r, v))?,
-                unknown: r.tags(true)?,
-            })
+                former_mirror: Bytes::new(),
+                unknown: TaggedFields::EMPTY,
+            };
+            for _ in 0..r.tag_count()? {
+                let (tag, mut field) = r.tag()?;
+                match tag {
+                    0 => {
+                        let r = &mut field;
+                        this.former_mirror = r.bytes(true)?;
+                        r.finish()?;
+                    }
+                    _ => this.unknown.push(tag, field.take_rest()),
+                }
+            }
+            Ok(this)
         }
 
         fn write(&self, w: &mut Writer, v: i16) -> Result<(), EncodeError> {
             w.i16(self.error_code);
             w.str_opt(true, self.error_message.as_ref())?;
             w.array(true, &self.mirrors, |w, x| x.write(w, v))?;
-            w.tags(true, &self.unknown, "DescribeMirrorsResponse", v)
+            let tag_0 = !self.former_mirror.is_empty();
+            let mut unknown = self.unknown.as_slice();
+            w.tag_count(usize::from(tag_0), &self.unknown)?;
+            if tag_0 {
+                w.tag(&mut unknown, 0, |w| {
+                    w.bytes(true, &self.former_mirror)?;
+                    Ok(())
+                })?;
+            }
+            w.tags_rest(unknown)
         }
     }
 
@@ -107,6 +159,20 @@ pub mod response {
         pub topics: Vec<MirroredTopic>,
         /// In every version.
         pub aborted: Vec<AbortedByPromotion>,
+        /// In every version; tag 0.
+        pub unexamined: Vec<Str>,
+        /// In every version; tag 1.
+        pub is_lag_unbounded: bool,
+        /// In every version; tag 2.
+        pub is_cutting_over_part: bool,
+        /// In every version; tag 3.
+        pub has_part: bool,
+        /// In every version; tag 4.
+        pub moved_groups: Vec<Str>,
+        /// In every version; tag 5.
+        pub moved_topics: Vec<Str>,
+        /// In every version; tag 6.
+        pub released_groups: Vec<Str>,
         /// Tagged fields that this build does not know.
         pub unknown: TaggedFields,
     }
@@ -133,6 +199,13 @@ pub mod response {
                 problems: Vec::new(),
                 topics: Vec::new(),
                 aborted: Vec::new(),
+                unexamined: Vec::new(),
+                is_lag_unbounded: false,
+                is_cutting_over_part: false,
+                has_part: false,
+                moved_groups: Vec::new(),
+                moved_topics: Vec::new(),
+                released_groups: Vec::new(),
                 unknown: TaggedFields::EMPTY,
             }
         }
@@ -140,7 +213,7 @@ pub mod response {
 
     impl DescribedMirror {
         fn read(r: &mut Reader, v: i16) -> Result<Self, DecodeError> {
-            Ok(Self {
+            let mut this = Self {
                 name: r.str(true)?,
                 state: r.str(true)?,
                 state_since_ms: r.i64()?,
@@ -160,8 +233,57 @@ pub mod response {
                 problems: r.array(true, 3, |r| MirrorProblem::read(r, v))?,
                 topics: r.array(true, 3, |r| MirroredTopic::read(r, v))?,
                 aborted: r.array(true, 22, |r| AbortedByPromotion::read(r, v))?,
-                unknown: r.tags(true)?,
-            })
+                unexamined: Vec::new(),
+                is_lag_unbounded: false,
+                is_cutting_over_part: false,
+                has_part: false,
+                moved_groups: Vec::new(),
+                moved_topics: Vec::new(),
+                released_groups: Vec::new(),
+                unknown: TaggedFields::EMPTY,
+            };
+            for _ in 0..r.tag_count()? {
+                let (tag, mut field) = r.tag()?;
+                match tag {
+                    0 => {
+                        let r = &mut field;
+                        this.unexamined = r.array(true, 1, |r| r.str(true))?;
+                        r.finish()?;
+                    }
+                    1 => {
+                        let r = &mut field;
+                        this.is_lag_unbounded = r.bool()?;
+                        r.finish()?;
+                    }
+                    2 => {
+                        let r = &mut field;
+                        this.is_cutting_over_part = r.bool()?;
+                        r.finish()?;
+                    }
+                    3 => {
+                        let r = &mut field;
+                        this.has_part = r.bool()?;
+                        r.finish()?;
+                    }
+                    4 => {
+                        let r = &mut field;
+                        this.moved_groups = r.array(true, 1, |r| r.str(true))?;
+                        r.finish()?;
+                    }
+                    5 => {
+                        let r = &mut field;
+                        this.moved_topics = r.array(true, 1, |r| r.str(true))?;
+                        r.finish()?;
+                    }
+                    6 => {
+                        let r = &mut field;
+                        this.released_groups = r.array(true, 1, |r| r.str(true))?;
+                        r.finish()?;
+                    }
+                    _ => this.unknown.push(tag, field.take_rest()),
+                }
+            }
+            Ok(this)
         }
 
         fn write(&self, w: &mut Writer, v: i16) -> Result<(), EncodeError> {
@@ -184,7 +306,67 @@ pub mod response {
             w.array(true, &self.problems, |w, x| x.write(w, v))?;
             w.array(true, &self.topics, |w, x| x.write(w, v))?;
             w.array(true, &self.aborted, |w, x| x.write(w, v))?;
-            w.tags(true, &self.unknown, "DescribedMirror", v)
+            let tag_0 = !self.unexamined.is_empty();
+            let tag_1 = self.is_lag_unbounded;
+            let tag_2 = self.is_cutting_over_part;
+            let tag_3 = self.has_part;
+            let tag_4 = !self.moved_groups.is_empty();
+            let tag_5 = !self.moved_topics.is_empty();
+            let tag_6 = !self.released_groups.is_empty();
+            let mut unknown = self.unknown.as_slice();
+            w.tag_count(
+                usize::from(tag_0)
+                    + usize::from(tag_1)
+                    + usize::from(tag_2)
+                    + usize::from(tag_3)
+                    + usize::from(tag_4)
+                    + usize::from(tag_5)
+                    + usize::from(tag_6),
+                &self.unknown,
+            )?;
+            if tag_0 {
+                w.tag(&mut unknown, 0, |w| {
+                    w.array(true, &self.unexamined, |w, x| w.str(true, x))?;
+                    Ok(())
+                })?;
+            }
+            if tag_1 {
+                w.tag(&mut unknown, 1, |w| {
+                    w.bool(self.is_lag_unbounded);
+                    Ok(())
+                })?;
+            }
+            if tag_2 {
+                w.tag(&mut unknown, 2, |w| {
+                    w.bool(self.is_cutting_over_part);
+                    Ok(())
+                })?;
+            }
+            if tag_3 {
+                w.tag(&mut unknown, 3, |w| {
+                    w.bool(self.has_part);
+                    Ok(())
+                })?;
+            }
+            if tag_4 {
+                w.tag(&mut unknown, 4, |w| {
+                    w.array(true, &self.moved_groups, |w, x| w.str(true, x))?;
+                    Ok(())
+                })?;
+            }
+            if tag_5 {
+                w.tag(&mut unknown, 5, |w| {
+                    w.array(true, &self.moved_topics, |w, x| w.str(true, x))?;
+                    Ok(())
+                })?;
+            }
+            if tag_6 {
+                w.tag(&mut unknown, 6, |w| {
+                    w.array(true, &self.released_groups, |w, x| w.str(true, x))?;
+                    Ok(())
+                })?;
+            }
+            w.tags_rest(unknown)
         }
     }
 
@@ -218,19 +400,47 @@ pub mod response {
         pub reason: Str,
         /// In every version.
         pub message: Str,
+        /// In every version; tag 0.
+        pub is_unrelated: bool,
         /// Tagged fields that this build does not know.
         pub unknown: TaggedFields,
     }
 
     impl MirrorProblem {
         fn read(r: &mut Reader, _v: i16) -> Result<Self, DecodeError> {
-            Ok(Self { reason: r.str(true)?, message: r.str(true)?, unknown: r.tags(true)? })
+            let mut this = Self {
+                reason: r.str(true)?,
+                message: r.str(true)?,
+                is_unrelated: false,
+                unknown: TaggedFields::EMPTY,
+            };
+            for _ in 0..r.tag_count()? {
+                let (tag, mut field) = r.tag()?;
+                match tag {
+                    0 => {
+                        let r = &mut field;
+                        this.is_unrelated = r.bool()?;
+                        r.finish()?;
+                    }
+                    _ => this.unknown.push(tag, field.take_rest()),
+                }
+            }
+            Ok(this)
         }
 
-        fn write(&self, w: &mut Writer, v: i16) -> Result<(), EncodeError> {
+        fn write(&self, w: &mut Writer, _v: i16) -> Result<(), EncodeError> {
             w.str(true, &self.reason)?;
             w.str(true, &self.message)?;
-            w.tags(true, &self.unknown, "MirrorProblem", v)
+            let tag_0 = self.is_unrelated;
+            let mut unknown = self.unknown.as_slice();
+            w.tag_count(usize::from(tag_0), &self.unknown)?;
+            if tag_0 {
+                w.tag(&mut unknown, 0, |w| {
+                    w.bool(self.is_unrelated);
+                    Ok(())
+                })?;
+            }
+            w.tags_rest(unknown)
         }
     }
 
@@ -241,23 +451,62 @@ pub mod response {
         pub name: Str,
         /// In every version.
         pub partitions: Vec<MirroredPartition>,
+        /// In every version; tag 0.
+        pub is_promoted: bool,
+        /// In every version; tag 1.
+        pub recent_producers: Vec<i64>,
         /// Tagged fields that this build does not know.
         pub unknown: TaggedFields,
     }
 
     impl MirroredTopic {
         fn read(r: &mut Reader, v: i16) -> Result<Self, DecodeError> {
-            Ok(Self {
+            let mut this = Self {
                 name: r.str(true)?,
                 partitions: r.array(true, 30, |r| MirroredPartition::read(r, v))?,
-                unknown: r.tags(true)?,
-            })
+                is_promoted: false,
+                recent_producers: Vec::new(),
+                unknown: TaggedFields::EMPTY,
+            };
+            for _ in 0..r.tag_count()? {
+                let (tag, mut field) = r.tag()?;
+                match tag {
+                    0 => {
+                        let r = &mut field;
+                        this.is_promoted = r.bool()?;
+                        r.finish()?;
+                    }
+                    1 => {
+                        let r = &mut field;
+                        this.recent_producers = r.array(true, 8, Reader::i64)?;
+                        r.finish()?;
+                    }
+                    _ => this.unknown.push(tag, field.take_rest()),
+                }
+            }
+            Ok(this)
         }
 
         fn write(&self, w: &mut Writer, v: i16) -> Result<(), EncodeError> {
             w.str(true, &self.name)?;
             w.array(true, &self.partitions, |w, x| x.write(w, v))?;
-            w.tags(true, &self.unknown, "MirroredTopic", v)
+            let tag_0 = self.is_promoted;
+            let tag_1 = !self.recent_producers.is_empty();
+            let mut unknown = self.unknown.as_slice();
+            w.tag_count(usize::from(tag_0) + usize::from(tag_1), &self.unknown)?;
+            if tag_0 {
+                w.tag(&mut unknown, 0, |w| {
+                    w.bool(self.is_promoted);
+                    Ok(())
+                })?;
+            }
+            if tag_1 {
+                w.tag(&mut unknown, 1, |w| {
+                    w.plain(true, &self.recent_producers, Writer::i64)?;
+                    Ok(())
+                })?;
+            }
+            w.tags_rest(unknown)
         }
     }
 

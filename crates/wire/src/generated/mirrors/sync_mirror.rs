@@ -5,7 +5,7 @@ pub mod request {
     use crate::codec::prelude::*;
 
     /// `SyncMirrorRequest`, version 0.
-    #[derive(Clone, Debug, Default, PartialEq)]
+    #[derive(Clone, Debug, PartialEq)]
     pub struct SyncMirrorRequest {
         /// In every version.
         pub name: Str,
@@ -13,25 +13,61 @@ pub mod request {
         pub topic_ids: Vec<Uuid>,
         /// In every version.
         pub groups: Vec<ImportedGroup>,
+        /// In every version; tag 0; default `-1`.
+        pub transactions_since_ms: i64,
         /// Tagged fields that this build does not know.
         pub unknown: TaggedFields,
     }
 
+    impl Default for SyncMirrorRequest {
+        fn default() -> Self {
+            Self {
+                name: Str::EMPTY,
+                topic_ids: Vec::new(),
+                groups: Vec::new(),
+                transactions_since_ms: -1,
+                unknown: TaggedFields::EMPTY,
+            }
+        }
+    }
+
     impl SyncMirrorRequest {
         fn read(r: &mut Reader, v: i16) -> Result<Self, DecodeError> {
-            Ok(Self {
+            let mut this = Self {
                 name: r.str(true)?,
                 topic_ids: r.array(true, 16, Reader::uuid)?,
                 groups: r.array(true, 4, |r| ImportedGroup::read(r, v))?,
-                unknown: r.tags(true)?,
-            })
+                transactions_since_ms: -1,
+                unknown: TaggedFields::EMPTY,
+            };
+            for _ in 0..r.tag_count()? {
+                let (tag, mut field) = r.tag()?;
+                match tag {
+                    0 => {
+                        let r = &mut field;
+                        this.transactions_since_ms = r.i64()?;
+                        r.finish()?;
+                    }
+                    _ => this.unknown.push(tag, field.take_rest()),
+                }
+            }
+            Ok(this)
         }
 
         fn write(&self, w: &mut Writer, v: i16) -> Result<(), EncodeError> {
             w.str(true, &self.name)?;
             w.plain(true, &self.topic_ids, Writer::uuid)?;
             w.array(true, &self.groups, |w, x| x.write(w, v))?;
-            w.tags(true, &self.unknown, "SyncMirrorRequest", v)
+            let tag_0 = self.transactions_since_ms != -1;
+            let mut unknown = self.unknown.as_slice();
+            w.tag_count(usize::from(tag_0), &self.unknown)?;
+            if tag_0 {
+                w.tag(&mut unknown, 0, |w| {
+                    w.i64(self.transactions_since_ms);
+                    Ok(())
+                })?;
+            }
+            w.tags_rest(unknown)
         }
     }
 
@@ -77,27 +113,51 @@ pub mod request {
         pub offset: i64,
         /// In every version.
         pub metadata: Str,
+        /// In every version; tag 0.
+        pub only_if_missing: bool,
         /// Tagged fields that this build does not know.
         pub unknown: TaggedFields,
     }
 
     impl ImportedOffset {
         fn read(r: &mut Reader, _v: i16) -> Result<Self, DecodeError> {
-            Ok(Self {
+            let mut this = Self {
                 topic_id: r.uuid()?,
                 index: r.i32()?,
                 offset: r.i64()?,
                 metadata: r.str(true)?,
-                unknown: r.tags(true)?,
-            })
+                only_if_missing: false,
+                unknown: TaggedFields::EMPTY,
+            };
+            for _ in 0..r.tag_count()? {
+                let (tag, mut field) = r.tag()?;
+                match tag {
+                    0 => {
+                        let r = &mut field;
+                        this.only_if_missing = r.bool()?;
+                        r.finish()?;
+                    }
+                    _ => this.unknown.push(tag, field.take_rest()),
+                }
+            }
+            Ok(this)
         }
 
-        fn write(&self, w: &mut Writer, v: i16) -> Result<(), EncodeError> {
+        fn write(&self, w: &mut Writer, _v: i16) -> Result<(), EncodeError> {
             w.uuid(self.topic_id);
             w.i32(self.index);
             w.i64(self.offset);
             w.str(true, &self.metadata)?;
-            w.tags(true, &self.unknown, "ImportedOffset", v)
+            let tag_0 = self.only_if_missing;
+            let mut unknown = self.unknown.as_slice();
+            w.tag_count(usize::from(tag_0), &self.unknown)?;
+            if tag_0 {
+                w.tag(&mut unknown, 0, |w| {
+                    w.bool(self.only_if_missing);
+                    Ok(())
+                })?;
+            }
+            w.tags_rest(unknown)
         }
     }
 
@@ -141,7 +201,7 @@ pub mod response {
     }
 
     /// `PartitionProgress` of [`SyncMirrorResponse`].
-    #[derive(Clone, Debug, Default, PartialEq)]
+    #[derive(Clone, Debug, PartialEq)]
     pub struct PartitionProgress {
         /// In every version.
         pub topic_id: Uuid,
@@ -163,13 +223,52 @@ pub mod response {
         pub last_error: Option<Str>,
         /// In every version.
         pub open_transactions: Vec<OpenTransaction>,
+        /// In every version; tag 0; default `-1`.
+        pub leader_epoch: i32,
+        /// In every version; tag 1.
+        pub awaits_source_epoch: bool,
+        /// In every version; tag 2.
+        pub source_epoch: i32,
+        /// In every version; tag 3.
+        pub source_epoch_start: i64,
+        /// In every version; tag 4; default `-1`.
+        pub diverged_at: i64,
+        /// In every version; tag 5.
+        pub recent_producers: Vec<i64>,
+        /// In every version; tag 6.
+        pub needs_recount: bool,
         /// Tagged fields that this build does not know.
         pub unknown: TaggedFields,
     }
 
+    impl Default for PartitionProgress {
+        fn default() -> Self {
+            Self {
+                topic_id: Uuid::ZERO,
+                index: 0,
+                start_offset: 0,
+                high_watermark: 0,
+                end_offset: 0,
+                is_copying: false,
+                is_verified: false,
+                stop_reason: None,
+                last_error: None,
+                open_transactions: Vec::new(),
+                leader_epoch: -1,
+                awaits_source_epoch: false,
+                source_epoch: 0,
+                source_epoch_start: 0,
+                diverged_at: -1,
+                recent_producers: Vec::new(),
+                needs_recount: false,
+                unknown: TaggedFields::EMPTY,
+            }
+        }
+    }
+
     impl PartitionProgress {
         fn read(r: &mut Reader, v: i16) -> Result<Self, DecodeError> {
-            Ok(Self {
+            let mut this = Self {
                 topic_id: r.uuid()?,
                 index: r.i32()?,
                 start_offset: r.i64()?,
@@ -180,8 +279,57 @@ pub mod response {
                 stop_reason: r.str_opt(true)?,
                 last_error: r.str_opt(true)?,
                 open_transactions: r.array(true, 17, |r| OpenTransaction::read(r, v))?,
-                unknown: r.tags(true)?,
-            })
+                leader_epoch: -1,
+                awaits_source_epoch: false,
+                source_epoch: 0,
+                source_epoch_start: 0,
+                diverged_at: -1,
+                recent_producers: Vec::new(),
+                needs_recount: false,
+                unknown: TaggedFields::EMPTY,
+            };
+            for _ in 0..r.tag_count()? {
+                let (tag, mut field) = r.tag()?;
+                match tag {
+                    0 => {
+                        let r = &mut field;
+                        this.leader_epoch = r.i32()?;
+                        r.finish()?;
+                    }
+                    1 => {
+                        let r = &mut field;
+                        this.awaits_source_epoch = r.bool()?;
+                        r.finish()?;
+                    }
+                    2 => {
+                        let r = &mut field;
+                        this.source_epoch = r.i32()?;
+                        r.finish()?;
+                    }
+                    3 => {
+                        let r = &mut field;
+                        this.source_epoch_start = r.i64()?;
+                        r.finish()?;
+                    }
+                    4 => {
+                        let r = &mut field;
+                        this.diverged_at = r.i64()?;
+                        r.finish()?;
+                    }
+                    5 => {
+                        let r = &mut field;
+                        this.recent_producers = r.array(true, 8, Reader::i64)?;
+                        r.finish()?;
+                    }
+                    6 => {
+                        let r = &mut field;
+                        this.needs_recount = r.bool()?;
+                        r.finish()?;
+                    }
+                    _ => this.unknown.push(tag, field.take_rest()),
+                }
+            }
+            Ok(this)
         }
 
         fn write(&self, w: &mut Writer, v: i16) -> Result<(), EncodeError> {
@@ -195,7 +343,67 @@ pub mod response {
             w.str_opt(true, self.stop_reason.as_ref())?;
             w.str_opt(true, self.last_error.as_ref())?;
             w.array(true, &self.open_transactions, |w, x| x.write(w, v))?;
-            w.tags(true, &self.unknown, "PartitionProgress", v)
+            let tag_0 = self.leader_epoch != -1;
+            let tag_1 = self.awaits_source_epoch;
+            let tag_2 = self.source_epoch != 0;
+            let tag_3 = self.source_epoch_start != 0;
+            let tag_4 = self.diverged_at != -1;
+            let tag_5 = !self.recent_producers.is_empty();
+            let tag_6 = self.needs_recount;
+            let mut unknown = self.unknown.as_slice();
+            w.tag_count(
+                usize::from(tag_0)
+                    + usize::from(tag_1)
+                    + usize::from(tag_2)
+                    + usize::from(tag_3)
+                    + usize::from(tag_4)
+                    + usize::from(tag_5)
+                    + usize::from(tag_6),
+                &self.unknown,
+            )?;
+            if tag_0 {
+                w.tag(&mut unknown, 0, |w| {
+                    w.i32(self.leader_epoch);
+                    Ok(())
+                })?;
+            }
+            if tag_1 {
+                w.tag(&mut unknown, 1, |w| {
+                    w.bool(self.awaits_source_epoch);
+                    Ok(())
+                })?;
+            }
+            if tag_2 {
+                w.tag(&mut unknown, 2, |w| {
+                    w.i32(self.source_epoch);
+                    Ok(())
+                })?;
+            }
+            if tag_3 {
+                w.tag(&mut unknown, 3, |w| {
+                    w.i64(self.source_epoch_start);
+                    Ok(())
+                })?;
+            }
+            if tag_4 {
+                w.tag(&mut unknown, 4, |w| {
+                    w.i64(self.diverged_at);
+                    Ok(())
+                })?;
+            }
+            if tag_5 {
+                w.tag(&mut unknown, 5, |w| {
+                    w.plain(true, &self.recent_producers, Writer::i64)?;
+                    Ok(())
+                })?;
+            }
+            if tag_6 {
+                w.tag(&mut unknown, 6, |w| {
+                    w.bool(self.needs_recount);
+                    Ok(())
+                })?;
+            }
+            w.tags_rest(unknown)
         }
     }
 

@@ -1,0 +1,226 @@
+//! Lets stopped partitions continue. Each way costs records, so a user has to ask for it.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use wire::mirror::{MirrorState, StopReason};
+use wire::ownership::{Change, Object, ObjectKind};
+
+use super::MirrorError;
+use crate::ids::{LeaderEpoch, Offset, TopicPartition};
+use crate::metadata::controller::{Controller, Decision};
+use crate::metadata::features::LEVEL_MIRROR_HISTORY;
+use crate::metadata::image::{LogTruncation, MirrorLink, Partition, Topic};
+use crate::metadata::record::{Record, Resource};
+
+/// The partitions to repair.
+#[derive(Clone, Debug)]
+pub struct RepairTarget {
+    /// The mirror's name.
+    pub mirror: Arc<str>,
+    /// The only topic.
+    pub topic: Option<String>,
+    /// The only partition of that topic. It is copied again if it has not stopped.
+    pub partition: Option<i32>,
+    /// Whether to change nothing.
+    pub is_preview: bool,
+    /// The current time.
+    pub now_ms: i64,
+    /// The partitions that were just read in both clusters.
+    pub bounds: BTreeMap<TopicPartition, LogBounds>,
+}
+
+/// Where a partition starts and ends in both clusters.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct LogBounds {
+    /// The log start offset on this cluster.
+    pub copy_start: Offset,
+    /// The log end offset on this cluster.
+    pub copy_end: Offset,
+    /// The source's log start offset.
+    pub source_start: Offset,
+    /// The source's high watermark.
+    pub source_end: Offset,
+}
+
+/// A sentence for each partition of a repair.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct RepairReport {
+    /// What is done.
+    pub repaired: Vec<String>,
+    /// Why nothing is done.
+    pub refused: Vec<String>,
+}
+
+#[derive(Clone, Copy)]
+enum Repair {
+    /// Continue at the source's log start offset.
+    Skip,
+    /// Set aside the records from this offset on, and copy the source's.
+    Rewind(Offset, LogBounds),
+}
+
+impl Controller<'_> {
+    /// Repairs partitions, or previews that.
+    pub fn repair_mirror(
+        &self,
+        target: &RepairTarget,
+    ) -> Decision<Result<RepairReport, MirrorError>> {
+        if let Err(error) = self.check_repair_target(target) {
+            return Decision::reply_only(Err(error));
+        }
+        let mut records = Vec::new();
+        let mut report = RepairReport::default();
+        let topics = self.image.read_only_topics(&target.mirror);
+        for (topic, link) in topics
+            .filter(|(topic, _)| target.topic.as_deref().is_none_or(|name| *name == *topic.name))
+        {
+            let mut next = MirrorLink::clone(link);
+            let indexes = target
+                .partition
+                .map_or_else(|| link.stopped.keys().copied().collect(), |index| vec![index]);
+            for index in indexes {
+                let bounds =
+                    target.bounds.get(&TopicPartition::new(Arc::clone(&topic.name), index));
+                match self.plan_repair(topic, link, index, bounds.copied()) {
+                    Ok(repair) => {
+                        records.extend(apply(repair, topic, index, &mut next, target.now_ms));
+                        report.repaired.push(format!(
+                            "{}-{index}: {}",
+                            topic.name,
+                            describe(repair)
+                        ));
+                    }
+                    Err(cause) => report.refused.push(format!("{}-{index}: {cause}", topic.name)),
+                }
+            }
+            records.extend(self.link_record(topic.id, next));
+        }
+        Decision { records, reply: Ok(report) }.unless_validate_only(target.is_preview)
+    }
+
+    fn check_repair_target(&self, target: &RepairTarget) -> Result<(), MirrorError> {
+        self.require_level(LEVEL_MIRROR_HISTORY)?;
+        let mirror = self
+            .image
+            .mirror(&target.mirror)
+            .ok_or_else(|| MirrorError::NotFound(Arc::clone(&target.mirror)))?;
+        // A promotion must not rely on offsets from before a repair.
+        if !matches!(mirror.state, MirrorState::Mirroring | MirrorState::Paused)
+            || mirror.pending_part().is_some()
+        {
+            return Err(MirrorError::Refused(
+                "a repair needs the state Mirroring or Paused, and no pending cut-over".to_owned(),
+            ));
+        }
+        let has_topic = |name: &str| {
+            self.image.read_only_topics(&target.mirror).any(|(topic, _)| *topic.name == *name)
+        };
+        match &target.topic {
+            Some(name) if !has_topic(name) => {
+                Err(MirrorError::Invalid(format!("the mirror does not copy a topic {name}")))
+            }
+            None if target.partition.is_some() => {
+                Err(MirrorError::Invalid("a partition needs a topic".to_owned()))
+            }
+            _ => Ok(()),
+        }
+    }
+
+    fn plan_repair(
+        &self,
+        topic: &Topic,
+        link: &MirrorLink,
+        index: i32,
+        bounds: Option<LogBounds>,
+    ) -> Result<Repair, String> {
+        const DELETE: &str = "save what you need, and delete the topic here to copy it again";
+        let partition = topic.partition(index).ok_or("there is no such partition")?;
+        let overrides = self.image.config(&Resource::Topic(Arc::clone(&topic.name)));
+        let is_compacted = self.settings.topic_lenient(&overrides).cleanup_policy.compact;
+        let stop = link.stopped.get(&index);
+        match stop {
+            Some(StopReason::SourceRecreated) => {
+                return Err(format!("the source has another topic with this name; {DELETE}"));
+            }
+            Some(StopReason::UnsupportedFormat) => {
+                return Err("its oldest records cannot be copied; delete them in the source and run `klamm mirror retry`, or exclude the topic".to_owned());
+            }
+            _ => {}
+        }
+        let bounds = bounds.ok_or("it cannot be read in both clusters, so this may be the only copy; see `klamm mirror status`")?;
+        let offset = match link.history.diverged_at.get(&index) {
+            // Compaction may have dropped earlier values in favor of records that are now set aside.
+            Some(offset) if is_compacted && bounds.source_start != *offset => 0,
+            Some(offset) => *offset,
+            None if !is_compacted && stop == Some(&StopReason::OvertakenByRetention) => {
+                return Ok(Repair::Skip);
+            }
+            None => 0,
+        };
+        let object = Object::new(ObjectKind::Topic, &topic.name);
+        self.image
+            .check_change(self.actor, &object, Change::Trim)
+            .map_err(|refusal| refusal.to_string())?;
+        if topic.manifest_pointers.get(&index).is_some_and(|pointer| pointer.end > offset) {
+            return Err(format!(
+                "records from offset {offset} on are already in the bucket; {DELETE}"
+            ));
+        }
+        if partition.leader.is_none() {
+            return Err("it has no leader".to_owned());
+        }
+        Ok(Repair::Rewind(offset, bounds))
+    }
+}
+
+fn describe(repair: Repair) -> String {
+    let Repair::Rewind(offset, bounds) = repair else {
+        return "skip the records that the source has deleted, and abort the transactions that are open before them".to_owned();
+    };
+    let mut steps = vec![match offset {
+        0 => "set all records aside, and copy what the source still has".to_owned(),
+        _ => format!("set the records from offset {offset} on aside"),
+    }];
+    let first = offset.max(bounds.copy_start);
+    if first < bounds.source_start {
+        steps.push(format!(
+            "offsets {first} to {} will not return, because the source lacks them",
+            bounds.source_start - 1
+        ));
+    }
+    if offset == 0 && bounds.source_end < bounds.copy_end {
+        steps.push(format!(
+            "only this cluster has offsets {} to {}",
+            bounds.source_end,
+            bounds.copy_end - 1
+        ));
+    }
+    steps.push(format!("groups that run here go back to offset {offset}"));
+    steps.join("; ")
+}
+
+fn apply(
+    repair: Repair,
+    topic: &Topic,
+    index: i32,
+    link: &mut MirrorLink,
+    now_ms: i64,
+) -> Option<Record> {
+    let was_overtaken = link.stopped.remove(&index) == Some(StopReason::OvertakenByRetention);
+    let history = &mut link.history;
+    history.diverged_at.remove(&index);
+    if was_overtaken || matches!(repair, Repair::Rewind(0, _)) {
+        history.pending_recounts.remove(&index);
+        history.restarted_at_ms.insert(index, now_ms);
+    }
+    let Repair::Rewind(end_offset, _) = repair else { return None };
+    // The new epoch fences uploads, and tells the records that follow from those that are set aside.
+    let current = topic.partition(index).expect("the plan has checked it");
+    let leader_epoch = LeaderEpoch(current.leader_epoch.0 + 1);
+    let mut partition =
+        Partition { leader_epoch, partition_epoch: current.partition_epoch + 1, ..current.clone() };
+    partition.record_truncation(end_offset);
+    history.rewinds.insert(index, LogTruncation { leader_epoch, end_offset });
+    Some(Record::Partition { topic_id: topic.id, index, partition })
+}

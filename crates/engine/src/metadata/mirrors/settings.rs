@@ -1,0 +1,238 @@
+//! Keeps a mirrored topic's settings in step with the source's.
+
+use std::sync::Arc;
+
+use config::Properties;
+use config::rows::topic as topic_rows;
+use wire::mirror::{Problem, ProblemReason, StopReason};
+
+use super::SourceTopic;
+use crate::metadata::controller::Controller;
+use crate::metadata::image::{MirrorLink, TombstoneRetention, Topic};
+use crate::metadata::record::{Record, Resource};
+use crate::mirror::{COPIED_SETTINGS, SourceCompaction, is_same_value, unread_settings};
+
+fn problem(reason: ProblemReason, topic: &str, cause: impl std::fmt::Display) -> Problem {
+    Problem::new(reason, format_args!("topic {topic}: {cause}"))
+}
+
+/// Returns `base` with the values that `keys` have in `changed`.
+fn with_keys(base: &Properties, changed: &Properties, keys: &[&str]) -> Properties {
+    let mut settings = base.clone();
+    for key in keys {
+        match changed.get(*key) {
+            Some(value) => settings.insert((*key).to_owned(), value.clone()),
+            None => settings.remove(*key),
+        };
+    }
+    settings
+}
+
+fn changed_keys(before: &Properties, after: &Properties) -> Vec<&'static str> {
+    COPIED_SETTINGS.into_iter().filter(|key| before.get(*key) != after.get(*key)).collect()
+}
+
+/// The topic's own setting says nothing of what the source's compaction removes.
+pub(super) fn record_tombstone_retention(link: &mut MirrorLink, source: &SourceTopic) {
+    let SourceCompaction { is_compacted, tombstone_retention_ms } =
+        SourceCompaction::of(&source.settings);
+    if let Some(current_ms) = tombstone_retention_ms {
+        let stored = &mut link.history.tombstone_retention;
+        let lowest_ms = stored.map_or(current_ms, |stored| stored.lowest_ms.min(current_ms));
+        *stored = Some(TombstoneRetention { current_ms, lowest_ms, is_compacted });
+    }
+}
+
+impl Controller<'_> {
+    /// Returns the records that apply the source's settings to an existing topic, and store its link.
+    pub(super) fn update_settings(
+        &self,
+        topic: &Topic,
+        mut link: MirrorLink,
+        source: &SourceTopic,
+        problems: &mut Vec<Problem>,
+    ) -> Vec<Record> {
+        let Some(wanted) = source.copied_settings() else {
+            let unread = self.unread_settings(source, &link);
+            problems.extend(unread.map(|it| problem(it.reason, &topic.name, it.message)));
+            return Vec::from_iter(self.link_record(topic.id, link));
+        };
+        let resource = Resource::Topic(Arc::clone(&topic.name));
+        let overrides = self.image.config(&resource);
+        link.history.ignored_settings.retain(|key, ignored| {
+            wanted.get(key).is_some_and(|value| is_same_value(key, value, ignored))
+                || self.keeps_less(&overrides, &with_keys(&overrides, &wanted, &[key]))
+        });
+        let followed = self.follow_settings(source, &overrides, &link, problems);
+        let settings = self.permitted_settings(topic, &link, followed, problems);
+        let changed = changed_keys(&link.settings, &settings);
+        let shorter =
+            self.shorter_retention(topic, &with_keys(&overrides, &settings, &changed), &wanted);
+        link.history.had_own_retention |= shorter.is_some();
+        problems.extend(shorter);
+        // A topic that was deleted here and copied again has lost the values that it had.
+        for (key, value) in
+            source.former_link.iter().flat_map(|former| &former.history.local_settings)
+        {
+            if link.history.generation == 1
+                && settings.get(key) == Some(value)
+                && overrides.get(key) == Some(value)
+            {
+                let cause = format!(
+                    "{key}={value} was the source's own choice as a standby, and is now copied; hint: set the value that this cluster needs"
+                );
+                problems.push(problem(ProblemReason::LocalSettings, &topic.name, cause));
+            }
+        }
+        record_tombstone_retention(&mut link, source);
+        let mut records = Vec::new();
+        for key in changed {
+            let value = settings.get(key).map(|value| value.as_str().into());
+            records.push(Record::Config { resource: resource.clone(), key: key.into(), value });
+        }
+        link.settings = settings;
+        records.extend(self.link_record(topic.id, link));
+        records
+    }
+
+    pub(super) fn unread_settings(
+        &self,
+        source: &SourceTopic,
+        link: &MirrorLink,
+    ) -> Option<Problem> {
+        let overrides = self.image.config(&Resource::Topic(source.name.as_str().into()));
+        let is_chosen =
+            |key: &str| overrides.contains_key(key) && overrides.get(key) != link.settings.get(key);
+        unread_settings(&source.settings, self.image.topic(&source.name).is_some(), is_chosen)
+    }
+
+    fn shorter_retention(
+        &self,
+        topic: &Topic,
+        overrides: &Properties,
+        wanted: &Properties,
+    ) -> Option<Problem> {
+        const KEYS: [&str; 5] = [
+            "cleanup.policy",
+            "delete.retention.ms",
+            "min.compaction.lag.ms",
+            "retention.bytes",
+            "retention.ms",
+        ];
+        let mut keys = Vec::new();
+        let mut differences = Vec::new();
+        for key in KEYS {
+            if let (Some(here), Some(there)) =
+                (self.effective_value(key, overrides), wanted.get(key))
+                && !is_same_value(key, &here, there)
+            {
+                keys.push(key);
+                differences.push(format!("{key} is {here} here and {there} in the source"));
+            }
+        }
+        let is_shorter =
+            !keys.is_empty() && self.keeps_less(&with_keys(overrides, wanted, &keys), overrides);
+        is_shorter
+            .then(|| problem(ProblemReason::ShorterRetention, &topic.name, differences.join(", ")))
+    }
+
+    fn effective_value(&self, key: &str, overrides: &Properties) -> Option<String> {
+        self.settings.topic_value(topic_rows::find(key).expect("it is a topic setting"), overrides)
+    }
+
+    /// Returns the part of the source's settings that may apply now. Until the source is known to continue the topic's
+    /// records, they must not remove any.
+    fn permitted_settings(
+        &self,
+        topic: &Topic,
+        link: &MirrorLink,
+        wanted: Properties,
+        problems: &mut Vec<Problem>,
+    ) -> Properties {
+        let mut keys = changed_keys(&link.settings, &wanted);
+        if keys.is_empty() {
+            return wanted;
+        }
+        let current = self.image.config(&Resource::Topic(Arc::clone(&topic.name)));
+        let applying = |keys: &[&str]| with_keys(&current, &wanted, keys);
+        let next = applying(&keys);
+        let is_unconfirmed = link.is_unconfirmed(self.image);
+        let is_contradicted = link
+            .stopped
+            .values()
+            .any(|reason| matches!(reason, StopReason::Diverged | StopReason::SourceTruncated));
+        let obstacle = if (is_unconfirmed || is_contradicted) && self.keeps_less(&current, &next) {
+            let cause = "the source's retention or cleanup policy waits until the source is known to continue its records";
+            Some(problem(ProblemReason::SettingsNotCopied, &topic.name, cause))
+        } else {
+            let refusal = self.check_topic_settings(&topic.name, &next).err();
+            refusal.map(|refusal| Problem::new(ProblemReason::SettingsNotCopied, refusal))
+        };
+        if let Some(obstacle) = obstacle {
+            problems.push(obstacle);
+            // Changes that are harmless alone may not be so together.
+            for key in std::mem::take(&mut keys) {
+                keys.push(key);
+                if self.keeps_less(&current, &applying(&keys)) {
+                    keys.pop();
+                }
+            }
+        }
+        if self.settings.validate_topic(&applying(&keys)).is_err() {
+            keys.clear();
+        }
+        let mut permitted = with_keys(&link.settings, &wanted, &keys);
+        // While a change to compaction waits, retention must not remove what the source keeps.
+        let deletes =
+            |overrides: &Properties| self.settings.topic_lenient(overrides).cleanup_policy.delete;
+        let is_related = !is_unconfirmed || link.history.generation > 1;
+        if is_related && deletes(&applying(&keys)) && !deletes(&next) {
+            permitted.insert("cleanup.policy".to_owned(), String::new());
+        }
+        permitted
+    }
+
+    /// Returns the overrides that make the topic behave like the source's. A setting that someone
+    /// else has set on this cluster does not follow.
+    pub(super) fn follow_settings(
+        &self,
+        source: &SourceTopic,
+        overrides: &Properties,
+        link: &MirrorLink,
+        problems: &mut Vec<Problem>,
+    ) -> Properties {
+        let mut wanted =
+            source.copied_settings().expect("the caller has checked that they were read");
+        let has_value = |key: &str, value: &str, overrides: &Properties| {
+            self.effective_value(key, overrides)
+                .is_some_and(|effective| is_same_value(key, &effective, value))
+        };
+        let mut pending: Vec<&str> = COPIED_SETTINGS.to_vec();
+        pending.retain(|key| {
+            overrides.get(*key) == link.settings.get(*key)
+                && !link.history.ignored_settings.contains_key(*key)
+                && wanted.get(*key).is_some_and(|value| !has_value(key, value, overrides))
+        });
+        // This cluster's default needs no override.
+        wanted.retain(|key, value| !has_value(key, value, &Properties::new()));
+        let mut accepted = Vec::new();
+        // Some settings limit each other, so a rejected one is tried again after the others.
+        for is_last_attempt in [false, true] {
+            for key in std::mem::take(&mut pending) {
+                accepted.push(key);
+                let Err(error) =
+                    self.settings.validate_topic(&with_keys(overrides, &wanted, &accepted))
+                else {
+                    continue;
+                };
+                pending.extend(accepted.pop());
+                if is_last_attempt {
+                    let cause =
+                        format!("{error}; hint: give the setting a value on this cluster's topic");
+                    problems.push(problem(ProblemReason::SettingsNotCopied, &source.name, cause));
+                }
+            }
+        }
+        with_keys(&link.settings, &wanted, &accepted)
+    }
+}
