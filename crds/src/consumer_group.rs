@@ -78,6 +78,21 @@ pub struct ConsumerGroupSpec {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct Queue {
+    /// The topics with the queue's jobs. The start in each is fixed before the queue is `Ready`. In
+    /// other topics, it is fixed when the first worker fetches. Removing a topic keeps its offsets.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(length(max = 128), inner(length(min = 1, max = 249), regex(pattern = r"^[a-zA-Z0-9._-]+$")), extend("x-kubernetes-list-type" = "set"))]
+    pub topics: Vec<String>,
+    /// The wait between delivery attempts. By default, there is none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub retry: Option<Retry>,
+    /// The age at which a job is first delivered, for example `30m`; at most `365d`. The topics need
+    /// the setting `message.timestamp.type: LogAppendTime`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub delay: Option<Span>,
+    /// If true, no jobs are delivered. Workers can finish those that they have.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub suspended: Option<bool>,
     /// How long a worker may hold a record before it is redelivered, for example `45s`. By default,
     /// brokers allow `15s` to `1m`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -94,6 +109,37 @@ pub struct Queue {
     /// Where the queue starts in a partition that it has not read yet. Defaults to `Latest`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub start_from: Option<Position>,
+}
+
+/// The wait between delivery attempts.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
+pub struct Retry {
+    /// The wait after the first failed attempt, for example `5s`. It doubles with each further one.
+    pub after: Span,
+    /// The longest wait. The default and the limit are `15m`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub max: Option<Span>,
+}
+
+/// The jobs of a queue. `lag.behindSince` is the time of the oldest unfinished one.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
+pub struct Jobs {
+    /// Jobs that are due, and that no worker has taken.
+    pub ready: i64,
+    /// Jobs that a worker has locked.
+    pub running: i64,
+    /// Jobs that wait for a retry, for their delay, or for the queue to be resumed.
+    pub waiting: i64,
+    /// All jobs that workers have accepted.
+    pub accepted: i64,
+    /// All jobs that were sent to the dead-letter topic, including those that were redriven.
+    pub dead: i64,
+    /// All jobs that failed without a dead-letter topic.
+    pub discarded: i64,
+    /// All jobs that were removed from their topic before they were finished.
+    pub expired: i64,
 }
 
 /// A reset of the group's committed offsets, applied once per token.
@@ -256,6 +302,9 @@ pub struct ConsumerGroupStatus {
     /// The queue settings that were last applied.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub queue: Option<Queue>,
+    /// The jobs of a queue by state. Omitted while a partition's leader cannot count them.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub jobs: Option<Jobs>,
     /// Protocol type of the group, for example `consumer`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 256))]
@@ -471,6 +520,9 @@ reasons! {
         NotEmpty: "The group cannot be deleted while it has members.",
         GroupTypeConflict: "`spec.queue` is set, but the group is not a share group.",
         DeadLetterTopicNotReady: "The dead-letter topic does not exist or does not accept dead letters.",
+        QueueTopicNotReady: "A topic of the queue does not exist, has no start offset yet, or has \
+            timestamps or a retention that do not suit the queue's waits.",
+        NoOffsets: "The queue has no start offsets yet, so its lag is unknown.",
         InvalidSpec: "The spec is invalid.",
         StepFailed: "A request to the brokers failed and will be retried.",
         Paused: "Reconciliation is paused.",

@@ -136,6 +136,13 @@ spec:
                     minLength: 1
                     pattern: ^[a-zA-Z0-9._-]+$
                     type: string
+                  delay:
+                    description: |-
+                      The age at which a job is first delivered, for example `30m`; at most `365d`. The topics need
+                      the setting `message.timestamp.type: LogAppendTime`.
+                    maxLength: 32
+                    pattern: ^([0-9]{1,9}(ms|s|m|h|d|w))+$
+                    type: string
                   deliveryLimit:
                     description: >-
                       The maximum number of delivery attempts for a record. By default, brokers allow
@@ -151,6 +158,24 @@ spec:
                     maxLength: 32
                     pattern: ^([0-9]{1,9}(ms|s|m|h|d|w))+$
                     type: string
+                  retry:
+                    description: The wait between delivery attempts. By default, there is none.
+                    properties:
+                      after:
+                        description: >-
+                          The wait after the first failed attempt, for example `5s`. It doubles with each
+                          further one.
+                        maxLength: 32
+                        pattern: ^([0-9]{1,9}(ms|s|m|h|d|w))+$
+                        type: string
+                      max:
+                        description: The longest wait. The default and the limit are `15m`.
+                        maxLength: 32
+                        pattern: ^([0-9]{1,9}(ms|s|m|h|d|w))+$
+                        type: string
+                    required:
+                    - after
+                    type: object
                   startFrom:
                     description: >-
                       Where the queue starts in a partition that it has not read yet. Defaults to
@@ -159,6 +184,21 @@ spec:
                     - Earliest
                     - Latest
                     type: string
+                  suspended:
+                    description: If true, no jobs are delivered. Workers can finish those that they have.
+                    type: boolean
+                  topics:
+                    description: |-
+                      The topics with the queue's jobs. The start in each is fixed before the queue is `Ready`. In
+                      other topics, it is fixed when the first worker fetches. Removing a topic keeps its offsets.
+                    items:
+                      maxLength: 249
+                      minLength: 1
+                      pattern: ^[a-zA-Z0-9._-]+$
+                      type: string
+                    maxItems: 128
+                    type: array
+                    x-kubernetes-list-type: set
                 type: object
               reset:
                 description: Resets the group's committed offsets, once per token.
@@ -361,6 +401,50 @@ spec:
                 description: The broker that coordinates the group.
                 format: int32
                 type: integer
+              jobs:
+                description: >-
+                  The jobs of a queue by state. Omitted while a partition's leader cannot count
+                  them.
+                properties:
+                  accepted:
+                    description: All jobs that workers have accepted.
+                    format: int64
+                    type: integer
+                  dead:
+                    description: >-
+                      All jobs that were sent to the dead-letter topic, including those that were
+                      redriven.
+                    format: int64
+                    type: integer
+                  discarded:
+                    description: All jobs that failed without a dead-letter topic.
+                    format: int64
+                    type: integer
+                  expired:
+                    description: All jobs that were removed from their topic before they were finished.
+                    format: int64
+                    type: integer
+                  ready:
+                    description: Jobs that are due, and that no worker has taken.
+                    format: int64
+                    type: integer
+                  running:
+                    description: Jobs that a worker has locked.
+                    format: int64
+                    type: integer
+                  waiting:
+                    description: Jobs that wait for a retry, for their delay, or for the queue to be resumed.
+                    format: int64
+                    type: integer
+                required:
+                - accepted
+                - dead
+                - discarded
+                - expired
+                - ready
+                - running
+                - waiting
+                type: object
               lag:
                 description: Consumer lag of the group.
                 properties:
@@ -504,6 +588,13 @@ spec:
                     minLength: 1
                     pattern: ^[a-zA-Z0-9._-]+$
                     type: string
+                  delay:
+                    description: |-
+                      The age at which a job is first delivered, for example `30m`; at most `365d`. The topics need
+                      the setting `message.timestamp.type: LogAppendTime`.
+                    maxLength: 32
+                    pattern: ^([0-9]{1,9}(ms|s|m|h|d|w))+$
+                    type: string
                   deliveryLimit:
                     description: >-
                       The maximum number of delivery attempts for a record. By default, brokers allow
@@ -519,6 +610,24 @@ spec:
                     maxLength: 32
                     pattern: ^([0-9]{1,9}(ms|s|m|h|d|w))+$
                     type: string
+                  retry:
+                    description: The wait between delivery attempts. By default, there is none.
+                    properties:
+                      after:
+                        description: >-
+                          The wait after the first failed attempt, for example `5s`. It doubles with each
+                          further one.
+                        maxLength: 32
+                        pattern: ^([0-9]{1,9}(ms|s|m|h|d|w))+$
+                        type: string
+                      max:
+                        description: The longest wait. The default and the limit are `15m`.
+                        maxLength: 32
+                        pattern: ^([0-9]{1,9}(ms|s|m|h|d|w))+$
+                        type: string
+                    required:
+                    - after
+                    type: object
                   startFrom:
                     description: >-
                       Where the queue starts in a partition that it has not read yet. Defaults to
@@ -527,6 +636,21 @@ spec:
                     - Earliest
                     - Latest
                     type: string
+                  suspended:
+                    description: If true, no jobs are delivered. Workers can finish those that they have.
+                    type: boolean
+                  topics:
+                    description: |-
+                      The topics with the queue's jobs. The start in each is fixed before the queue is `Ready`. In
+                      other topics, it is fixed when the first worker fetches. Removing a topic keeps its offsets.
+                    items:
+                      maxLength: 249
+                      minLength: 1
+                      pattern: ^[a-zA-Z0-9._-]+$
+                      type: string
+                    maxItems: 128
+                    type: array
+                    x-kubernetes-list-type: set
                 type: object
               state:
                 description: |-

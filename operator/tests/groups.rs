@@ -361,3 +361,26 @@ fn queue_is_created_before_its_reset_and_its_settings_are_removed_with_it() {
         assert!(settings().is_empty());
     }
 }
+
+#[test]
+fn queue_starts_in_its_topics_before_it_is_ready() {
+    let platform = setup("queue: {}", 0);
+    platform.model.state.borrow_mut().groups.clear();
+    let now = settle(&platform, 0);
+    assert!(status(&platform).conditions.iter().any(|it| it.message.contains("will skip")));
+
+    platform
+        .apply(&group("queue: {topics: [orders, returns], retry: {after: 5s}, suspended: true}"));
+    let now = settle(&platform, now);
+    assert_eq!(ready(&status(&platform).conditions), "False QueueTopicNotReady");
+    assert_eq!(committed(&platform), [100, 100]);
+    {
+        let mut state = platform.model.state.borrow_mut();
+        assert!(state.group_configs["inventory"].values().eq(["true", "5000", "orders,returns"]));
+        let returns = ModelTopic { id: "returns".into(), ..state.topics["orders"].clone() };
+        state.topics.insert("returns".into(), returns);
+    }
+    settle(&platform, now);
+    assert_eq!(ready(&status(&platform).conditions), "True Observed");
+    assert_eq!(committed(&platform), [100, 100, 10, 10], "a newer topic is read from its start");
+}

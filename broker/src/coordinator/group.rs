@@ -223,12 +223,12 @@ impl GroupCoordinator {
         with_timeout(clock, SHARE_WRITE_TIMEOUT, result).await.map_err(|error| error.code())?
     }
 
-    /// Returns the share partitions with records waiting for a dead-letter topic, for the groups in
-    /// one `__consumer_offsets` partition. Returns none while that partition is loading.
-    pub(crate) fn archiving(&self, id: PartitionId) -> Vec<(Arc<str>, PartitionKey)> {
+    /// Returns the share partitions that need their leader even without members, for the groups in
+    /// one `__consumer_offsets` partition.
+    pub(crate) fn unattended(&self, id: PartitionId) -> Vec<(Arc<str>, PartitionKey)> {
         let runtime = self.runtimes.borrow().get(&id).cloned();
         runtime
-            .and_then(|it| it.read(|groups| groups.archiving_share_partitions()).ok())
+            .and_then(|it| it.read(|groups| groups.unattended_share_partitions()).ok())
             .unwrap_or_default()
     }
 

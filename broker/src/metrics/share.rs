@@ -14,6 +14,7 @@ pub(crate) struct ShareCounts {
     /// Dead letters written without a copy of the record, because ACLs did not allow one.
     pub(crate) copies_withheld: Counter,
     pub(crate) discarded: Counter,
+    pub(crate) expired: Counter,
 }
 
 impl ShareCounts {
@@ -21,10 +22,14 @@ impl ShareCounts {
     pub(crate) const OUTCOMES: [&str; 4] = ["accepted", "released", "rejected", "expired"];
 
     pub(crate) fn add(&self, outcomes: Outcomes) {
-        let Outcomes { accepted, released, rejected, expired, discarded } = outcomes;
-        for (counter, count) in self.outcomes.iter().zip([accepted, released, rejected, expired]) {
+        let Outcomes { accepted, released, rejected, timed_out, dead_lettered, discarded, expired } =
+            outcomes;
+        for (counter, count) in self.outcomes.iter().zip([accepted, released, rejected, timed_out])
+        {
             counter.add(count);
         }
+        self.dead_lettered.add(dead_lettered);
         self.discarded.add(discarded);
+        self.expired.add(expired);
     }
 }

@@ -3,18 +3,22 @@
 
 use std::rc::Rc;
 use std::sync::Arc;
+use std::time::Duration;
 
 use engine::Offset;
 use engine::log::compact::AbortedTransactions;
 use engine::share::{AcquireLimits, Acquired, LogSlice, ShareError};
 use wire::ErrorCode;
-use wire::record::Batches;
+use wire::queue::CachedBatch;
+use wire::record::{Batches, Header};
+use world::tasks::spawn_local;
 
 use super::SharePartitions;
 use super::partition::{LedPartition, Status};
 use super::peers::check;
 use crate::ids::PartitionId;
 use crate::log_reader::{LogReadResult, LogReader, Reader};
+use crate::memory::MemoryBudget;
 use crate::partition::FetchIsolation;
 use crate::partition::FetchWait;
 
@@ -22,6 +26,9 @@ use crate::partition::FetchWait;
 const READS_MAX: usize = 16;
 /// The maximum bytes per log read, unless one batch is larger.
 pub(super) const READ_BYTES_MAX: usize = 1 << 20;
+/// A read has room for a transaction marker after its records, so that the marker is skipped with them.
+const MARKER_BYTES: usize = 78;
+const MEMORY_POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// The average record and batch sizes of the previous read. They convert a ShareFetch's record
 /// limit into a number of bytes to read.
@@ -33,7 +40,7 @@ pub(super) struct SizeEstimate {
 
 impl SizeEstimate {
     fn bytes_for(&self, records: i64) -> usize {
-        self.record.saturating_mul(records as usize).saturating_add(self.batch)
+        self.record.saturating_mul(records as usize).saturating_add(self.batch + MARKER_BYTES)
     }
 
     fn update(&mut self, records: &wire::Records) {
@@ -57,6 +64,10 @@ pub(crate) struct ShareRead {
     pub(crate) min_bytes: usize,
     /// Woken when another pass may find more.
     pub(crate) wait: Arc<FetchWait>,
+    /// The budget for responses.
+    pub(crate) memory: MemoryBudget,
+    /// The batches that the member need not be sent again.
+    pub(crate) cached: Option<Arc<[CachedBatch]>>,
 }
 
 impl ShareRead {
@@ -69,10 +80,7 @@ impl ShareRead {
     ) -> Result<Acquired, ShareError> {
         let partition = share.share_partition(id, &self.group)?;
         partition.fetched_at.set(share.replicas.now().tick);
-        if is_new
-            && partition.status() == Status::Active
-            && partition.state.borrow().deadline().is_none()
-        {
+        if is_new && partition.status() == Status::Active && !partition.state.borrow().has_locks() {
             // The group may have been reset or deleted while it had no members.
             partition.set_status(Status::Paused);
         }
@@ -85,6 +93,9 @@ impl ShareRead {
         if acquired.ranges.is_empty() {
             return result.map(|()| acquired);
         }
+        if self.is_cached(id, &acquired.records) {
+            acquired.records = wire::Records::EMPTY;
+        }
         // Return the acquired records even if a later read failed. The next fetch reports that
         // error.
         let (counts, count) = (share.replicas.counters(), acquired.count());
@@ -95,6 +106,36 @@ impl ShareRead {
         );
         counts.share.delivered.add(count);
         Ok(acquired)
+    }
+
+    fn is_cached(&self, id: PartitionId, records: &wire::Records) -> bool {
+        let (Some(cached), Some(chunk)) = (&self.cached, records.chunks().next()) else {
+            return false;
+        };
+        Header::parse(chunk).is_ok_and(|it| {
+            it.size == records.len()
+                && cached.contains(&CachedBatch::new((id.topic, id.index), &it))
+        })
+    }
+
+    /// Whether the response may hold a read of this size. If not, the fetch is woken once it may.
+    fn has_memory_for(&self, share: &SharePartitions, bytes: usize) -> bool {
+        let excess = bytes.saturating_sub(self.demand.bytes);
+        if self.memory.allows_excess(excess) {
+            return true;
+        }
+        let clock = Arc::clone(&share.replicas.node.world.clock);
+        let memory = self.memory.clone();
+        let wait = Arc::downgrade(&self.wait);
+        spawn_local(async move {
+            while wait.strong_count() > 0 && !memory.allows_excess(excess) {
+                clock.sleep(MEMORY_POLL_INTERVAL).await;
+            }
+            if let Some(wait) = wait.upgrade() {
+                wait.wake();
+            }
+        });
+        false
     }
 
     async fn read_available(
@@ -109,7 +150,7 @@ impl ShareRead {
             Status::Failed(error) => return Err(error),
             Status::Paused | Status::Closed => return Ok(()),
         }
-        let committed = partition.refresh_policy().is_read_committed;
+        let committed = partition.refresh().is_read_committed;
         let mut next = 0;
         for _ in 0..READS_MAX {
             let Some(available) = partition.state.borrow().next_available(next) else {
@@ -140,7 +181,10 @@ impl ShareRead {
             }
             check(result.error, None)?;
             if result.bytes == 0
-                || (result.bytes < self.min_bytes && !self.demand.has_records && !result.has_more())
+                || (result.bytes < self.min_bytes
+                    && self.demand.acquired == 0
+                    && !result.has_more())
+                || !self.has_memory_for(share, result.records.len())
             {
                 return Ok(());
             }
@@ -157,7 +201,7 @@ impl ShareRead {
                 return Ok(());
             }
             let slice = LogSlice { from, records: result.records, aborted };
-            let now = share.replicas.now().tick;
+            let now = share.replicas.now();
             match partition.change(|state| state.acquire(&slice, &mut self.demand, acquired, now)) {
                 Some(offset) => next = offset,
                 None => return Ok(()),

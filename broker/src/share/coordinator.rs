@@ -4,6 +4,7 @@
 use std::rc::Rc;
 
 use engine::share::{ShareError, Snapshot};
+use wire::queue::{JobTotals, TOTALS_TAG, read_tag, tagged};
 use wire::read_share_group_state::request as read;
 use wire::write_share_group_state::request as write;
 use wire::{ErrorCode, ReadShareGroupStateRequest, Str, WriteShareGroupStateRequest};
@@ -56,7 +57,11 @@ pub(super) async fn claim(
         .state_batches
         .iter()
         .map(|it| (it.first_offset, it.last_offset, it.delivery_state, it.delivery_count));
-    Ok((result.state_epoch, Snapshot::from_rows(rows).ok_or(ErrorCode::CorruptMessage)?))
+    let mut snapshot = Snapshot::from_rows(rows).ok_or(ErrorCode::CorruptMessage)?;
+    if let Some(totals) = read_tag(&result.unknown, TOTALS_TAG, JobTotals::read)? {
+        snapshot.totals = totals;
+    }
+    Ok((result.state_epoch, snapshot))
 }
 
 /// Writes the share partition's state as `version`. Safe to retry.
@@ -88,6 +93,7 @@ pub(super) async fn store(
         partition: index,
         state_epoch: version,
         state_batches: batches.collect(),
+        unknown: tagged(TOTALS_TAG, |w| snapshot.totals.write(w)),
         ..Default::default()
     }];
     let request = WriteShareGroupStateRequest {

@@ -12,12 +12,11 @@ use bytes::BytesMut;
 use engine::Offset;
 use engine::group::ClusterView;
 use engine::metadata::{Resource, SHARE_VERSION, is_internal};
-use engine::share::{CLOSE_EPOCH, DeadLetters, OPEN_EPOCH, PendingRange, ShareError};
 use engine::share::{DeadLetterAccess, DeadLetterRoute};
+use engine::share::{DeadLetters, PendingRange, ShareError};
 use wire::create_topics::request::{CreatableTopic, CreatableTopicConfig};
 use wire::produce::request::{PartitionProduceData, TopicProduceData};
-use wire::share_fetch::request::{FetchPartition, FetchTopic};
-use wire::{CreateTopicsRequest, ErrorCode, ProduceRequest, Records, ShareFetchRequest, Str};
+use wire::{CreateTopicsRequest, ErrorCode, ProduceRequest, Records};
 use world::tasks::{Pool, blocking};
 
 use super::SharePartitions;
@@ -36,10 +35,6 @@ const OPT_IN: &str = "errors.deadletterqueue.group.enable";
 const RETRY_MIN: Duration = Duration::from_millis(50);
 const RETRY_MAX: Duration = Duration::from_secs(2);
 const WARNING_INTERVAL: Duration = Duration::from_secs(60);
-/// How often a coordinator looks for pending dead letters.
-const SCAN_INTERVAL: Duration = Duration::from_secs(2);
-/// How often a coordinator asks a leader again to load the same share partition.
-const RESUME_INTERVAL: Duration = Duration::from_secs(15);
 
 pub(super) async fn run(share: &Rc<SharePartitions>, partition: &LedPartition) -> Infallible {
     let (clock, failing_since) =
@@ -79,7 +74,7 @@ async fn write_batch(
     let cluster = node.state();
     let settings = cluster.group_settings(&partition.group);
     if settings.dead_letter_topic.is_empty() {
-        counts.discarded.add(partition.change(|state| state.archived(&ranges, Offset::MAX)));
+        partition.change(|state| state.discard(&ranges));
         return Ok(());
     }
     let source =
@@ -109,25 +104,36 @@ async fn write_batch(
     // Recompression with the topic's codec can make a batch too large. If so, retry with only the
     // first record, and finally without a copy of the original record.
     let (copies, after_first) = (route.copies && !is_withheld, ranges[0].offsets.start + 1);
-    let mut result = Ok(Offset::MAX);
+    let mut result = Ok(Covered::default());
     for (copies, limit) in [(copies, Offset::MAX), (copies, after_first), (false, after_first)] {
-        let (batch, end) = build(share, partition, &ranges, copies, limit, max_bytes).await?;
-        result = produce(share, target, batch).await.map(|()| end);
+        let (batch, covered) = build(share, partition, &ranges, copies, limit, max_bytes).await?;
+        result = produce(share, target, batch).await.map(|()| covered);
         let too_large = [ErrorCode::MessageTooLarge, ErrorCode::RecordListTooLarge];
         if !result.as_ref().is_err_and(|error| too_large.contains(&error.code)) {
             break;
         }
     }
-    let end = result?;
-    let written = partition.change(|state| state.archived(&ranges, end));
-    counts.dead_lettered.add(written);
+    let Covered { end, lost_copies } = result?;
+    let written = partition.change(|state| {
+        let written = state.archived(&ranges, end);
+        state.lose_copies(lost_copies);
+        written
+    });
     if is_withheld {
         counts.copies_withheld.add(written);
     }
     Ok(())
 }
 
-/// Builds a batch for offsets below `limit`, and returns the offset that it reached.
+/// The failed records that a batch of dead letters stands for.
+#[derive(Default)]
+struct Covered {
+    end: Offset,
+    /// How many were to be copied, but had been removed from the log.
+    lost_copies: u64,
+}
+
+/// Builds a batch for offsets below `limit`.
 async fn build(
     share: &SharePartitions,
     partition: &LedPartition,
@@ -135,23 +141,36 @@ async fn build(
     copies: bool,
     limit: Offset,
     max_bytes: usize,
-) -> Result<(BytesMut, Offset), ShareError> {
+) -> Result<(BytesMut, Covered), ShareError> {
     let node = &share.replicas.node;
     let _turn = share.copying.lock().await;
-    let (originals, end) = match copies {
-        true => read_originals(share, partition, ranges[0].offsets.start).await?,
-        false => (Records::EMPTY, Offset::MAX),
+    let (originals, end) = match read_originals(share, partition, ranges[0].offsets.start).await {
+        // The letters then lack only their records' times.
+        Err(_) if !copies => (Records::EMPTY, Offset::MAX),
+        result => result?,
     };
     let letters = DeadLetters {
         group: partition.group.to_string(),
         source: partition.replica.borrow().name().clone(),
         source_id: partition.id.topic,
         leader_epoch: partition.replica.borrow().leader_epoch(),
+        partition_count: node
+            .state()
+            .image
+            .topic_by_id(partition.id.topic)
+            .ok_or(ErrorCode::UnknownTopicId)?
+            .partitions
+            .len(),
         ranges: ranges.to_vec(),
+        copies,
         max_bytes,
         timestamp: node.now().wall_ms,
     };
-    let build = move || letters.build(&originals, end.min(limit));
+    let build = move || {
+        let (batch, end) = letters.build(&originals, end.min(limit));
+        let lost_copies = if copies { letters.count_missing(&originals, end) } else { 0 };
+        (batch, Covered { end, lost_copies })
+    };
     Ok(blocking(&*node.world.tasks, Pool::Read, build).await)
 }
 
@@ -289,55 +308,4 @@ async fn produce(
         .next()
         .ok_or(ErrorCode::UnknownServerError)?;
     check(result.error_code, result.error_message.as_ref())
-}
-
-/// Asks partition leaders to load the share partitions that have pending dead letters, even if no
-/// member fetches. Covers the groups that this shard coordinates, and runs forever.
-pub(crate) async fn resume_dead_letters(share: Rc<SharePartitions>) {
-    let (clock, mut resumed) =
-        (&share.replicas.node.world.clock, std::collections::BTreeMap::new());
-    loop {
-        clock.sleep(SCAN_INTERVAL).await;
-        resumed.retain(|_, at| clock.tick() < *at + RESUME_INTERVAL);
-        for id in share.groups.partitions() {
-            for key in share.groups.archiving(id) {
-                if resumed.contains_key(&key) {
-                    continue;
-                }
-                let (group, (topic, index)) = key.clone();
-                match load_on_leader(&share, group, PartitionId { topic, index }).await {
-                    Ok(()) => _ = resumed.insert(key, clock.tick()),
-                    Err(error) => tracing::debug!(%error, "cannot resume dead letters"),
-                }
-            }
-        }
-    }
-}
-
-async fn load_on_leader(
-    share: &Rc<SharePartitions>,
-    group: Arc<str>,
-    id: PartitionId,
-) -> Result<(), ShareError> {
-    let node = &share.replicas.node;
-    if node.leader_of(id) == Some(node.id) {
-        return share
-            .on_owner(id, move |owner| owner.share_partition(id, &group).map(drop))
-            .await
-            .unwrap_or(Ok(()));
-    }
-    // A fetch of zero records loads the partition.
-    for share_session_epoch in [OPEN_EPOCH, CLOSE_EPOCH] {
-        let partitions = vec![FetchPartition { partition_index: id.index, ..Default::default() }];
-        let request = ShareFetchRequest {
-            group_id: Some(Str::from(&*group)),
-            member_id: Some(Str::from(format!("broker-{}", node.id))),
-            share_session_epoch,
-            topics: vec![FetchTopic { topic_id: id.topic, partitions, ..Default::default() }],
-            ..Default::default()
-        };
-        let response = share.send_to_leader(id, &request).await?;
-        check(response.error_code, response.error_message.as_ref())?;
-    }
-    Ok(())
 }

@@ -4,10 +4,13 @@
 
 mod acquire;
 mod coordinator;
+mod counts;
 mod dead_letters;
 mod partition;
 mod peers;
 mod persist;
+mod search;
+mod unattended;
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -15,15 +18,16 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use engine::LeaderEpoch;
-use engine::share::{Acknowledgements, SessionKey, ShareError};
+use engine::share::{Acknowledgements, SessionEnd, SessionKey, ShareError};
 use tokio::sync::{Mutex, oneshot};
 use wire::ErrorCode;
 use world::tasks::spawn_local;
 
 pub(crate) use self::acquire::ShareRead;
-pub(crate) use self::dead_letters::resume_dead_letters;
+pub(crate) use self::counts::StoredState;
 use self::partition::LedPartition;
 pub(crate) use self::partition::ShareStats;
+pub(crate) use self::unattended::load_unattended;
 use crate::admission::Admission;
 use crate::controller_client::ControllerChannel;
 use crate::coordinator::GroupCoordinator;
@@ -110,13 +114,11 @@ impl SharePartitions {
         self.loaded.take().values().flat_map(BTreeMap::values).for_each(|it| it.close());
     }
 
-    /// Releases the locks of a session that has ended. `closed_at` is set if its member closed it.
-    pub(crate) fn release(&self, session: &SessionKey, closed_at: Option<std::time::Duration>) {
+    /// Releases the locks of a session that has ended.
+    pub(crate) fn release(&self, session: &SessionKey, end: SessionEnd) {
+        let now = self.replicas.now().tick;
         for partition in self.loaded.borrow().values().filter_map(|it| it.get(&session.group)) {
-            partition.change(|state| match closed_at {
-                Some(now) => state.close_member(&session.member, now),
-                None => state.release_member(&session.member),
-            });
+            partition.change(|state| state.end_session(&session.member, end, now));
         }
     }
 
@@ -128,6 +130,11 @@ impl SharePartitions {
             .flatten()
             .map(|(group, it)| (Arc::clone(group), it.stats()))
             .collect()
+    }
+
+    /// Whether partitions that no member fetches may take memory from the members' budget.
+    fn has_room_for_idle(&self) -> bool {
+        self.groups.memory.free() > self.groups.memory.total() / 2
     }
 
     fn get(&self, id: PartitionId, group: &str) -> Option<Rc<LedPartition>> {

@@ -57,6 +57,8 @@ pub(super) struct LedPartition {
     pub(super) replica: PartitionRef,
     replicas: Rc<ReplicaManager>,
     pub(super) state: RefCell<SharePartition>,
+    /// The version of the last snapshot that was read or sent, once the state is loaded.
+    pub(super) version: Cell<Option<i32>>,
     status: RefCell<Status>,
     /// The version of the cluster state from which the group's settings were last read.
     policy_version: Cell<u64>,
@@ -87,7 +89,12 @@ impl LedPartition {
             leader_epoch: Cell::new(leader_epoch),
             replica,
             replicas: Rc::clone(&share.replicas),
-            state: RefCell::new(SharePartition::restore(&Snapshot::default(), policy)),
+            state: RefCell::new(SharePartition::restore(
+                &Snapshot::default(),
+                policy,
+                Duration::ZERO,
+            )),
+            version: Cell::new(None),
             status: RefCell::new(Status::Paused),
             policy_version: Cell::new(cluster.version),
             memory: RefCell::new(memory),
@@ -106,9 +113,27 @@ impl LedPartition {
     pub(super) fn refresh_policy(&self) -> Policy {
         let (cluster, mut state) = (self.replicas.node.state(), self.state.borrow_mut());
         if self.policy_version.replace(cluster.version) != cluster.version {
-            state.policy = Policy::from(&cluster.group_settings(&self.group));
+            let policy = Policy::from(&cluster.group_settings(&self.group));
+            if policy != state.policy() {
+                state.set_policy(policy, self.replicas.now().tick);
+                self.fetches.borrow_mut().wake_all();
+                self.changed.notify_one();
+            }
         }
-        state.policy
+        state.policy()
+    }
+
+    /// Brings the state up to date with the group's settings and with both ends of the log.
+    pub(super) fn refresh(&self) -> Policy {
+        let policy = self.refresh_policy();
+        let offsets = self.replica.borrow().offsets();
+        if !policy.delay.is_zero() {
+            self.state.borrow_mut().observe_end(offsets.high_watermark, self.replicas.now().tick);
+        }
+        if self.state.borrow().has_deleted(offsets.start) {
+            self.change(|state| state.skip_deleted(offsets.start));
+        }
+        policy
     }
 
     /// Changes the state, schedules its write, and wakes fetches if records became available.
@@ -121,7 +146,7 @@ impl LedPartition {
         if next(&state) < before {
             self.fetches.borrow_mut().wake_all();
         }
-        self.replicas.counters().share.add(std::mem::take(&mut state.outcomes));
+        self.replicas.counters().share.add(state.take_outcomes(self.replicas.now().wall_ms));
         self.memory.borrow_mut().resize(BASE_BYTES + state.memory_bytes());
         self.changed.notify_one();
         result

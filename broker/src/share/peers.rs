@@ -18,12 +18,19 @@ impl SharePartitions {
         to: PartitionId,
         request: &R,
     ) -> Result<R::Response, ShareError> {
+        self.send_for(Purpose::ShareGroups, to, request).await
+    }
+
+    /// Like [`Self::send_to_leader`], on the connections for `purpose`.
+    pub(super) async fn send_for<R: Request>(
+        &self,
+        purpose: Purpose,
+        to: PartitionId,
+        request: &R,
+    ) -> Result<R::Response, ShareError> {
         let node = &self.replicas.node;
         let leader = node.leader_of(to).ok_or(ErrorCode::LeaderNotAvailable)?;
-        let key = ConnectionKey {
-            api: Some(R::API_KEY),
-            ..ConnectionKey::new(leader, Purpose::ShareGroups)
-        };
+        let key = ConnectionKey { api: Some(R::API_KEY), ..ConnectionKey::new(leader, purpose) };
         let response = self.peers.send(key, request, SHARE_WRITE_TIMEOUT + Duration::from_secs(2));
         let response = while_leader(node, to, leader, response).await;
         response.ok_or(ErrorCode::NotLeaderOrFollower)?.map_err(|error| match error {

@@ -1,4 +1,4 @@
-//! The task of a share partition: loads it, stores its changes, and expires its locks.
+//! The task of a share partition: loads it, stores its changes, and ends its locks and waits.
 //!
 //! One snapshot is written at a time and covers all acknowledgements that arrived during the previous write. Members
 //! keep acquiring records meanwhile, unless a write has failed.
@@ -10,23 +10,20 @@ use config::ShareOffsetReset;
 use engine::Offset;
 use engine::group::ClusterView;
 use engine::share::{ShareError, SharePartition, Snapshot};
-use storage::TimestampQuery;
 use wire::ErrorCode;
-use world::tasks::{Pool, blocking};
+use wire::queue::JobTotals;
 
 use super::SharePartitions;
 use super::partition::{LedPartition, Status};
 use super::{coordinator, dead_letters};
 use crate::controller_client::catch_up_with_controller;
-use crate::errors::KafkaCode;
-use crate::tier::RemoteOffsetQuery;
 
 const RETRY_MIN: Duration = Duration::from_millis(20);
 const RETRY_MAX: Duration = Duration::from_millis(500);
 const WARNING_INTERVAL: Duration = Duration::from_secs(30);
 /// How often a partition without changes checks whether it was reset.
 const VERIFY_INTERVAL: Duration = Duration::from_secs(5);
-/// A partition without fetches, locks or dead letters is dropped after this time.
+/// A partition without fetches, locks, waits or dead letters is dropped after this time.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(60);
 
 pub(super) async fn run(share: Rc<SharePartitions>, partition: Rc<LedPartition>) {
@@ -57,6 +54,24 @@ pub(super) async fn run(share: Rc<SharePartitions>, partition: Rc<LedPartition>)
     share.unload(&partition);
 }
 
+/// Logs the records that were discarded or have expired, at a limited rate.
+struct LossLog {
+    logged: JobTotals,
+    next_at: Duration,
+}
+
+impl LossLog {
+    fn report(&mut self, partition: &LedPartition, totals: JobTotals, now: Duration) {
+        let discarded = totals.discarded.count - self.logged.discarded.count;
+        let expired = totals.expired.count - self.logged.expired.count;
+        if discarded + expired > 0 && now >= self.next_at {
+            *self = Self { logged: totals, next_at: now + WARNING_INTERVAL };
+            let name = partition.replica.borrow().name().clone();
+            tracing::warn!(group = ?partition.group, partition = %name, discarded, expired, "a share group has lost records");
+        }
+    }
+}
+
 struct StateWriter<'a> {
     share: &'a Rc<SharePartitions>,
     partition: &'a LedPartition,
@@ -71,12 +86,22 @@ impl StateWriter<'_> {
             self.retry(async || coordinator::claim(share, partition).await).await?;
         let initial = match stored.start() {
             Some(_) => stored.clone().truncated(partition.replica.borrow().offsets().end),
-            None => Snapshot::starting_at(self.retry(async || self.initial_offset().await).await?),
+            None => {
+                let mut snapshot =
+                    Snapshot::starting_at(self.retry(async || self.initial_offset().await).await?);
+                snapshot.totals.history_end = partition.replica.borrow().offsets().high_watermark;
+                snapshot
+            }
         };
-        partition.change(|state| *state = SharePartition::restore(&initial, state.policy));
+        partition.change(|state| {
+            *state = SharePartition::restore(&initial, state.policy(), clock.tick());
+        });
+        partition.version.set(Some(version));
+        let mut losses = LossLog { logged: stored.totals, next_at: Duration::ZERO };
         let mut verify_at = Duration::ZERO;
         loop {
             let now = clock.tick();
+            partition.refresh();
             if partition.state.borrow().deadline().is_some_and(|at| at <= now) {
                 partition.change(|state| state.expire(now));
             }
@@ -89,9 +114,11 @@ impl StateWriter<'_> {
             let has_dead_letters_to_write = !waiting.is_empty() && snapshot.is_archiving();
             if is_changed || is_paused || has_dead_letters_to_write || now >= verify_at {
                 (version, stored) = (version.wrapping_add(is_changed.into()), snapshot);
+                partition.version.set(Some(version));
                 self.retry(async || coordinator::store(share, partition, version, &stored).await)
                     .await?;
                 verify_at = clock.tick() + VERIFY_INTERVAL;
+                losses.report(partition, stored.totals, now);
             }
             // Resume only if the pause began before this write. A later pause needs another write.
             if is_paused {
@@ -105,6 +132,7 @@ impl StateWriter<'_> {
                 partition.dead_letters_due.notify_one();
             } else if deadline.is_none()
                 && now >= partition.fetched_at.get() + IDLE_TIMEOUT
+                && !(partition.state.borrow().remembers_waits() && share.has_room_for_idle())
                 && partition.state.borrow().snapshot() == stored
             {
                 return Ok(());
@@ -125,6 +153,13 @@ impl StateWriter<'_> {
         let (mut backoff, mut warn_at) = (RETRY_MIN, clock.tick() + WARNING_INTERVAL);
         loop {
             match attempt().await {
+                // A claim may have been refused for the memory that the waiting partitions hold.
+                Err(error)
+                    if self.partition.version.get().is_none()
+                        && self.share.groups.memory.free() == 0 =>
+                {
+                    return Err(error);
+                }
                 Err(error) if error.code.is_retriable() => {
                     if clock.tick() >= warn_at {
                         warn_at = clock.tick() + WARNING_INTERVAL;
@@ -159,36 +194,18 @@ impl StateWriter<'_> {
                 "the group's settings may be out of date",
             ));
         }
-        let (local, remote, latest) = {
-            let replica = self.partition.replica.borrow();
-            let offsets = replica.offsets();
-            let (start, local_start) = (offsets.start, offsets.local_start);
-            let latest = match self.partition.refresh_policy().is_read_committed {
-                true => last_stable,
-                false => high_watermark,
-            };
-            let age =
-                match node.state().group_settings(&self.partition.group).share_auto_offset_reset {
-                    ShareOffsetReset::Earliest => return Ok(start),
-                    _ if !is_known => {
-                        return Err(ErrorCode::OffsetNotAvailable.into());
-                    }
-                    ShareOffsetReset::Latest => return Ok(latest),
-                    ShareOffsetReset::ByDuration(age) => {
-                        i64::try_from(age.as_millis()).unwrap_or(i64::MAX)
-                    }
-                };
-            let query = TimestampQuery::AtOrAfter(node.now().wall_ms.saturating_sub(age).max(0));
-            let (search, tier) = replica.search_timestamp(query);
-            (search, tier.map(|tier| RemoteOffsetQuery { tier, query, start, local_start }), latest)
+        let latest = match self.partition.refresh_policy().is_read_committed {
+            true => last_stable,
+            false => high_watermark,
         };
-        if let Some(remote_query) = remote {
-            let result = self.share.tiers.search(self.partition.id, remote_query).await;
-            if let Some(result) = result.map_err(|error| error.code())? {
-                return Ok(result.offset);
+        match node.state().group_settings(&self.partition.group).share_auto_offset_reset {
+            ShareOffsetReset::Earliest => Ok(self.partition.replica.borrow().offsets().start),
+            _ if !is_known => Err(ErrorCode::OffsetNotAvailable.into()),
+            ShareOffsetReset::Latest => Ok(latest),
+            ShareOffsetReset::ByDuration(age) => {
+                let first = self.share.first_younger_than(&self.partition.replica, age).await?;
+                Ok(first.map_or(latest, |it| it.min(latest)))
             }
         }
-        let result = blocking(&*node.world.tasks, Pool::Read, move || local.run()).await;
-        Ok(result.map_err(|error| error.code())?.map_or(latest, |it| it.offset.min(latest)))
     }
 }

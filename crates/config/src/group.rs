@@ -97,6 +97,28 @@ impl Settings {
                 "choose a topic whose name starts with the prefix",
             ));
         }
+        if group.share_retry_backoff_ms > group.share_retry_backoff_max_ms {
+            return Err(conflict(
+                "klamm.share.retry.backoff.ms",
+                group.share_retry_backoff_ms,
+                format_args!(
+                    "klamm.share.retry.backoff.max.ms = {}",
+                    group.share_retry_backoff_max_ms
+                ),
+                "the first backoff must not exceed the maximum",
+            ));
+        }
+        if let Some(max) = overrides.get("klamm.share.retry.backoff.max.ms")
+            && !overrides.contains_key("klamm.share.retry.backoff.ms")
+        {
+            let hint = "a maximum alone gives no backoff; set or unset both";
+            return Err(conflict(
+                "klamm.share.retry.backoff.max.ms",
+                max,
+                format_args!("klamm.share.retry.backoff.ms = 0"),
+                hint,
+            ));
+        }
         group.check_heartbeats("")
     }
 }
@@ -155,6 +177,9 @@ mod tests {
             ("share.auto.offset.reset=by_duration:-PT1H", "by_duration:PT1H"),
             ("errors.deadletterqueue.topic.name=__consumer_offsets", "does not start with __"),
             ("errors.deadletterqueue.topic.name=failed", "prefix = dlq."),
+            ("klamm.share.retry.backoff.max.ms=5", "gives no backoff"),
+            ("klamm.share.retry.backoff.ms=900001", "900000"),
+            ("klamm.share.retry.backoff.ms=2\nklamm.share.retry.backoff.max.ms=1", "max.ms = 1"),
         ] {
             let error = settings.validate_group(&pairs(text)).unwrap_err().to_string();
             assert!(error.contains(cause), "{error}");

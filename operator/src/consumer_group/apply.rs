@@ -59,9 +59,10 @@ async fn execute(
                 .await
                 .map_err(|e| to_failure(&e))
         }
-        Step::CreateShareGroup => {
-            admin.create_share_group(group.group_id()).await.map_err(|e| retry(e.to_string()))
-        }
+        Step::CreateShareGroup(starts) => admin
+            .create_share_group(group.group_id(), starts.clone())
+            .await
+            .map_err(|e| retry(e.to_string())),
         Step::Reset(reset) => {
             let result =
                 admin.reset_group_offsets(reset.clone()).await.map_err(|e| to_failure(&e))?;

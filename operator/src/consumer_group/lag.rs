@@ -20,19 +20,27 @@ impl Position {
         self.queue_lag
             .or(self.committed.map(|committed| (self.end - committed.max(self.start)).max(0)))
     }
+
+    /// The lag without the jobs that wait on purpose.
+    pub(super) fn due(self) -> Option<i64> {
+        let lag = self.lag()?;
+        Some(self.jobs.map_or(lag, |it| lag.min(it.ready + it.running + it.archiving)))
+    }
 }
 
 /// Tracks when a group's committed offsets last changed. The reconciler keeps it in memory.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Progress {
     committed: BTreeMap<Partition, i64>,
+    /// The jobs that workers have finished. One retry can hold the start offset meanwhile.
+    finished: i64,
     progressed_ms: i64,
 }
 
 impl Progress {
     /// Starts from the time in the last status, so that an operator restart does not hide a stall.
     pub fn new(progressed_ms: i64) -> Self {
-        Self { committed: BTreeMap::new(), progressed_ms }
+        Self { committed: BTreeMap::new(), finished: 0, progressed_ms }
     }
 
     /// Returns when a committed offset last changed; 0 if unknown.
@@ -50,8 +58,12 @@ impl Progress {
             })
             .collect();
         let is_first_update = self.committed.is_empty() && self.progressed_ms > 0;
-        let is_caught_up = positions.values().all(|position| position.lag().unwrap_or(0) == 0);
-        if is_caught_up || (committed != self.committed && !is_first_update) {
+        let is_caught_up = positions.values().all(|position| position.due().unwrap_or(0) == 0);
+        let totals = positions.values().filter_map(|it| it.jobs).map(|it| it.totals);
+        let finished = totals.map(|it| it.finished() - it.expired.count).sum();
+        let has_moved = committed != self.committed || finished > self.finished;
+        self.finished = finished;
+        if is_caught_up || (has_moved && !is_first_update) {
             self.progressed_ms = now_ms;
         }
         self.committed = committed;
@@ -99,7 +111,7 @@ mod tests {
     use super::*;
 
     fn position_of(start: i64, end: i64, committed: Option<i64>) -> Position {
-        Position { start, end, committed, has_only_markers: false, queue_lag: None }
+        Position { start, end, committed, has_only_markers: false, queue_lag: None, jobs: None }
     }
 
     #[test]
@@ -123,6 +135,22 @@ mod tests {
         assert_eq!(lag.trend, Trend::Draining);
         assert_eq!(topics[0].name, "a");
         assert_eq!((topics[0].partitions, topics[0].committed_partitions), (2, 2));
+    }
+
+    #[test]
+    fn a_queue_is_stalled_only_if_due_jobs_are_not_finished() {
+        let mut progress = Progress::default();
+        for (ready, accepted, now_ms, expected) in
+            [(0, 0, 1, 1), (0, 0, 2, 2), (3, 0, 3, 2), (3, 1, 4, 4)]
+        {
+            let mut jobs = crate::kafka::JobCounts { ready, retrying: 1, ..Default::default() };
+            jobs.totals.accepted = accepted;
+            let position = Position { jobs: Some(jobs), ..position_of(0, 10, Some(0)) };
+            assert_eq!(
+                progress.update(&[(Partition::new("a", 0), position)].into(), now_ms),
+                expected
+            );
+        }
     }
 
     #[test]

@@ -18,7 +18,7 @@ use std::collections::BTreeMap;
 use crds::consumer_group::{GroupReason, LastReset};
 
 use crate::cluster::ClusterState;
-use crate::kafka::{AdminError, GroupDescription, GroupReset, Partition, ResetResult};
+use crate::kafka::{AdminError, GroupDescription, GroupReset, JobCounts, Partition, ResetResult};
 
 mod apply;
 mod lag;
@@ -46,7 +46,7 @@ pub struct Observed {
     /// The group, if it exists.
     pub group: Option<GroupDescription>,
     /// The offsets of all partitions of the topics that the group has committed offsets for, or
-    /// that an unfinished reset names.
+    /// that its queue or an unfinished reset names.
     pub positions: BTreeMap<Partition, Position>,
     /// The inputs for planning an unfinished reset; `None` if there is none.
     pub reset: Option<ObservedReset>,
@@ -83,6 +83,8 @@ pub struct Position {
     pub has_only_markers: bool,
     /// The lag that a share group reports. It excludes records that were completed out of order.
     pub queue_lag: Option<i64>,
+    /// The jobs of a share group, if the leader has counted them.
+    pub jobs: Option<JobCounts>,
 }
 
 /// The inputs for planning an unfinished reset.
@@ -135,8 +137,8 @@ pub type OffsetChanges = BTreeMap<Partition, (Option<i64>, i64)>;
 pub enum Step {
     /// Change the group's settings.
     Configure(BTreeMap<String, Option<String>>),
-    /// Create an empty share group.
-    CreateShareGroup,
+    /// Create a share group unless it exists, and set the start offsets that it lacks.
+    CreateShareGroup(BTreeMap<Partition, i64>),
     /// Reset the committed offsets.
     Reset(GroupReset),
     /// Delete the group and its offsets.

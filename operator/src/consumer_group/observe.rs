@@ -49,12 +49,15 @@ pub async fn observe(
     let names: BTreeSet<String> = committed
         .keys()
         .map(|partition| partition.topic.clone())
+        .chain(observed.queue.iter().flat_map(|it| it.topics.iter().cloned()))
         .chain(pending.iter().flat_map(|reset| reset.topics.iter().map(|topic| topic.name.clone())))
         .collect();
     observed.positions = positions(admin.as_ref(), names, &committed).await?;
     for (partition, position) in &mut observed.positions {
         position.queue_lag = share_offsets.get(partition).and_then(|it| it.lag);
+        position.jobs = share_offsets.get(partition).and_then(|it| it.jobs);
     }
+    queue::observe_stable_ends(&mut observed, admin.as_ref()).await?;
     if let Some(reset) = pending {
         observed.reset = Some(observe_reset(group, reset, &observed, admin.as_ref(), now).await?);
     } else if let Some(token) = recent_reset(group, now) {
@@ -102,7 +105,10 @@ async fn positions(
             let end = *ends.get(&partition)?;
             let committed = committed.get(&partition).copied();
             let has_only_markers = only_markers.contains(&partition);
-            Some((partition, Position { start, end, committed, has_only_markers, queue_lag: None }))
+            Some((
+                partition,
+                Position { start, end, committed, has_only_markers, queue_lag: None, jobs: None },
+            ))
         })
         .collect())
 }

@@ -9,7 +9,8 @@ use crds::consumer_group::{
 use crds::{ConsumerGroup, ConsumerGroupStatus};
 
 use super::{
-    Failure, Observed, OffsetChanges, Outcome, Plan, ResetPlan, matching_reset, summarize_lag,
+    Failure, Observed, OffsetChanges, Outcome, Plan, ResetPlan, matching_reset, queue,
+    summarize_lag,
 };
 use crate::cluster::ClusterState;
 use crate::kafka::Partition;
@@ -52,6 +53,7 @@ pub fn status(
     if let ClusterState::Denied(_) = observed.cluster {
         // Statistics from before the denial would look current.
         (status.lag, status.topics, status.members) = (None, Vec::new(), 0);
+        status.jobs = None;
         conditions::clear(&mut status.conditions, ACTIVE);
         conditions::clear(&mut status.conditions, LAG_HEALTHY);
     }
@@ -83,6 +85,7 @@ fn set_stats(
     lag.progressed_at = (progressed_ms > 0).then(|| rfc3339(progressed_ms));
     status.lag = (!observed.positions.is_empty()).then_some(lag);
     status.topics = topics;
+    status.jobs = queue::jobs(observed);
 }
 
 fn last_reset(
@@ -238,8 +241,11 @@ fn ready_reason(
     if let Some(problem) = observed.queue.as_ref().and_then(|it| it.dead_letter_problem.clone()) {
         return (GroupReason::DeadLetterTopicNotReady, problem);
     }
+    if let Some(problem) = queue::topic_problem(group, observed) {
+        return (GroupReason::QueueTopicNotReady, problem);
+    }
     match &observed.group {
-        Some(_) => (GroupReason::Observed, String::new()),
+        Some(_) => (GroupReason::Observed, queue::ready_message(group, observed).to_owned()),
         None => (
             GroupReason::GroupNotFound,
             format!("group {} will be created when its first member joins", group.group_id()),
@@ -287,7 +293,7 @@ fn set_conditions(
     if let ClusterState::Ready { .. } = observed.cluster {
         let detail_reason = if status.members > 0 { R::HasMembers } else { R::NoMembers };
         writer.set(list, ACTIVE, (status.members > 0).into(), detail_reason, "");
-        let (health, detail_reason, text) = lag_health(group, status, progressed_ms, now);
+        let (health, detail_reason, text) = lag_health(group, observed, progressed_ms, now);
         writer.set(&mut status.conditions, LAG_HEALTHY, health, detail_reason, &text);
     }
 }
@@ -354,27 +360,32 @@ impl ConditionWriter {
 
 fn lag_health(
     group: &ConsumerGroup,
-    status: &ConsumerGroupStatus,
+    observed: &Observed,
     progressed_ms: i64,
     now: Now,
 ) -> (ConditionStatus, GroupReason, String) {
     let limits = group.spec.lag.clone().unwrap_or_default();
-    let Some(lag) = &status.lag else {
+    let is_queue = group.spec.queue.is_some() && observed.group.is_some();
+    if is_queue && observed.positions.values().all(|it| it.committed.is_none()) {
+        let message = "the lag is unknown until a worker starts, or spec.queue.topics takes effect";
+        return (ConditionStatus::Unknown, GroupReason::NoOffsets, message.to_owned());
+    } else if observed.positions.is_empty() {
         return (ConditionStatus::Unknown, GroupReason::GroupNotFound, String::new());
-    };
+    }
+    let due = observed.positions.values().filter_map(|it| it.due()).fold(0, i64::saturating_add);
     let stall_ms = limits.stall_after.and_then(|it| it.millis().ok()).unwrap_or(DEFAULT_STALL_MS);
-    if lag.total > 0 && progressed_ms > 0 && now.wall_ms.saturating_sub(progressed_ms) >= stall_ms {
+    if due > 0 && progressed_ms > 0 && now.wall_ms.saturating_sub(progressed_ms) >= stall_ms {
         let message = format!("no offset was committed since {}", rfc3339(progressed_ms));
         return (ConditionStatus::False, GroupReason::NoProgress, message);
     }
     // The actual lag is in `status.lag`. Putting it in a message would cause a write in every
     // reconcile.
     match (limits.warn, limits.critical) {
-        (_, Some(critical)) if lag.total >= critical => {
+        (_, Some(critical)) if due >= critical => {
             let message = format!("lag is at least {critical} records");
             (ConditionStatus::False, GroupReason::Critical, message)
         }
-        (Some(warn), _) if lag.total >= warn => {
+        (Some(warn), _) if due >= warn => {
             let message = format!("lag is at least {warn} records");
             (ConditionStatus::True, GroupReason::Warning, message)
         }
@@ -392,6 +403,7 @@ pub fn needs_update(
 ) -> bool {
     let without_stats = |status: &ConsumerGroupStatus| ConsumerGroupStatus {
         lag: None,
+        jobs: None,
         topics: Vec::new(),
         ..status.clone()
     };
@@ -399,7 +411,7 @@ pub fn needs_update(
     let stats = |status: &ConsumerGroupStatus| {
         let lag =
             status.lag.clone().map(|lag| (lag.total, lag.max, lag.max_partition, lag.uncommitted));
-        (lag, status.topics.clone())
+        (lag, status.jobs, status.topics.clone())
     };
     without_stats(old) != without_stats(new)
         || (stats(old) != stats(new) && since_update.is_none_or(|it| it >= interval))

@@ -1,15 +1,18 @@
 //! Handles AlterShareGroupOffsets (API key 91): sets start offsets of an empty group, and discards
-//! its in-flight state.
+//! its in-flight state. With [`INITIALIZE_TAG`], it sets only those that are missing.
 
 use std::collections::BTreeMap;
 
+use engine::group::InitialStart;
 use engine::share::ShareError;
 use wire::acl::{Operation, ResourceType};
+use wire::alter_share_group_offsets::request::AlterShareGroupOffsetsRequestPartition as PartitionRequest;
 use wire::alter_share_group_offsets::response::{
     AlterShareGroupOffsetsResponsePartition as PartitionResponse,
     AlterShareGroupOffsetsResponseTopic as TopicResponse,
 };
 use wire::ownership::{Change, ObjectKind};
+use wire::queue::{INITIALIZE_TAG, has_tag, read_tag};
 use wire::{AlterShareGroupOffsetsRequest, AlterShareGroupOffsetsResponse, ErrorCode, Uuid};
 
 use super::into_response_fields;
@@ -41,7 +44,8 @@ pub(crate) async fn handle(
                     Some(_) if it.start_offset < 0 => {
                         Err(ShareError::invalid("the start offset must not be negative"))
                     }
-                    Some(_) => Ok(offsets.insert((topic_id, it.partition_index), it.start_offset)),
+                    Some(_) => start_of(it)
+                        .map(|start| offsets.insert((topic_id, it.partition_index), start)),
                 },
             );
             PartitionResponse {
@@ -58,9 +62,20 @@ pub(crate) async fn handle(
             ..Default::default()
         });
     }
-    let result =
-        ctx.groups().share_step(&request.group_id, move |step| step.alter_offsets(&offsets));
+    let initializes = has_tag(&request.unknown, INITIALIZE_TAG);
+    let result = ctx.groups().share_step(&request.group_id, move |step| match initializes {
+        true => step.initialize_offsets(offsets),
+        false => {
+            step.alter_offsets(&offsets.iter().map(|(key, start)| (*key, start.offset)).collect())
+        }
+    });
     let (responses, error_code, error_message) =
         into_response_fields(result.await.map(|()| responses));
     AlterShareGroupOffsetsResponse { error_code, error_message, responses, ..Default::default() }
+}
+
+fn start_of(partition: &PartitionRequest) -> Result<InitialStart, ShareError> {
+    let offset = partition.start_offset;
+    let log_end = read_tag(&partition.unknown, INITIALIZE_TAG, wire::Reader::i64)?;
+    Ok(InitialStart { offset, log_end: log_end.unwrap_or(offset) })
 }

@@ -1,5 +1,5 @@
 //! Handles DescribeShareGroupOffsets (API key 90): returns start offsets, and the lag (KIP-1226) if
-//! the leader can be reached.
+//! the leader can be reached. With [`JOBS_TAG`], it also counts the jobs by state.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -17,6 +17,7 @@ use wire::describe_share_group_offsets::response::{
     DescribeShareGroupOffsetsResponseTopic as TopicResponse,
 };
 use wire::list_offsets::request::{ListOffsetsPartition, ListOffsetsTopic};
+use wire::queue::{JOBS_TAG, has_tag};
 use wire::{
     DescribeShareGroupOffsetsRequest, DescribeShareGroupOffsetsResponse, ErrorCode,
     ListOffsetsRequest, Str, Uuid,
@@ -34,7 +35,7 @@ pub(crate) async fn handle(
     let (mut groups, mut seen) = (Vec::new(), BTreeSet::new());
     for group in request.groups.into_iter().filter(|it| seen.insert(it.group_id.clone())) {
         let ((topics, pending), error_code, error_message) =
-            into_response_fields(describe(&ctx, &group).await);
+            into_response_fields(describe_with_jobs(&ctx, &group).await);
         groups.push(GroupResponse {
             group_id: group.group_id,
             topics,
@@ -53,6 +54,28 @@ fn dead_letter_tagged_fields(pending_dead_letters: u64) -> wire::TaggedFields {
         fields.push(PENDING_DEAD_LETTERS_TAG, pending_dead_letters.to_be_bytes().to_vec().into());
     }
     fields
+}
+
+/// Adds the job counts to the result of [`describe`], if the client asks for them.
+async fn describe_with_jobs(
+    ctx: &RequestContext,
+    request: &GroupRequest,
+) -> Result<(Vec<TopicResponse>, u64), ShareError> {
+    let (mut topics, pending) = describe(ctx, request).await?;
+    if has_tag(&request.unknown, JOBS_TAG) {
+        let mut counted = ctx.shard().share.count_group(&request.group_id).await?;
+        for topic in &mut topics {
+            for partition in topic.partitions.iter_mut().filter(|it| it.error_code == 0) {
+                let id = PartitionId { topic: topic.topic_id, index: partition.partition_index };
+                if let Some(counts) = counted.remove(&id).flatten() {
+                    let mut content = wire::Writer::new();
+                    counts.write(&mut content);
+                    partition.unknown.push(JOBS_TAG, content.into_bytes());
+                }
+            }
+        }
+    }
+    Ok((topics, pending))
 }
 
 /// Returns a group's offsets by topic, and the number of records waiting for its dead-letter topic.

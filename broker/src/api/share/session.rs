@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use engine::group::ClusterView;
 use engine::share::{
-    Acknowledgements, PartitionKey, SessionKey, ShareError, check_enabled, check_id,
+    Acknowledgements, PartitionKey, SessionEnd, SessionKey, ShareError, check_enabled, check_id,
 };
 use wire::acl::{Operation, ResourceType};
 use wire::{ErrorCode, Str};
@@ -41,24 +41,24 @@ impl SessionOwner {
 impl Drop for SessionOwner {
     fn drop(&mut self) {
         for session in self.apis.share_sessions().disconnect(self.connection) {
-            release(&self.shards, &session, None);
+            release(&self.shards, &session, SessionEnd::Lost);
         }
     }
 }
 
 /// Releases the locks of a session that its member has closed.
-pub(super) fn close(ctx: &RequestContext, session: &SessionKey) {
-    release(&ctx.shard().router, session, Some(ctx.now().tick));
+pub(super) fn close(ctx: &RequestContext, session: &SessionKey, end: SessionEnd) {
+    release(&ctx.shard().router, session, end);
 }
 
-fn release(shards: &Router<Shard>, session: &SessionKey, closed_at: Option<std::time::Duration>) {
+fn release(shards: &Router<Shard>, session: &SessionKey, end: SessionEnd) {
     for index in 0..shards.len() {
         let session = session.clone();
         shards.shard(index).send(Box::new(move |shard| {
             // Skip the release during a broker shutdown, so that closing all connections does not
             // use up delivery attempts.
             if !*shard.replicas.node.lifecycle.stopping().borrow() {
-                shard.share.release(&session, closed_at);
+                shard.share.release(&session, end);
             }
         }));
     }

@@ -1,6 +1,7 @@
 //! Handles ShareAcknowledge (API key 79): accepts, releases, rejects or renews acquired records.
 
-use engine::share::{Acknowledgements, CLOSE_EPOCH, ShareError};
+use engine::share::{Acknowledgements, CLOSE_EPOCH, SessionEnd, ShareError};
+use wire::queue::{UNTRIED_TAG, has_tag};
 use wire::share_acknowledge::response::{
     LeaderIdAndEpoch, NodeEndpoint, PartitionData, ShareAcknowledgeTopicResponse,
 };
@@ -43,7 +44,12 @@ async fn acknowledge(
     });
     let applied = session::acknowledge(ctx, &key, acks).await;
     if request.share_session_epoch == CLOSE_EPOCH {
-        session::close(ctx, &key);
+        let is_untried = has_tag(&request.unknown, UNTRIED_TAG);
+        session::close(
+            ctx,
+            &key,
+            if is_untried { SessionEnd::Untried } else { SessionEnd::Closed },
+        );
     }
     let results = session::wait_until_stored(ctx, applied).await;
 

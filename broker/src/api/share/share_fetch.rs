@@ -9,10 +9,11 @@ use std::time::Duration;
 
 use engine::security::QuotaKind;
 use engine::share::{
-    Acknowledgements, AcquireLimits, Acquired, CLOSE_EPOCH, OPEN_EPOCH, PartitionKey, SessionKey,
-    ShareError,
+    Acknowledgements, AcquireLimits, Acquired, CLOSE_EPOCH, OPEN_EPOCH, PartitionKey, SessionEnd,
+    SessionKey, ShareError,
 };
 use tokio::sync::oneshot;
+use wire::queue::{CACHED_BATCHES_TAG, CachedBatch, read_tag};
 use wire::share_fetch::request::FetchPartition;
 use wire::share_fetch::response::{
     LeaderIdAndEpoch, NodeEndpoint, PartitionData, ShareFetchableTopicResponse,
@@ -78,6 +79,7 @@ impl Fetch<'_> {
             request.group_id.as_ref(),
             request.member_id.as_ref(),
         )?;
+        let cached = read_tag(&request.unknown, CACHED_BATCHES_TAG, CachedBatch::read_all)?;
         let partitions = self.update_session(&key)?;
         let acks = self.requested().map(|(key, partition)| {
             let batches = partition
@@ -88,11 +90,11 @@ impl Fetch<'_> {
         });
         let applied = session::acknowledge(ctx, &key, acks).await;
         if request.share_session_epoch == CLOSE_EPOCH {
-            session::close(ctx, &key);
+            session::close(ctx, &key, SessionEnd::Closed);
         }
         let acquired = match request.is_renew_ack || partitions.is_empty() {
             true => ByPartition::new(),
-            false => self.poll(&key, partitions).await,
+            false => self.poll(&key, partitions, cached.map(Arc::from)).await,
         };
         let response = self.response(acquired, session::wait_until_stored(ctx, applied).await);
         Ok(ShareFetchResponse {
@@ -163,6 +165,7 @@ impl Fetch<'_> {
         &mut self,
         key: &SessionKey,
         mut partitions: Vec<(PartitionKey, bool)>,
+        cached: Option<Arc<[CachedBatch]>>,
     ) -> ByPartition<Acquired> {
         let (ctx, request) = (self.ctx, self.request);
         let max_bytes =
@@ -182,7 +185,7 @@ impl Fetch<'_> {
                 records: request.max_records.into(),
                 bytes: reservation.bytes(),
                 is_strict: request.share_acquire_mode == RECORD_LIMIT,
-                has_records: false,
+                acquired: 0,
             };
             let min_bytes = if is_final_read {
                 0
@@ -194,12 +197,14 @@ impl Fetch<'_> {
                 demand,
                 min_bytes,
                 wait: Arc::clone(&wait),
+                memory: ctx.context.apis.fetch_memory.clone(),
+                cached: cached.clone(),
             };
             let acquired = acquire(ctx, read, &partitions).await;
             if !acquired.is_empty() && !is_open() {
                 // The session closed during the read, possibly before these records were locked, so
                 // release its locks again.
-                session::close(ctx, key);
+                session::close(ctx, key, SessionEnd::Closed);
                 return ByPartition::new();
             }
             if is_final_read || !acquired.is_empty() {

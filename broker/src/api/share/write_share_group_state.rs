@@ -2,6 +2,8 @@
 //! share partition. The state epoch is used as the snapshot's version.
 
 use engine::share::{ShareError, Snapshot};
+use wire::queue::{JobTotals, TOTALS_TAG, read_tag};
+use wire::write_share_group_state::request::PartitionData;
 use wire::write_share_group_state::response::{PartitionResult, WriteStateResult};
 use wire::{ErrorCode, WriteShareGroupStateRequest, WriteShareGroupStateResponse};
 
@@ -17,22 +19,17 @@ pub(crate) async fn handle(
         let mut result = WriteStateResult { topic_id: topic.topic_id, ..Default::default() };
         for it in topic.partitions {
             let (key, version) = ((topic.topic_id, it.partition), it.state_epoch);
-            let rows = it
-                .state_batches
-                .iter()
-                .map(|it| (it.first_offset, it.last_offset, it.delivery_state, it.delivery_count));
-            let ((), error_code, error_message) =
-                into_response_fields(match Snapshot::from_rows(rows) {
-                    _ if !is_broker => Err(ErrorCode::ClusterAuthorizationFailed.into()),
-                    None => Err(ShareError::invalid("inconsistent state batches")),
-                    Some(snapshot) => {
-                        ctx.groups()
-                            .share_step(&request.group_id, move |step| {
-                                step.store(key, version, snapshot)
-                            })
-                            .await
-                    }
-                });
+            let ((), error_code, error_message) = into_response_fields(match snapshot_of(&it) {
+                _ if !is_broker => Err(ErrorCode::ClusterAuthorizationFailed.into()),
+                Err(error) => Err(error),
+                Ok(snapshot) => {
+                    ctx.groups()
+                        .share_step(&request.group_id, move |step| {
+                            step.store(key, version, snapshot)
+                        })
+                        .await
+                }
+            });
             result.partitions.push(PartitionResult {
                 partition: it.partition,
                 error_code,
@@ -43,4 +40,16 @@ pub(crate) async fn handle(
         results.push(result);
     }
     WriteShareGroupStateResponse { results, ..Default::default() }
+}
+
+fn snapshot_of(partition: &PartitionData) -> Result<Snapshot, ShareError> {
+    let batches = partition.state_batches.iter();
+    let rows =
+        batches.map(|it| (it.first_offset, it.last_offset, it.delivery_state, it.delivery_count));
+    let mut snapshot = Snapshot::from_rows(rows)
+        .ok_or_else(|| ShareError::invalid("inconsistent state batches"))?;
+    if let Some(totals) = read_tag(&partition.unknown, TOTALS_TAG, JobTotals::read)? {
+        snapshot.totals = totals;
+    }
+    Ok(snapshot)
 }

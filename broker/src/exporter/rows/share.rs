@@ -1,5 +1,6 @@
 //! Deliveries and dead letters of share groups. Their lag and members are reported with those of all groups.
 
+use super::seconds;
 use crate::metrics::ShareCounts;
 
 metrics! {
@@ -33,6 +34,41 @@ metrics! {
     /// topic, and pending dead letters that were deleted with their group or topic.
     Counter share_discarded_records_total() = |scrape, out| {
         out.value(scrape.exporter.metrics.sum(|it| it.share.discarded.get()));
+    };
+
+    /// Records that retention, compaction or a deletion removed before a share group finished them.
+    Counter share_expired_records_total() = |scrape, out| {
+        out.value(scrape.exporter.metrics.sum(|it| it.share.expired.get()));
+    };
+
+    /// Unfinished jobs of a queue: `ready`, `running`, or `waiting` for a backoff, a delay or the end
+    /// of a pause. Reported by the group's coordinator, and absent while a leader does not respond.
+    Gauge share_jobs(group, topic, state) = |scrape, out| {
+        for ((group, topic), jobs) in scrape.groups.iter().flat_map(|it| &it.jobs) {
+            out.add(&[group, topic, "ready"], jobs.ready);
+            out.add(&[group, topic, "running"], jobs.running);
+            out.add(&[group, topic, "waiting"], jobs.waiting());
+        }
+    };
+
+    /// Finished jobs of a queue: `accepted`, `dead_lettered`, `discarded` or `expired`. The counts are
+    /// stored with the group, so they survive restarts.
+    Counter share_finished_jobs_total(group, topic, outcome) = |scrape, out| {
+        for ((group, topic), jobs) in scrape.groups.iter().flat_map(|it| &it.jobs) {
+            out.add(&[group, topic, "accepted"], jobs.totals.accepted);
+            out.add(&[group, topic, "dead_lettered"], jobs.totals.dead_lettered);
+            out.add(&[group, topic, "discarded"], jobs.totals.discarded.count);
+            out.add(&[group, topic, "expired"], jobs.totals.expired.count);
+        }
+    };
+
+    /// Unix time at which a job of a queue was last `discarded`, or found `expired`; 0 if never.
+    Gauge share_job_loss_timestamp_seconds(group, topic, outcome) = |scrape, out| {
+        for ((group, topic), jobs) in scrape.groups.iter().flat_map(|it| &it.jobs) {
+            for (outcome, losses) in [("discarded", jobs.totals.discarded), ("expired", jobs.totals.expired)] {
+                out.add(&[group, topic, outcome], seconds(losses.last_at_ms.unwrap_or(0)));
+            }
+        }
     };
 
     /// Records that were delivered and are not complete, in the partitions that this broker leads.

@@ -48,7 +48,10 @@ fn failed_writes_are_retried_after_a_restart_without_any_member() {
         sleep_secs(cluster, 3).await;
         let text = |record: ConsumedRecord| {
             let headers = record.headers.into_iter().filter(|(name, _)| {
-                name != "__dlq.errors.topic.id" && name != "__dlq.errors.leader.epoch"
+                name != "__dlq.errors.timestamp"
+                    && name != "__dlq.errors.topic.id"
+                    && name != "__dlq.errors.leader.epoch"
+                    && name != "__dlq.errors.partition.count"
             });
             let values = headers.flat_map(|(_, value)| value).chain(record.value);
             String::from_utf8(Vec::from_iter(values).join(&b' ')).unwrap()

@@ -14,15 +14,16 @@ fn compacted_and_deleted_records_are_skipped() {
             ("min.cleanable.dirty.ratio", "0"),
         ];
         bucket::alter(admin, &settings).await;
+        admin.alter_share_offsets(GROUP, &[(partition(), 0)].into()).await.unwrap();
         for values in ["xyaza", "aa", "a", "b"] {
             produce(cluster, values).await;
             sleep_secs(cluster, 20).await;
         }
-        admin.alter_share_offsets(GROUP, &[(partition(), 0)].into()).await.unwrap();
         admin.delete_records(&[(partition(), 1)].into()).await.unwrap();
         assert_eq!(Worker::new(cluster).poll().await, [(1, 1, 1), (3, 3, 1), (7, 8, 1)]);
         sleep_secs(cluster, 1).await;
         assert_eq!(position(admin).await, (1, 4));
+        assert_eq!(jobs(admin).await.totals.expired.count, 5);
     });
 }
 
@@ -48,6 +49,11 @@ fn isolation_applies_to_local_and_tiered_records() {
         open.commit().await.unwrap();
         assert!(worker.drain(Ack::Accept).await.iter().map(|it| it.offset).eq([2]));
         assert_eq!(position(admin).await, (4, 0));
+        assert_eq!(
+            jobs(admin).await.totals.finished(),
+            1,
+            "markers and aborted records are no jobs"
+        );
 
         bucket::produce(cluster, 4..150).await;
         bucket::wait_for_local_deletion(cluster, &NODES).await;

@@ -5,10 +5,11 @@ mod dead_letters;
 mod delivery;
 mod logs;
 mod undelete;
+mod waits;
 
 use std::time::Duration;
 
-use client::admin::{ConfigResource, NewTopic};
+use client::admin::{ConfigResource, JobCounts, NewTopic};
 use client::share::{Ack, Delivery, ShareConsumer, ShareOptions};
 use client::{Admin, ConsumedRecord, Producer, ProducerRecord};
 use wire::ErrorCode;
@@ -81,6 +82,11 @@ async fn produce(cluster: &Cluster, letters: &str) {
 async fn position(admin: &Admin) -> (i64, i64) {
     let offset = admin.share_offsets(GROUP).await.expect("it is described")[&partition()];
     (offset.start, offset.lag.expect("the leader responds"))
+}
+
+async fn jobs(admin: &Admin) -> JobCounts {
+    let offset = admin.share_jobs(GROUP).await.expect("it is described")[&partition()];
+    offset.jobs.expect("the leader responds")
 }
 
 /// Returns the sum of a metric over all brokers.

@@ -178,7 +178,7 @@ struct JsonRecord<'a> {
 
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
-struct JsonHeader<'a> {
+pub(super) struct JsonHeader<'a> {
     name: std::borrow::Cow<'a, str>,
     value: Option<&'a str>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -189,10 +189,6 @@ struct JsonHeader<'a> {
 pub(super) fn write_json(record: &ConsumedRecord, out: &mut impl Write) -> io::Result<()> {
     let (key, key_base64) = text_or_base64(record.key.as_deref());
     let (value, value_base64) = text_or_base64(record.value.as_deref());
-    let headers = record.headers.iter().map(|(name, value)| {
-        let (value, value_base64) = text_or_base64(value.as_deref());
-        JsonHeader { name: String::from_utf8_lossy(name), value, value_base64 }
-    });
     let json = JsonRecord {
         topic: &record.topic,
         partition: record.partition,
@@ -202,10 +198,18 @@ pub(super) fn write_json(record: &ConsumedRecord, out: &mut impl Write) -> io::R
         key_base64,
         value,
         value_base64,
-        headers: headers.collect(),
+        headers: json_headers(record),
     };
     serde_json::to_writer(&mut *out, &json)?;
     out.write_all(b"\n")
+}
+
+pub(super) fn json_headers(record: &ConsumedRecord) -> Vec<JsonHeader<'_>> {
+    let headers = record.headers.iter().map(|(name, value)| {
+        let (value, value_base64) = text_or_base64(value.as_deref());
+        JsonHeader { name: String::from_utf8_lossy(name), value, value_base64 }
+    });
+    headers.collect()
 }
 
 fn text_or_base64(bytes: Option<&[u8]>) -> (Option<&str>, Option<String>) {
@@ -216,7 +220,7 @@ fn text_or_base64(bytes: Option<&[u8]>) -> (Option<&str>, Option<String>) {
     }
 }
 
-fn base64(bytes: &[u8]) -> String {
+pub(super) fn base64(bytes: &[u8]) -> String {
     BASE64_STANDARD.encode(bytes)
 }
 

@@ -10,7 +10,7 @@ use client::{
     Isolation, TopicPartition,
 };
 use indicatif::ProgressBar;
-use records::filter::Filter;
+use records::filter::{Doubt, Filter, Verdict};
 
 use super::schema::{DecodeArgs, Decoder};
 use super::topic::select;
@@ -19,6 +19,7 @@ use crate::options::Connect;
 use crate::output::{self, Format, FormatParser};
 use crate::session;
 
+mod command;
 mod format;
 mod worker;
 
@@ -317,6 +318,8 @@ struct Printer {
     format: Option<RecordFormat>,
     decoder: Decoder,
     filter: Option<Filter>,
+    /// How many records the filter could not be applied to.
+    unsure: u64,
     printed: u64,
     count: Option<u64>,
     progress: Option<ProgressBar>,
@@ -335,6 +338,7 @@ impl Printer {
             format: (args.output == Format::Text).then(|| args.format.clone()),
             decoder: Decoder::new(&args.decoding, cluster),
             filter: args.filter.clone(),
+            unsure: 0,
             printed: 0,
             count: args.count,
             progress,
@@ -347,8 +351,24 @@ impl Printer {
             return Ok(true);
         }
         let record = &*self.decoder.decode(record).await?;
-        if self.filter.as_ref().is_some_and(|it| !it.matches(record)) {
-            return Ok(false);
+        match self.filter.as_ref().map_or(Verdict::Match, |it| it.judge(record)) {
+            Verdict::Match => {}
+            Verdict::NoMatch => return Ok(false),
+            Verdict::Unsure(doubt) => {
+                if self.unsure == 0 {
+                    let ConsumedRecord { topic, partition, offset, .. } = record;
+                    let hint = if matches!(doubt, Doubt::Encoded(_)) {
+                        "; hint: add --decode"
+                    } else {
+                        ""
+                    };
+                    output::warning(format_args!(
+                        "cannot apply --where to {topic}-{partition} offset {offset}: {doubt}{hint}"
+                    ));
+                }
+                self.unsure += 1;
+                return Ok(false);
+            }
         }
         match &self.format {
             Some(format) => format.write(record, &mut self.out)?,
@@ -369,6 +389,12 @@ impl Printer {
         if let Some(progress) = &self.progress {
             progress.finish_and_clear();
             output::note(format_args!("{} records", self.printed));
+        }
+        if self.unsure > 1 {
+            output::warning(format_args!(
+                "--where could not be applied to {} records",
+                self.unsure
+            ));
         }
         self.flush()
     }

@@ -2,9 +2,8 @@
 
 use std::cell::Cell;
 use std::collections::BTreeSet;
-use std::io::{self, Write};
+use std::os::unix::process::ExitStatusExt;
 use std::pin::pin;
-use std::process::{Command, ExitStatus, Stdio};
 use std::time::Duration;
 
 use client::share::{Ack, Delivery, ShareConsumer, ShareOptions};
@@ -13,6 +12,7 @@ use records::position;
 use wire::ErrorCode;
 use world::tasks::{Pool, blocking};
 
+use super::command::{self, check_command};
 use super::{ConsumeArgs, Printer};
 use crate::failure::Failure;
 use crate::{output, session};
@@ -21,6 +21,14 @@ use crate::{output, session};
 const REJECT_STATUS: i32 = 65;
 /// The shell could not find or execute the command.
 const NOT_RUN_STATUSES: [i32; 2] = [126, 127];
+/// SIGINT and SIGTERM.
+const STOP_SIGNALS: [i32; 2] = [2, 15];
+/// A shell or JVM that handles a signal exits with this plus its number.
+const SIGNAL_STATUS_BASE: i32 = 128;
+/// How much later than its command the worker may get a signal that was sent to both.
+const SIGNAL_DELAY: Duration = Duration::from_millis(200);
+/// An idle worker asks each broker once in this time.
+const MAX_WAIT: Duration = Duration::from_millis(240);
 /// Records per fetch when they are only printed.
 const PRINT_BATCH: u64 = 500;
 /// The longest time between heartbeats and lock renewals while a command runs.
@@ -32,7 +40,8 @@ pub(super) struct WorkerArgs {
     /// at --from, or else follows its share.auto.offset.reset
     #[arg(long, requires = "group", conflicts_with_all = ["uncommitted", "rack"])]
     pub(super) queue: bool,
-    /// With --queue, run this shell command for each record, with the value on standard input. Exit
+    /// With --queue, run this shell command for each record, with the value on standard input and
+    /// the key and headers in JOB_KEY and JOB_HEADER_NAME. Exit
     /// status 0 accepts the record, 65 rejects it, and others release it for another attempt
     #[arg(long, value_name = "COMMAND", requires = "queue", conflicts_with_all = ["format", "output"])]
     pub(super) exec: Option<String>,
@@ -56,24 +65,22 @@ pub(super) async fn run(
     for topic in topics {
         partitions.extend(position::partitions(&admin, topic, &[]).await?);
     }
-    let options =
-        ShareOptions { strict_max_records: true, ..ShareOptions::new(group, topics.to_vec()) };
+    let options = ShareOptions {
+        strict_max_records: true,
+        max_wait: MAX_WAIT,
+        ..ShareOptions::new(group, topics.to_vec())
+    };
+    let member = ShareConsumer::new(cluster, options);
+    let is_stopping = &Cell::new(false);
     let mut worker =
-        Worker { args, admin, partitions, member: ShareConsumer::new(cluster, options) };
+        Worker { args, admin, partitions, member, is_stopping, has_damaged_batch: false };
     worker.init_start_offsets(group).await?;
-    let is_stopping = Cell::new(false);
-    // The first signal lets the current record finish.
-    let signals = async {
-        session::shutdown_signal().await?;
-        is_stopping.set(true);
-        session::shutdown_signal().await
+    let result = session::stop_gracefully(is_stopping, Box::pin(worker.work(printer))).await;
+    // Any other reason to stop in the middle of a job is not the job's fault.
+    let closed = match worker.has_damaged_batch {
+        true => worker.member.close().await,
+        false => worker.member.give_back().await,
     };
-    let result = tokio::select! {
-        biased;
-        result = signals => result,
-        result = worker.work(printer, &is_stopping) => result,
-    };
-    let closed = worker.member.close().await;
     result.and(closed.map_err(Failure::from))
 }
 
@@ -82,6 +89,9 @@ struct Worker<'a> {
     admin: Admin,
     partitions: BTreeSet<TopicPartition>,
     member: ShareConsumer,
+    /// Set by the first signal, which lets the current job finish.
+    is_stopping: &'a Cell<bool>,
+    has_damaged_batch: bool,
 }
 
 impl Worker<'_> {
@@ -115,14 +125,10 @@ impl Worker<'_> {
         Ok(self.partitions.iter().filter(|it| !offsets.contains_key(it)).cloned().collect())
     }
 
-    async fn work(
-        &mut self,
-        printer: &mut Printer,
-        is_stopping: &Cell<bool>,
-    ) -> Result<(), Failure> {
+    async fn work(&mut self, printer: &mut Printer) -> Result<(), Failure> {
         let (cluster, command) = (self.admin.cluster().clone(), self.args.worker.exec.as_deref());
         let mut remaining = self.args.count.unwrap_or(u64::MAX);
-        while remaining > 0 && !is_stopping.get() {
+        while remaining > 0 && !self.is_stopping.get() {
             self.member.options.max_records =
                 remaining.min(if command.is_some() { 1 } else { PRINT_BATCH }) as i32;
             let deliveries = cluster.retry(async || self.member.poll().await).await?.deliveries;
@@ -130,9 +136,9 @@ impl Worker<'_> {
                 break;
             }
             for delivery in &deliveries {
-                for (record, count) in
-                    self.member.records(delivery)?.into_iter().take(remaining as usize)
-                {
+                let records = self.member.records(delivery);
+                self.has_damaged_batch = records.is_err();
+                for (record, count) in records?.into_iter().take(remaining as usize) {
                     let offset = record.offset;
                     let ack = match command {
                         Some(command) => {
@@ -170,11 +176,8 @@ impl Worker<'_> {
         count: i16,
     ) -> Result<Ack, Failure> {
         let (world, offset) = (self.admin.cluster().world().clone(), record.offset);
-        let (name, command) =
-            (format!("{} offset {offset}", delivery.partition), command.to_owned());
-        let mut job = pin!(blocking(&*world.tasks, Pool::Read, move || run_command(
-            &command, &record, count
-        )));
+        let name = format!("{} offset {offset}", delivery.partition);
+        let mut job = pin!(command::run(&world, command, record, count));
         let mut is_locked = true;
         let status = loop {
             tokio::select! {
@@ -193,90 +196,32 @@ impl Worker<'_> {
                 self.admin.cluster().invalidate_cache();
             }
         };
+        let fault = |cause: String| Failure::new(format!("{name}: {cause}"));
         let status =
-            status.map_err(|error| Failure::new(format!("cannot run /bin/sh: {error}")))?;
+            status.map_err(|error| fault(format!("the --exec command cannot be run: {error}")))?;
+        let signal = status.signal().or(status.code().map(|code| code - SIGNAL_STATUS_BASE));
+        if signal.is_some_and(|it| STOP_SIGNALS.contains(&it)) {
+            world.clock.sleep(SIGNAL_DELAY).await;
+        }
         let (ack, outcome) = match status.code() {
             Some(0) => return Ok(Ack::Accept),
             Some(REJECT_STATUS) => (Ack::Reject, "rejected"),
             // Continuing would use up the attempts of every record in the queue.
             Some(code) if NOT_RUN_STATUSES.contains(&code) => {
-                return Err(Failure::new(format!("the --exec command cannot be run ({status})")));
+                return Err(fault(format!("the --exec command cannot be run ({status})")));
+            }
+            _ if command::is_output_closed() => {
+                return Err(fault(format!(
+                    "the command failed, and its output is closed ({status})"
+                )));
+            }
+            // A supervisor may signal all processes of a service, and programs end in many ways then.
+            _ if self.is_stopping.get() => {
+                return Err(fault(format!("the command was stopped with the worker ({status})")));
             }
             _ => (Ack::Release, "released"),
         };
         output::warning(format_args!("{name}: {outcome} in attempt {count} ({status})"));
         Ok(ack)
-    }
-}
-
-/// Checks the syntax and the program before the first fetch. Otherwise each restart of a broken worker would use up an attempt.
-fn check_command(command: &str) -> Result<(), Failure> {
-    const FIND: &str =
-        r#"case $0 in */*) test -f "$0" && test -x "$0";; *) command -v "$0";; esac"#;
-    let succeeds = |args: &[&str]| {
-        let status =
-            Command::new("/bin/sh").args(args).stdin(Stdio::null()).stdout(Stdio::null()).status();
-        status
-            .map(|it| it.success())
-            .map_err(|error| Failure::new(format!("cannot run /bin/sh: {error}")))
-    };
-    if !succeeds(&["-n", "-c", command])? {
-        return Err(Failure::new("the --exec command cannot be run: it has a syntax error"));
-    }
-    match program(command) {
-        Some(program) if !succeeds(&["-c", FIND, program])? => Err(Failure::new(format!(
-            "the --exec command cannot be run: {program} is missing or not executable"
-        ))),
-        _ => Ok(()),
-    }
-}
-
-/// The first word, unless the shell would expand it or it defines a function.
-fn program(command: &str) -> Option<&str> {
-    let mut words = command.split_whitespace();
-    let is_literal =
-        |word: &&str| word.chars().all(|it| it.is_alphanumeric() || "/._-+".contains(it));
-    let first = words.next().filter(is_literal)?;
-    words.next().is_none_or(|it| !it.starts_with('(')).then_some(first)
-}
-
-fn run_command(command: &str, record: &ConsumedRecord, count: i16) -> io::Result<ExitStatus> {
-    let mut shell = Command::new("/bin/sh");
-    if let Some(bootstrap) = session::forwarded_bootstrap() {
-        // The plugin ignores these variables and the default profile, so a `klamm` in the job must too.
-        shell
-            .env("KLAMM_BOOTSTRAP", bootstrap)
-            .env_remove("KLAMM_PROFILE")
-            .env_remove("KLAMM_COMMAND_CONFIG");
-    }
-    let mut child = shell
-        .args(["-c", command])
-        .env("JOB_TOPIC", &record.topic)
-        .env("JOB_PARTITION", record.partition.to_string())
-        .env("JOB_OFFSET", record.offset.to_string())
-        .env("JOB_DELIVERY_COUNT", count.to_string())
-        .stdin(Stdio::piped())
-        .spawn()?;
-    if let (Some(mut input), Some(value)) = (child.stdin.take(), &record.value) {
-        // A command need not read its input.
-        let _ = input.write_all(value);
-    }
-    child.wait()
-}
-
-#[cfg(test)]
-mod tests {
-    use super::check_command;
-
-    #[test]
-    fn a_command_that_cannot_run_is_refused_before_any_record() {
-        for command in ["/no/such/command", "no-such-program --flag", "/ x", "if true; then"] {
-            assert!(check_command(command).is_err(), "{command}");
-        }
-        for command in
-            ["cat", "/bin/sh -c :", "A=1 cat", "if true; then :; fi", "f () { :; }; f", "$RUN x"]
-        {
-            assert!(check_command(command).is_ok(), "{command}");
-        }
     }
 }

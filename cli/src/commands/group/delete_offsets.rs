@@ -8,7 +8,7 @@ use crate::failure::Failure;
 use crate::options::Connect;
 use crate::{output, session};
 
-/// Delete a group's committed offsets for topics that it no longer reads. Share groups are not supported.
+/// Delete a group's committed offsets for topics that it no longer reads. A queue must have no workers.
 #[derive(Debug, clap::Args)]
 pub(super) struct DeleteOffsetsArgs {
     /// Group id
@@ -26,18 +26,26 @@ pub(super) fn run(
     session::run(async {
         let admin = session::admin(connect)?;
         let kind = super::existing_kind(&admin, group).await?;
-        if kind == GroupKind::Share {
-            return Err(Failure::new(format!("{group} is a share group"))
-                .hint("delete its offsets with `kafka-share-groups --delete-offsets`"));
+        let mut committed = admin.group_offsets(group, kind).await?;
+        committed.retain(|it, _| topic.contains(&it.topic));
+        if committed.values().any(|it| it.pending_dead_letters > 0) {
+            return Err(Failure::new("this would discard dead letters that are not written yet")
+                .hint("fix the group's dead-letter topic first"));
         }
-        let committed = admin.group_offsets(group, kind).await?.into_keys();
-        let partitions: BTreeSet<_> = committed.filter(|it| topic.contains(&it.topic)).collect();
+        let partitions: BTreeSet<_> = committed.into_keys().collect();
         if let Some(missing) =
             topic.iter().find(|name| partitions.iter().all(|it| it.topic != **name))
         {
             return Err(Failure::new(format!("group {group} has no offsets for topic {missing}")));
         }
-        admin.delete_offsets(group, &partitions).await?;
+        if kind == GroupKind::Share {
+            for name in BTreeSet::from_iter(topic) {
+                admin.delete_share_offsets(group, name).await?;
+            }
+            super::undeclare::run(&admin, group, |it| topic.contains(it)).await?;
+        } else {
+            admin.delete_offsets(group, &partitions).await?;
+        }
         output::line(format_args!("deleted {}", output::pluralize(partitions.len(), "offset")))
     })
 }

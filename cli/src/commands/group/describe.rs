@@ -7,6 +7,7 @@ use client::admin::{GroupDescription, GroupKind, OffsetSpec, ShareOffset};
 use client::{Admin, Isolation, TopicPartition};
 use serde::Serialize;
 
+use super::jobs::{self, JobRow, Offsets};
 use crate::failure::Failure;
 use crate::options::Connect;
 use crate::output::{self, Format, FormatParser, Table};
@@ -66,6 +67,9 @@ struct GroupDetails {
     /// Set for a share group.
     #[serde(skip_serializing_if = "Option::is_none")]
     pending_dead_letters: Option<u64>,
+    /// Set for a share group.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    jobs: Option<Vec<JobRow>>,
 }
 
 #[derive(Serialize)]
@@ -85,7 +89,10 @@ pub(crate) async fn group_lag(
     group: &str,
     kind: GroupKind,
 ) -> Result<Vec<LagRow>, Failure> {
-    let committed = admin.group_offsets(group, kind).await?;
+    lag_rows(admin, admin.group_offsets(group, kind).await?).await
+}
+
+async fn lag_rows(admin: &Admin, committed: Offsets) -> Result<Vec<LagRow>, Failure> {
     let partitions: BTreeSet<TopicPartition> = committed.keys().cloned().collect();
     let ends = admin.list_offsets(OffsetSpec::Latest, &partitions, Isolation::Uncommitted).await?;
     let pending_ranges = committed.iter().filter_map(|(partition, offset)| {
@@ -108,7 +115,8 @@ pub(super) fn run(args: &DescribeArgs) -> Result<(), Failure> {
             Failure::new(format!("group {} does not exist", args.group))
                 .hint("list the groups with `klamm group list`")
         })?;
-        let mut offsets = group_lag(&admin, &args.group, description.kind).await?;
+        let committed = admin.group_offsets(&args.group, description.kind).await?;
+        let mut offsets = lag_rows(&admin, committed.clone()).await?;
         // The members of a share group own no partition.
         let owners = if description.kind == GroupKind::Share {
             BTreeMap::new()
@@ -121,6 +129,7 @@ pub(super) fn run(args: &DescribeArgs) -> Result<(), Failure> {
         }
         let mut details = describe(&args.group, description, offsets);
         if details.kind == GroupKind::Share.name() {
+            details.jobs = Some(jobs::rows(&admin, &committed).await?);
             details.pending_dead_letters = Some(admin.pending_dead_letters(&args.group).await?);
         }
         details.owner = Owner::of(&admin, ObjectKind::Group, &args.group).await?;
@@ -156,6 +165,7 @@ fn describe(name: &str, description: GroupDescription, offsets: Vec<LagRow>) -> 
         kind: description.kind.name(),
         config: BTreeMap::new(),
         pending_dead_letters: None,
+        jobs: None,
         owner: None,
         state: description.state,
         protocol_type: description.protocol_type,
@@ -181,6 +191,9 @@ fn print(details: &GroupDetails) -> Result<(), Failure> {
     }
     if let Some(count @ 1..) = details.pending_dead_letters {
         output::line(format_args!("  {count} dead letter(s) are not written yet"))?;
+    }
+    if let Some(rows) = &details.jobs {
+        jobs::print(rows)?;
     }
     if !details.members.is_empty() {
         output::line("")?;

@@ -133,6 +133,7 @@ pub(super) fn delete(args: &DeleteArgs) -> Result<(), Failure> {
                 .hint("fix its dead-letter topic first, or add --discard-dead-letters"));
             }
             admin.delete_group(group).await?;
+            super::undeclare::run(&admin, group, |_| true).await?;
             output::line(format_args!("deleted {}", output::printable(group)))?;
         }
         Ok(())

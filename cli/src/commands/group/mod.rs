@@ -7,10 +7,13 @@ use client::admin::GroupKind;
 use crate::failure::Failure;
 
 mod alter;
+mod create_queue;
 mod delete_offsets;
 mod describe;
+mod jobs;
 mod list;
 mod reset;
+mod undeclare;
 
 pub(crate) use describe::group_lag;
 pub(crate) use list::{gather, table};
@@ -29,6 +32,8 @@ enum GroupCommand {
     List(list::ListArgs),
     /// Show a group's members, committed offsets and lag
     Describe(describe::DescribeArgs),
+    /// Create a queue (a share group) that holds its topics' jobs from now on
+    CreateQueue(create_queue::CreateQueueArgs),
     /// Change a group's settings
     Alter(alter::AlterArgs),
     /// Reset a group's committed offsets
@@ -45,6 +50,7 @@ pub(crate) fn run(args: &GroupArgs) -> Result<(), Failure> {
     match &args.command {
         GroupCommand::List(args) => list::run(args),
         GroupCommand::Describe(args) => describe::run(args),
+        GroupCommand::CreateQueue(args) => create_queue::run(args),
         GroupCommand::Alter(args) => alter::run(args),
         GroupCommand::Reset(args) => reset::run(args),
         GroupCommand::Delete(args) => list::delete(args),

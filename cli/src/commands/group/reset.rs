@@ -32,7 +32,8 @@ pub(super) struct ResetArgs {
     /// Remove the group's active members first
     #[arg(long)]
     fence: bool,
-    /// Create the group if it does not exist; requires --topic or --to-group
+    /// Create a consumer group if the group does not exist; requires --topic or --to-group. For a
+    /// queue, use create-queue
     #[arg(long)]
     create: bool,
     /// Idempotency token: a reset with the same token is applied only once
@@ -71,6 +72,23 @@ struct ResetRow {
     to: i64,
 }
 
+/// Fails if a missing group has the settings of a queue, whose workers could not join a classic group.
+async fn refuse_queue(admin: &Admin, group: &str) -> Result<(), Failure> {
+    let settings = match admin.group_overrides(group).await {
+        // Settings need an ACL of their own, and Kafka 3 has none.
+        Err(client::Error::Refused { .. }) => return Ok(()),
+        settings => settings?,
+    };
+    if settings.keys().any(|it| it.contains("share.") || it.starts_with("errors.deadletterqueue."))
+    {
+        return Err(Failure::new(
+            "the group has the settings of a queue, but --create makes a consumer group",
+        )
+        .hint("use `klamm group create-queue`"));
+    }
+    Ok(())
+}
+
 pub(super) fn run(args: &ResetArgs) -> Result<(), Failure> {
     if args.create && args.topic.is_empty() && args.target.to_group.is_none() {
         return Err(Failure::usage("--create requires --topic or --to-group"));
@@ -84,6 +102,9 @@ pub(super) fn run(args: &ResetArgs) -> Result<(), Failure> {
         if !args.create && kind.is_none() {
             return Err(Failure::new(format!("group {} does not exist", args.group))
                 .hint("list the groups with `klamm group list`, or use --create"));
+        }
+        if kind.is_none() {
+            refuse_queue(&admin, &args.group).await?;
         }
         let kind = kind.unwrap_or(GroupKind::Classic);
         let mut new_offsets = clamp_to_log(&admin, targets(&admin, args, kind).await?).await?;

@@ -23,6 +23,8 @@ pub struct GroupListing {
     pub state: String,
     /// The members' protocol type, such as `consumer`.
     pub protocol_type: String,
+    /// The group's type; `None` from old brokers.
+    pub kind: Option<GroupKind>,
     /// The coordinator's broker ID.
     pub coordinator: i32,
 }
@@ -95,14 +97,18 @@ impl Admin {
             .retry(async || {
                 let brokers = self.cluster.metadata(Some(&[])).await?.brokers;
                 let mut groups = Vec::new();
-                for id in brokers.into_keys() {
-                    let response =
-                        self.cluster.send_to_broker(id, &ListGroupsRequest::default()).await?;
+                let request = ListGroupsRequest::default();
+                let responses = brokers.keys().map(|id| self.cluster.send_to_broker(*id, &request));
+                for (&id, response) in
+                    brokers.keys().zip(futures_util::future::join_all(responses).await)
+                {
+                    let response = response?;
                     Error::check(response.error_code, || format!("groups of broker {id}"), None)?;
                     groups.extend(response.groups.into_iter().map(|group| GroupListing {
                         id: group.group_id.to_string(),
                         state: group.group_state.to_string(),
                         protocol_type: group.protocol_type.to_string(),
+                        kind: GroupKind::parse(&group.group_type),
                         coordinator: id,
                     }));
                 }
@@ -113,7 +119,7 @@ impl Admin {
     }
 
     /// Describes a classic group, or returns `None` if there is no classic group with this ID.
-    pub(super) async fn describe_classic_group(
+    pub(crate) async fn describe_classic_group(
         &self,
         group: &str,
     ) -> Result<Option<GroupDescription>, Error> {

@@ -1,18 +1,21 @@
 //! Share groups: members, start offsets and lag. Listing, deleting and resetting work as for other groups.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use wire::alter_share_group_offsets::request::{
     AlterShareGroupOffsetsRequestPartition, AlterShareGroupOffsetsRequestTopic,
 };
+use wire::delete_share_group_offsets::request::DeleteShareGroupOffsetsRequestTopic;
 use wire::describe_share_group_offsets::request::DescribeShareGroupOffsetsRequestGroup;
+pub use wire::queue::TOPICS_SETTING;
+use wire::queue::{INITIALIZE_TAG, JOBS_TAG, JobCounts, flag, read_tag, tagged};
 use wire::{
     AlterShareGroupOffsetsRequest, DescribeShareGroupOffsetsRequest, ErrorCode, Request,
-    ShareGroupDescribeRequest, Str,
+    ShareGroupDescribeRequest, Str, TaggedFields,
 };
 
-use super::{Admin, GroupDescription, MemberDescription};
-use crate::{Error, TopicPartition};
+use super::{Admin, ConfigResource, GroupDescription, MemberDescription, OffsetSpec};
+use crate::{Error, Isolation, TopicPartition};
 
 /// A share group's progress in a partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -23,12 +26,14 @@ pub struct ShareOffset {
     pub lag: Option<i64>,
     /// The number of records waiting to be written to the dead-letter topic. Only Klamm reports it.
     pub pending_dead_letters: u64,
+    /// The jobs by state, if they were asked for and the leader has counted them.
+    pub jobs: Option<JobCounts>,
 }
 
 /// The tagged field with the pending dead letters of a group or partition in a DescribeShareGroupOffsets response.
 pub const PENDING_DEAD_LETTERS_TAG: u32 = 10_000;
 
-fn pending_dead_letters(fields: &wire::TaggedFields) -> u64 {
+pub(crate) fn pending_dead_letters(fields: &TaggedFields) -> u64 {
     let field = fields.as_slice().iter().find(|it| it.tag == PENDING_DEAD_LETTERS_TAG);
     field.and_then(|it| it.bytes[..].try_into().ok()).map_or(0, u64::from_be_bytes)
 }
@@ -76,11 +81,24 @@ impl Admin {
         &self,
         group: &str,
     ) -> Result<BTreeMap<TopicPartition, ShareOffset>, Error> {
-        let all_topics = DescribeShareGroupOffsetsRequestGroup {
-            group_id: group.into(),
-            topics: None,
-            ..Default::default()
-        };
+        self.describe_share_offsets(group, TaggedFields::EMPTY).await
+    }
+
+    /// Like [`Self::share_offsets`], but also has the leaders count the jobs by state.
+    pub async fn share_jobs(
+        &self,
+        group: &str,
+    ) -> Result<BTreeMap<TopicPartition, ShareOffset>, Error> {
+        self.describe_share_offsets(group, flag(JOBS_TAG)).await
+    }
+
+    async fn describe_share_offsets(
+        &self,
+        group: &str,
+        unknown: TaggedFields,
+    ) -> Result<BTreeMap<TopicPartition, ShareOffset>, Error> {
+        let all_topics =
+            DescribeShareGroupOffsetsRequestGroup { group_id: group.into(), topics: None, unknown };
         let request =
             DescribeShareGroupOffsetsRequest { groups: vec![all_topics], ..Default::default() };
         let response = self.call_coordinator(group, &request, |it| {
@@ -91,6 +109,14 @@ impl Admin {
             for it in &topic.partitions {
                 let partition = TopicPartition::new(&*topic.topic_name, it.partition_index);
                 Error::check(it.error_code, || partition.to_string(), it.error_message.as_ref())?;
+                let jobs = read_tag(&it.unknown, JOBS_TAG, JobCounts::read).map_err(|source| {
+                    let address = format!("the coordinator of group {group}");
+                    Error::MalformedResponse {
+                        address,
+                        api: wire::ApiKey::DescribeShareGroupOffsets,
+                        source,
+                    }
+                })?;
                 if it.start_offset >= 0 {
                     offsets.insert(
                         partition,
@@ -98,6 +124,7 @@ impl Admin {
                             start: it.start_offset,
                             lag: (it.lag >= 0).then_some(it.lag),
                             pending_dead_letters: pending_dead_letters(&it.unknown),
+                            jobs,
                         },
                     );
                 }
@@ -128,13 +155,37 @@ impl Admin {
         group: &str,
         offsets: &BTreeMap<TopicPartition, i64>,
     ) -> Result<(), Error> {
+        self.set_share_offsets(group, offsets, None).await
+    }
+
+    /// Sets start offsets that are still missing, even if the group has members. Other brokers
+    /// treat this as [`Self::alter_share_offsets`], so pass only partitions that seem to have none.
+    pub async fn initialize_share_offsets(
+        &self,
+        group: &str,
+        offsets: &BTreeMap<TopicPartition, i64>,
+    ) -> Result<(), Error> {
+        let partitions = offsets.keys().cloned().collect();
+        let ends =
+            self.offsets_or_end(OffsetSpec::Latest, &partitions, Isolation::Uncommitted).await?;
+        self.set_share_offsets(group, offsets, Some(&ends)).await
+    }
+
+    async fn set_share_offsets(
+        &self,
+        group: &str,
+        offsets: &BTreeMap<TopicPartition, i64>,
+        initial_ends: Option<&BTreeMap<TopicPartition, i64>>,
+    ) -> Result<(), Error> {
         let mut topics: BTreeMap<&str, Vec<_>> = BTreeMap::new();
         for (partition, offset) in offsets {
             topics.entry(&partition.topic).or_default().push(
                 AlterShareGroupOffsetsRequestPartition {
                     partition_index: partition.partition,
                     start_offset: *offset,
-                    ..Default::default()
+                    unknown: initial_ends
+                        .and_then(|ends| ends.get(partition))
+                        .map_or(TaggedFields::EMPTY, |end| tagged(INITIALIZE_TAG, |w| w.i64(*end))),
                 },
             );
         }
@@ -147,7 +198,7 @@ impl Admin {
         let request = AlterShareGroupOffsetsRequest {
             group_id: group.into(),
             topics: topics.collect(),
-            ..Default::default()
+            unknown: initial_ends.map_or(TaggedFields::EMPTY, |_| flag(INITIALIZE_TAG)),
         };
         let response =
             self.call_coordinator(group, &request, |it| Some((it.error_code, &it.error_message)));
@@ -158,6 +209,51 @@ impl Admin {
             }
         }
         Ok(())
+    }
+
+    /// Deletes a group's state in a topic. The group must have no members.
+    pub async fn delete_share_offsets(&self, group: &str, topic: &str) -> Result<(), Error> {
+        let topics = vec![DeleteShareGroupOffsetsRequestTopic {
+            topic_name: topic.into(),
+            ..Default::default()
+        }];
+        let request = wire::DeleteShareGroupOffsetsRequest {
+            group_id: group.into(),
+            topics,
+            ..Default::default()
+        };
+        let (_, response) = self
+            .call_coordinator(group, &request, |it| Some((it.error_code, &it.error_message)))
+            .await?;
+        response.responses.iter().try_for_each(|it| {
+            Error::check(it.error_code, || format!("topic {topic}"), it.error_message.as_ref())
+        })
+    }
+
+    /// Returns the topics that a queue was declared for.
+    pub async fn queue_topics(&self, group: &str) -> Result<BTreeSet<String>, Error> {
+        let list = self.group_overrides(group).await?.remove(TOPICS_SETTING).unwrap_or_default();
+        Ok(list
+            .split(',')
+            .map(str::trim)
+            .filter(|name| !name.is_empty())
+            .map(str::to_owned)
+            .collect())
+    }
+
+    /// Replaces those topics. The queue starts at the beginning of any that it has not used yet.
+    pub async fn set_queue_topics(
+        &self,
+        group: &str,
+        topics: BTreeSet<String>,
+    ) -> Result<(), Error> {
+        let list = Some(Vec::from_iter(topics).join(",")).filter(|list| !list.is_empty());
+        self.alter_configs(
+            &ConfigResource::Group(group.into()),
+            &[(TOPICS_SETTING.to_owned(), list)].into(),
+            false,
+        )
+        .await
     }
 
     /// Sends a request to the group's coordinator, retrying retriable group-level errors. Returns

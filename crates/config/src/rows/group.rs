@@ -6,6 +6,10 @@ use crate::group::ShareOffsetReset;
 use crate::setting::{Alias, Kind, Setting, Validator};
 use crate::table::settings;
 
+/// A change of leader restarts a backoff, so a longer one might never end.
+const BACKOFF: Validator = Validator::Between(0, 15 * 60 * 1000);
+const YEAR_MS: i64 = 365 * 24 * 60 * 60 * 1000;
+
 const fn row(key: &'static str, kind: Kind, default: &'static str) -> Setting {
     Setting::new(key, kind, Some(default)).cluster_wide()
 }
@@ -38,6 +42,24 @@ settings! {
         /// The dead-letter topic of a share group.
         dead_letter_topic: String =
             row("errors.deadletterqueue.topic.name", Kind::String, "").valid(Validator::TopicName);
+        /// Which partitions a member of a share group gets: `all` of its team's, those of the same `leaders`
+        /// as its equal share, or with `auto` all if its client is known to fetch from one broker at a time.
+        share_assignment: String = row("klamm.share.assignment", Kind::String, "auto")
+            .valid(Validator::OneOf(&["auto", "all", "leaders"]));
+        /// The age at which a share group first delivers a record. Its topics need
+        /// `message.timestamp.type=LogAppendTime`, or records can be late.
+        share_delivery_delay_ms: i64 =
+            row("klamm.share.delivery.delay.ms", Kind::Long, "0").valid(Validator::Between(0, YEAR_MS));
+        /// Whether a share group delivers no records. Members can still acknowledge those that they have.
+        share_paused: bool = row("klamm.share.paused", Kind::Boolean, "false");
+        /// The longest wait between two delivery attempts.
+        share_retry_backoff_max_ms: i32 =
+            row("klamm.share.retry.backoff.max.ms", Kind::Int, "900000").valid(BACKOFF);
+        /// The wait after a record's first failed delivery attempt. It doubles with each further one.
+        share_retry_backoff_ms: i32 = row("klamm.share.retry.backoff.ms", Kind::Int, "0").valid(BACKOFF);
+        /// The topics that a share group was declared for. It starts at the beginning of those that are created or
+        /// listed later, even without members.
+        share_topics: String = row("klamm.share.topics", Kind::List, "");
         /// Where a share group begins: `latest`, `earliest`, or `by_duration:` and an ISO 8601 duration.
         share_auto_offset_reset: ShareOffsetReset =
             row("share.auto.offset.reset", Kind::String, "latest").valid(Validator::OffsetReset);

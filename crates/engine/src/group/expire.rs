@@ -49,7 +49,16 @@ impl Group {
     ) {
         let mut all_expired = true;
         for (partition, offset) in offsets {
+            let has_just_returned = || {
+                let returned_at_ms = image
+                    .topic(&partition.topic)
+                    .and_then(|it| it.history.as_ref()?.returned_at_ms);
+                returned_at_ms.is_some_and(|at| {
+                    u128::from(now.wall_ms.abs_diff(at)) < config.offsets_retention.as_millis()
+                })
+            };
             if self.is_expired(partition, offset, now, config)
+                && !has_just_returned()
                 && !offset.is_set_aside(partition, image)
             {
                 tombstones.push(GroupRecord::offset_tombstone(self.id(), partition));
@@ -76,7 +85,8 @@ impl Group {
         // Retention starts no earlier than the commit, so that the offsets from a reset of a
         // long-idle group do not expire at once.
         let since = offset.committed_at_ms.max(start_ms);
-        if self.reads(&partition.topic) {
+        // A redrive commits without expiry, which a mirror or a reset does not preserve.
+        if self.reads(&partition.topic) || self.id().starts_with(wire::queue::REDRIVE_PREFIX) {
             return false;
         }
         match offset.expires_at_ms {

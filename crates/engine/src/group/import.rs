@@ -6,7 +6,7 @@ use std::sync::Arc;
 use super::offsets::{CommittedOffset, truncation_epoch};
 use super::records::GroupRecord;
 use super::{GroupError, Groups, OffsetToCommit, StepOutput};
-use crate::Now;
+use crate::{Now, TopicPartition};
 
 /// A group's offsets in mirrored topics.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -15,6 +15,8 @@ pub struct ImportRequest {
     pub group: Arc<str>,
     /// The offsets. Their leader epochs are the source's, and would stop a consumer here.
     pub offsets: Vec<OffsetToCommit>,
+    /// The partitions among them in which an existing, higher offset is left alone.
+    pub only_if_missing: BTreeSet<TopicPartition>,
 }
 
 /// The result of an import.
@@ -22,6 +24,8 @@ pub struct ImportRequest {
 pub struct ImportReply {
     /// Whether a topic was left out because the group reads it, or has committed it, on this cluster.
     pub is_local: bool,
+    /// Whether an offset has to be sent again, after an open transaction has ended.
+    pub is_pending: bool,
 }
 
 impl Groups {
@@ -51,9 +55,17 @@ impl Groups {
             let partition = &offset.partition;
             if committed.contains(&*partition.topic)
                 || active.is_some_and(|it| it.reads(&partition.topic))
-                || self.offsets.pending.contains(id, partition)
             {
                 reply.is_local = true;
+                continue;
+            }
+            if self.offsets.pending.contains(id, partition) {
+                reply.is_pending = true;
+                continue;
+            }
+            if request.only_if_missing.contains(partition)
+                && stored.get(partition).is_some_and(|it| it.offset >= offset.offset)
+            {
                 continue;
             }
             let next = CommittedOffset {

@@ -69,7 +69,7 @@ pub use request::{
     ResetTarget, SyncRequest,
 };
 
-pub use share::{ShareGroup, ShareStep};
+pub use share::{ImportedStart, InitialStart, ShareGroup, ShareStep};
 pub use typed::{ConsumerHeartbeat, DeleteGroup, StreamsHeartbeat, TypedRequest};
 
 use self::classic::ClassicGroup;

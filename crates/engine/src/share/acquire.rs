@@ -13,12 +13,15 @@ use wire::share_fetch::response::AcquiredRecords;
 
 use super::SharePartition;
 use super::partition::State;
-use crate::Offset;
 use crate::log::compact::AbortedTransactions;
+use crate::{Now, Offset};
 
 /// The hard limit on in-flight records per share partition, which bounds the size of a snapshot.
 /// Unlike the group's own limit, it is not exceeded to finish a batch.
 pub const MAX_IN_FLIGHT: i64 = 20_000;
+
+/// How often the age of a delayed batch is checked again, because the wall clock may be corrected.
+const DELAY_CHECK_INTERVAL: Duration = Duration::from_secs(5);
 
 /// The result of one log read.
 pub struct LogSlice {
@@ -43,14 +46,14 @@ pub struct AcquireLimits {
     /// Whether `records` is an exact limit (KIP-1206). Otherwise it may be exceeded to finish a
     /// batch.
     pub is_strict: bool,
-    /// Whether the fetch has acquired anything.
-    pub has_records: bool,
+    /// How many records the fetch has acquired.
+    pub acquired: i64,
 }
 
 impl AcquireLimits {
     /// Whether the response is full.
     pub fn is_met(&self) -> bool {
-        self.records <= 0 || (self.has_records && self.bytes == 0)
+        self.records <= 0 || (self.acquired > 0 && self.bytes == 0)
     }
 }
 
@@ -97,8 +100,10 @@ impl Acquired {
 #[derive(Clone, Copy)]
 enum Action {
     Lock,
-    /// There is no record to deliver.
+    /// The offsets hold a transaction marker or aborted records, or never held jobs of this queue.
     Skip,
+    /// Compaction has removed the records.
+    Expire,
 }
 
 /// The offset ranges that one call of `acquire` will lock or skip.
@@ -107,12 +112,14 @@ struct Plan {
     /// The first offset that has not been considered.
     next: Offset,
     in_flight: i64,
+    /// The remaining delay of the batch at which the plan stopped.
+    delayed_for: Option<Duration>,
 }
 
 impl Plan {
-    fn skip_to(&mut self, offset: Offset) {
+    fn skip_to(&mut self, offset: Offset, action: Action) {
         if offset > self.next {
-            self.actions.push((self.next..offset, Action::Skip));
+            self.actions.push((self.next..offset, action));
             self.next = offset;
         }
     }
@@ -125,6 +132,9 @@ impl SharePartition {
         let (mut offsets, run) = self
             .overlapping(&(from..Offset::MAX))
             .find(|(_, run)| run.state == State::Available)?;
+        if self.policy.is_paused || (run.is_open_ended() && self.delayed_until.is_some()) {
+            return None;
+        }
         if run.is_open_ended() {
             offsets.end =
                 offsets.start.saturating_add(self.policy.max_in_flight - self.in_flight());
@@ -140,9 +150,17 @@ impl SharePartition {
         slice: &LogSlice,
         limits: &mut AcquireLimits,
         out: &mut Acquired,
-        now: Duration,
+        now: Now,
     ) -> Option<Offset> {
-        let mut plan = Plan { actions: Vec::new(), next: slice.from, in_flight: self.in_flight() };
+        if self.policy.is_paused {
+            return None;
+        }
+        let mut plan = Plan {
+            actions: Vec::new(),
+            next: slice.from,
+            in_flight: self.in_flight(),
+            delayed_for: None,
+        };
         let mut present = Vec::new();
         let mut continues = true;
         for chunk in slice.records.chunks() {
@@ -150,18 +168,26 @@ impl SharePartition {
             let mut sent = 0..0;
             for batch in Batches::new(chunk).flatten() {
                 let (header, remaining_records) = (batch.header(), limits.records);
-                continues &=
-                    remaining_records > 0 && (!limits.has_records || header.size <= limits.bytes);
+                let fits =
+                    remaining_records > 0 && (limits.acquired == 0 || header.size <= limits.bytes);
+                // A marker that is left behind would count as a job.
+                continues &= fits || header.is_control();
                 if !continues {
                     break;
                 }
                 present.clear();
-                if !header.is_control() && !slice.aborted.contains(header) {
+                let predates_reset = (0..self.totals.reset_at_ms).contains(&header.max_timestamp);
+                let gaps = if predates_reset { Action::Skip } else { Action::Expire };
+                plan.skip_to(header.base_offset, gaps);
+                if header.is_control() || slice.aborted.contains(header) {
+                    plan.skip_to(header.next_offset(), Action::Skip);
+                } else {
                     record_offsets(&batch, &mut present);
                 }
-                continues = self.plan_batch(&present, limits, &mut plan);
+                let delay = self.arrivals.remaining(header, self.policy.delay, now);
+                continues = self.plan_batch(&present, gaps, delay, limits, &mut plan);
                 if continues {
-                    plan.skip_to(header.next_offset());
+                    plan.skip_to(header.next_offset(), gaps);
                 }
                 if limits.records < remaining_records {
                     limits.bytes = limits.bytes.saturating_sub(header.size);
@@ -173,50 +199,70 @@ impl SharePartition {
             }
             out.add_batches(chunk, sent);
         }
-        let lock_deadline = now + self.policy.lock_duration;
-        self.update(&plan.actions, |run, action, _| match action {
+        if let Some(delay) = plan.delayed_for {
+            self.delayed_until = Some(now.tick + delay.min(DELAY_CHECK_INTERVAL));
+        }
+        let history_end = self.totals.history_end;
+        let lock_deadline = now.tick + self.policy.lock_duration;
+        self.update(&plan.actions, |run, action, outcomes| match action {
             _ if run.state != State::Available => {}
             Action::Skip => run.state = State::Complete,
+            Action::Expire => {
+                let first_job = history_end.clamp(run.offsets.start, run.offsets.end);
+                outcomes.expired += run.offsets.end.abs_diff(first_job);
+                run.state = State::Complete;
+            }
             Action::Lock => {
                 run.deliveries = run.deliveries.saturating_add(1);
-                run.state =
-                    State::Acquired { member: Arc::clone(&limits.member), until: lock_deadline };
+                run.state = State::Acquired {
+                    member: Arc::clone(&limits.member),
+                    until: lock_deadline,
+                    fetched: limits.acquired,
+                };
                 out.push(&run.offsets, run.deliveries);
             }
         });
         (continues && !limits.is_met()).then_some(plan.next)
     }
 
-    /// Plans the locks for one batch, which has records at the offsets `present`. Returns whether
-    /// all its available records were taken.
+    /// Plans the locks for one batch, which has records at the offsets `present` and is due after
+    /// `delay`. Returns whether all its available records were taken.
     fn plan_batch(
         &self,
         present: &[Range<Offset>],
+        gaps: Action,
+        delay: Duration,
         limits: &mut AcquireLimits,
         plan: &mut Plan,
     ) -> bool {
         let may_exceed = !limits.is_strict && plan.in_flight < self.policy.max_in_flight;
         let max_in_flight = if may_exceed { MAX_IN_FLIGHT } else { self.policy.max_in_flight };
         for offsets in present {
-            plan.skip_to(offsets.start);
+            plan.skip_to(offsets.start, gaps);
             let runs = self.overlapping(&(plan.next..offsets.end));
             for (part, run) in runs.filter(|(_, run)| run.state == State::Available) {
+                if run.is_open_ended() && !delay.is_zero() {
+                    plan.delayed_for = Some(delay);
+                    return false;
+                }
                 // A record on its final delivery attempt is delivered alone. If it crashes the
                 // consumer, no other record then loses an attempt.
                 let is_last = i32::from(run.deliveries) + 1 >= self.policy.delivery_limit;
                 let mut count = match (is_last, limits.is_strict) {
-                    (true, _) => i64::from(!limits.has_records),
+                    (true, _) => i64::from(limits.acquired == 0),
                     (false, true) => limits.records.min(part.end - part.start),
                     (false, false) => part.end - part.start,
                 };
+                let room = (self.fetch_limit.records - limits.acquired).max(0);
+                count = count.min(room);
                 if run.is_open_ended() {
                     count = count.min(max_in_flight - plan.in_flight).max(0);
                     plan.in_flight += count;
                 }
                 if count > 0 {
                     plan.actions.push((part.start..part.start + count, Action::Lock));
-                    limits.records = if is_last { 0 } else { limits.records - count };
-                    limits.has_records = true;
+                    limits.records = if is_last { 0 } else { limits.records.min(room) - count };
+                    limits.acquired += count;
                 }
                 if is_last || part.start + count < part.end {
                     return false;
@@ -229,7 +275,7 @@ impl SharePartition {
 }
 
 /// Lists the offsets at which a batch has records.
-fn record_offsets(batch: &Batch<'_>, out: &mut Vec<Range<Offset>>) {
+pub(super) fn record_offsets(batch: &Batch<'_>, out: &mut Vec<Range<Offset>>) {
     let header = batch.header();
     let all = header.base_offset..header.next_offset();
     if header.record_count == 0 {

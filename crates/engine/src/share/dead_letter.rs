@@ -1,8 +1,9 @@
 //! Builds the records of a dead-letter topic (KIP-1191).
 
 use bytes::BytesMut;
-use wire::record::{BatchBuilder, Batches, HEADER_LEN, Limits, Record};
+use wire::record::{BatchBuilder, Batches, Codec, HEADER_LEN, Limits, Record};
 
+use super::acquire::record_offsets;
 use super::{Cause, PendingRange};
 use crate::{LeaderEpoch, Offset, TopicId, TopicPartition};
 
@@ -24,8 +25,12 @@ pub struct DeadLetters {
     /// The source partition's leader epoch. A record with a later epoch at the same offset is not
     /// the failed record, but one that replaced it after data loss.
     pub leader_epoch: LeaderEpoch,
+    /// The source topic's number of partitions, which tells a redrive whether keys have moved since.
+    pub partition_count: usize,
     /// The failed records, ascending.
     pub ranges: Vec<PendingRange>,
+    /// Whether letters get the content of their records, or only their time.
+    pub copies: bool,
     /// The largest batch that the topic accepts.
     pub max_bytes: usize,
     /// The timestamp of the new records.
@@ -35,11 +40,30 @@ pub struct DeadLetters {
 impl DeadLetters {
     /// Builds one batch with as many of the failed offsets below `end` as fit. Returns the batch
     /// and the offset at which to continue. A record that is not in `originals`, or is too large to
-    /// copy, gets only the `__dlq.errors.*` headers.
+    /// copy even when compressed, gets only the `__dlq.errors.*` headers.
     pub fn build(&self, originals: &wire::Records, end: Offset) -> (BytesMut, Offset) {
         let mut out = BatchBuilder::default();
         let reached = self.fill(&mut out, originals, end).err().unwrap_or(end);
         (out.finish(), reached)
+    }
+
+    /// Counts the failed offsets below `end` that `originals` no longer has.
+    pub fn count_missing(&self, originals: &wire::Records, end: Offset) -> u64 {
+        let offsets = self.ranges.iter().flat_map(|range| range.offsets.clone());
+        let mut offsets = offsets.take_while(|offset| *offset < end).peekable();
+        let mut missing = 0;
+        for batch in originals.chunks().flat_map(|chunk| Batches::new(chunk).flatten()) {
+            let mut present = Vec::new();
+            if offsets.peek().is_some_and(|offset| *offset < batch.header().next_offset()) {
+                record_offsets(&batch, &mut present);
+            }
+            for range in present {
+                while let Some(offset) = offsets.next_if(|offset| *offset < range.end) {
+                    missing += u64::from(offset < range.start);
+                }
+            }
+        }
+        missing + offsets.count() as u64
     }
 
     /// Adds the records to `out`. If the batch fills up, returns the first omitted offset as the
@@ -62,11 +86,18 @@ impl DeadLetters {
             };
             for record in records.iter().flatten() {
                 while let Some((offset, range)) = offsets.next_if(|(it, _)| *it <= record.offset) {
-                    self.push(out, offset, range, Some(&record).filter(|it| it.offset == offset))?;
+                    let original = Some(&record).filter(|it| it.offset == offset);
+                    self.push(
+                        out,
+                        offset,
+                        range,
+                        original.map(|it| it.timestamp),
+                        original.filter(|_| self.copies),
+                    )?;
                 }
             }
         }
-        offsets.try_for_each(|(offset, range)| self.push(out, offset, range, None))
+        offsets.try_for_each(|(offset, range)| self.push(out, offset, range, None, None))
     }
 
     fn push(
@@ -74,6 +105,7 @@ impl DeadLetters {
         out: &mut BatchBuilder,
         offset: Offset,
         range: &PendingRange,
+        original_time: Option<i64>,
         original: Option<&Record<'_>>,
     ) -> Result<(), Offset> {
         // These are Kafka's exact messages, because applications match on them.
@@ -81,7 +113,7 @@ impl DeadLetters {
             Some(Cause::Rejected) => "Offset rejected by client.",
             _ => "Offset delivery count exceeded the threshold.",
         };
-        let context: [(&str, &str); 8] = [
+        let context: [(&str, &str); 9] = [
             ("__dlq.errors.topic", &self.source.topic),
             ("__dlq.errors.partition", &self.source.partition.to_string()),
             ("__dlq.errors.offset", &offset.to_string()),
@@ -90,7 +122,12 @@ impl DeadLetters {
             ("__dlq.errors.message", message),
             ("__dlq.errors.topic.id", &self.source_id.to_string()),
             ("__dlq.errors.leader.epoch", &self.leader_epoch.0.to_string()),
+            ("__dlq.errors.partition.count", &self.partition_count.to_string()),
         ];
+        let timestamp = original_time.map(|time| time.to_string());
+        let context = context
+            .into_iter()
+            .chain(timestamp.as_deref().map(|it| ("__dlq.errors.timestamp", it)));
         let copied = original.into_iter().flat_map(Record::headers);
         let headers: Vec<_> = copied
             .filter(|it| !it.key.starts_with(b"__dlq.errors."))
@@ -102,11 +139,17 @@ impl DeadLetters {
         let header_bytes: usize =
             headers.iter().map(|(name, value)| name.len() + len(*value) + HEADER_OVERHEAD).sum();
         let size = RECORD_OVERHEAD + len(key) + len(value) + header_bytes;
-        if original.is_some() && HEADER_LEN + size > self.max_bytes {
-            return self.push(out, offset, range, None);
-        }
         if out.count() > 0 && out.uncompressed_size() + size > self.max_bytes {
             return Err(offset);
+        }
+        if original.is_some() && HEADER_LEN + size > self.max_bytes {
+            let mut alone = BatchBuilder::new(Codec::Zstd);
+            alone.push_parts(self.timestamp, key, value, headers);
+            if alone.finish().len() > self.max_bytes {
+                return self.push(out, offset, range, original_time, None);
+            }
+            *out = alone;
+            return Err(offset + 1);
         }
         out.push_parts(self.timestamp, key, value, headers);
         Ok(())

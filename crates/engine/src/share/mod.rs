@@ -3,23 +3,34 @@
 //! Membership and the stored snapshots belong to the group coordinator, in [`crate::group`].
 
 mod access;
+mod acknowledgements;
 mod acquire;
+mod counts;
 mod dead_letter;
+mod delay;
+mod fetch_limit;
 mod partition;
+mod policy;
 mod session;
 mod snapshot;
 #[cfg(test)]
 mod tests;
 
+use std::collections::BTreeSet;
+
 use wire::ErrorCode;
 
 pub use self::access::{DeadLetterAccess, DeadLetterRoute};
+pub use self::acknowledgements::{AckType, Acknowledgements};
 pub use self::acquire::{AcquireLimits, Acquired, LogSlice, MAX_IN_FLIGHT};
+pub use self::counts::{LogBounds, Outcomes};
 pub use self::dead_letter::DeadLetters;
-pub use self::partition::{AckType, Acknowledgements, Outcomes, Policy, SharePartition};
+pub use self::partition::{SessionEnd, SharePartition};
+pub use self::policy::Policy;
 pub use self::session::{CLOSE_EPOCH, OPEN_EPOCH, SessionKey, ShareSessions};
 pub use self::snapshot::{Cause, PendingRange, Snapshot};
 use crate::TopicId;
+use crate::metadata::{Image, Resource};
 
 /// A partition by topic id and index.
 pub type PartitionKey = (TopicId, i32);
@@ -55,6 +66,12 @@ impl From<ErrorCode> for ShareError {
     }
 }
 
+impl From<wire::DecodeError> for ShareError {
+    fn from(error: wire::DecodeError) -> Self {
+        Self::invalid(format!("a tagged field is malformed: {error}"))
+    }
+}
+
 /// Rejects an empty or overlong id.
 pub fn check_id(kind: &str, id: &str) -> Result<(), ShareError> {
     if id.trim().is_empty() || id.len() > ID_BYTES_MAX {
@@ -63,8 +80,16 @@ pub fn check_id(kind: &str, id: &str) -> Result<(), ShareError> {
     Ok(())
 }
 
+/// The existing topics that a queue was declared for.
+pub fn declared_topics(image: &Image, group: &str) -> BTreeSet<TopicId> {
+    let overrides = image.config(&Resource::Group(group.into()));
+    let names =
+        overrides.get(wire::queue::TOPICS_SETTING).into_iter().flat_map(|list| list.split(','));
+    names.filter_map(|name| Some(image.topic(name.trim())?.id)).collect()
+}
+
 /// Fails unless the cluster has enabled share groups.
-pub fn check_enabled(image: &crate::metadata::Image) -> Result<(), ShareError> {
+pub fn check_enabled(image: &Image) -> Result<(), ShareError> {
     image.feature(crate::metadata::SHARE_VERSION).map(drop).ok_or_else(|| {
         ShareError::new(
             ErrorCode::UnsupportedVersion,

@@ -3,7 +3,8 @@
 //! ```text
 //! Available ── acquire ──► Acquired ── accept ───────────────────────────────────► complete
 //!     ▲                     │    └── reject, or last attempt ──► Archiving ── written ──┘
-//!     └─ release, timeout ──┘
+//!     │              release, timeout
+//!     └───── Waiting ◄──────┘
 //! ```
 //!
 //! Complete corresponds to Kafka's Acknowledged and Archived states. Complete offsets take no
@@ -15,130 +16,29 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
-use config::GroupSettings;
 use wire::ErrorCode;
+use wire::queue::JobTotals;
 
-use super::{Cause, PendingRange, ShareError, Snapshot};
+use super::delay::Arrivals;
+use super::fetch_limit::{FetchLimit, FinishedFetch};
+use super::{
+    AckType, Acknowledgements, Cause, Outcomes, PendingRange, Policy, ShareError, Snapshot,
+};
 use crate::Offset;
 
 const ALL_OFFSETS: Range<Offset> = 0..Offset::MAX;
+/// Longer than the restart delay of a crashing pod.
+const UNTRIED_WAIT_MAX: Duration = Duration::from_secs(15 * 60);
 
-/// The group settings that govern delivery.
-#[derive(Clone, Copy, Debug)]
-pub struct Policy {
-    /// How long an acquired record stays locked.
-    pub lock_duration: Duration,
-    /// Delivery attempts per record.
-    pub delivery_limit: i32,
-    /// No new records are delivered while this many are in flight.
-    pub max_in_flight: i64,
-    /// Whether members may renew locks.
-    pub allows_renewal: bool,
-    /// Whether failed records go to a dead-letter topic instead of being discarded.
-    pub has_dead_letter_topic: bool,
-    /// Whether records of open and aborted transactions are hidden.
-    pub is_read_committed: bool,
-}
-
-impl From<&GroupSettings> for Policy {
-    fn from(group: &GroupSettings) -> Self {
-        Self {
-            lock_duration: Duration::from_millis(
-                group.share_record_lock_duration_ms.unsigned_abs().into(),
-            ),
-            delivery_limit: group.share_delivery_count_limit,
-            max_in_flight: group.share_partition_max_record_locks.into(),
-            allows_renewal: group.share_renew_acknowledge_enable,
-            has_dead_letter_topic: !group.dead_letter_topic.is_empty(),
-            is_read_committed: group.share_isolation_level == "read_committed",
-        }
-    }
-}
-
-/// A member's acknowledgement type for an offset.
+/// How a member's session ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum AckType {
-    /// There is no record at the offset.
-    Gap,
-    /// The record was processed.
-    Accept,
-    /// The record should be delivered again.
-    Release,
-    /// The record cannot be processed.
-    Reject,
-    /// The record is still being processed (KIP-1222).
-    Renew,
-}
-
-/// The acknowledgements of one request for one partition, ascending and disjoint.
-#[derive(Debug, Default)]
-pub struct Acknowledgements(Vec<(Range<Offset>, AckType)>);
-
-impl Acknowledgements {
-    /// Parses acknowledgement batches. Each has a first offset, a last offset, and either one type
-    /// for the whole range or one type per offset.
-    pub fn parse<'a>(
-        batches: impl IntoIterator<Item = (Offset, Offset, &'a [i8])>,
-        may_renew: bool,
-    ) -> Result<Self, ShareError> {
-        let (mut ranges, mut next) = (Vec::new(), 0);
-        for (first, last, types) in batches {
-            if first < next || last < first || last == Offset::MAX {
-                return Err(ShareError::invalid(
-                    "acknowledged offsets must ascend without overlap",
-                ));
-            }
-            if types.len() != 1 && types.len() as i64 != last - first + 1 {
-                return Err(ShareError::invalid(
-                    "expected one acknowledge type, or one per offset",
-                ));
-            }
-            next = first;
-            for same_types in types.chunk_by(i8::eq) {
-                let kind = match same_types[0] {
-                    0 => AckType::Gap,
-                    1 => AckType::Accept,
-                    2 => AckType::Release,
-                    3 => AckType::Reject,
-                    4 if may_renew => AckType::Renew,
-                    other => {
-                        return Err(ShareError::invalid(format!(
-                            "invalid acknowledge type {other}"
-                        )));
-                    }
-                };
-                if ranges.len() as i64 >= super::MAX_IN_FLIGHT {
-                    return Err(ShareError::invalid(
-                        "more acknowledgements than records in flight",
-                    ));
-                }
-                let end = if types.len() == 1 { last + 1 } else { next + same_types.len() as i64 };
-                ranges.push((next..end, kind));
-                next = end;
-            }
-        }
-        Ok(Self(ranges))
-    }
-
-    /// Whether nothing is acknowledged.
-    pub fn is_empty(&self) -> bool {
-        self.0.is_empty()
-    }
-}
-
-/// Record counts for metrics.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Outcomes {
-    /// Accepted by a member.
-    pub accepted: u64,
-    /// Released by a member, or because its session ended.
-    pub released: u64,
-    /// Rejected by a member.
-    pub rejected: u64,
-    /// The lock timed out.
-    pub expired: u64,
-    /// Failed permanently in a group without a dead-letter topic.
-    pub discarded: u64,
+pub enum SessionEnd {
+    /// Its connection was lost.
+    Lost,
+    /// The member closed it.
+    Closed,
+    /// The member closed it because of a fault of its own, without trying its records.
+    Untried,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -146,6 +46,12 @@ pub(super) enum State {
     Available,
     Acquired {
         member: Arc<str>,
+        until: Duration,
+        /// How many records the fetch had acquired, including these.
+        fetched: i64,
+    },
+    /// In the backoff after an attempt.
+    Waiting {
         until: Duration,
     },
     Archiving(Cause),
@@ -160,12 +66,14 @@ pub(super) struct Run {
     pub(super) deliveries: i16,
     pub(super) state: State,
     /// Until this time, closing a session does not count as the final delivery attempt. See
-    /// [`SharePartition::close_member`].
+    /// [`Self::close`].
     pub(super) close_grace_until: Option<Duration>,
+    /// How often these records were given back untried since their last attempt.
+    untried: u8,
 }
 
 impl Run {
-    fn len(&self) -> u64 {
+    pub(super) fn len(&self) -> u64 {
         self.offsets.end.abs_diff(self.offsets.start)
     }
 
@@ -174,16 +82,71 @@ impl Run {
         self.offsets.end == Offset::MAX
     }
 
+    fn awaits_delivery(&self) -> bool {
+        matches!(self.state, State::Available | State::Waiting { .. })
+    }
+
     fn is_locked_by(&self, id: &str) -> bool {
         matches!(&self.state, State::Acquired { member, .. } if **member == *id)
     }
 
-    fn locked_until(&self) -> Option<Duration> {
-        if let State::Acquired { until, .. } = self.state { Some(until) } else { None }
+    fn deadline(&self) -> Option<Duration> {
+        match self.state {
+            State::Acquired { until, .. } | State::Waiting { until } => Some(until),
+            State::Available | State::Archiving(_) | State::Complete => None,
+        }
     }
 
-    fn release(&mut self, policy: &Policy, outcomes: &mut Outcomes) {
+    fn back_off(&mut self, policy: &Policy, now: Duration) {
+        let until = policy.retry_at(self.deliveries, now);
+        self.state = until.map_or(State::Available, |until| State::Waiting { until });
+    }
+
+    /// Takes back an attempt. If that recurs, the member's first record may be what stops it, so that one
+    /// waits ever longer, until a restarted worker reaches the others.
+    fn give_back(&mut self, is_first: bool, policy: &Policy, now: Duration) {
+        self.deliveries -= 1;
+        self.back_off(policy, now);
+        if !is_first {
+            return;
+        }
+        if let Some(exponent) = self.untried.checked_sub(1) {
+            let wait =
+                Duration::from_secs(4u64.saturating_pow(exponent.into())).min(UNTRIED_WAIT_MAX);
+            self.state = State::Waiting { until: self.deadline().unwrap_or(now).max(now + wait) };
+        }
+        self.untried = self.untried.saturating_add(1);
+    }
+
+    fn continues_with(&self, next: &Self) -> bool {
+        self.offsets.end == next.offsets.start
+            && self.deliveries == next.deliveries
+            && self.state == next.state
+            && self.close_grace_until == next.close_grace_until
+            && self.untried == next.untried
+    }
+
+    fn release(&mut self, policy: &Policy, outcomes: &mut Outcomes, now: Duration) {
+        self.untried = 0;
         if i32::from(self.deliveries) < policy.delivery_limit {
+            self.back_off(policy, now);
+        } else {
+            self.archive(Cause::DeliveryLimit, policy, outcomes);
+        }
+    }
+
+    /// Releases the records of a member that closed its session. They do not wait, or every
+    /// deployment would delay some.
+    ///
+    /// A closing client drops what its last fetch returned, so members that stop together would use
+    /// up all attempts of a record that none of them processed. The last attempt is therefore not
+    /// counted, but only for one lock duration: a record that makes its workers exit must still
+    /// fail.
+    fn close(&mut self, policy: &Policy, outcomes: &mut Outcomes, now: Duration) {
+        if i32::from(self.deliveries) < policy.delivery_limit {
+            self.state = State::Available;
+        } else if now < *self.close_grace_until.get_or_insert(now + policy.lock_duration) {
+            self.deliveries -= 1;
             self.state = State::Available;
         } else {
             self.archive(Cause::DeliveryLimit, policy, outcomes);
@@ -204,22 +167,60 @@ impl Run {
 #[derive(Debug)]
 pub struct SharePartition {
     pub(super) runs: Vec<Run>,
-    /// The group's settings. A change applies to later calls.
-    pub policy: Policy,
-    /// The metric counts since the caller last reset them.
-    pub outcomes: Outcomes,
+    pub(super) policy: Policy,
+    pub(super) outcomes: Outcomes,
+    pub(super) totals: JobTotals,
+    pub(super) arrivals: Arrivals,
+    /// Set while the first undelivered record is known to be younger than the delay.
+    pub(super) delayed_until: Option<Duration>,
+    pub(super) fetch_limit: FetchLimit,
 }
 
 impl SharePartition {
-    /// Restores the state from a snapshot. No records are locked afterwards.
-    pub fn restore(snapshot: &Snapshot, policy: Policy) -> Self {
-        let runs = snapshot.0.iter().map(|it| Run {
-            offsets: it.offsets.clone(),
-            deliveries: it.deliveries,
-            state: it.archiving.map_or(State::Available, State::Archiving),
-            close_grace_until: None,
+    /// Restores the state from a snapshot. No records are locked afterwards. Backoffs are not
+    /// stored and start anew, so a retry can be late but not early.
+    pub fn restore(snapshot: &Snapshot, policy: Policy, now: Duration) -> Self {
+        let runs = snapshot.ranges.iter().map(|it| {
+            let mut run = Run {
+                offsets: it.offsets.clone(),
+                deliveries: it.deliveries,
+                state: it.archiving.map_or(State::Available, State::Archiving),
+                close_grace_until: None,
+                untried: 0,
+            };
+            if it.deliveries > 0 && it.archiving.is_none() {
+                run.back_off(&policy, now);
+            }
+            run
         });
-        Self { runs: runs.collect(), policy, outcomes: Outcomes::default() }
+        Self {
+            runs: runs.collect(),
+            policy,
+            outcomes: Outcomes::default(),
+            totals: snapshot.totals,
+            arrivals: Arrivals::default(),
+            delayed_until: None,
+            fetch_limit: FetchLimit::NONE,
+        }
+    }
+
+    /// The group's settings.
+    pub fn policy(&self) -> Policy {
+        self.policy
+    }
+
+    /// Applies changed settings. A lower backoff also shortens the waits that have begun.
+    pub fn set_policy(&mut self, policy: Policy, now: Duration) {
+        self.policy = policy;
+        self.delayed_until = None;
+        self.arrivals.limit_to(now);
+        self.update(&[(ALL_OFFSETS, ())], |run, (), _| {
+            if let State::Waiting { until } = run.state
+                && policy.retry_at(run.deliveries, now) < Some(until)
+            {
+                run.back_off(&policy, now);
+            }
+        });
     }
 
     /// Returns the state to persist. Acquiring records does not change it, so a broker failure uses
@@ -230,7 +231,9 @@ impl SharePartition {
             let (deliveries, archiving) = match run.state {
                 State::Acquired { .. } => (run.deliveries - 1, None),
                 State::Archiving(cause) => (run.deliveries, Some(cause)),
-                State::Available | State::Complete => (run.deliveries, None),
+                State::Available | State::Waiting { .. } | State::Complete => {
+                    (run.deliveries, None)
+                }
             };
             match ranges.last_mut() {
                 Some(last)
@@ -246,7 +249,7 @@ impl SharePartition {
                 }),
             }
         }
-        Snapshot(ranges)
+        Snapshot { ranges, totals: self.totals }
     }
 
     /// Applies all acknowledgements, or none if the member does not hold one of the locks. As in
@@ -275,16 +278,29 @@ impl SharePartition {
                 ));
             }
         }
+        let mut finished = FinishedFetch { records: 0, elapsed: Duration::ZERO };
         self.update(&acks.0, |run, kind, outcomes| match kind {
             _ if !run.is_locked_by(member) => {}
-            AckType::Gap => run.state = State::Complete,
+            // Only offsets with a record are locked, so the member has dropped one.
+            AckType::Gap => {
+                outcomes.discarded += run.len();
+                run.state = State::Complete;
+            }
             AckType::Accept => {
+                if let State::Acquired { until, fetched, .. } = run.state
+                    && fetched > finished.records
+                {
+                    finished = FinishedFetch {
+                        records: fetched,
+                        elapsed: (now + policy.lock_duration).saturating_sub(until),
+                    };
+                }
                 outcomes.accepted += run.len();
                 run.state = State::Complete;
             }
             AckType::Release => {
                 outcomes.released += run.len();
-                run.release(&policy, outcomes);
+                run.release(&policy, outcomes, now);
             }
             AckType::Reject => {
                 outcomes.rejected += run.len();
@@ -296,64 +312,101 @@ impl SharePartition {
                 }
             }
         });
+        if 2 * finished.records > self.fetch_limit.records
+            && !self.runs.iter().any(|it| it.is_locked_by(member))
+        {
+            self.fetch_limit.grow(&finished, policy.lock_duration, now);
+        }
         Ok(())
     }
 
-    /// Releases the locks of a member whose connection was lost.
-    pub fn release_member(&mut self, member: &str) {
+    /// Releases the locks of a member whose session has ended.
+    pub fn end_session(&mut self, member: &str, end: SessionEnd, now: Duration) {
         let policy = self.policy;
-        self.update(&[(ALL_OFFSETS, ())], |run, (), outcomes| {
-            if run.is_locked_by(member) {
+        let first = self.runs.iter().find(|run| run.is_locked_by(member));
+        let second = first.map_or(0, |run| run.offsets.start + 1);
+        self.update(
+            &[(0..second, true), (second..Offset::MAX, false)],
+            |run, is_first, outcomes| {
+                if !run.is_locked_by(member) {
+                    return;
+                }
                 outcomes.released += run.len();
-                run.release(&policy, outcomes);
-            }
-        });
+                match end {
+                    SessionEnd::Lost => run.release(&policy, outcomes, now),
+                    SessionEnd::Closed => run.close(&policy, outcomes, now),
+                    SessionEnd::Untried => run.give_back(is_first, &policy, now),
+                }
+            },
+        );
     }
 
-    /// Releases the locks of a member that closed its session.
-    ///
-    /// A closing client drops what its last fetch returned, so members that stop together would use
-    /// up all attempts of a record that none of them processed. The last attempt is therefore not
-    /// counted, but only for one lock duration: a record that makes its workers exit must still
-    /// fail.
-    pub fn close_member(&mut self, member: &str, now: Duration) {
-        let policy = self.policy;
-        self.update(&[(ALL_OFFSETS, ())], |run, (), outcomes| {
-            if !run.is_locked_by(member) {
-                return;
-            }
-            outcomes.released += run.len();
-            if i32::from(run.deliveries) >= policy.delivery_limit
-                && now < *run.close_grace_until.get_or_insert(now + policy.lock_duration)
-            {
-                run.deliveries -= 1;
-                run.state = State::Available;
-            } else {
-                run.release(&policy, outcomes);
-            }
-        });
-    }
-
-    /// When the next lock expires.
+    /// When the next lock, backoff or delay ends.
     pub fn deadline(&self) -> Option<Duration> {
-        self.runs.iter().filter_map(Run::locked_until).min()
+        self.runs.iter().filter_map(Run::deadline).chain(self.delayed_until).min()
     }
 
-    /// Releases expired locks.
+    /// Whether a member holds a lock.
+    pub fn has_locks(&self) -> bool {
+        self.runs.iter().any(|it| matches!(it.state, State::Acquired { .. }))
+    }
+
+    /// Whether [`Self::restore`] would start a wait anew, even one that has already ended.
+    pub fn remembers_waits(&self) -> bool {
+        let has_undelivered =
+            self.runs.last().is_some_and(|it| it.offsets.start < self.arrivals.end());
+        (!self.policy.backoff.is_zero() && self.in_flight() > 0)
+            || (!self.policy.delay.is_zero() && has_undelivered)
+            || self.runs.iter().any(|it| it.untried > 0)
+    }
+
+    /// Ends the locks, backoffs and delay that are due.
     pub fn expire(&mut self, now: Duration) {
         let policy = self.policy;
-        self.update(&[(ALL_OFFSETS, ())], |run, (), outcomes| {
-            if run.locked_until().is_some_and(|until| until <= now) {
-                outcomes.expired += run.len();
-                run.release(&policy, outcomes);
+        self.shrink_fetches(now);
+        self.delayed_until = self.delayed_until.filter(|until| *until > now);
+        self.update(&[(ALL_OFFSETS, ())], |run, (), outcomes| match run.state {
+            State::Acquired { until, .. } if until <= now => {
+                outcomes.timed_out += run.len();
+                run.release(&policy, outcomes, now);
             }
+            State::Waiting { until } if until <= now => run.state = State::Available,
+            _ => {}
         });
+        debug_assert!(self.fetch_limit.records > 0 && self.deadline().is_none_or(|at| at > now));
     }
 
-    /// Skips available records that retention has deleted.
+    /// Lowers the fetch limit if a lock is due. Each log read of a fetch has its own deadline, so all
+    /// locks of that member count.
+    fn shrink_fetches(&mut self, now: Duration) {
+        let locks = self.runs.iter().filter_map(|run| match &run.state {
+            State::Acquired { member, until, fetched } => {
+                Some((member, *until, *fetched, run.deliveries > 1))
+            }
+            _ => None,
+        });
+        let Some((late, .., is_retry)) = locks.clone().find(|(_, until, ..)| *until <= now) else {
+            return;
+        };
+        let sizes = locks.filter(|(member, ..)| *member == late).map(|(_, _, fetched, _)| fetched);
+        self.fetch_limit.shrink(sizes.fold(0, i64::max), is_retry, now);
+    }
+
+    /// Notes the high watermark, for the delivery delay.
+    pub fn observe_end(&mut self, end: Offset, now: Duration) {
+        self.arrivals.observe(end, self.policy.delay, now);
+    }
+
+    /// Whether [`Self::skip_deleted`] would skip a record.
+    pub fn has_deleted(&self, log_start: Offset) -> bool {
+        self.overlapping(&(0..log_start)).any(|(_, run)| run.awaits_delivery())
+    }
+
+    /// Counts the records that were deleted while they awaited delivery as expired.
     pub fn skip_deleted(&mut self, log_start: Offset) {
-        self.update(&[(0..log_start, ())], |run, (), _| {
-            if run.state == State::Available {
+        self.update(&[(0..log_start, ())], |run, (), outcomes| {
+            if run.awaits_delivery() {
+                outcomes.expired += run.len();
                 run.state = State::Complete;
             }
         });
@@ -374,6 +427,25 @@ impl SharePartition {
     /// Marks records as written to the dead-letter topic: the offsets below `end` in `ranges`,
     /// which came from [`Self::archiving`]. Returns their number.
     pub fn archived(&mut self, ranges: &[PendingRange], end: Offset) -> u64 {
+        let count = self.complete_archiving(ranges, end);
+        self.outcomes.dead_lettered += count;
+        count
+    }
+
+    /// Counts some of the records that were just [`Self::archived`] as expired instead, because they
+    /// were removed before they could be copied.
+    pub fn lose_copies(&mut self, count: u64) {
+        let count = count.min(self.outcomes.dead_lettered);
+        self.outcomes.dead_lettered -= count;
+        self.outcomes.expired += count;
+    }
+
+    /// Discards `ranges`, which came from [`Self::archiving`].
+    pub fn discard(&mut self, ranges: &[PendingRange]) {
+        self.outcomes.discarded += self.complete_archiving(ranges, Offset::MAX);
+    }
+
+    fn complete_archiving(&mut self, ranges: &[PendingRange], end: Offset) -> u64 {
         let ranges: Vec<_> =
             ranges.iter().map(|it| (it.offsets.start..it.offsets.end.min(end), ())).collect();
         let mut count = 0;
@@ -393,6 +465,7 @@ impl SharePartition {
     /// The heap size of this state and a snapshot of it.
     pub fn memory_bytes(&self) -> usize {
         self.runs.capacity() * (size_of::<Run>() + size_of::<PendingRange>())
+            + self.arrivals.memory_bytes()
     }
 
     /// The runs that intersect `offsets`, each with the intersection.
@@ -435,21 +508,7 @@ impl SharePartition {
                 }
                 match updated.last_mut() {
                     _ if part.state == State::Complete => {}
-                    Some(last)
-                        if (
-                            last.offsets.end,
-                            last.deliveries,
-                            &last.state,
-                            last.close_grace_until,
-                        ) == (
-                            part.offsets.start,
-                            part.deliveries,
-                            &part.state,
-                            part.close_grace_until,
-                        ) =>
-                    {
-                        last.offsets.end = part.offsets.end;
-                    }
+                    Some(last) if last.continues_with(&part) => last.offsets.end = part.offsets.end,
                     _ => updated.push(part),
                 }
             }

@@ -2,7 +2,13 @@
 
 use std::ops::Range;
 
+use wire::queue::JobTotals;
+use wire::{DecodeError, Reader, Writer};
+
 use crate::Offset;
+
+/// The encoded size of a [`StateBatch`].
+const STATE_BATCH_BYTES: usize = 19;
 
 /// Why a record goes to the dead-letter topic. The numeric values are persisted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -32,13 +38,18 @@ type StateBatch = (Offset, Offset, i8, i16);
 /// is open-ended and was never delivered. The list is empty until the group has a start offset in
 /// the partition.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Snapshot(pub(super) Vec<PendingRange>);
+pub struct Snapshot {
+    pub(super) ranges: Vec<PendingRange>,
+    /// How the offsets that are no longer listed have ended.
+    pub totals: JobTotals,
+}
 
 impl Snapshot {
     /// Creates a snapshot in which every offset from `offset` on is still to be delivered.
     pub fn starting_at(offset: Offset) -> Self {
         let offsets = offset.min(Offset::MAX - 1)..Offset::MAX;
-        Self(vec![PendingRange { offsets, deliveries: 0, archiving: None }])
+        let ranges = vec![PendingRange { offsets, deliveries: 0, archiving: None }];
+        Self { ranges, totals: JobTotals::default() }
     }
 
     /// Builds a snapshot from state batches. Returns `None` if they are inconsistent.
@@ -61,35 +72,53 @@ impl Snapshot {
         }
         let is_open =
             |it: &PendingRange| (end, it.deliveries, it.archiving) == (Offset::MAX, 0, None);
-        ranges.last().is_none_or(is_open).then_some(Self(ranges))
+        ranges.last().is_none_or(is_open).then_some(Self { ranges, totals: JobTotals::default() })
     }
 
     /// Returns the ranges as state batches, for encoding.
     pub fn rows(&self) -> impl ExactSizeIterator<Item = StateBatch> {
-        self.0.iter().map(|it| {
+        self.ranges.iter().map(|it| {
             let state = it.archiving.map_or(0, |cause| cause as i8);
             (it.offsets.start, it.offsets.end - 1, state, it.deliveries)
         })
     }
 
+    /// Encodes the ranges.
+    pub fn write_ranges(&self, w: &mut Writer) {
+        w.i32(self.ranges.len() as i32);
+        for (first, last, state, deliveries) in self.rows() {
+            w.i64(first);
+            w.i64(last);
+            w.i8(state);
+            w.i16(deliveries);
+        }
+    }
+
+    /// Decodes the ranges. Returns `None` if they are inconsistent.
+    pub fn read_ranges(r: &mut Reader) -> Result<Option<Self>, DecodeError> {
+        let rows =
+            r.array(false, STATE_BATCH_BYTES, |r| Ok((r.i64()?, r.i64()?, r.i8()?, r.i16()?)))?;
+        Ok(Self::from_rows(rows))
+    }
+
     /// Returns the share-partition start offset, which is the first offset that is not complete.
     pub fn start(&self) -> Option<Offset> {
-        self.0.first().map(|it| it.offsets.start)
+        self.ranges.first().map(|it| it.offsets.start)
     }
 
     /// How many offsets after the start are complete.
     pub fn completed(&self) -> i64 {
-        self.0.windows(2).map(|pair| pair[1].offsets.start - pair[0].offsets.end).sum()
+        self.ranges.windows(2).map(|pair| pair[1].offsets.start - pair[0].offsets.end).sum()
     }
 
     /// Whether records wait for the dead-letter topic.
     pub fn is_archiving(&self) -> bool {
-        self.0.iter().any(|it| it.archiving.is_some())
+        self.ranges.iter().any(|it| it.archiving.is_some())
     }
 
     /// The number of records that wait for the dead-letter topic.
     pub fn pending_dead_letters(&self) -> u64 {
-        let archiving = self.0.iter().filter(|it| it.archiving.is_some());
+        let archiving = self.ranges.iter().filter(|it| it.archiving.is_some());
         archiving.map(|it| it.offsets.end.abs_diff(it.offsets.start)).sum()
     }
 
@@ -97,24 +126,24 @@ impl Snapshot {
     /// waiting.
     #[must_use]
     pub fn reset_to(mut self, offset: Offset) -> Self {
-        let rest = Self::starting_at(offset).0;
-        self.0.retain_mut(|it| {
+        let rest = Self::starting_at(offset).ranges;
+        self.ranges.retain_mut(|it| {
             it.offsets.end = it.offsets.end.min(rest[0].offsets.start);
             it.archiving.is_some() && !it.offsets.is_empty()
         });
-        self.0.extend(rest);
+        self.ranges.extend(rest);
         self
     }
 
     /// Drops the state of offsets from `log_end` on, which new records will reuse.
     #[must_use]
     pub fn truncated(mut self, log_end: Offset) -> Self {
-        if self.0.last().is_some_and(|it| it.offsets.start > log_end) {
-            self.0.retain_mut(|it| {
+        if self.ranges.last().is_some_and(|it| it.offsets.start > log_end) {
+            self.ranges.retain_mut(|it| {
                 it.offsets.end = it.offsets.end.min(log_end);
                 !it.offsets.is_empty()
             });
-            self.0.extend(Self::starting_at(log_end).0);
+            self.ranges.extend(Self::starting_at(log_end).ranges);
         }
         self
     }

@@ -1,7 +1,5 @@
-//! ShareGroupHeartbeat and partition assignment for share groups. Members share partitions, so
-//! nothing has to be revoked, and the assignment is computed from the members and topics alone.
+//! The members of a share group: ShareGroupHeartbeat and ShareGroupDescribe.
 
-use std::ops::Range;
 use std::time::Duration;
 
 use config::GroupSettings;
@@ -10,50 +8,35 @@ use wire::share_group_describe::response as described;
 use wire::share_group_heartbeat::response as sent;
 use wire::{ErrorCode, ShareGroupHeartbeatRequest, ShareGroupHeartbeatResponse, Str};
 
+use super::assignment::Reach;
 use super::records::ShareRecord;
 use super::{ShareGroup, ShareStep};
+use crate::Now;
 use crate::metadata::Image;
 use crate::share::{ID_BYTES_MAX, ShareError, check_enabled, check_id};
-use crate::{Now, TopicId};
 
 const JOIN_EPOCH: i32 = 0;
 const LEAVE_EPOCH: i32 = -1;
 /// The maximum number of topics that a member may subscribe to.
 const TOPICS_MAX: usize = 1000;
 
-pub(super) type Assignment = Vec<(TopicId, Range<i32>)>;
-
 pub(super) fn session_end(settings: &GroupSettings, now: Now) -> Duration {
     now.after(Duration::from_millis(settings.share_session_timeout_ms.unsigned_abs().into()))
 }
 
-/// Returns the partitions of the subscriber at index `rank`. The topic is divided into one equal
-/// interval per subscriber, and each gets every partition that its interval overlaps.
-pub(super) fn partitions_of(rank: usize, members: usize, partitions: usize) -> Range<i32> {
-    (rank * partitions / members) as i32..((rank + 1) * partitions).div_ceil(members) as i32
-}
-
 impl ShareGroup {
-    fn assignment(&self, id: &Str, image: &Image) -> Assignment {
-        let names = &self.members[id].metadata.subscribed_topic_names;
-        let topics = names.iter().filter_map(|name| {
-            let (topic, ids) = (image.topic(name)?, &self.subscribers[name]);
-            let rank = ids.partition_point(|other| other < id);
-            Some((topic.id, partitions_of(rank, ids.len(), topic.partitions.len())))
-        });
-        topics.collect()
-    }
-
     /// The response to ShareGroupDescribe, without the group id.
     pub fn describe(&self, image: &Image) -> described::DescribedGroup {
         let members = self.members.iter().map(|(id, member)| {
-            let (member_epoch, assignment) =
-                member.sent.clone().unwrap_or_else(|| (self.epoch(), self.assignment(id, image)));
+            let (member_epoch, assignment) = member
+                .sent
+                .clone()
+                .unwrap_or_else(|| (self.epoch(), self.assignment(id, Reach::Leaders, image)));
             let topics = assignment.into_iter().filter_map(|(topic_id, partitions)| {
                 Some(described::TopicPartitions {
                     topic_id,
                     topic_name: Str::from(&*image.visible_topic_by_id(topic_id)?.name),
-                    partitions: partitions.collect(),
+                    partitions,
                     ..Default::default()
                 })
             });
@@ -90,6 +73,7 @@ impl ShareStep<'_> {
         request: &ShareGroupHeartbeatRequest,
         client_id: &str,
         client_host: &str,
+        client_software: &str,
     ) -> Result<ShareGroupHeartbeatResponse, ShareError> {
         check_enabled(self.cluster.image())?;
         check_id("group id", self.id)?;
@@ -105,10 +89,11 @@ impl ShareStep<'_> {
             self.remove_member(id)?;
             return Ok(response);
         }
-        let changes = self.changes(request, client_id, client_host);
+        let reach = Reach::new(&settings, client_software);
+        let changes = self.changes(request, client_id, client_host, reach);
         self.write(changes)?;
 
-        let current = (self.group.epoch(), self.group.assignment(id, self.cluster.image()));
+        let current = (self.group.epoch(), self.group.assignment(id, reach, self.cluster.image()));
         let member = self.group.members.get_mut(id).expect("it has joined");
         member.expires_at = session_end(&settings, self.now);
         self.group.header.schedule_wakeup(member.expires_at);
@@ -117,7 +102,7 @@ impl ShareStep<'_> {
         if !is_known || request.subscribed_topic_names.is_some() {
             let topics = current.1.iter().map(|(topic_id, partitions)| sent::TopicPartitions {
                 topic_id: *topic_id,
-                partitions: partitions.clone().collect(),
+                partitions: partitions.clone(),
                 ..Default::default()
             });
             response.assignment =
@@ -149,6 +134,7 @@ impl ShareStep<'_> {
         request: &ShareGroupHeartbeatRequest,
         client_id: &str,
         client_host: &str,
+        reach: Reach,
     ) -> Vec<ShareRecord> {
         let (id, image) = (&request.member_id, self.cluster.image());
         let old = self.group.members.get(id);
@@ -171,7 +157,7 @@ impl ShareStep<'_> {
         }
         let have_topics_changed =
             old.and_then(|it| it.sent.as_ref()).is_some_and(|(epoch, sent)| {
-                *epoch == self.group.epoch() && *sent != self.group.assignment(id, image)
+                *epoch == self.group.epoch() && *sent != self.group.assignment(id, reach, image)
             });
         if have_topics_changed || !records.is_empty() {
             records.push(self.next_epoch());

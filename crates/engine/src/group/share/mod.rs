@@ -4,6 +4,8 @@
 //! Partition leaders deliver the records ([`crate::share`]). Storing their snapshots with the group makes resets and
 //! deletions atomic (ADR 0023).
 
+mod assignment;
+mod import;
 mod members;
 mod offsets;
 mod records;
@@ -16,6 +18,8 @@ use std::time::Duration;
 
 use wire::ErrorCode;
 
+pub use self::import::ImportedStart;
+pub use self::offsets::InitialStart;
 use self::records::ShareRecord;
 pub use self::state::ShareGroup;
 use super::header::GroupHeader;
@@ -179,13 +183,15 @@ impl Groups {
         let mut records = Vec::new();
         let result = match self.groups.get(id).is_some_and(|group| group.as_share().is_none()) {
             true => Err(self.not_a_share_group(id)),
-            false => self.with_share_group(id, now, &mut records, operation),
+            false => self.with_share_group(id, now, &mut records, |step| {
+                step.with_declared_topics(operation)
+            }),
         };
         (result, self.finish(records, vec![(token, Reply::Share)]))
     }
 
-    /// The share partitions whose snapshot has records for a dead-letter topic.
-    pub fn archiving_share_partitions(&self) -> Vec<(Arc<str>, PartitionKey)> {
+    /// The share partitions that need their leader even without members, to write dead letters.
+    pub fn unattended_share_partitions(&self) -> Vec<(Arc<str>, PartitionKey)> {
         let partitions = self.share_groups().flat_map(|(id, group)| {
             let archiving = group.partitions.iter().filter(|((topic, _), it)| {
                 it.snapshot.is_archiving()
@@ -236,8 +242,9 @@ impl Groups {
         now: Now,
     ) -> (Result<ResetReply, GroupError>, StepOutput) {
         let mut records = Vec::new();
-        let result =
-            self.with_share_group(&request.group, now, &mut records, |step| step.reset(request));
+        let result = self.with_share_group(&request.group, now, &mut records, |step| {
+            step.with_declared_topics(|step| step.reset(request))
+        });
         (result, (records, Vec::new()))
     }
 

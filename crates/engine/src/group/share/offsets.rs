@@ -10,7 +10,9 @@ use std::cmp::Ordering;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use config::ShareOffsetReset;
 use wire::ErrorCode;
+use wire::queue::JobTotals;
 
 use super::records::ShareRecord;
 use super::state::StoredPartition;
@@ -18,15 +20,21 @@ use super::{ShareGroup, ShareStep};
 use crate::group::reset::Reset;
 use crate::group::{GroupError, OffsetMove, Position, ResetMode, ResetReply, ResetRequest};
 use crate::metadata::{Image, Partition, Topic};
-use crate::share::{PartitionKey, ShareError, Snapshot};
+use crate::share::{PartitionKey, ShareError, Snapshot, declared_topics};
 use crate::{LeaderEpoch, Offset, TopicId, TopicPartition};
 
 impl ShareGroup {
     /// The start offset in every partition of the group's topics; -1 where there is none yet.
     pub fn positions(&self, image: &Image) -> impl Iterator<Item = Position> {
-        self.topics.keys().filter_map(|id| image.visible_topic_by_id(*id)).flat_map(move |topic| {
+        let ids = self
+            .topics
+            .keys()
+            .copied()
+            .chain(self.new_declared_topics(image).iter().map(|topic| topic.id))
+            .collect::<Vec<_>>();
+        ids.into_iter().filter_map(|id| image.visible_topic_by_id(id)).flat_map(move |topic| {
             (0..topic.partitions.len() as i32).map(move |index| {
-                let snapshot = self.snapshot((topic.id, index), image).unwrap_or_default();
+                let snapshot = self.listed_snapshot((topic.id, index), image);
                 Position {
                     partition: TopicPartition::new(Arc::clone(&topic.name), index),
                     topic_id: topic.id,
@@ -35,6 +43,30 @@ impl ShareGroup {
                 }
             })
         })
+    }
+
+    /// The version and snapshot of every partition that has a start offset.
+    pub fn snapshots(&self, image: &Image) -> impl Iterator<Item = (PartitionKey, i32, Snapshot)> {
+        self.positions(image).filter(|it| it.offset >= 0).map(move |it| {
+            let key = (it.topic_id, it.partition.partition);
+            let version = self.partitions.get(&key).map_or(0, |it| it.version);
+            (key, version, self.listed_snapshot(key, image))
+        })
+    }
+
+    /// The declared topics that the group has no record of yet, except those that a mirror copies.
+    fn new_declared_topics<'a>(&self, image: &'a Image) -> Vec<&'a Arc<Topic>> {
+        let ids = declared_topics(image, &self.header.id)
+            .into_iter()
+            .filter(|id| !self.topics.contains_key(id));
+        ids.filter_map(|id| image.topic_by_id(id))
+            .filter(|topic| topic.active_link().is_none())
+            .collect()
+    }
+
+    /// The snapshot of a partition that [`Self::positions`] lists.
+    fn listed_snapshot(&self, key: PartitionKey, image: &Image) -> Snapshot {
+        self.snapshot(key, image).unwrap_or_else(|| Snapshot::starting_at(0))
     }
 
     /// The number of a partition's records that wait for the dead-letter topic.
@@ -63,7 +95,42 @@ fn find_partition(image: &Image, (topic, index): PartitionKey) -> Option<&Partit
     image.topic_by_id(topic)?.partition(index)
 }
 
+/// The start of a share partition that has none yet.
+#[derive(Clone, Copy, Debug)]
+pub struct InitialStart {
+    /// The start offset.
+    pub offset: Offset,
+    /// The end of the log at that time.
+    pub log_end: Offset,
+}
+
 impl ShareStep<'_> {
+    /// Runs an operation with a record of each declared topic. All partitions of a topic that is newer
+    /// than the group count as added, and so start at offset 0. A new group takes no earlier jobs,
+    /// even if a deleted one has left its settings.
+    pub(super) fn with_declared_topics<T>(&mut self, operation: impl FnOnce(&mut Self) -> T) -> T {
+        self.record_declared_topics(|_| 0);
+        let is_new = !self.group.exists();
+        let result = operation(self);
+        if is_new {
+            self.record_declared_topics(|topic| topic.partitions.len());
+        }
+        result
+    }
+
+    fn record_declared_topics(&mut self, initial_partitions: fn(&Topic) -> usize) {
+        if !self.group.exists() {
+            return;
+        }
+        for topic in self.group.new_declared_topics(self.cluster.image()) {
+            let record = ShareRecord::Topic(topic.id, Some(initial_partitions(topic) as i32));
+            // The group is at its size limit, which a member that subscribes to the topic is told.
+            if self.write(vec![record]).is_err() {
+                break;
+            }
+        }
+    }
+
     /// Gives a leader the snapshot and its version, and fences earlier writers.
     pub fn claim(
         &mut self,
@@ -78,7 +145,8 @@ impl ShareStep<'_> {
             Ordering::Greater => return Err(ErrorCode::UnknownLeaderEpoch.into()),
             Ordering::Equal => {}
         }
-        let snapshot = self.group.snapshot(key, self.cluster.image()).ok_or_else(|| {
+        let image = self.cluster.image();
+        let snapshot = self.group.snapshot(key, image).ok_or_else(|| {
             ShareError::new(
                 ErrorCode::GroupIdNotFound,
                 "the share group has not subscribed to the topic",
@@ -93,9 +161,13 @@ impl ShareStep<'_> {
         &mut self,
         key: PartitionKey,
         version: i32,
-        snapshot: Snapshot,
+        mut snapshot: Snapshot,
     ) -> Result<(), ShareError> {
         let stored = self.group.partitions.get(&key);
+        // A leader of an older version sends no totals.
+        if let Some(stored) = stored.filter(|_| snapshot.totals == JobTotals::default()) {
+            snapshot.totals = stored.snapshot.totals;
+        }
         match stored.map(|it| (version.wrapping_sub(it.version), it.truncation_epoch)) {
             Some((0, _)) => Ok(()),
             // Keep the truncation epoch of the claim: the snapshot still describes the log as it
@@ -107,34 +179,37 @@ impl ShareStep<'_> {
         }
     }
 
+    /// Sets the start offsets of those partitions that have none, and creates the group if needed.
+    ///
+    /// A mirrored topic is left out unless the group starts at the earliest offset. A mirror only
+    /// advances start offsets, so a later one would skip the source's unfinished records.
+    pub fn initialize_offsets(
+        &mut self,
+        mut starts: BTreeMap<PartitionKey, InitialStart>,
+    ) -> Result<(), ShareError> {
+        let image = self.cluster.image();
+        let reset = self.cluster.group_settings(self.id).share_auto_offset_reset;
+        starts.retain(|key, _| {
+            let is_mirrored = image.topic_by_id(key.0).is_some_and(|it| it.active_link().is_some());
+            self.group.snapshot(*key, image).is_none_or(|it| it.start().is_none())
+                && (!is_mirrored || reset == ShareOffsetReset::Earliest)
+        });
+        if starts.is_empty() && self.group.exists() {
+            return Ok(());
+        }
+        let offsets = starts.iter().map(|(key, start)| (*key, start.offset)).collect();
+        self.write(self.start_offset_records(&offsets, |key, totals| {
+            totals.history_end = starts[key].log_end;
+        }))
+    }
+
     /// Sets start offsets of an empty group, and creates the group if needed.
     pub fn alter_offsets(
         &mut self,
         offsets: &BTreeMap<PartitionKey, Offset>,
     ) -> Result<(), ShareError> {
         self.check_empty()?;
-        self.write(self.start_offset_records(offsets))
-    }
-
-    /// Advances start offsets in mirrored topics to the source's. Returns `false` if the group has
-    /// members on this cluster.
-    pub fn import_offsets(
-        &mut self,
-        mut offsets: BTreeMap<PartitionKey, Offset>,
-    ) -> Result<bool, ShareError> {
-        if self.check_empty().is_err() {
-            return Ok(false);
-        }
-        let image = self.cluster.image();
-        offsets.retain(|key, offset| {
-            let start = self.group.snapshot(*key, image).and_then(|it| it.start());
-            start < Some(*offset)
-                && image.topic_by_id(key.0).is_some_and(|it| it.active_link().is_some())
-        });
-        if !offsets.is_empty() {
-            self.alter_offsets(&offsets)?;
-        }
-        Ok(true)
+        self.write(self.reset_records(offsets))
     }
 
     /// Removes the state of topics from an empty group. Returns those that had state.
@@ -149,6 +224,7 @@ impl ShareStep<'_> {
         let known: Vec<_> =
             topics.iter().copied().filter(|id| self.group.topics.contains_key(id)).collect();
         self.remove_topics(&known)?;
+        self.record_declared_topics(|topic| topic.partitions.len());
         Ok(known)
     }
 
@@ -198,7 +274,7 @@ impl ShareStep<'_> {
         let reset =
             Reset::from_stored(Arc::clone(token), epoch, self.now.wall_ms, moves, BTreeSet::new());
         let reply = ResetReply { already_done: false, ..reset.describe().result };
-        let mut records = self.start_offset_records(&offsets);
+        let mut records = self.reset_records(&offsets);
         if self.group.resets.len() >= self.config.max_journal_entries {
             let oldest = self.group.resets.values().min_by_key(|it| it.generation);
             records.extend(oldest.map(|it| ShareRecord::Reset(Arc::clone(&it.token), None)));
@@ -221,13 +297,22 @@ impl ShareStep<'_> {
         if self.group.members.is_empty() { Ok(()) } else { Err(ErrorCode::NonEmptyGroup) }
     }
 
-    fn start_offset_records(&self, offsets: &BTreeMap<PartitionKey, Offset>) -> Vec<ShareRecord> {
+    fn reset_records(&self, offsets: &BTreeMap<PartitionKey, Offset>) -> Vec<ShareRecord> {
+        self.start_offset_records(offsets, |_, totals| totals.reset_at_ms = self.now.wall_ms)
+    }
+
+    pub(super) fn start_offset_records(
+        &self,
+        offsets: &BTreeMap<PartitionKey, Offset>,
+        mark_history: impl Fn(&PartitionKey, &mut JobTotals),
+    ) -> Vec<ShareRecord> {
         let ids: BTreeSet<_> = offsets.keys().map(|(id, _)| *id).collect();
         let topics = ids
             .into_iter()
             .filter_map(|id| self.new_topic_record(self.cluster.image().topic_by_id(id)?));
         let partitions = offsets.iter().map(|(key, offset)| {
-            let snapshot = self.group.snapshot(*key, self.cluster.image()).unwrap_or_default();
+            let mut snapshot = self.group.snapshot(*key, self.cluster.image()).unwrap_or_default();
+            mark_history(key, &mut snapshot.totals);
             self.fencing_record(*key, snapshot.reset_to(*offset))
         });
         topics.chain(partitions).chain([self.next_epoch()]).collect()
@@ -262,11 +347,14 @@ impl ShareStep<'_> {
         snapshot: Snapshot,
         truncation_epoch: Option<LeaderEpoch>,
     ) -> ShareRecord {
+        let previous = self.group.partitions.get(&key);
+        let unchanged = previous.filter(|stored| stored.snapshot == snapshot);
         ShareRecord::Partition(
             key,
             Some(StoredPartition {
                 version,
-                written_at_ms: self.now.wall_ms,
+                written_at_ms: unchanged.map_or(self.now.wall_ms, |stored| stored.written_at_ms),
+                imported_start: previous.and_then(|stored| stored.imported_start),
                 snapshot,
                 truncation_epoch,
             }),

@@ -5,13 +5,14 @@
 //! | 10 | Member id | Client and subscription | Kafka's |
 //! | 11 | | Group epoch | Kafka's |
 //! | 10010 | Topic id | Initial number of partitions | Klamm's |
-//! | 10011 | Topic id, partition | Version, time, snapshot and an optional truncation epoch | Klamm's |
+//! | 10011 | Topic id, partition | Version, time, snapshot, and optionally a truncation epoch, totals and an imported start | Klamm's |
 //! | 10012 | Token | Reset journal | Klamm's |
 
 use std::sync::Arc;
 
 use bytes::Bytes;
 use wire::consumer_offsets::{ShareGroupMemberMetadataValue, ShareGroupMetadataValue};
+use wire::queue::JobTotals;
 use wire::{EncodeError, Message, Reader, Str, Writer};
 
 use super::state::StoredPartition;
@@ -27,8 +28,8 @@ const TOPIC: i16 = 10_010;
 const PARTITION: i16 = 10_011;
 const RESET: i16 = 10_012;
 const VALUE_VERSION: i16 = 0;
-/// The encoded size of a state batch: first offset, last offset, state and delivery count.
-const STATE_BATCH_BYTES: usize = 19;
+/// Stands for no truncation. Older versions read it as an epoch before all others, to the same effect.
+const NO_EPOCH: LeaderEpoch = LeaderEpoch(-1);
 /// An upper bound for the average size of a tombstone in a large group, excluding the group ID.
 pub(super) const TOMBSTONE_BYTES: usize = 56;
 
@@ -74,7 +75,10 @@ impl ShareRecord {
             Self::Partition((id, index), stored) => {
                 key.uuid(*id);
                 key.i32(*index);
-                write_value(stored.as_ref(), write_partition)
+                write_value(stored.as_ref(), |w, it| {
+                    write_partition(w, it);
+                    Ok(())
+                })
             }
             Self::Reset(token, reset) => {
                 key.str(false, token)?;
@@ -138,29 +142,27 @@ fn read_value<T>(
     }
 }
 
-fn write_partition(w: &mut Writer, stored: &StoredPartition) -> Result<(), EncodeError> {
+fn write_partition(w: &mut Writer, stored: &StoredPartition) {
     w.i32(stored.version);
     w.i64(stored.written_at_ms);
-    w.count(false, stored.snapshot.rows().len())?;
-    for (first, last, state, deliveries) in stored.snapshot.rows() {
-        w.i64(first);
-        w.i64(last);
-        w.i8(state);
-        w.i16(deliveries);
+    stored.snapshot.write_ranges(w);
+    // Older versions ignore what follows the fields that they know.
+    w.i32(stored.truncation_epoch.unwrap_or(NO_EPOCH).0);
+    stored.snapshot.totals.write(w);
+    if let Some(start) = stored.imported_start {
+        w.i64(start);
     }
-    // Older versions ignore what follows the snapshot.
-    if let Some(epoch) = stored.truncation_epoch {
-        w.i32(epoch.0);
-    }
-    Ok(())
 }
 
 fn read_partition(r: &mut Reader) -> Result<StoredPartition, RecordError> {
     let (version, written_at_ms) = (r.i32()?, r.i64()?);
-    let rows =
-        r.array(false, STATE_BATCH_BYTES, |r| Ok((r.i64()?, r.i64()?, r.i8()?, r.i16()?)))?;
-    let snapshot = Snapshot::from_rows(rows)
+    let mut snapshot = Snapshot::read_ranges(r)?
         .ok_or_else(|| RecordError("inconsistent share partition snapshot".to_owned()))?;
     let truncation_epoch = (r.remaining() > 0).then(|| r.i32()).transpose()?.map(LeaderEpoch);
-    Ok(StoredPartition { version, written_at_ms, snapshot, truncation_epoch })
+    let truncation_epoch = truncation_epoch.filter(|it| *it != NO_EPOCH);
+    if r.remaining() > 0 {
+        snapshot.totals = JobTotals::read(r)?;
+    }
+    let imported_start = (r.remaining() > 0).then(|| r.i64()).transpose()?;
+    Ok(StoredPartition { version, written_at_ms, imported_start, snapshot, truncation_epoch })
 }

@@ -7,7 +7,7 @@ use std::time::Duration;
 use wire::Str;
 use wire::consumer_offsets::ShareGroupMemberMetadataValue;
 
-use super::members::Assignment;
+use super::assignment::Assignment;
 use super::records::ShareRecord;
 use crate::group::GroupState;
 use crate::group::header::GroupHeader;
@@ -34,7 +34,10 @@ pub(super) struct Member {
 pub(super) struct StoredPartition {
     /// The state epoch, which orders a leader's writes and fences other writers. It wraps around.
     pub(super) version: i32,
+    /// When the snapshot last changed.
     pub(super) written_at_ms: i64,
+    /// The start offset that a mirror stored last.
+    pub(super) imported_start: Option<crate::Offset>,
     pub(super) snapshot: Snapshot,
     /// The leader epoch of the latest log truncation that the snapshot reflects.
     pub(super) truncation_epoch: Option<LeaderEpoch>,
@@ -108,7 +111,7 @@ impl ShareGroup {
             ShareRecord::Topic(id, count) => set(&mut self.topics, id, count, bytes, |_| 0),
             ShareRecord::Partition(key, stored) => {
                 set(&mut self.partitions, key, stored, bytes, |it| {
-                    it.snapshot.rows().len() * size_of::<PendingRange>()
+                    size_of::<Snapshot>() + it.snapshot.rows().len() * size_of::<PendingRange>()
                 });
             }
             ShareRecord::Reset(token, reset) => {

@@ -3,7 +3,7 @@
 use config::Settings;
 use wire::{ShareGroupHeartbeatRequest, Uuid};
 
-use super::members::partitions_of;
+use super::assignment::team_partitions;
 use super::*;
 use crate::group::Request;
 use crate::metadata::{Image, Partition, Record, SHARE_VERSION};
@@ -20,7 +20,7 @@ fn cluster(partitions: i32) -> Arc<dyn ClusterView> {
     ]);
     for index in 0..partitions {
         let partition = Partition {
-            leader: None,
+            leader: Some(BrokerId(index % 2)),
             leader_epoch: EPOCH,
             partition_epoch: 0,
             replicas: vec![BrokerId(1)],
@@ -82,7 +82,9 @@ impl Coordinator {
                 .then(|| vec!["jobs".into(), "missing".into()]),
             ..Default::default()
         };
-        let response = self.step(|step| step.heartbeat(&request, "client", "/127.0.0.1"))?;
+        let software = if member == "java" { "apache-kafka-java" } else { "librdkafka" };
+        let response =
+            self.step(|step| step.heartbeat(&request, "client", "/127.0.0.1", software))?;
         Ok((
             response.member_epoch,
             response.assignment.map(|mut it| it.topic_partitions.remove(0).partitions),
@@ -91,11 +93,15 @@ impl Coordinator {
 }
 
 #[test]
-fn every_member_and_every_partition_is_assigned() {
-    for (members, partitions) in (1..30).flat_map(|a| (1..30).map(move |b| (a, b))) {
-        let ranges: Vec<_> =
-            (0..members).map(|rank| partitions_of(rank, members, partitions)).collect();
-        assert!(ranges.iter().all(|it| (1..=partitions.div_ceil(members) + 1).contains(&it.len())));
+fn small_groups_share_all_partitions_and_no_partition_depends_on_one_member() {
+    for (members, partitions) in (1..100).flat_map(|a| [1, 2, 3, 7, 24, 1500].map(|b| (a, b))) {
+        let mut ranges: Vec<_> =
+            (0..members).map(|rank| team_partitions(rank, members, partitions)).collect();
+        let least = if members < 32 && partitions <= 256 { partitions } else { 1 };
+        assert!(ranges.iter().all(|it| it.len() >= least));
+        assert!(ranges.iter().map(ExactSizeIterator::len).sum::<usize>() <= 8192);
+        assert!(ranges.chunk_by(PartialEq::eq).all(|team| team.len() >= members.min(2)));
+        ranges.dedup();
         let mut assigned: Vec<_> = ranges.into_iter().flatten().collect();
         assigned.dedup();
         assert!(assigned.into_iter().eq(0..partitions as i32));
@@ -103,17 +109,27 @@ fn every_member_and_every_partition_is_assigned() {
 }
 
 #[test]
+fn a_client_that_fetches_from_all_leaders_at_once_gets_no_further_leader() {
+    let mut it = Coordinator::load(Vec::new());
+    it.heartbeat("a", 0).unwrap();
+    assert_eq!(it.heartbeat("java", 0), Ok((2, Some(vec![1]))));
+    assert_eq!(it.heartbeat("a", 1), Ok((2, Some(vec![0, 1]))));
+    it.groups.set_cluster(cluster(4));
+    assert_eq!(it.heartbeat("java", 2), Ok((3, Some(vec![1, 3]))));
+}
+
+#[test]
 fn members_join_survive_a_reload_and_expire() {
     let mut it = Coordinator::load(Vec::new());
     assert_eq!(it.heartbeat("a", 0), Ok((1, Some(vec![0, 1]))));
-    assert_eq!(it.heartbeat("b", 0), Ok((2, Some(vec![1]))));
+    assert_eq!(it.heartbeat("b", 0), Ok((2, Some(vec![0, 1]))));
     assert_eq!(it.heartbeat("c", 0), Err(ErrorCode::GroupMaxSizeReached));
     assert_eq!(it.heartbeat(&"c".repeat(40_000), 0), Err(ErrorCode::InvalidRequest));
     assert_eq!(it.heartbeat("a", 3), Err(ErrorCode::FencedMemberEpoch));
     let mut it = Coordinator::load(it.log);
     it.now.tick = Duration::from_secs(30);
     for _lost_response in 0..2 {
-        assert_eq!(it.heartbeat("a", 1), Ok((2, Some(vec![0]))));
+        assert_eq!(it.heartbeat("a", 1), Ok((2, Some(vec![0, 1]))));
     }
     assert_eq!(it.heartbeat("a", 2), Ok((2, None)));
     it.now.tick = it.groups.next_deadline().unwrap();

@@ -1,5 +1,7 @@
 //! Checks for groups that are stalled, past the log end, not committing or overprovisioned.
 
+mod queues;
+
 use super::{Finding, Urgency, abbreviate, pluralize, suggested_command};
 use crate::facts::{COMMIT_WINDOW_MS, Facts, GroupFacts, OffsetFacts};
 use crate::text;
@@ -27,7 +29,7 @@ pub(super) fn find(facts: &Facts) -> Vec<Finding> {
         }
         findings.into_iter().flatten().collect::<Vec<_>>()
     };
-    facts.groups.iter().flat_map(check_group).collect()
+    facts.groups.iter().flat_map(check_group).chain(queues::find(facts)).collect()
 }
 
 /// Reports committed offsets beyond the log end. They mean that records were lost, for example in a
@@ -129,7 +131,15 @@ fn stalled(facts: &Facts, name: &str, group: &GroupFacts) -> Option<Finding> {
             .partition(&offset.topic, offset.partition)
             .and_then(|partition| partition.produced);
         let is_old = offset.time_lag_ms.is_some_and(|lag_ms| lag_ms >= STALLED_AFTER_MS);
-        offset.consumed == Some(0) && produced > Some(0) && is_old && facts.lag(offset) > 0
+        // A job that waits on purpose holds a queue's start offset too.
+        let jobs = group.jobs.get(&offset.topic).copied().flatten();
+        let is_waiting =
+            jobs.is_some_and(|it| it.retrying > 0 || (it.waiting > 0 && it.ready == 0));
+        !is_waiting
+            && offset.consumed == Some(0)
+            && produced > Some(0)
+            && is_old
+            && facts.lag(offset) > 0
     };
     let stalled_offsets: Vec<&OffsetFacts> =
         group.offsets.iter().filter(is_stalled).filter(is_assigned).collect();

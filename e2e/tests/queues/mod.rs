@@ -1,18 +1,46 @@
-//! `klamm consume --queue` and `klamm redrive` on three brokers.
+//! `klamm consume --queue` and `klamm redrive` against real brokers.
+
+mod counts;
+mod declared;
+mod redrive;
+mod workers;
 
 use anyhow::Result;
 use e2e::cluster::Cluster;
 
+const SETTINGS: [&str; 3] = [
+    "offsets.topic.num.partitions=1",
+    "group.share.min.record.lock.duration.ms=1000",
+    "group.initial.rebalance.delay.ms=0",
+];
+
+/// One broker with the topic `jobs`, and the queues `workers` and `others` that share `dlq.workers`.
+fn two_queues(topic_options: &str) -> Result<Cluster> {
+    let registry = ["klamm.schema.registry.enable=true", "klamm.schema.registry.listener="];
+    let cluster = Cluster::start(1, &[&SETTINGS[..], &registry].concat())?;
+    cluster.run_klamm(&format!("topic create jobs {topic_options}"))?;
+    cluster.run_klamm("topic create dlq.workers -c errors.deadletterqueue.group.enable=true")?;
+    cluster.configure_queue("workers", &[("errors.deadletterqueue.copy.record.enable", "true")])?;
+    cluster.run_klamm("group alter others -c share.auto.offset.reset=earliest -c errors.deadletterqueue.topic.name=dlq.workers")?;
+    Ok(cluster)
+}
+
+/// The error text of a command that must fail.
+fn failure(result: Result<String>) -> String {
+    format!("{:#}", result.expect_err("the command fails"))
+}
+
 fn start(settings: &[(&str, &str)]) -> Result<Cluster> {
-    let cluster = Cluster::start(
-        3,
-        &["offsets.topic.num.partitions=1", "group.share.min.record.lock.duration.ms=1000"],
-    )?;
+    let cluster = Cluster::start(3, &SETTINGS)?;
     cluster.configure_queue("workers", settings)?;
     cluster.create_dead_letter_topic("workers")?;
     cluster.create_topic("jobs", 1)?;
     cluster.wait_until_in_sync("jobs")?;
     Ok(cluster)
+}
+
+fn describe(cluster: &Cluster, group: &str) -> Result<serde_json::Value> {
+    Ok(serde_json::from_str(&cluster.run_klamm(&format!("group describe {group} -o json"))?)?)
 }
 
 fn work(cluster: &Cluster, command: &str) -> Result<String> {

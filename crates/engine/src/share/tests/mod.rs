@@ -1,6 +1,8 @@
 //! Tests of share partitions: a property test against a per-offset model, and edge cases of record
 //! acquisition and of the dead-letter topic.
 
+mod waits;
+
 use std::time::Duration;
 
 use bytes::BytesMut;
@@ -17,6 +19,10 @@ const POLICY: Policy = Policy {
     allows_renewal: true,
     has_dead_letter_topic: true,
     is_read_committed: false,
+    backoff: Duration::ZERO,
+    backoff_max: Duration::from_secs(900),
+    delay: Duration::ZERO,
+    is_paused: false,
 };
 const MEMBERS: [&str; 2] = ["a", "b"];
 
@@ -35,7 +41,7 @@ fn log(bases: &[i64]) -> LogSlice {
 }
 
 fn limits(member: &str, records: i64, is_strict: bool) -> AcquireLimits {
-    AcquireLimits { member: member.into(), records, bytes: 1 << 20, is_strict, has_records: false }
+    AcquireLimits { member: member.into(), records, bytes: 1 << 20, is_strict, acquired: 0 }
 }
 
 /// Acquires records. Returns the first offset, last offset and delivery count of each range.
@@ -46,7 +52,12 @@ fn fetch(
     now: u64,
 ) -> Vec<(i64, i64, i16)> {
     let mut out = Acquired::default();
-    partition.acquire(log, &mut limits, &mut out, Duration::from_secs(now));
+    partition.acquire(
+        log,
+        &mut limits,
+        &mut out,
+        crate::Now { wall_ms: 1000 * now as i64, tick: Duration::from_secs(now) },
+    );
     let sent = out
         .records
         .chunks()
@@ -67,7 +78,7 @@ fn ack(partition: &mut SharePartition, member: &str, batch: (i64, i64, &[i8]), n
 }
 
 fn new_partition() -> SharePartition {
-    SharePartition::restore(&Snapshot::starting_at(0), POLICY)
+    SharePartition::restore(&Snapshot::starting_at(0), POLICY, Duration::ZERO)
 }
 
 #[test]
@@ -98,7 +109,7 @@ fn record_on_its_final_delivery_attempt_is_acquired_alone() {
     let (p, log) = (&mut new_partition(), &log(&[0]));
     for expected in [(0, 9, 1), (0, 9, 2), (0, 0, 3), (1, 1, 3)] {
         assert_eq!(fetch(p, log, limits("a", 99, false), 0), [expected]);
-        p.release_member("a");
+        p.end_session("a", SessionEnd::Lost, Duration::ZERO);
     }
 }
 
@@ -107,10 +118,10 @@ fn member_close_does_not_count_as_final_delivery_until_lock_duration_elapses() {
     let (p, log) = (&mut new_partition(), &log(&[0]));
     for count in [1, 2, 3, 3, 3] {
         assert_eq!(fetch(p, log, limits("a", 1, true), 0), [(0, 0, count)]);
-        p.close_member("a", Duration::ZERO);
+        p.end_session("a", SessionEnd::Closed, Duration::ZERO);
     }
     assert_eq!(fetch(p, log, limits("a", 1, true), 0), [(0, 0, 3)]);
-    p.close_member("a", p.policy.lock_duration);
+    p.end_session("a", SessionEnd::Closed, p.policy.lock_duration);
     assert_eq!(p.snapshot().pending_dead_letters(), 1);
 }
 
@@ -136,31 +147,42 @@ fn malformed_acknowledgements_and_snapshots_are_rejected() {
     }
 }
 
+fn letters(offsets: std::ops::Range<i64>) -> DeadLetters {
+    DeadLetters {
+        group: "g".into(),
+        source: TopicPartition::new("jobs", 0),
+        source_id: wire::Uuid([7; 16]),
+        leader_epoch: crate::LeaderEpoch(0),
+        ranges: vec![PendingRange { offsets, deliveries: 1, archiving: Some(Cause::Rejected) }],
+        partition_count: 1,
+        copies: true,
+        max_bytes: 1000,
+        timestamp: 1,
+    }
+}
+
 #[test]
-fn dead_letters_fit_the_topic_and_omit_only_missing_or_oversized_content() {
+fn dead_letters_fit_the_topic_and_compress_oversized_content() {
     let (originals, mut values, mut next) = (log(&[10, 90]).records, Vec::new(), 9);
     while next < 91 {
-        let letters = DeadLetters {
-            group: "g".into(),
-            source: TopicPartition::new("jobs", 0),
-            source_id: wire::Uuid([7; 16]),
-            leader_epoch: crate::LeaderEpoch(0),
-            ranges: vec![PendingRange {
-                offsets: next..91,
-                deliveries: 1,
-                archiving: Some(Cause::Rejected),
-            }],
-            max_bytes: 1000,
-            timestamp: 1,
-        };
         let batch;
-        (batch, next) = letters.build(&originals, 100);
+        (batch, next) = letters(next..91).build(&originals, 100);
         assert!(batch.len() <= 1000);
         let records =
             Batches::new(&batch).next().unwrap().unwrap().records(Limits::default()).unwrap();
         values.extend(records.iter().map(|it| it.unwrap().value.map(<[u8]>::len)));
     }
-    assert!(values.into_iter().eq((9..91).map(|it| (10..20).contains(&it).then_some(it * 10))));
+    assert!(values.into_iter().eq((9..91).map(|it| matches!(it, 10..20 | 90).then_some(it * 10))));
+}
+
+#[test]
+fn a_record_that_is_too_large_even_when_compressed_is_not_copied() {
+    let noise: Vec<u8> =
+        (0..500u32).flat_map(|it| it.pow(3).wrapping_mul(0x9e37_79b9).to_be_bytes()).collect();
+    let original = BatchBuilder::default().push(&NewRecord::new("key", noise, 1)).finish();
+    let (batch, _) = letters(0..1).build(&original.freeze().into(), 1);
+    let records = Batches::new(&batch).next().unwrap().unwrap().records(Limits::default()).unwrap();
+    assert!(records.iter().map(|it| it.unwrap().value).eq([None]));
 }
 
 /// The expected state of one record. `Locked` holds the member's index and the lock's expiry time.
@@ -225,7 +247,7 @@ fn check_against_model(steps: Vec<(i32, usize, usize, Vec<i8>)>) {
             if matches!(*state, Model::Locked(_, until) if until <= now) {
                 *state = released(*count);
             }
-            let stored = snapshot.0.iter().find(|it| it.offsets.contains(&offset));
+            let stored = snapshot.ranges.iter().find(|it| it.offsets.contains(&offset));
             let expected = match state {
                 Model::Available => Some((false, *count)),
                 Model::Locked(..) => Some((false, *count - 1)),
@@ -235,4 +257,10 @@ fn check_against_model(steps: Vec<(i32, usize, usize, Vec<i8>)>) {
             assert_eq!(stored.map(|it| (it.archiving.is_some(), it.deliveries)), expected);
         }
     }
+}
+
+#[test]
+fn failed_records_that_the_log_lacks_are_counted() {
+    let originals = log(&[10, 30]).records;
+    assert_eq!([8, 20, 99].map(|end| letters(5..42).count_missing(&originals, end)), [3, 5, 17]);
 }

@@ -3,6 +3,8 @@
 //! Twenty workers drain a backlog in three partitions. They acknowledge with their next fetch, as Java's consumer does,
 //! and only confirmed accepts count. Both products keep their default durability and lock limits.
 
+mod waits;
+
 use std::cell::{Cell, RefCell};
 use std::path::PathBuf;
 use std::rc::Rc;
@@ -49,6 +51,12 @@ pub(crate) struct Args {
     /// Seconds of load before the measurements, for Java's compiler.
     #[arg(long, default_value_t = 70)]
     warmup: u64,
+    /// Compare with this other klamm binary instead of Kafka.
+    #[arg(long)]
+    baseline: Option<PathBuf>,
+    /// Measure the memory of a million delayed jobs, and how late due jobs arrive, instead.
+    #[arg(long, conflicts_with = "baseline")]
+    waits: bool,
 }
 
 #[derive(Clone, Copy)]
@@ -59,12 +67,19 @@ struct Measurement {
 }
 
 pub(crate) fn run(args: &Args) -> Result<()> {
+    if args.waits {
+        return waits::run(&args.klamm);
+    }
+    let (name, other, warmup) = match &args.baseline {
+        Some(path) => ("Baseline", Product::Klamm(path.canonicalize()?), args.warmup.min(2)),
+        None => ("Kafka", Product::kafka()?, args.warmup),
+    };
     let queues = [
         Queue::start(Product::Klamm(args.klamm.canonicalize()?), args.jobs, args.warmup.min(2))?,
-        Queue::start(Product::kafka()?, args.jobs, args.warmup)?,
+        Queue::start(other, args.jobs, warmup)?,
     ];
     println!(
-        "| Records per fetch | Klamm jobs/s | Kafka jobs/s | Ratio | Klamm CPU µs/job | Kafka CPU µs/job | Ratio |"
+        "| Records per fetch | Klamm jobs/s | {name} jobs/s | Ratio | Klamm CPU µs/job | {name} CPU µs/job | Ratio |"
     );
     let mut meets_targets = true;
     for case in CASES {
@@ -85,10 +100,22 @@ pub(crate) fn run(args: &Args) -> Result<()> {
         meets_targets &= speed >= 1.5 && cost <= 0.5;
     }
     ensure!(
-        meets_targets,
+        meets_targets || args.baseline.is_some(),
         "missed a target: 1.5 times Kafka's jobs per second at half its CPU per job"
     );
     Ok(())
+}
+
+fn launch(product: Product) -> Result<Cluster> {
+    let settings = SETTINGS.map(str::to_owned).into();
+    Cluster::launch(ClusterSpec {
+        count: 3,
+        product,
+        network: None,
+        settings,
+        prefix: Vec::new(),
+        machines: None,
+    })
 }
 
 struct Queue {
@@ -99,15 +126,7 @@ struct Queue {
 
 impl Queue {
     fn start(product: Product, jobs: u64, warmup: u64) -> Result<Self> {
-        let settings = SETTINGS.map(str::to_owned).into();
-        let cluster = Cluster::launch(ClusterSpec {
-            count: 3,
-            product,
-            network: None,
-            settings,
-            prefix: Vec::new(),
-            machines: None,
-        })?;
+        let cluster = launch(product)?;
         cluster.create_topic(TOPIC, PARTITIONS)?;
         cluster.wait_until_in_sync(TOPIC)?;
         with_clients(&cluster, PARTITIONS, |client, index| {

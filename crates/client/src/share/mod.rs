@@ -3,25 +3,32 @@
 //! It fetches from one broker at a time and never prefetches, so it holds only the locks of records that the caller
 //! has seen. There is no background task: heartbeats are sent during calls.
 
+mod cache;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
 use std::time::Duration;
 
 use bytes::Bytes;
+use wire::queue::{UNTRIED_TAG, flag};
 use wire::share_acknowledge::request as ack;
 use wire::share_fetch::request as fetch;
 use wire::share_fetch::response::AcquiredRecords;
 use wire::{
     ErrorCode, ShareAcknowledgeRequest, ShareFetchRequest, ShareFetchResponse,
-    ShareGroupHeartbeatRequest, Str, Uuid,
+    ShareGroupHeartbeatRequest, Str, TaggedFields, Uuid,
 };
 
+use self::cache::BatchCache;
 use crate::consumer::decode_batches;
 use crate::{Cluster, ConsumedRecord, Error, TopicPartition};
 
 /// The epoch that leaves a group or closes a session.
 const FINAL_EPOCH: i32 = -1;
 const MAX_BYTES: i32 = 16 << 20;
+/// How long a member stays with a broker that has records, so that its acknowledgements travel with
+/// its fetches.
+const TURN: Duration = Duration::from_millis(100);
 
 type PartitionKey = (Uuid, i32);
 /// The last offset and the type of each acknowledgement, by partition and first offset.
@@ -58,6 +65,10 @@ pub struct ShareOptions {
 }
 
 impl ShareOptions {
+    fn takes_single_records(&self) -> bool {
+        self.strict_max_records && self.max_records == 1
+    }
+
     /// Creates options with the defaults of Kafka's Java client.
     pub fn new(group: impl Into<String>, topics: Vec<String>) -> Self {
         Self {
@@ -110,8 +121,13 @@ pub struct ShareConsumer {
     next_heartbeat_at: Duration,
     assignment: BTreeSet<PartitionKey>,
     sessions: BTreeMap<i32, Session>,
-    polls: usize,
+    /// Selects the broker to fetch from.
+    turn: usize,
+    turn_ends_at: Duration,
     empty_polls: usize,
+    cache: BatchCache,
+    /// The tagged fields of the requests that close its sessions.
+    closing_fields: TaggedFields,
 }
 
 impl ShareConsumer {
@@ -120,6 +136,8 @@ impl ShareConsumer {
         let random = || u128::from(cluster.world().rng.next_u64("share-member"));
         let member_id = Str::from(Uuid((random() << 64 | random()).to_be_bytes()).to_string());
         Self {
+            // Members that start together must not all ask the same broker.
+            turn: usize::from(random() as u16),
             cluster,
             options,
             member_id,
@@ -127,8 +145,10 @@ impl ShareConsumer {
             next_heartbeat_at: Duration::ZERO,
             assignment: BTreeSet::new(),
             sessions: BTreeMap::new(),
-            polls: 0,
+            turn_ends_at: Duration::ZERO,
             empty_polls: 0,
+            cache: BatchCache::default(),
+            closing_fields: TaggedFields::EMPTY,
         }
     }
 
@@ -136,7 +156,11 @@ impl ShareConsumer {
     /// acknowledgements are unconfirmed.
     pub async fn poll(&mut self) -> Result<PollResult, Error> {
         let result = self.poll_next_broker().await;
-        result.inspect_err(|_| self.cluster.invalidate_cache())
+        if result.is_err() {
+            self.cluster.invalidate_cache();
+            self.turn_ends_at = Duration::ZERO;
+        }
+        result
     }
 
     /// Decodes the acquired records, each with its delivery count. Acknowledges offsets without a record as gaps.
@@ -198,6 +222,13 @@ impl ShareConsumer {
         committed
     }
 
+    /// Like [`Self::close`], for a member that cannot work. On Klamm, the records that it has not
+    /// acknowledged lose no delivery attempt.
+    pub async fn give_back(mut self) -> Result<(), Error> {
+        self.closing_fields = flag(UNTRIED_TAG);
+        self.close().await
+    }
+
     /// Sends a heartbeat if one is due. Needed only between polls that are far apart.
     pub async fn heartbeat(&mut self) -> Result<(), Error> {
         let now = self.cluster.world().clock.tick();
@@ -248,14 +279,8 @@ impl ShareConsumer {
             self.cluster.world().clock.sleep(self.options.max_wait).await;
             return Ok(PollResult { ack_error, ..PollResult::default() });
         }
-        // A broker without records must not delay the others, so a poll waits only if all others
-        // were empty too.
-        let wait = match self.empty_polls >= leaders.len() || leaders.len() == 1 {
-            true => self.options.max_wait / leaders.len() as u32,
-            false => Duration::ZERO,
-        };
-        self.polls += 1;
-        let (broker, names) = leaders.swap_remove(self.polls % leaders.len());
+        let wait = self.next_turn(leaders.len());
+        let (broker, names) = leaders.swap_remove(self.turn % leaders.len());
         let is_separate = |id, session: &Session| {
             !session.acks.is_empty()
                 && (id != broker || session.epoch == 0 || has_renewal(&session.acks))
@@ -281,11 +306,13 @@ impl ShareConsumer {
                     self.cluster.invalidate_cache();
                     failure = Some(error);
                 } else if !it.acquired_records.is_empty() {
-                    let (ranges, batches) =
-                        (it.acquired_records, it.records.unwrap_or_default().into_bytes());
+                    let mut batches = it.records.unwrap_or_default().into_bytes();
+                    if self.options.takes_single_records() {
+                        batches = self.cache.resolve((topic.topic_id, it.partition_index), batches);
+                    }
                     poll_result.deliveries.push(Delivery {
                         partition,
-                        ranges,
+                        ranges: it.acquired_records,
                         lock_duration,
                         broker,
                         topic_id: topic.topic_id,
@@ -296,6 +323,21 @@ impl ShareConsumer {
         }
         self.empty_polls = if poll_result.deliveries.is_empty() { self.empty_polls + 1 } else { 0 };
         failure.filter(|_| poll_result.deliveries.is_empty()).map_or(Ok(poll_result), Err)
+    }
+
+    /// Moves on to the next broker if this one's turn is over. Returns how long the fetch may wait.
+    fn next_turn(&mut self, brokers: usize) -> Duration {
+        let now = self.cluster.world().clock.tick();
+        if self.empty_polls > 0 || now >= self.turn_ends_at {
+            self.turn += 1;
+            self.turn_ends_at = now + TURN;
+        }
+        // A broker without records must not delay the others, so a poll waits only if all others
+        // were empty too.
+        match self.empty_polls >= brokers || brokers == 1 {
+            true => self.options.max_wait / brokers as u32,
+            false => Duration::ZERO,
+        }
     }
 
     /// Groups the assigned partitions by leader, omitting those without one.
@@ -356,6 +398,11 @@ impl ShareConsumer {
             share_session_epoch: epoch,
             max_wait_ms: i32::try_from(wait.as_millis()).unwrap_or(i32::MAX),
             min_bytes: 1,
+            unknown: if self.options.takes_single_records() {
+                self.cache.offer()
+            } else {
+                TaggedFields::EMPTY
+            },
             max_bytes: MAX_BYTES,
             max_records: self.options.max_records,
             batch_size: self.options.max_records,
@@ -430,7 +477,7 @@ impl ShareConsumer {
                     ..Default::default()
                 })
                 .collect(),
-            ..Default::default()
+            unknown: self.closing_fields.clone(),
         };
         let response = self.cluster.send_to_broker(broker, &request).await?;
         self.check(response.error_code, response.error_message.as_ref())?;

@@ -1,0 +1,233 @@
+//! Finds the record that a dead letter stands for, and recognizes several letters of one record.
+
+use std::collections::BTreeMap;
+use std::hash::{DefaultHasher, Hash, Hasher};
+use std::time::Duration;
+
+use client::{
+    Admin, Cluster, ConsumedRecord, Consumer, ConsumerOptions, Isolation, TopicMetadata,
+    TopicPartition,
+};
+use wire::queue::Lineage;
+use wire::{ErrorCode, Uuid};
+
+use crate::Error;
+use crate::dead_letter::{has_copy, header, is_added};
+use crate::position::find_topic;
+
+/// The most records that are remembered as sent. Those with the lowest offsets are forgotten first.
+const SENT_MAX: usize = 1_000_000;
+
+/// The position of a failed record.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Origin {
+    pub(super) offset: i64,
+    pub(super) partition: i32,
+    /// In a re-created topic, the offset belongs to another record. Kafka's letters have no id.
+    topic_id: Option<Uuid>,
+}
+
+/// Tells a record from one that reused its offset after an unclean election or a restore.
+#[derive(Clone, Copy, Debug)]
+enum Identity {
+    Content(u64),
+    /// It was written in this leader epoch or before.
+    Epoch(i32),
+}
+
+/// The topic whose records failed.
+pub(super) struct Source {
+    cluster: Cluster,
+    name: String,
+    /// `None` if the topic has been deleted.
+    metadata: Option<TopicMetadata>,
+    pub(super) lineage: Lineage,
+    /// Why partitions are not read again in this run.
+    unavailable: BTreeMap<i32, String>,
+    /// The last read. Dead letters often refer to neighbouring records.
+    originals: Vec<ConsumedRecord>,
+    sent: BTreeMap<Origin, Identity>,
+}
+
+impl Source {
+    pub(super) async fn open(admin: &Admin, name: &str) -> Result<Self, Error> {
+        let (metadata, lineage) = match find_topic(admin, name).await {
+            // Its copies can still go to another topic.
+            Err(Error::NotFound(_)) => (None, Lineage::default()),
+            metadata => (Some(metadata?), lineage(admin, name).await?),
+        };
+        Ok(Self {
+            cluster: admin.cluster().clone(),
+            name: name.to_owned(),
+            metadata,
+            lineage,
+            unavailable: BTreeMap::new(),
+            originals: Vec::new(),
+            sent: BTreeMap::new(),
+        })
+    }
+
+    /// Returns `None` if the record is not a dead letter of this topic.
+    pub(super) fn origin(&self, letter: &ConsumedRecord) -> Option<Origin> {
+        let has_same_id =
+            self.metadata.as_ref().is_some_and(|it| header(letter, "topic.id") == Some(it.id));
+        header::<String>(letter, "topic").filter(|it| *it == self.name || has_same_id)?;
+        Some(Origin {
+            offset: header(letter, "offset")?,
+            partition: header(letter, "partition")?,
+            topic_id: header(letter, "topic.id").or(self.metadata.as_ref().map(|it| it.id)),
+        })
+    }
+
+    /// The same position under this cluster's topic id, if a mirror has copied the record.
+    pub(super) fn local(&self, mut origin: Origin) -> Origin {
+        if origin.topic_id == Some(self.lineage.source_id)
+            && self.lineage.is_copy(origin.partition, origin.offset)
+        {
+            origin.topic_id = self.metadata.as_ref().map(|it| it.id);
+        }
+        origin
+    }
+
+    /// Remembers that a letter's record is in the destination.
+    pub(super) fn note_sent(&mut self, origin: Origin, letter: &ConsumedRecord) {
+        if self.sent.len() >= SENT_MAX {
+            self.sent.pop_first();
+        }
+        let identity = match has_copy(letter) {
+            true => Identity::Content(digest(letter)),
+            false => Identity::Epoch(leader_epoch(letter)),
+        };
+        self.sent.insert(self.local(origin), identity);
+    }
+
+    /// Whether another letter of the same record was sent.
+    pub(super) async fn was_sent(
+        &mut self,
+        origin: Origin,
+        letter: &ConsumedRecord,
+    ) -> Result<bool, Error> {
+        Ok(match self.sent.get(&self.local(origin)).copied() {
+            None => false,
+            Some(Identity::Content(sent)) => !has_copy(letter) || sent == digest(letter),
+            Some(Identity::Epoch(sent)) if sent == leader_epoch(letter) => true,
+            Some(Identity::Epoch(sent)) => {
+                let epoch = sent.min(leader_epoch(letter));
+                self.read(origin, letter, epoch).await?.is_some()
+            }
+        })
+    }
+
+    /// The record of a letter, if the topic still has it.
+    pub(super) async fn original(
+        &mut self,
+        origin: Origin,
+        letter: &ConsumedRecord,
+    ) -> Result<Option<ConsumedRecord>, Error> {
+        self.read(origin, letter, leader_epoch(letter)).await
+    }
+
+    /// Reads a record, unless it was written after `leader_epoch`.
+    async fn read(
+        &mut self,
+        origin: Origin,
+        letter: &ConsumedRecord,
+        leader_epoch: i32,
+    ) -> Result<Option<ConsumedRecord>, Error> {
+        let Origin { offset, partition, topic_id } = origin;
+        // Another cluster's ids and epochs mean nothing here, but a copy keeps its record's time.
+        let time: Option<i64> = header(letter, "timestamp");
+        let is_foreign = self.metadata.as_ref().map(|it| it.id) != topic_id;
+        let is_copy = is_foreign
+            && self.lineage.is_copy(partition, offset)
+            && (time.is_some() || topic_id == Some(self.lineage.source_id));
+        let is_original = |record: &ConsumedRecord| match time {
+            _ if !is_copy => record.leader_epoch <= leader_epoch,
+            Some(time) => record.timestamp == time,
+            None => record.timestamp <= letter.timestamp,
+        };
+        let has_partition = |it: &TopicMetadata| {
+            (is_copy || Some(it.id) == topic_id) && it.partitions.contains_key(&partition)
+        };
+        if offset < 0 || !self.metadata.as_ref().is_some_and(has_partition) {
+            return Ok(None);
+        }
+        if !self.unavailable.contains_key(&partition) {
+            let cause = match self.fetch(partition, offset).await {
+                Err(Error::Client(error)) if error.is_retriable() => error.to_string(),
+                Err(Error::NotFound(timeout)) => timeout,
+                result => {
+                    return Ok(result?.filter(is_original));
+                }
+            };
+            self.unavailable.insert(partition, cause);
+        }
+        Err(Error::Invalid(format!("cannot read its record: {}", self.unavailable[&partition])))
+    }
+
+    async fn fetch(
+        &mut self,
+        partition: i32,
+        offset: i64,
+    ) -> Result<Option<ConsumedRecord>, Error> {
+        let find = |records: &[ConsumedRecord]| {
+            let index =
+                records.binary_search_by_key(&(partition, offset), |it| (it.partition, it.offset));
+            index.ok().map(|index| records[index].clone())
+        };
+        let source = &TopicPartition::new(&self.name, partition);
+        let mut consumer = consumer_at(&self.cluster, source, offset, Isolation::Uncommitted);
+        let clock = &self.cluster.world().clock;
+        let deadline = clock.tick() + self.cluster.options().retry_for;
+        // A fetch is empty while the broker loads the record from remote storage.
+        while find(&self.originals).is_none()
+            && consumer.positions()[source] == offset
+            && consumer.end_offset(source) != Some(offset)
+        {
+            if clock.tick() > deadline {
+                return Err(Error::NotFound(format!(
+                    "timed out reading offset {offset} of {source}"
+                )));
+            }
+            self.originals = match consumer.poll().await {
+                Err(error) if error.code() == Some(ErrorCode::OffsetOutOfRange) => return Ok(None),
+                records => records?,
+            };
+        }
+        Ok(find(&self.originals))
+    }
+}
+
+/// A topic's lineage, which is empty for a user without DescribeConfigs.
+pub(super) async fn lineage(admin: &Admin, topic: &str) -> Result<Lineage, Error> {
+    match admin.lineage(topic).await {
+        Err(error) if error.code() == Some(ErrorCode::TopicAuthorizationFailed) => {
+            Ok(Lineage::default())
+        }
+        result => Ok(result?),
+    }
+}
+
+fn leader_epoch(letter: &ConsumedRecord) -> i32 {
+    header(letter, "leader.epoch").unwrap_or(i32::MAX)
+}
+
+fn digest(letter: &ConsumedRecord) -> u64 {
+    let mut hasher = DefaultHasher::new();
+    (&letter.key, &letter.value).hash(&mut hasher);
+    letter.headers.iter().filter(|(name, _)| !is_added(name)).for_each(|it| it.hash(&mut hasher));
+    hasher.finish()
+}
+
+pub(super) fn consumer_at(
+    cluster: &Cluster,
+    partition: &TopicPartition,
+    offset: i64,
+    isolation: Isolation,
+) -> Consumer {
+    let options =
+        ConsumerOptions { isolation, max_wait: Duration::from_millis(100), ..Default::default() };
+    let mut consumer = Consumer::new(cluster.clone(), options);
+    consumer.assign(BTreeMap::from([(partition.clone(), offset)]));
+    consumer
+}
