@@ -1,6 +1,6 @@
 // Keeps the live parts of a page current, and reports when that fails.
 
-import { enableActions, element, loadPage } from "./actions.mjs";
+import { enableActions, element, loadPage, showLocalTimes } from "./actions.mjs";
 import { enableRecords } from "./records.mjs";
 
 const REFRESH_MS = 2500;
@@ -52,8 +52,12 @@ async function keepCurrent() {
 function enableSearch(input) {
   /** @type {ReturnType<typeof setTimeout> | undefined} */
   let timer;
+  input.form?.addEventListener("submit", (event) => event.preventDefault());
   input.addEventListener("input", () => {
-    history.replaceState(null, "", input.value ? `?${new URLSearchParams({ q: input.value })}` : location.pathname);
+    const url = new URL(location.href);
+    url.searchParams.set("q", input.value);
+    url.searchParams.delete("page");
+    history.replaceState(null, "", url);
     clearTimeout(timer);
     timer = setTimeout(refresh, TYPING_MS);
   });
@@ -69,6 +73,9 @@ function enableTheme() {
   });
 }
 
+// The login page forgets the previous user's results.
+if (document.querySelector("main.bare")) sessionStorage.clear();
+showLocalTimes(document);
 enableTheme();
 enableActions();
 enableRecords();

@@ -1,6 +1,6 @@
-// The records page: continues a search step by step, and follows a topic live.
+// The records page: continues a search step by step, opens records in place, and follows a topic live.
 
-import { element, loadPage, logInAgain } from "./actions.mjs";
+import { BASE, element, loadPage, localTime, logInAgain, showLocalTimes } from "./actions.mjs";
 
 const LIVE_ROWS_MAX = 200;
 const RECONNECT_MS = 2000;
@@ -16,6 +16,70 @@ function setStatus(text) {
 }
 
 /**
+ * Shows what a step has left out, together with the earlier steps.
+ * @param {ParentNode} notices
+ */
+function addGaps(notices) {
+  for (const notice of notices.querySelectorAll("[data-reason]")) {
+    const earlier = document.querySelector(`#gaps [data-reason="${notice.getAttribute("data-reason")}"]`);
+    if (earlier?.hasAttribute("data-adds")) {
+      const total = Number(earlier.getAttribute("data-adds")) + Number(notice.getAttribute("data-adds"));
+      earlier.setAttribute("data-adds", String(total));
+      earlier.querySelector("strong")?.replaceChildren(total.toLocaleString("en"));
+    } else {
+      earlier?.remove();
+      element("gaps")?.append(notice);
+    }
+  }
+}
+
+/** @param {HTMLTableRowElement} row */
+async function toggleRecord(row) {
+  const button = row.querySelector("button");
+  if (!button) return;
+  button.ariaExpanded = String(button.ariaExpanded !== "true");
+  if (button.ariaExpanded === "false") return row.nextElementSibling?.closest(".opened")?.remove();
+  const opened = Object.assign(document.createElement("tr"), { className: "opened" });
+  const cell = Object.assign(opened.insertCell(), { colSpan: row.cells.length, textContent: "Loading" });
+  row.after(opened);
+  const { page, problem } = await loadPage(row.querySelector("a")?.href ?? "");
+  cell.replaceChildren(page?.querySelector("[data-record]") ?? problem ?? "");
+}
+
+/**
+ * Brings back the results when the user returns from another page.
+ * @param {HTMLElement} results
+ */
+function keepResults(results) {
+  const key = `results ${location.href}`;
+  const [navigation] = performance.getEntriesByType("navigation");
+  const saved = sessionStorage.getItem(key);
+  if (saved && navigation instanceof PerformanceNavigationTiming && navigation.type === "back_forward") {
+    const { html, top } = JSON.parse(saved);
+    results.innerHTML = html;
+    scrollTo(0, top);
+  }
+  addEventListener("pagehide", () => {
+    sessionStorage.removeItem(key);
+    if (!element("progress")) return;
+    try {
+      sessionStorage.setItem(key, JSON.stringify({ html: results.innerHTML, top: scrollY }));
+    } catch {
+      // The storage is full, so this search will start again.
+      sessionStorage.clear();
+    }
+  });
+}
+
+/** @param {HTMLInputElement} picker */
+function enablePicker(picker) {
+  picker.addEventListener("change", () => {
+    const field = picker.form?.elements.namedItem(picker.dataset.fills ?? "");
+    if (field instanceof HTMLInputElement) field.value = picker.value && localTime(new Date(picker.value)).replace(":00.000", "");
+  });
+}
+
+/**
  * A search runs until it has found a page of records, and can be stopped and resumed.
  * @param {HTMLElement} button
  * @param {Element} rows
@@ -24,6 +88,7 @@ function setStatus(text) {
 function enableSearch(button, rows) {
   const pageSize = Number(element("progress")?.dataset.page);
   const next = () => element("progress")?.dataset.next;
+  const found = () => rows.querySelectorAll("tr.record").length;
   let wanted = pageSize;
   // Each run has a number, so that the response to a stopped one is ignored.
   let [current, isRunning] = [0, false];
@@ -31,7 +96,7 @@ function enableSearch(button, rows) {
   /** @param {string} [problem] */
   function stop(problem) {
     [current, isRunning] = [current + 1, false];
-    const count = rows.children.length;
+    const count = found();
     setStatus(problem ?? (count === 0 && !next() ? "No record matches." : `Found ${count}${next() ? " so far" : ""}.`));
     button.hidden = !next();
     button.textContent = count >= wanted ? "Find more" : "Resume";
@@ -39,20 +104,25 @@ function enableSearch(button, rows) {
 
   async function run() {
     const number = ++current;
-    if (rows.children.length >= wanted && button.textContent) wanted += pageSize;
     [isRunning, button.hidden, button.textContent] = [true, false, "Stop"];
-    while (next() && rows.children.length < wanted) {
-      const { page, problem } = await loadPage(`${next()}&limit=${wanted - rows.children.length}`);
+    while (next() && found() < wanted) {
+      const body = new URLSearchParams(`${next()}&limit=${wanted - found()}`);
+      const { page, problem } = await loadPage(location.pathname, { method: "POST", body });
       if (number !== current) return;
       const progress = page?.getElementById("progress");
       if (!page || !progress) return stop(problem ?? page?.querySelector("#results .notice")?.textContent ?? "");
       rows.append(...(rowsOf(page)?.children ?? []));
+      addGaps(page);
       element("progress")?.replaceWith(progress);
     }
     stop();
   }
 
-  button.addEventListener("click", () => (isRunning ? stop() : run()));
+  button.addEventListener("click", () => {
+    if (isRunning) return stop();
+    if (found() >= wanted) wanted = found() + pageSize;
+    run();
+  });
   run();
   return stop;
 }
@@ -85,16 +155,20 @@ function enableLive(button, rows, onStart) {
     on("position", () => setStatus("Waiting for new records"));
     on("interrupted", (problem) => setStatus(`The cluster does not respond: ${problem.message}`));
     on("failed", (problem) => (problem.error_code === 401 ? logInAgain() : stop(`Stopped: ${problem.message}`)));
+    on("gaps", (html) => {
+      document.querySelectorAll("#gaps > :not([data-adds])").forEach((it) => it.remove());
+      addGaps(new DOMParser().parseFromString(html, "text/html"));
+    });
     on("records", (html) => {
-      document.querySelector("#results .empty")?.remove();
       rows.insertAdjacentHTML("afterbegin", html);
+      showLocalTimes(rows);
       while (rows.children.length > LIVE_ROWS_MAX) rows.lastElementChild?.remove();
       setStatus(`Live. The newest ${LIVE_ROWS_MAX} records are kept here.`);
     });
     opened.addEventListener("error", async () => {
       opened.close();
       // The page tells the cause, and leads to the login if that has expired.
-      const { problem } = await loadPage(`/ui/topic?${new URLSearchParams({ name: url.searchParams.get("topic") ?? "" })}`);
+      const { problem } = await loadPage(`${BASE}ui/topic?${new URLSearchParams({ name: url.searchParams.get("topic") ?? "" })}`);
       if (source === opened) setStatus(`Reconnecting. ${problem ?? ""}`);
       setTimeout(() => source === opened && connect(), RECONNECT_MS);
     });
@@ -109,14 +183,23 @@ function enableLive(button, rows, onStart) {
 }
 
 export function enableRecords() {
+  const results = element("results");
+  if (!results) return;
+  keepResults(results);
+  for (const input of document.querySelectorAll("input")) if (input.dataset.fills) enablePicker(input);
   const [rows, resume, follow] = [rowsOf(document), element("resume"), element("follow")];
-  if (!rows || !follow) return;
-  const stopSearch = resume && enableSearch(resume, rows);
+  if (!rows || !resume || !follow) return;
+  rows.addEventListener("click", ({ target }) => {
+    if (!(target instanceof Element) || target.closest("a")) return;
+    const row = target.closest("tr");
+    if (row?.matches(".record") && (target.matches("button") || getSelection()?.type !== "Range")) toggleRecord(row);
+  });
+  const stopSearch = enableSearch(resume, rows);
   enableLive(follow, rows, () => {
-    // A search lists the oldest record first, and the live view the newest.
-    if (!stopSearch || !resume?.isConnected) return;
+    if (!resume.isConnected) return;
     stopSearch();
-    [resume, element("progress")].forEach((it) => it?.remove());
-    rows.replaceChildren();
+    [resume, element("progress"), ...document.querySelectorAll("#gaps > :not([data-adds])")].forEach((it) => it?.remove());
+    // Without a cursor, the new records would not follow those that are listed.
+    if (!follow.dataset.url?.includes("&cursor=")) rows.replaceChildren();
   });
 }

@@ -7,14 +7,17 @@ use client::Admin;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use world::World;
 
+use crate::api::RECORDS_MAX;
+use crate::budget::Budget;
 use crate::http::Request;
+use crate::metrics::Metrics;
 use crate::oidc::Oidc;
 use crate::problem::{Problem, Result};
+use crate::reader::Memory;
 use crate::sessions::{Session, Sessions};
 use crate::{Environment, Options};
 
 const STREAMS_MAX: usize = 2000;
-const SCANS_MAX: usize = 8;
 
 pub(crate) struct Console {
     pub(crate) world: World,
@@ -23,9 +26,11 @@ pub(crate) struct Console {
     pub(crate) sessions: Sessions,
     pub(crate) oidc: Option<Oidc>,
     streams: Arc<Semaphore>,
-    /// Reads of a backlog take turns, because each holds megabytes of records.
-    pub(crate) scans: Semaphore,
-    /// Redrives take turns, because two at once would send the same records.
+    pub(crate) memory: Memory,
+    pub(crate) metrics: Metrics,
+    /// One permit for each record that is being produced.
+    pub(crate) produced: Budget,
+    /// Redrives take turns, because each remembers the records that were sent.
     pub(crate) redrives: Semaphore,
 }
 
@@ -35,7 +40,9 @@ impl Console {
             sessions: Sessions::new(world.clone(), environment.clone(), options.session_lifetime),
             oidc: options.oidc.clone().map(Oidc::new),
             streams: Arc::new(Semaphore::new(STREAMS_MAX)),
-            scans: Semaphore::new(SCANS_MAX),
+            memory: Memory::new(),
+            metrics: Metrics::default(),
+            produced: Budget::new(RECORDS_MAX * 5 / 4, RECORDS_MAX),
             redrives: Semaphore::new(1),
             world,
             options,
@@ -43,7 +50,11 @@ impl Console {
         }
     }
 
-    /// Admits a request that has its own connections to the brokers.
+    pub(crate) fn stream_count(&self) -> usize {
+        STREAMS_MAX - self.streams.available_permits()
+    }
+
+    /// Admits a request that can last long.
     pub(crate) fn admit_stream(&self) -> Result<OwnedSemaphorePermit> {
         let permit = Arc::clone(&self.streams).try_acquire_owned();
         permit.map_err(|_| {

@@ -13,6 +13,7 @@ use hyper::header::{self, AsHeaderName, HeaderMap, HeaderName, HeaderValue};
 use hyper::{Method, StatusCode};
 use maud::Markup;
 
+pub(crate) use crate::base_path::{BASE_PATH, local, route};
 use crate::problem::{Problem, Result};
 
 pub(crate) type Body = Pin<Box<dyn hyper::body::Body<Data = Bytes, Error = std::io::Error>>>;
@@ -32,12 +33,17 @@ pub(crate) struct Request {
 }
 
 impl Request {
-    pub(crate) fn new(head: hyper::http::request::Parts, body: Bytes, peer: IpAddr) -> Self {
-        const FIELDS_MAX: usize = 100;
-        let (path, query) =
-            (head.uri.path().to_owned(), head.uri.query().unwrap_or_default().to_owned());
+    /// The server drops the body of a response to HEAD.
+    pub(crate) fn new(
+        head: hyper::http::request::Parts,
+        body: Bytes,
+        peer: IpAddr,
+    ) -> Result<Self> {
+        const FIELDS_MAX: usize = 1000;
+        let path = route(head.uri.path()).to_owned();
+        let query = head.uri.query().unwrap_or_default().to_owned();
         let mut request = Self {
-            method: head.method,
+            method: if head.method == Method::HEAD { Method::GET } else { head.method },
             path,
             query,
             headers: head.headers,
@@ -49,8 +55,16 @@ impl Request {
         let fields =
             form_urlencoded::parse(form).chain(form_urlencoded::parse(request.query.as_bytes()));
         request.fields =
-            fields.take(FIELDS_MAX).map(|(name, value)| (name.into(), value.into())).collect();
-        request
+            fields.take(FIELDS_MAX + 1).map(|(name, value)| (name.into(), value.into())).collect();
+        if request.fields.len() > FIELDS_MAX {
+            return Err(Problem::invalid(format_args!(
+                "a request may have {FIELDS_MAX} parameters"
+            )));
+        }
+        if percent_encoding::percent_decode_str(&request.query).decode_utf8().is_err() {
+            return Err(Problem::invalid("the query is not UTF-8"));
+        }
+        Ok(request)
     }
 
     pub(crate) fn header(&self, name: impl AsHeaderName) -> Option<&str> {
@@ -78,15 +92,49 @@ impl Request {
         self.fields().find(|(it, _)| *it == name).map_or("", |(_, value)| value)
     }
 
+    pub(crate) fn all<'a>(&'a self, name: &'a str) -> impl Iterator<Item = &'a str> {
+        self.fields().filter(move |(it, _)| *it == name).map(|(_, value)| value)
+    }
+
+    pub(crate) fn optional(&self, name: &str) -> Option<&str> {
+        Some(self.text(name)).filter(|it| !it.is_empty())
+    }
+
     pub(crate) fn required(&self, name: &str) -> Result<&str> {
-        Some(self.text(name))
-            .filter(|it| !it.is_empty())
-            .ok_or_else(|| Problem::invalid(format_args!("{name} is required")))
+        self.optional(name).ok_or_else(|| Problem::invalid(format_args!("{name} is required")))
+    }
+
+    /// Refuses unknown and contradictory parameters, because a misspelled filter would return every record.
+    pub(crate) fn expect_only(&self, known: &[&[&str]]) -> Result<()> {
+        for (name, value) in self.fields() {
+            if !known.iter().any(|names| names.contains(&name)) {
+                return Err(Problem::invalid(format_args!(
+                    "unknown parameter `{name:.100}`; hint: /openapi.json lists the parameters"
+                )));
+            } else if name != "partition" && value != self.text(name) {
+                return Err(Problem::invalid(format_args!("{name} is given twice")));
+            }
+        }
+        Ok(())
+    }
+
+    /// A field with one of these values, in any case.
+    pub(crate) fn choice<T: Copy>(&self, name: &str, choices: &[(&str, T)]) -> Result<Option<T>> {
+        self.parse_with(name, |text| {
+            let chosen = choices.iter().find(|(it, _)| it.eq_ignore_ascii_case(text));
+            let names = || choices.iter().map(|(it, _)| *it).collect::<Vec<_>>().join(", ");
+            chosen.map(|(_, value)| *value).ok_or_else(|| format!("expected one of {}", names()))
+        })
+    }
+
+    pub(crate) fn switch(&self, name: &str) -> Result<Option<bool>> {
+        let words = [("true", "false"), ("on", "off"), ("yes", "no"), ("1", "0")];
+        self.choice(name, words.map(|(on, off)| [(on, true), (off, false)]).as_flattened())
     }
 
     /// Whether a checkbox or switch is on.
-    pub(crate) fn flag(&self, name: &str) -> bool {
-        matches!(self.text(name), "on" | "true" | "1")
+    pub(crate) fn flag(&self, name: &str) -> Result<bool> {
+        Ok(self.switch(name)? == Some(true))
     }
 
     /// Parses a field, unless it is blank.
@@ -112,8 +160,13 @@ impl Request {
     }
 }
 
+/// Like [`local`], with a query.
+pub(crate) fn url(route: &str, fields: &[(&str, &str)]) -> String {
+    with_query(&local(route), fields)
+}
+
 /// Appends the fields that are not empty to `path`.
-pub(crate) fn url(path: &str, fields: &[(&str, &str)]) -> String {
+pub(crate) fn with_query(path: &str, fields: &[(&str, &str)]) -> String {
     match form(fields) {
         query if query.is_empty() => path.to_owned(),
         query => format!("{path}{}{query}", if path.contains('?') { '&' } else { '?' }),
@@ -124,6 +177,8 @@ pub(crate) fn form(fields: &[(&str, &str)]) -> String {
     form_urlencoded::Serializer::new(String::new())
         .extend_pairs(fields.iter().filter(|(_, it)| !it.is_empty()))
         .finish()
+        // A cursor has one for each partition, and proxies limit the length of a URL.
+        .replace("%7E", "~")
 }
 
 fn typed(status: StatusCode, media_type: &'static str, body: Body) -> Response {
@@ -149,11 +204,10 @@ pub(crate) fn bytes(
 /// An error of `chunks` breaks the connection, so that the client does not take the body for complete.
 pub(crate) fn stream(
     media_type: &'static str,
-    chunks: impl Stream<Item = Result<String>> + 'static,
+    chunks: impl Stream<Item = Result<Bytes>> + 'static,
 ) -> Response {
-    let frames = chunks.map(|it| {
-        it.map(|it| Frame::data(it.into())).map_err(|it| std::io::Error::other(it.message))
-    });
+    let frames =
+        chunks.map(|it| it.map(Frame::data).map_err(|it| std::io::Error::other(it.message)));
     typed(StatusCode::OK, media_type, Box::pin(StreamBody::new(frames)))
 }
 

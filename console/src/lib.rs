@@ -5,33 +5,41 @@
 //!
 //! | Module | Purpose |
 //! | --- | --- |
-//! | `server`, `routes` | Connections, limits, the checks of Host and Origin, and the table of routes |
-//! | `sessions`, `login`, `oidc` | Who the user is, and their connections to the brokers |
+//! | `server`, `source`, `routes` | Connections, limits, the checks of Host and Origin, and the table of routes |
+//! | `sessions`, `attempts`, `login`, `oidc` | Who the user is, and their connections to the brokers |
 //! | `pages` | The HTML pages and their actions |
 //! | `api` | The HTTP API |
-//! | `scan`, `cursor`, `live` | Bounded and resumable reads, for both |
+//! | `reader`, `live` | Bounded and resumable reads, for both |
 //! | `sample` | The cluster's state and recent history, as one user sees them |
 
+#![expect(clippy::disallowed_macros, reason = "the base path belongs to a connection's task")]
+
 mod api;
+mod attempts;
+mod base_path;
+mod budget;
 mod context;
-mod cursor;
 mod http;
 mod live;
 mod login;
+mod metrics;
 mod oidc;
 mod pages;
 mod problem;
+mod reader;
 mod routes;
 mod sample;
-mod scan;
 mod server;
 mod sessions;
+mod source;
 
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use client::ClientSecurity;
 use crds::Resource;
+
+pub use ipnet::IpNet;
 
 pub use self::oidc::OidcOptions;
 pub use self::server::serve;
@@ -43,6 +51,12 @@ pub struct Options {
     pub public_url: Option<String>,
     /// Host names that requests may have, besides `localhost`, IP addresses and that of the public URL.
     pub allowed_hosts: Vec<String>,
+    /// The origins of other sites whose pages may use the HTTP API.
+    pub allowed_origins: Vec<String>,
+    /// The proxies whose `X-Forwarded-For` is believed.
+    pub trusted_proxies: Vec<IpNet>,
+    /// What pages call the cluster.
+    pub cluster_name: Option<String>,
     /// Whether all changes are refused.
     pub is_read_only: bool,
     /// How long a login lasts.
@@ -56,10 +70,21 @@ impl Default for Options {
         Self {
             public_url: None,
             allowed_hosts: Vec::new(),
+            allowed_origins: Vec::new(),
+            trusted_proxies: Vec::new(),
+            cluster_name: None,
             is_read_only: false,
             session_lifetime: Duration::from_secs(8 * 3600),
             oidc: None,
         }
+    }
+}
+
+impl Options {
+    /// The origin and the path of the public URL.
+    fn public_parts(&self) -> Option<(&str, &str)> {
+        let url = self.public_url.as_deref()?;
+        Some(url.split_at(url.match_indices('/').nth(2).map_or(url.len(), |(at, _)| at)))
     }
 }
 

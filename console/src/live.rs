@@ -7,124 +7,121 @@
 use std::rc::Rc;
 use std::time::Duration;
 
-use client::membership::PARTITION_REFRESH_INTERVAL;
 use futures_util::{StreamExt, stream};
-use hyper::StatusCode;
 use hyper::header::HeaderName;
 use records::position::Start;
-use serde_json::Value;
-use tokio::sync::OwnedSemaphorePermit;
 
-use crate::context::Context;
-use crate::cursor::Cursor;
+use crate::context::{Console, Context};
 use crate::http::{self, Response};
 use crate::problem::{Problem, Result};
-use crate::scan::{Found, Mode, Scan};
+use crate::reader::{Cursor, Follower, Found, Gap, Query, Reader, Step};
 use crate::sessions::Session;
 
 const RECORDS_PER_EVENT: usize = 500;
+const RECORDS_PER_STEP: usize = 10 * RECORDS_PER_EVENT;
 /// The longest time between events, so that proxies keep the connection.
 const KEEP_ALIVE: Duration = Duration::from_secs(10);
-/// A fetch waits for all brokers, so with several this delays a record.
-const FETCH_WAIT: Duration = Duration::from_millis(500);
 const BACKOFF: Duration = Duration::from_secs(1);
 
-/// Converts a batch of records to the data of an event.
-pub(crate) type Render = fn(&[Found]) -> Value;
-
-struct Live {
-    scan: Scan,
-    topic: String,
-    wants_all_partitions: bool,
-    session: Rc<Session>,
-    render: Render,
-    checked_at: Duration,
-    is_interrupted: bool,
-    _permit: OwnedSemaphorePermit,
+/// Converts to the JSON of an event.
+pub(crate) trait Render {
+    fn records(&self, records: &[Found]) -> String;
+    fn gaps(&self, gaps: &[Gap]) -> String;
 }
 
-pub(crate) async fn stream(ctx: &Context, topic: &str, render: Render) -> Result<Response> {
-    let (request, permit) = (&ctx.request, ctx.console.admit_stream()?);
-    crate::api::check_parameters(request, &["topic"])?;
-    let cursor = Cursor::of_request(ctx.admin(), topic, request, Start::End).await?;
-    let mode = Mode::of_request(request, FETCH_WAIT);
-    let first = format!("retry: 1000\n{}", event("position", &cursor, &Value::Null));
+struct Live {
+    follower: Follower,
+    console: Rc<Console>,
+    session: Rc<Session>,
+    render: Box<dyn Render>,
+    /// What the last `gaps` event named as still standing.
+    obstacles: Vec<Gap>,
+    is_interrupted: bool,
+}
+
+pub(crate) async fn stream(
+    ctx: &Context,
+    topic: &str,
+    query: Query,
+    render: Box<dyn Render>,
+) -> Result<Response> {
+    let reader =
+        Reader::open(ctx, topic, Query { from: query.from.or(Some(Start::End)), ..query }).await?;
+    let first = format!("retry: 1000\n{}", event("position", &reader.cursor(), "null"));
     let live = Live {
-        scan: Scan::new(ctx.session.new_cluster(), topic, cursor, request, mode)?,
-        topic: topic.to_owned(),
-        wants_all_partitions: request.text("partition").trim().is_empty(),
+        follower: Follower::new(ctx, reader).await?,
+        console: Rc::clone(&ctx.console),
         session: Rc::clone(&ctx.session),
         render,
-        checked_at: ctx.console.world.clock.tick(),
+        obstacles: Vec::new(),
         is_interrupted: false,
-        _permit: permit,
     };
     let events = stream::unfold(Some(Box::new(live)), async |live| {
         let mut live = live?;
-        Some(match Box::pin(live.next_event()).await {
-            Ok(text) => (text, Some(live)),
-            Err(problem) => (event("failed", &live.scan.cursor, &problem.to_json()), None),
+        Some(match Box::pin(live.next_events()).await {
+            Ok(text) => (live.console.memory.track(text), Some(live)),
+            Err(problem) => (live.report("failed", &problem).into(), None),
         })
     });
-    let response = http::stream("text/event-stream", stream::iter([first]).chain(events).map(Ok));
+    let response =
+        http::stream("text/event-stream", stream::iter([first.into()]).chain(events).map(Ok));
     Ok(http::with_header(response, HeaderName::from_static("x-accel-buffering"), "no"))
 }
 
 /// JSON has no line breaks, so the data cannot start another field or event.
-fn event(name: &str, cursor: &Cursor, data: &Value) -> String {
-    format!("event: {name}\nid: {cursor}\ndata: {data}\n\n")
+fn event(name: &str, cursor: &Cursor, json: &str) -> String {
+    format!("event: {name}\nid: {cursor}\ndata: {json}\n\n")
 }
 
 impl Live {
     /// An error ends the stream. An outage does not.
-    async fn next_event(&mut self) -> Result<String> {
-        let clock = self.scan.admin.cluster().world().clock.clone();
-        let (deadline, start) = (clock.tick() + KEEP_ALIVE, self.scan.cursor.clone());
+    async fn next_events(&mut self) -> Result<String> {
+        let clock = self.console.world.clock.clone();
+        let deadline = clock.tick() + KEEP_ALIVE;
         loop {
             if self.session.has_ended() {
                 return Err(Problem::unauthorized("the login has expired"));
             }
-            match self.read(clock.tick()).await {
-                Ok(found) if !found.is_empty() => {
-                    self.is_interrupted = false;
-                    return Ok(event("records", &self.scan.cursor, &(self.render)(&found)));
-                }
-                Ok(_) if std::mem::take(&mut self.is_interrupted) || clock.tick() >= deadline => {
-                    return Ok(event("position", &self.scan.cursor, &Value::Null));
-                }
-                Ok(_) => {}
-                Err(problem) => {
-                    // A failed step drops the records that it had found.
-                    self.scan.cursor = start;
-                    self.scan.assign();
-                    if problem.status != StatusCode::SERVICE_UNAVAILABLE {
-                        return Err(problem);
-                    }
+            let before = self.follower.reader.cursor();
+            let events = match self.follower.next(RECORDS_PER_STEP).await {
+                Err(problem) if problem.is_outage() => {
                     self.is_interrupted = true;
                     clock.sleep(BACKOFF).await;
-                    return Ok(event("interrupted", &self.scan.cursor, &problem.to_json()));
+                    return Ok(self.report("interrupted", &problem));
                 }
+                step => self.events(before, step?),
+            };
+            let was_interrupted = std::mem::take(&mut self.is_interrupted);
+            if was_interrupted || (events.is_empty() && clock.tick() >= deadline) {
+                return Ok(events + &event("position", &self.follower.reader.cursor(), "null"));
+            } else if !events.is_empty() {
+                return Ok(events);
             }
         }
     }
 
-    async fn read(&mut self, now: Duration) -> Result<Vec<Found>> {
-        if self.is_interrupted || now >= self.checked_at + PARTITION_REFRESH_INTERVAL {
-            let Scan { cursor, admin, .. } = &mut self.scan;
-            cursor.add_new_partitions(admin, &self.topic, self.wants_all_partitions).await?;
-            self.scan.assign();
-            self.checked_at = now;
+    /// Gaps come first, so that no id passes one that the client has not heard of.
+    fn events(&mut self, mut cursor: Cursor, Step { records, mut gaps }: Step) -> String {
+        let mut events = String::new();
+        if gaps != self.obstacles {
+            events += &event("gaps", &cursor, &self.render.gaps(&gaps));
+            gaps.retain(|gap| !gap.reason.is_passed());
+            self.obstacles = gaps;
         }
-        let found = self.scan.step(RECORDS_PER_EVENT).await;
-        if found.as_ref().is_err_and(|it| it.status == StatusCode::RANGE_NOT_SATISFIABLE) {
-            self.scan.cursor.check(&self.scan.admin, &self.topic).await?;
+        let mut chunks = records.chunks(RECORDS_PER_EVENT).peekable();
+        while let Some(chunk) = chunks.next() {
+            match chunks.peek() {
+                Some(_) => cursor
+                    .offsets
+                    .extend(chunk.iter().map(|it| (it.record.partition, it.record.offset + 1))),
+                None => cursor = self.follower.reader.cursor(),
+            }
+            events += &event("records", &cursor, &self.render.records(chunk));
         }
-        let found = found?;
-        // The consumer follows a name, and would go on in a topic that was created again.
-        let current = self.scan.admin.cluster().topic(&self.topic, false).await?;
-        if current.id != self.scan.cursor.topic_id {
-            self.scan.cursor.check(&self.scan.admin, &self.topic).await?;
-        }
-        Ok(found)
+        events
+    }
+
+    fn report(&self, name: &str, problem: &Problem) -> String {
+        event(name, &self.follower.reader.cursor(), &problem.to_json().to_string())
     }
 }

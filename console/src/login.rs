@@ -6,11 +6,11 @@ use std::time::Duration;
 use auth::sasl::Mechanism;
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use hyper::StatusCode;
-use hyper::header::{AUTHORIZATION, HOST, SET_COOKIE};
+use hyper::header::{AUTHORIZATION, HOST, REFRESH, SET_COOKIE};
 use maud::html;
 
 use crate::context::Console;
-use crate::http::{self, Request, Response};
+use crate::http::{self, Request, Response, local};
 use crate::oidc;
 use crate::pages::{self, widgets};
 use crate::problem::{Problem, Result};
@@ -61,11 +61,10 @@ pub(crate) async fn authenticate(console: &Console, request: &Request) -> Result
 }
 
 /// Only a page of the console may follow a login.
-fn destination(next: &str) -> &str {
-    if next.starts_with("/ui/") && next.bytes().all(|it| it.is_ascii_graphic()) {
-        next
-    } else {
-        HOME
+fn destination(next: &str) -> String {
+    match next.starts_with(&local("/ui/")) && next.bytes().all(|it| it.is_ascii_graphic()) {
+        true => next.to_owned(),
+        false => local(HOME),
     }
 }
 
@@ -80,22 +79,34 @@ fn with_cookie(
     http::with_header(
         response,
         SET_COOKIE,
-        &format!("{name}={value}; Path=/; Max-Age={seconds}; HttpOnly; SameSite=Lax{secure}"),
+        &format!(
+            "{name}={value}; Path={}; Max-Age={seconds}; HttpOnly; SameSite=Lax{secure}",
+            local("/")
+        ),
     )
 }
 
 async fn start_session(
-    console: &Console,
+    console: &Rc<Console>,
     request: &Request,
     credentials: Credentials,
-    lifetime: Duration,
+    tokens: Option<oidc::Tokens>,
     next: &str,
 ) -> Result<Response> {
     let secret = random_token();
-    console.sessions.log_in(&secret, credentials, request.peer, lifetime).await?;
+    let lifetime = tokens.as_ref().map_or(Duration::MAX, |it| it.lifetime);
+    let session = console.sessions.log_in(&secret, credentials, request.peer, lifetime).await?;
+    if let Some(tokens) = tokens {
+        session.tokens.replace(Some(tokens.clone()));
+        world::tasks::spawn_local(oidc::keep_fresh(
+            Rc::clone(console),
+            Rc::downgrade(&session),
+            tokens,
+        ));
+    }
     // The cookie outlives the session, so that the login page can say that it has expired.
     let seconds = 2 * console.options.session_lifetime.as_secs().max(3600);
-    Ok(with_cookie(console, http::redirect(destination(next)), (SESSION_COOKIE, &secret), seconds))
+    Ok(with_cookie(console, http::redirect(&destination(next)), (SESSION_COOKIE, &secret), seconds))
 }
 
 pub(crate) async fn page(
@@ -104,7 +115,7 @@ pub(crate) async fn page(
     problem: Option<Problem>,
 ) -> Result<Response> {
     let (mechanisms, next) =
-        (console.sessions.mechanisms().await?, destination(request.text("next")));
+        (console.sessions.mechanisms().await?, &destination(request.text("next")));
     if mechanisms.is_empty() {
         return Ok(http::redirect(next));
     }
@@ -119,7 +130,7 @@ pub(crate) async fn page(
             p.notice.warn role="status" { "Your login has expired. Log in again to continue." }
         }
         @if has_passwords {
-            form.stack method="post" action="/login" {
+            form.stack method="post" action=(local("/login")) {
                 input type="hidden" name="next" value=(next);
                 label { "User" input name="user" value=(request.text("user")) autocomplete="username" required autofocus; }
                 label { "Password" input type="password" name="password" autocomplete="current-password" required; }
@@ -135,12 +146,12 @@ pub(crate) async fn page(
     Ok(http::html(problem.map_or(StatusCode::OK, |it| it.status), pages::bare("Log in", &content)))
 }
 
-pub(crate) async fn submit(console: &Console, request: &Request) -> Result<Response> {
+pub(crate) async fn submit(console: &Rc<Console>, request: &Request) -> Result<Response> {
     let credentials = Credentials::Password {
         user: request.text("user").to_owned(),
         password: request.text("password").to_owned(),
     };
-    match start_session(console, request, credentials, Duration::MAX, request.text("next")).await {
+    match start_session(console, request, credentials, None, request.text("next")).await {
         Err(problem) if problem.status == StatusCode::UNAUTHORIZED => {
             page(
                 console,
@@ -154,9 +165,33 @@ pub(crate) async fn submit(console: &Console, request: &Request) -> Result<Respo
     }
 }
 
-pub(crate) fn log_out(console: &Console, request: &Request) -> Response {
-    request.cookie(SESSION_COOKIE).and_then(|it| console.sessions.find(it)).inspect(|it| it.end());
-    with_cookie(console, http::redirect("/login"), (SESSION_COOKIE, ""), 0)
+pub(crate) async fn log_out(console: &Console, request: &Request) -> Response {
+    let mut response = http::redirect(&local("/login"));
+    let session = request
+        .cookie(SESSION_COOKIE)
+        .and_then(|it| console.sessions.find(it))
+        .inspect(|it| it.end());
+    let tokens = session.as_ref().and_then(|it| it.tokens.take());
+    // The provider's session can outlast the console's.
+    if let Some(provider) = console.oidc.as_ref().filter(|_| tokens.is_some() || session.is_none())
+    {
+        let page = |content| http::html(StatusCode::OK, pages::bare("Logging out", &content));
+        match provider.logout_url(&console.world, tokens.as_ref()).await {
+            // The content security policy does not let a form redirect to another site.
+            Ok(Some(url)) => {
+                let content =
+                    html! { p { a href=(url) { "Also log out at the identity provider" } } };
+                response = http::with_header(page(content), REFRESH, &format!("0; url={url}"));
+            }
+            Ok(None) => {}
+            Err(problem) => {
+                response = page(
+                    html! { p { "You may still be logged in at the identity provider: " (problem.message) } },
+                );
+            }
+        }
+    }
+    with_cookie(console, response, (SESSION_COOKIE, ""), 0)
 }
 
 fn provider<'a>(console: &'a Console, request: &Request) -> Result<(&'a oidc::Oidc, String)> {
@@ -176,7 +211,7 @@ pub(crate) async fn start_oidc(console: &Console, request: &Request) -> Result<R
     Ok(with_cookie(console, response, (OIDC_COOKIE, &value), OIDC_SECONDS))
 }
 
-pub(crate) async fn finish_oidc(console: &Console, request: &Request) -> Result<Response> {
+pub(crate) async fn finish_oidc(console: &Rc<Console>, request: &Request) -> Result<Response> {
     let finish = async {
         let (provider, redirect) = provider(console, request)?;
         let started = request.cookie(OIDC_COOKIE).and_then(|it| it.split_once('.'));
@@ -192,12 +227,17 @@ pub(crate) async fn finish_oidc(console: &Console, request: &Request) -> Result<
                 "the identity provider refused the login: {error}"
             )));
         }
-        let token =
-            provider.token(&console.world, &redirect, verifier, request.required("code")?).await?;
+        let tokens =
+            provider.redeem(&console.world, &redirect, verifier, request.required("code")?).await?;
         let next =
             String::from_utf8(BASE64_STANDARD.decode(next).unwrap_or_default()).unwrap_or_default();
-        let lifetime = oidc::lifetime(&token, console.world.clock.wall_ms());
-        start_session(console, request, Credentials::Token(token), lifetime, &next).await
+        let credentials = Credentials::Token(tokens.access.clone());
+        start_session(console, request, credentials, Some(tokens), &next).await.map_err(|mut problem| {
+            if problem.status == StatusCode::UNAUTHORIZED {
+                problem.hint = Some("the token needs the brokers' issuer and audience; in Keycloak, give the client an audience mapper".to_owned());
+            }
+            problem
+        })
     };
     let response = match Box::pin(finish).await {
         Ok(response) => response,

@@ -1,6 +1,7 @@
 //! Single sign-on: the authorization code flow with PKCE. The brokers verify the access token.
 
 use std::cell::RefCell;
+use std::rc::{Rc, Weak};
 use std::time::Duration;
 
 use auth::{Endpoint, Source};
@@ -9,9 +10,10 @@ use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use serde_json::Value;
 use world::World;
 
+use crate::context::Console;
 use crate::http;
 use crate::problem::{Problem, Result};
-use crate::sessions::digest;
+use crate::sessions::{Session, digest};
 
 /// An OpenID Connect provider, and the console's client there.
 #[derive(Clone)]
@@ -30,8 +32,68 @@ pub struct OidcOptions {
 
 pub(crate) struct Oidc {
     options: OidcOptions,
-    /// The authorization and token endpoints.
-    endpoints: RefCell<Option<[String; 2]>>,
+    endpoints: RefCell<Option<Endpoints>>,
+}
+
+#[derive(Clone)]
+struct Endpoints {
+    authorization: String,
+    token: String,
+    end_session: Option<String>,
+}
+
+/// A response of the token endpoint.
+#[derive(Clone)]
+pub(crate) struct Tokens {
+    pub(crate) access: String,
+    refresh: Option<String>,
+    id: Option<String>,
+    /// How long the access token lasts.
+    pub(crate) lifetime: Duration,
+}
+
+impl Tokens {
+    pub(crate) fn user_name(&self) -> Option<String> {
+        let name_in =
+            |token: &String| claims(token)["preferred_username"].as_str().map(str::to_owned);
+        name_in(&self.access).or_else(|| name_in(self.id.as_ref()?))
+    }
+}
+
+/// Renews a session's access token after half of its lifetime, until the session ends.
+pub(crate) async fn keep_fresh(console: Rc<Console>, session: Weak<Session>, mut tokens: Tokens) {
+    const RETRY_INTERVAL: Duration = Duration::from_secs(5);
+    let Console { world, oidc: Some(provider), options, .. } = &*console else { return };
+    let end = world.clock.tick() + options.session_lifetime;
+    let mut wait = tokens.lifetime / 2;
+    while let Some(refresh) = tokens.refresh.clone() {
+        world.clock.sleep(wait.min(options.session_lifetime).max(Duration::from_secs(1))).await;
+        let Some(session) = session.upgrade().filter(|it| !it.has_ended()) else { return };
+        match provider
+            .request(world, &[("grant_type", "refresh_token"), ("refresh_token", &refresh)])
+            .await
+        {
+            Ok(new) => {
+                tokens = Tokens {
+                    refresh: new.refresh.or(tokens.refresh),
+                    id: new.id.or(tokens.id),
+                    ..new
+                };
+                session
+                    .renew(
+                        tokens.access.clone(),
+                        world.clock.tick().saturating_add(tokens.lifetime).min(end),
+                    )
+                    .await;
+                session.tokens.replace(Some(tokens.clone()));
+                wait = tokens.lifetime / 2;
+            }
+            Err(problem) => {
+                tracing::debug!(cause = problem.message, "cannot renew a login");
+                wait = wait.min(RETRY_INTERVAL);
+            }
+        }
+    }
 }
 
 /// Reads a token's claims without verifying them. Only the brokers' verdict counts.
@@ -74,7 +136,7 @@ impl Oidc {
             .unwrap_or_default())
     }
 
-    async fn endpoints(&self, world: &World) -> Result<[String; 2]> {
+    async fn endpoints(&self, world: &World) -> Result<Endpoints> {
         if let Some(known) = self.endpoints.borrow().clone() {
             return Ok(known);
         }
@@ -85,14 +147,16 @@ impl Oidc {
             it.starts_with("https://")
                 || (it.starts_with("http://") && issuer.starts_with("http://"))
         };
-        let endpoints = ["authorization_endpoint", "token_endpoint"]
-            .map(|key| document[key].as_str().filter(is_safe));
+        let endpoints = ["authorization_endpoint", "token_endpoint", "end_session_endpoint"]
+            .map(|key| document[key].as_str().filter(is_safe).map(str::to_owned));
         match (endpoints, document["issuer"].as_str().map(|it| it.trim_end_matches('/'))) {
-            ([Some(authorization), Some(token)], Some(found)) if found == issuer => Ok(self
-                .endpoints
-                .borrow_mut()
-                .insert([authorization, token].map(str::to_owned))
-                .clone()),
+            ([Some(authorization), Some(token), end_session], Some(found)) if found == issuer => {
+                Ok(self
+                    .endpoints
+                    .borrow_mut()
+                    .insert(Endpoints { authorization, token, end_session })
+                    .clone())
+            }
             _ => Err(Problem::unavailable(format_args!(
                 "{issuer} has no valid OpenID configuration for this issuer"
             ))),
@@ -106,7 +170,7 @@ impl Oidc {
         redirect: &str,
         verifier: &str,
     ) -> Result<String> {
-        let [endpoint, _] = self.endpoints(world).await?;
+        let endpoint = self.endpoints(world).await?.authorization;
         let fields = [
             ("response_type", "code"),
             ("client_id", &self.options.client_id),
@@ -116,26 +180,43 @@ impl Oidc {
             ("code_challenge", &digest(verifier)),
             ("code_challenge_method", "S256"),
         ];
-        Ok(http::url(&endpoint, &fields))
+        Ok(http::with_query(&endpoint, &fields))
     }
 
-    /// Exchanges a code for an access token.
-    pub(crate) async fn token(
+    /// The URL that ends the user's session at the provider, if it has one.
+    pub(crate) async fn logout_url(
+        &self,
+        world: &World,
+        tokens: Option<&Tokens>,
+    ) -> Result<Option<String>> {
+        let fields = [
+            ("client_id", &*self.options.client_id),
+            ("id_token_hint", tokens.and_then(|it| it.id.as_deref()).unwrap_or_default()),
+        ];
+        Ok(self.endpoints(world).await?.end_session.map(|url| http::with_query(&url, &fields)))
+    }
+
+    /// Exchanges a code for tokens.
+    pub(crate) async fn redeem(
         &self,
         world: &World,
         redirect: &str,
         verifier: &str,
         code: &str,
-    ) -> Result<String> {
-        let ([_, endpoint], OidcOptions { client_id, client_secret, .. }) =
-            (self.endpoints(world).await?, &self.options);
-        let form = http::form(&[
+    ) -> Result<Tokens> {
+        let grant = [
             ("grant_type", "authorization_code"),
             ("code", code),
             ("redirect_uri", redirect),
-            ("client_id", client_id),
             ("code_verifier", verifier),
-        ]);
+        ];
+        self.request(world, &grant).await
+    }
+
+    async fn request(&self, world: &World, grant: &[(&str, &str)]) -> Result<Tokens> {
+        let endpoint = self.endpoints(world).await?.token;
+        let OidcOptions { client_id, client_secret, .. } = &self.options;
+        let form = http::form(&[grant, &[("client_id", client_id)]].concat());
         let authorization = client_secret.as_ref().map(|secret| {
             let [id, secret] =
                 [client_id, secret].map(|it| utf8_percent_encode(it, NON_ALPHANUMERIC));
@@ -143,7 +224,17 @@ impl Oidc {
         });
         let response =
             self.fetch(world, &endpoint, Some((authorization.unwrap_or_default(), form))).await?;
-        let token = response["access_token"].as_str().map(str::to_owned);
-        token.ok_or_else(|| Problem::unauthorized("the identity provider returned no access token"))
+        let [access, refresh, id] = ["access_token", "refresh_token", "id_token"]
+            .map(|key| response[key].as_str().map(str::to_owned));
+        let access = access.ok_or_else(|| {
+            Problem::unauthorized("the identity provider returned no access token")
+        })?;
+        let stated = response["expires_in"].as_u64().map_or(Duration::MAX, Duration::from_secs);
+        Ok(Tokens {
+            lifetime: stated.min(lifetime(&access, world.clock.wall_ms())),
+            access,
+            refresh,
+            id,
+        })
     }
 }

@@ -48,6 +48,10 @@ impl Problem {
         Self::new(StatusCode::TOO_MANY_REQUESTS, message)
     }
 
+    pub(crate) fn is_outage(&self) -> bool {
+        self.status == StatusCode::SERVICE_UNAVAILABLE
+    }
+
     /// The body of an error in the HTTP API.
     pub(crate) fn to_json(&self) -> serde_json::Value {
         serde_json::json!({ "error_code": self.status.as_u16(), "message": self.message, "hint": self.hint })

@@ -4,17 +4,17 @@ use std::rc::Rc;
 
 use client::admin::protection::Actor;
 use hyper::StatusCode;
-use hyper::header::{RETRY_AFTER, WWW_AUTHENTICATE};
+use hyper::header::{ALLOW, RETRY_AFTER, WWW_AUTHENTICATE};
 use percent_encoding::percent_decode_str;
 
 use crate::context::{Console, Context};
 use crate::http::{self, Request, Response};
 use crate::pages::{
-    self, access, deleted_topics, flow, groups, mirrors, overview, queues, records, schemas,
-    topics, transactions,
+    self, access, brokers, connectors, deleted_topics, flow, groups, mirrors, overview, queues,
+    records, schemas, settings, topics, transactions,
 };
 use crate::problem::{Problem, Result};
-use crate::{api, live, login};
+use crate::{api, login, metrics};
 
 const JAVASCRIPT: &str = "text/javascript; charset=utf-8";
 const FILES: [(&str, &str, &str); 7] = [
@@ -27,19 +27,28 @@ const FILES: [(&str, &str, &str); 7] = [
     ("/healthz", "text/plain", "ok\n"),
 ];
 /// The actions that a read-only console allows.
-const HARMLESS_ACTIONS: [&str; 1] = ["/ui/schema/check"];
+const HARMLESS_ACTIONS: [&str; 2] = ["/ui/schema/check", MORE_RECORDS];
+/// Continues a search. It is posted, because its cursors can be too long for a URL.
+const MORE_RECORDS: &str = "/ui/records";
+
+pub(crate) fn is_api(route: &str) -> bool {
+    route == "/topics" || route.starts_with("/topics/") || route == "/openapi.json"
+}
 
 pub(crate) async fn dispatch(console: &Rc<Console>, request: Request) -> Response {
     if let Some((_, media_type, content)) = FILES.iter().find(|(path, ..)| *path == request.path) {
         return http::bytes(StatusCode::OK, media_type, *content);
     }
     let result = match (request.method.as_str(), request.path.as_str()) {
-        ("GET", "/" | "/ui" | "/ui/") => Ok(http::redirect("/ui/overview")),
+        ("GET", "/" | "/ui" | "/ui/") => Ok(http::redirect(&http::local("/ui/overview"))),
+        ("GET", "/metrics") => {
+            Ok(http::bytes(StatusCode::OK, "text/plain; version=0.0.4", metrics::render(console)))
+        }
         ("GET", "/login") => login::page(console, &request, None).await,
         ("POST", "/login") => Box::pin(login::submit(console, &request)).await,
         ("GET", "/login/oidc") => login::start_oidc(console, &request).await,
         ("GET", login::CALLBACK) => Box::pin(login::finish_oidc(console, &request)).await,
-        ("POST", "/logout") => Ok(login::log_out(console, &request)),
+        ("POST", "/logout") => Ok(login::log_out(console, &request).await),
         _ => {
             return client::actor::within(
                 Actor::Console,
@@ -63,7 +72,9 @@ async fn dispatch_as_user(console: &Rc<Console>, request: Request) -> Response {
         _ if is_change && console.options.is_read_only => {
             Err(Problem::forbidden("this console is read-only"))
         }
-        Some(name) if ctx.request.method == "GET" => Box::pin(page(&ctx, name)).await,
+        Some(name) if ctx.request.method == "GET" || ctx.request.path == MORE_RECORDS => {
+            Box::pin(page(&ctx, name)).await
+        }
         Some(name) if ctx.request.method == "POST" => {
             let result = Box::pin(action(&ctx, name)).await;
             ctx.session.samples.invalidate();
@@ -84,12 +95,14 @@ async fn dispatch_as_user(console: &Rc<Console>, request: Request) -> Response {
 
 fn report(ctx: Option<&Context>, request: &Request, problem: &Problem) -> Response {
     let is_ui = request.path.starts_with("/ui/");
-    let is_page = is_ui && request.method == "GET" && request.path != "/ui/live";
+    let is_page = request.path == MORE_RECORDS
+        || (is_ui && request.method == "GET" && request.path != "/ui/live");
     let json = || http::json(problem.status, &problem.to_json());
     match problem.status {
-        StatusCode::UNAUTHORIZED if is_page => {
-            http::redirect(&http::url("/login", &[("next", &request.url_with(&[]))]))
-        }
+        StatusCode::UNAUTHORIZED if is_page => http::redirect(&http::url(
+            "/login",
+            &[("next", &request.url_with(&[("cursor", ""), ("end", ""), ("total", "")]))],
+        )),
         _ if is_page => pages::error(ctx, problem),
         StatusCode::UNAUTHORIZED if !is_ui => {
             http::with_header(json(), WWW_AUTHENTICATE, "Basic realm=\"klamm\", Bearer")
@@ -111,9 +124,9 @@ async fn page(ctx: &Context, name: &str) -> Result<Response> {
         "records" => records::page(ctx).await,
         "record" => records::single(ctx).await,
         "export" => return records::export(ctx).await,
-        "live" => {
-            return live::stream(ctx, ctx.request.required("topic")?, records::live_rows).await;
-        }
+        "live" => return records::follow(ctx).await,
+        "brokers" => brokers::page(ctx).await,
+        "connectors" => connectors::page(ctx).await,
         "groups" => groups::list(ctx).await,
         "group" => groups::page(ctx).await,
         "schemas" => schemas::list(ctx).await,
@@ -131,7 +144,10 @@ async fn page(ctx: &Context, name: &str) -> Result<Response> {
 async fn action(ctx: &Context, name: &str) -> Result<pages::Outcome> {
     match name {
         "topic/create" => topics::create(ctx).await,
-        "topic/configure" => topics::configure(ctx).await,
+        "topic/configure" | "broker/configure" => settings::configure(ctx).await,
+        "topic/empty" => topics::empty_topic(ctx).await,
+        "record/resend" => records::resend(ctx).await,
+        "record/delete-key" => records::delete_key(ctx).await,
         "topic/grow" => topics::grow(ctx).await,
         "topic/delete" => topics::delete(ctx).await,
         "topic/undelete" => deleted_topics::undelete(ctx).await,
@@ -145,7 +161,7 @@ async fn action(ctx: &Context, name: &str) -> Result<pages::Outcome> {
         "schema/delete" => schemas::delete(ctx).await,
         "user/set" => access::set_password(ctx).await,
         "user/delete" => access::delete_user(ctx).await,
-        "acl/add" => access::add_acl(ctx).await,
+        "acl/add" | "acl/allow" => access::add_acl(ctx).await,
         "acl/delete" => access::delete_acl(ctx).await,
         "quota/set" => access::set_quota(ctx).await,
         "quota/delete" => access::delete_quota(ctx).await,
@@ -171,8 +187,18 @@ async fn call_api(ctx: &Context) -> Result<Response> {
             api::produce(ctx, topic, Some(partition)).await
         }
         ("GET", ["topics", topic, "records"]) => api::read(ctx, topic).await,
-        ("GET", ["topics", topic, "events"]) => live::stream(ctx, topic, api::live_records).await,
+        ("GET", ["topics", topic, "events"]) => api::follow(ctx, topic).await,
+        ("GET", ["topics", topic]) => api::describe_topic(ctx, topic).await,
         ("POST", ["topics", topic, "commits"]) => api::commit(ctx, topic).await,
+        (_, ["topics"] | ["topics", _, "records" | "events"]) => Ok(only("GET, HEAD")),
+        (_, ["topics", _]) => Ok(only("GET, HEAD, POST")),
+        (_, ["topics", _, "commits"] | ["topics", _, "partitions", _]) => Ok(only("POST")),
         _ => Err(Problem::not_found("there is no such route; hint: /openapi.json lists them")),
     }
+}
+
+fn only(methods: &str) -> Response {
+    let problem =
+        Problem::new(StatusCode::METHOD_NOT_ALLOWED, format_args!("this route allows {methods}"));
+    http::with_header(http::json(problem.status, &problem.to_json()), ALLOW, methods)
 }

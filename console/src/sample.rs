@@ -12,8 +12,8 @@ use tokio::sync::Mutex;
 
 use crate::problem::Result;
 
-/// The groups that a sample covers. Each takes two requests.
-pub(crate) const GROUPS_MAX: usize = 500;
+/// The groups that a sample covers.
+const GROUPS_MAX: usize = 20_000;
 const MAX_AGE: Duration = Duration::from_secs(2);
 /// The checks of `klamm doctor` read much more.
 const DIAGNOSIS_MAX_AGE: Duration = Duration::from_secs(10);
@@ -59,6 +59,7 @@ impl Samples {
         }
         let previous = latest.take();
         let mut facts = facts::load(admin, GROUPS_MAX).await?;
+        facts::add_starts(admin, &mut facts).await;
         let mut baselines = self.baselines.borrow_mut();
         if is_stale || previous.is_none() {
             baselines.clear();
@@ -76,7 +77,7 @@ impl Samples {
             let totals = [
                 visible().filter_map(|it| it.records_in_per_second).sum(),
                 visible().filter_map(|it| it.records_out_per_second).sum(),
-                visible().map(|it| it.lag as f64).sum(),
+                rows::groups(&facts).iter().map(|it| it.lag as f64).sum(),
             ];
             push(&mut self.totals.borrow_mut(), facts.collected_at_ms, totals);
         }

@@ -1,4 +1,4 @@
-//! Accepts connections, applies the limits, and rejects requests that another web site has caused.
+//! Accepts connections, and applies the limits.
 
 use std::cell::Cell;
 use std::net::IpAddr;
@@ -10,8 +10,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use http_body_util::BodyExt;
 use hyper::body::{Body as _, Incoming};
-use hyper::header::{HOST, HeaderMap, HeaderValue, ORIGIN};
-use hyper::http::uri::Authority;
+use hyper::header::{COOKIE, HeaderValue};
 use hyper::server::conn::http1;
 use hyper::{Method, StatusCode};
 use hyper_util::rt::TokioIo;
@@ -22,7 +21,7 @@ use world::{Listener, World};
 use crate::context::Console;
 use crate::http::{self, Request, Response};
 use crate::problem::{Problem, Result};
-use crate::{Environment, Options, routes};
+use crate::{Environment, Options, routes, source};
 
 const CONNECTIONS_MAX: usize = 4096;
 const HEAD_BYTES_MAX: usize = 128 << 10;
@@ -31,6 +30,8 @@ const BODY_BYTES_MAX: usize = 8 << 20;
 const ALL_BODIES_BYTES: usize = 48 << 20;
 /// A connection is closed if it neither completes a request nor takes part of a response for this long.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(75);
+/// The same for one with an unsent response, while reads wait for its memory.
+const STALL_TIMEOUT: Duration = Duration::from_secs(3);
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(60);
 const SWEEP_INTERVAL: Duration = Duration::from_secs(10);
 const RESPONSE_HEADERS: [(&str, &str); 5] = [
@@ -62,7 +63,13 @@ pub async fn serve(
                 Ok(incoming) => {
                     let (console, bodies) = (Rc::clone(&console), Rc::clone(&bodies));
                     spawn_local(async move {
-                        serve_connection(&console, &bodies, incoming).await;
+                        let (_, base_path) = console.options.public_parts().unwrap_or_default();
+                        http::BASE_PATH
+                            .scope(
+                                base_path.to_owned(),
+                                serve_connection(&console, &bodies, incoming),
+                            )
+                            .await;
                         drop(permit);
                     });
                 }
@@ -82,6 +89,18 @@ pub async fn serve(
     tokio::join!(biased; accept, sweep);
 }
 
+/// A part of a response. Its connection counts these by their references.
+struct Unsent {
+    data: Bytes,
+    _connection: Option<Arc<()>>,
+}
+
+impl AsRef<[u8]> for Unsent {
+    fn as_ref(&self) -> &[u8] {
+        &self.data
+    }
+}
+
 async fn serve_connection(
     console: &Rc<Console>,
     bodies: &Semaphore,
@@ -90,11 +109,15 @@ async fn serve_connection(
     let (peer, clock) = (incoming.peer().ip(), &console.world.clock);
     let Ok(stream) = incoming.open() else { return };
     let active_at = Rc::new(Cell::new(clock.tick()));
-    let service = hyper::service::service_fn(|request| async {
-        active_at.set(clock.tick());
+    let unsent = Arc::new(());
+    let service = hyper::service::service_fn(|request: hyper::Request<Incoming>| async {
+        let started_at = clock.tick();
+        active_at.set(started_at);
+        let is_api = routes::is_api(http::route(request.uri().path()));
+        let origin = source::invited_origin(&console.options, request.headers()).filter(|_| is_api);
         let result = tokio::select! {
             biased;
-            result = Box::pin(respond(console, bodies, request, peer)) => result,
+            result = Box::pin(respond(console, bodies, request, peer, origin.is_some())) => result,
             () = clock.sleep(REQUEST_TIMEOUT) => Err(Problem::unavailable("the request took more than a minute")),
         };
         let mut response =
@@ -102,18 +125,33 @@ async fn serve_connection(
         for (name, value) in RESPONSE_HEADERS {
             response.headers_mut().entry(name).or_insert(HeaderValue::from_static(value));
         }
+        if let Some(origin) = origin {
+            source::share_with(origin, response.headers_mut());
+        }
+        let area = if is_api { "api" } else { "pages" };
+        console.metrics.record(area, response.status(), clock.tick().saturating_sub(started_at));
         let (active_at, clock) = (Rc::clone(&active_at), Arc::clone(clock));
-        let on_frame = move |_: &hyper::body::Frame<Bytes>| active_at.set(clock.tick());
-        Ok::<_, std::convert::Infallible>(response.map(|body| body.inspect_frame(on_frame)))
+        let unsent = Arc::downgrade(&unsent);
+        let on_frame = move |frame: hyper::body::Frame<Bytes>| {
+            active_at.set(clock.tick());
+            frame.map_data(|data| Bytes::from_owner(Unsent { data, _connection: unsent.upgrade() }))
+        };
+        Ok::<_, std::convert::Infallible>(response.map(|body| body.map_frame(on_frame)))
     });
     let mut options = http1::Builder::new();
     options.auto_date_header(false).header_read_timeout(None).max_buf_size(HEAD_BYTES_MAX);
+    // Otherwise each connection would copy its responses, outside the budget for them.
+    options.writev(true);
     let mut connection = pin!(options.serve_connection(TokioIo::new(stream), service));
-    while clock.tick() < active_at.get() + IDLE_TIMEOUT {
+    let timeout = || match Arc::strong_count(&unsent) > 1 && console.memory.is_full() {
+        true => STALL_TIMEOUT,
+        false => IDLE_TIMEOUT,
+    };
+    while clock.tick() < active_at.get() + timeout() {
         tokio::select! {
             biased;
             _ = &mut connection => return,
-            () = clock.sleep_until(active_at.get() + IDLE_TIMEOUT) => {}
+            () = clock.sleep(STALL_TIMEOUT / 3) => {}
         }
     }
 }
@@ -123,11 +161,20 @@ async fn respond(
     bodies: &Semaphore,
     request: hyper::Request<Incoming>,
     peer: IpAddr,
+    is_invited: bool,
 ) -> Result<Response> {
-    let (head, incoming) = request.into_parts();
-    check_source(&console.options, &head.method, &head.headers)?;
+    let (mut head, incoming) = request.into_parts();
+    source::check(&console.options, &head.method, &head.headers, is_invited)?;
+    if is_invited {
+        if head.method == Method::OPTIONS {
+            return Ok(http::bytes(StatusCode::NO_CONTENT, "text/plain", ""));
+        }
+        // The other site does not get the user's login to the console.
+        head.headers.remove(COOKIE);
+    }
+    let peer = source::client_address(&console.options, peer, &head.headers);
     let (body, _memory) = read_body(incoming, bodies).await?;
-    Ok(routes::dispatch(console, Request::new(head, body, peer)).await)
+    Ok(routes::dispatch(console, Request::new(head, body, peer)?).await)
 }
 
 async fn read_body(
@@ -151,71 +198,4 @@ async fn read_body(
         body.extend_from_slice(&data);
     }
     Err(Problem::new(StatusCode::PAYLOAD_TOO_LARGE, "a request may have 8 MiB"))
-}
-
-/// A foreign name may have been pointed at this address, and a foreign page may send requests here.
-fn check_source(options: &Options, method: &Method, headers: &HeaderMap) -> Result<()> {
-    let header = |name: &str| headers.get(name).map(|it| it.to_str().unwrap_or_default());
-    let authority = header(HOST.as_str()).unwrap_or_default();
-    let parsed = authority.parse::<Authority>().ok().filter(|it| !it.as_str().contains('@'));
-    let host = parsed.as_ref().map_or("", Authority::host);
-    let public = options.public_url.as_deref().and_then(|it| it.parse::<hyper::Uri>().ok());
-    let mut names = options
-        .allowed_hosts
-        .iter()
-        .map(String::as_str)
-        .chain(public.iter().filter_map(hyper::Uri::host))
-        .chain(["localhost"]);
-    if host.trim_matches(['[', ']']).parse::<IpAddr>().is_err()
-        && !names.any(|it| it.eq_ignore_ascii_case(host))
-    {
-        return Err(Problem::forbidden(
-            "the console does not answer to this host name; hint: use its own address, or name this one in the Cluster's `console.url`, or in `klamm console --url`",
-        ));
-    }
-    let is_own = |origin: &str| {
-        options.public_url.as_deref() == Some(origin)
-            || origin.split_once("://").is_some_and(|(_, it)| it.eq_ignore_ascii_case(authority))
-    };
-    let is_link = method == Method::GET && header("sec-fetch-dest") == Some("document");
-    let is_foreign =
-        header("sec-fetch-site").is_some_and(|it| !matches!(it, "same-origin" | "none"));
-    if header(ORIGIN.as_str()).is_some_and(|it| !is_own(it)) || (is_foreign && !is_link) {
-        return Err(Problem::forbidden("the console does not answer requests from other sites"));
-    }
-    Ok(())
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn only_known_hosts_and_the_own_origin_are_served() {
-        let options =
-            Options { public_url: Some("https://klamm.example".to_owned()), ..Options::default() };
-        for (method, lines, is_allowed) in [
-            (Method::GET, "host=localhost:8080", true),
-            (Method::GET, "host=[::1]:8080", true),
-            (Method::POST, "host=127.0.0.1:8080 origin=http://127.0.0.1:8080", true),
-            (Method::POST, "host=10.0.0.1 origin=https://klamm.example", true),
-            (
-                Method::GET,
-                "host=Klamm.example sec-fetch-site=cross-site sec-fetch-dest=document",
-                true,
-            ),
-            (Method::GET, "host=localhost.other.example", false),
-            (Method::GET, "host=other.example@localhost", false),
-            (Method::GET, "accept=*/*", false),
-            (Method::POST, "host=localhost:8080 origin=http://localhost:3000", false),
-            (Method::POST, "host=localhost origin=null", false),
-            (Method::GET, "host=localhost sec-fetch-site=same-site sec-fetch-dest=image", false),
-        ] {
-            let pairs = lines.split(' ').map(|it| it.split_once('=').unwrap());
-            let headers = pairs
-                .map(|(name, value)| (name.parse().unwrap(), value.parse().unwrap()))
-                .collect();
-            assert_eq!(check_source(&options, &method, &headers).is_ok(), is_allowed, "{lines}");
-        }
-    }
 }

@@ -15,12 +15,13 @@ use client::{Admin, ClientSecurity, Cluster, ClusterOptions, Producer, ProducerO
 use wire::{ErrorCode, SaslHandshakeRequest};
 use world::World;
 
+use crate::attempts::Attempts;
 use crate::problem::{Problem, Result};
 use crate::sample::Samples;
 use crate::{Environment, Target};
 
 const SESSIONS_MAX: usize = 1000;
-/// How many sessions one user may have. The least recently used one ends first.
+/// How many sessions one user may have besides those in use. The least recently used one ends first.
 const SESSIONS_PER_USER: usize = 20;
 /// A session ends if it is not used for this long.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(3600);
@@ -30,9 +31,6 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 /// Long enough for a leader election.
 const RETRY_TIME: Duration = Duration::from_secs(2);
 const DELIVERY_TIMEOUT: Duration = Duration::from_secs(20);
-/// The failed logins that one address may have per minute: for one name, and in all.
-const FAILURES_MAX: (usize, usize) = (10, 100);
-const FAILURE_WINDOW: Duration = Duration::from_secs(60);
 /// How long it is trusted that the listener needs a login, or none.
 const PROBE_LIFETIME: Duration = Duration::from_secs(60);
 
@@ -47,6 +45,8 @@ pub(crate) struct Session {
     pub(crate) user: Option<String>,
     pub(crate) admin: Admin,
     pub(crate) samples: Samples,
+    /// What the identity provider issued last, after a single sign-on.
+    pub(crate) tokens: RefCell<Option<crate::oidc::Tokens>>,
     target: Arc<Target>,
     producer: OnceCell<Producer>,
     expires_at: Cell<Duration>,
@@ -80,6 +80,22 @@ impl Session {
         self.admin.cluster().world().clock.tick() >= self.expires_at.get()
     }
 
+    /// The name that pages show.
+    pub(crate) fn display_name(&self) -> Option<String> {
+        self.tokens.borrow().as_ref().and_then(crate::oidc::Tokens::user_name).or(self.user.clone())
+    }
+
+    /// Uses a new access token from now on, unless the session has ended.
+    pub(crate) async fn renew(&self, token: String, expires_at: Duration) {
+        if let Some(Login::Token(source)) = self.admin.cluster().options().security.login.as_deref()
+        {
+            source.replace(token).await;
+        }
+        if !self.has_ended() {
+            self.expires_at.set(expires_at);
+        }
+    }
+
     /// Ends the session and its streams.
     pub(crate) fn end(&self) {
         self.expires_at.set(Duration::ZERO);
@@ -96,8 +112,7 @@ pub(crate) struct Sessions {
     /// By the digest of a cookie or of an `Authorization` header. The session without a login has the empty key.
     by_key: RefCell<BTreeMap<String, Rc<Session>>>,
     probe: RefCell<Option<Probe>>,
-    /// The logins that have failed lately or are in progress, with the digest of the user's name.
-    failures: RefCell<Vec<(IpAddr, String, Duration)>>,
+    attempts: Attempts,
 }
 
 /// Returns the SHA-256 digest in URL-safe Base64.
@@ -121,7 +136,7 @@ impl Sessions {
             lifetime,
             by_key: RefCell::default(),
             probe: RefCell::default(),
-            failures: RefCell::default(),
+            attempts: Attempts::default(),
         }
     }
 
@@ -202,17 +217,23 @@ impl Sessions {
     ) -> Result<Rc<Session>> {
         let (mechanisms, target) = (self.mechanisms().await?, self.environment.target());
         let (user, logins) = logins(credentials, &mechanisms)?;
-        let attempt = self.begin_attempt(peer, &user)?;
+        let mut attempt = self.attempts.wait_for_turn(&self.world, peer, &user, secret).await;
+        // An equal request may have logged in meanwhile.
+        if let Some(session) = self.find(secret) {
+            return Ok(session);
+        }
+        attempt.check()?;
         let mut result = Err(Problem::unauthorized("the brokers do not accept this kind of login"));
         // A user may have a credential for only one mechanism.
         for login in logins {
             let cluster = self.connect(&target, Some(Arc::new(login)));
             result = cluster.any_connection().await.map(|_| cluster).map_err(Problem::from);
             if !result.as_ref().is_err_and(|it| it.status == hyper::StatusCode::UNAUTHORIZED) {
-                self.failures.borrow_mut().retain(|it| *it != attempt);
+                attempt.forgive();
                 break;
             }
         }
+        attempt.conclude();
         let cluster = result?;
         if let Some(session) = self.find(secret) {
             return Ok(session);
@@ -222,30 +243,24 @@ impl Sessions {
         Ok(self.insert(digest(secret), Some(user), (cluster, target), expires_at))
     }
 
-    /// Counts a login as failed until it succeeds, so that concurrent attempts count too.
-    fn begin_attempt(&self, peer: IpAddr, user: &str) -> Result<(IpAddr, String, Duration)> {
-        let (attempt, mut failures) =
-            ((peer, digest(user), self.world.clock.tick()), self.failures.borrow_mut());
-        failures.retain(|(.., at)| attempt.2 < *at + FAILURE_WINDOW);
-        let from_peer = || failures.iter().filter(|(it, ..)| *it == peer);
-        if from_peer().filter(|(_, it, _)| *it == attempt.1).count() >= FAILURES_MAX.0
-            || from_peer().count() >= FAILURES_MAX.1
-        {
-            return Err(Problem::too_many(
-                "too many logins have failed; hint: try again in a minute",
-            ));
-        }
-        failures.push(attempt.clone());
-        Ok(attempt)
+    pub(crate) fn count(&self) -> usize {
+        self.by_key.borrow().len()
     }
 
     fn make_room(&self, user: &str) -> Result<()> {
         self.sweep();
         let mut sessions = self.by_key.borrow_mut();
         let own = || sessions.iter().filter(|(_, it)| it.user.as_deref() == Some(user));
-        let oldest = own()
+        let idle = || own().filter(|(_, it)| Rc::strong_count(it) == 1);
+        if own().count() >= SESSIONS_MAX / 2 && idle().count() < SESSIONS_PER_USER {
+            return Err(Problem::too_many(format_args!(
+                "a user may have {} sessions",
+                SESSIONS_MAX / 2
+            )));
+        }
+        let oldest = idle()
             .min_by_key(|(_, it)| it.used_at.get())
-            .filter(|_| own().count() >= SESSIONS_PER_USER);
+            .filter(|_| idle().count() >= SESSIONS_PER_USER);
         if let Some(ended) =
             oldest.map(|(key, _)| key.clone()).and_then(|key| sessions.remove(&key))
         {
@@ -269,6 +284,7 @@ impl Sessions {
             admin: Admin::new(cluster),
             samples: Samples::default(),
             target,
+            tokens: RefCell::default(),
             producer: OnceCell::new(),
             expires_at: expires_at.into(),
             used_at: self.world.clock.tick().into(),

@@ -26,10 +26,27 @@ pub struct Console {
     /// Whether all changes are refused, including producing records.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub read_only: bool,
-    /// The URL at which users reach the console through an Ingress or Gateway, without a path.
+    /// The URL at which users reach the console through an Ingress or Gateway. It may have a path.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schemars(length(max = 300), regex(pattern = r"^https?://[a-zA-Z0-9.:-]+/?$"))]
+    #[schemars(
+        length(max = 300),
+        regex(pattern = r"^https?://[a-zA-Z0-9.:-]+(/[a-zA-Z0-9_-]+)*/?$")
+    )]
     pub url: Option<String>,
+    /// Other sites whose pages may use the HTTP API, such as `https://shop.example.com`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(
+        length(max = 32),
+        inner(length(max = 300), regex(pattern = r"^https?://[a-zA-Z0-9.:-]+$"))
+    )]
+    pub allowed_origins: Vec<String>,
+    /// CIDR ranges of proxies whose `X-Forwarded-For` is believed when failed logins are counted.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(
+        length(max = 32),
+        inner(length(max = 49), regex(pattern = r"^[0-9a-fA-F.:]+/[0-9]{1,3}$"))
+    )]
+    pub trusted_proxies: Vec<String>,
     /// Single sign-on with the issuer of the listener, which must use `OAuth`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub oidc: Option<ConsoleOidc>,

@@ -21,12 +21,21 @@ pub(crate) struct ConsoleArgs {
     /// Address to listen on
     #[arg(long, value_name = "HOST:PORT", default_value = DEFAULT_ADDRESS)]
     listen: String,
-    /// URL at which users reach the console, such as that of a proxy that adds TLS
-    #[arg(long, value_name = "URL", value_parser = origin)]
+    /// URL at which users reach the console, such as that of a proxy that adds TLS. It may have a path
+    #[arg(long, value_name = "URL", value_parser = public_url)]
     url: Option<String>,
     /// Also answer to this host name, besides localhost, IP addresses and that of --url; may be repeated
     #[arg(long, value_name = "NAME")]
     allow_host: Vec<String>,
+    /// Let pages of this site use the HTTP API, with their own credentials; may be repeated
+    #[arg(long, value_name = "URL", value_parser = origin)]
+    allow_origin: Vec<String>,
+    /// Believe the X-Forwarded-For of proxies in this range when failed logins are counted; may be repeated
+    #[arg(long, value_name = "CIDR")]
+    trusted_proxy: Vec<console::IpNet>,
+    /// The name that pages show for the cluster [default: its address]
+    #[arg(long, value_name = "NAME", env = "CONSOLE_CLUSTER_NAME")]
+    cluster_name: Option<String>,
     /// Refuse all changes, including producing records
     #[arg(long)]
     read_only: bool,
@@ -83,16 +92,32 @@ impl OidcArgs {
 fn origin(url: &str) -> Result<String, &'static str> {
     let url = url.trim_end_matches('/').to_ascii_lowercase();
     let host = url.strip_prefix("https://").or(url.strip_prefix("http://"));
-    match host.filter(|it| !it.is_empty() && !it.contains(['/', '?', '#', '@', ' '])) {
+    match host.filter(|it| !it.is_empty() && !it.contains(['/', '?', '#', '@', ' ', '*'])) {
         Some(_) => Ok(url),
         None => Err("expected http://HOST[:PORT] or https://HOST[:PORT], without a path"),
     }
+}
+
+fn public_url(url: &str) -> Result<String, &'static str> {
+    const EXPECTED: &str =
+        "expected http[s]://HOST[:PORT][/PATH], with letters, digits, - and _ in the path";
+    let url = url.trim_end_matches('/');
+    let (site, path) = url.split_at(url.match_indices('/').nth(2).map_or(url.len(), |(at, _)| at));
+    if path.contains("//")
+        || !path.chars().all(|it| it.is_ascii_alphanumeric() || "/-_".contains(it))
+    {
+        return Err(EXPECTED);
+    }
+    Ok(origin(site).map_err(|_| EXPECTED)? + path)
 }
 
 pub(crate) fn run(args: &ConsoleArgs) -> Result<(), Failure> {
     let options = Options {
         public_url: args.url.clone(),
         allowed_hosts: args.allow_host.clone(),
+        allowed_origins: args.allow_origin.clone(),
+        trusted_proxies: args.trusted_proxy.clone(),
+        cluster_name: args.cluster_name.clone(),
         is_read_only: args.read_only,
         session_lifetime: args.session_lifetime,
         oidc: args.oidc.options()?,

@@ -12,7 +12,7 @@ use crate::context::Context;
 use crate::http::{self, Response};
 use crate::problem::{Problem, Result};
 
-const RECORDS_MAX: usize = 10_000;
+pub(crate) const RECORDS_MAX: usize = 100_000;
 const HEADERS_MAX: usize = 1000;
 
 /// How keys and values are written in a request.
@@ -21,8 +21,8 @@ enum Format {
     Binary,
     Text,
     Json,
-    /// JSON that is encoded with a registered schema.
-    Schema,
+    /// JSON that is encoded with a schema of this type.
+    Schema(&'static str),
 }
 
 impl Format {
@@ -34,7 +34,9 @@ impl Format {
             Some("binary") => Ok(Self::Binary),
             Some("text") => Ok(Self::Text),
             Some("json") => Ok(Self::Json),
-            Some("avro" | "protobuf" | "jsonschema") => Ok(Self::Schema),
+            Some("avro") => Ok(Self::Schema("AVRO")),
+            Some("protobuf") => Ok(Self::Schema("PROTOBUF")),
+            Some("jsonschema") => Ok(Self::Schema("JSON")),
             _ => Err(Problem::new(
                 StatusCode::UNSUPPORTED_MEDIA_TYPE,
                 "the Content-Type must be application/vnd.kafka.FORMAT.v2+json, with the format json, text, binary, \
@@ -43,10 +45,18 @@ impl Format {
         }
     }
 
+    /// Equal keys must have equal bytes, however the client's library spells JSON.
+    fn read_key(self, key: &[u8]) -> std::result::Result<Bytes, &'static str> {
+        match self {
+            Self::Json | Self::Schema(_) => Ok(json::compact(&String::from_utf8_lossy(key)).into()),
+            Self::Text | Self::Binary => self.read(key),
+        }
+    }
+
     fn read(self, value: &[u8]) -> std::result::Result<Bytes, &'static str> {
         let text = || json::string(value).ok_or("must be a string");
         match self {
-            Self::Json | Self::Schema => Ok(Bytes::copy_from_slice(value)),
+            Self::Json | Self::Schema(_) => Ok(Bytes::copy_from_slice(value)),
             Self::Text => Ok(text()?.into_owned().into()),
             Self::Binary => {
                 BASE64_STANDARD.decode(text()?).map(Bytes::from).map_err(|_| "must be in Base64")
@@ -66,29 +76,44 @@ pub(crate) async fn produce(
         .map(str::parse)
         .transpose()
         .map_err(|_| Problem::not_found("a partition is a number"))?;
+    let count =
+        json::elements(json::member(body, "records").unwrap_or_default()).take(RECORDS_MAX).count();
+    let _memory = ctx.console.produced.take(topic, count).await;
     let mut records = parse(body, format, topic)?;
-    let partitions = position::find_topic(ctx.admin(), topic).await?.partitions;
-    let choices =
-        if format == Format::Schema { schema_choices(body, &records)? } else { [None, None] };
-    let mut encoder = Box::pin(Encoder::new(ctx.admin(), topic, choices, None)).await?;
+    let metadata = position::find_topic(ctx.admin(), topic).await?;
+    let choices = match format {
+        Format::Schema(kind) => schema_choices(body, kind, &records)?,
+        _ => [None, None],
+    };
+    let drafts = choices.clone().map(|choice| match choice {
+        Some(SchemaChoice::Inline(schema)) => Some(SchemaChoice::Draft(schema)),
+        other => other,
+    });
+    // A request that is refused registers no schema.
+    if drafts != choices {
+        let mut trial = Box::pin(Encoder::new(ctx.admin(), topic, drafts, None)).await?;
+        records.iter().try_for_each(|record| trial.encode(record.clone()).map(drop))?;
+    }
     for record in &mut records {
-        *record = encoder.encode(ProducerRecord {
-            partition: partition.or(record.partition),
-            ..record.clone()
-        })?;
-        if let Some(missing) = record.partition.filter(|it| !partitions.contains_key(it)) {
+        record.partition = partition.or(record.partition);
+        if let Some(missing) = record.partition.filter(|it| !metadata.partitions.contains_key(it)) {
             return Err(Problem::not_found(format_args!(
                 "topic {topic} has no partition {missing}"
             )));
         }
     }
+    let mut encoder = Box::pin(Encoder::new(ctx.admin(), topic, choices, None)).await?;
+    for record in &mut records {
+        *record = encoder.encode(std::mem::take(record))?;
+    }
+    let producer = ctx.session.producer().for_request(topic, metadata);
     let mut deliveries = Vec::new();
     for record in records {
         // After one failure to queue, the others would each wait for the same error.
         let failed = deliveries.last().and_then(|it: &Result<_>| it.as_ref().err().cloned());
         deliveries.push(match failed.filter(|it| it.status != StatusCode::UNPROCESSABLE_ENTITY) {
             Some(problem) => Err(problem),
-            None => ctx.session.producer().send(record).await.map_err(Problem::from),
+            None => producer.send(record).await.map_err(Problem::from),
         });
     }
     let mut results = Vec::new();
@@ -105,28 +130,45 @@ pub(crate) async fn produce(
             json!({ "error_code": it.status.as_u16(), "error": it.message, "message": it.message })
         }
     });
-    let body = json!({ "offsets": offsets.collect::<Vec<_>>() });
-    Ok(http::bytes(StatusCode::OK, "application/vnd.kafka.v2+json", body.to_string()))
+    let offsets: Vec<_> = offsets.map(|it| it.to_string()).collect();
+    let mut members = vec![format!(r#""offsets":[{}]"#, offsets.join(","))];
+    if let Format::Schema(_) = format {
+        members.extend(Part::ALL.map(|part| {
+            format!(r#""{}_schema_id":{}"#, part.name(), json!(encoder.schema_id(part)))
+        }));
+    }
+    Ok(http::bytes(
+        StatusCode::OK,
+        "application/vnd.kafka.v2+json",
+        format!("{{{}}}", members.join(",")),
+    ))
 }
 
 fn number<T: std::str::FromStr>(value: &[u8]) -> Option<T> {
     str::from_utf8(value).ok()?.parse().ok()
 }
 
-/// Values always have a schema, and keys only if the request names one.
-fn schema_choices(body: &[u8], records: &[ProducerRecord]) -> Result<[Option<SchemaChoice>; 2]> {
+/// Values always have a schema, and keys if the request or the topic has one for them.
+fn schema_choices(
+    body: &[u8],
+    kind: &str,
+    records: &[ProducerRecord],
+) -> Result<[Option<SchemaChoice>; 2]> {
     let choose = |part: Part| {
         let field = |suffix: &str| {
             json::member(body, &format!("{}_schema{suffix}", part.name()))
                 .filter(|it| *it != b"null")
         };
-        match (field("_id").map(number), field("")) {
+        let is_used = records.iter().any(|it| [&it.key, &it.value][part as usize].is_some());
+        match (field("_id").map(number), field("").map(json::string)) {
             (Some(Some(id)), _) => Ok(Some(SchemaChoice::Id(id))),
-            (None, None) => Ok((part == Part::Value
-                && records.iter().any(|it| it.value.is_some()))
-            .then_some(SchemaChoice::Topic)),
+            (None, Some(Some(text))) => Ok(Some(SchemaChoice::Inline(
+                json!({ "schemaType": kind, "schema": String::from_utf8_lossy(&text) }),
+            ))),
+            (None, None) if part == Part::Key => Ok(is_used.then_some(SchemaChoice::TopicIfAny)),
+            (None, None) => Ok(is_used.then_some(SchemaChoice::Topic)),
             _ => Err(Problem::invalid(format_args!(
-                "register the schema, and give its number in {}_schema_id",
+                "{0}_schema_id must be a number, and {0}_schema a string",
                 part.name()
             ))),
         }
@@ -164,7 +206,7 @@ fn parse_record(item: &[u8], format: Format) -> std::result::Result<ProducerReco
     let mut record = ProducerRecord::default();
     for (name, value) in json::members(item).filter(|(_, value)| *value != b"null") {
         let result = match &*name {
-            b"key" => format.read(value).map(|it| record.key = Some(it)),
+            b"key" => format.read_key(value).map(|it| record.key = Some(it)),
             b"value" => format.read(value).map(|it| record.value = Some(it)),
             b"partition" => {
                 number(value).map(|it| record.partition = Some(it)).ok_or("must be an integer")

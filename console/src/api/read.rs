@@ -6,35 +6,22 @@ use base64::prelude::{BASE64_STANDARD, Engine as _};
 use client::admin::{CommittedOffset, OffsetSpec};
 use hyper::StatusCode;
 use records::codec::Part;
-use records::position::Start;
+use records::position::find_topic;
 use serde_json::{Value, json};
 
 use crate::context::Context;
-use crate::cursor::{Cursor, isolation_of};
-use crate::http::{self, Request, Response};
+use crate::http::{self, Response};
+use crate::live::{self, Render};
 use crate::problem::{Problem, Result};
-use crate::scan::{Found, Mode, Scan};
+use crate::reader::{Cursor, Follower, Found, Gap, Order, Query, Reader};
 
 const LIMIT_DEFAULT: usize = 100;
 const LIMIT_MAX: usize = 10_000;
 const WAIT_MAX_MS: u64 = 30_000;
-const FETCH_WAIT: Duration = Duration::from_millis(250);
-
-/// Refuses unknown parameters, because a misspelled filter would return every record.
-pub(crate) fn check_parameters(request: &Request, extra: &[&str]) -> Result<()> {
-    const COMMON: [&str; 7] =
-        ["cursor", "group", "from", "partition", "where", "decode", "uncommitted"];
-    match request.fields().find(|(name, _)| !COMMON.contains(name) && !extra.contains(name)) {
-        Some((name, _)) => Err(Problem::invalid(format_args!(
-            "unknown parameter `{name:.100}`; hint: /openapi.json lists the parameters"
-        ))),
-        None => Ok(()),
-    }
-}
 
 pub(crate) async fn read(ctx: &Context, topic: &str) -> Result<Response> {
     let (request, clock) = (&ctx.request, &ctx.console.world.clock);
-    check_parameters(request, &["limit", "timeout"])?;
+    request.expect_only(&[&Query::PARAMETERS, &["limit", "timeout", "order", "to"]])?;
     let limit = request.number("limit")?.unwrap_or(LIMIT_DEFAULT);
     let wait_ms = request.number("timeout")?.unwrap_or(0);
     if !(1..=LIMIT_MAX).contains(&limit) || wait_ms > WAIT_MAX_MS {
@@ -43,37 +30,59 @@ pub(crate) async fn read(ctx: &Context, topic: &str) -> Result<Response> {
         )));
     }
     let deadline = clock.tick() + Duration::from_millis(wait_ms);
-    let cursor = Cursor::of_request(ctx.admin(), topic, request, Start::Beginning).await?;
-    let end = cursor.bound(ctx.admin(), topic, OffsetSpec::Latest, isolation_of(request)).await?;
-    let mode = Mode::of_request(request, Mode::BROWSE.wait);
-    let mut scan =
-        Scan::new(ctx.admin().cluster().clone(), topic, cursor, request, mode)?.until(end);
-    let mut found = {
-        let _turn = ctx.console.scans.acquire().await;
-        scan.step(limit).await?
-    };
-    let mut is_at_end = scan.is_finished();
-    if found.is_empty() && is_at_end && clock.tick() < deadline {
-        let _permit = ctx.console.admit_stream()?;
-        scan = Scan::new(
-            ctx.session.new_cluster(),
-            topic,
-            scan.cursor,
-            request,
-            Mode { wait: FETCH_WAIT, ..mode },
-        )?;
-        while found.is_empty() && clock.tick() < deadline {
-            found = scan.step(limit).await?;
+    let query = Query::parse(request)?;
+    let order = query.order;
+    let may_wait = query.order == Order::Oldest && query.to.is_none();
+    let mut reader = Reader::open(ctx, topic, query).await?;
+    let mut step = reader.step(limit).await?;
+    if may_wait && step.records.is_empty() && !reader.can_continue() && clock.tick() < deadline {
+        let mut follower = Follower::new(ctx, reader).await?;
+        while step.records.is_empty()
+            && !step.gaps.iter().any(|it| it.reason.is_passed())
+            && clock.tick() < deadline
+        {
+            step = Box::pin(follower.next(limit)).await?;
         }
-        scan.cursor.check(ctx.admin(), topic).await?;
-        is_at_end = found.is_empty();
+        reader = follower.reader;
     }
-    let body = json!({ "records": live_records(&found), "cursor": scan.cursor.to_string(), "atEnd": is_at_end });
-    Ok(http::json(StatusCode::OK, &body))
+    let outage = reader.outage();
+    let is_at_end = !reader.can_continue() && outage.is_none();
+    if let Some(problem) = outage.filter(|_| step.records.is_empty() && !reader.can_continue()) {
+        return Err(problem);
+    }
+    let gaps = if step.gaps.is_empty() {
+        String::new()
+    } else {
+        format!(r#""gaps":{},"#, Json.gaps(&step.gaps))
+    };
+    let cursor = match order {
+        Order::Oldest => reader.cursor().to_string(),
+        Order::Newest => format!("{}.{}", reader.cursor(), reader.end()),
+    };
+    let body = format!(
+        r#"{{"atEnd":{is_at_end},"cursor":"{cursor}",{gaps}"records":{}}}"#,
+        Json.records(&step.records)
+    );
+    Ok(http::bytes(StatusCode::OK, "application/json", ctx.console.memory.track(body)))
 }
 
-pub(crate) fn live_records(found: &[Found]) -> Value {
-    found.iter().map(record_json).collect()
+pub(crate) async fn follow(ctx: &Context, topic: &str) -> Result<Response> {
+    ctx.request.expect_only(&[&Query::PARAMETERS, &["topic"]])?;
+    live::stream(ctx, topic, Query::parse(&ctx.request)?, Box::new(Json)).await
+}
+
+struct Json;
+
+impl Render for Json {
+    /// Each record becomes text at once, which is much smaller than its tree.
+    fn records(&self, records: &[Found]) -> String {
+        let records: Vec<_> = records.iter().map(|it| record_json(it).to_string()).collect();
+        format!("[{}]", records.join(","))
+    }
+
+    fn gaps(&self, gaps: &[Gap]) -> String {
+        gaps.iter().map(Gap::to_json).collect::<Value>().to_string()
+    }
 }
 
 /// Stores bytes as `NAME` if they are UTF-8, and otherwise as `NAMEBase64`.
@@ -130,14 +139,14 @@ pub(crate) async fn commit(ctx: &Context, topic: &str) -> Result<Response> {
     };
     let cursor = Cursor::parse(&cursor)
         .map_err(|cause| Problem::invalid(format_args!("cursor: {cause}")))?;
-    cursor.check(ctx.admin(), topic).await?;
-    let end = cursor
-        .bound(ctx.admin(), topic, OffsetSpec::Latest, client::Isolation::Uncommitted)
+    cursor.check(topic, &find_topic(ctx.admin(), topic).await?)?;
+    let partitions = cursor.positions(topic).into_keys().collect();
+    let ends = ctx
+        .admin()
+        .offsets_or_end(OffsetSpec::Latest, &partitions, client::Isolation::Uncommitted)
         .await?;
-    if let Some((partition, _)) = cursor
-        .offsets
-        .iter()
-        .find(|(it, offset)| end.offsets.get(it).is_some_and(|end| *offset > end))
+    if let Some((partition, _)) =
+        ends.iter().find(|(it, end)| cursor.offsets[&it.partition] > **end)
     {
         return Err(Problem::invalid(format_args!(
             "the cursor is past the end of partition {partition}"

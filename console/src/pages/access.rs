@@ -137,7 +137,7 @@ fn acl_fields(acl: &Acl) -> [(&str, &str); 7] {
     ]
 }
 
-fn acl_of(ctx: &Context) -> Result<Acl> {
+fn acl_of(ctx: &Context, operation: &str) -> Result<Acl> {
     let request = &ctx.request;
     let invalid = |name: &str| Problem::invalid(format_args!("{name} is not valid"));
     let (principal, resource_type) = (
@@ -161,8 +161,7 @@ fn acl_of(ctx: &Context) -> Result<Acl> {
             format!("User:{principal}")
         },
         host: request.required("host").unwrap_or("*").to_owned(),
-        operation: Operation::parse(request.text("operation"))
-            .ok_or_else(|| invalid("operation"))?,
+        operation: Operation::parse(operation).ok_or_else(|| invalid("operation"))?,
         permission: Permission::parse(request.text("permission"))
             .ok_or_else(|| invalid("permission"))?,
     })
@@ -222,24 +221,44 @@ pub(crate) async fn acls(ctx: &Context) -> Result<Page> {
         "Without ACLs, only super users have rights, unless the cluster allows everyone by default.",
         content,
     );
-    Ok(Page::new("acls", "ACLs", content).with_actions(form_button(
-        ctx,
-        "Add an ACL",
-        "acl/add",
-        "Add",
-        &fields,
-    )))
+    let actions = html! {
+        (form_button(ctx, "Allow an application", "acl/allow", "Allow", &application_fields()))
+        (form_button(ctx, "Add an ACL", "acl/add", "Add", &fields))
+    };
+    Ok(Page::new("acls", "ACLs", content).with_actions(actions))
+}
+
+fn application_fields() -> Markup {
+    html! {
+        (super::widgets::hidden(&[("permission", "Allow"), ("type", "Topic")]))
+        div.columns { label { "User" input name="principal" required; } (select("As", "role", &["Producer", "Consumer"], "")) }
+        div.columns { label { "Topic" input name="name" required; } label { "Group, for a consumer" input name="group"; } }
+        (select("These names are", "pattern", &["Literal", "Prefixed"], ""))
+    }
 }
 
 pub(crate) async fn add_acl(ctx: &Context) -> Result<Outcome> {
-    let acl = acl_of(ctx)?;
-    check_acl(&acl).map_err(Problem::invalid)?;
-    ctx.admin().create_acls(&[acl]).await?;
-    Ok(Outcome::done("Added the ACL"))
+    let request = &ctx.request;
+    let mut acls = match request.text("role") {
+        "" => vec![acl_of(ctx, request.text("operation"))?],
+        "Producer" => vec![acl_of(ctx, "Write")?, acl_of(ctx, "Describe")?],
+        "Consumer" => vec![acl_of(ctx, "Read")?, acl_of(ctx, "Describe")?],
+        _ => return Err(Problem::invalid("role is not valid")),
+    };
+    if request.text("role") == "Consumer" {
+        acls.push(Acl {
+            resource_type: ResourceType::Group,
+            resource_name: request.required("group")?.to_owned(),
+            ..acls[0].clone()
+        });
+    }
+    acls.iter().try_for_each(check_acl).map_err(Problem::invalid)?;
+    ctx.admin().create_acls(&acls).await?;
+    Ok(Outcome::done(format!("Added {}", pluralize(acls.len(), "ACL"))))
 }
 
 pub(crate) async fn delete_acl(ctx: &Context) -> Result<Outcome> {
-    let acl = acl_of(ctx)?;
+    let acl = acl_of(ctx, ctx.request.text("operation"))?;
     if !is_confirmed(ctx) {
         let consequence = html! { p { "This removes " (acl.permission.name()) " " (acl.operation.name()) " on " (resource(&acl)) " for " strong.name { (visible(&acl.principal)) } "." } };
         return Ok(ask(ctx, "Delete the ACL?", &consequence, "Delete the ACL", &[]));

@@ -12,6 +12,7 @@ use super::widgets::{
 };
 use super::{Outcome, Page};
 use crate::context::Context;
+use crate::http::local;
 use crate::problem::{Problem, Result};
 
 pub(crate) async fn list(ctx: &Context) -> Result<Page> {
@@ -47,7 +48,7 @@ pub(crate) async fn list(ctx: &Context) -> Result<Page> {
             @if shown.is_empty() {
                 (empty("No deleted topics", &advice))
             } @else {
-                (table(&["Topic", "Declared by", "Deleted (UTC)", "#Purged in", "#Partitions", "#On disk", ""], &rows)) (links)
+                (table(&["Topic", "Declared by", "Deleted", "#Purged in", "#Partitions", "#On disk", ""], &rows)) (links)
             }
         }
     };
@@ -73,18 +74,19 @@ pub(crate) async fn undelete(ctx: &Context) -> Result<Outcome> {
         let name =
             Some(ctx.request.text("as").trim()).filter(|it| !it.is_empty()).unwrap_or(&topic.name);
         let settings = BTreeMap::from_iter(
-            ctx.request.flag("keep").then(|| ("retention.ms".to_owned(), "-1".to_owned())),
+            ctx.request.flag("keep")?.then(|| ("retention.ms".to_owned(), "-1".to_owned())),
         );
         // The question was about the topic that has the former name.
-        let may_swap = ctx.request.flag("swap") && *name == *topic.name;
+        let may_swap = ctx.request.flag("swap")? && *name == *topic.name;
         admin.undelete_topic(topic.topic_id, name, may_swap, &settings).await?;
         return Ok(Outcome::Done {
             message: format!("Undeleted {name}"),
-            next: Some("/ui/topics".to_owned()),
+            next: Some(local("/ui/topics")),
         });
     }
     let retention_ms = admin.retention_on_return(&topic.name, topic.retention_ms).await?;
     let preview = admin.preview_undelete(&topic, retention_ms).await?;
+    let is_expiry_unknown = preview.offline_partitions > 0 && retention_ms >= 0;
     let is_taken = admin.topics(None).await?.topics.contains_key(&*topic.name);
     let consequence = html! {
         p { strong.name { (&*topic.name) } " returns with " (count(preview.records)) " records, its settings, and the offsets of its groups." }
@@ -96,7 +98,9 @@ pub(crate) async fn undelete(ctx: &Context) -> Result<Outcome> {
         }
         @if preview.expired > 0 {
             p { strong { (count(preview.expired)) " records are older than its retention of " (age(retention_ms)) ", and would expire." } }
-            label.check { input type="checkbox" name="keep" value="true" checked[preview.expired == preview.records]; "Keep them: set retention.ms to -1" }
+        }
+        @if preview.expired > 0 || is_expiry_unknown {
+            label.check { input type="checkbox" name="keep" value="true" checked[preview.expired == preview.records || is_expiry_unknown]; "Keep them: set retention.ms to -1" }
         }
     };
     Ok(ask(ctx, "Undelete the topic?", &consequence, "Undelete the topic", &[]))

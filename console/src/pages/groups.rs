@@ -5,20 +5,21 @@ use std::collections::{BTreeMap, BTreeSet};
 use client::admin::protection::{Change, ObjectKind};
 use client::admin::{GroupDescription, GroupKind, GroupReset, OffsetSpec, ShareOffset};
 use client::{Isolation, TopicPartition};
-use diagnostics::facts::rows;
+use diagnostics::facts::{Facts, OffsetFacts, rows};
 use diagnostics::text::pluralize;
 use maud::{Markup, html};
 use records::position;
 
 use super::chart::chart;
 use super::widgets::{
-    UNKNOWN, action_button, age, ask, badge, card, count, empty, form_button, group_link, hidden,
-    is_confirmed, is_searched, paginate, rate, search, shorten, size, stat, table, topic_link,
+    Column, UNKNOWN, action_button, age, ask, badge, card, count, count_or_unknown, empty,
+    form_button, group_link, hidden, is_confirmed, is_searched, missing_groups, paginate, rate,
+    search, shorten, size, sorted_table, stat, table, topic_link,
 };
 use super::{Outcome, Page, declared, queues};
 use crate::context::Context;
+use crate::http::local;
 use crate::problem::{Problem, Result};
-use crate::sample::GROUPS_MAX;
 use crate::sessions::random_token;
 
 /// The rows of a reset's preview, and the members that a page lists.
@@ -39,41 +40,54 @@ fn kind_name(kind: &str) -> &str {
     if kind == "share" { "queue" } else { kind }
 }
 
-pub(crate) async fn list(ctx: &Context) -> Result<Page> {
-    let (facts, mut listed) =
-        (ctx.session.samples.current(ctx.admin()).await?, ctx.admin().list_groups().await?);
-    let sampled: BTreeMap<_, _> =
-        rows::groups(&facts).into_iter().map(|it| (it.name.clone(), it)).collect();
-    let is_partial = listed.len() > GROUPS_MAX;
-    listed.retain(|it| is_searched(ctx, &it.id));
-    listed.sort_by(|a, b| a.id.cmp(&b.id));
-    let (shown, links) = paginate(ctx, &listed);
-    let rows = html! {
-        @for group in shown {
-            tr {
-                td { (group_link(&group.id)) }
-                td { (state_badge(&group.state)) }
-                @if let Some(row) = sampled.get(&group.id) {
-                    @let topics: BTreeSet<_> = facts.groups[&group.id].offsets.iter().map(|it| &it.topic).collect();
-                    td { (kind_name(&row.kind)) }
-                    td { @for topic in topics.iter().take(2) { (topic_link(topic)) " " } @if topics.len() > 2 { "and " (topics.len() - 2) " more" } }
-                    td.number { (row.members) }
-                    td.number { (rate(row.records_out_per_second)) }
-                    td.number { (count(row.lag)) }
-                } @else {
-                    td.muted colspan="5" { (UNKNOWN) }
-                }
-            }
-        }
+/// The lag of some offsets, unless the end of one's partition is unknown.
+pub(super) fn lag<'a>(
+    facts: &Facts,
+    offsets: impl IntoIterator<Item = &'a OffsetFacts>,
+) -> Option<i64> {
+    let is_known = |it: &OffsetFacts| {
+        facts.partition(&it.topic, it.partition).is_none_or(|it| it.end.is_some())
     };
+    offsets.into_iter().map(|it| is_known(it).then(|| facts.lag(it))).sum()
+}
+
+pub(crate) async fn list(ctx: &Context) -> Result<Page> {
+    let facts = ctx.session.samples.current(ctx.admin()).await?;
+    let offsets = |row: &rows::GroupRow| &facts.groups[&row.name].offsets;
+    let lag = |row: &rows::GroupRow| lag(&facts, offsets(row)).filter(|_| !offsets(row).is_empty());
+    let mut listed = rows::groups(&facts);
+    listed.retain(|row| {
+        is_searched(ctx, &row.name) || offsets(row).iter().any(|it| is_searched(ctx, &it.topic))
+    });
+    let columns: [Column<'_, rows::GroupRow>; 7] = [
+        ("Group", None),
+        ("State", None),
+        ("Type", None),
+        ("Topics", None),
+        ("Members", Some(&|it| Some(it.members as i64))),
+        ("Records out", Some(&|it| it.records_out_per_second.map(|it| it.ceil() as i64))),
+        ("Lag", Some(&lag)),
+    ];
+    let list = sorted_table(ctx, &columns, &mut listed, |row| {
+        html! {
+            @let topics: BTreeSet<_> = offsets(row).iter().map(|it| &it.topic).collect();
+            td { (group_link(&row.name)) }
+            td { (state_badge(&row.state)) }
+            td { (kind_name(&row.kind)) }
+            td { @for topic in topics.iter().take(2) { (topic_link(topic)) " " } @if topics.len() > 2 { "and " (topics.len() - 2) " more" } }
+            td.number { (row.members) }
+            td.number { (rate(row.records_out_per_second)) }
+            td.number { (count_or_unknown(lag(row))) }
+        }
+    });
     let content = html! {
-        (search(ctx, "Filter groups"))
+        (search(ctx, "Filter by group or topic"))
         div.card id="groups" data-live {
+            (missing_groups(&facts))
             @if listed.is_empty() {
                 (empty("No groups", "Start one with `klamm consume TOPIC --group NAME`. Groups that you may not describe are not listed."))
             } @else {
-                (table(&["Group", "State", "Type", "Topics", "#Members", "#Records out", "#Lag"], &rows)) (links)
-                @if is_partial { p.muted { "The list measures " (GROUPS_MAX) " groups. Open another one to see its lag." } }
+                (list)
             }
         }
     };
@@ -180,11 +194,12 @@ pub(crate) async fn page(ctx: &Context) -> Result<Page> {
                 (stat("State", state_badge(&group.state)))
                 (stat("Type", kind_name(group.kind.name())))
                 (stat("Members", size(group.members.len())))
-                (stat("Lag", count(lag)))
-                (stat("Oldest unread record", age(lag_ms)))
+                (stat("Lag", html! { @if positions.iter().any(|it| it.lag.is_none()) { "at least " } (count(lag)) }))
+                (stat(if group.kind == GroupKind::Share { "Oldest job" } else { "Oldest unread record" }, age(lag_ms)))
             }
-            div.columns { (chart("Lag in records", &history, &[(0, "Now")])) (chart("Lag in seconds", &history, &[(1, "Now")])) }
+            @if group.kind == GroupKind::Share { (queues::jobs(&offsets)) }
             @if let Some(section) = dead_letters { (section) }
+            div.columns { (chart("Lag in records", &history, &[(0, "Now")])) (chart("Lag in seconds", &history, &[(1, "Now")])) }
             (card("Partitions", &show_positions(ctx, &positions, &group)))
             (card("Members", &members(&group)))
         }
@@ -262,7 +277,7 @@ pub(crate) async fn reset(ctx: &Context) -> Result<Outcome> {
         let reset = GroupReset {
             group: id.to_owned(),
             token: request.required("token")?.to_owned(),
-            fence: request.flag("fence"),
+            fence: request.flag("fence")?,
             offsets,
         };
         admin.reset_group_offsets(&reset).await?;
@@ -327,7 +342,7 @@ pub(crate) async fn delete(ctx: &Context) -> Result<Outcome> {
         ctx.admin().delete_group(id).await?;
         return Ok(Outcome::Done {
             message: format!("Deleted {id}"),
-            next: Some("/ui/groups".to_owned()),
+            next: Some(local("/ui/groups")),
         });
     }
     let unwritten: u64 = offsets.values().map(|it| it.pending_dead_letters).sum();

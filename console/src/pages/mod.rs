@@ -4,8 +4,9 @@
 //! replaces them. A form with `data-action` is posted by a script, which gets an [`Outcome`].
 
 pub(crate) mod access;
+pub(crate) mod brokers;
 mod chart;
-mod connectors;
+pub(crate) mod connectors;
 mod declared;
 pub(crate) mod deleted_topics;
 pub(crate) mod flow;
@@ -15,8 +16,10 @@ pub(crate) mod overview;
 pub(crate) mod queues;
 pub(crate) mod records;
 pub(crate) mod schemas;
+pub(crate) mod settings;
 pub(crate) mod topics;
 pub(crate) mod transactions;
+mod units;
 pub(crate) mod widgets;
 
 use hyper::StatusCode;
@@ -24,12 +27,21 @@ use maud::{DOCTYPE, Markup, html};
 use serde_json::json;
 
 use crate::context::Context;
-use crate::http::{self, Response};
+use crate::http::{self, Response, local};
 use crate::problem::Problem;
 
 /// The sections of the navigation: each page's name and title.
 const NAVIGATION: [(&str, &[(&str, &str)]); 3] = [
-    ("Cluster", &[("overview", "Overview"), ("flow", "Flow"), ("mirrors", "Mirrors")]),
+    (
+        "Cluster",
+        &[
+            ("overview", "Overview"),
+            ("brokers", "Brokers"),
+            ("flow", "Flow"),
+            ("connectors", "Connectors"),
+            ("mirrors", "Mirrors"),
+        ],
+    ),
     (
         "Data",
         &[
@@ -65,6 +77,8 @@ impl Page {
 pub(crate) enum Outcome {
     /// It was done. The browser shows the message on the page `next`, or on the current one.
     Done { message: String, next: Option<String> },
+    /// It was done. The browser shows the message, and leaves the page as it is.
+    Notice(String),
     /// Nothing was changed. The browser shows this question in a dialog.
     Ask(Markup),
     /// Nothing was changed. The browser shows this in the form.
@@ -79,6 +93,7 @@ impl Outcome {
     pub(crate) fn into_response(self) -> Response {
         let body = match self {
             Self::Done { message, next } => json!({ "done": message, "next": next }),
+            Self::Notice(message) => json!({ "notice": message }),
             Self::Ask(question) => json!({ "ask": question.into_string() }),
             Self::Report(report) => json!({ "report": report.into_string() }),
         };
@@ -94,9 +109,9 @@ fn document(title: &str, body: &Markup) -> Markup {
                 meta charset="utf-8";
                 meta name="viewport" content="width=device-width, initial-scale=1";
                 title { (title) " · Klamm" }
-                link rel="icon" href="/assets/logo.svg";
-                link rel="stylesheet" href="/assets/console.css";
-                script type="module" src="/assets/console.mjs" blocking="render" {}
+                link rel="icon" href=(local("/assets/logo.svg"));
+                link rel="stylesheet" href=(local("/assets/console.css"));
+                script type="module" src=(local("/assets/console.mjs")) blocking="render" {}
             }
             body { (body) }
         }
@@ -104,7 +119,7 @@ fn document(title: &str, body: &Markup) -> Markup {
 }
 
 fn brand() -> Markup {
-    html! { a.brand href="/" { img src="/assets/logo.svg" alt="" width="26" height="26"; "Klamm" } }
+    html! { a.brand href=(local("/")) { img src=(local("/assets/logo.svg")) alt="" width="26" height="26"; "Klamm" } }
 }
 
 /// A page without the navigation.
@@ -118,15 +133,17 @@ pub(crate) fn bare(title: &str, content: &Markup) -> Markup {
 pub(crate) fn render(ctx: &Context, status: StatusCode, page: &Page) -> Response {
     let mut entries = NAVIGATION.iter().flat_map(|(_, entries)| *entries);
     let parent = entries.find(|(name, title)| *name == page.section && *title != page.title);
+    let cluster = cluster_name(ctx);
     let body = html! {
         a.skip href="#main" { "Skip to the content" }
         header.sidebar {
             (brand())
+            p.cluster { span.unseen { "Cluster " } (cluster) }
             nav aria-label="Pages" {
                 @for (heading, entries) in NAVIGATION {
                     p.heading { (heading) }
                     @for (name, title) in entries {
-                        a href={ "/ui/" (name) } aria-current=[(*name == page.section).then_some("page")] { (title) }
+                        a href={ (local("/ui/")) (name) } aria-current=[(*name == page.section).then_some("page")] { (title) }
                     }
                 }
             }
@@ -136,7 +153,7 @@ pub(crate) fn render(ctx: &Context, status: StatusCode, page: &Page) -> Response
             p.notice.bad id="offline" role="alert" hidden {}
             div.title {
                 div {
-                    @if let Some((name, title)) = parent { a.parent href={ "/ui/" (name) } { (title) } }
+                    @if let Some((name, title)) = parent { a.parent href={ (local("/ui/")) (name) } { (title) } }
                     h1 { (page.title) }
                 }
                 div.actions { (page.actions) }
@@ -146,7 +163,16 @@ pub(crate) fn render(ctx: &Context, status: StatusCode, page: &Page) -> Response
             div id="toast" role="status" {}
         }
     };
-    http::html(status, document(&page.title, &body))
+    http::html(status, document(&format!("{} · {cluster}", page.title), &body))
+}
+
+fn cluster_name(ctx: &Context) -> String {
+    let environment = &ctx.console.environment;
+    let declared = || {
+        Some(environment.resources().iter().find(|it| it.kind() == crds::Kind::Cluster)?.key().name)
+    };
+    let address = || environment.target().bootstrap.first().cloned();
+    ctx.console.options.cluster_name.clone().or_else(declared).or_else(address).unwrap_or_default()
 }
 
 fn account(ctx: &Context) -> Markup {
@@ -156,8 +182,8 @@ fn account(ctx: &Context) -> Markup {
                 p.open { strong { "Open console. " } "The cluster has no login, so anyone who reaches this address has these rights." }
             }
             @if ctx.console.options.is_read_only { p { (widgets::badge("info", "Read-only")) } }
-            @if let Some(user) = &ctx.session.user {
-                form method="post" action="/logout" { span.user { (user) } button.small { "Log out" } }
+            @if let Some(user) = ctx.session.display_name() {
+                form method="post" action=(local("/logout")) { span.user { (user) } button.small { "Log out" } }
             }
             button.small id="theme" type="button" { "Light or dark" }
         }

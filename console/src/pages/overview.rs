@@ -38,6 +38,7 @@ pub(crate) async fn page(ctx: &Context) -> Result<Page> {
     let content = html! {
         div.stack id="overview" data-live {
             (health(&diagnosis))
+            (super::widgets::missing_groups(&facts))
             dl.stats {
                 (stat("Brokers up", format!("{} of {}", facts.brokers.values().filter(|it| it.is_up).count(), facts.brokers.len())))
                 (stat("Topics", size(topics.clone().count())))

@@ -17,7 +17,7 @@ use super::widgets::{
 };
 use super::{Outcome, Page, declared};
 use crate::context::Context;
-use crate::http::url;
+use crate::http::{local, url};
 use crate::problem::{Problem, Result};
 
 const FORMATS: [&str; 3] = ["AVRO", "PROTOBUF", "JSON"];
@@ -52,15 +52,12 @@ pub(crate) async fn list(ctx: &Context) -> Result<Page> {
         all => all?,
     };
     let subjects: Vec<_> = items(&all).iter().map(text).filter(|it| is_searched(ctx, it)).collect();
-    let ((shown, links), mut latest) = (paginate(ctx, &subjects), Vec::new());
-    for subject in shown {
-        // A subject that was deleted in the meantime has empty cells.
-        latest.push(
-            get(ctx.admin(), &format!("{}/latest", versions_path(subject)))
-                .await
-                .unwrap_or_default(),
-        );
-    }
+    let (shown, links) = paginate(ctx, &subjects);
+    // A subject that was deleted in the meantime has empty cells.
+    let requests = shown.iter().map(async |subject| {
+        get(ctx.admin(), &format!("{}/latest", versions_path(subject))).await.unwrap_or_default()
+    });
+    let latest = futures_util::future::join_all(requests).await;
     let rows = html! {
         @for (subject, latest) in shown.iter().zip(&latest) {
             tr {
@@ -99,7 +96,7 @@ fn fields(subject: &Markup, latest: &Value) -> Markup {
         (select("Format", "format", &FORMATS, format_of(latest)))
         label { "Schema" textarea name="schema" rows="14" required spellcheck="false" { @if !latest.is_null() { (source(latest)) } } }
         label { "References, as JSON" input.code name="references" value=[references] placeholder=r#"[{"name": "a.proto", "subject": "a", "version": 1}]"#; }
-        div { button.small formaction="/ui/schema/check" { "Check compatibility" } }
+        div { button.small formaction=(local("/ui/schema/check")) { "Check compatibility" } }
     }
 }
 
@@ -135,7 +132,7 @@ pub(crate) async fn page(ctx: &Context) -> Result<Page> {
         }
         section.card {
             @if let Some((number, other)) = &other {
-                form.status action="/ui/schema" {
+                form.status action=(local("/ui/schema")) {
                     h2 { "Changes from version " (number) }
                     (hidden(&[("subject", subject), ("version", &version.to_string())]))
                     select name="against" aria-label="Version to compare with" {
@@ -144,9 +141,9 @@ pub(crate) async fn page(ctx: &Context) -> Result<Page> {
                     button.small { "Compare" }
                 }
                 (difference(&source(other), &source(&shown)))
-            } @else {
-                pre { (source(&shown)) }
             }
+            div.status { h2 { "Version " (version) } (super::widgets::copy_button("the schema")) }
+            pre { (source(&shown)) }
             @for reference in items(&shown["references"]) {
                 p.muted { "Uses " code { (text(&reference["name"])) } " from "
                     a.name href=(subject_url(text(&reference["subject"]), &reference["version"].to_string())) { (text(&reference["subject"])) }
@@ -164,14 +161,18 @@ pub(crate) async fn page(ctx: &Context) -> Result<Page> {
 }
 
 fn difference(old: &str, new: &str) -> Markup {
+    const CONTEXT_LINES: usize = 4;
     let diff = TextDiff::configure().timeout(DIFF_TIMEOUT).diff_lines(old, new);
     html! {
         pre.diff {
-            @for change in diff.iter_all_changes() {
-                @match change.tag() {
-                    ChangeTag::Equal => span { "  " (change.value()) },
-                    ChangeTag::Delete => del { "- " (change.value()) },
-                    ChangeTag::Insert => ins { "+ " (change.value()) },
+            @for (index, hunk) in diff.grouped_ops(CONTEXT_LINES).iter().enumerate() {
+                @if index > 0 { span.muted { "  …" } }
+                @for change in hunk.iter().flat_map(|it| diff.iter_changes(it)) {
+                    @match change.tag() {
+                        ChangeTag::Equal => span { "  " (change.value()) },
+                        ChangeTag::Delete => del { "- " (change.value()) },
+                        ChangeTag::Insert => ins { "+ " (change.value()) },
+                    }
                 }
             }
         }
@@ -224,8 +225,5 @@ pub(crate) async fn delete(ctx: &Context) -> Result<Outcome> {
         return Ok(ask(ctx, "Delete the subject?", &consequence, "Delete the subject", &[]));
     }
     ctx.admin().registry("DELETE", &format!("/subjects/{}", escape(subject)), &Value::Null).await?;
-    Ok(Outcome::Done {
-        message: format!("Deleted {subject}"),
-        next: Some("/ui/schemas".to_owned()),
-    })
+    Ok(Outcome::Done { message: format!("Deleted {subject}"), next: Some(local("/ui/schemas")) })
 }

@@ -5,56 +5,82 @@ use std::collections::{BTreeMap, BTreeSet};
 use client::admin::protection::{Change, ObjectKind};
 use client::admin::{ConfigEntry, ConfigResource, ConfigSource, NewTopic, OffsetSpec};
 use client::{Isolation, TopicMetadata, TopicPartition};
-use diagnostics::facts::{Facts, rows};
-use diagnostics::text::{bytes, pluralize};
+use diagnostics::facts::{Facts, GroupFacts, rows};
+use diagnostics::text::pluralize;
 use maud::{Markup, html};
 use records::position::find_topic;
 
 use super::widgets::{
-    UNKNOWN, action_button, ask, badge, card, count, empty, form_button, group_link, hidden,
-    is_confirmed, is_searched, paginate, problem, rate, search, size, stat, table, topic_link,
+    Column, UNKNOWN, action_button, ask, badge, card, count, count_or_unknown, empty, form_button,
+    group_link, hidden, is_confirmed, is_searched, missing_groups, paginate, problem, rate, search,
+    size, sorted_table, stat, table, topic_link,
 };
-use super::{Outcome, Page, declared};
+use super::{Outcome, Page, declared, settings};
 use crate::context::Context;
-use crate::http::url;
+use crate::http::{local, url};
 use crate::problem::{Problem, Result};
+use crate::reader::{Cursor, Query, Reader};
 
-/// Settings with which a topic can lose records.
-const DELETING_SETTINGS: [&str; 5] = [
-    "cleanup.policy",
-    "retention.ms",
-    "retention.bytes",
-    "delete.retention.ms",
-    "remote.storage.enable",
-];
+/// A topic in the list. What was not read is `None`.
+struct Listed {
+    row: rows::TopicRow,
+    records: Option<i64>,
+    lag: Option<i64>,
+}
+
+/// The number of offsets, which includes transaction markers and the gaps of compaction.
+fn record_count(facts: &Facts, name: &str) -> Option<i64> {
+    facts.topics.get(name)?.partitions.values().map(|it| Some((it.end? - it.start?).max(0))).sum()
+}
 
 pub(crate) async fn list(ctx: &Context) -> Result<Page> {
-    let facts = ctx.session.samples.current(ctx.admin()).await?;
-    let mut topics = rows::topics(&facts);
-    let shows_internal = ctx.request.text("q").starts_with('_');
-    topics.retain(|it| {
-        is_searched(ctx, &it.name) && (shows_internal || !facts.topics[&it.name].is_internal)
-    });
-    let (shown, links) = paginate(ctx, &topics);
-    let rows = html! {
-        @for topic in shown {
-            tr {
-                td { (topic_link(&topic.name)) }
-                td { (health(topic)) }
-                td.number { (size(topic.partitions)) }
-                td.number { (topic.replicas / topic.partitions.max(1)) }
-                td.number { (super::widgets::stored(&facts, topic.bytes)) }
-                td.number { (rate(topic.records_in_per_second)) }
-                td.number { (count(topic.lag)) }
-                td.number { a href=(records_url(&topic.name, "")) aria-label={ "Records of " (topic.name) } { "Records" } }
-            }
+    let mut facts = ctx.session.samples.current(ctx.admin()).await?;
+    if ctx.request.text("q").starts_with('_') {
+        std::rc::Rc::make_mut(&mut facts).topics.values_mut().for_each(|it| it.is_internal = false);
+    }
+    let read: BTreeSet<_> =
+        facts.groups.values().flat_map(|it| &it.offsets).map(|it| &it.topic).collect();
+    let listed = |row: rows::TopicRow| {
+        let records = record_count(&facts, &row.name);
+        Listed {
+            lag: (records.is_some() && read.contains(&row.name)).then_some(row.lag),
+            records,
+            row,
         }
     };
+    let mut topics: Vec<_> = rows::topics(&facts)
+        .into_iter()
+        .filter(|it| is_searched(ctx, &it.name))
+        .map(listed)
+        .collect();
+    let replicas = |it: &Listed| it.row.replicas / it.row.partitions.max(1);
+    let columns: [Column<'_, Listed>; 8] = [
+        ("Topic", None),
+        ("State", None),
+        ("Partitions", Some(&|it| Some(it.row.partitions as i64))),
+        ("Replicas", Some(&|it| Some(replicas(it) as i64))),
+        ("Records", Some(&|it| it.records)),
+        ("On disk", Some(&|it| Some(it.row.bytes))),
+        ("Records in", Some(&|it| it.row.records_in_per_second.map(|it| it.ceil() as i64))),
+        ("Lag", Some(&|it| it.lag)),
+    ];
+    let list = sorted_table(ctx, &columns, &mut topics, |topic @ Listed { row, .. }| {
+        html! {
+            td { (topic_link(&row.name)) }
+            td { (health(row)) }
+            td.number { (size(row.partitions)) }
+            td.number { (replicas(topic)) }
+            td.number { a href=(records_url(&row.name, "")) { span.unseen { "Records of " (row.name) ": " } (count_or_unknown(topic.records)) } }
+            td.number { (super::widgets::stored(&facts, row.bytes)) }
+            td.number { (rate(row.records_in_per_second)) }
+            td.number { (count_or_unknown(topic.lag)) }
+        }
+    });
     let content = html! {
         (search(ctx, "Filter topics; _ shows internal ones"))
         div.card id="topics" data-live {
             @if !topics.is_empty() {
-                (table(&["Topic", "State", "#Partitions", "#Replicas", "#On disk", "#Records in", "#Lag", ""], &rows)) (links)
+                (missing_groups(&facts)) (list)
             } @else if ctx.request.text("q").is_empty() {
                 (empty("No topics", "Create one here or with `klamm topic create`. Topics that you may not describe are not listed."))
             } @else {
@@ -68,10 +94,10 @@ pub(crate) async fn list(ctx: &Context) -> Result<Page> {
             label { "Partitions" input name="partitions" type="number" min="1" placeholder="The cluster's default"; }
             label { "Replicas" input name="replicas" type="number" min="1" placeholder="The cluster's default"; }
         }
-        label { "Settings, one per line" textarea name="settings" rows="3" placeholder="retention.ms=86400000" {} }
+        label { "Settings, one per line" textarea name="settings" rows="3" placeholder="retention.ms=7d" {} }
     };
     let actions = html! {
-        a.button href="/ui/topics/deleted" { "Recently deleted" }
+        a.button href=(local("/ui/topics/deleted")) { "Recently deleted" }
         (form_button(ctx, "Create a topic", "topic/create", "Create", &fields))
     };
     Ok(Page::new("topics", "Topics", content).with_actions(actions))
@@ -105,6 +131,7 @@ pub(crate) async fn page(ctx: &Context) -> Result<Page> {
         rows::topics(&facts).into_iter().find(|it| it.name == name),
         partitions(ctx, name, &topic, &facts, is_tiered).await,
     );
+    let editor = declared.is_none().then_some(("topic/configure", ("name", name)));
     let content = html! {
         @if let Some(notice) = &declared { (notice) }
         div.stack id="topic" data-live {
@@ -112,6 +139,7 @@ pub(crate) async fn page(ctx: &Context) -> Result<Page> {
                 dl.stats {
                     (stat("State", health(&row)))
                     (stat("Partitions", size(row.partitions)))
+                    (stat("Records", count_or_unknown(record_count(&facts, name))))
                     (stat("On disk, all replicas", super::widgets::stored(&facts, row.bytes)))
                     (stat("Records in", rate(row.records_in_per_second)))
                     (stat("Records out", rate(row.records_out_per_second)))
@@ -120,7 +148,7 @@ pub(crate) async fn page(ctx: &Context) -> Result<Page> {
             (card("Partitions", &partitions))
             div.columns {
                 (card("Groups", &groups(name, &facts)))
-                (card("Settings", &settings.as_ref().map_or_else(problem, show_settings)))
+                (card("Settings", &settings.as_ref().map_or_else(problem, |it| show_settings(ctx, it, editor))))
             }
         }
     };
@@ -128,18 +156,13 @@ pub(crate) async fn page(ctx: &Context) -> Result<Page> {
     let actions = html! {
         a.button.primary href=(records_url(name, "")) { "Records" }
         @if declared.is_none() {
-            (form_button(ctx, "Change settings", "topic/configure", "Change", &html! {
-                (identity)
-                label { "Settings, one per line. An empty value resets a setting."
-                    textarea name="settings" rows="5" required placeholder="retention.ms=86400000" {}
-                }
-            }))
             (form_button(ctx, "Add partitions", "topic/grow", "Add", &html! {
                 (identity)
                 label { "New total" input name="partitions" type="number" min=(topic.partitions.len() + 1) required; }
             }))
             (action_button(ctx, "Delete", "risky", "topic/delete", &[("name", name)]))
         }
+        @if !topic.is_internal { (action_button(ctx, "Empty", "risky", "topic/empty", &[("name", name)])) }
     };
     Ok(Page::new("topics", name, content).with_actions(actions))
 }
@@ -192,46 +215,36 @@ async fn partitions(
 }
 
 fn groups(name: &str, facts: &Facts) -> Markup {
-    let lags = facts.groups.iter().filter_map(|(id, group)| {
-        let lags = group.offsets.iter().filter(|it| it.topic == name).map(|it| facts.lag(it));
-        Some((id, group.members.len(), lags.reduce(i64::saturating_add)?))
-    });
-    let lags: Vec<_> = lags.collect();
-    let rows = html! { @for (id, members, lag) in &lags { tr { td { (group_link(id)) } td.number { (members) } td.number { (count(*lag)) } } } };
-    if lags.is_empty() {
-        empty("No group reads this topic", "A group appears after its first commit.")
-    } else {
-        table(&["Group", "#Members", "#Lag"], &rows)
+    const SHOWN: usize = 20;
+    let readers =
+        facts.groups.iter().filter(|(_, group)| group.offsets.iter().any(|it| it.topic == name));
+    let lag = |group: &GroupFacts| {
+        super::groups::lag(facts, group.offsets.iter().filter(|it| it.topic == name))
+    };
+    let mut lags: Vec<_> =
+        readers.map(|(id, group)| (id, group.members.len(), lag(group))).collect();
+    lags.sort_by_key(|(.., lag)| std::cmp::Reverse(*lag));
+    let rows = html! { @for (id, members, lag) in lags.iter().take(SHOWN) { tr { td { (group_link(id)) } td.number { (members) } td.number { (count_or_unknown(*lag)) } } } };
+    html! {
+        (missing_groups(facts))
+        @if lags.is_empty() { (empty("No group that you may see reads this topic", "A group appears after its first commit.")) }
+        (table(&["Group", "#Members", "#Lag"], &rows))
+        @if lags.len() > SHOWN { a href=(url("/ui/groups", &[("q", name), ("sort", "Lag")])) { "All " (lags.len()) " groups" } }
     }
 }
 
-fn show_settings(settings: &BTreeMap<String, ConfigEntry>) -> Markup {
+fn show_settings(
+    ctx: &Context,
+    settings: &BTreeMap<String, ConfigEntry>,
+    editor: Option<settings::Editor<'_>>,
+) -> Markup {
     let is_notable = |it: &&ConfigEntry| {
         it.source == ConfigSource::Topic
             || ["cleanup.policy", "retention.ms", "min.insync.replicas"].contains(&&*it.name)
     };
     let (notable, others): (Vec<_>, Vec<_>) = settings.values().partition(is_notable);
-    let show = |entries: &[&ConfigEntry]| {
-        let rows = html! { @for entry in entries { tr {
-            td { code { (entry.name) } }
-            td { code { (entry.value.as_deref().unwrap_or_default()) } }
-            td.muted { @if entry.is_mirrored { "mirror" } @else { (entry.source) } }
-        } } };
-        table(&["Setting", "Value", "Set by"], &rows)
-    };
+    let show = |entries: &[&ConfigEntry]| settings::list(ctx, entries, editor);
     html! { (show(&notable)) details id="other-settings" { summary.muted { (others.len()) " other settings" } (show(&others)) } }
-}
-
-/// Parses `key=value` lines. An empty value is `None`.
-fn settings_of(ctx: &Context) -> Result<BTreeMap<String, Option<String>>> {
-    let lines = ctx.request.text("settings").split(['\r', '\n']).filter(|it| !it.trim().is_empty());
-    let parse = |line: &str| {
-        let (key, value) = line
-            .split_once('=')
-            .ok_or_else(|| Problem::invalid(format_args!("{line:?} is not KEY=VALUE")))?;
-        Ok((key.trim().to_owned(), Some(value.trim().to_owned()).filter(|it| !it.is_empty())))
-    };
-    lines.map(parse).collect()
 }
 
 pub(crate) async fn create(ctx: &Context) -> Result<Outcome> {
@@ -239,7 +252,7 @@ pub(crate) async fn create(ctx: &Context) -> Result<Outcome> {
         name: ctx.request.required("name")?.trim().to_owned(),
         partitions: ctx.request.number("partitions")?,
         replicas: ctx.request.number("replicas")?,
-        configs: settings_of(ctx)?
+        configs: settings::changes(ctx)?
             .into_iter()
             .filter_map(|(key, value)| Some((key, value?)))
             .collect(),
@@ -249,25 +262,34 @@ pub(crate) async fn create(ctx: &Context) -> Result<Outcome> {
     Ok(Outcome::done(format!("Created {} with {partitions}", topic.name)))
 }
 
-pub(crate) async fn configure(ctx: &Context) -> Result<Outcome> {
-    let (name, changes) = (ctx.request.required("name")?, settings_of(ctx)?);
-    let must_ask =
-        !is_confirmed(ctx) && changes.keys().any(|it| DELETING_SETTINGS.contains(&it.as_str()));
-    ctx.admin().alter_configs(&ConfigResource::Topic(name.to_owned()), &changes, must_ask).await?;
-    if must_ask {
-        let consequence = html! {
-            p { "Records of " strong { (name) } " that the new settings do not keep are deleted for good." }
-            ul { @for (key, value) in &changes { li { code { (key) } ": " (value.as_deref().unwrap_or("the default")) } } }
+/// The confirmation carries the offsets, so records that arrive after the question stay.
+pub(crate) async fn empty_topic(ctx: &Context) -> Result<Outcome> {
+    let (name, admin) = (ctx.request.required("name")?, ctx.admin());
+    declared::check(ctx, ObjectKind::Topic, name, Change::Trim).await?;
+    if let Some(end) = ctx.request.parse_with("end", Cursor::parse)?.filter(|_| is_confirmed(ctx)) {
+        end.check(name, &find_topic(admin, name).await?)?;
+        return match admin.delete_records(&end.positions(name)).await {
+            Err(error) if error.code() == Some(wire::ErrorCode::PolicyViolation) => {
+                Err(Problem::invalid(
+                    "a mirrored topic, or one whose cleanup.policy lacks `delete`, cannot be emptied",
+                ))
+            }
+            result => Ok(result.map(|_| Outcome::done(format!("Emptied {name}")))?),
         };
-        return Ok(ask(
-            ctx,
-            "Change what the topic keeps?",
-            &consequence,
-            "Change the settings",
-            &[],
-        ));
     }
-    Ok(Outcome::done(format!("Changed {}", pluralize(changes.len(), "setting"))))
+    let reader = Reader::open(ctx, name, Query::default()).await?;
+    let consequence = html! {
+        p { "This destroys up to " strong { (count(reader.remaining())) " records" } " of " strong.name { (name) } ", including those that groups have not read. It cannot be undone." }
+        @if reader.obstacles().next().is_some() { p { "Records in and behind open transactions stay." } }
+        (super::widgets::retype(name))
+    };
+    Ok(ask(
+        ctx,
+        "Empty the topic?",
+        &consequence,
+        "Empty the topic",
+        &[("end", &reader.end().to_string())],
+    ))
 }
 
 pub(crate) async fn grow(ctx: &Context) -> Result<Outcome> {
@@ -296,12 +318,11 @@ pub(crate) async fn delete(ctx: &Context) -> Result<Outcome> {
         ));
     }
     declared::check(ctx, ObjectKind::Topic, name, Change::Delete).await?;
-    let facts = ctx.session.samples.current(admin).await?;
     // The id makes sure that the topic that was asked about is the one that is deleted.
     if is_confirmed(ctx) {
         let id = ctx.request.text("id").parse().ok().filter(|it| *it == topic.id);
         admin
-            .delete_topic_by_id(
+            .delete_topic_and_wait(
                 id.ok_or_else(|| {
                     Problem::not_found("the topic was created again in the meantime")
                 })?,
@@ -309,9 +330,11 @@ pub(crate) async fn delete(ctx: &Context) -> Result<Outcome> {
             .await?;
         return Ok(Outcome::Done {
             message: format!("Deleted {name}"),
-            next: Some("/ui/topics".to_owned()),
+            next: Some(local("/ui/topics")),
         });
     }
+    ctx.session.samples.invalidate();
+    let facts = ctx.session.samples.current(admin).await?;
     let (readers, mut unwritten) =
         (facts.groups.iter().filter(|(_, it)| it.offsets.iter().any(|it| it.topic == name)), 0);
     for (id, _) in readers.clone().filter(|(_, it)| it.kind == "share") {
@@ -321,14 +344,18 @@ pub(crate) async fn delete(ctx: &Context) -> Result<Outcome> {
             .map(|(_, it)| it.pending_dead_letters)
             .sum::<u64>();
     }
-    let stored =
-        facts.topics.get(name).map_or(0, |it| it.partitions.values().map(|it| it.bytes).sum());
+    let records = record_count(&facts, name)
+        .map_or("an unknown number".to_owned(), |it| format!("up to {}", count(it)));
     let kept_ms = admin.deleted_topics().await?.retention_ms;
     let owner = declared::owner_notice(ctx, ObjectKind::Topic, name, false).await?;
     let consequence = html! {
         p {
-            "This destroys all records of " strong { (name) } ": " (pluralize(topic.partitions.len(), "partition")) " with "
-            (bytes(stored)) " on disk, any copies in the bucket, and the offsets of " (pluralize(readers.count(), "group")) "."
+            "This destroys all records of " strong.name { (name) } ": " strong { (records) } " in " (pluralize(topic.partitions.len(), "partition"))
+            ", with any copies in the bucket, and the offsets of all its groups."
+        }
+        p {
+            @match readers.count() { 0 => "No group that you may see reads it.", readers => { "Of the groups that you may see, " strong { (readers) } " read it." } }
+            @if facts.lacks_groups { " Some groups could not be checked." }
         }
         @if unwritten > 0 { p { strong { (unwritten) " dead letters that are not written yet are discarded too." } } }
         @if kept_ms > 0 { p { "You can undo this for " (diagnostics::text::age(kept_ms)) " under Recently deleted, unless a disk runs short." } }

@@ -19,11 +19,15 @@ const OPEN: &str = "Ongoing";
 pub(crate) async fn page(ctx: &Context) -> Result<Page> {
     let mut listed = ctx.admin().list_transactions(&[]).await?;
     listed.retain(|it| it.state == OPEN || it.state.starts_with("Prepare"));
-    let ((shown, links), mut described) = (paginate(ctx, &listed), Vec::new());
-    for listing in shown {
-        // It may have expired in the meantime.
-        described.extend(ctx.admin().describe_transaction(&listing.id).await.ok());
-    }
+    let (shown, links) = paginate(ctx, &listed);
+    let requests = shown.iter().map(|listing| ctx.admin().describe_transaction(&listing.id));
+    let mut described = futures_util::future::join_all(requests).await;
+    // It may have expired in the meantime.
+    described.retain(|it| {
+        it.as_ref().err().and_then(client::Error::code)
+            != Some(wire::ErrorCode::TransactionalIdNotFound)
+    });
+    let described = described.into_iter().collect::<std::result::Result<Vec<_>, _>>()?;
     let rows = html! {
         @for it in &described {
             tr {

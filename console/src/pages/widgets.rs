@@ -5,7 +5,7 @@ use maud::{Markup, Render, html};
 
 use super::Outcome;
 use crate::context::Context;
-use crate::http::url;
+use crate::http::{local, url};
 use crate::problem::Problem;
 
 const ROWS_PER_PAGE: usize = 100;
@@ -19,13 +19,18 @@ pub(super) fn count(value: i64) -> String {
     format!("{}{}", if value < 0 { "-" } else { "" }, groups.join(","))
 }
 
+pub(super) fn count_or_unknown(value: Option<i64>) -> String {
+    value.map_or(UNKNOWN.to_owned(), count)
+}
+
 pub(super) fn size(value: usize) -> String {
     count(i64::try_from(value).unwrap_or(i64::MAX))
 }
 
 /// Formats a size on disk. Without Describe on the cluster, the brokers report none.
 pub(super) fn stored(facts: &diagnostics::facts::Facts, bytes: i64) -> String {
-    let is_known = facts.brokers.values().any(|it| it.storage.is_some());
+    let may_be_offline = bytes == 0 && facts.partitions().any(|(.., it)| it.end.is_none());
+    let is_known = !may_be_offline && facts.brokers.values().all(|it| it.storage.is_some());
     if is_known { diagnostics::text::bytes(bytes) } else { UNKNOWN.to_owned() }
 }
 
@@ -41,8 +46,15 @@ pub(super) fn age(ms: Option<i64>) -> String {
     ms.map_or(UNKNOWN.to_owned(), diagnostics::text::age)
 }
 
-/// Formats a timestamp in UTC.
-pub(super) fn time(ms: i64) -> String {
+/// A timestamp, which the browser shows in its own time zone.
+pub(super) fn time(ms: i64) -> Markup {
+    match jiff::Timestamp::from_millisecond(ms) {
+        Ok(timestamp) if ms >= 0 => html! { time datetime=(timestamp) { (utc(ms)) "Z" } },
+        _ => html! { "none" },
+    }
+}
+
+pub(super) fn utc(ms: i64) -> String {
     let timestamp = jiff::Timestamp::from_millisecond(ms).ok().filter(|_| ms >= 0);
     timestamp.map_or(ms.to_string(), |it| it.strftime("%Y-%m-%d %H:%M:%S%.3f").to_string())
 }
@@ -107,6 +119,46 @@ pub(super) fn table(headings: &[&str], rows: &Markup) -> Markup {
     }
 }
 
+/// A column of a list. One with a key has numbers, and sorts the list with the highest first.
+pub(super) type Column<'a, T> = (&'a str, Option<&'a dyn Fn(&T) -> Option<i64>>);
+
+/// Sorts `items` as the request asks, and shows a page of them. The first column restores their order.
+pub(super) fn sorted_table<T>(
+    ctx: &Context,
+    columns: &[Column<'_, T>],
+    items: &mut [T],
+    cells: impl Fn(&T) -> Markup,
+) -> Markup {
+    let chosen = ctx.request.text("sort");
+    if let Some((_, Some(key))) = columns.iter().find(|(heading, _)| *heading == chosen) {
+        items.sort_by_cached_key(|it| std::cmp::Reverse(key(it)));
+    }
+    let (shown, links) = paginate(ctx, items);
+    html! {
+        div.table { table {
+            thead { tr { @for (index, (heading, key)) in columns.iter().enumerate() {
+                th.number[key.is_some()] scope="col" aria-sort=[(key.is_some() && *heading == chosen).then_some("descending")] {
+                    @if key.is_some() || index == 0 {
+                        a href=(ctx.request.url_with(&[("sort", heading), ("page", "")])) title="Sort by this column" { (heading) }
+                    } @else { (heading) }
+                }
+            } } }
+            tbody { @for item in shown { tr { (cells(item)) } } }
+        } }
+        (links)
+    }
+}
+
+/// Says so if the sample lacks groups, so that lags can be too low.
+pub(super) fn missing_groups(facts: &diagnostics::facts::Facts) -> Markup {
+    html! { @if facts.lacks_groups { p.notice.warn { "Some groups could not be read, so their lag is left out." } } }
+}
+
+/// Copies the text of the element after its parent.
+pub(super) fn copy_button(what: &str) -> Markup {
+    html! { button.small type="button" data-copies aria-label={ "Copy " (what) } { "Copy" } }
+}
+
 /// The field that narrows a list while the user types.
 pub(super) fn search(ctx: &Context, label: &str) -> Markup {
     html! {
@@ -162,7 +214,7 @@ pub(super) fn form_button(
         @if !ctx.console.options.is_read_only {
             button type="button" data-opens=(id) { (label) }
             dialog id=(id) aria-label=(label) {
-                form.stack method="post" action={ "/ui/" (action) } data-action {
+                form.stack method="post" action={ (local("/ui/")) (action) } data-action {
                     h2 { (label) }
                     (fields)
                     (form_end(&html! { button.primary { (submit) } }))
@@ -186,13 +238,13 @@ pub(super) fn action_button(
 ) -> Markup {
     html! {
         @if !ctx.console.options.is_read_only {
-            form method="post" action={ "/ui/" (action) } data-action { (hidden(fields)) button class=(class) { (label) } }
+            form method="post" action={ (local("/ui/")) (action) } data-action { (hidden(fields)) button class=(class) { (label) } }
         }
     }
 }
 
 pub(super) fn is_confirmed(ctx: &Context) -> bool {
-    ctx.request.flag("confirmed")
+    matches!(ctx.request.flag("confirmed"), Ok(true))
 }
 
 /// A field that keeps the browser from submitting a question until the user has typed a topic's name.
@@ -210,13 +262,18 @@ pub(super) fn ask(
 ) -> Outcome {
     let fields: Vec<_> =
         extra.iter().copied().chain([("confirmed", "true")]).chain(ctx.request.fields()).collect();
+    dialog(
+        ctx,
+        title,
+        &html! { (consequence) (hidden(&fields)) },
+        &html! { button.danger { (button) } },
+    )
+}
+
+/// Opens a form that is posted to the same action.
+pub(super) fn dialog(ctx: &Context, title: &str, fields: &Markup, submit: &Markup) -> Outcome {
     Outcome::Ask(html! {
-        form.stack method="post" action=(ctx.request.path) data-action {
-            h2 { (title) }
-            (consequence)
-            (hidden(&fields))
-            (form_end(&html! { button.danger { (button) } }))
-        }
+        form.stack method="post" action=(local(&ctx.request.path)) data-action { h2 { (title) } (fields) (form_end(submit)) }
     })
 }
 
@@ -231,6 +288,6 @@ mod tests {
             ["0", "999", "-1,000", "9,223,372,036,854,775,807"]
         );
         assert_eq!([shorten("größer", 3), shorten("grö", 3)], ["grö…", "grö"]);
-        assert_eq!([time(86_400_001), time(-1)], ["1970-01-02 00:00:00.001", "-1"]);
+        assert_eq!([utc(86_400_001), utc(-1)], ["1970-01-02 00:00:00.001", "-1"]);
     }
 }

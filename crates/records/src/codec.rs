@@ -9,10 +9,14 @@ use schemas::Schema;
 use schemas::framing::{self, KEY_HEADER, Payload, SchemaId, VALUE_HEADER};
 use serde_json::Value;
 
-use crate::Error;
+use crate::{Error, dead_letter};
 
 /// The cache is emptied at this many schemas.
 const MAX_CACHED_SCHEMAS: usize = 1000;
+const MAX_CACHED_TOPICS: usize = 1000;
+/// Error codes of the registry.
+const NO_SUBJECT: i64 = 40401;
+const NO_SCHEMA: i64 = 40403;
 
 /// The part of a record that a schema describes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -32,13 +36,28 @@ impl Part {
         ["key", "value"][self as usize]
     }
 
-    fn header(self) -> &'static [u8] {
+    /// The header that can name this part's schema.
+    pub fn header(self) -> &'static [u8] {
         [KEY_HEADER, VALUE_HEADER][self as usize]
     }
 
     /// This part of a record, unless it is null.
     pub fn of(self, record: &ConsumedRecord) -> Option<&[u8]> {
         [&record.key, &record.value][self as usize].as_deref()
+    }
+
+    /// Like [`Self::is_framed`], except for a `Long` or UUID that merely starts like an unlikely schema id.
+    pub fn seems_encoded(self, record: &ConsumedRecord) -> bool {
+        const LIKELY_IDS: std::ops::Range<u32> = 1..1 << 22;
+        let is_lookalike = match self.of(record) {
+            Some(data @ [0, a, b, c, d, ..]) => {
+                matches!(data.len(), 8 | 16)
+                    && !LIKELY_IDS.contains(&u32::from_be_bytes([*a, *b, *c, *d]))
+            }
+            _ => false,
+        };
+        self.is_framed(record)
+            && (!is_lookalike || record.headers.iter().any(|(name, _)| name == self.header()))
     }
 
     /// Whether this part of a record names a schema, in a prefix or a header.
@@ -67,6 +86,12 @@ pub enum SchemaChoice {
     Subject(String),
     /// The one with this id.
     Id(i32),
+    /// Like [`Self::Topic`], but none if that subject does not exist.
+    TopicIfAny,
+    /// This request of the registry's API. It is registered under the topic's subject unless it is there already.
+    Inline(Value),
+    /// The same for a trial. It is not registered, and has the id 0.
+    Draft(Value),
 }
 
 /// Encodes JSON keys and values.
@@ -98,13 +123,30 @@ impl Encoder {
             let subject = match choice {
                 None => continue,
                 Some(SchemaChoice::Subject(subject)) => subject,
-                Some(SchemaChoice::Topic | SchemaChoice::Id(_)) => &setting.subject,
+                Some(_) => &setting.subject,
             };
-            let (response, id) = if let Some(SchemaChoice::Id(id)) = choice {
-                (get(admin, &format!("/schemas/ids/{id}?subject={}", escape(subject))).await?, *id)
+            let id = match choice {
+                Some(SchemaChoice::Id(id)) => Some(*id),
+                Some(SchemaChoice::Inline(schema)) => {
+                    Some(find_or_register(admin, subject, schema).await?)
+                }
+                _ => None,
+            };
+            let (response, id) = if let Some(SchemaChoice::Draft(schema)) = choice {
+                (schema.clone(), 0)
+            } else if let Some(id) = id {
+                (get(admin, &format!("/schemas/ids/{id}?subject={}", escape(subject))).await?, id)
             } else {
-                let response = admin.current_schema(subject).await?;
-                let id = serde_json::from_value(response["id"].clone()).map_err(Error::invalid)?;
+                let response = match admin.current_schema(subject).await {
+                    Err(error)
+                        if error.code() == Some(NO_SUBJECT)
+                            && *choice == Some(SchemaChoice::TopicIfAny) =>
+                    {
+                        continue;
+                    }
+                    response => response?,
+                };
+                let id = id_in(&response)?;
                 (response, id)
             };
             if !response["ruleSet"].is_null() {
@@ -117,6 +159,11 @@ impl Encoder {
             encoder.are_plain[index] = setting.is_plain;
         }
         Ok(encoder)
+    }
+
+    /// The id of the schema that a part is encoded with.
+    pub fn schema_id(&self, part: Part) -> Option<i32> {
+        self.schemas[part as usize].as_ref().map(|(id, _)| *id)
     }
 
     /// Whether clients other than Java's would read the values as another Protobuf message.
@@ -159,6 +206,22 @@ impl Encoder {
     }
 }
 
+fn id_in(response: &Value) -> Result<i32, Error> {
+    serde_json::from_value(response["id"].clone()).map_err(Error::invalid)
+}
+
+/// Looks first, which needs no right to register.
+async fn find_or_register(admin: &Admin, subject: &str, schema: &Value) -> Result<i32, Error> {
+    let response =
+        match admin.registry("POST", &format!("/subjects/{}", escape(subject)), schema).await {
+            Err(error) if matches!(error.code(), Some(NO_SUBJECT | NO_SCHEMA)) => {
+                admin.registry("POST", &versions_path(subject), schema).await
+            }
+            response => response,
+        };
+    id_in(&response?)
+}
+
 /// The result of decoding a key or value.
 pub enum Decoded {
     /// It is null, or JSON already.
@@ -172,8 +235,8 @@ pub enum Decoded {
 /// Decodes keys and values, and caches their schemas.
 pub struct Decoder {
     admin: Admin,
-    /// By subject and id. `None` for an id that the registry lacks.
-    schemas: BTreeMap<(String, SchemaId), Option<Schema>>,
+    /// By subject and id. The error says why an id has no schema.
+    schemas: BTreeMap<(String, SchemaId), Result<Schema, String>>,
     /// By topic, for keys and for values.
     validations: BTreeMap<String, [Validation; 2]>,
 }
@@ -187,12 +250,16 @@ impl Decoder {
     /// Decodes one part of a record. Fails only if the registry does.
     pub async fn decode(&mut self, record: &ConsumedRecord, part: Part) -> Result<Decoded, Error> {
         let Some(framed) = part.split(record) else { return Ok(Decoded::Unchanged) };
-        if !self.validations.contains_key(&record.topic) {
-            let settings = Box::pin(validation(&self.admin, &record.topic)).await;
-            self.validations.insert(record.topic.clone(), settings);
+        let mut settings = self.validation(&record.topic, part).await;
+        let mut is_guessed = false;
+        // The id in a dead letter belongs to the context of its source.
+        if settings.origin != SubjectOrigin::Setting
+            && let Some(source) = dead_letter::header::<String>(record, "topic")
+        {
+            settings = self.validation(&source, part).await;
+            is_guessed = settings.origin == SubjectOrigin::Unknown;
         }
-        let Validation { is_plain, subject } =
-            self.validations[&record.topic][part as usize].clone();
+        let Validation { is_plain, subject, .. } = settings;
         let (id, payload) = match framed {
             Ok(framed) => framed,
             Err(_) if is_plain => return Ok(Decoded::Unchanged),
@@ -200,27 +267,72 @@ impl Decoder {
         };
         let key = (subject, id);
         if !self.schemas.contains_key(&key) {
-            Box::pin(self.fetch(&key)).await?;
+            Box::pin(self.fetch(&key, part, is_guessed)).await?;
         }
         Ok(match &self.schemas[&key] {
-            Some(schema) => {
+            Ok(schema) => {
                 schema.decode(payload).map_or_else(Decoded::Failed, |it| Decoded::Json(id, it))
             }
-            None => Decoded::Failed(schemas::Error::new(format_args!(
-                "schema {id} is not registered in the context of klamm.schema.{}.subject",
-                part.name()
-            ))),
+            Err(reason) => Decoded::Failed(schemas::Error::new(format_args!("{reason}"))),
         })
     }
 
+    async fn validation(&mut self, topic: &str, part: Part) -> Validation {
+        if !self.validations.contains_key(topic) {
+            if self.validations.len() >= MAX_CACHED_TOPICS {
+                self.validations.clear();
+            }
+            let settings = Box::pin(validation(&self.admin, topic)).await;
+            self.validations.insert(topic.to_owned(), settings);
+        }
+        self.validations[topic][part as usize].clone()
+    }
+
+    /// The context of a topic's schema ids, unless its settings cannot be read.
+    pub(crate) async fn context(&mut self, topic: &str, part: Part) -> Option<String> {
+        let Validation { subject, origin, .. } = self.validation(topic, part).await;
+        (origin != SubjectOrigin::Unknown)
+            .then(|| schemas::registry::split_subject(&subject).0.to_owned())
+    }
+
+    /// Whether a named context gives the id to another schema than `found`.
+    async fn is_ambiguous(&self, id: SchemaId, found: &Value) -> Result<bool, Error> {
+        let contexts = get(&self.admin, "/contexts").await?;
+        for context in items(&contexts).iter().map(text).filter(|it| *it != ".") {
+            match self
+                .admin
+                .registry("GET", &schema_path(&format!(":{context}:"), id), &Value::Null)
+                .await
+            {
+                Ok(other) if other["schema"] != found["schema"] => return Ok(true),
+                Err(error) if error.code().is_none() => return Err(error.into()),
+                Ok(_) | Err(_) => {}
+            }
+        }
+        Ok(false)
+    }
+
     /// Adds a schema to the cache. The subject selects the context of the id.
-    async fn fetch(&mut self, key: &(String, SchemaId)) -> Result<(), Error> {
+    async fn fetch(
+        &mut self,
+        key: &(String, SchemaId),
+        part: Part,
+        is_guessed: bool,
+    ) -> Result<(), Error> {
         let (subject, id) = key;
-        let kind = if matches!(id, SchemaId::Guid(_)) { "guids" } else { "ids" };
-        let target = format!("/schemas/{kind}/{id}?subject={}", escape(subject));
-        let schema = match self.admin.registry("GET", &target, &Value::Null).await {
-            Err(error) if error.code() == Some(40403) => None,
-            response => Some(load(&self.admin, &response?).await?),
+        let setting = format!("klamm.schema.{}.subject", part.name());
+        let schema = match self
+            .admin
+            .registry("GET", &schema_path(subject, *id), &Value::Null)
+            .await
+        {
+            Err(error) if error.code() == Some(NO_SCHEMA) => {
+                Err(format!("schema {id} is not registered in the context of {setting}"))
+            }
+            Ok(found) if is_guessed && self.is_ambiguous(*id, &found).await? => Err(format!(
+                "several contexts have a schema {id}, and {setting} of the source topic cannot be read"
+            )),
+            response => Ok(load(&self.admin, &response?).await?),
         };
         if self.schemas.len() >= MAX_CACHED_SCHEMAS {
             self.schemas.clear();
@@ -230,12 +342,27 @@ impl Decoder {
     }
 }
 
+fn schema_path(subject: &str, id: SchemaId) -> String {
+    let kind = if matches!(id, SchemaId::Guid(_)) { "guids" } else { "ids" };
+    format!("/schemas/{kind}/{id}?subject={}", escape(subject))
+}
+
+/// How a topic's subject was determined.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum SubjectOrigin {
+    Setting,
+    Default,
+    /// The default is assumed, because the settings cannot be read.
+    Unknown,
+}
+
 /// A topic's schema settings for its keys or values.
 #[derive(Clone)]
 struct Validation {
     /// Whether the data is JSON without a prefix.
     is_plain: bool,
     subject: String,
+    origin: SubjectOrigin,
 }
 
 /// Reads a topic's schema settings for keys and values. Returns the defaults if the topic cannot be
@@ -250,6 +377,11 @@ async fn validation(admin: &Admin, topic: &str) -> [Validation; 2] {
         };
         Validation {
             is_plain: setting("validation").as_deref() == Some("json"),
+            origin: match setting("subject") {
+                Some(_) => SubjectOrigin::Setting,
+                None if settings.is_empty() => SubjectOrigin::Unknown,
+                None => SubjectOrigin::Default,
+            },
             subject: setting("subject").unwrap_or_else(|| format!("{topic}-{part}")),
         }
     })

@@ -56,6 +56,57 @@ pub fn string(value: &[u8]) -> Option<Cow<'_, [u8]>> {
     serde_json::from_slice::<String>(value).ok().map(|it| Cow::Owned(it.into_bytes()))
 }
 
+/// Splits JSON, or its start, into strings, punctuation, runs of white space, and other words.
+pub fn tokens(mut text: &str) -> impl Iterator<Item = &str> {
+    const PUNCTUATION: &str = "{}[],:";
+    std::iter::from_fn(move || {
+        let length = match text.chars().next()? {
+            '"' => {
+                let mut is_escaped = true;
+                let is_last = |byte| {
+                    let was_escaped = is_escaped;
+                    is_escaped = !was_escaped && byte == b'\\';
+                    !was_escaped && byte == b'"'
+                };
+                text.bytes().position(is_last).map(|at| at + 1)
+            }
+            first if PUNCTUATION.contains(first) => Some(1),
+            first if first.is_ascii_whitespace() => text.find(|it: char| !it.is_ascii_whitespace()),
+            _ => text
+                .find(|it: char| it.is_ascii_whitespace() || it == '"' || PUNCTUATION.contains(it)),
+        };
+        let token;
+        (token, text) = text.split_at(length.unwrap_or(text.len()));
+        Some(token)
+    })
+}
+
+/// Writes a string token with only the escapes that JSON requires. Other tokens stay as they are.
+pub fn respell(token: &str) -> Cow<'_, str> {
+    if token.contains('\\')
+        && let Ok(content) = serde_json::from_str::<String>(token)
+    {
+        return serde_json::Value::String(content).to_string().into();
+    }
+    token.into()
+}
+
+/// Removes white space and needless escapes, so that a value has one spelling. Members keep their order.
+pub fn compact(text: &str) -> String {
+    tokens(text).filter(|token| !token.trim_ascii().is_empty()).map(respell).collect()
+}
+
+/// Turns what lenient writers produce into JSON: drops a byte-order mark, and quotes `NaN` and `Infinity`.
+pub(crate) fn repair(text: &str) -> String {
+    let quote = |token| match token {
+        "NaN" => "\"NaN\"",
+        "Infinity" => "\"Infinity\"",
+        "-Infinity" => "\"-Infinity\"",
+        other => other,
+    };
+    tokens(text.trim_start_matches('\u{feff}')).map(quote).collect()
+}
+
 /// Indents an object or array. Returns `None` for anything else, or if it is nested too deeply to read.
 pub fn indent(text: &str) -> Option<String> {
     const DEPTH_MAX: usize = 32;
@@ -100,6 +151,14 @@ mod tests {
         assert_eq!(numbers, [&b"0.10"[..], b"123456789012345678901234567890"]);
         assert_eq!(member(text, "c"), Some(&br#"{"d": "}"}"#[..]));
         assert_eq!(member(b"[1]", "a").or(member(b"{}", "a")), None);
+    }
+
+    #[test]
+    fn equal_values_have_one_compact_spelling() {
+        assert_eq!(
+            compact(r#"{ "Z\u00fc": [0.10, "a \"b\\" , "\/"] }"#),
+            r#"{"Zü":[0.10,"a \"b\\","/"]}"#
+        );
     }
 
     #[test]

@@ -1,10 +1,12 @@
 //! Work with records that the command line and the console share.
 
 pub mod codec;
+pub mod dead_letter;
 pub mod filter;
 pub mod json;
 pub mod position;
 pub mod redrive;
+pub mod shown;
 
 use client::admin::schemas::RegistryError;
 
@@ -28,5 +30,16 @@ pub enum Error {
 impl Error {
     fn invalid(cause: impl std::fmt::Display) -> Self {
         Self::Invalid(cause.to_string())
+    }
+}
+
+/// Reads what Kafka's serializers for `Integer` and `Long` write, unless it could be text.
+pub fn binary_integer(data: &[u8]) -> Option<i64> {
+    match *data {
+        [first @ (0..9 | 0xff), b, c, d] => Some(i32::from_be_bytes([first, b, c, d]).into()),
+        [0 | 0xff, ..] if data.len() == size_of::<i64>() => {
+            data.first_chunk().copied().map(i64::from_be_bytes)
+        }
+        _ => None,
     }
 }

@@ -57,6 +57,15 @@ pub fn parse(text: &str) -> Result<Start, String> {
     })
 }
 
+/// Parses a date, with or without a time, into milliseconds. Without an offset, it is in UTC.
+pub fn parse_date_time(text: &str) -> Option<i64> {
+    if text.as_bytes().get(4) != Some(&b'-') {
+        return None;
+    }
+    let in_utc = |_| jiff::tz::Offset::UTC.to_timestamp(text.parse()?);
+    text.parse::<jiff::Timestamp>().or_else(in_utc).map(jiff::Timestamp::as_millisecond).ok()
+}
+
 /// Parses a time given in milliseconds since the Unix epoch or in RFC 3339 format.
 pub fn parse_time(text: &str) -> Result<i64, String> {
     if let Ok(ms) = text.parse::<i64>() {

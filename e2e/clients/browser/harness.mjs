@@ -18,8 +18,8 @@ export async function withBrowser(scenario) {
   const args = ["--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE 127.0.0.1", "--no-proxy-server"];
   const browser = await chromium.launch({ executablePath, args });
   const faults = [];
-  const newPage = async () => {
-    const page = await (await browser.newContext({ viewport: { width: 1024, height: 768 } })).newPage();
+  const newPage = async (options) => {
+    const page = await (await browser.newContext({ viewport: { width: 1024, height: 768 }, ...options })).newPage();
     page.setDefaultTimeout(90_000);
     page.on("pageerror", (error) => faults.push(`script error: ${error.message}`));
     page.on("dialog", (dialog) => faults.push(`a script ran: ${dialog.message()}`));

@@ -7,6 +7,7 @@ import { createServer } from "node:http";
 import { json, text } from "node:stream/consumers";
 import { audit, click, klamm, logIn, origin, see, withBrowser } from "./harness.mjs";
 
+const FIRST_SECONDS = 12;
 const issuer = process.env.ISSUER_URL;
 const password = readFileSync(`${process.env.CREDENTIALS}/password`, "utf8");
 
@@ -21,12 +22,15 @@ function startProvider() {
       return response.writeHead(302, { location: `${searchParams.get("redirect_uri")}?${query}` }).end();
     }
     if (pathname !== "/token") {
-      return response.end(JSON.stringify({ issuer, authorization_endpoint: `${issuer}/authorize`, token_endpoint: `${issuer}/token` }));
+      const endpoints = { authorization_endpoint: `${issuer}/authorize`, token_endpoint: `${issuer}/token`, end_session_endpoint: `${issuer}/end` };
+      return response.end(JSON.stringify({ issuer, ...endpoints }));
     }
     const form = new URLSearchParams(await text(request));
-    const isValid = createHash("sha256").update(form.get("code_verifier")).digest("base64url") === challenge;
+    const isRenewal = form.get("refresh_token") === "again";
+    const isValid = isRenewal || createHash("sha256").update(form.get("code_verifier")).digest("base64url") === challenge;
     const token = readFileSync(`${process.env.CREDENTIALS}/token`, "utf8");
-    response.writeHead(isValid ? 200 : 400).end(JSON.stringify(isValid ? { access_token: token } : {}));
+    const tokens = { access_token: token, refresh_token: "again", expires_in: isRenewal ? 3600 : FIRST_SECONDS };
+    response.writeHead(isValid ? 200 : 400).end(JSON.stringify(isValid ? tokens : {}));
   });
   return server.listen(new URL(issuer).port, "127.0.0.1").unref();
 }
@@ -60,5 +64,11 @@ await withBrowser(async (newPage) => {
   await page.goto(`${origin}/login?next=//other.example`);
   await page.getByRole("link", { name: "Use single sign-on" }).click();
   await page.waitForURL(`${origin}/ui/overview`);
+  await page.waitForTimeout(1000 * FIRST_SECONDS);
+  await page.reload();
   assert.equal(await page.locator(".user").textContent(), "alice");
+  await click(page, "Log out");
+  await page.waitForURL(`${issuer}/end?client_id=console`);
+  const expired = await fetch(`${origin}/logout`, { method: "POST" });
+  assert.equal(expired.headers.get("refresh"), `0; url=${issuer}/end?client_id=console`);
 });

@@ -155,7 +155,7 @@ fn a_read_only_console_reads_and_exports() -> Result<()> {
     assert_eq!(console.send("POST /ui/topic/create", &[FORM], "name=new")?.0, 403);
     assert!(!console.send("GET /ui/topic?name=orders", &[], "")?.1.contains("data-action"));
     let (_, csv) = console.send("GET /ui/export?topic=orders&format=csv", &[], "")?;
-    assert!(csv.ends_with(",\"\",\"'=1+1\",\"[]\"\r\n") && csv.lines().count() == 2, "{csv}");
+    assert!(csv.ends_with(",,\"'=1+1\",\"[]\"\r\n") && csv.lines().count() == 2, "{csv}");
     Ok(())
 }
 

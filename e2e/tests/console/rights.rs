@@ -224,3 +224,32 @@ fn logins_are_required_and_limited() -> Result<()> {
     );
     Ok(())
 }
+
+#[test]
+fn parallel_logins_succeed_and_streams_outlast_other_logins() -> Result<()> {
+    let broker = secured_broker()?;
+    broker.administer("topic create orders")?;
+    broker.administer("acl add --user alice --topic orders --operation All")?;
+    let console = console_with_login(&broker, "")?;
+    let login = basic("alice", PASSWORD);
+    let statuses =
+        super::services::together(32, |_| Ok(console.send("GET /topics", &[&login], "")?.0))?;
+    assert_eq!(statuses, [200; 32]);
+    let (_, mut stream) = console.open("GET /topics/orders/events", &[&login], "")?;
+    // Each spelling of the header is a session of its own.
+    for spaces in 1..=21 {
+        console.send(
+            "GET /topics",
+            &[&login.replace("Basic", &format!("Basic{:spaces$}", ""))],
+            "",
+        )?;
+    }
+    console.send(
+        "POST /topics/orders",
+        &[&login, TEXT_RECORDS],
+        r#"{"records": [{"value": "a"}]}"#,
+    )?;
+    let mut events = std::iter::from_fn(|| e2e::console::next_event(&mut stream));
+    assert!(events.any(|[name, ..]| name == "records"));
+    Ok(())
+}

@@ -1,63 +1,96 @@
-//! Shows a record in a row or on a page of its own.
+//! Shows a record in a row or in full, and what a read has left out.
+
+use std::collections::BTreeMap;
 
 use client::ConsumedRecord;
+use diagnostics::text::bytes;
 use maud::{Markup, html};
 use records::codec::Part;
 use records::json;
 
+use super::format::{self, Format};
 use crate::http::url;
-use crate::pages::widgets::{badge, card, shorten, stat, table, time, topic_link};
-use crate::scan::Found;
+use crate::pages::widgets::{badge, copy_button, count, time};
+use crate::reader::{Found, Gap};
 
-/// The characters of a key or value in a row, and on a record's page.
-const PREVIEW_LENGTH: usize = 240;
-const DETAIL_LENGTH: usize = 50_000;
+/// The bytes of a key or value in a row, and in full.
+const PREVIEW_BYTES: usize = 400;
+const DETAIL_BYTES: usize = 1 << 20;
+/// Longer JSON has no colors, which take an element for each token.
+const COLORED_BYTES: usize = 256 << 10;
 
-/// Returns text as it is, and other bytes in hexadecimal.
-fn readable(data: &[u8], length: usize) -> (String, bool) {
-    match str::from_utf8(data)
-        .ok()
-        .filter(|it| !it.contains(|it: char| it.is_control() && !it.is_whitespace()))
-    {
-        Some(text) => (shorten(text, length), false),
-        None => (
-            shorten(
-                &data
-                    .iter()
-                    .take(length / 3 + 1)
-                    .map(|it| format!("{it:02x} "))
-                    .collect::<String>(),
-                length,
-            ),
-            true,
-        ),
+/// Colors JSON, or its start, and shows its escapes as characters.
+fn colored(text: &str) -> Markup {
+    let start = text.trim_start();
+    let is_json = start.starts_with(['{', '"'])
+        || start.strip_prefix('[').is_some_and(|it| it.trim_start().starts_with(['{', '[', '"']));
+    if !is_json {
+        return html! { (text) };
     }
-}
-
-pub(in crate::pages) fn preview(data: Option<&[u8]>) -> Markup {
+    let mut tokens = json::tokens(text).peekable();
     html! {
-        @match data.map(|it| readable(it, PREVIEW_LENGTH)) {
-            None => span.muted { "null" },
-            Some((text, is_binary)) => { @if is_binary { (badge("plain", "hex")) " " } code.data { (text) } },
+        @while let Some(token) = tokens.next() {
+            @if text.len() > COLORED_BYTES { (json::respell(token)) }
+            @else if token.starts_with('"') { span class=(if tokens.peek() == Some(&":") { "member" } else { "string" }) { (json::respell(token)) } }
+            @else if token.contains(char::is_alphanumeric) { span.literal { (token) } }
+            @else { (token) }
         }
     }
 }
 
+fn format_badge(format: Format) -> Markup {
+    html! { @if !matches!(format, Format::Auto | Format::Text) { (badge("plain", format.name())) " " } }
+}
+
+pub(in crate::pages) fn preview(data: Option<&[u8]>) -> Markup {
+    preview_as(data, Format::Auto)
+}
+
+fn preview_as(data: Option<&[u8]>, format: Format) -> Markup {
+    let Some(data) = data else { return html! { span.muted { "null" } } };
+    let (text, format) = format.apply(data, PREVIEW_BYTES);
+    html! {
+        @if data.is_empty() { span.muted { "empty" } } @else { (format_badge(format)) }
+        code.data { @if format == Format::Auto { (colored(&text)) } @else { (text) } @if data.len() > PREVIEW_BYTES { "…" } }
+    }
+}
+
+/// The fields that name a record. The timestamp tells it from one at the same offset of a re-created topic.
+pub(super) fn identity(record: &ConsumedRecord) -> [(&'static str, String); 4] {
+    [
+        ("topic", record.topic.clone()),
+        ("partition", record.partition.to_string()),
+        ("offset", record.offset.to_string()),
+        ("timestamp", record.timestamp.to_string()),
+    ]
+}
+
 pub(in crate::pages) fn link(record: &ConsumedRecord) -> Markup {
-    let (partition, offset) = (record.partition.to_string(), record.offset.to_string());
-    let fields = [
-        ("topic", &*record.topic),
-        ("partition", &partition),
-        ("offset", &offset),
-        // This tells the record from one at the same offset of a re-created topic.
-        ("timestamp", &record.timestamp.to_string()),
-    ];
-    html! { a href=(url("/ui/record", &fields)) { (offset) } }
+    link_with(record, [Format::Auto; 2])
+}
+
+fn link_with(record: &ConsumedRecord, formats: [Format; 2]) -> Markup {
+    let identity = identity(record);
+    let formats = format::FIELDS
+        .into_iter()
+        .zip(formats)
+        .filter(|(_, it)| *it != Format::Auto)
+        .map(|(field, it)| (field, it.name()));
+    let fields: Vec<_> =
+        identity.iter().map(|(name, value)| (*name, value.as_str())).chain(formats).collect();
+    html! { a href=(url("/ui/record", &fields)) { (record.offset) } }
+}
+
+/// What was decoded, unless it is a `Long` that only looks as if it had a schema.
+fn decoding(found: &Found, part: Part) -> Option<&Result<String, String>> {
+    found.schemas[part as usize]
+        .as_ref()
+        .filter(|_| part.of(&found.record).and_then(records::binary_integer).is_none())
 }
 
 fn schema(found: &Found, part: Part) -> Markup {
     html! {
-        @match &found.schemas[part as usize] {
+        @match decoding(found, part) {
             Some(Ok(id)) => { (badge("info", &format!("schema {id}"))) " " },
             Some(Err(_)) => { (badge("warn", "not decoded")) " " },
             None => {},
@@ -65,54 +98,60 @@ fn schema(found: &Found, part: Part) -> Markup {
     }
 }
 
-pub(super) fn row(found: &Found) -> Markup {
+pub(super) fn row(found: &Found, formats: [Format; 2]) -> Markup {
     let record = &found.record;
     html! {
-        tr {
-            td.number { (record.partition) }
-            td.number { (link(record)) }
+        tr.record {
+            td.place {
+                button.toggle type="button" aria-expanded="false" aria-label={ "Show partition " (record.partition) ", offset " (record.offset) } {}
+                span.muted { (record.partition) " · " } (link_with(record, formats))
+            }
             td.time { (time(record.timestamp)) }
-            td.key { (schema(found, Part::Key)) (preview(Part::Key.of(record))) }
-            td.value { (schema(found, Part::Value)) (preview(Part::Value.of(record))) }
+            @for part in Part::ALL { td class=(part.name()) { div.clamp { (schema(found, part)) (preview_as(part.of(record), formats[part as usize])) } } }
+            td.number.muted { @if let Some(value) = &record.value { (bytes(value.len() as i64)) } }
         }
     }
 }
 
-pub(super) fn details(found: &Found) -> Markup {
-    let record = &found.record;
-    let (partition, offset) = (record.partition.to_string(), record.offset.to_string());
-    let fields = [
-        ("topic", &*record.topic),
-        ("partition", &partition),
-        ("from", &offset),
-        ("uncommitted", "true"),
-        ("one", "true"),
-    ];
-    let whole = &url("/ui/export", &fields);
-    let part = |part: Part| {
-        html! {
-            p { (schema(found, part)) @if let Some(Err(cause)) = &found.schemas[part as usize] { span.muted { (cause) } } }
-            @match part.of(record).map(|it| readable(it, DETAIL_LENGTH)) {
-                None => p.muted { "null" },
-                Some((text, is_binary)) => {
-                    @if is_binary { p.muted { "Not text, so it is shown in hexadecimal." } }
-                    @if text.chars().count() > DETAIL_LENGTH { p.muted { "This is only the start. " a href=(whole) download { "Download the whole record" } } }
-                    // A line break right after the tag would be dropped.
-                    pre { "\n" (json::indent(&text).unwrap_or(text)) }
-                },
+fn whole(title: &str, badges: &Markup, data: Option<&[u8]>, format: Format) -> Markup {
+    let Some(data) = data else {
+        return html! { div.status { h2.name { (title) } span.muted { "null" } } };
+    };
+    let (text, format) = format.apply(data, DETAIL_BYTES);
+    html! {
+        div.status {
+            h2.name { (title) " " (badges) (format_badge(format)) }
+            span.muted { @if data.len() > DETAIL_BYTES { "The first 1 MiB of " } (bytes(data.len() as i64)) }
+            (copy_button(title))
+        }
+        // A line break right after the tag would be dropped.
+        pre.scrolls tabindex="0" { "\n" @if format == Format::Auto { (colored(&json::indent(&text).unwrap_or(text))) } @else { (text) } }
+    }
+}
+
+pub(super) fn details(found: &Found, formats: [Format; 2]) -> Markup {
+    html! {
+        @for (part, title) in Part::ALL.into_iter().zip(["Key", "Value"]) {
+            (whole(title, &schema(found, part), part.of(&found.record), formats[part as usize]))
+            @if let Some(Err(cause)) = decoding(found, part) { p.muted.sentence { (cause) } }
+        }
+        @for (name, value) in &found.record.headers {
+            (whole(&Format::Text.apply(name, PREVIEW_BYTES).0, &html! { (badge("plain", "header")) " " }, value.as_deref(), Format::Auto))
+        }
+    }
+}
+
+/// One notice for each reason. The browser adds up those of a search's steps.
+pub(in crate::pages) fn notices(gaps: &[Gap]) -> Markup {
+    let mut by_reason = BTreeMap::new();
+    for gap in gaps {
+        by_reason.entry(gap.reason).or_insert((0, gap)).0 += gap.count;
+    }
+    html! {
+        @for (reason, (total, first)) in by_reason {
+            p.notice.warn data-reason=(reason.name()) data-adds=[reason.is_passed().then_some(total)] {
+                strong { (count(total)) } " " (reason.meaning()) ". " span.muted { "For example, " (first.place()) "." }
             }
         }
-    };
-    let headers = html! { @for (name, value) in &record.headers { tr { td.key { (preview(Some(name))) } td.value { (preview(value.as_deref())) } } } };
-    html! {
-        dl.stats {
-            (stat("Topic", topic_link(&record.topic)))
-            (stat("Partition", record.partition))
-            (stat("Offset", record.offset))
-            (stat("Time (UTC)", html! { small { (time(record.timestamp)) } }))
-        }
-        (card("Key", &part(Part::Key)))
-        (card("Value", &part(Part::Value)))
-        @if !record.headers.is_empty() { (card("Headers", &table(&["Name", "Value"], &headers))) }
     }
 }

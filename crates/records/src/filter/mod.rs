@@ -1,20 +1,46 @@
-//! Record filters: comparisons of fields, joined by `and`, `or` and `not`. A filter runs no code, and
-//! its time is linear in the size of the record.
+//! Record filters: text to search for, or comparisons of fields, joined by `and`, `or` and `not`. A filter
+//! runs no code, and its time is linear in the size of the record.
 
+mod evaluate;
 mod number;
 mod parse;
 
-use std::borrow::Cow;
 use std::cmp::Ordering;
+use std::ops::Range;
 use std::sync::Arc;
 
 use client::ConsumedRecord;
 use memchr::memmem::Finder;
 use patterns::Re2;
 
+use self::evaluate::Evaluation;
 use self::number::Number;
 use crate::codec::Part;
-use crate::json;
+
+/// What a filter says of a record.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Verdict {
+    /// It matches.
+    Match,
+    /// It does not.
+    NoMatch,
+    /// It does not match, but a part of the filter could not be applied.
+    Unsure(Doubt),
+}
+
+/// Why a filter could not be applied.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum Doubt {
+    /// This part still has its schema's encoding.
+    #[error("the {} has a schema, and was not decoded", .0.name())]
+    Encoded(Part),
+    /// The filter names a field of this part.
+    #[error("the {} is not JSON, so it has no fields", .0.name())]
+    NotJson(Part),
+    /// The filter orders it against a number or a time.
+    #[error("a field is not a {0}")]
+    OtherType(&'static str),
+}
 
 /// A parsed filter.
 #[derive(Clone, Debug)]
@@ -26,9 +52,11 @@ enum Expression {
     Any(Vec<Expression>),
     Not(Box<Expression>),
     Test(Field, Test),
+    /// Lowercase text in the key, the value or a header.
+    Anywhere(Box<Finder<'static>>),
 }
 
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 enum Field {
     /// A key or value, or with a path a part of its JSON.
     Part(Part, Vec<Step>),
@@ -38,10 +66,11 @@ enum Field {
     Timestamp,
 }
 
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 enum Step {
     Member(String),
     Element(usize),
+    AnyElement,
 }
 
 #[derive(Debug)]
@@ -58,6 +87,8 @@ enum Literal {
     Null,
     Text(String),
     Number(Number),
+    /// The text, and the milliseconds that equal it: one, or a whole day's.
+    Time(String, Range<i64>),
 }
 
 impl Filter {
@@ -66,66 +97,33 @@ impl Filter {
         parse::parse(text).map(|it| Self(Arc::new(it)))
     }
 
-    /// Whether a record matches. A key or value with a schema must have been decoded.
+    /// Applies the filter. A key or value with a schema should have been decoded.
+    pub fn judge(&self, record: &ConsumedRecord) -> Verdict {
+        let mut evaluation = Evaluation { record, doubt: None };
+        match evaluation.matches(&self.0) {
+            true => Verdict::Match,
+            false => evaluation.doubt.map_or(Verdict::NoMatch, Verdict::Unsure),
+        }
+    }
+
+    /// Whether a record matches.
     pub fn matches(&self, record: &ConsumedRecord) -> bool {
-        self.0.matches(record)
+        self.judge(record) == Verdict::Match
+    }
+
+    /// Whether the filter looks at this part of a record.
+    pub(crate) fn reads(&self, part: Part) -> bool {
+        self.0.reads(part)
     }
 }
 
 impl Expression {
-    fn matches(&self, record: &ConsumedRecord) -> bool {
-        let number = |test: &Test, value: i64| test.holds(Some(value.to_string().as_bytes()));
+    fn reads(&self, part: Part) -> bool {
         match self {
-            Self::All(all) => all.iter().all(|it| it.matches(record)),
-            Self::Any(all) => all.iter().any(|it| it.matches(record)),
-            Self::Not(inner) => !inner.matches(record),
-            Self::Test(Field::Part(part, path), test) => {
-                test.holds(find(part.of(record), path).as_deref())
-            }
-            Self::Test(Field::Header(name), test) => {
-                let mut found =
-                    record.headers.iter().filter(|(it, _)| it == name.as_bytes()).peekable();
-                if found.peek().is_none() {
-                    test.holds(None)
-                } else {
-                    found.any(|(_, value)| test.holds(value.as_deref()))
-                }
-            }
-            Self::Test(Field::Partition, test) => number(test, record.partition.into()),
-            Self::Test(Field::Offset, test) => number(test, record.offset),
-            Self::Test(Field::Timestamp, test) => number(test, record.timestamp),
-        }
-    }
-}
-
-/// Returns the content at `path`: a string without its quotes, or any other value as it is written.
-fn find<'a>(data: Option<&'a [u8]>, path: &[Step]) -> Option<Cow<'a, [u8]>> {
-    if path.is_empty() {
-        let is_json_string = |it: &&[u8]| it.starts_with(b"\"") && json::validate(it).is_ok();
-        return data.filter(is_json_string).and_then(json::string).or(data.map(Cow::Borrowed));
-    }
-    let value = path.iter().try_fold(data?, |value, step| match step {
-        Step::Member(name) => json::member(value, name),
-        Step::Element(index) => json::elements(value).nth(*index),
-    })?;
-    json::string(value).or((value != b"null").then_some(Cow::Borrowed(value)))
-}
-
-impl Test {
-    /// `content` is `None` for a field that is null or missing.
-    fn holds(&self, content: Option<&[u8]>) -> bool {
-        let Some(content) = content else { return matches!(self, Self::Compare(_, Literal::Null)) };
-        match self {
-            Self::Exists => true,
-            Self::Compare(_, Literal::Null) => false,
-            Self::Compare(accepted, Literal::Text(text)) => {
-                accepted.contains(&content.cmp(text.as_bytes()))
-            }
-            Self::Compare(accepted, Literal::Number(number)) => {
-                Number::parse(content).is_some_and(|it| accepted.contains(&it.compare(number)))
-            }
-            Self::Contains(finder) => finder.find(content).is_some(),
-            Self::Matches(pattern) => pattern.matches(&String::from_utf8_lossy(content)),
+            Self::All(all) | Self::Any(all) => all.iter().any(|it| it.reads(part)),
+            Self::Not(inner) => inner.reads(part),
+            Self::Anywhere(_) => true,
+            Self::Test(field, _) => matches!(field, Field::Part(it, _) if *it == part),
         }
     }
 }
@@ -168,6 +166,19 @@ mod tests {
             ("partition = 2 and offset >= 40 and timestamp = '1970-01-02T00:00:00Z'", true),
             ("partition = 2 or partition = 1 and offset = 0", true),
             ("(partition = 2 or partition = 1) and offset = 0", false),
+            ("ORDER-7", true),
+            ("straße", true),
+            ("two", true),
+            ("order-8", false),
+            ("not found", false),
+            (r#""sku":"x-1""#, true),
+            ("'der-7' && !(partition = 1 || 'three')", true),
+            (
+                "value contains 'Straße' and value.items.sku = 'x-1' and value.items[*].sku exists",
+                true,
+            ),
+            ("partition in (1, 2) and key not in ['a', 'b']", true),
+            ("timestamp = 1970-01-02 and timestamp < '1970-01-02 00:00:00.001'", true),
         ] {
             assert_eq!(Filter::parse(filter).unwrap().matches(&order()), expected, "{filter}");
         }
@@ -184,10 +195,55 @@ mod tests {
     }
 
     #[test]
+    fn untidy_values_match_or_leave_a_doubt() {
+        use Verdict::{Match, NoMatch, Unsure};
+        const LATER: &str = "value.at > '2020-01-01T00:00:00Z'";
+        for (value, filter, expected) in [
+            (r#"{"at":1790000000000}"#, LATER, Match),
+            (r#"{"at":1790000000.5}"#, LATER, Match),
+            (r#"{"at":1500000000000000}"#, LATER, NoMatch),
+            (r#"{"at":"2020-01-01T00:30:00+01:00"}"#, LATER, NoMatch),
+            (r#"{"at":"soon"}"#, LATER, Unsure(Doubt::OtherType("time"))),
+            (
+                r#"{"at":"2020-01-01T00:00:00.0005Z"}"#,
+                "value.at = '2020-01-01T00:00:00.0007Z'",
+                NoMatch,
+            ),
+            ("\u{feff}{\"a\":NaN,\"b\":[1,2]}", "value.b = 2", Match),
+            (r#"{"at":20261122}"#, LATER, Match),
+            (r#"{"at":63072000000}"#, LATER, NoMatch),
+            (r#"{"at":"2026-11-21 09:00:00 UTC"}"#, LATER, Match),
+            (r#"{"a":"b c"}"#, r#""a": "b c""#, Match),
+            ("\x1b[31mERROR\x1b[0m payment", "error payment", Match),
+            (
+                "\0abcdefghijklmno",
+                "value = '00616263-6465-6667-6869-6a6b6c6d6e6f' and '61 62'",
+                Match,
+            ),
+            ("\0abcdefghijklmno", "other", NoMatch),
+            (
+                "\0\0\0\0\x2a\x0e",
+                "value.b != 2 or value.b = null",
+                Unsure(Doubt::Encoded(Part::Value)),
+            ),
+            ("a log line", "value.b = 2", Unsure(Doubt::NotJson(Part::Value))),
+            ("\0\0\0\0\x2a\x0e", "value.b = 2", Unsure(Doubt::Encoded(Part::Value))),
+            ("\0\0\0\0\0\0\0\x2a", "value = 42 and '42'", Match),
+        ] {
+            let record = ConsumedRecord { value: Some(value.into()), ..order() };
+            assert_eq!(Filter::parse(filter).unwrap().judge(&record), expected, "{value:?}");
+        }
+    }
+
+    #[test]
     fn errors_name_the_position_and_the_cause() {
         for (filter, cause) in [
             ("", "at the end: expected a field"),
             ("total > 1", "at character 1: expected a field"),
+            ("status=failed", "put it in quotes"),
+            ("A-1 or A-2", "put it in quotes"),
+            ("vaule.a in (1)", "put it in quotes"),
+            ("lower(key) = 1", "put it in quotes"),
             ("key = order", "at character 7: expected a quoted string"),
             ("key = 'a", "the closing quote"),
             ("key = 'a' key", "at character 11: expected `and`"),

@@ -1,11 +1,11 @@
-//! Parses a filter.
+//! Parses a filter. What does not look like one is text to search for.
 //!
 //! ```text
 //! any     = all ("or" all)*          field = ("key" | "value") step* | "header" step
 //! all     = single ("and" single)*         | "partition" | "offset" | "timestamp"
-//! single  = "not" single | "(" any ")" | field test
-//! test    = "exists" | ("contains" | "matches") string | operator literal
-//! step    = "." name | "[" (string | index) "]"
+//! single  = "not" single | "(" any ")" | field test | string
+//! test    = "exists" | ("contains" | "matches") string | operator literal | "not"? "in" list
+//! step    = "." name | "[" (string | index | "*") "]"
 //! ```
 
 use std::cmp::Ordering::{self, Equal, Greater, Less};
@@ -13,12 +13,14 @@ use std::cmp::Ordering::{self, Equal, Greater, Less};
 use memchr::memmem::Finder;
 use patterns::Re2;
 
+use super::evaluate::DAY_MS;
 use super::{Expression, Field, Literal, Number, Step, Test};
 use crate::codec::Part;
-use crate::position::parse_time;
+use crate::position::{parse_date_time, parse_time};
 
 const BYTES_MAX: usize = 4096;
 const DEPTH_MAX: usize = 16;
+const STEPS_MAX: usize = 128;
 const PATTERN_SIZE_LIMITS: [usize; 1] = [64 << 10];
 /// Longer operators come before their prefixes. `!=` is the negation of `=`.
 const OPERATORS: [(&str, &[Ordering]); 7] = [
@@ -38,12 +40,43 @@ pub(super) fn parse(text: &str) -> Result<Expression> {
         return Err(format!("a filter may have {BYTES_MAX} bytes"));
     }
     let mut parser = Parser { text, rest: text };
-    let expression = parser.any(0)?;
-    if parser.rest.trim().is_empty() {
-        Ok(expression)
-    } else {
-        Err(parser.expected("`and` or `or`"))
+    let error = match parser.any(0) {
+        Ok(expression) if parser.rest.trim().is_empty() => return Ok(expression),
+        Ok(_) => parser.expected("`and` or `or`"),
+        Err(error) => error,
+    };
+    match (Parser { text, rest: text }).starts_with_condition() || has_condition(text) {
+        true => Err(format!("{error}; hint: to search for this text, put it in quotes")),
+        // The console indents JSON that may be stored without spaces.
+        false if text.contains("\": ") => {
+            Ok(Expression::Any(vec![anywhere(text.trim()), anywhere(&crate::json::compact(text))]))
+        }
+        false => Ok(anywhere(text.trim())),
     }
+}
+
+/// Whether text that does not start like a condition has the parts of one.
+fn has_condition(text: &str) -> bool {
+    let text = text.to_ascii_lowercase();
+    let words: Vec<_> = text.split_whitespace().collect();
+    let is_operator = |word: &&str| {
+        OPERATORS.iter().any(|(symbol, _)| symbol == word) || ["&&", "||"].contains(word)
+    };
+    let is_path = |word: &&str| {
+        word.split_once(['.', '[']).is_some_and(|(field, rest)| {
+            ["key", "value", "header"].contains(&field) && !rest.is_empty()
+        })
+    };
+    match words[..] {
+        [_, "and" | "or" | "contains" | "matches", _, ..] => true,
+        [_, "in", list, ..] | [_, "not", "in", list, ..] if list.starts_with(['(', '[']) => true,
+        [field, "exists"] => field.contains(['.', '[']),
+        _ => words.iter().any(|word| is_operator(word) || is_path(word)),
+    }
+}
+
+fn anywhere(text: &str) -> Expression {
+    Expression::Anywhere(Box::new(Finder::new(&text.to_lowercase()).into_owned()))
 }
 
 struct Parser<'a> {
@@ -78,9 +111,38 @@ impl<'a> Parser<'a> {
         name.eq_ignore_ascii_case(keyword).then(|| self.rest = rest).is_some()
     }
 
+    /// Whether the text was meant as a condition. A mistake in one must not become a search that finds nothing.
+    fn starts_with_condition(&mut self) -> bool {
+        while self.symbol("(") || self.symbol("!") || self.keyword("not") {}
+        if self.rest.trim_start().starts_with(['"', '\'']) {
+            return self.string("").is_ok()
+                && (["and", "or"].iter().any(|it| self.keyword(it))
+                    || ["&&", "||", "=", "!=", "<", ">"].iter().any(|it| self.symbol(it)));
+        }
+        let (first, after) = self.peek_name("");
+        let is_field = ["key", "value", "header", "headers", "partition", "offset", "timestamp"]
+            .iter()
+            .any(|it| first.eq_ignore_ascii_case(it));
+        if self.rest.trim().is_empty()
+            || (is_field && (after.trim().is_empty() || after.starts_with(['.', '['])))
+        {
+            return true;
+        }
+        let (name, rest) = self.peek_name("$.[]*");
+        self.rest = rest;
+        // Base64 ends in equals signs.
+        let has_operand = is_field || !rest.trim().trim_matches('=').is_empty();
+        let has_test = OPERATORS.iter().any(|(symbol, _)| self.symbol(symbol))
+            || (rest.contains(['"', '\''])
+                && (is_field || self.keyword("contains") || self.keyword("matches")))
+            || (is_field
+                && ["contains", "matches", "exists", "in", "is"].iter().any(|it| self.keyword(it)));
+        !name.is_empty() && has_test && has_operand
+    }
+
     fn any(&mut self, depth: usize) -> Result<Expression> {
         let mut alternatives = vec![self.all(depth)?];
-        while self.keyword("or") {
+        while self.keyword("or") || self.symbol("||") {
             alternatives.push(self.all(depth)?);
         }
         Ok(Expression::Any(alternatives))
@@ -88,7 +150,7 @@ impl<'a> Parser<'a> {
 
     fn all(&mut self, depth: usize) -> Result<Expression> {
         let mut conditions = vec![self.single(depth)?];
-        while self.keyword("and") {
+        while self.keyword("and") || self.symbol("&&") {
             conditions.push(self.single(depth)?);
         }
         Ok(Expression::All(conditions))
@@ -98,24 +160,47 @@ impl<'a> Parser<'a> {
         if depth > DEPTH_MAX {
             return Err(format!("a filter may be nested {DEPTH_MAX} levels deep"));
         }
-        if self.keyword("not") {
+        if self.keyword("not") || self.symbol("!") {
             return Ok(Expression::Not(Box::new(self.single(depth + 1)?)));
         }
         if self.symbol("(") {
             let inner = self.any(depth + 1)?;
             return if self.symbol(")") { Ok(inner) } else { Err(self.expected("`)`")) };
         }
+        if self.rest.trim_start().starts_with(['"', '\'']) {
+            return Ok(anywhere(&self.string("a quoted string")?));
+        }
         let field = self.field()?;
-        let is_negated = self.rest.trim_start().starts_with("!=");
-        let test = self.test(&field)?;
-        let test = Expression::Test(field, test);
+        let is_negated = self.keyword("not") != self.rest.trim_start().starts_with("!=");
+        let test = match self.keyword("in") {
+            true => self.list(&field)?,
+            false => Expression::Test(field.clone(), self.test(&field)?),
+        };
         Ok(if is_negated { Expression::Not(Box::new(test)) } else { test })
+    }
+
+    fn list(&mut self, field: &Field) -> Result<Expression> {
+        let brackets = [("(", ")"), ("[", "]")].into_iter().find(|(open, _)| self.symbol(open));
+        let (_, close) = brackets.ok_or_else(|| self.expected("a list, as in (1, 2)"))?;
+        let mut tests = Vec::new();
+        while tests.is_empty() || self.symbol(",") {
+            tests.push(Expression::Test(field.clone(), self.comparison(&[Equal], field)?));
+        }
+        if self.symbol(close) {
+            Ok(Expression::Any(tests))
+        } else {
+            Err(self.expected(&format!("`,` or `{close}`")))
+        }
     }
 
     fn field(&mut self) -> Result<Field> {
         if let Some(part) = Part::ALL.into_iter().find(|it| self.keyword(it.name())) {
             let path = std::iter::from_fn(|| self.step("").transpose());
-            return Ok(Field::Part(part, path.collect::<Result<_>>()?));
+            let path = path.collect::<Result<Vec<_>>>()?;
+            if path.len() > STEPS_MAX {
+                return Err(format!("a path may have {STEPS_MAX} steps"));
+            }
+            return Ok(Field::Part(part, path));
         }
         if self.keyword("header") || self.keyword("headers") {
             return match self.step(".")? {
@@ -154,6 +239,7 @@ impl<'a> Parser<'a> {
                 self.rest = rest;
                 Step::Element(index)
             }
+            Err(_) if self.symbol("*") => Step::AnyElement,
             Err(_) => Step::Member(self.string("an index or a quoted name")?),
         };
         if self.symbol("]") { Ok(Some(step)) } else { Err(self.expected("`]`")) }
@@ -175,8 +261,12 @@ impl<'a> Parser<'a> {
         }
         let Some((_, accepted)) = OPERATORS.into_iter().find(|(symbol, _)| self.symbol(symbol))
         else {
-            return Err(self.expected("=, !=, <, <=, >, >=, contains, matches or exists"));
+            return Err(self.expected("=, !=, <, <=, >, >=, in, contains, matches or exists"));
         };
+        self.comparison(accepted, field)
+    }
+
+    fn comparison(&mut self, accepted: &'static [Ordering], field: &Field) -> Result<Test> {
         match (self.literal()?, field) {
             (Literal::Null, _) if accepted != [Equal] => {
                 Err("only = and != compare with null".to_owned())
@@ -196,14 +286,20 @@ impl<'a> Parser<'a> {
         if let Some(word) = ["true", "false"].into_iter().find(|it| self.keyword(it)) {
             return Ok(Literal::Text(word.to_owned()));
         }
-        let (name, rest) = self.peek_name(".+");
-        let Some(number) = Number::parse(name.as_bytes()) else {
-            return self
-                .string("a quoted string, a number, true, false or null")
-                .map(Literal::Text);
+        let time = |text: &str| {
+            let start = parse_date_time(text)?;
+            let length = if text.len() == "2026-11-21".len() { DAY_MS } else { 1 };
+            Some(Literal::Time(text.to_owned(), start..start + length))
         };
-        self.rest = rest;
-        Ok(Literal::Number(number))
+        let (name, rest) = self.peek_name(".+:");
+        if let Some(literal) =
+            Number::parse(name.as_bytes()).map(Literal::Number).or_else(|| time(name))
+        {
+            self.rest = rest;
+            return Ok(literal);
+        }
+        let text = self.string("a quoted string, a number, true, false or null")?;
+        Ok(time(&text).unwrap_or(Literal::Text(text)))
     }
 
     /// Reads text in single or double quotes. A backslash escapes only that quote and itself.

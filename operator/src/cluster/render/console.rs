@@ -107,6 +107,8 @@ fn arguments(
             .map(|suffix| ("allow-host", format!("{name}.{namespace}{suffix}"))),
     );
     flags.extend(console.url.clone().map(|it| ("url", it)));
+    flags.extend(console.allowed_origins.iter().map(|it| ("allow-origin", it.clone())));
+    flags.extend(console.trusted_proxies.iter().map(|it| ("trusted-proxy", it.clone())));
     flags.extend(files.iter().map(|(flag, ..)| (*flag, format!("{FILES_DIR}/{flag}"))));
     let issuer =
         listener.authentication.as_ref().and_then(|it| Some(it.oauth.as_ref()?.issuer.clone()));
@@ -169,6 +171,8 @@ fn pod_template(ctx: &RenderContext<'_>, console: &Console, listener: &Listener)
             "name": "console",
             "image": ctx.cluster.spec.image.as_ref().unwrap_or(&ctx.inputs.image),
             "args": arguments(ctx, console, listener, &files),
+            // An older image would refuse the flag.
+            "env": [{ "name": "CONSOLE_CLUSTER_NAME", "value": format!("{}/{}", ctx.namespace(), ctx.cluster_name()) }],
             "ports": [{ "name": "console", "containerPort": CONSOLE_PORT }],
             "resources": { "requests": { "cpu": "50m", "memory": "64Mi" }, "limits": { "memory": "512Mi" } },
             "readinessProbe": probe(2),

@@ -1,0 +1,214 @@
+//! Sends a stored record again, or a tombstone for its key. Whatever the user has not edited keeps its bytes.
+
+use bytes::Bytes;
+use client::admin::ConfigResource;
+use client::{ConsumedRecord, ProducerRecord};
+use maud::html;
+use records::codec::{Encoder, Part, SchemaChoice};
+use records::shown::hex;
+
+use super::format::is_unprintable;
+use super::produce::{parse_header, send};
+use super::{show, single};
+use crate::context::Context;
+use crate::pages::Outcome;
+use crate::pages::widgets::{ask, dialog, hidden, is_confirmed};
+use crate::problem::{Problem, Result};
+use crate::reader::{Decoding, Found};
+
+/// A key or value in the form.
+struct Editable {
+    text: String,
+    is_hex: bool,
+}
+
+impl Editable {
+    fn of(found: &Found, part: Part) -> Self {
+        let data = part.of(&found.record).unwrap_or_default();
+        match str::from_utf8(data) {
+            Ok(text) if !text.contains(is_unprintable) => {
+                Self { text: text.to_owned(), is_hex: false }
+            }
+            _ => Self { text: hex(data, " "), is_hex: true },
+        }
+    }
+
+    /// Returns `None` if the user has not changed it. Browsers change line breaks by themselves.
+    fn edited(&self, submitted: &str) -> Result<Option<Bytes>> {
+        let [before, after] =
+            [&self.text, submitted].map(|it| it.replace("\r\n", "\n").replace('\r', "\n"));
+        if before == after {
+            return Ok(None);
+        } else if self.is_hex {
+            let bytes: std::result::Result<Bytes, _> =
+                after.split_whitespace().map(|it| u8::from_str_radix(it, 16)).collect();
+            return bytes.map(Some).map_err(|_| {
+                Problem::invalid("expected bytes in hexadecimal, separated by spaces")
+            });
+        }
+        Ok(Some(
+            if self.text.contains("\r\n") { after.replace('\n', "\r\n") } else { after }.into(),
+        ))
+    }
+}
+
+/// A header as one line. One that does not fit a line can only be kept or removed.
+fn header_line(index: usize, (name, value): &(Bytes, Option<Bytes>)) -> String {
+    match value.as_ref().map(|value| String::from_utf8([name, &b"="[..], value].concat())) {
+        Some(Ok(line)) if !line.contains(char::is_control) => line,
+        _ => format!("{} (header {} of the original)", name.escape_ascii(), index + 1),
+    }
+}
+
+pub(crate) async fn resend(ctx: &Context) -> Result<Outcome> {
+    let request = &ctx.request;
+    let (stored, _) = single::read(ctx).await?;
+    let found = Decoding::new(ctx.admin(), [true; 2]).decode(stored.clone()).await?;
+    let lines: Vec<_> =
+        stored.headers.iter().enumerate().map(|(index, it)| header_line(index, it)).collect();
+    if !is_confirmed(ctx) {
+        return Ok(form(ctx, &found, &lines));
+    }
+    let header = |line: &str| match lines.iter().position(|it| it == line) {
+        Some(index) => Ok(stored.headers[index].clone()),
+        None => parse_header(line),
+    };
+    let mut record = ProducerRecord {
+        topic: request.required("destination")?.trim().to_owned(),
+        partition: request.number("destinationPartition")?,
+        key: stored.key.clone(),
+        value: stored.value.clone(),
+        headers: request
+            .text("headers")
+            .lines()
+            .filter(|it| !it.trim().is_empty())
+            .map(header)
+            .collect::<Result<_>>()?,
+        timestamp: None,
+    };
+    for (part, data) in Part::ALL.into_iter().zip([&mut record.key, &mut record.value]) {
+        match Editable::of(&found, part).edited(request.text(part.name()))? {
+            Some(edited) if edited.is_empty() && part == Part::Key => *data = None,
+            Some(edited) => *data = Some(encode(ctx, &stored, &found, part, edited).await?),
+            None => {}
+        }
+    }
+    if record.key == stored.key && record.topic == stored.topic {
+        record.partition.get_or_insert(stored.partition);
+    }
+    if record.key.is_some()
+        && !request.flag("replaces")?
+        && may_be_compacted(ctx, &record.topic).await?
+    {
+        let consequence = html! { p {
+            strong.name { (record.topic) } " is compacted, or you may not read its settings. Compaction keeps only a key's last record, so this one "
+            "replaces any newer value, and brings back a deleted key."
+        } };
+        return Ok(ask(
+            ctx,
+            "Replace the key's value?",
+            &consequence,
+            "Replace the value",
+            &[("replaces", "true")],
+        ));
+    }
+    Ok(Outcome::Notice(send(ctx, record).await?))
+}
+
+async fn may_be_compacted(ctx: &Context, topic: &str) -> Result<bool> {
+    match ctx.admin().describe_configs(&ConfigResource::Topic(topic.to_owned()), false).await {
+        Err(error) if error.code() == Some(wire::ErrorCode::TopicAuthorizationFailed) => Ok(true),
+        settings => Ok(settings?
+            .remove("cleanup.policy")
+            .and_then(|it| it.value)
+            .is_none_or(|it| it.contains("compact"))),
+    }
+}
+
+/// Gives edited JSON the schema of the original, if that has one.
+async fn encode(
+    ctx: &Context,
+    stored: &ConsumedRecord,
+    found: &Found,
+    part: Part,
+    json: Bytes,
+) -> Result<Bytes> {
+    /// The schema's id, and the byte that tells Protobuf's first message from the others.
+    const PREFIX_BYTES: usize = 6;
+    let Some(Ok(id)) = &found.schemas[part as usize] else { return Ok(json) };
+    let unsupported = || {
+        Problem::invalid(format_args!(
+            "the console cannot encode this {} as its producer did; hint: use `klamm produce --encode`",
+            part.name()
+        ))
+    };
+    let id = id.parse().map_err(|_| unsupported())?;
+    let choices = Part::ALL.map(|it| (it == part).then_some(SchemaChoice::Id(id)));
+    let topic =
+        records::dead_letter::header(stored, "topic").unwrap_or_else(|| stored.topic.clone());
+    let mut encoder = Box::pin(Encoder::new(ctx.admin(), &topic, choices, None)).await?;
+    let mut apply = |json: Bytes| {
+        let record = encoder.encode(ProducerRecord {
+            key: Some(json.clone()),
+            value: Some(json),
+            ..ProducerRecord::default()
+        })?;
+        Ok(if part == Part::Key { record.key } else { record.value }.unwrap_or_default())
+    };
+    let edited: Result<Bytes> = apply(json);
+    let original = apply(Bytes::copy_from_slice(part.of(&found.record).unwrap_or_default()));
+    let stored = part.of(stored).unwrap_or_default();
+    // A shorter result has lost fields that the schema does not describe.
+    if original.is_ok_and(|it| {
+        it.get(..PREFIX_BYTES) == stored.get(..PREFIX_BYTES) && it.len() >= stored.len()
+    }) {
+        edited
+    } else {
+        Err(unsupported())
+    }
+}
+
+fn form(ctx: &Context, found: &Found, headers: &[String]) -> Outcome {
+    let fields = html! {
+        (hidden(&ctx.request.fields().chain([("confirmed", "true")]).collect::<Vec<_>>()))
+        div.columns {
+            label { "To topic" input name="destination" value=(found.record.topic) required; }
+            label { "To partition" input name="destinationPartition" type="number" min="0" placeholder="The same, or by a new key or topic"; }
+        }
+        @for (part, title, rows) in [(Part::Key, "Key", 1), (Part::Value, "Value", 10)] {
+            @let editable = Editable::of(found, part);
+            label {
+                (title) @if editable.is_hex { ", in hexadecimal" }
+                // A line break right after the tag would be dropped.
+                textarea name=(part.name()) rows=(rows) spellcheck="false" placeholder=[part.of(&found.record).is_none().then_some("null")] { "\n" (editable.text) }
+            }
+        }
+        label { "Headers, one per line" textarea name="headers" rows="3" spellcheck="false" { (headers.join("\n")) } }
+        p.muted { "This appends a new record, which every group of the topic reads." }
+    };
+    dialog(ctx, "Edit and resend", &fields, &html! { button.primary { "Resend" } })
+}
+
+pub(crate) async fn delete_key(ctx: &Context) -> Result<Outcome> {
+    let (stored, _) = single::read(ctx).await?;
+    if stored.key.is_none() {
+        return Err(Problem::invalid("this record has no key"));
+    } else if !is_confirmed(ctx) {
+        let found = Decoding::new(ctx.admin(), [true, false]).decode(stored).await?;
+        let consequence = html! {
+            p { "This appends a record with a null value and the key " (show::preview(found.record.key.as_deref())) " to partition " (found.record.partition) "." }
+            p { "Consumers get it too. The key's records are removed only if the topic is compacted, at its next compaction." }
+        };
+        return Ok(ask(ctx, "Delete the key?", &consequence, "Delete the key", &[]));
+    }
+    let ConsumedRecord { topic, partition, key, mut headers, .. } = stored;
+    headers.retain(|(name, _)| name == Part::Key.header());
+    let tombstone = ProducerRecord {
+        topic,
+        partition: Some(partition),
+        key,
+        headers,
+        ..ProducerRecord::default()
+    };
+    Ok(Outcome::Notice(send(ctx, tombstone).await?))
+}

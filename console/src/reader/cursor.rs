@@ -1,0 +1,85 @@
+//! A position in the partitions of one topic, as text: `TOPIC_ID~PARTITION-OFFSET~…`.
+//!
+//! It is all the state of a read, so any replica of the console can continue it.
+
+use std::collections::BTreeMap;
+use std::fmt;
+
+use client::{TopicMetadata, TopicPartition};
+use hyper::StatusCode;
+use wire::Uuid;
+
+use crate::problem::{Problem, Result};
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Cursor {
+    pub(crate) topic_id: Uuid,
+    /// The next offset to read, by partition. Backwards, the offset after it.
+    pub(crate) offsets: BTreeMap<i32, i64>,
+}
+
+impl fmt::Display for Cursor {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}", self.topic_id)?;
+        self.offsets.iter().try_for_each(|(partition, offset)| write!(f, "~{partition}-{offset}"))
+    }
+}
+
+impl Cursor {
+    pub(crate) fn parse(text: &str) -> std::result::Result<Self, String> {
+        let mut parts = text.split('~');
+        let topic_id = parts.next().and_then(|it| it.parse().ok());
+        let offsets = parts.map(|it| {
+            let (partition, offset) = it.split_once('-')?;
+            Some((partition.parse().ok()?, offset.parse().ok().filter(|it| *it >= 0)?))
+        });
+        let parsed =
+            topic_id.zip(offsets.collect::<Option<BTreeMap<_, _>>>().filter(|it| !it.is_empty()));
+        parsed
+            .map(|(topic_id, offsets)| Self { topic_id, offsets })
+            .ok_or_else(|| "expected the cursor of an earlier response".to_owned())
+    }
+
+    /// The API's cursor of a backward read continues with a dot and the position at which it stops.
+    pub(super) fn parse_with_end(text: &str) -> std::result::Result<(Self, Option<Self>), String> {
+        match text.split_once('.') {
+            Some((cursor, end)) => Ok((Self::parse(cursor)?, Some(Self::parse(end)?))),
+            None => Ok((Self::parse(text)?, None)),
+        }
+    }
+
+    pub(crate) fn positions(&self, topic: &str) -> BTreeMap<TopicPartition, i64> {
+        self.offsets
+            .iter()
+            .map(|(index, offset)| (TopicPartition::new(topic, *index), *offset))
+            .collect()
+    }
+
+    /// Fails unless the cursor belongs to the topic as it is now.
+    pub(crate) fn check(&self, name: &str, topic: &TopicMetadata) -> Result<()> {
+        if topic.id != self.topic_id
+            || self.offsets.keys().any(|it| !topic.partitions.contains_key(it))
+        {
+            let cause = format_args!(
+                "the cursor is not one of topic {name}, which may have been created again"
+            );
+            return Err(Problem::new(StatusCode::GONE, cause));
+        }
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_cursor_survives_its_text_form() {
+        let cursor =
+            Cursor { topic_id: Uuid([0xfb; 16]), offsets: [(0, 7), (12, i64::MAX)].into() };
+        assert_eq!(Cursor::parse(&cursor.to_string()), Ok(cursor.clone()));
+        for suffix in ["", "~", "~1", "~1--2", "~a-1"] {
+            assert!(Cursor::parse(&format!("{}{suffix}", cursor.topic_id)).is_err(), "{suffix}");
+        }
+    }
+}

@@ -1,0 +1,111 @@
+//! What a read has left out, and why.
+
+use std::fmt;
+use std::ops::Range;
+
+use serde_json::{Value, json};
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Reason {
+    /// Retention or a trim was faster than the read.
+    Deleted,
+    /// A batch is corrupt or too large.
+    Unreadable,
+    /// The filter could not be applied to these records.
+    NotFiltered,
+    /// They are in or behind an open transaction. The cursor stays before them.
+    OpenTransaction,
+    /// The partition cannot be read at present. The cursor stays where it is.
+    Unavailable,
+}
+
+impl Reason {
+    /// Whether the cursor has moved past such a gap, so that it is reported only once.
+    pub(crate) fn is_passed(self) -> bool {
+        matches!(self, Self::Deleted | Self::Unreadable | Self::NotFiltered)
+    }
+
+    pub(crate) fn name(self) -> &'static str {
+        match self {
+            Self::Deleted => "deleted",
+            Self::Unreadable => "unreadable",
+            Self::NotFiltered => "notFiltered",
+            Self::OpenTransaction => "openTransaction",
+            Self::Unavailable => "unavailable",
+        }
+    }
+
+    /// Completes a sentence that starts with a number.
+    pub(crate) fn meaning(self) -> &'static str {
+        match self {
+            Self::Deleted => "offset(s) were deleted before they could be read",
+            Self::Unreadable => "offset(s) cannot be read",
+            Self::NotFiltered => "record(s) could not be checked against the filter",
+            Self::OpenTransaction => "offset(s) are hidden by an open transaction",
+            Self::Unavailable => "partition(s) cannot be read at present",
+        }
+    }
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Gap {
+    pub(crate) reason: Reason,
+    pub(crate) partition: i32,
+    /// The offsets among which records are missing, if they are known.
+    pub(crate) offsets: Option<Range<i64>>,
+    /// How many of those are affected. An unavailable partition counts as one.
+    pub(crate) count: i64,
+    /// The first error, if there was one.
+    pub(crate) cause: String,
+}
+
+impl Gap {
+    pub(super) fn new(reason: Reason, partition: i32, offsets: Range<i64>, cause: String) -> Self {
+        Self {
+            reason,
+            partition,
+            count: offsets.end - offsets.start,
+            offsets: Some(offsets),
+            cause,
+        }
+    }
+
+    pub(super) fn unavailable(partition: i32, cause: impl fmt::Display) -> Self {
+        Self {
+            reason: Reason::Unavailable,
+            partition,
+            offsets: None,
+            count: 1,
+            cause: cause.to_string(),
+        }
+    }
+
+    /// Names the partition, the offsets and the cause.
+    pub(crate) fn place(&self) -> String {
+        let offsets =
+            self.offsets.as_ref().map(|it| format!(", offsets {} to {}", it.start, it.end - 1));
+        let separator = if self.cause.is_empty() { "" } else { ": " };
+        format!(
+            "partition {}{}{separator}{}",
+            self.partition,
+            offsets.unwrap_or_default(),
+            self.cause
+        )
+    }
+
+    pub(crate) fn to_json(&self) -> Value {
+        let mut gap = json!({ "reason": self.reason.name(), "partition": self.partition, "message": self.to_string() });
+        if let Some(offsets) = &self.offsets {
+            gap["firstOffset"] = offsets.start.to_string().into();
+            gap["lastOffset"] = (offsets.end - 1).to_string().into();
+            gap["count"] = self.count.into();
+        }
+        gap
+    }
+}
+
+impl fmt::Display for Gap {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{} {} ({})", self.count, self.reason.meaning(), self.place())
+    }
+}
