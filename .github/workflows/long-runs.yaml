@@ -27,6 +27,8 @@ jobs:
           - name: simulate
             arguments: --workload mirror --brokers 3 --jobs 4 --seeds ${{ github.run_number }}0000..${{ github.run_number }}5000
           - name: simulate
+            arguments: --workload drills --brokers 3 --jobs 4 --seeds ${{ github.run_number }}0000..${{ github.run_number }}5000
+          - name: simulate
             arguments: --via-bucket --brokers 3 --jobs 4 --seeds ${{ github.run_number }}00000..${{ github.run_number }}20000
           - { name: exactly-once, arguments: "" }
           - { name: schemas, arguments: "" }

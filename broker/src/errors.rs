@@ -135,7 +135,7 @@ impl KafkaCode for UndeleteError {
             Self::Name(error) => error.code(),
             Self::Swap(error) => error.code(),
             Self::Config(_) => ErrorCode::InvalidConfig,
-            Self::WasProtected | Self::Declared(..) | Self::OtherTeam { .. } => {
+            Self::WasProtected | Self::KeepsLess | Self::Declared(..) | Self::OtherTeam { .. } => {
                 ErrorCode::PolicyViolation
             }
         }

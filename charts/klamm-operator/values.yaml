@@ -110,5 +110,6 @@ monitoring:
     # -- URL of the Prometheus server that KEDA queries for consumer lag
     prometheus: http://prometheus-operated.monitoring.svc:9090
     # -- Consumer Deployments that KEDA scales by group lag. Each entry requires `deployment`, `namespace`, `cluster`,
-    # `group`, `topic` and `maxReplicas`; `recordsPerReplica` (default 1000) and `clusterNamespace` are optional
+    # `group`, `topic` and `maxReplicas`; `recordsPerReplica` (default 1000), `minReplicas` (default 1),
+    # `clusterNamespace` and `queue` (count only ready and running jobs) are optional
     consumers: []

@@ -204,6 +204,23 @@ pub(crate) async fn shutdown_signal() -> Result<(), Failure> {
     Ok(())
 }
 
+/// Runs `work`. The first signal sets `is_stopping`, and the second one cancels it.
+pub(crate) async fn stop_gracefully(
+    is_stopping: &std::cell::Cell<bool>,
+    work: impl Future<Output = Result<(), Failure>>,
+) -> Result<(), Failure> {
+    let signals = async {
+        shutdown_signal().await?;
+        is_stopping.set(true);
+        shutdown_signal().await
+    };
+    tokio::select! {
+        biased;
+        result = signals => result,
+        result = work => result,
+    }
+}
+
 /// Parses `key=value`.
 pub(crate) fn key_value(text: &str) -> Result<(String, String), String> {
     let (key, value) = text.split_once('=').ok_or("expected KEY=VALUE")?;

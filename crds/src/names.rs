@@ -70,6 +70,7 @@ pub const FIELDS: &[NameField] = &[
     field(Kind::Topic, &["config", "klamm.schema.value.subject"], Target::Subject, Usage::Read),
     identity(Kind::ConsumerGroup, &["groupId"], Target::Group),
     field(Kind::ConsumerGroup, &["queue", "deadLetterTopic"], Target::Topic, Usage::Manage),
+    field(Kind::ConsumerGroup, &["queue", "topics", EACH], Target::Topic, Usage::Read),
     field(Kind::ConsumerGroup, &["reset", "topics", EACH, "name"], Target::Topic, Usage::Read),
     identity(Kind::Connect, &["groupId"], Target::Group),
     identity(Kind::Schema, &["subject"], Target::Subject),

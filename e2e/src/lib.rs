@@ -64,6 +64,7 @@ pub mod pages;
 pub mod power;
 pub mod process;
 mod programs;
+pub mod relay;
 pub mod report;
 pub mod requests;
 #[path = "../../crates/sim/src/results.rs"]

@@ -56,6 +56,8 @@ pub trait ScenarioServer {
     fn address(&self) -> String;
     /// Returns the brokers' most recent output.
     fn recent_output(&self) -> String;
+    /// Returns the output of `klamm group describe GROUP -o json`.
+    fn describe_group(&self, group: &str) -> Result<String>;
     /// Resets `group` to the beginning of `topic` with the server's own tool, and returns the
     /// tool's name.
     fn rewind(&self, topic: &str, group: &str) -> Result<&'static str>;
@@ -271,6 +273,8 @@ impl OrderScenario<'_> {
 
     /// Checks that groups with reset offsets, and a new group, read all orders.
     fn check_replay(&mut self) -> Result<()> {
+        self.wait_until_empty(INVENTORY)?;
+        self.wait_until_empty(NOTIFICATION)?;
         let (address, library) = (self.server.address(), self.program.library());
         let method = if library.cannot_rewind().is_some() {
             self.server.rewind(ORDERS.name, INVENTORY)?
@@ -381,6 +385,19 @@ impl OrderScenario<'_> {
                 thread::sleep(self.program.library().coordinator_discovery_time());
             }
             stop(members)
+        })
+    }
+
+    /// Waits with kills paused until a group has no members, as a reset requires. A member whose
+    /// LeaveGroup request was never sent stays until its session expires.
+    fn wait_until_empty(&self, group: &str) -> Result<()> {
+        let Some(killer) = &self.killer else { return Ok(()) };
+        killer.while_paused(|| {
+            wait_until(&format!("{group} has no members"), TIMEOUT, || {
+                let described: serde_json::Value =
+                    serde_json::from_str(&self.server.describe_group(group)?)?;
+                Ok((described["state"] == "Empty").then_some(()))
+            })
         })
     }
 

@@ -30,14 +30,24 @@ pub fn send_with_version<R: Request>(
     version: i16,
     timeout: Duration,
 ) -> Result<R::Response> {
+    let response =
+        exchange(address, &frame::request(request, version, 1, None)?.into_bytes(), timeout)?;
+    Ok(frame::decode_response(response, version)?.1)
+}
+
+/// Sends an encoded request on a new connection, and returns the response without its length.
+///
+/// # Errors
+/// If there is no response within `timeout`.
+pub fn exchange(address: SocketAddr, request: &[u8], timeout: Duration) -> Result<bytes::Bytes> {
     let mut connection = TcpStream::connect_timeout(&address, timeout)?;
     connection.set_read_timeout(Some(timeout))?;
-    connection.write_all(&frame::request(request, version, 1, None)?.into_bytes())?;
+    connection.write_all(request)?;
     let mut length = [0; frame::LENGTH_BYTES];
     connection.read_exact(&mut length)?;
     let mut response = vec![0; usize::try_from(i32::from_be_bytes(length))?];
     connection.read_exact(&mut response)?;
-    Ok(frame::decode_response(response.into(), version)?.1)
+    Ok(response.into())
 }
 
 /// Returns the body of an HTTP GET response.

@@ -380,6 +380,10 @@ impl ScenarioServer for Server {
         self.recent_output()
     }
 
+    fn describe_group(&self, group: &str) -> Result<String> {
+        self.klamm(&["group", "describe", group, "-o", "json"])
+    }
+
     fn rewind(&self, topic: &str, group: &str) -> Result<&'static str> {
         let address = self.address();
         match &self.launch {

@@ -20,6 +20,7 @@ use world::tasks::PeriodicYield;
 
 use super::Exporter;
 use super::lag_refresh_schedule::LagRefreshSchedule;
+use super::queue_jobs::{self, QueueJobs};
 use crate::metrics::OTHERS;
 use crate::peer::Purpose;
 
@@ -72,6 +73,7 @@ pub(super) struct GroupLag {
     pub(super) other_lags: Option<Lag>,
     /// The number of group and topic pairs whose lag is unknown.
     pub(super) unknown: u64,
+    pub(super) jobs: QueueJobs,
 }
 
 impl GroupLagCache {
@@ -141,7 +143,9 @@ async fn measure(exporter: &Exporter) -> GroupLag {
         lags.push(group.lags(|position| offsets.lag(position)));
     }
     let max = usize::try_from(state.settings.broker.metrics_groups_max).unwrap_or(0);
-    GroupLag { at_ms, unknown: unmeasured, ..GroupLag::default() }.with_groups(groups, lags, max)
+    let jobs = queue_jobs::measure(exporter, &groups, max).await;
+    GroupLag { at_ms, unknown: unmeasured, jobs, ..GroupLag::default() }
+        .with_groups(groups, lags, max)
 }
 
 /// Returns the committed offsets of all groups, sorted by name, and the number of groups that
@@ -157,6 +161,7 @@ async fn collect_progress(exporter: &Exporter) -> (Vec<GroupProgress>, u64) {
             groups.extend(chunk.unwrap_or_default());
         }
     }
+    groups.retain(|it| !wire::queue::is_redrive_page(&it.group));
     groups.sort_by(|a, b| a.group.cmp(&b.group));
     let (mut budget, mut unmeasured) = (POSITIONS_MAX, 0);
     for group in &mut groups {

@@ -6,6 +6,7 @@
 mod group_lag;
 mod lag_refresh_schedule;
 mod partition_stats;
+mod queue_jobs;
 mod rows;
 mod scrape;
 

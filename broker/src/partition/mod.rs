@@ -275,6 +275,7 @@ impl Partition {
             high_watermark: self.log.state().high_watermark(),
             is_writing: self.log.has_write_job(),
             has_failed: self.log.failure().is_some(),
+            rewind: self.due_rewind(),
             may_lack_remote: self.may_lack_remote_data(before),
         };
         let effects = self.replica.step(event, &facts);

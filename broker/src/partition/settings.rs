@@ -50,6 +50,10 @@ pub(crate) struct Settings {
     /// Whether the cluster is a read-only copy of another cluster's bucket.
     pub(crate) is_read_only: bool,
     pub(crate) mirror: MirrorRole,
+    /// The last truncation that a mirror's repair has ordered.
+    pub(crate) rewind: Option<engine::metadata::LogTruncation>,
+    /// Whether uploads wait, because a repair cannot set aside what is in the bucket.
+    pub(crate) may_be_rewound: bool,
 }
 
 impl Settings {

@@ -72,6 +72,8 @@ fn follower_on(disk: Arc<dyn Disk>, dir: &Path) -> Partition {
         delete_remote_data: false,
         is_read_only: false,
         mirror: super::MirrorRole::None,
+        rewind: None,
+        may_be_rewound: false,
     };
     let log_dir = LogDir::open(disk, dir).expect("the directory is empty");
     let name = TopicPartition::new("orders", id.index);

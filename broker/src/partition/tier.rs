@@ -223,12 +223,12 @@ impl Partition {
 
     /// Whether a segment is ready for upload.
     pub(crate) fn is_upload_due(&self, now: Now) -> bool {
-        self.log.is_copy_due(now)
+        !self.settings.may_be_rewound && self.log.is_copy_due(now)
     }
 
     /// The jobs that read the next segments to upload.
     pub(crate) fn upload_jobs(&self, now: Now) -> impl Iterator<Item = CopyJob> {
-        self.log.copy_jobs(now)
+        self.log.copy_jobs(now).take_while(|_| !self.settings.may_be_rewound)
     }
 
     /// The job that reads local records to replace a corrupt remote segment. `remote_cleaned` is the offset up to which remote

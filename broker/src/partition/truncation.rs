@@ -20,6 +20,9 @@ impl Partition {
     /// Returns the offset from which a truncation removes records that may have been acknowledged, and that the
     /// leader may lack.
     pub(crate) fn first_offset_to_keep(&self, plan: Truncation) -> Option<Offset> {
+        if plan.is_rewind() {
+            return Some(plan.to).filter(|_| self.log.state().start() < self.log.state().end());
+        }
         let state = self.log.state();
         let last_epoch = self.log.epochs().epoch_of(state.end() - 1);
         let lost_from = last_epoch.and_then(|epoch| self.assignment().truncated_since(Some(epoch)));
@@ -67,8 +70,12 @@ impl Partition {
             return None;
         }
         let kind = match plan.kind {
-            TruncationKind::Suffix => storage::Truncation::To(plan.to),
-            TruncationKind::Full => storage::Truncation::StartAt(plan.to),
+            TruncationKind::Suffix | TruncationKind::Rewind { is_full: false } => {
+                storage::Truncation::To(plan.to)
+            }
+            TruncationKind::Full | TruncationKind::Rewind { is_full: true } => {
+                storage::Truncation::StartAt(plan.to)
+            }
             TruncationKind::ToRemoteEnd => {
                 storage::Truncation::ResetToRemoteEnd(*remote_end.expect("it is set with the plan"))
             }
@@ -97,6 +104,8 @@ impl Partition {
                 partition = %self.name(), from = previous_end, to,
                 "restarted the local log at a later offset; earlier records are in remote storage"
             );
+        } else if plan.is_rewind() {
+            tracing::info!(partition = %self.name(), from = previous_end, to, "truncated the log to repair its mirror");
         } else if plan.is_committed {
             tracing::error!(
                 partition = %self.name(), from = previous_end, to, watermark,

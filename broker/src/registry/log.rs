@@ -112,6 +112,13 @@ impl Log {
                 () = wait.ready() => {}
             }
         };
+        if start >= end && from.offset < end {
+            // A repair has given up all records.
+            return Ok((
+                wire::record::filter::gap_batch(end - 1, 1, from.epoch).to_vec().into(),
+                end,
+            ));
+        }
         if start >= end {
             return Ok((Bytes::new(), end));
         }
@@ -146,7 +153,14 @@ impl Log {
             Ok(replicas.append_internal(id, batch))
         });
         let outcome = started.await.ok_or(STOPPING)??.await.map_err(|_| STOPPING)?;
-        outcome.map(drop).map_err(|error| error.to_string())
+        outcome.map_err(|error| error.to_string())?;
+        // If the only replica loses this batch, its checkpoint must show that, or the schema's ID would be reused.
+        let state = self.replicas.node.state();
+        let partition = state.image.topic_by_id(id.topic).and_then(|it| it.partition(id.index));
+        if partition.is_some_and(|it| it.replicas.len() == 1) {
+            self.replicas.checkpoints.write().await.map_err(|error| error.to_string())?;
+        }
+        Ok(())
     }
 }
 

@@ -53,6 +53,14 @@ pub enum StartError {
     /// The broker epoch cannot be stored.
     #[error("cannot persist the broker epoch: {0}")]
     BrokerEpoch(io::Error),
+    /// The static settings would remove records of a protected topic.
+    #[error("{refusal}, and until then start with {previous}")]
+    ShorterRetention {
+        /// Names the topic.
+        refusal: String,
+        /// The settings of the last start that have changed.
+        previous: String,
+    },
     /// A shard thread exited during startup.
     #[error("a shard thread exited during startup")]
     Shard,

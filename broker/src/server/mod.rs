@@ -7,6 +7,7 @@
 
 mod admin_http;
 mod authentication;
+mod default_retention;
 mod error;
 mod listeners;
 mod registry_http;

@@ -317,11 +317,13 @@ async fn join_cluster(
     // logs of.
     let state = wait_until_registered(node, epoch).await;
     logs.prepare(&state).await?;
+    super::default_retention::check(node, &state, data_dir)?;
     load_shards(&state, pending_shards).await.ok_or(StartError::Shard)?;
     replication::resign_at_startup(broker_lifecycle, replicas, &channel).await;
     previous_broker_epoch::write_registered(&*node.world.disk, data_dir, epoch)
         .map_err(StartError::BrokerEpoch)?;
     logs.log_dir.record_boot_id();
+    logs.log_dir.clear_damage_markers();
     spawn_local(journal::start(Arc::clone(logs)).await);
     spawn_local(run_periodic_checkpoints(Arc::clone(logs), Arc::clone(checkpoints)));
     broker_lifecycle.set_ready_to_unfence();

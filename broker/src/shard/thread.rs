@@ -150,7 +150,7 @@ async fn load_shard(shard: &Rc<Shard>, controller: &Arc<ActiveController>, state
     ));
     spawn_local(tier::run_remote_tasks(Rc::clone(&shard.remote_log)));
     spawn_local(tier::scrub(Rc::clone(&shard.remote_log)));
-    spawn_local(share::resume_dead_letters(Rc::clone(&shard.share)));
+    spawn_local(share::load_unattended(Rc::clone(&shard.share)));
     spawn_local(Rc::clone(replicas).apply_metadata(state));
     shard.mirrors.start();
     if replicas.index == replicas.router.len() - 1 {

@@ -3,6 +3,7 @@
 //! A transaction knows its topics by name. If a topic was deleted but kept meanwhile, the marker goes to it as well as
 //! to its successor, so that the transaction has the same outcome in both (ADR 0044).
 
+use std::collections::BTreeSet;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
@@ -30,9 +31,6 @@ const BACKOFF_MIN: Duration = Duration::from_millis(20);
 const BACKOFF_MAX: Duration = Duration::from_millis(500);
 /// The number of failed attempts after which one warning is logged.
 const WARN_AT_ATTEMPT: u64 = 60;
-/// A transaction that starts this long after a deletion cannot reach the deleted topic. The two times come from
-/// different clocks. A needless marker costs one request, while a missing one loses a commit.
-const DELETION_MARGIN_MS: i64 = 3 * 60 * 60 * 1000;
 /// The tagged field of a request's topic with [`MarkerTarget::topic_id`].
 const TOPIC_ID_TAG: u32 = 10_000;
 /// The tagged field that stands for [`MarkerTarget::is_former`].
@@ -85,24 +83,20 @@ impl MarkerTarget {
     }
 }
 
-/// Returns a partition to which the transaction may have written under this name, other than those of the topics in `done`.
-fn next_target(
-    image: &Image,
-    name: &TopicPartition,
-    started_ms: i64,
-    done: &[TopicId],
-) -> Option<(PartitionId, MarkerTarget)> {
-    let index = name.partition;
-    let former = image.formerly_named(&name.topic).into_iter();
-    let former = former.filter(|(_, until_ms)| started_ms <= until_ms + DELETION_MARGIN_MS);
-    let mut topics = image.topic(&name.topic).into_iter().chain(former.map(|(topic, _)| topic));
-    let topic = topics.find(|it| !done.contains(&it.id) && it.partition(index).is_some())?;
-    let target = MarkerTarget {
-        partition: TopicPartition::new(Arc::clone(&topic.name), index),
-        topic_id: Some(topic.id),
+/// Returns the topics to which a transaction may have written under this name.
+fn topics_named(image: &Image, name: &str) -> Vec<TopicId> {
+    let former = image.formerly_named(name).into_iter().map(|(topic, _)| topic);
+    image.topic(name).into_iter().chain(former).map(|it| it.id).collect()
+}
+
+/// Returns how to address the partition of topic `id` that a transaction knows as `name`, while it exists.
+fn find_target(image: &Image, name: &TopicPartition, id: TopicId) -> Option<MarkerTarget> {
+    let topic = image.topic_by_id(id).filter(|it| it.partition(name.partition).is_some())?;
+    Some(MarkerTarget {
+        partition: TopicPartition::new(Arc::clone(&topic.name), name.partition),
+        topic_id: Some(id),
         is_former: topic.name != name.topic,
-    };
-    Some((PartitionId { topic: topic.id, index }, target))
+    })
 }
 
 /// A marker to send to one partition.
@@ -129,7 +123,8 @@ impl Batched for PartitionMarker {
 /// Writes the markers of a decided transaction, then reports that to the coordinator.
 pub(super) async fn complete(manager: Rc<TransactionManager>, term: Term, decision: Markers) {
     let partitions = decision.partitions.iter();
-    join_all(partitions.map(|partition| deliver(&manager, &term, &decision, partition))).await;
+    join_all(partitions.map(|partition| deliver_by_name(&manager, &term, &decision, partition)))
+        .await;
     while term.is_current() {
         let request = Request {
             id: Arc::clone(&decision.id),
@@ -145,6 +140,27 @@ pub(super) async fn complete(manager: Rc<TransactionManager>, term: Term, decisi
     }
 }
 
+/// Writes a marker to each partition that has or had this name, also if it gets the name meanwhile.
+async fn deliver_by_name(
+    manager: &Rc<TransactionManager>,
+    term: &Term,
+    decision: &Markers,
+    partition: &TopicPartition,
+) {
+    let mut seen = BTreeSet::new();
+    loop {
+        let mut topics = topics_named(&manager.replicas.node.state().image, &partition.topic);
+        topics.retain(|id| seen.insert(*id));
+        if topics.is_empty() {
+            return;
+        }
+        join_all(
+            topics.into_iter().map(|topic| deliver(manager, term, decision, partition, topic)),
+        )
+        .await;
+    }
+}
+
 /// Writes a marker to one partition. Retries until it succeeds, the partition no longer exists, or
 /// this broker's term as coordinator ends.
 async fn deliver(
@@ -152,14 +168,14 @@ async fn deliver(
     term: &Term,
     decision: &Markers,
     partition: &TopicPartition,
+    topic: TopicId,
 ) {
     let node = &manager.replicas.node;
     let (mut backoff, mut attempts) = (BACKOFF_MIN, 0);
-    let mut done = Vec::new();
-    let next =
-        |done: &[TopicId]| next_target(&node.state().image, partition, decision.started_ms, done);
+    let id = PartitionId { topic, index: partition.partition };
+    let current_target = || find_target(&node.state().image, partition, topic);
     while term.is_current()
-        && let Some((id, target)) = next(&done)
+        && let Some(target) = current_target()
     {
         let &Markers { producer, commit, is_bumped, .. } = decision;
         let marker = coordinator_epoch(manager, term).map(|coordinator_epoch| Marker {
@@ -180,8 +196,7 @@ async fn deliver(
         };
         // A partition that knows a newer epoch has already ended this transaction.
         if matches!(code, ErrorCode::None | ErrorCode::InvalidProducerEpoch) {
-            done.push(id.topic);
-            continue;
+            return;
         }
         attempts += 1;
         if attempts == WARN_AT_ATTEMPT {

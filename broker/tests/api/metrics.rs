@@ -95,6 +95,9 @@ fn every_defined_metric_is_reported() {
                     "transaction_idle_seconds" | "certificate_expiry_timestamp_seconds" => true,
                     // There is no share group.
                     "share_in_flight_records"
+                    | "share_jobs"
+                    | "share_finished_jobs_total"
+                    | "share_job_loss_timestamp_seconds"
                     | "share_dead_letter_pending_records"
                     | "share_dead_letter_failing_seconds" => true,
                     // No client has pushed metrics.

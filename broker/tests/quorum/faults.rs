@@ -191,28 +191,28 @@ async fn create_topic_with_replica(cluster: &Cluster) -> i32 {
 
 #[test]
 fn failed_sync_removes_the_previous_broker_epoch() {
-    assert_epoch_file_removed_after(|disk| disk.fail_syncs(1));
+    assert_epoch_removed_after(|disk| disk.fail_syncs(1));
 }
 
 #[test]
 fn sync_that_hits_a_full_disk_counts_as_failed() {
-    assert_epoch_file_removed_after(|disk| disk.fail_syncs_with_disk_full(1));
+    assert_epoch_removed_after(|disk| disk.fail_syncs_with_disk_full(1));
 }
 
-fn assert_epoch_file_removed_after(fault: impl Fn(&DiskControl)) {
+fn assert_epoch_removed_after(fault: impl Fn(&DiskControl)) {
     run(51, async |cluster| {
         let via = create_topic_with_replica(cluster).await;
         let disk = cluster.simulation.disk(cluster.host(BROKER));
-        let has_epoch_file = || disk.files().iter().any(|(path, _)| path.ends_with("broker.epoch"));
-        assert!(has_epoch_file());
+        let has_epoch = || disk.read("/data/broker.epoch".as_ref()).is_ok_and(|it| it != b"-1\n");
+        assert!(has_epoch());
         fault(&disk);
         produce(cluster, "topic-000", 1).await;
         let has_exited = |cluster: &Cluster| !cluster.simulation.is_running(cluster.host(BROKER));
         cluster.wait_until(Duration::from_secs(10), "the broker exits", has_exited).await;
-        assert!(!has_epoch_file(), "the log may have lost writes");
+        assert!(!has_epoch(), "the log may have lost writes");
         cluster.start(BROKER);
         cluster.wait_until_ready().await;
-        assert!(has_epoch_file(), "the new broker epoch is stored");
+        assert!(has_epoch(), "the new broker epoch is stored");
         wait_for_isr(cluster, via, "topic-000", 2).await;
     });
 }

@@ -241,6 +241,16 @@ spec:
                   Runs the web console and the HTTP API behind the Service `NAME-console`, on port 8080.
                   `klamm up` ignores this, and always serves them.
                 properties:
+                  allowedOrigins:
+                    description: >-
+                      Other sites whose pages may use the HTTP API, such as
+                      `https://shop.example.com`.
+                    items:
+                      maxLength: 300
+                      pattern: ^https?://[a-zA-Z0-9.:-]+$
+                      type: string
+                    maxItems: 32
+                    type: array
                   listener:
                     description: |-
                       The listener that the console connects to. Its authentication and network policy apply to the
@@ -460,12 +470,22 @@ spec:
                         maxItems: 32
                         type: array
                     type: object
+                  trustedProxies:
+                    description: >-
+                      CIDR ranges of proxies whose `X-Forwarded-For` is believed when failed logins
+                      are counted.
+                    items:
+                      maxLength: 49
+                      pattern: ^[0-9a-fA-F.:]+/[0-9]{1,3}$
+                      type: string
+                    maxItems: 32
+                    type: array
                   url:
                     description: >-
-                      The URL at which users reach the console through an Ingress or Gateway, without
-                      a path.
+                      The URL at which users reach the console through an Ingress or Gateway. It may
+                      have a path.
                     maxLength: 300
-                    pattern: ^https?://[a-zA-Z0-9.:-]+/?$
+                    pattern: ^https?://[a-zA-Z0-9.:-]+(/[a-zA-Z0-9_-]+)*/?$
                     type: string
                 type: object
               deletedTopicRetention:

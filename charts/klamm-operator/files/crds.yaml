@@ -501,6 +501,16 @@ spec:
                   Runs the web console and the HTTP API behind the Service `NAME-console`, on port 8080.
                   `klamm up` ignores this, and always serves them.
                 properties:
+                  allowedOrigins:
+                    description: >-
+                      Other sites whose pages may use the HTTP API, such as
+                      `https://shop.example.com`.
+                    items:
+                      maxLength: 300
+                      pattern: ^https?://[a-zA-Z0-9.:-]+$
+                      type: string
+                    maxItems: 32
+                    type: array
                   listener:
                     description: |-
                       The listener that the console connects to. Its authentication and network policy apply to the
@@ -720,12 +730,22 @@ spec:
                         maxItems: 32
                         type: array
                     type: object
+                  trustedProxies:
+                    description: >-
+                      CIDR ranges of proxies whose `X-Forwarded-For` is believed when failed logins
+                      are counted.
+                    items:
+                      maxLength: 49
+                      pattern: ^[0-9a-fA-F.:]+/[0-9]{1,3}$
+                      type: string
+                    maxItems: 32
+                    type: array
                   url:
                     description: >-
-                      The URL at which users reach the console through an Ingress or Gateway, without
-                      a path.
+                      The URL at which users reach the console through an Ingress or Gateway. It may
+                      have a path.
                     maxLength: 300
-                    pattern: ^https?://[a-zA-Z0-9.:-]+/?$
+                    pattern: ^https?://[a-zA-Z0-9.:-]+(/[a-zA-Z0-9_-]+)*/?$
                     type: string
                 type: object
               deletedTopicRetention:
@@ -2789,6 +2809,13 @@ spec:
                     minLength: 1
                     pattern: ^[a-zA-Z0-9._-]+$
                     type: string
+                  delay:
+                    description: |-
+                      The age at which a job is first delivered, for example `30m`; at most `365d`. The topics need
+                      the setting `message.timestamp.type: LogAppendTime`.
+                    maxLength: 32
+                    pattern: ^([0-9]{1,9}(ms|s|m|h|d|w))+$
+                    type: string
                   deliveryLimit:
                     description: >-
                       The maximum number of delivery attempts for a record. By default, brokers allow
@@ -2804,6 +2831,24 @@ spec:
                     maxLength: 32
                     pattern: ^([0-9]{1,9}(ms|s|m|h|d|w))+$
                     type: string
+                  retry:
+                    description: The wait between delivery attempts. By default, there is none.
+                    properties:
+                      after:
+                        description: >-
+                          The wait after the first failed attempt, for example `5s`. It doubles with each
+                          further one.
+                        maxLength: 32
+                        pattern: ^([0-9]{1,9}(ms|s|m|h|d|w))+$
+                        type: string
+                      max:
+                        description: The longest wait. The default and the limit are `15m`.
+                        maxLength: 32
+                        pattern: ^([0-9]{1,9}(ms|s|m|h|d|w))+$
+                        type: string
+                    required:
+                    - after
+                    type: object
                   startFrom:
                     description: >-
                       Where the queue starts in a partition that it has not read yet. Defaults to
@@ -2812,6 +2857,21 @@ spec:
                     - Earliest
                     - Latest
                     type: string
+                  suspended:
+                    description: If true, no jobs are delivered. Workers can finish those that they have.
+                    type: boolean
+                  topics:
+                    description: |-
+                      The topics with the queue's jobs. The start in each is fixed before the queue is `Ready`. In
+                      other topics, it is fixed when the first worker fetches. Removing a topic keeps its offsets.
+                    items:
+                      maxLength: 249
+                      minLength: 1
+                      pattern: ^[a-zA-Z0-9._-]+$
+                      type: string
+                    maxItems: 128
+                    type: array
+                    x-kubernetes-list-type: set
                 type: object
               reset:
                 description: Resets the group's committed offsets, once per token.
@@ -3014,6 +3074,50 @@ spec:
                 description: The broker that coordinates the group.
                 format: int32
                 type: integer
+              jobs:
+                description: >-
+                  The jobs of a queue by state. Omitted while a partition's leader cannot count
+                  them.
+                properties:
+                  accepted:
+                    description: All jobs that workers have accepted.
+                    format: int64
+                    type: integer
+                  dead:
+                    description: >-
+                      All jobs that were sent to the dead-letter topic, including those that were
+                      redriven.
+                    format: int64
+                    type: integer
+                  discarded:
+                    description: All jobs that failed without a dead-letter topic.
+                    format: int64
+                    type: integer
+                  expired:
+                    description: All jobs that were removed from their topic before they were finished.
+                    format: int64
+                    type: integer
+                  ready:
+                    description: Jobs that are due, and that no worker has taken.
+                    format: int64
+                    type: integer
+                  running:
+                    description: Jobs that a worker has locked.
+                    format: int64
+                    type: integer
+                  waiting:
+                    description: Jobs that wait for a retry, for their delay, or for the queue to be resumed.
+                    format: int64
+                    type: integer
+                required:
+                - accepted
+                - dead
+                - discarded
+                - expired
+                - ready
+                - running
+                - waiting
+                type: object
               lag:
                 description: Consumer lag of the group.
                 properties:
@@ -3157,6 +3261,13 @@ spec:
                     minLength: 1
                     pattern: ^[a-zA-Z0-9._-]+$
                     type: string
+                  delay:
+                    description: |-
+                      The age at which a job is first delivered, for example `30m`; at most `365d`. The topics need
+                      the setting `message.timestamp.type: LogAppendTime`.
+                    maxLength: 32
+                    pattern: ^([0-9]{1,9}(ms|s|m|h|d|w))+$
+                    type: string
                   deliveryLimit:
                     description: >-
                       The maximum number of delivery attempts for a record. By default, brokers allow
@@ -3172,6 +3283,24 @@ spec:
                     maxLength: 32
                     pattern: ^([0-9]{1,9}(ms|s|m|h|d|w))+$
                     type: string
+                  retry:
+                    description: The wait between delivery attempts. By default, there is none.
+                    properties:
+                      after:
+                        description: >-
+                          The wait after the first failed attempt, for example `5s`. It doubles with each
+                          further one.
+                        maxLength: 32
+                        pattern: ^([0-9]{1,9}(ms|s|m|h|d|w))+$
+                        type: string
+                      max:
+                        description: The longest wait. The default and the limit are `15m`.
+                        maxLength: 32
+                        pattern: ^([0-9]{1,9}(ms|s|m|h|d|w))+$
+                        type: string
+                    required:
+                    - after
+                    type: object
                   startFrom:
                     description: >-
                       Where the queue starts in a partition that it has not read yet. Defaults to
@@ -3180,6 +3309,21 @@ spec:
                     - Earliest
                     - Latest
                     type: string
+                  suspended:
+                    description: If true, no jobs are delivered. Workers can finish those that they have.
+                    type: boolean
+                  topics:
+                    description: |-
+                      The topics with the queue's jobs. The start in each is fixed before the queue is `Ready`. In
+                      other topics, it is fixed when the first worker fetches. Removing a topic keeps its offsets.
+                    items:
+                      maxLength: 249
+                      minLength: 1
+                      pattern: ^[a-zA-Z0-9._-]+$
+                      type: string
+                    maxItems: 128
+                    type: array
+                    x-kubernetes-list-type: set
                 type: object
               state:
                 description: |-
@@ -3990,6 +4134,36 @@ spec:
                 required:
                 - name
                 type: object
+              cutOver:
+                description: |-
+                  Topics and groups to cut over while the others go on, in the state `Mirroring`. Each change of the
+                  patterns cuts over what they match then. Removing a pattern does not undo that.
+                properties:
+                  groups:
+                    description: >-
+                      Regular expressions for the groups that are no longer copied, so that they can
+                      run here.
+                    items:
+                      maxLength: 1024
+                      minLength: 1
+                      pattern: >-
+                        ^[^
+                        \x{0}-\x{1f}\x{7f}-\x{a0}\x{ad}\x{34f}\x{61c}\x{115f}-\x{1160}\x{1680}\x{17b4}-\x{17b5}\x{180b}-\x{180f}\x{2000}-\x{200f}\x{2028}-\x{202f}\x{205f}-\x{206f}\x{2800}\x{3000}\x{3164}\x{fe00}-\x{fe0f}\x{feff}\x{ffa0}\x{fff0}-\x{fffd}\x{1bca0}-\x{1bca3}\x{1d173}-\x{1d17a}\x{e0000}-\x{e0fff}]( *[^ \x{0}-\x{1f}\x{7f}-\x{a0}\x{ad}\x{34f}\x{61c}\x{115f}-\x{1160}\x{1680}\x{17b4}-\x{17b5}\x{180b}-\x{180f}\x{2000}-\x{200f}\x{2028}-\x{202f}\x{205f}-\x{206f}\x{2800}\x{3000}\x{3164}\x{fe00}-\x{fe0f}\x{feff}\x{ffa0}\x{fff0}-\x{fffd}\x{1bca0}-\x{1bca3}\x{1d173}-\x{1d17a}\x{e0000}-\x{e0fff}])*$
+                      type: string
+                    maxItems: 100
+                    type: array
+                  topics:
+                    description: Regular expressions for the topics that become writable.
+                    items:
+                      maxLength: 1024
+                      minLength: 1
+                      pattern: >-
+                        ^[^
+                        \x{0}-\x{1f}\x{7f}-\x{a0}\x{ad}\x{34f}\x{61c}\x{115f}-\x{1160}\x{1680}\x{17b4}-\x{17b5}\x{180b}-\x{180f}\x{2000}-\x{200f}\x{2028}-\x{202f}\x{205f}-\x{206f}\x{2800}\x{3000}\x{3164}\x{fe00}-\x{fe0f}\x{feff}\x{ffa0}\x{fff0}-\x{fffd}\x{1bca0}-\x{1bca3}\x{1d173}-\x{1d17a}\x{e0000}-\x{e0fff}]( *[^ \x{0}-\x{1f}\x{7f}-\x{a0}\x{ad}\x{34f}\x{61c}\x{115f}-\x{1160}\x{1680}\x{17b4}-\x{17b5}\x{180b}-\x{180f}\x{2000}-\x{200f}\x{2028}-\x{202f}\x{205f}-\x{206f}\x{2800}\x{3000}\x{3164}\x{fe00}-\x{fe0f}\x{feff}\x{ffa0}\x{fff0}-\x{fffd}\x{1bca0}-\x{1bca3}\x{1d173}-\x{1d17a}\x{e0000}-\x{e0fff}])*$
+                      type: string
+                    maxItems: 100
+                    type: array
+                type: object
               excludeTopics:
                 description: Regular expressions for topics to leave out.
                 items:
@@ -4009,8 +4183,8 @@ spec:
                 type: boolean
               groups:
                 description: >-
-                  Regular expressions for the groups whose offsets are copied. If omitted, none
-                  are.
+                  Regular expressions for the groups whose offsets and settings are copied. If
+                  omitted, none are.
                 items:
                   maxLength: 1024
                   minLength: 1

@@ -325,6 +325,7 @@ groups:
           runbook_url: docs/runbooks/bucket.md
 
       # The oldest record that is unread is the same as half an hour ago: each second makes it a second older.
+      # In a queue, that record may wait on purpose while the due ones are done.
       - alert: KlammGroupStalled
         expr: |
           max by (namespace, klamm_io_cluster, group, topic) (klamm_group_lag_seconds{group!="(others)"})
@@ -333,6 +334,19 @@ groups:
           )) < 60
           and on (namespace, klamm_io_cluster, group)
           sum by (namespace, klamm_io_cluster, group) (klamm_group_members) > 0
+          unless (
+            max by (namespace, klamm_io_cluster, group, topic) (
+              max_over_time(klamm_share_jobs{state="waiting"}[30m])
+            ) > 0
+            and (
+              min by (namespace, klamm_io_cluster, group, topic) (
+                min_over_time(klamm_share_jobs{state="ready"}[30m])
+              ) == 0
+              or sum by (namespace, klamm_io_cluster, group, topic) (
+                increase(klamm_share_finished_jobs_total{outcome="accepted"}[30m])
+              ) > 0
+            )
+          )
         for: 5m
         labels: {severity: warning}
         annotations:
@@ -471,6 +485,33 @@ groups:
             The memory for {{ $labels.state }} in {{ $labels.namespace }}/{{ $labels.klamm_io_cluster }} is almost full
           description: When it is full, brokers reject requests that would add more.
           runbook_url: docs/runbooks/group-memory.md
+
+      # The time of the last loss also covers one before the first scrape, which a counter's increase would miss.
+      - alert: KlammQueueJobsDiscarded
+        expr: |
+          time() - max by (namespace, klamm_io_cluster, group, topic) (
+            last_over_time(klamm_share_job_loss_timestamp_seconds{outcome="discarded"}[5m]) > 0
+          ) < 3600
+        labels: {severity: warning}
+        annotations:
+          summary: >-
+            Queue {{ $labels.group }} has discarded failed jobs of topic {{ $labels.topic }} in
+            {{ $labels.namespace }}/{{ $labels.klamm_io_cluster }}
+          description: They were rejected or used all their attempts, and the queue has no dead-letter topic.
+          runbook_url: docs/runbooks/queue-lost-jobs.md
+
+      - alert: KlammQueueJobsExpired
+        expr: |
+          time() - max by (namespace, klamm_io_cluster, group, topic) (
+            last_over_time(klamm_share_job_loss_timestamp_seconds{outcome="expired"}[5m]) > 0
+          ) < 3600
+        labels: {severity: warning}
+        annotations:
+          summary: >-
+            Jobs of topic {{ $labels.topic }} expired before queue {{ $labels.group }} finished them in
+            {{ $labels.namespace }}/{{ $labels.klamm_io_cluster }}
+          description: Retention, compaction or a deletion has removed them from the topic.
+          runbook_url: docs/runbooks/queue-lost-jobs.md
 
       - alert: KlammDeadLettersFailing
         expr: |

@@ -89,6 +89,42 @@ tests:
       - series: 'klamm_group_missed_records{klamm_io_cluster="group misses",group="billing",topic="orders"}'
         values: '0x400 50+50x79'
       - {series: 'klamm_journal_damaged{klamm_io_cluster="damaged journal"}', values: '0x400 1x79'}
+      - series: 'klamm_share_job_loss_timestamp_seconds{klamm_io_cluster="queue",group="g",outcome="discarded"}'
+        values: '0x469 28000x10'
+      - series: 'klamm_share_job_loss_timestamp_seconds{klamm_io_cluster="queue",group="g",outcome="expired"}'
+        values: '_x470 28000x10'
+      - series: 'klamm_share_job_loss_timestamp_seconds{klamm_io_cluster="old loss",group="g",outcome="expired"}'
+        values: '0x99 6000x380'
+      - series: 'klamm_group_members{klamm_io_cluster="queue stalled",group="g"}'
+        values: '2x480'
+      - series: 'klamm_group_lag_seconds{klamm_io_cluster="queue stalled",group="g"}'
+        values: '0+60x480'
+      - series: 'klamm_share_jobs{klamm_io_cluster="queue stalled",group="g",state="waiting"}'
+        values: '1x480'
+      - series: 'klamm_share_jobs{klamm_io_cluster="queue stalled",group="g",state="ready"}'
+        values: '5x480'
+      - series: 'klamm_share_finished_jobs_total{klamm_io_cluster="queue stalled",group="g",outcome="accepted"}'
+        values: '9x480'
+      - series: 'klamm_group_members{klamm_io_cluster="queue waits",group="g"}'
+        values: '2x480'
+      - series: 'klamm_group_lag_seconds{klamm_io_cluster="queue waits",group="g"}'
+        values: '0+60x480'
+      - series: 'klamm_share_jobs{klamm_io_cluster="queue waits",group="g",state="waiting"}'
+        values: '1x480'
+      - series: 'klamm_share_jobs{klamm_io_cluster="queue waits",group="g",state="ready"}'
+        values: '0x480'
+      - series: 'klamm_share_finished_jobs_total{klamm_io_cluster="queue waits",group="g",outcome="accepted"}'
+        values: '9x480'
+      - series: 'klamm_group_members{klamm_io_cluster="queue retries",group="g"}'
+        values: '2x480'
+      - series: 'klamm_group_lag_seconds{klamm_io_cluster="queue retries",group="g"}'
+        values: '0+60x480'
+      - series: 'klamm_share_jobs{klamm_io_cluster="queue retries",group="g",state="waiting"}'
+        values: '1x480'
+      - series: 'klamm_share_jobs{klamm_io_cluster="queue retries",group="g",state="ready"}'
+        values: '5x480'
+      - series: 'klamm_share_finished_jobs_total{klamm_io_cluster="queue retries",group="g",outcome="accepted"}'
+        values: '0+1x480'
       - {series: 'klamm_share_dead_letter_failing_seconds{klamm_io_cluster="queue",group="workers"}', values: '0+60x480'}
       - series: 'klamm_transaction_idle_seconds{klamm_io_cluster="transaction",topic="orders",partition="0",producer_id="7"}'
         values: '_x400 61+60x80'
@@ -128,6 +164,9 @@ tests:
           - {value: 1, labels: '{alertname="KlammGroupStalled",klamm_io_cluster="group stalled"}'}
           - {value: 1, labels: '{alertname="KlammGroupMissesRecords",klamm_io_cluster="group misses"}'}
           - {value: 1, labels: '{alertname="KlammTransactionStuck",klamm_io_cluster="transaction"}'}
+          - {value: 1, labels: '{alertname="KlammQueueJobsDiscarded",klamm_io_cluster="queue"}'}
+          - {value: 1, labels: '{alertname="KlammQueueJobsExpired",klamm_io_cluster="queue"}'}
+          - {value: 1, labels: '{alertname="KlammGroupStalled",klamm_io_cluster="queue stalled"}'}
           - {value: 1, labels: '{alertname="KlammDeadLettersFailing",klamm_io_cluster="queue"}'}
       # A moment of it is no reason to wake anybody.
       - {expr: 'ALERTS{alertstate="firing"}', eval_time: 1m, exp_samples: []}

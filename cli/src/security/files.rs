@@ -34,6 +34,10 @@ pub(super) fn read(path: &Path) -> Result<Properties, Failure> {
             "sasl.mechanisms" => MECHANISM,
             key => key,
         };
+        // `klamm mirror` reads these itself.
+        if key == "basic.auth.user.info" || key.starts_with("schema.registry.") {
+            continue;
+        }
         if !ClientSecurity::is_known_property(key)
             && ![BOOTSTRAP, CLIENT_ID, PASSWORD_FILE].contains(&key)
         {

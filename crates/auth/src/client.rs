@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
+use std::time::Duration;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
@@ -43,6 +44,7 @@ const CLIENT_ID: Names =
 const CLIENT_SECRET: Names =
     &["sasl.oauthbearer.client.credentials.client.secret", "sasl.oauthbearer.client.secret"];
 const SCOPE: Names = &["sasl.oauthbearer.scope"];
+const EXTENSIONS: Names = &["sasl.oauthbearer.extensions"];
 const URLENCODE: Names = &["sasl.oauthbearer.header.urlencode"];
 const TLS: &[Names] = &[
     TRUST,
@@ -65,8 +67,11 @@ const SASL: &[Names] = &[
     CLIENT_ID,
     CLIENT_SECRET,
     SCOPE,
+    EXTENSIONS,
     URLENCODE,
 ];
+/// How long a token is reused if its lifetime is unknown, or a broker has rejected it.
+const TOKEN_REUSE_MIN: Duration = Duration::from_secs(10);
 
 /// How a client secures its connections. The default is plaintext without a login.
 #[derive(Clone, Default)]
@@ -99,6 +104,21 @@ pub struct TokenSource {
     endpoint: Endpoint,
     /// The `Authorization` header and the form body of the token request. `None` for a file.
     post: Option<(String, String)>,
+    /// The SASL extensions (KIP-342).
+    extensions: BTreeMap<String, String>,
+    /// The endpoint's last token. Connections that open together wait for one request.
+    cached: tokio::sync::Mutex<Option<CachedToken>>,
+}
+
+/// The bounds of the pause after a failed token request.
+const TOKEN_BACKOFF_MIN: Duration = Duration::from_millis(250);
+const TOKEN_BACKOFF_MAX: Duration = Duration::from_secs(20);
+
+/// Times are monotonic.
+struct CachedToken {
+    token: Result<String, Error>,
+    requested_at: Duration,
+    reuse_for: Duration,
 }
 
 impl fmt::Debug for ClientSecurity {
@@ -165,22 +185,72 @@ impl Login {
 }
 
 impl TokenSource {
-    /// A token that is never renewed.
+    /// A token that only [`Self::replace`] renews.
     pub fn fixed(token: String) -> Self {
-        Self { endpoint: Endpoint::File(Source::Inline("the token", token)), post: None }
+        let endpoint = Endpoint::File(Source::Inline("the token", token));
+        Self { endpoint, post: None, extensions: BTreeMap::new(), cached: Default::default() }
     }
 
-    /// Gets a current token.
+    /// Makes later connections use this token.
+    pub async fn replace(&self, token: String) {
+        *self.cached.lock().await = Some(CachedToken {
+            token: Ok(token),
+            requested_at: Duration::ZERO,
+            reuse_for: Duration::MAX,
+        });
+    }
+
+    /// Gets a current token. One from an endpoint is reused for half of its lifetime.
     pub async fn token(&self, world: &World) -> Result<String, Error> {
-        let body = self.endpoint.fetch(world, self.post.clone()).await?;
         if self.post.is_none() {
-            return Ok(body.trim().to_owned());
+            if let Some(replacement) = &*self.cached.lock().await {
+                return replacement.token.clone();
+            }
+            return Ok(self.endpoint.fetch(world, None).await?.trim().to_owned());
         }
-        let response: serde_json::Value = serde_json::from_str(&body).unwrap_or_default();
-        response["access_token"]
-            .as_str()
-            .map(str::to_owned)
-            .ok_or_else(|| Error::new("the token endpoint returned no access_token"))
+        let mut cached = self.cached.lock().await;
+        let now = world.clock.tick();
+        if let Some(cached) =
+            cached.as_ref().filter(|it| now.saturating_sub(it.requested_at) < it.reuse_for)
+        {
+            return cached.token.clone();
+        }
+        let last_backoff = cached
+            .as_ref()
+            .filter(|it| it.token.is_err())
+            .map_or(Duration::ZERO, |it| it.reuse_for);
+        let next = self.request_token(world).await.unwrap_or_else(|error| CachedToken {
+            token: Err(error),
+            requested_at: world.clock.tick(),
+            reuse_for: (2 * last_backoff).clamp(TOKEN_BACKOFF_MIN, TOKEN_BACKOFF_MAX),
+        });
+        cached.insert(next).token.clone()
+    }
+
+    async fn request_token(&self, world: &World) -> Result<CachedToken, Error> {
+        let requested_at = world.clock.tick();
+        let body = self.endpoint.fetch(world, self.post.clone()).await?;
+        let missing = || Error::new("the token endpoint returned no access_token");
+        let response: serde_json::Value = serde_json::from_str(&body).map_err(|_| missing())?;
+        let token = response["access_token"].as_str().ok_or_else(missing)?.to_owned();
+        let reuse_for = response["expires_in"]
+            .as_u64()
+            .map_or(TOKEN_REUSE_MIN, |seconds| Duration::from_secs(seconds) / 2);
+        Ok(CachedToken { token: Ok(token), requested_at, reuse_for })
+    }
+
+    /// Replaces the token soon, because a broker has rejected it.
+    pub async fn on_rejected(&self) {
+        if let Some(cached) = &mut *self.cached.lock().await {
+            cached.reuse_for = cached.reuse_for.min(TOKEN_REUSE_MIN);
+        }
+    }
+
+    /// Returns the client's first message (RFC 7628).
+    pub fn initial_response(&self, token: &str) -> String {
+        let mut pairs = vec![format!("auth=Bearer {token}")];
+        pairs.extend(self.extensions.iter().map(|(key, value)| format!("{key}={value}")));
+        format!("n,,\x01{}\x01\x01", pairs.join("\x01"))
     }
 }
 
@@ -221,6 +291,33 @@ impl Properties<'_> {
         Tls::new(&options, &options.read(&*world.disk)?, &world.clock)
     }
 
+    /// Reads librdkafka's list of extensions, and Java's `extension_` options.
+    fn extensions(
+        &self,
+        jaas: &BTreeMap<String, String>,
+    ) -> Result<BTreeMap<String, String>, Error> {
+        let options = jaas
+            .iter()
+            .filter_map(|(key, value)| Some((key.strip_prefix("extension_")?, value.as_str())));
+        let listed = self.get(EXTENSIONS).into_iter().flat_map(|list| list.split(','));
+        let mut extensions = BTreeMap::new();
+        for (key, value) in
+            options.chain(listed.map(|pair| pair.trim().split_once('=').unwrap_or((pair, ""))))
+        {
+            let is_key =
+                !key.is_empty() && key != "auth" && key.bytes().all(|it| it.is_ascii_alphabetic());
+            let is_value =
+                !value.is_empty() && value.bytes().all(|it| it.is_ascii_graphic() || it == b' ');
+            if !is_key || !is_value {
+                return Err(Error::new(
+                    "a SASL extension needs a name of letters, other than auth, and a value of printable ASCII",
+                ));
+            }
+            extensions.insert(key.to_owned(), value.to_owned());
+        }
+        Ok(extensions)
+    }
+
     fn login(&self) -> Result<Login, Error> {
         let jaas = self.get(JAAS).map(jaas::parse).transpose()?.unwrap_or_default();
         let missing = |names: Names| Error::new(format!("{} is required", names[0]));
@@ -258,7 +355,13 @@ impl Properties<'_> {
                     }
                     post = Some((format!("Basic {}", STANDARD.encode(pair)), form));
                 }
-                return Ok(Login::Token(TokenSource { endpoint, post }));
+                let extensions = self.extensions(&jaas)?;
+                return Ok(Login::Token(TokenSource {
+                    endpoint,
+                    post,
+                    extensions,
+                    cached: Default::default(),
+                }));
             }
         };
         Ok(Login::Password {
@@ -301,5 +404,41 @@ mod tests {
         assert_eq!(credentials("").unwrap(), "a:b:c+d é".as_bytes());
         assert_eq!(credentials("True").unwrap(), b"a%3Ab:c%2Bd+%C3%A9");
         assert!(credentials("yes").is_err());
+    }
+
+    #[tokio::test]
+    async fn the_pause_after_a_failed_token_request_doubles() {
+        let world = World::real(world::real::RealOptions::default());
+        let source = TokenSource {
+            post: Some(Default::default()),
+            ..TokenSource::fixed("not JSON".to_owned())
+        };
+        let failure = |reuse_for, requested_at| {
+            Some(CachedToken { token: Err(Error::new("earlier")), requested_at, reuse_for })
+        };
+        *source.cached.lock().await = failure(TOKEN_BACKOFF_MIN, Duration::MAX);
+        assert_eq!(source.token(&world).await, Err(Error::new("earlier")));
+        *source.cached.lock().await = failure(TOKEN_BACKOFF_MIN, world.clock.tick());
+        world.clock.sleep(2 * TOKEN_BACKOFF_MIN).await;
+        assert!(source.token(&world).await.unwrap_err().to_string().contains("access_token"));
+        assert_eq!(source.cached.lock().await.as_ref().unwrap().reuse_for, 2 * TOKEN_BACKOFF_MIN);
+    }
+
+    #[test]
+    fn extensions_are_sent_in_both_spellings_and_cannot_add_fields() {
+        let message = |key: &str, value: &str| {
+            let properties =
+                [(MECHANISM[0], "OAUTHBEARER"), (TOKEN_URL[0], "file:///token"), (key, value)];
+            let properties = properties.map(|(key, value)| (key.to_owned(), value.to_owned()));
+            let Login::Token(source) = Properties(&properties.into()).login()? else { panic!() };
+            Ok::<_, Error>(source.initial_response("t"))
+        };
+        let expected = "n,,\x01auth=Bearer t\x01cluster=a\x01pool=b\x01\x01";
+        assert_eq!(message(EXTENSIONS[0], "cluster=a, pool=b").unwrap(), expected);
+        let jaas = r#"org.apache.kafka.common.security.oauthbearer.OAuthBearerLoginModule required extension_cluster="a" extension_pool="b";"#;
+        assert_eq!(message(JAAS[0], jaas).unwrap(), expected);
+        for invalid in ["auth=x", "a=b\x01auth=x", "a", "a-b=c"] {
+            assert!(message(EXTENSIONS[0], invalid).is_err(), "{invalid}");
+        }
     }
 }

@@ -20,6 +20,8 @@ use crate::metadata::{Broker, ClusterMetadata, PartitionMetadata, TopicMetadata}
 const BACKOFF_MIN: Duration = Duration::from_millis(25);
 /// The maximum retry backoff.
 const BACKOFF_MAX: Duration = Duration::from_secs(1);
+/// How long topics stay cached. Added partitions cause no error that would refresh them.
+const METADATA_MAX_AGE: Duration = Duration::from_secs(30);
 /// Maximum number of cached coordinators. The cache is cleared when it is full.
 const COORDINATORS_MAX: usize = 10_000;
 
@@ -74,6 +76,8 @@ struct Inner {
     /// Connections by `host:port`.
     connections: RefCell<BTreeMap<String, Connection>>,
     metadata: RefCell<ClusterMetadata>,
+    /// When the cached topics are next dropped.
+    topics_expire_at: Cell<Duration>,
     /// Coordinator IDs by key type and key.
     coordinators: RefCell<BTreeMap<(i8, String), i32>>,
     /// Whether a connection has ever succeeded. Until then, an unreachable broker is not retried.
@@ -145,6 +149,7 @@ impl Cluster {
     /// Creates a handle without connecting.
     pub fn new(world: World, options: ClusterOptions) -> Self {
         let inner = Inner {
+            topics_expire_at: Cell::new(world.clock.tick() + METADATA_MAX_AGE),
             world,
             options,
             connections: RefCell::default(),
@@ -282,6 +287,25 @@ impl Cluster {
         self.inner.coordinators.borrow_mut().clear();
     }
 
+    fn expire_topics(&self) {
+        let now = self.inner.world.clock.tick();
+        if now >= self.inner.topics_expire_at.get() {
+            self.inner.topics_expire_at.set(now + METADATA_MAX_AGE);
+            self.inner.metadata.borrow_mut().topics.clear();
+        }
+    }
+
+    /// Caches metadata that was just read through another handle.
+    pub(crate) fn remember_topic(&self, name: &str, topic: TopicMetadata) {
+        self.expire_topics();
+        self.inner.metadata.borrow_mut().topics.insert(name.to_owned(), topic);
+    }
+
+    /// Caches the coordinator that has listed a group.
+    pub(crate) fn remember_coordinator(&self, group: &str, id: i32) {
+        self.cache_coordinator((0, group.to_owned()), id);
+    }
+
     /// Returns a connection to any broker. Prefers an open connection, then tries the bootstrap
     /// addresses, then the known brokers.
     ///
@@ -357,9 +381,15 @@ impl Cluster {
     /// # Errors
     /// If no broker responds.
     pub async fn metadata(&self, topics: Option<&[String]>) -> Result<ClusterMetadata, Error> {
-        let response = self.fetch_metadata(topics, false).await?;
-        let (metadata, _) = self.update_cache(&response)?;
-        Ok(metadata)
+        Ok(self.metadata_with_errors(topics).await?.0)
+    }
+
+    /// Like [`Cluster::metadata`], with the error code of each topic that was omitted.
+    pub(crate) async fn metadata_with_errors(
+        &self,
+        topics: Option<&[String]>,
+    ) -> Result<(ClusterMetadata, BTreeMap<String, i16>), Error> {
+        self.update_cache(&self.fetch_metadata(topics, false).await?)
     }
 
     async fn fetch_metadata(
@@ -413,12 +443,16 @@ impl Cluster {
             };
             metadata.topics.insert(name, topic_metadata);
         }
+        self.expire_topics();
         let mut cached = self.inner.metadata.borrow_mut();
         cached.cluster_id.clone_from(&metadata.cluster_id);
         cached.controller = metadata.controller;
         cached.brokers.clone_from(&metadata.brokers);
         for (name, topic) in &metadata.topics {
             cached.topics.insert(name.clone(), topic.clone());
+        }
+        for name in topic_errors.keys() {
+            cached.topics.remove(name);
         }
         Ok((metadata, topic_errors))
     }
@@ -430,6 +464,7 @@ impl Cluster {
     /// brokers may create it, and return the retriable [`ErrorCode::LeaderNotAvailable`] until it
     /// is ready.
     pub async fn topic(&self, name: &str, may_create: bool) -> Result<TopicMetadata, Error> {
+        self.expire_topics();
         if let Some(cached) = self.inner.metadata.borrow().topics.get(name) {
             return Ok(cached.clone());
         }
@@ -453,6 +488,7 @@ impl Cluster {
         &self,
         names: BTreeSet<&str>,
     ) -> Result<BTreeMap<String, TopicMetadata>, Error> {
+        self.expire_topics();
         let from_cache = |name: &str| {
             let cached = self.inner.metadata.borrow();
             cached.topics.get(name).map(|topic| (name.to_owned(), topic.clone()))
@@ -514,12 +550,16 @@ impl Cluster {
             None => (response.error_code, response.error_message.as_ref(), response.node_id),
         };
         Error::check(code, context, message)?;
+        self.cache_coordinator(cache_key, id);
+        Ok(id)
+    }
+
+    fn cache_coordinator(&self, cache_key: (i8, String), id: i32) {
         let mut coordinators = self.inner.coordinators.borrow_mut();
         if coordinators.len() >= COORDINATORS_MAX {
             coordinators.clear();
         }
         coordinators.insert(cache_key, id);
-        Ok(id)
     }
 }
 

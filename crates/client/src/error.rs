@@ -154,7 +154,7 @@ impl Error {
     }
 
     /// Creates an error for `code` without a broker message.
-    pub(crate) fn refused(context: impl Into<String>, code: ErrorCode) -> Self {
+    pub fn refused(context: impl Into<String>, code: ErrorCode) -> Self {
         Self::Refused { context: context.into(), code, message: None }
     }
 

@@ -1,4 +1,4 @@
-//! Sends one HTTP request over a stream that the caller has opened, such as to a broker's metrics
+//! Sends HTTP requests over a stream that the caller has opened, such as to a broker's metrics
 //! port.
 
 use std::io;
@@ -36,19 +36,50 @@ pub async fn send(
     stream: impl AsyncRead + AsyncWrite + Unpin,
     request: Request<String>,
 ) -> io::Result<Response<String>> {
-    let (mut sender, connection) =
-        http1::handshake(TokioIo::new(stream)).await.map_err(io::Error::other)?;
-    let mut exchange = pin!(async {
-        let (head, body) =
-            sender.send_request(request).await.map_err(io::Error::other)?.into_parts();
-        let body = Limited::new(body, BODY_BYTES_MAX).collect().await.map_err(io::Error::other)?;
-        Ok(Response::from_parts(head, String::from_utf8_lossy(&body.to_bytes()).into_owned()))
-    });
-    tokio::select! {
-        biased;
-        response = &mut exchange => response,
-        // The exchange still yields the buffered response, or the connection's error.
-        _ = connection => exchange.await,
+    Connection::open(stream).await?.send(request).await
+}
+
+/// An HTTP/1.1 connection for one request at a time.
+pub(crate) struct Connection<S: AsyncRead + AsyncWrite> {
+    sender: http1::SendRequest<String>,
+    /// `None` once the connection has ended.
+    driver: Option<http1::Connection<TokioIo<S>, String>>,
+    is_used: bool,
+}
+
+impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
+    pub(crate) async fn open(stream: S) -> io::Result<Self> {
+        let (sender, driver) =
+            http1::handshake(TokioIo::new(stream)).await.map_err(io::Error::other)?;
+        Ok(Self { sender, driver: Some(driver), is_used: false })
+    }
+
+    /// As [`send`]. The connection must not be used after an error or a cancellation.
+    pub(crate) async fn send(&mut self, request: Request<String>) -> io::Result<Response<String>> {
+        let Self { sender, driver, is_used } = self;
+        let mut running = driver.take().ok_or(io::ErrorKind::NotConnected)?;
+        let mut exchange = pin!(async {
+            if std::mem::replace(is_used, true) {
+                sender.ready().await.map_err(io::Error::other)?;
+            }
+            let (head, body) =
+                sender.send_request(request).await.map_err(io::Error::other)?.into_parts();
+            let body =
+                Limited::new(body, BODY_BYTES_MAX).collect().await.map_err(io::Error::other)?;
+            Ok(Response::from_parts(head, String::from_utf8_lossy(&body.to_bytes()).into_owned()))
+        });
+        tokio::select! {
+            biased;
+            response = &mut exchange => {
+                *driver = Some(running);
+                response
+            }
+            // The exchange still yields the buffered response, or the connection's error.
+            _ = &mut running => {
+                drop(running);
+                exchange.await
+            }
+        }
     }
 }
 

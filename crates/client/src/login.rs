@@ -57,7 +57,11 @@ pub(crate) async fn log_in(
         }
         Login::Token(source) => {
             let token = source.token(world).await.map_err(|error| failed(error.to_string()))?;
-            let response = send(format!("n,,\x01auth=Bearer {token}\x01\x01")).await?;
+            let response = send(source.initial_response(&token)).await;
+            if !response.as_ref().is_ok_and(|response| response.auth_bytes.is_empty()) {
+                source.on_rejected().await;
+            }
+            let response = response?;
             // Kafka reports a rejected token in a challenge.
             if !response.auth_bytes.is_empty() {
                 return Err(failed(String::from_utf8_lossy(&response.auth_bytes).into_owned()));

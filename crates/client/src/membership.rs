@@ -76,6 +76,26 @@ impl GroupOptions {
     }
 }
 
+/// Sends one LeaveGroup.
+pub(crate) async fn leave_group(
+    cluster: &Cluster,
+    group: &str,
+    member_id: Str,
+) -> Result<(), Error> {
+    let coordinator = cluster.coordinator(group).await?;
+    let connection = cluster.broker(coordinator).await?;
+    let version = connection.version::<LeaveGroupRequest>(i16::MAX)?;
+    let mut body = LeaveGroupRequest { group_id: group.into(), ..Default::default() };
+    if version <= LEAVE_SINGLE_MEMBER_MAX_VERSION {
+        body.member_id = member_id;
+    } else {
+        body.members = vec![MemberIdentity { member_id, ..Default::default() }];
+    }
+    let response =
+        connection.send_with_version(&body, version, cluster.options().request_timeout).await?;
+    Error::check(response.error_code, || format!("group {group}"), None)
+}
+
 /// State shared between the consumer and its heartbeat task.
 #[derive(Default)]
 struct MemberState {
@@ -220,30 +240,13 @@ impl GroupConsumer {
             Some(_) if self.is_joined => self.commit().await,
             Some(_) | None => Ok(()),
         };
+        let member_id = self.state.member_id.borrow().clone();
         if self.options.instance_id.is_none()
-            && let Err(error) = self.send_leave_group().await
+            && let Err(error) = leave_group(&self.cluster, &self.options.group, member_id).await
         {
             tracing::debug!(%error, "failed to leave the group");
         }
         commit_result
-    }
-
-    async fn send_leave_group(&self) -> Result<(), Error> {
-        let group = &self.options.group;
-        let member_id = self.state.member_id.borrow().clone();
-        let coordinator = self.cluster.coordinator(group).await?;
-        let connection = self.cluster.broker(coordinator).await?;
-        let version = connection.version::<LeaveGroupRequest>(i16::MAX)?;
-        let mut body = LeaveGroupRequest { group_id: group.into(), ..Default::default() };
-        if version <= LEAVE_SINGLE_MEMBER_MAX_VERSION {
-            body.member_id = member_id;
-        } else {
-            body.members = vec![MemberIdentity { member_id, ..Default::default() }];
-        }
-        let response = connection
-            .send_with_version(&body, version, self.cluster.options().request_timeout)
-            .await?;
-        Error::check(response.error_code, || format!("group {group}"), None)
     }
 
     async fn commit_or_rejoin(&mut self) -> Result<(), Error> {

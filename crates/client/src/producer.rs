@@ -159,6 +159,9 @@ struct Pending {
     bytes: usize,
     /// Monotonic time at which the record was queued.
     queued_at: Duration,
+    caller: u64,
+    /// Whether it may share a batch only with records of the same caller.
+    is_isolated: bool,
     result_tx: oneshot::Sender<Result<Delivered, Error>>,
 }
 
@@ -191,6 +194,8 @@ struct ProducerIdentity {
 #[derive(Clone)]
 pub struct Producer {
     inner: Rc<Inner>,
+    /// See [`Self::for_request`].
+    caller: u64,
 }
 
 struct Inner {
@@ -200,6 +205,7 @@ struct Inner {
     sticky: RefCell<BTreeMap<String, StickyPartitioner>>,
     identity: Cell<Option<ProducerIdentity>>,
     generations: Cell<u64>,
+    callers: Cell<u64>,
     buffered: Cell<usize>,
     /// Notified when a batch completes.
     progress: Notify,
@@ -281,11 +287,22 @@ impl Producer {
             sticky: RefCell::default(),
             identity: Cell::new(None),
             generations: Cell::new(0),
+            callers: Cell::new(0),
             buffered: Cell::new(0),
             progress: Notify::new(),
             transaction,
         };
-        Self { inner: Rc::new(inner) }
+        Self { inner: Rc::new(inner), caller: 0 }
+    }
+
+    /// Returns a handle for one of a server's requests, which has just read this topic's metadata. Its
+    /// records share batches with others, but do not fail because one of those is invalid.
+    #[must_use]
+    pub fn for_request(&self, topic: &str, metadata: TopicMetadata) -> Self {
+        self.inner.cluster.remember_topic(topic, metadata);
+        let caller = self.inner.callers.get() + 1;
+        self.inner.callers.set(caller);
+        Self { inner: Rc::clone(&self.inner), caller }
     }
 
     /// Queues a record, waiting while the buffer is full. The returned [`Delivery`] provides the
@@ -310,7 +327,14 @@ impl Producer {
         let mut queues = inner.queues.borrow_mut();
         let queue = queues.entry(partition.clone()).or_default();
         let queued_at = inner.cluster.world().clock.tick();
-        queue.pending.push_back(Pending { record, bytes, queued_at, result_tx });
+        queue.pending.push_back(Pending {
+            record,
+            bytes,
+            queued_at,
+            caller: self.caller,
+            is_isolated: false,
+            result_tx,
+        });
         if !queue.is_draining {
             queue.is_draining = true;
             let (inner, partition) = (Rc::clone(inner), partition.clone());
@@ -388,6 +412,16 @@ impl Inner {
                 self.requeue(&partition, batch, bytes / 2);
                 continue;
             }
+            if matches!(code, Some(ErrorCode::InvalidRecord | ErrorCode::InvalidTimestamp))
+                && batch.iter().any(|it| it.caller != batch[0].caller)
+            {
+                let mut queues = self.queues.borrow_mut();
+                let queue = queues.get_mut(&partition).expect("queues are never removed");
+                for pending in batch.into_iter().rev() {
+                    queue.pending.push_front(Pending { is_isolated: true, ..pending });
+                }
+                continue;
+            }
             if let (Some(transaction), Err(error)) = (&self.transaction, &outcome) {
                 transaction.failure.borrow_mut().get_or_insert_with(|| error.clone());
             }
@@ -413,7 +447,9 @@ impl Inner {
         let mut batch: Vec<Pending> = Vec::new();
         let mut bytes = 0;
         while let Some(next) = queue.pending.front() {
-            if !batch.is_empty() && bytes + next.bytes > max_bytes {
+            if batch.first().is_some_and(|first| {
+                bytes + next.bytes > max_bytes || (first.is_isolated && first.caller != next.caller)
+            }) {
                 break;
             }
             bytes += next.bytes;

@@ -213,6 +213,7 @@ impl Node {
             return;
         };
         let facts = Facts {
+            rewind: None,
             assignment,
             end: self.disk.end(),
             high_watermark: self.disk.high_watermark,

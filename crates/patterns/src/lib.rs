@@ -6,6 +6,7 @@
 //! which counts its steps.
 
 mod backtrack;
+mod examples;
 mod parse;
 mod program;
 mod replace;
@@ -82,6 +83,11 @@ impl Re2 {
             let limit = size_limits.last().unwrap_or(&0);
             Error::Unsupported(format!("a pattern that compiles to more than {limit} bytes"))
         })
+    }
+
+    /// Makes up a text for each of a pattern's first alternatives. Assertions are ignored.
+    pub fn examples(pattern: &str) -> Result<Vec<String>> {
+        Ok(examples::of(&parse::parse(pattern, Dialect::Re2)?.root))
     }
 
     /// Returns the size limit within which the pattern compiled. Matching costs at most this much

@@ -239,9 +239,9 @@ impl Validator {
         }
     }
 
-    /// Whether this is a JSON Schema with a `default`.
-    pub(crate) fn has_json_defaults(&self) -> bool {
-        matches!(&self.plan, Plan::Json(plan) if plan.has_defaults())
+    /// Whether this is a JSON Schema with a `default`, which rejects the data only because properties are missing.
+    pub(crate) fn may_lack_only_defaults(&self, data: &[u8], budget: &mut Budget) -> bool {
+        matches!(&self.plan, Plan::Json(plan) if plan.may_lack_only_defaults(data, budget))
     }
 
     /// Whether both are JSON Schemas, and this one can read the data of `writer`. The comparison is

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
-use crate::checks::queues::{Job, JobEvent};
+use crate::checks::queues::{Job, JobEvent, QueueEnd};
 use crate::txn_history::TxnEvent;
 
 /// The maximum number of events in a history. A longer run would be impractical to debug.
@@ -50,6 +50,8 @@ pub enum Event {
     GroupsEnd(Duration),
     /// An event of the queue workload.
     Job(Job, JobEvent),
+    /// The state of a queue's partition at the end of the run.
+    QueueEnd(Box<QueueEnd>),
     /// An event of the transaction workload.
     Transaction(TxnEvent),
     /// An event of the recovery workload.
@@ -63,6 +65,8 @@ pub enum Event {
     },
     /// Both sides of a mirrored partition at the end of a run.
     Mirrored(Box<crate::checks::mirror::Comparison>),
+    /// What the clusters had after a step of a drill.
+    Drill(Box<crate::checks::drills::Observation>),
     /// Clients intend to produce to this partition, whether or not they ever succeed.
     ProduceTarget {
         /// The partition.

@@ -64,10 +64,12 @@ impl<'a> OffsetOracle<'a> {
                 | Event::Recovery(_)
                 | Event::FirstMirrored { .. }
                 | Event::Mirrored(_)
+                | Event::Drill(_)
                 | Event::Transaction(_)
                 | Event::GroupOwnership(_)
                 | Event::GroupsEnd(_)
                 | Event::Job(..)
+                | Event::QueueEnd(_)
                 | Event::Healed
                 | Event::ReplicaState { .. }
                 | Event::MaintenanceLeftovers { .. }

@@ -53,6 +53,11 @@ pub trait System {
         true
     }
 
+    /// Whether its properties hold for this seed if a wall clock jumps.
+    fn may_jump_clocks(&self, _seed: u64) -> bool {
+        true
+    }
+
     /// The names of the faults that [`Self::script`] injects.
     fn scripted_faults(&self) -> &'static [&'static str] {
         &[]

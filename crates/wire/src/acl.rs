@@ -158,6 +158,19 @@ impl AclFilter {
     }
 }
 
+impl std::fmt::Display for Acl {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        let Self { principal, resource_name, host, .. } = self;
+        write!(f, "{} {principal} {}", self.permission.name(), self.operation.name())?;
+        let prefix = if self.pattern_type == PatternType::Prefixed { "prefix " } else { "" };
+        write!(f, " on {} {prefix}{resource_name}", self.resource_type.name())?;
+        if host != "*" {
+            write!(f, " from {host}")?;
+        }
+        Ok(())
+    }
+}
+
 impl From<Acl> for AclFilter {
     /// The filter that selects exactly this ACL.
     fn from(acl: Acl) -> Self {

@@ -29,6 +29,7 @@ mod message;
 pub mod mirror;
 mod named_enum;
 pub mod ownership;
+pub mod queue;
 pub mod record;
 mod trace;
 pub mod uuid;

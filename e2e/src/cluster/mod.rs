@@ -372,7 +372,7 @@ impl Cluster {
         self.brokers.values().map(Process::recent_output).collect()
     }
 
-    /// Creates a topic with three replicas and `min.insync.replicas=2`.
+    /// Creates a topic with three replicas and `min.insync.replicas=2`, or with one on a single broker.
     ///
     /// # Errors
     /// If the topic is not created in time.
@@ -395,11 +395,16 @@ impl Cluster {
             value: Some(Str::from(*value)),
             ..Default::default()
         };
+        let is_single = self.nodes.len() == 1;
         let topic = CreatableTopic {
             name: Str::from(name),
             num_partitions: partitions,
-            replication_factor: 3,
-            configs: [("min.insync.replicas", "2")].iter().chain(settings).map(setting).collect(),
+            replication_factor: if is_single { 1 } else { 3 },
+            configs: [("min.insync.replicas", if is_single { "1" } else { "2" })]
+                .iter()
+                .chain(settings)
+                .map(setting)
+                .collect(),
             ..Default::default()
         };
         let request = CreateTopicsRequest { topics: vec![topic], ..Default::default() };

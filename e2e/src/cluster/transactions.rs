@@ -29,16 +29,8 @@ impl Cluster {
         value: &'static str,
         commits: Option<bool>,
     ) -> Result<i64> {
-        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-        tokio::task::LocalSet::new().block_on(&runtime, async {
-            let bootstrap = vec![self.address(1).to_string()];
-            let world = World::real(RealOptions::default());
-            let record = NewRecord::new("key", value, world.clock.wall_ms() - 600_000);
-            let cluster =
-                client::Cluster::new(world, ClusterOptions { bootstrap, ..Default::default() });
-            let options =
-                TransactionOptions { id: id.to_owned(), timeout_ms: 900_000, is_v2: true };
-            let mut producer = TransactionalProducer::init(cluster, options).await?;
+        let record = NewRecord::new("key", value, crate::history::now_ms() - 600_000);
+        self.with_producer(id, async |producer| {
             let offset = producer.send(&TopicPartition::new(topic, 0), &[record]).await?;
             match commits {
                 Some(true) => producer.commit().await?,
@@ -46,6 +38,27 @@ impl Cluster {
                 None => {}
             }
             Ok(offset)
+        })
+    }
+
+    /// Starts a producer with this transactional id, which aborts its open transaction, and runs `work` with it.
+    ///
+    /// # Errors
+    /// If the brokers reject a request.
+    pub fn with_producer<T>(
+        &self,
+        id: &str,
+        work: impl AsyncFnOnce(&mut TransactionalProducer) -> Result<T, client::Error>,
+    ) -> Result<T> {
+        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+        tokio::task::LocalSet::new().block_on(&runtime, async {
+            let bootstrap = vec![self.address(1).to_string()];
+            let world = World::real(RealOptions::default());
+            let cluster =
+                client::Cluster::new(world, ClusterOptions { bootstrap, ..Default::default() });
+            let options =
+                TransactionOptions { id: id.to_owned(), timeout_ms: 900_000, is_v2: true };
+            Ok(work(&mut TransactionalProducer::init(cluster, options).await?).await?)
         })
     }
 }

@@ -142,6 +142,25 @@ const SCENARIOS: &[AlertScenario] = &[
         alerts: &["KlammTransactionStuck"],
     },
     AlertScenario {
+        name: "queue-loses-jobs",
+        brokers: 1,
+        inject: |fixture| {
+            fixture.cluster.run_klamm("topic create jobs")?;
+            fixture.cluster.run_klamm("group create-queue workers -t jobs")?;
+            fixture.cluster.produce("jobs", "fails\nexpires\n")?;
+            fixture.cluster.klamm(&[
+                "consume",
+                "jobs",
+                "-gworkers",
+                "--queue",
+                "-c1",
+                "--exec=exit 65",
+            ])?;
+            fixture.cluster.run_klamm("topic trim jobs --before end --yes").map(drop)
+        },
+        alerts: &["KlammQueueJobsDiscarded", "KlammQueueJobsExpired"],
+    },
+    AlertScenario {
         name: "dead-letters-failing",
         brokers: 1,
         inject: |fixture| {

@@ -7,6 +7,7 @@ use std::ops::Range;
 use std::time::Duration;
 
 use client::TopicPartition;
+use client::admin::schemas::escape;
 use client::admin::{
     ConfigEntry, ConfigProblem, ConfigResource, ConfigSource, FeatureDescription, GroupKind,
     ShareOffset, UpgradeType, placement,
@@ -418,6 +419,29 @@ impl Admin for client::Admin {
         Box::pin(async move { self.latest_refusal(&object, change).await.map_err(admin_error) })
     }
 
+    fn has_subject(&self, subject: String) -> AdminFuture<'_, bool> {
+        const SUBJECT_NOT_FOUND: i64 = 40401;
+        Box::pin(async move {
+            let target = format!("/subjects/{}/versions?deleted=true", escape(&subject));
+            match self.registry("GET", &target, &serde_json::Value::Null).await {
+                Ok(_) => Ok(true),
+                Err(error) if error.code() == Some(SUBJECT_NOT_FOUND) => Ok(false),
+                Err(error) => Err(AdminError::Unreachable(error.to_string())),
+            }
+        })
+    }
+
+    fn kept_topics(&self) -> AdminFuture<'_, Vec<(String, TopicSize)>> {
+        Box::pin(async move {
+            let topics = self.deleted_topics().await.map_err(admin_error)?.topics;
+            let sizes = topics.iter().map(|it| {
+                let retention_bytes = (it.retention_bytes >= 0).then_some(it.retention_bytes);
+                (it.name.to_string(), TopicSize { partitions: it.partitions, retention_bytes })
+            });
+            Ok(sizes.collect())
+        })
+    }
+
     fn was_undeleted(&self, topic_id: String) -> AdminFuture<'_, bool> {
         Box::pin(async move {
             let Ok(id) = topic_id.parse() else { return Ok(false) };
@@ -459,14 +483,19 @@ impl Admin for client::Admin {
         group: String,
     ) -> AdminFuture<'_, BTreeMap<Partition, ShareOffset>> {
         Box::pin(async move {
-            let response = self.share_offsets(&group).await.map_err(admin_error)?;
+            let response = self.share_jobs(&group).await.map_err(admin_error)?;
             Ok(response.into_iter().map(|(tp, it)| (from_client_partition(tp), it)).collect())
         })
     }
 
-    fn create_share_group(&self, group: String) -> AdminFuture<'_, ()> {
+    fn create_share_group(
+        &self,
+        group: String,
+        starts: BTreeMap<Partition, i64>,
+    ) -> AdminFuture<'_, ()> {
         Box::pin(async move {
-            let created = self.alter_share_offsets(&group, &BTreeMap::new()).await;
+            let starts = starts.into_iter().map(|(it, start)| (to_client_partition(it), start));
+            let created = self.initialize_share_offsets(&group, &starts.collect()).await;
             ignore_error(created.map_err(admin_error), RejectionKind::GroupNotEmpty)
         })
     }
@@ -493,16 +522,19 @@ impl Admin for client::Admin {
         partitions: BTreeSet<Partition>,
     ) -> AdminFuture<'_, BTreeMap<Partition, i64>> {
         Box::pin(async move {
+            let isolation = if at == OffsetAt::LastStable {
+                client::Isolation::Committed
+            } else {
+                client::Isolation::Uncommitted
+            };
             let at = match at {
                 OffsetAt::Start => client::admin::OffsetSpec::Earliest,
-                OffsetAt::End => client::admin::OffsetSpec::Latest,
+                OffsetAt::End | OffsetAt::LastStable => client::admin::OffsetSpec::Latest,
                 OffsetAt::Time(ms) => client::admin::OffsetSpec::Time(ms),
             };
             let partitions = partitions.into_iter().map(to_client_partition).collect();
-            let response = self
-                .offsets_or_end(at, &partitions, client::Isolation::Uncommitted)
-                .await
-                .map_err(admin_error)?;
+            let response =
+                self.offsets_or_end(at, &partitions, isolation).await.map_err(admin_error)?;
             Ok(response
                 .into_iter()
                 .map(|(at, offset)| (from_client_partition(at), offset))

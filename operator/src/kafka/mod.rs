@@ -12,8 +12,8 @@ use std::pin::Pin;
 
 pub use client::admin::protection::{Change, Claim, Object, Ownership};
 pub use client::admin::{
-    BrokerDetails, ChangedTopics, DrainMode, ImpactKind, LeaseDescription, RestartCheckResult,
-    RestartImpact, ShareOffset,
+    BrokerDetails, ChangedTopics, DrainMode, ImpactKind, JobCounts, LeaseDescription,
+    RestartCheckResult, RestartImpact, ShareOffset,
 };
 
 mod admin_client;
@@ -160,6 +160,12 @@ pub trait Admin {
     /// Returns why the brokers would refuse a change by the resource that is being reconciled.
     fn refusal(&self, object: Object, change: Change) -> AdminFuture<'_, Option<String>>;
 
+    /// Whether a subject has a version, even a soft-deleted one.
+    fn has_subject(&self, subject: String) -> AdminFuture<'_, bool>;
+
+    /// Returns the former name and the size of each topic that is deleted but kept.
+    fn kept_topics(&self) -> AdminFuture<'_, Vec<(String, TopicSize)>>;
+
     /// Whether the topic with this ID was deleted and has returned.
     fn was_undeleted(&self, topic_id: String) -> AdminFuture<'_, bool>;
 
@@ -169,14 +175,18 @@ pub trait Admin {
     /// Returns the group's committed offsets; empty if the group does not exist.
     fn committed_offsets(&self, group: String) -> AdminFuture<'_, BTreeMap<Partition, i64>>;
 
-    /// Returns the start offsets and lags of a share group.
+    /// Returns the start offsets, lags and jobs of a share group.
     fn share_group_offsets(
         &self,
         group: String,
     ) -> AdminFuture<'_, BTreeMap<Partition, ShareOffset>>;
 
-    /// Creates an empty share group. Succeeds if it exists.
-    fn create_share_group(&self, group: String) -> AdminFuture<'_, ()>;
+    /// Creates a share group unless it exists, and sets those start offsets that it lacks.
+    fn create_share_group(
+        &self,
+        group: String,
+        starts: BTreeMap<Partition, i64>,
+    ) -> AdminFuture<'_, ()>;
 
     /// Returns the settings that a group overrides. The group need not exist.
     fn group_config(&self, group: String) -> AdminFuture<'_, BTreeMap<String, String>>;
@@ -338,6 +348,8 @@ pub enum OffsetAt {
     Start,
     /// The high watermark.
     End,
+    /// The start of the oldest open transaction, or else the high watermark.
+    LastStable,
     /// The first record at or after this time, in milliseconds since the Unix epoch; the end offset
     /// if there is none.
     Time(i64),

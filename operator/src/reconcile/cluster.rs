@@ -26,8 +26,12 @@ pub(super) async fn reconcile(
         }
         None => security::Outcome::default(),
     };
-    let volumes =
-        if cluster.spec.paused { None } else { Some(platform.protect_volumes(cluster).await) };
+    // A pause must not leave the volumes of a protected Cluster to be deleted.
+    let volumes = if cluster.spec.paused && !cluster.spec.deletion_protection {
+        None
+    } else {
+        Some(platform.protect_volumes(cluster).await)
+    };
     let mut observed = cluster::observe(cluster, platform).await;
     let mut plan = cluster::plan(cluster, &observed, now);
     let mut outcome = cluster::apply(cluster, &plan, platform).await;

@@ -49,6 +49,25 @@ struct Context<'a> {
     redactor: Redactor,
 }
 
+/// Returns why workers that have not started must not join their group. Without brokers, they wait for their topics.
+async fn group_refusal(platform: &dyn Platform, connect: &Connect) -> Option<Problem> {
+    use ::client::admin::protection::{Change, Object, ObjectKind};
+    let has_workers = connect.status.as_ref().is_some_and(|it| it.replicas > 0);
+    let group = connect.spec.group_id.as_ref().filter(|_| !has_workers)?;
+    let admin = platform
+        .admin(&crds::resource::cluster_key(&connect.spec.cluster_ref, &connect.metadata))
+        .ok()?;
+    match admin.refusal(Object::new(ObjectKind::Group, group), Change::Adopt).await {
+        Ok(refusal) => {
+            refusal.map(|it| (ConnectReason::Conflict, format!("{it}; hint: use another groupId")))
+        }
+        Err(error) => Some((
+            ConnectReason::ClusterNotReady,
+            format!("cannot check who owns the group: {error}"),
+        )),
+    }
+}
+
 pub(super) async fn reconcile(
     platform: &dyn Platform,
     connect: &Connect,
@@ -80,7 +99,10 @@ pub(super) async fn reconcile(
     let old = connect.status.clone().unwrap_or_default();
     let mut status =
         ConnectStatus { observed_generation: connect.metadata.generation, ..old.clone() };
-    let applied = ctx.apply(&mut status).await;
+    let applied = match group_refusal(platform, connect).await {
+        Some(problem) => Err(problem),
+        None => ctx.apply(&mut status).await,
+    };
     let workers = ctx.platform.workers(connect).await.unwrap_or_default();
     status.replicas = workers.count;
     status.ready_replicas = i32::try_from(workers.ready.len()).unwrap_or(i32::MAX);

@@ -45,6 +45,9 @@ pub async fn observe(
         {
             let existing = admin.topic_sizes(&|name| budget.counts(name)).await?;
             observed.over_limit = budget.check(topic, &existing).err();
+            if observed.topic.is_none() && observed.over_limit.is_none() {
+                observed.over_limit = budget.check_kept(&admin.kept_topics().await?).err();
+            }
         }
         if let Some(new_topic) = upcoming
             && let Err(error) = admin.validate_topic(new_topic).await

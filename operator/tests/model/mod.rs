@@ -371,6 +371,14 @@ impl Admin for Model {
         Box::pin(std::future::ready(Ok(None)))
     }
 
+    fn has_subject(&self, _: String) -> AdminFuture<'_, bool> {
+        unreachable!("the brokers record no owners")
+    }
+
+    fn kept_topics(&self) -> AdminFuture<'_, Vec<(String, TopicSize)>> {
+        Box::pin(std::future::ready(Ok(Vec::new())))
+    }
+
     fn was_undeleted(&self, _: String) -> AdminFuture<'_, bool> {
         Box::pin(std::future::ready(Ok(false)))
     }
@@ -395,18 +403,31 @@ impl Admin for Model {
             let starts = state.groups[&group].committed.clone().into_iter();
             Ok(starts
                 .map(|(partition, start)| {
-                    (partition, ShareOffset { start, lag: Some(1), pending_dead_letters: 0 })
+                    (
+                        partition,
+                        ShareOffset { start, lag: Some(1), pending_dead_letters: 0, jobs: None },
+                    )
                 })
                 .collect())
         })
     }
 
-    fn create_share_group(&self, group: String) -> AdminFuture<'_, ()> {
+    fn create_share_group(
+        &self,
+        group: String,
+        mut starts: BTreeMap<Partition, i64>,
+    ) -> AdminFuture<'_, ()> {
         self.call(move |state| {
-            state
-                .groups
-                .entry(group)
-                .or_insert(ModelGroup { kind: GroupType::Share, ..Default::default() });
+            let declared =
+                state.group_configs.get(&group).and_then(|it| it.get("klamm.share.topics"));
+            for (Partition { topic, .. }, start) in &mut starts {
+                if declared.is_some_and(|list| list.split(',').any(|name| name == topic)) {
+                    *start = state.topics[topic].log.0;
+                }
+            }
+            let new = ModelGroup { kind: GroupType::Share, ..Default::default() };
+            let committed = &mut state.groups.entry(group).or_insert(new).committed;
+            *committed = starts.into_iter().chain(committed.clone()).collect();
             Ok(())
         })
     }
@@ -444,7 +465,7 @@ impl Admin for Model {
                 let topic = state.topics.get(&partition.topic)?;
                 Some(match at {
                     OffsetAt::Start => topic.log.0,
-                    OffsetAt::End => topic.log.1,
+                    OffsetAt::End | OffsetAt::LastStable => topic.log.1,
                     // In the model, one record is written per second.
                     OffsetAt::Time(ms) => (ms / 1000).clamp(topic.log.0, topic.log.1),
                 })

@@ -157,6 +157,27 @@ fn queues() -> Row {
     let by_group = |gauge| ["sum by (group) (", gauge, "{of,group=~\"$group\"})"].concat();
     let panels = vec![
         Panel::time_series(
+            "Jobs",
+            "short",
+            "Unfinished jobs. Those that wait for a backoff, a delay or a pause are not due.",
+            "{{group}} {{state}}",
+            "sum by (group, state) (klamm_share_jobs{of,group=~\"$group\"})".to_owned(),
+        ),
+        Panel::time_series(
+            "Finished jobs",
+            "cps",
+            "How jobs ended, across all queues.",
+            "{{outcome}}",
+            format!("sum by (outcome) ({})", rate("klamm_share_finished_jobs_total")),
+        ),
+        Panel::time_series(
+            "Expired records",
+            "cps",
+            "Records that were removed from their topic before they were finished.",
+            "expired",
+            total("klamm_share_expired_records_total"),
+        ),
+        Panel::time_series(
             "Delivery outcomes",
             "cps",
             "Delivery attempts that ended, across all share groups.",

@@ -1,10 +1,12 @@
 //! Authorizes configs that refer to another resource: a topic's schema subject, or a share group's
-//! dead-letter topic.
+//! topics and dead-letter topic.
 //!
 //! Brokers write to dead-letter topics and validate records with their own permissions. So a client
 //! that configures such a topic or subject must have the permissions that the broker uses on its
 //! behalf. The topics that the group will consume are not known yet, so
 //! [`engine::security::DeadLetterRoute`] checks those at each write.
+
+use std::collections::BTreeSet;
 
 use engine::group::ClusterView;
 use engine::metadata::{Author, DEAD_LETTER_COPY, DEAD_LETTER_TOPIC, Resource};
@@ -12,6 +14,7 @@ use schemas::registry::{SUBJECT_SUFFIXES, split_subject, topic_of_subject};
 use wire::acl::Operation::{Describe, Read, Write};
 use wire::acl::ResourceType::{Group, Topic};
 use wire::create_topics::request::CreatableTopic;
+use wire::queue::TOPICS_SETTING;
 
 use super::{GROUP_DENIED, TOPIC_DENIED};
 use crate::api::context::RequestContext;
@@ -46,7 +49,10 @@ impl RequestContext {
         let settings: Vec<_> = settings.filter_map(|(key, it)| Some((key, it?.trim()))).collect();
         match resource_type {
             Resource::TOPIC => self.check_subjects(name, &settings),
-            Resource::GROUP => self.check_dead_letters(name, &settings),
+            Resource::GROUP => {
+                self.check_queue_topics(name, &settings)?;
+                self.check_dead_letters(name, &settings)
+            }
             _ => Ok(()),
         }
     }
@@ -77,6 +83,22 @@ impl RequestContext {
                 return Err((
                     TOPIC_DENIED,
                     format!("{key} needs Describe on the subject {subject}"),
+                ));
+            }
+        }
+        Ok(())
+    }
+
+    /// Requires Read on each topic that is added to a queue, as setting its offsets does.
+    fn check_queue_topics(&self, group: &str, settings: &[(&str, &str)]) -> Result<(), Denial> {
+        let current = self.state().group_settings(group).share_topics;
+        let current: BTreeSet<_> = current.split(',').map(str::trim).collect();
+        let lists = settings.iter().filter(|(key, _)| *key == TOPICS_SETTING);
+        for topic in lists.flat_map(|(_, list)| list.split(',')).map(str::trim) {
+            if !topic.is_empty() && !current.contains(topic) && !self.allows(Read, Topic, topic) {
+                return Err((
+                    TOPIC_DENIED,
+                    format!("{TOPICS_SETTING} needs Read on topic {topic}"),
                 ));
             }
         }

@@ -95,6 +95,10 @@ fn check_deletable(state: &State, topic: &Topic) -> Option<ErrorCode> {
     if is_internal(&topic.name) {
         return Some(ErrorCode::InvalidTopic);
     }
+    // The mirror would never copy them again.
+    if topic.active_link().is_some() {
+        return Some(ErrorCode::PolicyViolation);
+    }
     let overrides = state.image.config(&Resource::Topic(topic.name.clone()));
     let policy = state.settings.topic_lenient(&overrides).cleanup_policy;
     (policy.compact && !policy.delete).then_some(ErrorCode::PolicyViolation)

@@ -3,12 +3,14 @@
 use std::collections::BTreeSet;
 
 use client::admin::MIRRORED_TAG;
+use client::mirror_source::FORMER_LINK_TAG;
 use config::{ConfigDescription, Settings};
 use engine::metadata::{Resource, check_topic_name};
 use wire::describe_configs::request::DescribeConfigsResource;
 use wire::describe_configs::response::{
     DescribeConfigsResourceResult, DescribeConfigsResult, DescribeConfigsSynonym,
 };
+use wire::queue::{LINEAGE_TAG, Lineage, has_tag, tagged};
 use wire::{DescribeConfigsRequest, DescribeConfigsResponse, ErrorCode, Message as _, Str};
 
 use super::super::context::RequestContext;
@@ -55,7 +57,9 @@ pub(crate) async fn handle(
                 settings
             }),
         };
-        resource_result(requested, described)
+        let unknown =
+            lineage(&state, &requested).unwrap_or_else(|| former_link(&state, &requested));
+        DescribeConfigsResult { unknown, ..resource_result(requested, described) }
     });
     DescribeConfigsResponse { results: results.collect(), ..Default::default() }
 }
@@ -83,6 +87,53 @@ fn describe(
         Resource::Group(_) | Resource::GroupAuthors(_) => state.settings.describe_group(&overrides),
         Resource::ClientMetrics(_) => Settings::describe_subscription(&overrides),
     })
+}
+
+/// Tells a mirror in the other direction, if it asks, where this cluster's copy of a topic ended.
+fn former_link(state: &State, requested: &DescribeConfigsResource) -> wire::TaggedFields {
+    let mut fields = wire::TaggedFields::default();
+    if requested.resource_type == Resource::TOPIC
+        && requested.unknown.as_slice().iter().any(|field| field.tag == FORMER_LINK_TAG)
+        && let Some(topic) = state.image.topic(&requested.resource_name)
+        && let Some(stored) = &topic.link
+    {
+        let mut link = stored.without_mirror();
+        link.promotion.take_if(|_| stored.promotion.is_none());
+        let mut record = Vec::new();
+        engine::metadata::Record::MirrorLink { topic_id: topic.id, link: Some(link.into()) }
+            .encode(&mut record);
+        fields.push(FORMER_LINK_TAG, record.into());
+    }
+    fields
+}
+
+/// Tells a redrive, if it asks, what else dead letters may call a topic.
+fn lineage(state: &State, requested: &DescribeConfigsResource) -> Option<wire::TaggedFields> {
+    if requested.resource_type != Resource::TOPIC || !has_tag(&requested.unknown, LINEAGE_TAG) {
+        return None;
+    }
+    let topic = state.image.topic(&requested.resource_name)?;
+    let former = topic
+        .history
+        .iter()
+        .flat_map(|history| &history.former_names)
+        .filter(|former| former.name != topic.name);
+    let mut lineage = Lineage {
+        former_names: former.map(|former| former.name.to_string()).collect(),
+        ..Lineage::default()
+    };
+    if let Some(link) = &topic.link {
+        lineage.is_read_only = link.promotion.is_none();
+        lineage.source_id = link.source_id;
+        lineage.copied_ends = match &link.promotion {
+            Some(promotion) => promotion.ends.clone(),
+            None => vec![i64::MAX; topic.partitions.len()],
+        };
+        for (index, end) in (0..).zip(&mut lineage.copied_ends) {
+            *end = link.history.diverged_at.get(&index).map_or(*end, |at| *at.min(end));
+        }
+    }
+    Some(tagged(LINEAGE_TAG, |w| lineage.write(w)))
 }
 
 /// Lets the operator tell a mirror's settings from drift.

@@ -65,3 +65,36 @@ fn losing_the_only_replica_twice_repeats_no_id() {
         }
     });
 }
+
+#[test]
+fn a_segment_that_is_cut_right_after_a_registration_repeats_no_id() {
+    run_with(3, &[&ENABLED[..], &[("klamm.journal.bytes", "0")]].concat(), async |cluster| {
+        cluster.keep_only_first();
+        cluster.wait_until_ready().await;
+        register(cluster, 1, "first").await.unwrap();
+        let segment = Path::new(DIR).join("00000000000000000000.log");
+        let len = cluster.simulation.disk(cluster.host(1)).read(&segment).unwrap().len() as u64;
+        let lost = register(cluster, 1, "second").await.unwrap();
+        cluster.kill(1);
+        let disk = cluster.simulation.world(cluster.host(1)).disk;
+        disk.open(&segment, world::OpenMode::Write).unwrap().set_len(len).unwrap();
+        Repair::plan(&disk, Path::new(DIR)).unwrap().remove_damage().unwrap();
+        start(cluster, 1).await;
+        assert!(register(cluster, 1, "third").await > Some(lost));
+    });
+}
+
+#[test]
+fn the_registry_works_again_after_a_repair_has_given_up_its_whole_log() {
+    run_with(4, &ENABLED, async |cluster| {
+        cluster.keep_only_first();
+        cluster.wait_until_ready().await;
+        let lost = register(cluster, 1, "first").await.unwrap();
+        stop(cluster, 1).await;
+        let disk = cluster.simulation.world(cluster.host(1)).disk;
+        disk.remove_dir_all(Path::new(DIR)).unwrap();
+        Repair::plan(&disk, Path::new(DIR)).unwrap().advance_start().unwrap();
+        start(cluster, 1).await;
+        assert!(register(cluster, 1, "second").await > Some(lost));
+    });
+}

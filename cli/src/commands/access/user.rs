@@ -6,7 +6,7 @@ use auth::sasl::Mechanism;
 use auth::sasl::scram::{self, Hash};
 use clap::builder::NonEmptyStringValueParser;
 use client::admin::protection::ObjectKind;
-use client::admin::{AclFilter, Permission};
+use client::admin::{AclFilter, ConfigResource, Permission};
 use client::admin::{CredentialInfo, NewCredential};
 use client::{Admin, ClusterOptions};
 use diagnostics::names::{check_name, visible};
@@ -230,6 +230,7 @@ async fn revoke(admin: &Admin, name: &str) -> Result<(), Failure> {
         permission: Some(Permission::Allow),
         ..AclFilter::default()
     };
+    deny_where_open_by_default(admin, &filter).await?;
     let acls = match admin.delete_acls(&[filter]).await {
         Err(error) if error.code() == Some(wire::ErrorCode::SecurityDisabled) => 0,
         deleted => deleted?.len(),
@@ -248,6 +249,30 @@ async fn revoke(admin: &Admin, name: &str) -> Result<(), Failure> {
         visible(name),
         credentials.len()
     ))
+}
+
+/// With `allow.everyone.if.no.acl.found`, deleting the last ACL of a resource would open it to all users.
+async fn deny_where_open_by_default(admin: &Admin, filter: &AclFilter) -> Result<(), Failure> {
+    const SETTING: &str = "allow.everyone.if.no.acl.found";
+    let mut acls = match admin.describe_acls(filter).await {
+        Err(error) if error.code() == Some(wire::ErrorCode::SecurityDisabled) => Vec::new(),
+        described => described?,
+    };
+    let broker = admin.describe_cluster().await?.brokers.first().map(|it| it.id);
+    // Without the right to read the setting, it may be on.
+    let settings =
+        admin.describe_configs(&ConfigResource::Broker(broker), false).await.unwrap_or_default();
+    if acls.is_empty()
+        || settings.get(SETTING).is_some_and(|it| it.value.as_deref() == Some("false"))
+    {
+        return Ok(());
+    }
+    for acl in &mut acls {
+        acl.permission = Permission::Deny;
+    }
+    admin.create_acls(&acls).await?;
+    output::note(format_args!("its ACLs become Deny ACLs, so that {SETTING} opens nothing"));
+    Ok(())
 }
 
 async fn list(admin: &Admin, format: Format) -> Result<(), Failure> {

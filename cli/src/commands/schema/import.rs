@@ -1,7 +1,7 @@
 //! `klamm schema import`: copies another registry. It checks everything before it writes, and can be repeated.
 
 use schemas::registry::FEATURE_LEVEL_MAX;
-use schemas::registry::import::{read, remove_unsupported, write};
+use schemas::registry::import::{Written, end_of_import, read, remove_unsupported, write};
 use serde_json::{Value, json};
 
 use super::source::SourceArgs;
@@ -49,11 +49,17 @@ pub(super) async fn run(args: &ImportArgs) -> Result<(), Failure> {
     let written = tokio::select! {
         biased;
         _ = session::shutdown_signal() => Err(Failure::new("the import was interrupted")),
-        written = write(&send, &contents) => written.map_err(Failure::new),
+        written = write(&send, &contents) => Ok(written),
     };
-    let restored = admin.registry("PUT", "/mode", &previous).await;
-    let warnings = written
-        .map_err(|it| it.or_hint("what was imported is kept, and the import can be repeated"))?;
+    let random_bits = admin.cluster().world().rng.next_u64("schema-id-jump");
+    let restored =
+        admin.registry("PUT", "/mode", &end_of_import(&previous["mode"], random_bits)).await;
+    let hint = "what was imported is kept, and the import can be repeated";
+    let Written { errors, warnings } = written.map_err(|failure| failure.or_hint(hint))?;
+    if let Some((first, others)) = errors.split_first() {
+        others.iter().for_each(|error| output::warning(output::printable(error)));
+        return Err(Failure::new(first).or_hint(hint));
+    }
     warnings.iter().for_each(|it| output::warning(output::printable(it)));
     restored?;
     if !contents.modes.is_empty() {

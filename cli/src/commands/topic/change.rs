@@ -170,7 +170,7 @@ pub(super) fn trim(args: &TrimArgs) -> Result<(), Failure> {
             {
                 check_permitted(&admin, &args.topic, Change::Trim).await?;
                 return Err(Failure::new(format!("cannot trim {}: POLICY_VIOLATION", args.topic)).hint(
-                    "a compacted or internal topic can only be trimmed to the offset after a damaged segment; see \
+                    "a mirrored, compacted or internal topic can only be trimmed to the offset after a damaged segment; see \
                      `klamm tier verify`",
                 ));
             }
@@ -201,9 +201,13 @@ async fn check_owners(
     for name in topics {
         check_permitted(admin, name, Change::Delete).await?;
         let Some(it) = admin.owner(&Object::new(ObjectKind::Topic, name)).await? else { continue };
-        output::warning(format_args!(
-            "{name} is declared by {it}, and will be created again, empty"
-        ));
+        if it.is_orphaned {
+            output::warning(format_args!("{name} is protected by {it}"));
+        } else {
+            output::warning(format_args!(
+                "{name} is declared by {it}, and will be created again, empty"
+            ));
+        }
         if may_ask
             && (it.protection != Protection::None || it.used_by.is_some())
             && output::prompt("Type the topic's name to delete it: ")?
@@ -227,6 +231,13 @@ async fn check_dead_letters(
         for group in groups.iter().filter(|it| it.protocol_type == "share") {
             let offsets = admin.share_offsets(&group.id).await.unwrap_or_default();
             let affected = offsets.iter().filter(|(it, _)| topics.contains(&it.topic));
+            if let unfinished @ 1.. = affected.clone().filter_map(|(_, it)| it.lag).sum::<i64>() {
+                let jobs = output::pluralize(unfinished as usize, "unfinished job");
+                output::warning(format_args!(
+                    "this deletes {jobs} of queue {}",
+                    output::printable(&group.id)
+                ));
+            }
             if let pending @ 1.. = affected.map(|(_, it)| it.pending_dead_letters).sum::<u64>() {
                 let group = output::printable(&group.id);
                 return Err(Failure::new(format!(

@@ -149,10 +149,9 @@ fn an_import_over_tls_keeps_ids_references_and_deletions() {
         &format!("{order} message B {{}}"),
     );
     assert!(check.code == 1 && check.err.contains("lacks the message B"), "{}", check.err);
-    assert_eq!(
-        target.run_with("schema register new - -t avro", "\"int\"").out,
-        "new: version 1, id 4\n"
-    );
+    let registered = target.run_with("schema register new - -t avro", "\"int\"").out;
+    let id = registered.strip_prefix("new: version 1, id ").expect(&registered);
+    assert!(id.trim().parse::<i32>().unwrap() > 200_000, "the source may still assign {id}");
     target.ok("topic create a");
     assert_eq!(
         target.run_with("produce a --encode --encode-key=new -k 5", r#"{"z":{"n":2}}"#).code,

@@ -6,6 +6,7 @@ use std::fmt;
 use wire::describe_configs::request::DescribeConfigsResource;
 use wire::describe_configs::response::DescribeConfigsResourceResult;
 use wire::incremental_alter_configs::request::{AlterConfigsResource, AlterableConfig};
+use wire::queue::{LINEAGE_TAG, Lineage, flag, read_tag};
 use wire::{DescribeConfigsRequest, ErrorCode, IncrementalAlterConfigsRequest, Str};
 
 use super::Admin;
@@ -79,6 +80,19 @@ pub struct ConfigEntry {
     pub is_sensitive: bool,
     /// The documentation, if requested.
     pub documentation: Option<String>,
+    /// The values at each level, in the order of precedence. They come with the documentation.
+    pub synonyms: Vec<Synonym>,
+}
+
+/// A setting's value at one level, where it may have another name.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Synonym {
+    /// Its key there.
+    pub name: String,
+    /// The value.
+    pub value: String,
+    /// The level.
+    pub source: ConfigSource,
 }
 
 /// The source of a setting's value.
@@ -138,14 +152,41 @@ impl Admin {
         resource: &ConfigResource,
         with_documentation: bool,
     ) -> Result<BTreeMap<String, ConfigEntry>, Error> {
+        let result =
+            self.describe_resource(resource, with_documentation, wire::TaggedFields::EMPTY).await?;
+        Ok(result.configs.into_iter().map(config_entry).collect())
+    }
+
+    /// Returns a topic's lineage. It is empty if the brokers do not report one.
+    pub async fn lineage(&self, topic: &str) -> Result<Lineage, Error> {
+        let result = self
+            .describe_resource(&ConfigResource::Topic(topic.into()), false, flag(LINEAGE_TAG))
+            .await?;
+        let malformed = |source| Error::MalformedResponse {
+            address: "a broker".to_owned(),
+            api: wire::ApiKey::DescribeConfigs,
+            source,
+        };
+        Ok(read_tag(&result.unknown, LINEAGE_TAG, Lineage::read)
+            .map_err(malformed)?
+            .unwrap_or_default())
+    }
+
+    async fn describe_resource(
+        &self,
+        resource: &ConfigResource,
+        with_documentation: bool,
+        unknown: wire::TaggedFields,
+    ) -> Result<wire::describe_configs::response::DescribeConfigsResult, Error> {
         let body = DescribeConfigsRequest {
             resources: vec![DescribeConfigsResource {
                 resource_type: resource.number(),
                 resource_name: resource.name(),
                 configuration_keys: None,
-                ..Default::default()
+                unknown,
             }],
             include_documentation: with_documentation,
+            include_synonyms: with_documentation,
             ..Default::default()
         };
         let result = self
@@ -173,7 +214,7 @@ impl Admin {
                 }
             })
             .await??;
-        Ok(result.configs.into_iter().map(config_entry).collect())
+        Ok(result)
     }
 
     /// Returns the settings that a group overrides.
@@ -267,7 +308,7 @@ impl Admin {
     }
 }
 
-fn config_entry(result: DescribeConfigsResourceResult) -> (String, ConfigEntry) {
+pub(crate) fn config_entry(result: DescribeConfigsResourceResult) -> (String, ConfigEntry) {
     let entry = ConfigEntry {
         name: result.name.to_string(),
         value: result.value.map(|value| value.to_string()),
@@ -275,6 +316,17 @@ fn config_entry(result: DescribeConfigsResourceResult) -> (String, ConfigEntry) 
         is_mirrored: result.unknown.as_slice().iter().any(|it| it.tag == MIRRORED_TAG),
         is_read_only: result.read_only,
         is_sensitive: result.is_sensitive,
+        synonyms: result
+            .synonyms
+            .into_iter()
+            .filter_map(|it| {
+                Some(Synonym {
+                    name: it.name.to_string(),
+                    value: it.value?.to_string(),
+                    source: ConfigSource::from_number(it.source),
+                })
+            })
+            .collect(),
         documentation: result.documentation.map(|text| text.to_string()),
     };
     (entry.name.clone(), entry)

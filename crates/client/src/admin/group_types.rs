@@ -21,6 +21,12 @@ pub enum GroupKind {
 }
 
 impl GroupKind {
+    pub(super) fn parse(name: &str) -> Option<Self> {
+        [Self::Classic, Self::Consumer, Self::Share, Self::Streams]
+            .into_iter()
+            .find(|it| it.name().eq_ignore_ascii_case(name))
+    }
+
     /// Returns the type's name in Kafka.
     pub fn name(self) -> &'static str {
         match self {
@@ -35,9 +41,18 @@ impl GroupKind {
 impl Admin {
     /// Describes a group of any type, or returns `None` if it does not exist.
     pub async fn describe_group(&self, group: &str) -> Result<Option<GroupDescription>, Error> {
+        self.describe_group_as(group, None).await
+    }
+
+    /// Tries the `likely` type first.
+    pub(super) async fn describe_group_as(
+        &self,
+        group: &str,
+        likely: Option<GroupKind>,
+    ) -> Result<Option<GroupDescription>, Error> {
         use GroupKind::{Classic, Consumer, Share, Streams};
         // A group may become classic between two of these requests.
-        for kind in [Classic, Consumer, Share, Streams, Classic] {
+        for kind in likely.into_iter().chain([Classic, Consumer, Share, Streams, Classic]) {
             let result = match kind {
                 Classic => Ok(self.describe_classic_group(group).await?),
                 Consumer => self.describe_consumer_group(group).await.map(Some),
@@ -69,14 +84,9 @@ impl Admin {
         kind: GroupKind,
     ) -> Result<BTreeMap<TopicPartition, ShareOffset>, Error> {
         if kind == GroupKind::Share {
-            return self.share_offsets(group).await;
+            return self.share_jobs(group).await;
         }
-        let committed = self.fetch_offsets(group).await?.into_iter();
-        Ok(committed
-            .map(|(partition, it)| {
-                (partition, ShareOffset { start: it.offset, lag: None, pending_dead_letters: 0 })
-            })
-            .collect())
+        Ok(positions(self.fetch_offsets(group).await?))
     }
 
     async fn describe_consumer_group(&self, group: &str) -> Result<GroupDescription, Error> {
@@ -156,4 +166,11 @@ impl Admin {
 
 fn partitions(topic: &str, indexes: &[i32]) -> impl Iterator<Item = TopicPartition> {
     indexes.iter().map(move |index| TopicPartition::new(topic, *index))
+}
+
+pub(super) fn positions(
+    committed: BTreeMap<TopicPartition, super::CommittedOffset>,
+) -> BTreeMap<TopicPartition, ShareOffset> {
+    let position = |start| ShareOffset { start, lag: None, pending_dead_letters: 0, jobs: None };
+    committed.into_iter().map(|(partition, it)| (partition, position(it.offset))).collect()
 }

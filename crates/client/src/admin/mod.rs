@@ -11,6 +11,7 @@ pub mod brokers;
 pub mod configs;
 pub mod credentials;
 pub mod features;
+mod group_survey;
 mod group_types;
 pub mod groups;
 pub mod maintenance;
@@ -30,9 +31,10 @@ pub mod voters;
 
 pub use acls::{Acl, AclFilter, Operation, PatternType, Permission, ResourceType};
 pub use brokers::{BrokerDescription, ClusterDescription, LogDirDescription};
-pub use configs::{ConfigEntry, ConfigResource, ConfigSource, MIRRORED_TAG};
+pub use configs::{ConfigEntry, ConfigResource, ConfigSource, MIRRORED_TAG, Synonym};
 pub use credentials::{CredentialInfo, NewCredential};
 pub use features::{FeatureDescription, UpgradeType};
+pub use group_survey::{REQUESTS_AT_ONCE, SurveyedGroup};
 pub use group_types::GroupKind;
 pub use groups::{GroupDescription, GroupListing, GroupReset, MemberDescription, ResetOutcome};
 pub use maintenance::{
@@ -50,6 +52,7 @@ pub use tiered_storage::{BucketReport, Restorability, VerifiedSegment};
 pub use topics::{ChangedTopics, CreatedTopic, NewTopic};
 pub use transactions::{OpenTransaction, TransactionDescription, TransactionListing};
 pub use voters::VoterStatus;
+pub use wire::queue::JobCounts;
 
 /// An admin client. Cheap to clone.
 #[derive(Clone)]

@@ -157,6 +157,17 @@ impl Admin {
         self.delete(&body, &body, &format!("topic {id}")).await
     }
 
+    /// Like [`Self::delete_topic_by_id`], but waits, without which Kafka deletes nothing.
+    pub async fn delete_topic_and_wait(&self, id: Uuid) -> Result<(), Error> {
+        let state = DeleteTopicState { name: None, topic_id: id, ..Default::default() };
+        let body = DeleteTopicsRequest {
+            topics: vec![state],
+            timeout_ms: self.timeout_ms(),
+            ..Default::default()
+        };
+        self.delete(&body, &body, &format!("topic {id}")).await
+    }
+
     async fn delete(
         &self,
         body: &DeleteTopicsRequest,

@@ -5,8 +5,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use client::admin::{MemberDescription, OffsetSpec};
+use client::admin::{MemberDescription, OffsetSpec, SurveyedGroup};
 use client::{Admin, Broker, Error, Isolation, PartitionMetadata, TopicPartition};
+use futures_util::future::join_all;
 use wire::ErrorCode;
 
 use super::{
@@ -51,6 +52,14 @@ pub async fn load(admin: &Admin, max_groups: usize) -> Result<Facts, Error> {
     Ok(facts)
 }
 
+/// Adds the log start offsets to a sample.
+pub async fn add_starts(admin: &Admin, facts: &mut Facts) {
+    add_offsets(admin, OffsetSpec::Earliest, facts, |partition, start| {
+        partition.start = Some(start);
+    })
+    .await;
+}
+
 fn serving_broker(broker: &Broker) -> BrokerFacts {
     BrokerFacts {
         address: format!("{}:{}", broker.host, broker.port),
@@ -84,8 +93,11 @@ pub(super) async fn add_offsets(
             by_leader.entry(leader).or_default().insert(TopicPartition::new(topic, index));
         }
     }
-    for (leader, partitions) in by_leader {
-        match admin.list_offsets(spec, &partitions, Isolation::Uncommitted).await {
+    let requests = by_leader
+        .values()
+        .map(|partitions| admin.list_offsets(spec, partitions, Isolation::Uncommitted));
+    for (&leader, result) in by_leader.keys().zip(join_all(requests).await) {
+        match result {
             Ok(offsets) => {
                 for (partition, entry) in offsets {
                     let topic = facts.topics.get_mut(&partition.topic);
@@ -111,8 +123,9 @@ pub(super) async fn add_offsets(
 }
 
 async fn add_storage(admin: &Admin, facts: &mut Facts) {
-    for id in facts.brokers.keys().copied().collect::<Vec<_>>() {
-        let dirs = match admin.describe_log_dirs(id).await {
+    let requests = facts.brokers.keys().map(async |id| (*id, admin.describe_log_dirs(*id).await));
+    for (id, result) in join_all(requests).await {
+        let dirs = match result {
             Ok(dirs) => dirs,
             Err(error) => {
                 facts.record_unknown(&format!("disk usage of broker {id}"), &error);
@@ -143,17 +156,22 @@ async fn add_storage(admin: &Admin, facts: &mut Facts) {
 }
 
 async fn add_groups(admin: &Admin, max_groups: usize, facts: &mut Facts) {
-    let listed = match admin.list_groups().await {
+    let mut listed = match admin.list_groups().await {
         Ok(listed) => listed,
         Err(error) => {
+            facts.lacks_groups = true;
             facts.groups_error = error.code().map(|_| error.to_string());
             return facts.record_unknown("consumer groups", &error);
         }
     };
-    for listed in listed.into_iter().take(max_groups) {
-        match group(admin, &listed.id).await {
-            Ok(Some(group)) => {
-                facts.groups.insert(listed.id, group);
+    listed.retain(|it| !wire::queue::is_redrive_page(&it.id));
+    facts.lacks_groups = listed.len() > max_groups;
+    listed.truncate(max_groups);
+    for (listed, result) in listed.iter().zip(admin.survey_groups(&listed).await) {
+        facts.lacks_groups |= result.is_err();
+        match result {
+            Ok(Some(surveyed)) => {
+                facts.groups.insert(listed.id.clone(), group(surveyed));
             }
             // The group was deleted after it was listed.
             Ok(None) => {}
@@ -162,9 +180,11 @@ async fn add_groups(admin: &Admin, max_groups: usize, facts: &mut Facts) {
     }
 }
 
-async fn group(admin: &Admin, id: &str) -> Result<Option<GroupFacts>, Error> {
-    let Some(description) = admin.describe_group(id).await? else { return Ok(None) };
-    let committed = admin.group_offsets(id, description.kind).await?;
+fn group(SurveyedGroup { description, offsets: committed }: SurveyedGroup) -> GroupFacts {
+    let jobs = match description.kind {
+        client::admin::GroupKind::Share => super::queues::by_topic(&committed),
+        _ => BTreeMap::new(),
+    };
     let offsets = committed.into_iter().map(|(partition, committed)| OffsetFacts {
         topic: partition.topic,
         partition: partition.partition,
@@ -172,14 +192,15 @@ async fn group(admin: &Admin, id: &str) -> Result<Option<GroupFacts>, Error> {
         queue_lag: committed.lag,
         ..OffsetFacts::default()
     });
-    Ok(Some(GroupFacts {
+    GroupFacts {
         kind: description.kind.name().to_owned(),
         state: description.state,
         coordinator: description.coordinator,
         members: description.members.into_iter().map(member).collect(),
         had_members: false,
         offsets: offsets.collect(),
-    }))
+        jobs,
+    }
 }
 
 fn member(member: MemberDescription) -> MemberFacts {

@@ -30,11 +30,12 @@ pub mod http;
 mod load;
 pub mod mirrors;
 mod owners;
+pub mod queues;
 pub mod rows;
 pub mod status;
 pub mod transactions;
 
-pub use load::load;
+pub use load::{add_starts, load};
 
 /// How long a group must be watched before a missing commit is significant. Consumers commit every
 /// five seconds by default.
@@ -93,6 +94,9 @@ pub struct Facts {
     pub file_errors: Vec<String>,
     /// The error with which a broker refused to list its groups.
     pub groups_error: Option<String>,
+    /// Whether a group that the user may see could not be read.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub lacks_groups: bool,
     /// The facts that could not be collected, each with its error.
     pub unknown: Vec<String>,
 }
@@ -233,6 +237,8 @@ pub struct GroupFacts {
     pub had_members: bool,
     /// The committed offsets.
     pub offsets: Vec<OffsetFacts>,
+    /// The jobs of a share group by topic; `None` where they could not be counted.
+    pub jobs: BTreeMap<String, Option<queues::JobFacts>>,
 }
 
 /// A member of a group.

@@ -11,6 +11,7 @@ use client::admin::{
     OffsetSpec, Restorability,
 };
 use client::{Admin, Error, TopicPartition};
+use futures_util::StreamExt;
 
 use super::load::{add_offsets, load};
 use super::{
@@ -46,10 +47,7 @@ pub async fn gather(
     if let Some(before) = before {
         facts.compare(&before);
     }
-    add_offsets(admin, OffsetSpec::Earliest, &mut facts, |partition, start| {
-        partition.start = Some(start);
-    })
-    .await;
+    super::add_starts(admin, &mut facts).await;
     add_reassignments(admin, &mut facts).await;
     super::mirrors::add(admin, &mut facts).await;
     super::owners::add(admin, &mut facts).await;
@@ -238,17 +236,22 @@ fn levels(feature: &FeatureDescription) -> LevelFacts {
 
 /// Adds the age of the first unread record for each partition in which a group lags.
 pub async fn add_time_lags(admin: &Admin, facts: &mut Facts) {
-    for name in facts.groups.keys().cloned().collect::<Vec<_>>() {
+    let mut requests = Vec::new();
+    for name in facts.groups.keys().cloned() {
         let lagging: BTreeMap<TopicPartition, i64> = facts.groups[&name]
             .offsets
             .iter()
             .filter(|offset| facts.lag(offset) > 0 && has_leader(facts, offset))
             .map(|it| (TopicPartition::new(&it.topic, it.partition), it.committed))
             .collect();
-        if lagging.is_empty() {
-            continue;
+        if !lagging.is_empty() {
+            requests.push(async move { (name, Box::pin(admin.list_timestamps(&lagging)).await) });
         }
-        let timestamps = match admin.list_timestamps(&lagging).await {
+    }
+    let mut responses =
+        futures_util::stream::iter(requests).buffered(client::admin::REQUESTS_AT_ONCE);
+    while let Some((name, result)) = responses.next().await {
+        let timestamps = match result {
             Ok(timestamps) => timestamps,
             Err(error) => {
                 facts.record_unknown(&format!("the time lag of group {name}"), &error);

@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use client::admin::OffsetSpec;
 use client::admin::transactions::STATE_TOPIC;
 use client::{Admin, Error, Isolation, TopicPartition};
+use futures_util::StreamExt;
 use serde::{Deserialize, Serialize};
 
 use super::Facts;
@@ -56,25 +57,35 @@ async fn find_open(admin: &Admin, facts: &Facts) -> Result<Vec<TransactionFacts>
             (records > 0).then_some((records, partition))
         })
         .collect();
-    let mut transactions = Vec::new();
-    for (_, partition) in held_back.into_iter().rev().take(PARTITIONS_MAX) {
-        let Some(open) = admin.open_transactions(&partition).await?.into_iter().next() else {
-            continue;
-        };
-        let owner = admin.owner_of(&open).await?;
-        // The transaction may have ended while the coordinators were queried.
-        if admin.open_transactions(&partition).await?.contains(&open) {
-            transactions.push(TransactionFacts {
-                topic: partition.topic,
-                partition: partition.partition,
-                producer_id: open.producer_id,
-                first_offset: open.first_offset,
-                started_ms: owner.as_ref().and_then(|it| it.started_ms),
-                transactional_id: owner.map(|it| it.listing.id),
-            });
-        }
-    }
-    Ok(transactions)
+    let requests = held_back
+        .into_iter()
+        .rev()
+        .take(PARTITIONS_MAX)
+        .map(|(_, partition)| oldest_open(admin, partition));
+    let results: Vec<_> = futures_util::stream::iter(requests)
+        .buffered(client::admin::REQUESTS_AT_ONCE)
+        .collect()
+        .await;
+    results.into_iter().filter_map(Result::transpose).collect()
+}
+
+async fn oldest_open(
+    admin: &Admin,
+    partition: TopicPartition,
+) -> Result<Option<TransactionFacts>, Error> {
+    let Some(open) = admin.open_transactions(&partition).await?.into_iter().next() else {
+        return Ok(None);
+    };
+    let owner = admin.owner_of(&open).await?;
+    // The transaction may have ended while the coordinators were queried.
+    Ok(admin.open_transactions(&partition).await?.contains(&open).then(|| TransactionFacts {
+        topic: partition.topic,
+        partition: partition.partition,
+        producer_id: open.producer_id,
+        first_offset: open.first_offset,
+        started_ms: owner.as_ref().and_then(|it| it.started_ms),
+        transactional_id: owner.map(|it| it.listing.id),
+    }))
 }
 
 /// Flags the committed offsets that are followed only by transaction markers.
@@ -82,9 +93,11 @@ pub(super) async fn add_markers(admin: &Admin, facts: &mut Facts) {
     if !facts.topics.contains_key(STATE_TOPIC) {
         return;
     }
-    for group in facts.groups.values_mut() {
+    let topics = &facts.topics;
+    let groups = futures_util::stream::iter(facts.groups.values_mut());
+    let checks = groups.for_each_concurrent(client::admin::REQUESTS_AT_ONCE, async |group| {
         let unread = group.offsets.iter().filter_map(|it| {
-            let end = facts.topics.get(&it.topic)?.partitions.get(&it.partition)?.end?;
+            let end = topics.get(&it.topic)?.partitions.get(&it.partition)?.end?;
             Some((TopicPartition::new(&it.topic, it.partition), it.committed..end))
         });
         let marker_only = admin.partitions_with_only_markers(unread.collect()).await;
@@ -92,5 +105,6 @@ pub(super) async fn add_markers(admin: &Admin, facts: &mut Facts) {
             it.has_only_markers =
                 marker_only.contains(&TopicPartition::new(&it.topic, it.partition));
         }
-    }
+    });
+    checks.await;
 }

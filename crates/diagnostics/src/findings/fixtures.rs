@@ -76,6 +76,7 @@ fn group() -> GroupFacts {
         members: vec![member(0), member(3)],
         had_members: true,
         offsets: (0..6).map(offset).collect(),
+        jobs: BTreeMap::new(),
     }
 }
 

@@ -28,7 +28,14 @@ fn deleted_unread(facts: &Facts, name: &str, group: &GroupFacts) -> Option<Findi
             first_topic = first_topic.or(Some(&offset.topic));
         }
     }
-    let topic = first_topic?;
+    let retention = suggested_command("topic alter", first_topic?, "-c retention.ms=MILLISECONDS");
+    let alternative = match name.starts_with(wire::queue::REDRIVE_PREFIX) {
+        true => "redrive dead letters sooner".to_owned(),
+        false => format!(
+            "delete the group if it is unused: {}",
+            suggested_command("group delete", name, "")
+        ),
+    };
     Some(Finding::new(
         urgency(group),
         "deleted-unread",
@@ -37,11 +44,7 @@ fn deleted_unread(facts: &Facts, name: &str, group: &GroupFacts) -> Option<Findi
             pluralize(usize::try_from(count).unwrap_or(usize::MAX), "record"),
             abbreviate(&names)
         ),
-        format!(
-            "increase retention with {}, or delete the group if it is unused: {}",
-            suggested_command("topic alter", topic, "-c retention.ms=MILLISECONDS"),
-            suggested_command("group delete", name, "")
-        ),
+        format!("increase retention with {retention}, or {alternative}"),
     ))
 }
 

@@ -56,6 +56,11 @@ pub const LEVEL_MIRRORS: i16 = 6;
 pub const LEVEL_JOURNAL: i16 = 7;
 /// Adds [`Record::Owner`], [`Record::RenameTopic`] and `klamm.deletion.protection`.
 pub const LEVEL_PROTECTION: i16 = 8;
+/// Adds [`Record::FormerMirror`], and the histories in [`Record::Mirror`] and [`Record::MirrorLink`].
+pub(super) const LEVEL_MIRROR_HISTORY: i16 = 9;
+/// Adds the group settings with [`QUEUE_SETTINGS`], which an older leader would ignore.
+const LEVEL_QUEUE_WAITS: i16 = 9;
+const QUEUE_SETTINGS: &str = "klamm.share.";
 
 /// A feature that this build supports.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -68,7 +73,7 @@ pub struct Feature {
 
 /// All features that this build supports.
 pub const FEATURES: &[Feature] = &[
-    Feature { name: METADATA_VERSION, levels: LEVEL_INITIAL..=LEVEL_PROTECTION },
+    Feature { name: METADATA_VERSION, levels: LEVEL_INITIAL..=LEVEL_MIRROR_HISTORY },
     Feature { name: SHARE_VERSION, levels: 0..=2 },
     Feature { name: TRANSACTION_VERSION, levels: 0..=2 },
     Feature { name: GROUP_VERSION, levels: 0..=1 },
@@ -298,6 +303,35 @@ impl Controller<'_> {
         self.image.check_level(required)
     }
 
+    /// Fails if a group has a backoff, delay or pause that some broker may not know.
+    pub(super) fn check_queue_level(
+        &self,
+        overrides: &config::Properties,
+    ) -> Result<(), LevelTooLow> {
+        match overrides.keys().any(|key| key.starts_with(QUEUE_SETTINGS)) {
+            true => self.require_level(LEVEL_QUEUE_WAITS),
+            false => Ok(()),
+        }
+    }
+
+    /// Lists those settings, with the records that remove them.
+    fn queue_setting_removals(&self) -> Vec<(String, Record)> {
+        let mut removals = Vec::new();
+        for resource in self.image.configured_resources() {
+            for key in
+                self.image.config(resource).keys().filter(|it| it.starts_with(QUEUE_SETTINGS))
+            {
+                let record = Record::Config {
+                    resource: resource.clone(),
+                    key: key.as_str().into(),
+                    value: None,
+                };
+                removals.push((format!("group {} has {key}", resource.name()), record));
+            }
+        }
+        removals
+    }
+
     /// Finalizes the requested levels atomically.
     pub fn update_features(
         &self,
@@ -346,6 +380,11 @@ impl Controller<'_> {
         }
         if let Some((name, _)) = self.image.mirrors().next().filter(|_| level < LEVEL_MIRRORS) {
             return Err(FeatureProblem::HasMirror(Arc::clone(name)));
+        }
+        if let Some(name) =
+            self.mirror_that_needs_history().filter(|_| level < LEVEL_MIRROR_HISTORY)
+        {
+            return Err(FeatureProblem::HasMirror(name));
         }
         if level < LEVEL_PROTECTION {
             if let Some(topic) = self.image.hidden_topics().next() {
@@ -411,10 +450,12 @@ impl Controller<'_> {
         }
     }
 
-    /// Returns the records that discard the owners, which the operator records again after an upgrade, and former names.
+    /// Returns the records that discard the owners, which the operator records again after an upgrade, former
+    /// names, and the history of mirrors.
     fn dispensable_state(&self, level: i16) -> Vec<Record> {
+        let mut records = self.mirror_history_removals(level);
         if level >= LEVEL_PROTECTION {
-            return Vec::new();
+            return records;
         }
         let owners = self
             .image
@@ -426,7 +467,8 @@ impl Controller<'_> {
             name: Arc::clone(&it.name),
             history: None,
         });
-        owners.chain(histories).collect()
+        records.extend(owners.chain(histories));
+        records
     }
 
     /// Lists the state that a metadata level cannot represent: a description of each item, and the
@@ -458,6 +500,9 @@ impl Controller<'_> {
         }
         if level < LEVEL_PROTECTION {
             unsupported.extend(self.protection_removals());
+        }
+        if level < LEVEL_QUEUE_WAITS {
+            unsupported.extend(self.queue_setting_removals());
         }
         if level < LEVEL_MIRRORS {
             unsupported.extend(self.mirror_state_removals());

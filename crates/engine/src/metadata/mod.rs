@@ -56,8 +56,9 @@ pub use features::{
 pub use health::{PartitionChangeCounts, PartitionHealth};
 pub use heartbeat::{Heartbeat, HeartbeatReply};
 pub use image::{
-    Broker, Deletion, Drain, FormerName, Image, Lease, LogTruncation, Mirror, MirrorLink,
-    NameHistory, Partition, ProducerIdJump, Promotion, Topic, TopicChange, hidden_name,
+    Adoption, Broker, CommonEnd, Deletion, Drain, FormerMirror, FormerName, Image, Lease,
+    LinkHistory, LogTruncation, Mirror, MirrorHistory, MirrorLink, MirrorPart, NameHistory,
+    Partition, ProducerIdJump, Promotion, TombstoneRetention, Topic, TopicChange, hidden_name,
     visible_name,
 };
 pub use incarnation::{
@@ -71,7 +72,10 @@ pub use maintenance::{
     AcquireLeaseError, BrokerLoad, DrainBlocker, DrainBrokerError, DrainProgress,
     ForgetBrokerError, LeaseClock, NotHeld, RestartCheck, RestartImpact, Voter, broker_loads,
 };
-pub use mirrors::{AlterMirror, MirrorError, SourceTopic, TopicProgress, TopicSync};
+pub use mirrors::{
+    AclSync, AlterMirror, CheckedEpoch, GroupSync, LogBounds, MirrorError, Promotions,
+    RepairReport, RepairTarget, SourceGroupSettings, SourceTopic, TopicProgress, TopicSync,
+};
 pub use names::{TopicNameError, check_topic_name, topic_names_collide};
 pub use ownership::Refusal;
 pub use partitions::{

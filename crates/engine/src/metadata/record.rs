@@ -12,11 +12,12 @@ use crate::security::SecurityRecord;
 use crate::tier::ManifestPointer;
 
 use super::features::{
-    LEVEL_ADDED_RESOURCES, LEVEL_INITIAL, LEVEL_MAINTENANCE, LEVEL_MIRRORS, LEVEL_PROTECTION,
-    LEVEL_SECURITY, LEVEL_TIERED_STORAGE, LEVEL_UNCLEAN_RECOVERY,
+    LEVEL_ADDED_RESOURCES, LEVEL_INITIAL, LEVEL_MAINTENANCE, LEVEL_MIRROR_HISTORY, LEVEL_MIRRORS,
+    LEVEL_PROTECTION, LEVEL_SECURITY, LEVEL_TIERED_STORAGE, LEVEL_UNCLEAN_RECOVERY,
 };
 use super::image::{
-    Broker, Drain, Lease, Mirror, MirrorLink, NameHistory, Partition, ProducerIdJump,
+    Broker, Drain, FormerMirror, Lease, LinkHistory, Mirror, MirrorHistory, MirrorLink,
+    NameHistory, Partition, ProducerIdJump,
 };
 use super::incarnation::ClusterIncarnation;
 
@@ -180,6 +181,13 @@ pub enum Record {
         /// The complete link.
         link: Option<Arc<MirrorLink>>,
     },
+    /// Sets or removes what the promoted mirrors from a source have left.
+    FormerMirror {
+        /// The source's cluster ID.
+        source: Arc<str>,
+        /// The complete state.
+        former: Option<Arc<FormerMirror>>,
+    },
     /// Records the jump of the producer IDs before the first mirror.
     ProducerIdJump(ProducerIdJump),
 }
@@ -207,6 +215,15 @@ impl Record {
             | Self::ClusterIncarnation { .. } => LEVEL_TIERED_STORAGE,
             Self::Security(_) => LEVEL_SECURITY,
             Self::RenameTopic { .. } | Self::Owner { .. } => LEVEL_PROTECTION,
+            Self::FormerMirror { .. } => LEVEL_MIRROR_HISTORY,
+            Self::Mirror { mirror: Some(mirror), .. }
+                if mirror.history != MirrorHistory::default() =>
+            {
+                LEVEL_MIRROR_HISTORY
+            }
+            Self::MirrorLink { link: Some(link), .. } if link.history != LinkHistory::default() => {
+                LEVEL_MIRROR_HISTORY
+            }
             Self::Mirror { .. } | Self::MirrorLink { .. } | Self::ProducerIdJump(_) => {
                 LEVEL_MIRRORS
             }
@@ -258,6 +275,7 @@ impl Record {
             | Self::Owner { .. }
             | Self::Mirror { .. }
             | Self::MirrorLink { .. }
+            | Self::FormerMirror { .. }
             | Self::ProducerIdJump(_)
             | Self::ClusterIncarnation { .. } => None,
         }

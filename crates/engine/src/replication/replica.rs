@@ -63,12 +63,22 @@ pub enum TruncationKind {
     Full,
     /// All local records. The log continues at the end of remote storage.
     ToRemoteEnd,
+    /// The records from an offset on, because a mirror's repair sets them aside on every replica.
+    Rewind {
+        /// Whether none remains, so that the log restarts at that offset.
+        is_full: bool,
+    },
 }
 
 impl Truncation {
     /// Whether the log gets a new start offset.
     pub fn is_full(&self) -> bool {
-        self.kind != TruncationKind::Suffix
+        !matches!(self.kind, TruncationKind::Suffix | TruncationKind::Rewind { is_full: false })
+    }
+
+    /// Whether the controller has ordered it. It then also applies to the elected leader.
+    pub fn is_rewind(&self) -> bool {
+        matches!(self.kind, TruncationKind::Rewind { .. })
     }
 }
 
@@ -119,6 +129,8 @@ pub struct Facts<'a> {
     /// Whether remote storage may have records that the local log lacks. If so, the replica must
     /// check before it becomes leader.
     pub may_lack_remote: bool,
+    /// A rewind that the log has yet to apply. The replica neither leads nor fetches before it.
+    pub rewind: Option<Truncation>,
 }
 
 /// What the broker must do after [`Replica::step`], in the order of the fields.
@@ -212,7 +224,11 @@ impl Replica {
         let before = self.phase();
         let effects = self.transition(event, facts);
         let after = self.phase();
-        assert!(before.may_become(after, event), "{event:?} moved {before:?} to {after:?}");
+        // A rewind takes the place of the assigned state.
+        let is_rewinding = matches!(self.state, State::TruncationPlanned(plan) if plan.is_rewind());
+        let is_legal = before.may_become(after, event)
+            || (is_rewinding && before.may_become(Phase::Offline, event));
+        assert!(is_legal, "{event:?} moved {before:?} to {after:?}");
         self.assert_invariants();
         effects
     }
@@ -248,6 +264,7 @@ impl Replica {
                 // Cancel the truncation of a corrupt log if the controller counts on it again, for
                 // example because the replica has rejoined the ISR.
                 let is_needed = plan.kind != TruncationKind::ToRemoteEnd
+                    && !plan.is_rewind()
                     && self.corrupt_from.is_some()
                     && facts.assignment.relies_on(self.me);
                 if is_needed || facts.has_failed {
@@ -304,6 +321,7 @@ impl Replica {
         let required = match plan.kind {
             TruncationKind::ToRemoteEnd => Phase::ResettingToRemote,
             TruncationKind::Suffix | TruncationKind::Full => Phase::Follower,
+            TruncationKind::Rewind { .. } => panic!("a rewind comes with the assignment"),
         };
         assert_eq!(self.phase(), required, "cannot plan {plan:?}");
         self.state = State::TruncationPlanned(plan);
@@ -332,7 +350,8 @@ impl Replica {
 
     fn enter_assigned_state(&mut self, facts: &Facts<'_>) {
         let before = self.progress();
-        let may_lead = self.is_elected() && !self.needs_remote_check;
+        let rewind = facts.rewind.filter(|_| !facts.has_failed);
+        let may_lead = self.is_elected() && !self.needs_remote_check && rewind.is_none();
         // A leader that continues in a new epoch keeps its running write.
         self.state = if may_lead && (before.is_some() || !facts.is_writing) {
             let Facts { assignment, end: start, high_watermark, .. } = *facts;
@@ -347,6 +366,8 @@ impl Replica {
             State::FinishingWrite
         } else if self.needs_remote_check {
             State::ResettingToRemote
+        } else if let Some(plan) = rewind {
+            State::TruncationPlanned(plan)
         } else if self.leader().is_some() {
             State::Follower(FollowerState::new(facts.assignment.leader_epoch))
         } else {
@@ -367,7 +388,9 @@ impl Replica {
             State::TruncationPlanned(plan) => {
                 self.epoch() == Some(plan.leader_epoch)
                     && self.needs_remote_check == (plan.kind == TruncationKind::ToRemoteEnd)
-                    && (self.needs_remote_check || self.remote_leader().is_some())
+                    && (self.needs_remote_check
+                        || plan.is_rewind()
+                        || self.remote_leader().is_some())
             }
             State::Checkpointing(plan) => plan.is_full(),
             State::FinishingWrite | State::Truncating(_) | State::Closed => true,

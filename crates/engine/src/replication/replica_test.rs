@@ -11,6 +11,7 @@ struct Harness {
     assignment: Partition,
     is_writing: bool,
     may_lack_remote: bool,
+    rewind: Option<Truncation>,
 }
 
 impl Harness {
@@ -28,7 +29,8 @@ impl Harness {
             truncations: Vec::new(),
         };
         let replica = Replica::new(ME);
-        let mut harness = Self { replica, assignment, is_writing: false, may_lack_remote: false };
+        let mut harness =
+            Self { replica, assignment, is_writing: false, may_lack_remote: false, rewind: None };
         harness.step(Event::Assigned);
         harness
     }
@@ -40,6 +42,7 @@ impl Harness {
             high_watermark: 5,
             is_writing: self.is_writing,
             has_failed: false,
+            rewind: self.rewind,
             may_lack_remote: self.may_lack_remote,
         };
         let was_leader = self.replica.phase() == Phase::Leader;
@@ -224,4 +227,22 @@ fn leader_cannot_plan_a_truncation() {
     let mut harness = Harness::follower();
     harness.elect(Some(ME));
     harness.plan(TruncationKind::Suffix);
+}
+
+#[test]
+fn a_rewind_comes_before_leading_and_fetching() {
+    for (leader, role) in [(ME, Phase::Leader), (OTHER, Phase::Follower)] {
+        let mut harness = Harness::follower();
+        harness.elect(Some(leader));
+        let leader_epoch = LeaderEpoch(harness.assignment.leader_epoch.0 + 1);
+        let kind = TruncationKind::Rewind { is_full: false };
+        let plan = Truncation { leader_epoch, to: 3, kind, is_committed: false };
+        harness.rewind = Some(plan);
+        harness.is_writing = true;
+        assert_eq!(harness.elect(Some(leader)), Phase::FinishingWrite);
+        harness.finish_job();
+        assert_eq!(harness.step(Event::StartTruncation(plan)), Phase::Truncating);
+        harness.rewind = None;
+        assert_eq!(harness.step(Event::Truncated), role);
+    }
 }

@@ -76,7 +76,6 @@ impl Effects {
             producer: transaction.producer,
             commit: transaction.state == State::PrepareCommit,
             is_bumped: transaction.is_bumped,
-            started_ms: transaction.started_ms,
             partitions: transaction.partitions.clone(),
         });
     }

@@ -58,8 +58,6 @@ pub struct Markers {
     pub commit: bool,
     /// Whether the epoch is higher than that of the transaction's records.
     pub is_bumped: bool,
-    /// When the transaction started.
-    pub started_ms: i64,
     /// The partitions to write the markers to.
     pub partitions: Vec<TopicPartition>,
 }

@@ -90,13 +90,32 @@ impl Plan {
         compatibility::can_read(&self.graph, &writer.graph, budget)
     }
 
-    pub(crate) fn has_defaults(&self) -> bool {
-        self.graph.nodes.iter().any(|it| it.has_default)
+    /// Whether the schema has defaults, and rejects the data only because properties are missing.
+    pub(crate) fn may_lack_only_defaults(&self, data: &[u8], budget: &mut Budget) -> bool {
+        if !self.graph.nodes.iter().any(|it| it.has_default)
+            || measure_json(data).and_then(|it| budget.spend(it * cost::STEPS_PER_VALUE)).is_err()
+        {
+            return false;
+        }
+        let Ok(value) = serde_json::from_slice(data) else { return false };
+        // If its errors are too costly to list, the comparison of the schemas decides alone.
+        !cost::can_explain(&self.graph, &value, budget)
+            || self.validator.iter_errors(&value).all(|it| is_missing_property(&it))
     }
 
     pub(crate) fn memory_bytes(&self) -> usize {
         (self.graph.nodes.len() << 11)
             + self.graph.patterns.values().map(|it| (1 << 16) + it.matcher_bytes()).sum::<usize>()
+    }
+}
+
+fn is_missing_property(error: &ValidationError<'_>) -> bool {
+    match error.kind() {
+        ValidationErrorKind::Required { .. } => true,
+        ValidationErrorKind::AnyOf { context } | ValidationErrorKind::OneOfNotValid { context } => {
+            context.iter().any(|branch| branch.iter().all(is_missing_property))
+        }
+        _ => false,
     }
 }
 

@@ -46,6 +46,16 @@ impl Call<'_> {
             [VERSION_SOFT_DELETED, VERSION_NOT_SOFT_DELETED],
         )?;
         self.delete(subject, &[(number, version)])?;
+        // Another version, or none, would silently decide what the topic accepts.
+        if self.state.own_settings(subject).declared_version == Some(number)
+            && !version.deleted
+            && self.state.versions_of(subject, false).any(|it| it.0 != number)
+            && self.writable_mode(subject)? != Mode::Import
+        {
+            return Err(ApiError::not_permitted(format!(
+                "{description} is the declared one; hint: declare another version first"
+            )));
+        }
         Ok(number.into())
     }
 
@@ -164,7 +174,11 @@ impl Call<'_> {
                 Settings { mode: None, ..current },
                 (MODE_NOT_SET, "mode"),
             )?;
-            return Ok(json!({"mode": settings.mode.unwrap_or_default()}));
+            // A Klamm extension, with which a mirror finds new schemas.
+            let last_id = self.target.flag("lastId").then(|| self.last_id());
+            return Ok(without_nulls(
+                json!({"mode": settings.mode.unwrap_or_default(), "lastId": last_id}),
+            ));
         }
         let mut body = Body::parse(self.body)?;
         let mode = body.take_constant("mode", INVALID_MODE)?;
@@ -191,7 +205,15 @@ impl Call<'_> {
             let message = "reservedMaxId needs the mode IMPORT for the whole registry";
             return Err(ApiError::new(INVALID_MODE, message));
         }
-        if let Some(id) = reserved.filter(|id| *id > self.last_id()) {
+        // Another one: `skipIds` are left unused at the end of an import. A repeated request skips none.
+        let skipped: Option<i32> = body.take("skipIds", INVALID_MODE)?;
+        let ends_import =
+            name.is_empty() && current.mode == Some(Mode::Import) && mode != current.mode;
+        let last_id = self.last_id();
+        let after_skip = skipped
+            .filter(|_| ends_import)
+            .map(|count| last_id + count.min((i32::MAX - last_id) / 2));
+        if let Some(id) = reserved.or(after_skip).filter(|id| *id > last_id) {
             self.records
                 .push(Key::LastId.to_record(&LastId { id, restores: self.context.restores }));
         }

@@ -170,7 +170,9 @@ impl<'a> Checker<'a> {
         };
         let Err(error) = validator.validate(Payload::plain(data), budget) else { return Ok(()) };
         let current = Arc::clone(validator);
-        if current.has_json_defaults() && self.matches_earlier_version(&current, data, budget) {
+        if current.may_lack_only_defaults(data, budget)
+            && self.matches_earlier_version(&current, data, budget)
+        {
             return Ok(());
         }
         Err(Failure::Unmatched(error))

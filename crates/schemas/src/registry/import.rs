@@ -22,6 +22,8 @@ pub struct Contents {
     pub versions: Vec<(Value, bool)>,
     /// The settings, each with its subject or context, or with `None` for the whole registry.
     configs: Vec<(Option<String>, Value)>,
+    /// The subjects whose settings were deleted.
+    cleared_configs: Vec<String>,
     /// The declared versions by subject. `None` withdraws a declaration.
     declared: BTreeMap<String, Option<i64>>,
     /// The subjects that have a mode of their own.
@@ -31,8 +33,67 @@ pub struct Contents {
 impl Contents {
     /// The body of the request that puts a registry into import mode and reserves these ids.
     pub fn import_mode(&self) -> Value {
-        let max_id = self.versions.iter().filter_map(|(it, _)| it["id"].as_i64()).max();
-        json!({"mode": "IMPORT", "reservedMaxId": max_id})
+        json!({"mode": "IMPORT", "reservedMaxId": self.max_id()})
+    }
+
+    /// The highest schema id.
+    pub fn max_id(&self) -> Option<i64> {
+        self.versions.iter().filter_map(|(version, _)| version["id"].as_i64()).max()
+    }
+
+    /// Describes what `copy` lacks of these contents, or has differently.
+    pub fn differences(&self, copy: &Self) -> Vec<String> {
+        // Registries print a schema with different white space.
+        let compact = |version: &Value| -> Value {
+            let schema = text(&version["schema"]);
+            serde_json::from_str(schema)
+                .unwrap_or_else(|_| schema.split_whitespace().collect::<String>().into())
+        };
+        let copied: BTreeMap<_, _> = copy.versions.iter().map(|it| (key("", &it.0), it)).collect();
+        let mut differences = Vec::new();
+        for (version, is_deleted) in &self.versions {
+            let difference = match copied.get(&key("", version)) {
+                None => "is missing here".to_owned(),
+                Some((here, _)) if here["id"] != version["id"] => {
+                    format!("has id {} here and {} in the source", here["id"], version["id"])
+                }
+                Some((here, _)) if compact(here) != compact(version) => {
+                    "has another schema here".to_owned()
+                }
+                Some((_, is_deleted_here)) if is_deleted_here != is_deleted => {
+                    "is deleted in only one registry".to_owned()
+                }
+                Some(_) => continue,
+            };
+            differences.push(format!("{} {difference}", name(version)));
+        }
+        let known: BTreeSet<_> = self.versions.iter().map(|it| key("", &it.0)).collect();
+        for (version, _) in
+            copy.versions.iter().filter(|it| !it.1 && !known.contains(&key("", &it.0)))
+        {
+            differences.push(format!("{} is only here", name(version)));
+        }
+        for (scope, config) in &self.configs {
+            let here = copy
+                .configs
+                .iter()
+                .find(|(other, _)| other == scope)
+                .map_or(&Value::Null, |it| &it.1);
+            for (key, _) in SETTINGS
+                .into_iter()
+                .filter(|(key, _)| !config[key].is_null() && here[key] != config[key])
+            {
+                differences
+                    .push(format!("{key} is {} here and {} in the source", here[key], config[key]));
+            }
+            if config.is_null() && !here.is_null() && scope.is_some() {
+                differences.push("it has settings only here".to_owned());
+            }
+        }
+        if !self.declared.is_empty() && self.declared != copy.declared {
+            differences.push("another version is declared here".to_owned());
+        }
+        differences
     }
 
     /// Returns what was added or changed since `earlier`.
@@ -47,8 +108,11 @@ impl Contents {
             earlier.declared.keys().map(|it| (it.clone(), None)).collect();
         declared.extend(self.declared.clone());
         declared.retain(|subject, version| earlier.declared.get(subject) != Some(version));
+        let cleared =
+            configs.clone().filter(|(name, config)| config.is_null() && known.contains_key(name));
         Self {
             versions: versions.cloned().collect(),
+            cleared_configs: cleared.filter_map(|(name, _)| name.clone()).collect(),
             configs: configs.cloned().collect(),
             declared,
             modes: Vec::new(),
@@ -65,9 +129,26 @@ impl<T: AsyncFn(&str) -> Result<Value, String>> Get for T {}
 /// # Errors
 /// If a request fails, or the server is not a registry.
 pub async fn read(get: &impl Get) -> Result<Contents, String> {
+    let (subjects, mut contents) = list(get).await?;
+    for subject in &subjects {
+        let read = read_subject(get, subject, &Contents::default()).await?;
+        contents.versions.extend(read.versions);
+        contents.configs.extend(read.configs);
+        contents.declared.extend(read.declared);
+    }
+    for name in contents.configs.iter().filter_map(|(name, _)| name.as_ref()) {
+        contents.modes.extend(read_only_mode(get, name).await);
+    }
+    Ok(Contents { versions: in_reference_order(contents.versions), ..contents })
+}
+
+/// Returns a registry's subjects, and the settings of the registry and its contexts.
+///
+/// # Errors
+/// As [`read`].
+pub async fn list(get: &impl Get) -> Result<(Vec<String>, Contents), String> {
     let subjects = get("/subjects?deleted=true").await?;
     let subjects = subjects.as_array().ok_or("the URL is not that of a schema registry")?;
-    let (mut versions, mut modes) = (Vec::new(), Vec::new());
     let mut configs = vec![(None, get("/config").await?)];
     let mut contexts: BTreeSet<_> =
         subjects.iter().map(|it| split_subject(text(it)).0.to_owned()).collect();
@@ -81,28 +162,57 @@ pub async fn read(get: &impl Get) -> Result<Contents, String> {
         // those of the default context.
         let path = format!("/config/{}?defaultToGlobal=true", escape(context));
         configs.push((Some(context.clone()), get(&path).await?));
-        modes.extend(read_only_mode(get, context).await);
     }
-    let mut declared = BTreeMap::new();
-    for subject in subjects.iter().map(text) {
-        let (path, escaped) = (versions_path(subject), escape(subject));
-        // In this order, a version that is registered between the two requests is not mistaken for
-        // a deleted one.
-        let (all_versions, live_versions) =
-            (get(&format!("{path}?deleted=true")).await?, get(&path).await?);
-        for number in items(&all_versions) {
-            versions.push((
-                get(&format!("{path}/{number}?deleted=true")).await?,
-                !items(&live_versions).contains(number),
-            ));
-        }
-        configs.push((Some(subject.to_owned()), get(&format!("/config/{escaped}")).await?));
-        modes.extend(read_only_mode(get, subject).await);
-        if let Some(version) = declared_version(get, subject).await? {
-            declared.insert(subject.to_owned(), Some(version));
+    let subjects = subjects.iter().map(|subject| text(subject).to_owned());
+    Ok((subjects.collect(), Contents { configs, ..Contents::default() }))
+}
+
+/// Reads one subject. Versions do not change, so those in `earlier` are reused if the newest of them
+/// shows that the subject was not created again.
+///
+/// # Errors
+/// If a request fails.
+pub async fn read_subject(
+    get: &impl Get,
+    subject: &str,
+    earlier: &Contents,
+) -> Result<Contents, String> {
+    let path = versions_path(subject);
+    // In this order, a version that is registered between the two requests is not mistaken for a
+    // deleted one.
+    let all_versions = get(&format!("{path}?deleted=true")).await?;
+    let live_versions = get(&path).await?;
+    let mut contents = Contents::default();
+    let mut is_same_subject = None;
+    for number in items(&all_versions).iter().rev() {
+        let known =
+            earlier.versions.iter().map(|it| &it.0).find(|version| version["version"] == *number);
+        let version = match known {
+            Some(known) if is_same_subject == Some(true) => known.clone(),
+            _ => get(&format!("{path}/{number}?deleted=true")).await?,
+        };
+        is_same_subject = is_same_subject.or(known.map(|known| known["id"] == version["id"]));
+        // A version can be deleted for good at any time.
+        if !version.is_null() {
+            contents.versions.push((version, !items(&live_versions).contains(number)));
         }
     }
-    Ok(Contents { versions: in_reference_order(versions), configs, declared, modes })
+    contents.versions.reverse();
+    contents
+        .configs
+        .push((Some(subject.to_owned()), get(&format!("/config/{}", escape(subject))).await?));
+    if let Some(version) = declared_version(get, subject).await? {
+        contents.declared.insert(subject.to_owned(), Some(version));
+    }
+    Ok(contents)
+}
+
+/// Returns the body of the request that ends an import with `mode`.
+///
+/// The other registry may go on assigning ids, and records with those can still arrive here. So new ids
+/// jump ahead, by a random amount, because that registry may make such a jump too.
+pub fn end_of_import(mode: &Value, random_bits: u64) -> Value {
+    json!({"mode": mode, "skipIds": 200_000 + random_bits % 2_000_000})
 }
 
 /// Only Klamm has this route, and a gateway before another registry may refuse it. Any other failure
@@ -189,30 +299,46 @@ pub fn remove_unsupported(contents: &mut Contents, feature_level: i16) -> Vec<St
     reasons
 }
 
-/// Writes to a registry that is in import mode. `send` takes a method, a target and a body. Returns a
-/// warning for each setting that is not copied.
-///
-/// # Errors
-/// If the registry refuses a request. What was written stays.
+/// The result of [`write`].
+#[derive(Debug, Default)]
+pub struct Written {
+    /// What the registry refused. Everything else was written.
+    pub errors: Vec<String>,
+    /// The settings that this registry does not have.
+    pub warnings: Vec<String>,
+}
+
+/// Writes to a registry that is in import mode. `send` takes a method, a target and a body.
 pub async fn write(
     send: &impl AsyncFn(&str, &str, &Value) -> Result<Value, String>,
     contents: &Contents,
-) -> Result<Vec<String>, String> {
-    let (mut deletions, mut warnings) = (Vec::new(), Vec::new());
+) -> Written {
+    let Written { mut errors, mut warnings } = Written::default();
+    let mut deletions = Vec::new();
     for (version, is_deleted) in &contents.versions {
         let subject = versions_path(text(&version["subject"]));
         let path = format!("{subject}/{}", version["version"]);
         // A repeated import must not restore versions that were deleted in this registry.
         let stored = send("GET", &format!("{path}?deleted=true"), &Value::Null).await;
-        if stored.is_ok_and(|it| it["deleted"] == true && it["id"] == version["id"]) {
+        if stored.as_ref().is_ok_and(|it| it["deleted"] == true && it["id"] == version["id"]) {
             continue;
         }
-        let registered = send("POST", &subject, version).await;
-        registered.map_err(|error| format!("cannot import {}: {error}", name(version)))?;
-        deletions.extend(is_deleted.then_some(path));
+        match send("POST", &subject, version).await {
+            Ok(_) => deletions.extend(is_deleted.then_some(path)),
+            Err(error) if stored.is_ok_and(|it| it["id"] != version["id"]) => errors.push(format!(
+                "cannot import {}: {error}; hint: register the schema that is here under another subject with its id, or its records become unreadable; then delete it here permanently under this one",
+                name(version)
+            )),
+            Err(error) => errors.push(format!("cannot import {}: {error}", name(version))),
+        }
     }
     for path in deletions.iter().rev() {
-        send("DELETE", path, &Value::Null).await?;
+        errors.extend(send("DELETE", path, &Value::Null).await.err());
+    }
+    for subject in &contents.cleared_configs {
+        // With this flag, the request also succeeds if there are no settings.
+        let path = format!("/config/{}?defaultToGlobal=true", escape(subject));
+        errors.extend(send("DELETE", &path, &Value::Null).await.err());
     }
     for (subject, config) in &contents.configs {
         let Value::Object(config) = config else { continue };
@@ -226,7 +352,7 @@ pub async fn write(
                 None => warnings.push(format!("{path}: {key} is not copied")),
             }
         }
-        send("PUT", &path, &settings).await?;
+        errors.extend(send("PUT", &path, &settings).await.err());
     }
     for (subject, version) in &contents.declared {
         let method = if version.is_some() { "PUT" } else { "DELETE" };
@@ -235,7 +361,37 @@ pub async fn write(
             warnings.push(format!("{path} is not copied: {error}"));
         }
     }
-    Ok(warnings)
+    Written { errors, warnings }
+}
+
+/// After a [`write`], deletes the versions of a subject that were `copied` and that the `source` has deleted
+/// permanently. Their ids stay readable. Returns the remaining differences in the live versions.
+pub async fn follow_deletions(
+    send: &impl AsyncFn(&str, &str, &Value) -> Result<Value, String>,
+    subject: &str,
+    source: &Contents,
+    copied: &Contents,
+) -> Vec<String> {
+    let live = |contents: &Contents| -> Vec<Value> {
+        contents.versions.iter().filter(|it| !it.1).map(|it| it.0["version"].clone()).collect()
+    };
+    let wanted = live(source);
+    let path = versions_path(subject);
+    // The request also fails if the subject has no live version.
+    let response = send("GET", &path, &Value::Null).await;
+    let here = response.as_ref().map_or(&[][..], items);
+    let mut errors = Vec::new();
+    for number in wanted.iter().filter(|number| !here.contains(number)) {
+        errors.push(format!("version {number} of {subject:?} is deleted only here; hint: delete it here permanently, and it is copied again"));
+    }
+    for number in here.iter().filter(|number| !wanted.contains(number)) {
+        if live(copied).contains(number) {
+            errors.extend(send("DELETE", &format!("{path}/{number}"), &Value::Null).await.err());
+        } else {
+            errors.push(format!("version {number} of {subject:?} is only here; hint: delete it here, which leaves its id readable"));
+        }
+    }
+    errors
 }
 
 fn escape(subject: &str) -> String {

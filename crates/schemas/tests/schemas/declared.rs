@@ -81,3 +81,33 @@ fn a_change_after_a_revert_is_checked_against_the_declared_version() {
     declare(registry, 1);
     registry.expect(REGISTER, &avro(r#"{"name":"a","type":"int"}"#), 409);
 }
+
+#[test]
+fn an_earlier_version_excuses_only_missing_properties() {
+    let registry = &mut Registry::default();
+    registry.expect(REGISTER, &schema(&json!({"type": "integer"})), 1);
+    registry.expect(
+        REGISTER,
+        &schema(&json!({"default": 1, "oneOf": [{"type": "integer"}, {"minimum": 5}]})),
+        2,
+    );
+    let rule = Rule { level: Level::Json, subject: "s".to_owned() };
+    let cache = ValidatorCache::default();
+    let mut checker = Checker::new(&registry.state, &rule, Some(&cache));
+    assert_eq!(
+        [b"1", b"7"].map(|it| checker.check(it, None, &mut Budget::for_record()).is_ok()),
+        [true, false]
+    );
+}
+
+#[test]
+fn the_declared_version_is_not_deleted_while_another_would_take_over() {
+    let registry = &mut Registry::default();
+    registry.expect(REGISTER, &schema(&json!({"type": "integer"})), 1);
+    registry.expect(REGISTER, &schema(&json!({"type": "number"})), 2);
+    declare(registry, 1);
+    registry.expect("DELETE /subjects/s/versions/1", NONE, 42205);
+    declare(registry, 2);
+    registry.expect("DELETE /subjects/s/versions/2", NONE, 42205);
+    registry.expect("DELETE /subjects/s/versions/1", NONE, 1);
+}

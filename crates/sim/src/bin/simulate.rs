@@ -103,7 +103,7 @@ fn main() -> ExitCode {
         tracing_subscriber::fmt().with_env_filter(levels).without_time().init();
     }
     let outcome = match args.seed {
-        _ if matches!(args.workload, Workload::Recovery | Workload::Mirror)
+        _ if matches!(args.workload, Workload::Recovery | Workload::Mirror | Workload::Drills)
             && args.brokers != 3 =>
         {
             Err(anyhow::anyhow!("this workload needs --brokers 3"))

@@ -23,7 +23,7 @@ mod replicas_agree;
 mod watermark_monotonic;
 mod workloads;
 
-pub use workloads::{groups, mirror, queues, recovery, transactions};
+pub use workloads::{drills, groups, mirror, queues, recovery, transactions};
 
 /// The result of a check.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

@@ -41,10 +41,12 @@ pub(super) fn check(history: &History) -> CheckResult {
             | Event::Recovery(_)
             | Event::FirstMirrored { .. }
             | Event::Mirrored(_)
+            | Event::Drill(_)
             | Event::Transaction(_)
             | Event::GroupOwnership(_)
             | Event::GroupsEnd(_)
             | Event::Job(..)
+            | Event::QueueEnd(_)
             | Event::Healed
             | Event::ReplicaState { .. }
             | Event::MaintenanceLeftovers { .. }

@@ -187,7 +187,12 @@ impl<S: System> Injector<'_, S> {
     /// Replaces the fault with a kill while a new disk is not back in sync. Another machine crash,
     /// or a read error at startup, would then exceed the budget.
     async fn apply_budget(&mut self, fault: &Fault) -> Fault {
-        if fault.kind == FaultKind::DiskFull && !self.system.may_fill_disks() {
+        let is_allowed = match fault.kind {
+            FaultKind::DiskFull => self.system.may_fill_disks(),
+            FaultKind::ClockJump => self.system.may_jump_clocks(self.simulation.seed()),
+            _ => true,
+        };
+        if !is_allowed {
             return Fault { kind: FaultKind::Kill, ..fault.clone() };
         }
         let fallback = match fault.kind {

@@ -88,6 +88,8 @@ pub enum Workload {
     Recovery,
     /// A mirror of a second cluster, which ends in a cut-over, a failover or a loss in the source. Needs three brokers.
     Mirror,
+    /// Cut-overs, failovers and reversals between two clusters, while clients run and change things. Needs three brokers.
+    Drills,
 }
 
 /// A cluster of real brokers as the system under test. Create one for each run.
@@ -156,6 +158,7 @@ impl System for Klamm {
             Workload::Queues => &checks::queues::ALL,
             Workload::Recovery => &checks::recovery::ALL,
             Workload::Mirror => &checks::mirror::ALL,
+            Workload::Drills => &checks::drills::ALL,
         }
     }
 
@@ -163,6 +166,7 @@ impl System for Klamm {
         match self.workload {
             Workload::Recovery => &recovery::FAULTS,
             Workload::Mirror => &mirror::FAULTS,
+            Workload::Drills => &mirror::drills::STEPS,
             _ => &[],
         }
     }
@@ -176,6 +180,7 @@ impl System for Klamm {
         match self.workload {
             Workload::Recovery => Some(Box::pin(recovery::run(klamm, simulation, history))),
             Workload::Mirror => Some(Box::pin(mirror::run(klamm, simulation, history))),
+            Workload::Drills => Some(Box::pin(mirror::drills::run(klamm, simulation, history))),
             _ => None,
         }
     }
@@ -183,6 +188,11 @@ impl System for Klamm {
     /// A full disk purges deleted topics.
     fn may_fill_disks(&self) -> bool {
         self.workload != Workload::Undeletes
+    }
+
+    /// A delay from the append time is only as exact as the brokers' clocks.
+    fn may_jump_clocks(&self, seed: u64) -> bool {
+        self.workload != Workload::Queues || !queues::Variant::of(seed).has_append_time
     }
 
     fn tests_bucket_gc(&self) -> bool {
@@ -217,7 +227,7 @@ impl System for Klamm {
             Workload::Groups => rebalance::SETTINGS,
             Workload::Queues => queues::SETTINGS,
             Workload::Recovery => recovery::SETTINGS,
-            Workload::Mirror => transactions::SETTINGS,
+            Workload::Mirror | Workload::Drills => transactions::SETTINGS,
         };
         let restore = self.is_restoring.get().then_some(("klamm.tier.restore", "true"));
         let source = mirror::SOURCE_SETTINGS.into_iter().filter(|_| self.is_source);
@@ -233,6 +243,9 @@ impl System for Klamm {
             .chain(replication)
             .chain(extra.iter().copied())
             .chain((self.workload == Workload::Undeletes).then_some(undeletes::RETENTION))
+            .chain(
+                mirror::drills::SETTINGS.into_iter().filter(|_| self.workload == Workload::Drills),
+            )
             .chain(restore)
             .chain(source)
             .collect();
@@ -349,7 +362,9 @@ impl System for Klamm {
             Workload::Undeletes => return undeletes::start(simulation, &ctx),
             Workload::Groups => return rebalance::start(simulation, &ctx),
             Workload::Queues => return queues::start(simulation, &ctx),
-            Workload::Recovery | Workload::Mirror => unreachable!("its script starts the clients"),
+            Workload::Recovery | Workload::Mirror | Workload::Drills => {
+                unreachable!("its script starts the clients")
+            }
         }
         for partition in TOPICS.into_iter().flat_map(|(topic, _)| partitions(topic)) {
             ctx.record(Event::ProduceTarget { partition });
@@ -500,6 +515,7 @@ async fn create_topics(world: World, ctx: Rc<ClientContext>) {
 struct ClientContext {
     /// The prefix of the brokers' host names.
     prefix: &'static str,
+    seed: u64,
     brokers: usize,
     has_bucket: bool,
     /// The topics' settings if there is a bucket.
@@ -517,6 +533,7 @@ impl ClientContext {
         let tiering = &bucket::TOPIC_SETTINGS;
         Self {
             prefix: BROKER_PREFIX,
+            seed,
             brokers,
             has_bucket,
             tiering,

@@ -73,3 +73,8 @@ fn check(workload: Workload) {
     let (first, second) = (run(1, MAX_TRACE_LINES), run(1, MAX_TRACE_LINES));
     assert_eq!(first.trace.first_difference(&second.trace), None);
 }
+
+#[test]
+fn the_drill_workload_is_deterministic_and_keeps_its_properties() {
+    check(Workload::Drills);
+}

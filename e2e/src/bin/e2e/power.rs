@@ -31,7 +31,7 @@ pub(super) struct Args {
     #[arg(long, default_value_t = 20)]
     rounds: u64,
     /// The random seed. With an even one, the brokers use direct writes, and with 1, 5, 9, … the journal's buffers.
-    #[arg(long, default_value_t = 0)]
+    #[arg(long, default_value_t = 1)]
     seed: u64,
 }
 

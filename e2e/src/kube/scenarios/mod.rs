@@ -25,6 +25,7 @@ mod listeners;
 mod monitoring;
 mod operations;
 mod operators;
+mod protection;
 mod quick_start;
 mod resizing;
 mod rolls;
@@ -80,7 +81,7 @@ pub fn prepare(selected: &[&Scenario]) -> Result<()> {
 
 /// Returns all scenarios, sorted by number.
 pub fn all() -> Vec<&'static Scenario> {
-    let groups: [&'static [Scenario]; 27] = [
+    let groups: [&'static [Scenario]; 28] = [
         install::ALL,
         clusters::ALL,
         listeners::ALL,
@@ -94,6 +95,7 @@ pub fn all() -> Vec<&'static Scenario> {
         resizing::ALL,
         failures::ALL,
         disks::ALL,
+        protection::ALL,
         upgrades::ALL,
         soak::ALL,
         runbooks::ALL,

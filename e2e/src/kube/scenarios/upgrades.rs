@@ -28,6 +28,8 @@ pub(super) const ALL: &[Scenario] = &[Scenario {
 /// The first release, which predates security.
 pub(super) const FIRST_RELEASE: &str = "40eba7d";
 pub(super) const LATEST_RELEASE: &str = "9820c811";
+/// Its level of `klamm.metadata.version`.
+const LATEST_RELEASE_LEVEL: &str = "6";
 const KIND: &str = "cluster.klamm.io";
 const USERS: [&str; 2] = ["with-password", "with-certificate"];
 const SHORT_TIMEOUT: Duration = Duration::from_secs(30);
@@ -145,7 +147,7 @@ fn upgrade_only_the_operator(ctx: &TestContext<'_>) -> Result<String> {
     Ok(offered)
 }
 
-/// Upgrades, rolls back, upgrades again and finalizes. It calls `check` after each step.
+/// Upgrades, rolls back, upgrades again, finalizes, and undoes that too. It calls `check` after each step.
 fn upgrade_brokers(
     ctx: &TestContext<'_>,
     offered: &str,
@@ -174,5 +176,25 @@ fn upgrade_brokers(
         check(ctx).with_context(|| next.to_owned())?;
     }
     session.run(&finalize)?;
+    check(ctx)?;
+    ensure!(finalized(&levels(ctx)?)? != before, "the upgrade was not finalized");
+    sleep(RECONCILE_TIME);
+
+    ctx.patch(KIND, "demo", &serde_json::json!({ "upgrade": { "finalizeAfter": "Manual" } }))?;
+    klamm_internal(
+        ctx,
+        &[
+            "cluster",
+            "finalize",
+            "--feature",
+            "klamm.metadata.version",
+            "--level",
+            LATEST_RELEASE_LEVEL,
+            "--downgrade",
+        ],
+    )?;
+    let pods = ctx.pod_uids("demo")?;
+    session.run(&rollback)?;
+    wait_until_rolled(ctx, &pods).context("the rollback after the finalization")?;
     check(ctx)
 }

@@ -10,6 +10,7 @@
 mod brokers;
 mod configs;
 mod maintenance;
+mod mirror_history;
 mod mirrors;
 mod partition;
 mod primitives;
@@ -52,7 +53,7 @@ pub enum DecodeRecordError {
     },
 }
 
-/// The version of every kind except [`REGISTER_BROKER`] and [`PARTITION`].
+/// The version of every kind that has no constant of its own.
 const VERSION: u8 = 0;
 /// The latest version of [`REGISTER_BROKER`]. Version 1 adds supported features, and version 2 the
 /// dedicated controller flag.
@@ -60,6 +61,9 @@ const REGISTER_BROKER_VERSION: u8 = 2;
 /// The latest version of [`PARTITION`]. Version 1 adds the last known ELR and truncations, and is
 /// written only if there are any.
 const PARTITION_VERSION: u8 = 1;
+/// The latest version of [`MIRROR`] and [`MIRROR_LINK`]. Version 1 adds their history, and is written
+/// only if there is any.
+const MIRROR_VERSION: u8 = 1;
 
 const CLUSTER: u8 = 1;
 const FEATURE: u8 = 2;
@@ -87,6 +91,7 @@ const MIRROR_LINK: u8 = 23;
 const PRODUCER_ID_JUMP: u8 = 24;
 const RENAME_TOPIC: u8 = 25;
 const OWNER: u8 = 26;
+const FORMER_MIRROR: u8 = 27;
 
 impl Record {
     /// Appends the encoded record to `out`.
@@ -189,6 +194,7 @@ impl Record {
             Self::Security(record) => w.security(record),
             Self::Mirror { name, mirror } => w.mirror(name, mirror.as_deref()),
             Self::MirrorLink { topic_id, link } => w.mirror_link(*topic_id, link.as_deref()),
+            Self::FormerMirror { source, former } => w.former_mirror(source, former.as_deref()),
             Self::ProducerIdJump(jump) => w.producer_id_jump(*jump),
             Self::ClusterIncarnation { incarnation } => {
                 w.header(CLUSTER_INCARNATION);
@@ -205,6 +211,7 @@ impl Record {
         let max_version = match kind {
             REGISTER_BROKER => REGISTER_BROKER_VERSION,
             PARTITION => PARTITION_VERSION,
+            MIRROR | MIRROR_LINK => MIRROR_VERSION,
             _ => VERSION,
         };
         if version > max_version {
@@ -252,16 +259,18 @@ impl Record {
                 index: r.i32("index")?,
                 pointer: r.manifest_pointer()?,
             },
-            MIRROR => {
-                Self::Mirror { name: r.string("mirror")?, mirror: r.optional(Reader::mirror)? }
-            }
+            MIRROR => Self::Mirror {
+                name: r.string("mirror")?,
+                mirror: r.optional(|r| r.mirror(version))?,
+            },
             MIRROR_LINK => Self::MirrorLink {
                 topic_id: r.uuid("topic id")?,
-                link: r.optional(Reader::mirror_link)?,
+                link: r.optional(|r| r.mirror_link(version))?,
             },
             PRODUCER_ID_JUMP => {
                 Self::ProducerIdJump(ProducerIdJump { from: r.i64("from")?, to: r.i64("to")? })
             }
+            FORMER_MIRROR => r.former_mirror()?,
             RENAME_TOPIC => r.rename_topic()?,
             OWNER => r.owner()?,
             ACL => Self::Security(r.acl()?),

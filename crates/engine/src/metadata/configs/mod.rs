@@ -235,6 +235,7 @@ impl Controller<'_> {
             }
             Resource::Group(_) | Resource::GroupAuthors(_) => {
                 self.settings.validate_group(overrides)?;
+                self.check_queue_level(overrides)?;
             }
             Resource::ClientMetrics(name) => drop(Subscription::parse(name, overrides)?),
             Resource::AllBrokers => {

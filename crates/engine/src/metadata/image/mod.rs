@@ -8,6 +8,7 @@ mod brokers;
 mod configs;
 mod maintenance;
 mod memory;
+mod mirror_history;
 mod mirrors;
 mod name_history;
 mod partition;
@@ -16,6 +17,9 @@ mod topics;
 
 pub use brokers::Broker;
 pub use maintenance::{Drain, Lease};
+pub use mirror_history::{
+    Adoption, CommonEnd, FormerMirror, LinkHistory, MirrorHistory, MirrorPart, TombstoneRetention,
+};
 pub use mirrors::{Mirror, MirrorLink, ProducerIdJump, Promotion};
 pub use name_history::{Deletion, FormerName, NameHistory, hidden_name, visible_name};
 pub use partition::{LogTruncation, Partition};
@@ -62,6 +66,8 @@ pub struct Image {
     next_producer_id: i64,
     producer_id_jump: ProducerIdJump,
     mirrors: OrdMap<Arc<str>, Arc<Mirror>>,
+    /// By the cluster ID of their source.
+    former_mirrors: OrdMap<Arc<str>, Arc<FormerMirror>>,
     /// The generation of the cluster that owns remote storage. See [`Image::incarnation`].
     incarnation: Option<ClusterIncarnation>,
     last_broker_epoch: i64,
@@ -154,6 +160,9 @@ impl Image {
                     topic.link.clone_from(link);
                 }
             }
+            Record::FormerMirror { source, former } => {
+                self.set_former_mirror(source, former.as_ref());
+            }
             Record::ProducerIdJump(jump) => self.producer_id_jump = *jump,
             Record::PendingRemoteDeletion { topic_id, is_pending: true } => {
                 Arc::make_mut(&mut self.pending_remote_deletions).insert(*topic_id);
@@ -220,6 +229,10 @@ impl Image {
         if self.producer_id_jump != ProducerIdJump::default() {
             records.push(Record::ProducerIdJump(self.producer_id_jump));
         }
+        records.extend(self.former_mirrors.iter().map(|(source, former)| Record::FormerMirror {
+            source: Arc::clone(source),
+            former: Some(Arc::clone(former)),
+        }));
         records.extend(self.mirrors().map(|(name, mirror)| Record::Mirror {
             name: Arc::clone(name),
             mirror: Some(Arc::clone(mirror)),

@@ -222,7 +222,9 @@ impl Image {
         });
         let is_same = |old: &Topic, index: i32| {
             let (state, pointer) = (topic.partition(index), topic.manifest_pointers.get(&index));
-            old.partition(index) == state && old.manifest_pointers.get(&index) == pointer
+            old.partition(index) == state
+                && old.manifest_pointers.get(&index) == pointer
+                && old.may_be_rewound(index) == topic.may_be_rewound(index)
         };
         let indexes = (0..).zip(&topic.partitions).map(|(index, _)| index);
         indexes.filter(|index| old.is_none_or(|old| !is_same(old, *index))).collect()

@@ -163,6 +163,7 @@ impl Controller<'_> {
             | Record::Owner { .. }
             | Record::Mirror { .. }
             | Record::MirrorLink { .. }
+            | Record::FormerMirror { .. }
             | Record::ProducerIdJump(_) => true,
             _ => false,
         };

@@ -215,7 +215,12 @@ impl Controller<'_> {
         if self.image.is_log_name_taken(&name) {
             // With the ID, the log name stays within the length of a topic name.
             let log_name = format!("{name:.226}.{id}").into();
-            let history = NameHistory { log_name, former_names: Vec::new(), deletion: None };
+            let history = NameHistory {
+                log_name,
+                former_names: Vec::new(),
+                returned_at_ms: None,
+                deletion: None,
+            };
             records.push(Record::RenameTopic {
                 id,
                 name: name.clone(),

@@ -121,6 +121,7 @@ impl Controller<'_> {
         let history = NameHistory {
             log_name: Arc::clone(topic.log_name()),
             former_names,
+            returned_at_ms: None,
             deletion: Some(deletion),
         };
         let mut records = rename_records(topic, hidden_name(&topic.name, topic.id), history);

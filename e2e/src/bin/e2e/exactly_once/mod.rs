@@ -4,6 +4,7 @@ mod debezium;
 mod engines;
 mod harness;
 mod moves;
+mod outage;
 mod queues;
 mod transfers;
 
@@ -35,6 +36,7 @@ enum Scenario {
     Spark,
     LogShipping,
     Jobs,
+    Outage,
     WorkQueue,
 }
 
@@ -56,6 +58,7 @@ pub(super) fn run(args: &Args) -> Result<()> {
             Scenario::Spark => engines::spark(),
             Scenario::LogShipping => engines::log_shipping(),
             Scenario::Jobs => queues::jobs(),
+            Scenario::Outage => outage::run(),
             Scenario::WorkQueue => queues::example(),
         };
         match result {

@@ -39,6 +39,10 @@ impl ScenarioServer for TestContext<'_> {
         self.kubectl(&["logs", "-l", "klamm.io/cluster=demo", "--prefix"]).unwrap_or_default()
     }
 
+    fn describe_group(&self, group: &str) -> Result<String> {
+        klamm_internal(self, &["group", "describe", group, "-o", "json"])
+    }
+
     fn rewind(&self, topic: &str, group: &str) -> Result<&'static str> {
         klamm_internal(self, &["group", "reset", group, "--to", "beginning", "--topic", topic])?;
         Ok("klamm group reset")

@@ -1,15 +1,16 @@
 //! Lists partition offsets, and reads and writes the committed offsets of groups.
 
+mod groups;
+
 use std::collections::{BTreeMap, BTreeSet};
 
 use wire::list_offsets::request::{ListOffsetsPartition, ListOffsetsTopic};
 use wire::list_timestamps::request::{ListTimestampsPartition, ListTimestampsTopic};
 use wire::offset_commit::request::{OffsetCommitRequestPartition, OffsetCommitRequestTopic};
 use wire::offset_delete::request::{OffsetDeleteRequestPartition, OffsetDeleteRequestTopic};
-use wire::offset_fetch::request::OffsetFetchRequestGroup;
 use wire::{
     ErrorCode, ListOffsetsRequest, ListTimestampsRequest, OffsetCommitRequest, OffsetDeleteRequest,
-    OffsetFetchRequest, Str,
+    Str,
 };
 
 use super::Admin;
@@ -21,8 +22,6 @@ use crate::error::Error;
 pub(crate) const TOPIC_NAME_MAX_VERSION: i16 = 9;
 /// The timestamp in a ListTimestamps response if offsets remain, but none of them holds a data record.
 pub const ONLY_MARKERS: i64 = -2;
-/// The first OffsetFetch version that supports several groups.
-const MULTI_GROUP_MIN_VERSION: i16 = 8;
 
 /// The offset to look up in a partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -119,6 +118,7 @@ impl Admin {
         isolation: Isolation,
     ) -> Result<BTreeMap<TopicPartition, ListedOffset>, Error> {
         let mut offsets = BTreeMap::new();
+        let mut requests = Vec::new();
         for (leader, leader_partitions) in self.by_leader(partitions).await? {
             let mut topics: BTreeMap<&str, Vec<ListOffsetsPartition>> = BTreeMap::new();
             for partition in &leader_partitions {
@@ -139,8 +139,10 @@ impl Admin {
                 topics: topics.collect(),
                 ..Default::default()
             };
-            let response = self.cluster.send_to_broker(leader, &body).await?;
-            for topic in &response.topics {
+            requests.push(async move { self.cluster.send_to_broker(leader, &body).await });
+        }
+        for response in futures_util::future::join_all(requests).await {
+            for topic in &response?.topics {
                 for result in &topic.partitions {
                     let partition = TopicPartition::new(&*topic.name, result.partition_index);
                     Error::check(result.error_code, || partition.to_string(), None)?;
@@ -201,6 +203,7 @@ impl Admin {
         offsets: &BTreeMap<TopicPartition, i64>,
     ) -> Result<BTreeMap<TopicPartition, i64>, Error> {
         let mut timestamps = BTreeMap::new();
+        let mut requests = Vec::new();
         for (leader, partitions) in self.by_leader(offsets.keys()).await? {
             let mut topics: BTreeMap<&str, Vec<ListTimestampsPartition>> = BTreeMap::new();
             for partition in &partitions {
@@ -216,8 +219,10 @@ impl Admin {
                 ..Default::default()
             });
             let body = ListTimestampsRequest { topics: topics.collect(), ..Default::default() };
-            let response = self.cluster.send_to_broker(leader, &body).await?;
-            for topic in &response.topics {
+            requests.push(async move { self.cluster.send_to_broker(leader, &body).await });
+        }
+        for response in futures_util::future::join_all(requests).await {
+            for topic in &response?.topics {
                 for result in &topic.partitions {
                     let partition = TopicPartition::new(&*topic.name, result.index);
                     Error::check(result.error_code, || partition.to_string(), None)?;
@@ -269,67 +274,7 @@ impl Admin {
         group: &str,
     ) -> Result<BTreeMap<TopicPartition, CommittedOffset>, Error> {
         let coordinator = self.cluster.coordinator(group).await?;
-        let connection = self.cluster.broker(coordinator).await?;
-        let version = connection.version::<OffsetFetchRequest>(TOPIC_NAME_MAX_VERSION)?;
-        let context = || format!("group {group}");
-        let body = if version >= MULTI_GROUP_MIN_VERSION {
-            OffsetFetchRequest {
-                groups: vec![OffsetFetchRequestGroup {
-                    group_id: group.into(),
-                    topics: None,
-                    ..Default::default()
-                }],
-                ..Default::default()
-            }
-        } else {
-            OffsetFetchRequest { group_id: group.into(), topics: None, ..Default::default() }
-        };
-        let timeout = self.cluster.options().request_timeout;
-        let response = connection.send_with_version(&body, version, timeout).await?;
-        let mut offsets = BTreeMap::new();
-        let mut add_offset =
-            |topic: &Str, index, code, offset, leader_epoch, raw_metadata: Option<&Str>| {
-                let partition = TopicPartition::new(&**topic, index);
-                Error::check(code, || partition.to_string(), None)?;
-                if offset >= 0 {
-                    let metadata = raw_metadata.map(ToString::to_string).unwrap_or_default();
-                    offsets.insert(partition, CommittedOffset { offset, leader_epoch, metadata });
-                }
-                Ok::<(), Error>(())
-            };
-        Error::check(response.error_code, context, None)?;
-        for topic in &response.topics {
-            for p in &topic.partitions {
-                let (offset, epoch) = (p.committed_offset, p.committed_leader_epoch);
-                let raw_metadata = p.metadata.as_ref();
-                add_offset(
-                    &topic.name,
-                    p.partition_index,
-                    p.error_code,
-                    offset,
-                    epoch,
-                    raw_metadata,
-                )?;
-            }
-        }
-        for result in &response.groups {
-            Error::check(result.error_code, context, None)?;
-            for topic in &result.topics {
-                for p in &topic.partitions {
-                    let (offset, epoch) = (p.committed_offset, p.committed_leader_epoch);
-                    let raw_metadata = p.metadata.as_ref();
-                    add_offset(
-                        &topic.name,
-                        p.partition_index,
-                        p.error_code,
-                        offset,
-                        epoch,
-                        raw_metadata,
-                    )?;
-                }
-            }
-        }
-        Ok(offsets)
+        self.fetch_offsets_at(coordinator, &[group]).await?.remove(0)
     }
 
     /// Commits offsets for a group without members.
@@ -361,10 +306,21 @@ impl Admin {
         group: &str,
         offsets: &BTreeMap<TopicPartition, CommittedOffset>,
     ) -> Result<(), Error> {
+        self.commit_non_expiring_as(group, (-1, Str::EMPTY), offsets).await
+    }
+
+    /// Like [`Self::commit_non_expiring_offsets`], for a member in its generation.
+    pub(crate) async fn commit_non_expiring_as(
+        &self,
+        group: &str,
+        (generation, member_id): (i32, Str),
+        offsets: &BTreeMap<TopicPartition, CommittedOffset>,
+    ) -> Result<(), Error> {
         const CENTURY_MS: i64 = 100 * 365 * 24 * 60 * 60 * 1000;
         let body = OffsetCommitRequest {
             group_id: group.into(),
-            generation_id_or_member_epoch: -1,
+            generation_id_or_member_epoch: generation,
+            member_id,
             retention_time_ms: CENTURY_MS,
             topics: commit_topics(offsets),
             ..Default::default()

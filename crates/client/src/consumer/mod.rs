@@ -4,6 +4,8 @@
 //! data produces an error that names the partition. Records of other partitions are not lost,
 //! because positions advance only past records that were returned.
 
+pub mod batches;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
@@ -413,6 +415,7 @@ pub(crate) fn decode_batches(
         partition,
         next_offset: next,
         aborted: AbortedTransactions::new(aborted),
+        limits: Limits::default(),
         records,
     };
     for batch in Batches::new(bytes) {
@@ -438,6 +441,7 @@ struct BatchDecoder<'a> {
     partition: &'a TopicPartition,
     next_offset: i64,
     aborted: AbortedTransactions<'a>,
+    limits: Limits,
     records: &'a mut Vec<ConsumedRecord>,
 }
 
@@ -445,7 +449,7 @@ impl BatchDecoder<'_> {
     fn decode(&mut self, response: &Bytes, batch: Batch<'_>) -> Result<(), String> {
         batch.verify().map_err(|error| error.to_string())?;
         let header = *batch.header();
-        let decompressed = batch.records(Limits::default()).map_err(|error| error.to_string())?;
+        let decompressed = batch.records(self.limits).map_err(|error| error.to_string())?;
         let is_aborted = header.is_transactional() && self.aborted.is_aborted(&header);
         if header.is_control() {
             let first =
