@@ -92,6 +92,16 @@ impl Clients {
         }
     }
 
+    /// Suspends or resumes the group's members, and so their commits.
+    pub(crate) fn set_members_paused(&mut self, is_paused: bool) -> Result<()> {
+        for (client, process) in &mut self.processes {
+            if matches!(client, ClientId::Member(_)) {
+                process.signal(if is_paused { "STOP" } else { "CONT" })?;
+            }
+        }
+        Ok(())
+    }
+
     /// Returns the number of acknowledged records so far.
     pub(crate) fn acked(&self) -> u64 {
         self.checker.acked()

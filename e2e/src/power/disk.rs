@@ -11,6 +11,13 @@ use world::simulated::SeededRng;
 pub(super) const ROOT: u64 = 1;
 const PAGE: usize = 4096;
 
+/// What a power loss does to unsynced pages.
+pub(super) enum Unsynced {
+    Lost,
+    /// Each file keeps none, about half, or all of them.
+    Random(SeededRng),
+}
+
 /// An in-memory file system.
 #[derive(Clone)]
 pub(super) struct Disk {
@@ -114,10 +121,10 @@ impl Disk {
     }
 
     /// Discards all, some or none of the unsynced data.
-    pub(super) fn lose_power(&mut self, rng: &mut SeededRng) {
+    pub(super) fn lose_power(&mut self, unsynced: &mut Unsynced) {
         for node in self.nodes.values_mut() {
             match &mut node.content {
-                Content::File(data) => data.lose_power(rng),
+                Content::File(data) => data.lose_power(unsynced),
                 Content::Dir(entries) => entries.current.clone_from(&entries.synced),
             }
         }
@@ -168,10 +175,10 @@ impl FileData {
         }
     }
 
-    fn lose_power(&mut self, rng: &mut SeededRng) {
-        // Each file keeps none, about half, or all of its dirty pages.
-        let keep_halves = rng.in_range(0..3);
+    fn lose_power(&mut self, unsynced: &mut Unsynced) {
         let dirty = std::mem::take(&mut self.dirty);
+        let Unsynced::Random(rng) = unsynced else { return self.current.clone_from(&self.synced) };
+        let keep_halves = rng.in_range(0..3);
         let mut surviving = self.synced.clone();
         for page in dirty {
             let (from, to) = (page * PAGE, ((page + 1) * PAGE).min(self.current.len()));
@@ -194,7 +201,7 @@ mod tests {
     }
 
     fn lose_power(disk: &mut Disk, seed: u64) {
-        disk.lose_power(&mut SeededRng::new(seed, &["test"]));
+        disk.lose_power(&mut Unsynced::Random(SeededRng::new(seed, &["test"])));
     }
 
     #[test]

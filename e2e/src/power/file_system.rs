@@ -6,8 +6,8 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use anyhow::Result;
-use world::simulated::SeededRng;
 
+use super::disk::Unsynced;
 use super::mount::MountedDisk;
 use crate::cache::run;
 
@@ -68,8 +68,8 @@ impl MachineVolume {
     }
 
     /// Simulates a power loss. No process may have a file open.
-    pub(super) fn lose_power(&self, rng: &mut SeededRng) -> Result<()> {
-        self.disk.lose_power(rng, || self.unmount_image())?;
+    pub(super) fn lose_power(&self, unsynced: &mut Unsynced) -> Result<()> {
+        self.disk.lose_power(unsynced, || self.unmount_image())?;
         self.mount_image()
     }
 

@@ -18,6 +18,7 @@ use crate::history::HistoryClient;
 use crate::nemesis::checker::{CheckReport, Violation};
 use crate::nemesis::{self, Clients};
 use crate::network::Network;
+use disk::Unsynced;
 pub use file_system::FileSystem;
 use file_system::MachineVolume;
 
@@ -27,6 +28,10 @@ const PARTITIONS: i32 = 12;
 const SETTLE_TIME: Duration = Duration::from_secs(2);
 /// The timeout for acknowledgements to resume.
 const RECOVERY_TIMEOUT: Duration = Duration::from_secs(60);
+/// With [`Loss::Unnoticed`], this broker keeps its data, and starts once the others serve.
+const INTACT_BROKER: i32 = 3;
+/// It waits no longer than this, in case the others need it.
+const HEAD_START: Duration = Duration::from_secs(8);
 
 /// The failure that accompanies the kill of all brokers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -38,8 +43,8 @@ pub enum Loss {
     AllPower,
     /// One machine loses power.
     OnePower,
-    /// One machine loses power but keeps its boot ID, so its broker does not notice. This control
-    /// ends at the first violation, which occurs once that broker becomes a leader.
+    /// Two machines lose power but keep their boot IDs, and their brokers return first. They would wait
+    /// for the third if they noticed the loss. This control ends at the first violation.
     Unnoticed,
 }
 
@@ -104,13 +109,19 @@ struct Machines {
     disks: Vec<MachineVolume>,
     boot_ids: Vec<PathBuf>,
     rng: SeededRng,
+    unsynced: Unsynced,
 }
 
 impl Machines {
     fn set_up(file_system: FileSystem, dir: &Path, seed: u64) -> Result<(Self, Vec<Machine>)> {
         let mut machines = Vec::new();
         let (disks, boot_ids, rng) = (Vec::new(), Vec::new(), SeededRng::new(seed, &["power"]));
-        let mut hosts = Self { disks, boot_ids, rng };
+        let mut hosts = Self {
+            disks,
+            boot_ids,
+            rng,
+            unsynced: Unsynced::Random(SeededRng::new(seed, &["pages"])),
+        };
         for id in 1..=3 {
             let (disk, boot_id) = (dir.join(format!("disk-{id}")), dir.join(format!("boot-{id}")));
             hosts.disks.push(MachineVolume::create(file_system, &disk)?);
@@ -122,7 +133,7 @@ impl Machines {
     }
 
     fn lose_power(&mut self, index: usize) -> Result<()> {
-        self.disks[index].lose_power(&mut self.rng)
+        self.disks[index].lose_power(&mut self.unsynced)
     }
 
     /// Writes a new boot ID.
@@ -144,7 +155,12 @@ impl Machines {
                 self.lose_power(victim)?;
                 self.boot(victim)?;
             }
-            Loss::Unnoticed => self.lose_power(victim)?,
+            Loss::Unnoticed => {
+                // A torn journal would reveal the loss, and a whole one would undo it.
+                for disk in &self.disks[..2] {
+                    disk.lose_power(&mut Unsynced::Lost)?;
+                }
+            }
         }
         Ok(())
     }
@@ -179,11 +195,17 @@ pub fn run(
     let mut longest_recovery = Duration::ZERO;
     for round in 0..rounds {
         poll_for(&mut clients, SETTLE_TIME);
+        // Each offset commit syncs the journal, which would leave almost nothing to lose.
+        if matches!(loss, Loss::OnePower | Loss::Unnoticed) {
+            clients.set_members_paused(true)?;
+            poll_for(&mut clients, SETTLE_TIME / 2);
+        }
         for id in cluster.ids() {
             cluster.kill(id)?;
         }
+        clients.set_members_paused(false)?;
         hosts.inject(loss, round)?;
-        match restart_all(&mut cluster, &mut clients) {
+        match restart_all(&mut cluster, &mut clients, loss) {
             Ok(elapsed) => longest_recovery = longest_recovery.max(elapsed),
             Err(error) => {
                 clients.report_violation(Violation::Stuck, format!("round {round}: {error:#}"));
@@ -216,11 +238,15 @@ fn poll_for(clients: &mut Clients, duration: Duration) {
 }
 
 /// Starts all brokers and returns the time until the first acknowledgement.
-fn restart_all(cluster: &mut Cluster, clients: &mut Clients) -> Result<Duration> {
+fn restart_all(cluster: &mut Cluster, clients: &mut Clients, loss: Loss) -> Result<Duration> {
     // Drain the acknowledgements from before the kill.
     poll_for(clients, SETTLE_TIME / 4);
     let (before, started_at) = (clients.acked(), Instant::now());
     for id in cluster.ids() {
+        let is_held_back = loss == Loss::Unnoticed && id == INTACT_BROKER;
+        while is_held_back && clients.acked() == before && started_at.elapsed() < HEAD_START {
+            clients.poll();
+        }
         cluster.start_broker(id)?;
     }
     while clients.acked() == before {

@@ -12,9 +12,8 @@ use fuser::{
     ReplyDirectory, ReplyEmpty, ReplyEntry, ReplyOpen, ReplyStatfs, ReplyWrite, Request, TimeOrNow,
     WriteFlags,
 };
-use world::simulated::SeededRng;
 
-use super::disk::{Content, DirEntries, Disk, FileData, ROOT};
+use super::disk::{Content, DirEntries, Disk, FileData, ROOT, Unsynced};
 
 /// Disables kernel caching, because a power loss invalidates everything cached.
 const TTL: Duration = Duration::ZERO;
@@ -46,11 +45,11 @@ impl MountedDisk {
     /// Simulates a power loss. `close` must close all files, and whatever it writes is lost.
     pub(super) fn lose_power(
         &self,
-        rng: &mut SeededRng,
+        unsynced: &mut Unsynced,
         close: impl FnOnce() -> Result<()>,
     ) -> Result<()> {
         let mut surviving = lock(&self.disk).clone();
-        surviving.lose_power(rng);
+        surviving.lose_power(unsynced);
         close()?;
         *lock(&self.disk) = surviving;
         Ok(())

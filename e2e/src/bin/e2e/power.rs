@@ -20,7 +20,7 @@ const DIR_ENV: &str = "KLAMM_E2E_FOLDER";
 #[command(bin_name = "cargo xtask check power")]
 pub(super) struct Args {
     /// The failure: only the `processes`, the power of all machines (with fsync topics), or the
-    /// power of one. With `unnoticed`, one machine loses power but keeps its boot ID, and the
+    /// power of one. With `unnoticed`, two machines lose power but keep their boot IDs, and the
     /// checker must detect the loss.
     #[arg(long, default_value = "all-power", value_parser = ["processes", "all-power", "one-power", "unnoticed"])]
     loss: String,
