@@ -122,19 +122,8 @@ async fn positions(
 ) -> Result<Vec<Position>> {
     let admin = ctx.admin();
     // One partition without a leader must not hide the others.
-    let topics = admin
-        .topics(Some(&Vec::from_iter(
-            offsets.keys().map(|it| it.topic.clone()).collect::<BTreeSet<_>>(),
-        )))
-        .await?
-        .topics;
-    let is_led = |it: &&TopicPartition| {
-        topics
-            .get(&it.topic)
-            .and_then(|topic| topic.partitions.get(&it.partition)?.leader)
-            .is_some()
-    };
-    let led = offsets.keys().filter(is_led).cloned().collect();
+    let partitions: BTreeSet<_> = offsets.keys().cloned().collect();
+    let led = &partitions - &admin.offline_partitions(&partitions).await?;
     let ends = admin
         .list_offsets(OffsetSpec::Latest, &led, Isolation::Uncommitted)
         .await

@@ -34,8 +34,8 @@ pub(crate) struct LagRow {
     pub(crate) partition: i32,
     pub(crate) committed: i64,
     pub(crate) end: Option<i64>,
-    /// Negative if the group has consumed records that were later lost.
-    pub(crate) lag: i64,
+    /// Negative if the group has consumed records that were later lost. `None` if the partition is offline.
+    pub(crate) lag: Option<i64>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) member: Option<String>,
 }
@@ -43,7 +43,7 @@ pub(crate) struct LagRow {
 impl LagRow {
     fn new(partition: TopicPartition, committed: i64, end: Option<i64>) -> Self {
         // A partition that no longer exists has no lag.
-        let lag = end.map_or(0, |end| end - committed);
+        let lag = Some(end.map_or(0, |end| end - committed));
         let TopicPartition { topic, partition } = partition;
         Self { topic, partition, committed, end, lag, member: None }
     }
@@ -88,13 +88,34 @@ pub(crate) async fn group_lag(
     admin: &Admin,
     group: &str,
     kind: GroupKind,
+    offline: &mut BTreeSet<TopicPartition>,
 ) -> Result<Vec<LagRow>, Failure> {
-    lag_rows(admin, admin.group_offsets(group, kind).await?).await
+    lag_rows(admin, admin.group_offsets(group, kind).await?, offline).await
 }
 
-async fn lag_rows(admin: &Admin, committed: Offsets) -> Result<Vec<LagRow>, Failure> {
-    let partitions: BTreeSet<TopicPartition> = committed.keys().cloned().collect();
-    let ends = admin.list_offsets(OffsetSpec::Latest, &partitions, Isolation::Uncommitted).await?;
+/// Skips the partitions in `offline`, and adds those that get no leader in time.
+async fn lag_rows(
+    admin: &Admin,
+    committed: Offsets,
+    offline: &mut BTreeSet<TopicPartition>,
+) -> Result<Vec<LagRow>, Failure> {
+    let partitions: BTreeSet<TopicPartition> =
+        committed.keys().filter(|it| !offline.contains(it)).cloned().collect();
+    let ends = match admin
+        .list_offsets(OffsetSpec::Latest, &partitions, Isolation::Uncommitted)
+        .await
+    {
+        Err(error) if error.is_retriable() => {
+            offline.extend(admin.offline_partitions(&partitions).await?);
+            if offline.is_disjoint(&partitions) {
+                return Err(error.into());
+            }
+            admin
+                .list_offsets(OffsetSpec::Latest, &(&partitions - offline), Isolation::Uncommitted)
+                .await?
+        }
+        ends => ends?,
+    };
     let pending_ranges = committed.iter().filter_map(|(partition, offset)| {
         Some((partition.clone(), offset.start..ends.get(partition)?.offset))
     });
@@ -102,8 +123,10 @@ async fn lag_rows(admin: &Admin, committed: Offsets) -> Result<Vec<LagRow>, Fail
     let row = |(partition, committed): (TopicPartition, ShareOffset)| {
         let end = ends.get(&partition).map(|listed| listed.offset);
         let is_caught_up = only_markers.contains(&partition);
+        let is_known = !offline.contains(&partition);
         let row = LagRow::new(partition, committed.start, end);
-        LagRow { lag: if is_caught_up { 0 } else { committed.lag.unwrap_or(row.lag) }, ..row }
+        let lag = if is_caught_up { Some(0) } else { committed.lag.or(row.lag) };
+        LagRow { lag: lag.filter(|_| is_known), ..row }
     };
     Ok(committed.into_iter().map(row).collect())
 }
@@ -116,7 +139,7 @@ pub(super) fn run(args: &DescribeArgs) -> Result<(), Failure> {
                 .hint("list the groups with `klamm group list`")
         })?;
         let committed = admin.group_offsets(&args.group, description.kind).await?;
-        let mut offsets = lag_rows(&admin, committed.clone()).await?;
+        let mut offsets = lag_rows(&admin, committed.clone(), &mut BTreeSet::new()).await?;
         // The members of a share group own no partition.
         let owners = if description.kind == GroupKind::Share {
             BTreeMap::new()
@@ -139,10 +162,24 @@ pub(super) fn run(args: &DescribeArgs) -> Result<(), Failure> {
             config => details.config = config?,
         }
         match args.output {
-            Format::Json => output::json(&details),
-            Format::Text => print(&details),
+            Format::Json => output::json(&details)?,
+            Format::Text => print(&details)?,
         }
+        require_known(details.offsets.iter().map(|row| row.lag))
     })
+}
+
+/// Fails a command that has printed an unknown lag, so that scripts do not take its output for complete.
+pub(super) fn require_known(mut lags: impl Iterator<Item = Option<i64>>) -> Result<(), Failure> {
+    if lags.all(|lag| lag.is_some()) {
+        return Ok(());
+    }
+    Err(Failure::new("the lag in partitions without a leader is unknown")
+        .hint("run `klamm doctor`"))
+}
+
+pub(super) fn lag_text(lag: Option<i64>) -> String {
+    lag.map_or("unknown".to_owned(), |lag| lag.to_string())
 }
 
 fn owners(description: &GroupDescription) -> BTreeMap<TopicPartition, String> {
@@ -210,12 +247,13 @@ fn print(details: &GroupDetails) -> Result<(), Failure> {
         let position = if details.kind == GroupKind::Share.name() { "START" } else { "COMMITTED" };
         let mut table = Table::new(&["TOPIC", "PARTITION", position, "END", "LAG"]);
         for row in &details.offsets {
+            let no_end = if row.lag.is_some() { "no such partition" } else { "offline" };
             table.row([
                 row.topic.clone(),
                 row.partition.to_string(),
                 row.committed.to_string(),
-                row.end.map_or("no such partition".to_owned(), |end| end.to_string()),
-                row.lag.to_string(),
+                row.end.map_or(no_end.to_owned(), |end| end.to_string()),
+                lag_text(row.lag),
             ]);
         }
         table.print()?;
@@ -230,6 +268,6 @@ mod tests {
     #[test]
     fn lag_is_negative_past_the_log_end() {
         let lag = |end| LagRow::new(TopicPartition::new("orders", 0), 12, end).lag;
-        assert_eq!([Some(20), Some(10), None].map(lag), [8, -2, 0]);
+        assert_eq!([Some(20), Some(10), None].map(lag), [8, -2, 0].map(Some));
     }
 }

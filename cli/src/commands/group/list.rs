@@ -4,6 +4,7 @@ use client::Admin;
 use serde::Serialize;
 use wire::ErrorCode;
 
+use super::describe::{lag_text, require_known};
 use super::group_lag;
 use crate::failure::Failure;
 use crate::options::Connect;
@@ -30,13 +31,15 @@ pub(crate) struct GroupRow {
     pub(crate) state: String,
     pub(crate) protocol: String,
     pub(crate) members: usize,
-    pub(crate) lag: i64,
+    /// `None` if one of its partitions is offline.
+    pub(crate) lag: Option<i64>,
     pub(crate) coordinator: i32,
 }
 
 /// Returns a row for each group, as described by its coordinator.
 pub(crate) async fn gather(admin: &Admin) -> Result<Vec<GroupRow>, Failure> {
     let mut rows = Vec::new();
+    let mut offline = std::collections::BTreeSet::new();
     for group in admin.list_groups().await? {
         let description = match admin.describe_group(&group.id).await {
             Err(error) if error.code() == Some(ErrorCode::TopicAuthorizationFailed) => {
@@ -48,10 +51,10 @@ pub(crate) async fn gather(admin: &Admin) -> Result<Vec<GroupRow>, Failure> {
         // The group may have been deleted since it was listed.
         let Some(description) = description else { continue };
         // A negative lag in one partition must not offset the lag in another.
-        let lag = group_lag(admin, &group.id, description.kind)
+        let lag = group_lag(admin, &group.id, description.kind, &mut offline)
             .await?
             .iter()
-            .map(|row| row.lag.max(0))
+            .map(|row| Some(row.lag?.max(0)))
             .sum();
         rows.push(GroupRow {
             name: group.id,
@@ -70,7 +73,7 @@ pub(crate) async fn gather(admin: &Admin) -> Result<Vec<GroupRow>, Failure> {
 pub(crate) fn table(rows: &[GroupRow]) -> Table {
     let mut table = Table::new(&["NAME", "STATE", "MEMBERS", "LAG", "TYPE"]);
     for row in rows {
-        let (members, lag) = (row.members.to_string(), row.lag.to_string());
+        let (members, lag) = (row.members.to_string(), lag_text(row.lag));
         table.row([
             diagnostics::names::visible(&row.name),
             row.state.clone(),
@@ -86,9 +89,10 @@ pub(super) fn run(args: &ListArgs) -> Result<(), Failure> {
     session::run(async {
         let rows = gather(&session::admin(&args.connect)?).await?;
         match args.output {
-            Format::Json => output::json(&rows),
-            Format::Text => table(&rows).print(),
+            Format::Json => output::json(&rows)?,
+            Format::Text => table(&rows).print()?,
         }
+        require_known(rows.iter().map(|row| row.lag))
     })
 }
 

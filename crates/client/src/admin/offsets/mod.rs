@@ -91,6 +91,28 @@ impl Admin {
         self.cluster.retry(async || self.list_offsets_once(spec, partitions, isolation).await).await
     }
 
+    /// Returns those of `partitions` that exist and have no leader.
+    ///
+    /// # Errors
+    /// If the metadata cannot be read.
+    pub async fn offline_partitions(
+        &self,
+        partitions: &BTreeSet<TopicPartition>,
+    ) -> Result<BTreeSet<TopicPartition>, Error> {
+        if partitions.is_empty() {
+            return Ok(BTreeSet::new());
+        }
+        let mut names: Vec<_> = partitions.iter().map(|it| it.topic.clone()).collect();
+        names.dedup();
+        let topics = self.topics(Some(&names)).await?.topics;
+        let is_offline = |it: &&TopicPartition| {
+            let partition =
+                topics.get(&it.topic).and_then(|topic| topic.partitions.get(&it.partition));
+            partition.is_some_and(|it| it.leader.is_none())
+        };
+        Ok(partitions.iter().filter(is_offline).cloned().collect())
+    }
+
     /// Like [`Admin::list_offsets`], but returns the end offset of a partition that has no matching
     /// record.
     ///
